@@ -1,7 +1,7 @@
 //! The log directories of brokers that have several, and the directory of each replica.
 //!
 //! A broker's cores are numbered consecutively across its directories, starting with the metadata directory. The
-//! metadata records each replica's directory. Within that directory, the replica's core is the partition's core
+//! metadata records each replica's directory. Within that directory, the replica's core is its core
 //! number modulo the directory's core count. Reordering the directories or changing their core counts therefore never
 //! changes where a replica is stored.
 

@@ -29,9 +29,12 @@ pub struct PartitionState {
     /// Increases with every change of this state. A change is accepted only if it is based on the current partition
     /// epoch (compare-and-set).
     pub partition_epoch: i32,
-    /// The core number of the partition. On each broker, the replica's core is this number modulo the core count of
-    /// the replica's log directory.
+    /// The core number of the replicas that `cores` does not list. On each broker, the replica's core is its number
+    /// modulo the core count of its log directory.
     pub core: CoreId,
+    /// The brokers that use another core number, sorted by ID. An entry outlives its replica, so that a replica that
+    /// is assigned again returns to the core that may still be deleting its earlier files.
+    pub cores: Vec<(NodeId, CoreId)>,
     /// The log directories of the replicas. A replica that is not listed is in its broker's metadata directory.
     pub directories: Vec<ReplicaDirectory>,
     /// The reassignment in progress.
@@ -70,11 +73,28 @@ impl PartitionState {
             leader_epoch: LeaderEpoch(0),
             partition_epoch: 0,
             core,
+            cores: Vec::new(),
             directories: Vec::new(),
             reassignment: None,
             unclean_epoch: None,
             doubtful_epoch: None,
             log_start: Offset::ZERO,
+        }
+    }
+
+    /// The core number of the replica on `node`.
+    #[inline]
+    #[must_use]
+    pub fn core_number(&self, node: NodeId) -> CoreId {
+        self.cores.iter().find(|(other, _)| *other == node).map_or(self.core, |(_, number)| *number)
+    }
+
+    /// Sets the core number of the replica on `node`, without affecting other brokers.
+    pub fn set_core_number(&mut self, node: NodeId, number: CoreId) {
+        self.cores.retain(|(other, _)| *other != node);
+        if number != self.core {
+            self.cores.push((node, number));
+            self.cores.sort_unstable();
         }
     }
 

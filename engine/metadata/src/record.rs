@@ -52,6 +52,7 @@
 //! | 5 | recorded log directories | list of {i32 node, uuid directory, u64 move ID} |
 //! | 6 | absent replicas | list of {uuid directory, i32 node, uuid incarnation, u64 metadata index, u8 was eligible} |
 //! | 7 | a past doubtful election or DeleteRecords | i32 leader epoch, i64 log start offset |
+//! | 8 | replicas with their own core numbers | list of {i32 node, u16 core} |
 //!
 //! An unknown kind or version is an error. It was written by a newer release, and skipping it would lose metadata.
 
@@ -103,6 +104,9 @@ const VERSION_OF_ABSENT: u8 = 6;
 /// The record version for a partition that had a DeleteRecords or a doubtful election, whose winner may have lost
 /// records.
 const VERSION_OF_LOG_START: u8 = 7;
+
+/// The record version for a partition whose replicas have different core numbers.
+const VERSION_OF_CORES: u8 = 8;
 
 /// The metadata version that introduces eligible leader replicas.
 pub const ELR_LEVEL: u8 = 4;
@@ -191,6 +195,7 @@ impl MetadataRecord {
             MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
                 SHARE_GROUPS_LEVEL
             }
+            _ if self.version() == VERSION_OF_CORES => REPLICA_CORES_LEVEL,
             _ if self.version() >= VERSION_OF_ABSENT => RECOVERY_LEVEL,
             _ if self.version() == VERSION_OF_DIRECTORIES => DIRECTORIES_LEVEL,
             _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
@@ -312,8 +317,7 @@ impl MetadataRecord {
     pub fn decode(bytes: &[u8]) -> Result<MetadataRecord, Malformed> {
         let mut r = Reader(bytes);
         let (kind, version) = (r.u8()?, r.u8()?);
-        let is_of_partition =
-            matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_LOG_START);
+        let is_of_partition = matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_CORES);
         if version != VERSION && !is_of_partition {
             return Err(Malformed::UnknownRecord { kind, version });
         }
@@ -393,6 +397,7 @@ impl MetadataRecord {
         match self {
             MetadataRecord::PartitionCreated { state, .. }
             | MetadataRecord::PartitionChanged { state, .. } => match state {
+                _ if !state.cores.is_empty() => VERSION_OF_CORES,
                 _ if state.doubtful_epoch.is_some() || state.log_start > Offset::ZERO => VERSION_OF_LOG_START,
                 _ if !state.absent.is_empty() => VERSION_OF_ABSENT,
                 _ if !state.directories.is_empty() => VERSION_OF_DIRECTORIES,
@@ -473,6 +478,12 @@ fn put_state(out: &mut Vec<u8>, state: &PartitionState, version: u8) {
         out.extend_from_slice(&state.doubtful_epoch.map_or(-1, |epoch| epoch.0).to_be_bytes());
         out.extend_from_slice(&state.log_start.0.to_be_bytes());
     }
+    if version >= VERSION_OF_CORES {
+        put_list(out, &state.cores, |out, (node, core)| {
+            out.extend_from_slice(&node.0.to_be_bytes());
+            out.extend_from_slice(&core.0.to_be_bytes());
+        });
+    }
 }
 
 fn take_nodes(r: &mut Reader<'_>) -> Result<Vec<NodeId>, Malformed> {
@@ -515,6 +526,10 @@ fn take_state(r: &mut Reader<'_>, version: u8) -> Result<PartitionState, Malform
                 Some(Offset(r.i64()?)).filter(|start| start.0 >= 0).ok_or(Malformed::Range)?
             }
             _ => Offset::ZERO,
+        },
+        cores: match version {
+            VERSION_OF_CORES.. => r.list(4 + 2, |r| Ok((NodeId(r.i32()?), CoreId(r.u16()?))))?,
+            _ => Vec::new(),
         },
     })
 }

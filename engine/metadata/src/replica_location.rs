@@ -13,7 +13,7 @@ impl Image {
     /// Returns the core of broker `node` that hosts the broker's replica of `partition`.
     #[must_use]
     pub fn core_on(&self, node: NodeId, partition: &PartitionState) -> CoreId {
-        let core = self.locate_replica(node, partition).map_or(partition.core, |(_, core)| core);
+        let core = self.locate_replica(node, partition).map_or(partition.core_number(node), |(_, core)| core);
         CoreId(core.0 % self.session(node).map_or(1, |session| session.cores))
     }
 
@@ -91,6 +91,6 @@ impl Image {
 
     fn locate_replica(&self, node: NodeId, partition: &PartitionState) -> Option<(usize, CoreId)> {
         let directories = self.directories(node).iter().map(|directory| (directory.id, directory.cores));
-        locate(directories, partition.directory_on(node, &[]), partition.core)
+        locate(directories, partition.directory_on(node, &[]), partition.core_number(node))
     }
 }

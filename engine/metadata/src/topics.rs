@@ -58,6 +58,8 @@ pub struct BrokerPartitionCounts {
     /// The number of the broker's replicas for each partition core number. A core number may exceed the broker's core
     /// count.
     pub replicas: BTreeMap<CoreId, usize>,
+    /// The number of the broker's replicas for each log directory, preferred leader and core number.
+    pub by_leader: BTreeMap<(Uuid, NodeId, CoreId), usize>,
     /// The number of the broker's replicas in each log directory other than the metadata directory.
     pub directories: BTreeMap<Uuid, usize>,
     /// The number of the broker's replicas whose actual log directory is not yet committed to the metadata.
@@ -188,14 +190,19 @@ impl Topics {
                 if place == 0 {
                     add(&mut share.prefers);
                 }
-                add(share.replicas.entry(partition.core).or_default());
-                if share.replicas[&partition.core] == 0 {
-                    share.replicas.remove(&partition.core);
+                let (directory, core) = (partition.directory_on(node, &[]), partition.core_number(node));
+                add(share.replicas.entry(core).or_default());
+                if share.replicas[&core] == 0 {
+                    share.replicas.remove(&core);
+                }
+                let group = (directory, partition.replicas[0], core);
+                add(share.by_leader.entry(group).or_default());
+                if share.by_leader[&group] == 0 {
+                    share.by_leader.remove(&group);
                 }
                 if partition.has_uncommitted_directory(node) {
                     add(&mut share.uncommitted_directories);
                 }
-                let directory = partition.directory_on(node, &[]);
                 if directory != METADATA_DIRECTORY {
                     add(share.directories.entry(directory).or_default());
                     share.directories.retain(|_, count| *count > 0);
@@ -230,6 +237,7 @@ mod tests {
             last_known_elr: Vec::new(),
             absent: Vec::new(),
             directories: Vec::new(),
+            cores: Vec::new(),
         }
     }
 
@@ -254,6 +262,8 @@ mod tests {
                     shares.entry(partition.replicas[0]).or_default().prefers += 1;
                     for node in &partition.replicas {
                         *shares.entry(*node).or_default().replicas.entry(partition.core).or_default() += 1;
+                        let group = (METADATA_DIRECTORY, partition.replicas[0], partition.core);
+                        *shares.entry(*node).or_default().by_leader.entry(group).or_default() += 1;
                     }
                 }
                 prop_assert!(topics.shares().iter().map(|(node, share)| (node, &**share)).eq(&shares));

@@ -489,8 +489,15 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, client: Clie
                     software: handler.software(&session),
                     ..client
                 };
-                handler
-                    .send(home, MigratingConnection { socket: Socket(line.number), client, received: frame });
+                handler.send(
+                    home,
+                    MigratingConnection {
+                        socket: Socket(line.number),
+                        client,
+                        received: frame,
+                        placement: None,
+                    },
+                );
                 return;
             }
             Err(reason) => {

@@ -87,11 +87,8 @@ impl<R: Runtime> Core<R> {
                                 key,
                                 entry.topic.partitions[key.index as usize].leader_epoch,
                             );
-                        } else if !self.shard.host().complete_move_out(key) {
-                            // The move was committed, but the task that proposed it never learned the outcome, so
-                            // perform the move now.
-                            let partition = &entry.topic.partitions[key.index as usize];
-                            self.mover.move_partition(key, self.node.core_of(partition));
+                        } else {
+                            self.mover.leave_core(key, &before.topic.partitions[key.index as usize]);
                         }
                     }
                     for key in self.context.own_partitions(entry) {

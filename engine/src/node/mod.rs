@@ -50,6 +50,7 @@
 //! | `process`, `clients`, `last_write` | broker-wide state; authentication and quotas; idle detection |
 //! | `set_aside_expiry` | counting set-aside records, and deleting those that are redundant |
 //! | `log_dirs`, `keep_replicas` | the log directories and their cores; keeping replicas where their files are |
+//! | `core_ownership` | keeping replicas on their cores until a move is ready |
 //! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
 //! | `mailbox`, `connection` | cross-core messages; response ordering and memory of client connections |
 //! | `sync`, `limits` | locks and queues; fixed limits |
@@ -83,6 +84,7 @@ mod context;
 mod controller;
 mod coordinators;
 mod core;
+mod core_ownership;
 mod dead_letters;
 mod directory_status;
 mod dispatch;
@@ -136,6 +138,7 @@ pub use connection::memory_share::{Contention, ContentionProbe};
 pub use connection::outbox::{Outbox, OutboxSocket, ResponseSlot};
 pub use connection::piece::RecordBytes;
 pub use connection::reply::Reply;
+pub use connection::slots::ConnectionSlot;
 pub use connection::timeouts::{
     ConnectionStatus, ConnectionTimeout, ConnectionWait, ConnectionWatchdog, TIMEOUT_CHECK_INTERVAL,
     TimeoutSettings, TransferProgress,

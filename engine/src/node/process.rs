@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use crate::node::clients::ClientSecurity;
 use crate::node::connection::slots::ConnectionSlots;
+use crate::node::core_ownership::CoreOwnership;
 use crate::node::directory_status::DirectoryStatus;
 use crate::node::log_dirs::LogDirs;
 use crate::node::share_sessions::ShareSessions;
@@ -68,6 +69,8 @@ pub struct Node {
     pub abandoned_moves: Vec<MoveIntent>,
     /// The ID of the latest move between log directories that this process has proposed, or 0.
     pub latest_move: AtomicU64,
+    /// The replicas that are moving, or whose core the metadata has yet to record. It changes at run time.
+    pub ownership: CoreOwnership,
     /// The replicas whose files were missing or too short at startup.
     pub incomplete_at_start: OnceLock<BTreeSet<PartitionKey>>,
     /// The open share sessions.
@@ -87,7 +90,7 @@ impl Node {
     }
 
     fn hosting_core(&self, partition: &Partition) -> Option<CoreId> {
-        self.log_dirs.core_in(self.directory_of(partition), partition.core)
+        self.log_dirs.core_in(self.directory_of(partition), partition.core_number(self.id))
     }
 
     /// The log directory of this broker's replica of a partition.

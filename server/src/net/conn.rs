@@ -189,7 +189,6 @@ impl Conn {
             "a moving connection must be open and idle"
         );
         self.phase.set(ConnectionPhase::Closed);
-        self.net.counters.moves.add(1);
         self.out.abandon();
         self.closed.notify();
     }

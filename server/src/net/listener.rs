@@ -18,8 +18,8 @@ use super::conn::Conn;
 use super::reader::{ConnectionEnd, serve};
 use super::socket::{AnySocket, BoundSocket, Listener, RingListener, RingSocket, Socket};
 use crate::runtime::{
-    AuthenticatedClient, Client, ClientIdentity, CloseReason, CoreRuntime, Moving, Service, begin_work,
-    connection_log, fair,
+    AuthenticatedClient, Client, ClientIdentity, CloseReason, ConnectionSlot, CoreRuntime, Moving, Service,
+    begin_work, connection_log, fair,
 };
 use crate::tls::ReloadableTls;
 
@@ -235,17 +235,17 @@ impl Net {
         };
         self.counters.accepts.add(1);
         let client = Client { peer, listener, migrated_at: None, identity: None, software: None };
-        self.begin(socket, client, encryption.cloned(), Vec::new(), service);
+        self.begin(socket, client, encryption.cloned(), Vec::new(), None, service);
     }
 
     /// Serves a connection that migrated from another core.
     pub fn adopt<S: Service<CoreRuntime>>(self: &Rc<Self>, moving: Moving, service: &S) {
-        let Moving { socket, client, received } = moving;
+        let Moving { socket, client, received, placement } = moving;
         if self.is_draining() {
             self.counters.closed[CloseReason::Stopping as usize].add(1);
             return self.admission.leave(client.peer.ip(), client.listener);
         }
-        self.begin(AnySocket::adopt(socket), client, None, received, service);
+        self.begin(AnySocket::adopt(socket), client, None, received, placement, service);
     }
 
     fn begin<S: Service<CoreRuntime>>(
@@ -254,6 +254,7 @@ impl Net {
         client: Client,
         encryption: Option<Rc<ListenerTls>>,
         received: Vec<u8>,
+        placement: Option<ConnectionSlot>,
         service: &S,
     ) {
         let conn = Conn::new(self, socket, client);
@@ -261,7 +262,7 @@ impl Net {
         let net = self.clone();
         let service = service.clone();
         spawn(async move {
-            let end = serve(conn.clone(), encryption, received, service).await;
+            let end = serve(conn.clone(), encryption, received, placement, service).await;
             net.conns.borrow_mut().remove(conn.key.get());
             if end == ConnectionEnd::Closed {
                 net.admission.leave(conn.client.peer.ip(), conn.client.listener);

@@ -10,8 +10,8 @@ use super::listener::ListenerTls;
 use super::receiver::Receiver;
 use super::socket::Socket;
 use crate::runtime::{
-    Client, CloseReason, CoreRuntime, FrameOutcome, Moving, OutboxSocket, RECEIVE_BYTES_MIN, Service,
-    begin_work, clock, connection_log, fair,
+    Client, CloseReason, ConnectionSlot, CoreRuntime, FrameOutcome, Moving, OutboxSocket, RECEIVE_BYTES_MIN,
+    Service, begin_work, clock, connection_log, fair,
 };
 
 /// The size of a frame's length prefix.
@@ -42,20 +42,30 @@ pub(super) enum ConnectionEnd {
 }
 
 /// Serves a connection until it closes or migrates. `received` holds the buffered requests that it brought from
-/// another core.
+/// another core, and `placement` is set if another core accepted it for this one.
 pub(super) async fn serve<S: Service<CoreRuntime>>(
     conn: Rc<Conn>,
     encryption: Option<Rc<ListenerTls>>,
     received: Vec<u8>,
+    placement: Option<ConnectionSlot>,
     service: S,
 ) -> ConnectionEnd {
-    let read = match Box::pin(greet(&conn, encryption.as_deref(), &service)).await {
-        Ok(client) => read_frames(&conn, client, received, &service).await,
+    let is_new = conn.client.migrated_at.is_none() && placement.is_none();
+    let read = match Box::pin(greet(&conn, is_new, encryption.as_deref(), &service)).await {
+        Ok(client) => {
+            drop(placement);
+            if is_new && let Some(placed) = place_elsewhere(&conn, &client, &service) {
+                Ok(Some(placed))
+            } else {
+                read_frames(&conn, client, received, &service).await
+            }
+        }
         Err(reason) => Err(reason),
     };
     let reason = match read {
         Ok(None) => CloseReason::Client,
         Ok(Some((home, moving))) => {
+            conn.net.counters.moves.add(moving.placement.is_none().into());
             conn.leave();
             service.send(home, moving);
             return ConnectionEnd::Moved;
@@ -72,15 +82,34 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(
     ConnectionEnd::Closed
 }
 
+/// Detaches a new connection if another core has fewer. The kernel picks the accepting core by a hash, which leaves
+/// about a third of the cores idle when there are as many connections as cores.
+fn place_elsewhere(
+    conn: &Conn,
+    client: &Client,
+    service: &impl Service<CoreRuntime>,
+) -> Option<(CoreId, Moving)> {
+    if conn.is_closed() || conn.net.is_draining() {
+        return None;
+    }
+    let slot = service.place(client.listener)?;
+    let socket = conn.socket.hand_over().ok()?;
+    Some((
+        slot.core(),
+        Moving { socket, client: client.clone(), received: Vec::new(), placement: Some(slot) },
+    ))
+}
+
 /// Applies the connection rate limit and completes the TLS handshake, if any. Returns the client's details, including
 /// the identity from its certificate.
 async fn greet(
     conn: &Conn,
+    is_new: bool,
     encryption: Option<&ListenerTls>,
     service: &impl Service<CoreRuntime>,
 ) -> Result<Client, CloseReason> {
     let client = conn.client.clone();
-    if client.migrated_at.is_none() {
+    if is_new {
         let Some(wait) = service.admit(client.peer, client.listener) else {
             connection_log::refused(
                 client.peer,
@@ -166,7 +195,10 @@ async fn read_frames<S: Service<CoreRuntime>>(
                     if received.len() <= CARRIED_BYTES_MAX
                         && let Ok(socket) = conn.socket.hand_over()
                     {
-                        return Ok(Some((home, Moving { socket, client, received: received.to_vec() })));
+                        return Ok(Some((
+                            home,
+                            Moving { socket, client, received: received.to_vec(), placement: None },
+                        )));
                     }
                     // The connection cannot migrate, because it has too much buffered data or no descriptor is
                     // free. Continue on this core as if it had just migrated here.

@@ -14,10 +14,11 @@ mod moving;
 
 pub use base::io::Pieces;
 pub use engine::node::{
-    AuthenticatedClient, Client, ClientSecurity, CloseReason, ConnectionStatus, ConnectionTimeout,
-    ConnectionWait, ConnectionWatchdog, ContentionProbe, CopyBudget, Counters, DirectoryStatus, FrameOutcome,
-    Histograms, InboxSocket, LastWrite, LeaseBudget, OutboxSocket, RECEIVE_BYTES_MIN, ReadMemoryPressure,
-    Service, Stage, StageClocks, TIMEOUT_CHECK_INTERVAL, TimeoutSettings, TransferProgress,
+    AuthenticatedClient, Client, ClientSecurity, CloseReason, ConnectionSlot, ConnectionStatus,
+    ConnectionTimeout, ConnectionWait, ConnectionWatchdog, ContentionProbe, CopyBudget, Counters,
+    DirectoryStatus, FrameOutcome, Histograms, InboxSocket, LastWrite, LeaseBudget, OutboxSocket,
+    RECEIVE_BYTES_MIN, ReadMemoryPressure, Service, Stage, StageClocks, TIMEOUT_CHECK_INTERVAL,
+    TimeoutSettings, TransferProgress,
 };
 pub use executor::CoreRuntime;
 pub use metadata::security::ClientIdentity;

@@ -22,6 +22,21 @@ fn moves(broker: &Broker) -> u64 {
 }
 
 #[test]
+fn new_connections_are_spread_evenly_over_the_cores() {
+    let broker = Broker::start_on("0,1", &["admin.listen=127.0.0.1:0", "server.shards=6"]);
+    let mut clients = Vec::new();
+    for _ in 0..18 {
+        let mut client = broker.client();
+        fetch(&mut client, (0, -1), None);
+        clients.push(client);
+    }
+    assert_eq!(broker.counted("connections"), 18);
+    let page = broker.metrics();
+    let counts: Vec<_> = page.lines().filter(|line| line.starts_with("ringlog_connections{")).collect();
+    assert!(counts.len() == 6 && counts.iter().all(|line| line.ends_with(" 3")), "{counts:?}");
+}
+
+#[test]
 fn consumer_migrates_to_the_owning_core_and_opens_its_session_there() {
     let (broker, _) = start(&[]);
     // Whichever core accepts a connection, one of the partitions belongs to the other core.

@@ -7,6 +7,7 @@ use metadata::config::topic;
 use metadata::{ConfigResource, MetadataRecord, folded};
 use uuid::Uuid;
 
+use super::core_placer::assign_cores;
 use super::names::check_topic_name;
 use super::replica_placer::{ReplicaPlacer, TopicSpread};
 use super::tiering::{check_tiering, tiering_record};
@@ -90,7 +91,8 @@ pub fn create_topics(
             })
         })
         .collect();
-    let records = if validate_only { Vec::new() } else { batch.records };
+    let mut records = if validate_only { Vec::new() } else { batch.records };
+    assign_cores(cx, &mut records);
     Decision { records, replies }
 }
 

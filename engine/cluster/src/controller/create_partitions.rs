@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base::{NodeId, PartitionKey};
 use metadata::{MetadataRecord, PartitionState};
 
+use super::core_placer::assign_cores;
 use super::replica_placer::{ReplicaPlacer, TopicSpread};
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 
@@ -53,6 +54,7 @@ pub fn add_partitions(
     if validate_only {
         records.clear();
     }
+    assign_cores(cx, &mut records);
     Decision { records, replies }
 }
 

@@ -137,7 +137,7 @@ fn recreate(
     let node = report.node;
     let has_source = old.leader.is_some_and(|leader| can_take_over(image, old, report, leader));
     (has_source && image.is_directory_removed(node, old)).then(|| {
-        let mut state = relocated(old, node, placer.place(node, key.topic, old.core), 0);
+        let mut state = relocated(old, node, placer.place(node, key.topic, old.replicas[0]), 0);
         exclude(&mut state, node);
         MetadataRecord::PartitionChanged { key, state }
     })

@@ -1,11 +1,11 @@
 //! Chooses the log directory of each new replica on a broker that has several.
 //!
-//! A topic is spread evenly over the usable directories and their cores, so that one busy topic loads every disk. Ties
+//! A topic and its leaders are spread evenly over the usable directories, so that one busy topic loads every disk. Ties
 //! go to the directory with the fewest replicas, which gradually fills a newly added disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::{CoreId, NodeId, TopicId};
+use base::{NodeId, TopicId};
 use metadata::{BrokerDirectory, DirectoryHealth, Image, METADATA_DIRECTORY, MetadataRecord};
 use uuid::Uuid;
 
@@ -29,7 +29,7 @@ pub fn assign_directories(image: &Image, records: &mut [MetadataRecord]) {
         };
         let added: Vec<NodeId> = state.replicas.iter().copied().filter(is_added).collect();
         for node in added {
-            state.set_directory(node, placer.place(node, key.topic, state.core), 0);
+            state.set_directory(node, placer.place(node, key.topic, state.replicas[0]), 0);
         }
     }
 }
@@ -39,8 +39,8 @@ pub(super) struct DirectoryPlacer<'a> {
     image: &'a Image,
     /// The topics and brokers whose existing replicas are included in `by_topic`.
     counted: BTreeSet<(TopicId, NodeId)>,
-    /// For each topic, broker and directory, the number of the topic's replicas on each of the directory's cores.
-    by_topic: BTreeMap<(TopicId, NodeId, Uuid), Vec<usize>>,
+    /// For each topic, broker and directory, the number of the topic's replicas with each preferred leader.
+    by_topic: BTreeMap<(TopicId, NodeId, Uuid), BTreeMap<NodeId, usize>>,
     added: BTreeMap<(NodeId, Uuid), usize>,
 }
 
@@ -49,15 +49,15 @@ impl<'a> DirectoryPlacer<'a> {
         DirectoryPlacer { image, counted: BTreeSet::new(), by_topic: BTreeMap::new(), added: BTreeMap::new() }
     }
 
-    /// Chooses a log directory on broker `node` for a new replica of `topic`. `core` is the core number in the
-    /// partition's metadata.
-    pub(super) fn place(&mut self, node: NodeId, topic: TopicId, core: CoreId) -> Uuid {
+    /// Chooses a log directory on broker `node` for a new replica of `topic`. `leader` is the partition's
+    /// preferred leader.
+    pub(super) fn place(&mut self, node: NodeId, topic: TopicId, leader: NodeId) -> Uuid {
         let image = self.image;
         if self.counted.insert((topic, node)) {
             let partitions = image.topic_by_id(topic).into_iter().flat_map(|topic| &topic.partitions);
             for state in partitions.filter(|state| state.replicas.contains(&node)) {
                 if let Some(directory) = image.replica_directory(node, state) {
-                    self.count(node, topic, directory, state.core);
+                    self.count(node, topic, directory, state.replicas[0]);
                 }
             }
         }
@@ -68,8 +68,8 @@ impl<'a> DirectoryPlacer<'a> {
                 directory.is_metadata_only,
                 is_directory_cordoned(image, node, &directory.path),
                 directory.health,
-                of_topic.map_or(0, |cores| cores.iter().sum::<usize>()),
-                of_topic.map_or(0, |cores| cores[usize::from(core.0) % cores.len()]),
+                of_topic.map_or(0, |leaders| leaders.values().sum::<usize>()),
+                of_topic.and_then(|leaders| leaders.get(&leader)).copied().unwrap_or(0),
                 image.share(node).map_or(0, |share| share.in_directory(directory.id)) + added,
             )
         };
@@ -78,17 +78,12 @@ impl<'a> DirectoryPlacer<'a> {
             .iter()
             .filter(|dir| dir.cores > 0 && dir.health != DirectoryHealth::Offline);
         let Some(directory) = online.min_by_key(rank) else { return METADATA_DIRECTORY };
-        self.count(node, topic, directory, core);
+        self.count(node, topic, directory, leader);
         *self.added.entry((node, directory.id)).or_default() += 1;
         directory.id
     }
 
-    fn count(&mut self, node: NodeId, topic: TopicId, directory: &BrokerDirectory, core: CoreId) {
-        let cores = self
-            .by_topic
-            .entry((topic, node, directory.id))
-            .or_insert_with(|| vec![0; directory.cores.into()]);
-        let index = usize::from(core.0) % cores.len();
-        cores[index] += 1;
+    fn count(&mut self, node: NodeId, topic: TopicId, directory: &BrokerDirectory, leader: NodeId) {
+        *self.by_topic.entry((topic, node, directory.id)).or_default().entry(leader).or_default() += 1;
     }
 }

@@ -7,7 +7,8 @@
 //! | Files | Responsibility |
 //! |---|---|
 //! | `create`, `create_partitions`, `delete`, `names`, `configs` | topics and dynamic configuration |
-//! | `replica_placer`, `placement`, `move_to_core` | assignment of partitions to brokers and cores |
+//! | `replica_placer` | assignment of partitions to brokers |
+//! | `core_load`, `core_placer`, `core_rebalance`, `move_to_core` | assignment of replicas to cores |
 //! | `directory_placer`, `directories` | assignment of replicas to log directories, and directory failures |
 //! | `cordon` | log directories and brokers that get no new replicas |
 //! | `controller_defaults` | settings that brokers inherit from dedicated controllers |
@@ -35,6 +36,9 @@ mod bootstrap_users;
 mod configs;
 mod controller_defaults;
 mod cordon;
+mod core_load;
+mod core_placer;
+mod core_rebalance;
 mod create;
 mod create_partitions;
 mod data_loss;
@@ -51,7 +55,6 @@ mod maintenance;
 mod membership;
 mod move_to_core;
 mod names;
-mod placement;
 mod published;
 mod quarantine;
 mod reassign;
@@ -75,6 +78,7 @@ pub use bootstrap_users::BootstrapUsers;
 pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
 pub use controller_defaults::{controller_default_records, with_controller_defaults};
 pub use cordon::{LocalCordon, is_cordoned, is_directory_cordoned};
+pub use core_rebalance::{CoreRebalance, may_unbalance_cores};
 pub use create::{CreateTopic, CreatedTopic, create_topics};
 pub use create_partitions::{NewPartitions, add_partitions};
 pub use data_loss::{accept_loss_record, deletion_record, doubtful_leader_record, resign_record};
@@ -97,7 +101,7 @@ pub use membership::{
 };
 use metadata::config::{BrokerSettings, ConfigError};
 use metadata::{Image, MetadataRecord};
-pub use move_to_core::move_to_core;
+pub use move_to_core::{move_to_core, with_core_number};
 pub use names::{TOPIC_NAME_BYTES_MAX, check_topic_name};
 pub use quarantine::{decline_leadership, quarantine_records, withhold_leadership};
 pub use reassign::{ReassignPartition, complete_reassignments, raise_replication, reassign};
@@ -109,7 +113,8 @@ pub use unclean::{
 };
 pub use unregister::unregister;
 pub use version::{
-    METADATA_VERSION_MAX, has_share_groups, metadata_version, required_upgrade, upgrade_record,
+    METADATA_VERSION_MAX, has_replica_cores, has_share_groups, metadata_version, required_upgrade,
+    upgrade_record,
 };
 pub use voters::{VoterReadiness, next_voters};
 
@@ -139,6 +144,10 @@ pub struct ControllerContext<'a> {
 impl ControllerContext<'_> {
     fn node(&self) -> NodeId {
         self.settings.node_id
+    }
+
+    fn cores_of(&self, node: NodeId) -> u16 {
+        self.image.session(node).filter(|_| node != self.node()).map_or(self.cores, |session| session.cores)
     }
 
     /// The nodes that can host replicas, including fenced ones. This broker counts even before it has registered.

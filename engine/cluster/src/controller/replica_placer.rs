@@ -5,8 +5,6 @@
 //! - Each further replica goes to the rack with the fewest replicas of the partition. Within that constraint, each
 //!   leader cycles through the other brokers, so that all of them take over some of its partitions if it fails.
 //! - A fenced broker gets a replica only if there are too few live brokers. That replica starts outside the ISR.
-//! - All replicas use the same core number, modulo each broker's core count. The number chosen is the one on which
-//!   those brokers have the fewest replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,18 +27,12 @@ const FOLLOWER_SKEW_MAX: usize = 2;
 struct BrokerLoad {
     /// The number of partitions for which the broker is the preferred leader.
     preferred_leaders: usize,
-    /// The number of replicas on each of the broker's cores.
-    cores: Vec<usize>,
+    replicas: usize,
+    cores: usize,
     rack: Option<String>,
     is_fenced: bool,
     is_cordoned: bool,
     is_in_maintenance: bool,
-}
-
-impl BrokerLoad {
-    fn replicas(&self) -> usize {
-        self.cores.iter().sum()
-    }
 }
 
 /// How often each broker appears at each position in the replica lists of one topic.
@@ -78,10 +70,6 @@ pub(super) struct ReplicaPlacer {
 
 impl ReplicaPlacer {
     pub(super) fn new(cx: ControllerContext<'_>) -> ReplicaPlacer {
-        let cores_of = |node| match cx.image.session(node) {
-            Some(session) if node != cx.node() => session.cores,
-            _ => cx.cores,
-        };
         let load = |node| {
             let rack = cx.image.broker(node).and_then(|broker| broker.rack.clone());
             let is_cordoned = is_cordoned(cx.image, node);
@@ -89,7 +77,8 @@ impl ReplicaPlacer {
                 node,
                 BrokerLoad {
                     preferred_leaders: 0,
-                    cores: vec![0; cores_of(node).into()],
+                    replicas: 0,
+                    cores: cx.cores_of(node).into(),
                     rack,
                     is_fenced: cx.image.session(node).is_some_and(|session| session.is_fenced),
                     is_cordoned,
@@ -101,8 +90,7 @@ impl ReplicaPlacer {
         for (node, share) in cx.image.shares() {
             let Some(load) = brokers.get_mut(&node) else { continue };
             load.preferred_leaders = share.prefers;
-            let cores = load.cores.len();
-            share.replicas.iter().for_each(|(core, count)| load.cores[usize::from(core.0) % cores] += count);
+            load.replicas = share.replicas.values().sum();
         }
         ReplicaPlacer { brokers, replicas_max: cx.replicas_max(), added: 0 }
     }
@@ -132,9 +120,9 @@ impl ReplicaPlacer {
             let message = format!("request exceeds {PARTITIONS_PER_REQUEST_MAX} partitions; split it up");
             return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
         }
-        let cores: usize = live().map(|load| load.cores.len()).sum();
+        let cores: usize = live().map(|load| load.cores).sum();
         let capacity = cores * PARTITIONS_PER_CORE_MAX;
-        let total = live().map(BrokerLoad::replicas).sum::<usize>() + new * replicas.min(live().count());
+        let total = live().map(|load| load.replicas).sum::<usize>() + new * replicas.min(live().count());
         if total > capacity {
             let message =
                 format!("{total} replicas would exceed the cluster's limit of {capacity} for {cores} cores");
@@ -205,7 +193,7 @@ impl ReplicaPlacer {
         candidates.rotate_left(rotation);
         let nodes = candidates.into_iter().map(|(node, _)| node);
         let followers =
-            |node| self.brokers[&node].replicas().saturating_sub(self.brokers[&node].preferred_leaders);
+            |node| self.brokers[&node].replicas.saturating_sub(self.brokers[&node].preferred_leaders);
         let tolerated = nodes.clone().map(followers).min()? + FOLLOWER_SKEW_MAX;
         nodes.min_by_key(|&node| {
             (
@@ -216,27 +204,18 @@ impl ReplicaPlacer {
         })
     }
 
-    /// Places a new partition on the given brokers and chooses its core. The live brokers form the ISR, and the first
+    /// Places a new partition on the given brokers, without choosing cores. The live brokers form the ISR, and the first
     /// of them that is not in maintenance mode becomes the leader.
     pub(super) fn place_on(&mut self, replicas: Vec<NodeId>) -> PartitionState {
-        let replicas_on = |core: usize| -> usize {
-            let on = replicas.iter().filter_map(|node| self.brokers.get(node));
-            on.map(|load| load.cores[core % load.cores.len()]).sum()
-        };
-        let cores =
-            replicas.iter().filter_map(|node| self.brokers.get(node)).map(|load| load.cores.len()).max();
-        let core =
-            (0..cores.unwrap_or(1)).min_by_key(|&core| replicas_on(core)).expect("a broker has a core");
         for (slot, node) in replicas.iter().enumerate() {
             let Some(load) = self.brokers.get_mut(node) else { continue };
             load.preferred_leaders += usize::from(slot == 0);
-            let cores = load.cores.len();
-            load.cores[core % cores] += 1;
+            load.replicas += 1;
         }
         self.added += 1;
         let isr: Vec<NodeId> =
             replicas.iter().copied().filter(|node| !self.brokers[node].is_fenced).collect();
         let leader = isr.iter().copied().min_by_key(|node| self.brokers[node].is_in_maintenance);
-        PartitionState { isr, leader, ..PartitionState::new(replicas, CoreId(core as u16)) }
+        PartitionState { isr, leader, ..PartitionState::new(replicas, CoreId(0)) }
     }
 }

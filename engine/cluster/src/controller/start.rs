@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{CoreId, LeaderEpoch, PartitionKey, TopicId};
 use metadata::config::topic;
-use metadata::{Broker, MetadataRecord, Partition, PartitionState, Topic};
+use metadata::{Broker, METADATA_DIRECTORY, MetadataRecord, PartitionState, Topic};
 use uuid::Uuid;
 
 use super::ControllerContext;
-use super::placement::CorePlacement;
+use super::core_rebalance::CoreRebalance;
+use super::move_to_core::with_core_number;
 use super::version::upgrade_record;
 
 /// Describes a starting broker, before it serves clients.
@@ -27,7 +28,7 @@ pub struct BrokerStart {
 }
 
 /// The records that a broker appends at startup. As needed, they create the cluster, update the broker's registration,
-/// redistribute partitions after a change in the core count, and bump the leader epochs of relaxed topics after an
+/// redistribute the partitions of removed cores, and bump the leader epochs of relaxed topics after an
 /// unclean shutdown.
 ///
 /// Any prefix of the records is valid on its own, so a long list can be appended in batches. Each record takes about
@@ -44,21 +45,7 @@ pub fn start_records(cx: ControllerContext<'_>, start: &BrokerStart) -> Vec<Meta
         records.extend(upgrade_record(cx.image, registered.level()));
         records.push(registered);
     }
-    let mut placement = CorePlacement::new(cx.image, cx.cores);
-    // Move the partitions of removed cores first, because they may be enough to fill any empty cores.
-    let mut moved: BTreeMap<PartitionKey, CoreId> = BTreeMap::new();
-    for (key, _) in partitions(cx).filter(|(_, p)| p.core.0 >= cx.cores) {
-        moved.insert(key, placement.place());
-    }
-    if placement.is_unbalanced() {
-        let fair = placement.total().div_ceil(cx.cores.into());
-        for (key, old) in partitions(cx).filter(|(_, p)| p.core.0 < cx.cores) {
-            if placement.count(old.core) > fair {
-                placement.remove(old.core);
-                moved.insert(key, placement.place());
-            }
-        }
-    }
+    let moved = place_orphans(cx);
     for topic in cx.image.topics() {
         let raise = start.unclean && (start.unflushed.contains(&topic.id) || is_relaxed(cx, topic));
         for (key, old) in topic.keyed() {
@@ -68,16 +55,31 @@ pub fn start_records(cx: ControllerContext<'_>, start: &BrokerStart) -> Vec<Meta
             }
             let leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(raise.into()));
             let partition_epoch = old.partition_epoch.saturating_add(1);
-            let core = core.unwrap_or(old.core);
-            let state = PartitionState { leader_epoch, partition_epoch, core, ..old.clone() };
+            let placed = core.map_or_else(|| old.clone(), |core| with_core_number(cx.image, old, node, core));
+            let state = PartitionState { leader_epoch, partition_epoch, ..placed };
             records.push(MetadataRecord::PartitionChanged { key, state });
         }
     }
     records
 }
 
-fn partitions(cx: ControllerContext<'_>) -> impl Iterator<Item = (PartitionKey, &Partition)> {
-    cx.image.topics().flat_map(|t| t.keyed())
+/// Chooses cores for the partitions of removed cores. All other moves wait until the broker is running, because a move
+/// at startup must first copy the partition's backlog. With several log directories, the core numbers just wrap around.
+fn place_orphans(cx: ControllerContext<'_>) -> BTreeMap<PartitionKey, CoreId> {
+    let (node, mut moved) = (cx.node(), BTreeMap::new());
+    if !cx.image.directories(node).is_empty() {
+        return moved;
+    }
+    let is_orphan = |state: &PartitionState| state.core_number(node).0 >= cx.cores;
+    let mut plan = CoreRebalance::new(cx.image, node, METADATA_DIRECTORY, cx.cores);
+    for topic in cx.image.topics() {
+        plan.add_topic(topic, is_orphan);
+        let orphans = topic.keyed().filter(|(_, state)| is_orphan(state));
+        moved.extend(orphans.map(|(key, state)| (key, CoreId(state.core_number(node).0 % cx.cores))));
+    }
+    while plan.step() {}
+    moved.extend(plan.into_moves().flatten());
+    moved
 }
 
 /// Returns whether a topic acknowledges records before they are flushed. A topic whose settings no longer parse

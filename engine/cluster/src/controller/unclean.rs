@@ -177,7 +177,7 @@ fn restart_empty(
     let leader = *old.replicas.first().filter(|_| is_gone)?;
     let mut state = next_state(old, vec![leader], Some(leader));
     assert!(old.leader != Some(leader), "{key}: an empty log must start a new leader epoch");
-    state.set_directory(leader, placer.place(leader, key.topic, old.core), 0);
+    state.set_directory(leader, placer.place(leader, key.topic, old.replicas[0]), 0);
     state.mark_unclean();
     let loss = UncleanElectionResult {
         key,

@@ -26,6 +26,12 @@ pub fn has_share_groups(image: &Image) -> bool {
     metadata_version(image) >= SHARE_GROUPS_LEVEL.into() || image.brokers().len() <= 1
 }
 
+/// Whether the replicas of a partition can have different core numbers.
+#[must_use]
+pub fn has_replica_cores(image: &Image) -> bool {
+    metadata_version(image) >= REPLICA_CORES_LEVEL.into()
+}
+
 pub(super) fn has_elr(image: &Image) -> bool {
     metadata_version(image) >= ELR_LEVEL.into()
 }

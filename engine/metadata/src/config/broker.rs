@@ -79,6 +79,8 @@ pub struct BrokerSettings {
     pub delete_topics: bool,
     /// `auto.leader.rebalance.enable`.
     pub rebalances_leaders: bool,
+    /// `server.rebalance_cores`.
+    pub rebalances_cores: bool,
     /// `controller.quorum.auto.join.enable`.
     pub joins_quorum: bool,
     /// `socket.request.max.bytes`.
@@ -505,6 +507,7 @@ impl BrokerSettings {
             auto_create_topics: bool("auto.create.topics.enable"),
             delete_topics: bool("delete.topic.enable"),
             rebalances_leaders: bool("auto.leader.rebalance.enable"),
+            rebalances_cores: bool("server.rebalance_cores"),
             joins_quorum: bool("controller.quorum.auto.join.enable"),
             socket_request_bytes_max: int("socket.request.max.bytes"),
             fetch_bytes_max: int("fetch.max.bytes"),

@@ -286,6 +286,14 @@ pub(super) const DEFS: &[Def] = &[
     )
     .fixed(),
     Def::new(
+        "server.rebalance_cores",
+        Kind::Bool,
+        Some("true"),
+        "Whether the broker moves replicas between its cores to keep them evenly loaded, for example \
+         after a reassignment or a change in the number of CPUs.",
+    )
+    .fixed(),
+    Def::new(
         "server.shards",
         Kind::Long(0, 1024),
         Some("0"),

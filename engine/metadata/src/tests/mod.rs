@@ -35,6 +35,7 @@ fn state(partition_epoch: i32) -> PartitionState {
         last_known_elr: Vec::new(),
         absent: Vec::new(),
         directories: Vec::new(),
+        cores: Vec::new(),
     }
 }
 

@@ -160,6 +160,8 @@ story! {
     rollbacks,
     /// Replicas that moved to another log directory.
     directory_moves,
+    /// Replicas that moved to another core of a running cluster member.
+    core_moves,
     /// Disks that were filled up.
     disks_filled,
     /// Shards that deferred a segment write between their start and stop.
@@ -261,7 +263,7 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// The events that occur only in `--cluster` runs.
-const BY_CLUSTER: [&str; 29] = [
+const BY_CLUSTER: [&str; 30] = [
     "failovers",
     "joined",
     "isolated",
@@ -271,6 +273,7 @@ const BY_CLUSTER: [&str; 29] = [
     "markers_removed",
     "rollbacks",
     "directory_moves",
+    "core_moves",
     "disks_filled",
     "share_acks",
     "redeliveries",

@@ -55,8 +55,8 @@ pub(crate) struct Cluster {
     founders: usize,
     /// Settings applied to every broker.
     settings: Vec<(&'static str, &'static str)>,
-    /// The core count of each machine.
-    cores: Vec<u16>,
+    /// The core count of each machine from its next start on.
+    pub(crate) cores: Vec<u16>,
     /// The disks that each machine uses from its next start on.
     pub(crate) log_dirs: Vec<Vec<usize>>,
     /// The bucket that each machine uses from its next start on.

@@ -7,6 +7,7 @@ mod cluster;
 mod cluster_acls;
 mod compaction;
 mod controller_defaults;
+mod core_balance;
 mod corruption;
 mod dead_letters;
 mod directory_failures;

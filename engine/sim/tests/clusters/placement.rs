@@ -46,7 +46,7 @@ fn cordon(cluster: &Cluster, machine: usize, paths: &str) -> ErrorCode {
     decode::<alter::Response<'_>>(1, &body).responses[0].error_code
 }
 
-fn move_to(cluster: &Cluster, name: &str, brokers: &[i32]) -> ErrorCode {
+pub(crate) fn move_to(cluster: &Cluster, name: &str, brokers: &[i32]) -> ErrorCode {
     let partitions = vec![reassign::Partition { partition_index: 0, replicas: Some(brokers.to_vec()) }];
     let request =
         reassign::Request { topics: vec![reassign::Topic { name, partitions }], ..Default::default() };

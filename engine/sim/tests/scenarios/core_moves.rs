@@ -338,7 +338,7 @@ fn partition_stays_available_if_its_move_cannot_be_committed() {
 
 /// The quorum can commit a move without the proposing broker receiving the response.
 #[test]
-fn partition_moves_if_the_metadata_assigns_a_new_core_before_the_move_starts() {
+fn metadata_that_assigns_a_new_core_without_a_move_is_corrected() {
     let world = World::new(5);
     let node = world.run_until(start(world.clone(), CORES));
     world.run(|w| async move {
@@ -358,7 +358,9 @@ fn partition_moves_if_the_metadata_assigns_a_new_core_before_the_move_starts() {
             assert_eq!(send(&mut client, "orders", 0, "text").await, (ErrorCode::None, offset));
         }
         assert_eq!(read_all(&mut client, "orders").await, (5, 5));
-        assert_eq!(node.cores[usize::from(before.0)].shard.stats().partitions, 0);
+        let hosted = |core: CoreId| node.cores[usize::from(core.0)].shard.stats().partitions;
+        assert_eq!((place(&node, "orders").1, hosted(before), hosted(other(before))), (before, 1, 0));
+        assert_eq!(node.cores[0].node.ownership.uncommitted(), []);
     });
 }
 

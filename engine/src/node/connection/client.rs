@@ -13,6 +13,7 @@ use metadata::security::ClientIdentity;
 use super::outbox::Outbox;
 use super::piece::RecordBytes;
 use super::reply::Reply;
+use super::slots::ConnectionSlot;
 use crate::node::measure::counters::CloseReason;
 use crate::telemetry::ClientSoftware;
 
@@ -49,6 +50,8 @@ pub struct MigratingConnection<R: Runtime> {
     pub client: Client,
     /// Bytes received but not yet processed: one complete frame and anything after it.
     pub received: Vec<u8>,
+    /// The result of [`Service::place`], if this is a new connection on the way to its first core.
+    pub placement: Option<ConnectionSlot>,
 }
 
 /// The result of passing a request frame to [`Service::handle`].
@@ -105,6 +108,10 @@ pub trait Service<R: Runtime>: Clone + 'static {
         frame: &[u8],
         out: &Rc<Outbox<RecordBytes<R>>>,
     ) -> Result<FrameOutcome, CloseReason>;
+
+    /// Chooses the core for a new connection, or returns `None` to keep it here. Hold the slot until the connection is
+    /// open on that core, so that a burst of connections does not all go to the same one.
+    fn place(&self, listener: usize) -> Option<ConnectionSlot>;
 
     /// Migrates a connection to core `to`.
     fn send(&self, to: CoreId, connection: MigratingConnection<R>);

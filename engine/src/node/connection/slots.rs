@@ -1,4 +1,4 @@
-//! Counts the connections on each core, so that connection migration does not overload one core.
+//! Counts the connections on each core, to spread new connections and to keep migrations from overloading a core.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -31,6 +31,13 @@ impl ConnectionSlots {
     pub fn take(&self, core: CoreId) -> ConnectionSlot {
         self.counter(core).fetch_add(1, Ordering::Relaxed);
         ConnectionSlot { slots: self.clone(), core }
+    }
+
+    /// Registers a connection on the core that has the fewest. Ties go to `preferred`, and then to the cores after it.
+    #[must_use]
+    pub fn take_least_loaded(&self, preferred: CoreId) -> ConnectionSlot {
+        let cores = (preferred.0..self.0.len() as u16).chain(0..preferred.0).map(CoreId);
+        self.take(cores.min_by_key(|&core| self.count(core)).unwrap_or(preferred))
     }
 
     /// The number of connections on `core`.
@@ -67,6 +74,16 @@ impl Drop for ConnectionSlot {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn new_connections_fill_the_least_loaded_cores() {
+        let slots = ConnectionSlots::new(15);
+        let mut open: Vec<_> = (0..45).map(|_| slots.take_least_loaded(CoreId(4))).collect();
+        assert_eq!(open[0].core(), CoreId(4));
+        assert!((0..15).all(|core| slots.count(CoreId(core)) == 3));
+        let closed = open.remove(13).core();
+        assert_eq!(slots.take_least_loaded(CoreId(4)).core(), closed);
+    }
 
     #[test]
     fn migration_tolerates_a_small_imbalance() {

@@ -142,6 +142,7 @@ impl<R: Runtime> DirectoryMover<R> {
 
     /// Makes one attempt to move a replica to `directory`. Also succeeds if there is nothing to move.
     async fn attempt(&self, key: PartitionKey, directory: Uuid) -> Result<(), MoveError> {
+        let _claim = self.context.node.ownership.claim(key).ok_or(MoveError::Interrupted)?;
         let Some(source) = self.source_core(key, directory) else { return Ok(()) };
         let log_dirs = &self.context.node.log_dirs;
         let target = self
@@ -149,7 +150,7 @@ impl<R: Runtime> DirectoryMover<R> {
             .catalog()
             .image()
             .partition(key)
-            .and_then(|state| log_dirs.core_in(directory, state.core));
+            .and_then(|state| log_dirs.core_in(directory, state.core_number(self.context.node.id)));
         let target = target.ok_or(FileCopyError::DestinationOffline)?;
         let route = MoveRoute { key, source, target, directory };
         self.reserve(route).await?;
@@ -250,7 +251,8 @@ impl<R: Runtime> DirectoryMover<R> {
             // Abort the move if the leader epoch has changed, because an election may have invalidated the high
             // watermark that was handed to the destination core.
             let is_unchanged = image.partition(key).is_some_and(|state| {
-                state.leader_epoch == epoch && node.log_dirs.core_in(directory, state.core) == Some(target)
+                state.leader_epoch == epoch
+                    && node.log_dirs.core_in(directory, state.core_number(node.id)) == Some(target)
             });
             match move_to_directory(image, node.id, key, directory, intent) {
                 Ok(Some(_)) if !is_unchanged => (Vec::new(), Err(MoveError::Interrupted)),

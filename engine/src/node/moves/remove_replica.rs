@@ -3,7 +3,7 @@
 //! | step | state after a crash that follows the step |
 //! |---|---|
 //! | 1. Drop the replica from memory, reject replication and fail waiters | unassigned; recovery sets it aside |
-//! | 2. Write both checkpoints without it, covering all its journal records | orphaned files |
+//! | 2. Write both checkpoints without it, on every core that has journaled it | orphaned files |
 //! | 3. Delete its files | any remaining files are deleted at the next start |
 //!
 //! If the replica is assigned here again in the meantime, it is recreated after step 3, and its leader retries until
@@ -17,8 +17,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::io::Runtime;
-use base::{Bug, PartitionKey, planted};
+use base::io::{DiskResult, Runtime};
+use base::{Bug, CoreId, PartitionKey, planted};
 use metadata::Partition;
 use metadata::config::TopicSettings;
 use storage::shard::WithdrawnReplica;
@@ -61,7 +61,8 @@ impl<R: Runtime> PartitionMover<R> {
         !self.reserved.borrow().contains(&key)
             && self.context.catalog().image().partition(key).is_some_and(|state| {
                 !self.is_in_this_directory(state)
-                    && log_dirs.core_in(log_dirs.of_core(id).id, state.core) == Some(id)
+                    && log_dirs.core_in(log_dirs.of_core(id).id, state.core_number(self.context.node.id))
+                        == Some(id)
             })
     }
 
@@ -72,7 +73,7 @@ impl<R: Runtime> PartitionMover<R> {
             if pending.is_empty() {
                 break;
             }
-            let removed = self.shard.host().remove_withdrawn(&pending).await;
+            let removed = self.delete_withdrawn(&pending).await;
             if removed != Ok(true) {
                 if let Err(error) = removed
                     && !std::mem::replace(&mut has_warned, true)
@@ -97,6 +98,26 @@ impl<R: Runtime> PartitionMover<R> {
             }
         }
         self.is_removing.set(false);
+    }
+
+    /// Steps 2 and 3 in the module documentation. Returns false if they must be retried.
+    async fn delete_withdrawn(self: &Rc<Self>, replicas: &[WithdrawnReplica]) -> DiskResult<bool> {
+        let keys: Vec<_> = replicas.iter().map(|replica| replica.key).collect();
+        // A running move may still journal the replica on another core.
+        if keys.iter().any(|key| self.leaving.borrow().contains(key)) {
+            return Ok(false);
+        }
+        let (node, id) = (&self.context.node, self.context.id);
+        let is_sibling =
+            |core: &CoreId| *core != id && node.log_dirs.of_core(*core).id == node.log_dirs.of_core(id).id;
+        for core in (0..node.cores).map(CoreId).filter(is_sibling) {
+            let keys = keys.clone();
+            let erase = move |mover: Rc<Self>| async move { mover.shard.host().erase_moved(&keys).await };
+            if !self.context.call(self, core, erase).await? {
+                return Ok(false);
+            }
+        }
+        self.shard.host().remove_withdrawn(replicas).await
     }
 
     /// Removes the files of reassigned replicas that the previous run left on disk.

@@ -11,23 +11,32 @@
 //!
 //! The partition is not modified until after step 4. Two cores therefore never write the same files, and no reader sees
 //! a log end that another core has already passed. If one of steps 1 to 3 fails, the old core resumes under a
-//! generation above that of step 2, so that recovery ignores the stale state in the new core's journal.
+//! generation above that of step 2, so that recovery ignores the stale state in the new core's journal. If step 3
+//! is committed after that, `core_ownership` reverts it.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::time::Duration;
 
 use base::io::Runtime;
 use base::{CoreId, PartitionKey};
 use cluster::controller::{ControllerContext, move_to_core};
-use metadata::MetadataRecord;
+use metadata::{MetadataRecord, Partition};
 use storage::shard::{PartitionHandover, QuiescedPartition};
 
 use super::state::PartitionMover;
 use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC, hosted};
+use crate::node::core_ownership::MoveClaim;
 use crate::node::mailbox::message::{CoreMessage, core_task};
+use crate::node::quorum::change_log::ChangeCause;
 
-/// The pause before retrying a failed move that the metadata has already committed.
-const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// A validated move to core `to`, which has the core number `number` in the replica's log directory.
+#[derive(Clone, Copy)]
+struct CoreMove {
+    key: PartitionKey,
+    to: CoreId,
+    number: CoreId,
+    partition_epoch: i32,
+}
 
 impl<R: Runtime> PartitionMover<R> {
     /// Queues the move of a local partition to another core, replacing any earlier request for it. If the move fails,
@@ -54,7 +63,7 @@ impl<R: Runtime> PartitionMover<R> {
         while !self.context.is_stopping() {
             let next = self.pending_moves().first().copied();
             let Some((key, to)) = next else {
-                self.checkpoint_moves().await;
+                self.checkpoint_moves(&[self.context.id]).await;
                 if self.pending.borrow().is_empty() {
                     break;
                 }
@@ -66,48 +75,26 @@ impl<R: Runtime> PartitionMover<R> {
                 .image()
                 .partition(key)
                 .map(|partition| self.context.node.core_of(partition));
-            let is_local = self.shard.bounds(key).is_ok();
-            let topic = self.context.catalog().topic_by_id(key.topic).map(|entry| entry.topic.name.clone());
             match owner {
-                Some(_) if is_local && to != self.context.id => {
-                    match self.transfer_partition(key, to).await {
-                        Ok(()) => {
-                            self.unconfirmed_targets.borrow_mut().insert(to);
-                            self.context.counters.partitions_moved.add(1);
-                            tracing::info!(
-                                topic,
-                                partition = %key,
-                                from = self.context.id.0,
-                                to = to.0,
-                                "moved a partition to another core"
-                            );
-                        }
-                        Err(error) => {
-                            tracing::warn!(
-                                topic,
-                                partition = %key,
-                                core = self.context.id.0,
-                                %error,
-                                "failed to move a partition to another core"
-                            );
-                        }
+                Some(owner) if owner == self.context.id && to != owner => {
+                    if let Err(error) = self.transfer_partition(key, to, || self.is_pending(key, to)).await {
+                        tracing::warn!(
+                            topic = self.context.topic_name(key),
+                            partition = %key,
+                            core = self.context.id.0,
+                            %error,
+                            "failed to move a partition to another core"
+                        );
                     }
                 }
                 // The partition moved before this request arrived, so forward the request to its owner.
-                Some(owner) if !is_local && owner != self.context.id => {
+                Some(owner) if owner != self.context.id => {
                     let forward = move |mover: &Rc<Self>| mover.move_partition(key, to);
                     self.context.mailbox.send(owner, CoreMessage::Run(core_task(forward)));
                 }
                 _ => {}
             }
-            let is_assigned = |state| to != self.context.id && self.context.node.core_of(state) == to;
-            if self.shard.bounds(key).is_ok()
-                && self.context.catalog().image().partition(key).is_some_and(is_assigned)
-            {
-                // The metadata already assigns the partition to the new core, although the move failed. Retry,
-                // because the partition is unavailable until it has moved.
-                self.context.runtime.sleep(RETRY_BACKOFF).await;
-            } else if self.is_pending(key, to) {
+            if self.is_pending(key, to) {
                 self.cancel_move(key);
             }
         }
@@ -115,10 +102,67 @@ impl<R: Runtime> PartitionMover<R> {
     }
 
     /// Moves a partition to core `to` (steps 1 to 5 in the module documentation). On failure the partition resumes on
-    /// this core, and the error describes the cause.
-    async fn transfer_partition(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
-        // Validate first, so that a rejected move never blocks appends.
-        let is_assigned = decide(&self.context.catalog(), self.context.node.cores, key, to)?.is_none();
+    /// this core, and the error describes the cause. The move is cancelled if `is_wanted` returns false before step 3.
+    pub(super) async fn transfer_partition(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        to: CoreId,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<(), String> {
+        let claim = self.context.node.ownership.claim(key).ok_or("another move of the replica is running")?;
+        let planned = self.validate_move(key, to).await?;
+        self.leaving.borrow_mut().insert(key);
+        let result = self.hand_over(&claim, planned, is_wanted).await;
+        self.leaving.borrow_mut().remove(&key);
+        result?;
+        self.unconfirmed.borrow_mut().insert(key, to);
+        self.completed.set(self.completed.get() + 1);
+        self.context.counters.partitions_moved.add(1);
+        tracing::info!(
+            topic = self.context.topic_name(key),
+            partition = %key,
+            from = self.context.id.0,
+            to = to.0,
+            "moved a partition to another core"
+        );
+        Ok(())
+    }
+
+    /// Rejects a move that cannot succeed, before it blocks any appends.
+    async fn validate_move(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<CoreMove, String> {
+        let node = &self.context.node;
+        if node.has_peers(self.context.catalog().image()) {
+            let probe = self.metadata.change_metadata_confirmed(ChangeCause::Requested, |_| (Vec::new(), ()));
+            probe.await.map_err(|error| error.to_string())?;
+        }
+        let catalog = self.context.catalog();
+        let is_local = |state: &&Partition| node.has_replica(state) && node.core_of(state) == self.context.id;
+        let old = catalog.image().partition(key).filter(is_local).ok_or("the replica has left this core")?;
+        let Some(MetadataRecord::PartitionChanged { state, .. }) = decide(&catalog, node.cores, key, to)?
+        else {
+            return Err("the replica is already on that core".to_owned());
+        };
+        if node.core_of(&state) != to {
+            return Err("the broker has not registered its log directories yet".to_owned());
+        }
+        // In every log directory, the core number selects the core that deletes earlier copies of the replica.
+        for core in
+            node.log_dirs.iter().filter_map(|dir| node.log_dirs.core_in(dir.id, old.core_number(node.id)))
+        {
+            if self.context.call(self, core, move |mover| async move { mover.is_being_removed(key) }).await {
+                return Err("an earlier copy of the replica is still being removed".to_owned());
+            }
+        }
+        Ok(CoreMove { key, to, number: state.core_number(node.id), partition_epoch: old.partition_epoch })
+    }
+
+    async fn hand_over(
+        self: &Rc<Self>,
+        claim: &MoveClaim<'_>,
+        planned: CoreMove,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<(), String> {
+        let CoreMove { key, to, .. } = planned;
         let (source, state) =
             self.shard.host().begin_move_out(key).await.map_err(|error| error.to_string())?;
         let target = self
@@ -126,33 +170,38 @@ impl<R: Runtime> PartitionMover<R> {
             .call(self, to, move |mover| async move { mover.adopt_partition(key, state).await })
             .await;
         let assigned = match &target {
-            Ok(_) => self.commit_core_assignment(key, to).await,
+            Ok(_) if is_wanted() => self.commit_core_assignment(claim, planned).await,
+            Ok(_) => Err("the move was cancelled".to_owned()),
             Err(error) => Err(error.clone()),
         };
-        match (assigned, target) {
-            (Ok(()), Ok(target)) => {
-                // If the metadata already named the new core, no change was applied, so drop the partition here. In
-                // all other cases, applying the metadata change has dropped it.
-                if is_assigned {
-                    let has_left = self.shard.host().complete_move_out(key);
-                    assert!(has_left, "{key} must be quiesced during its move");
+        let has_moved = assigned.is_ok();
+        if let Ok(target) = target {
+            let finish = move |mover: Rc<Self>| async move {
+                if has_moved {
+                    mover.shard.host().release(target)
+                } else {
+                    mover.shard.host().abort_move_in(target)
                 }
-                self.context
-                    .call(self, to, move |mover| async move { mover.shard.host().release(target) })
-                    .await;
-                self.shard.host().release(source);
-                Ok(())
-            }
-            (assigned, target) => {
-                if let Ok(target) = target {
-                    self.context
-                        .call(self, to, move |mover| async move { mover.shard.host().abort_move_in(target) })
-                        .await;
-                }
-                self.shard.host().abort_move_out(source).await;
-                assigned
-            }
+            };
+            self.context.call(self, to, finish).await;
         }
+        if has_moved {
+            self.shard.host().release(source);
+        } else {
+            self.shard.host().abort_move_out(source).await;
+        }
+        assigned
+    }
+
+    /// Drops a replica that the metadata has assigned to its new core (step 4 in the module documentation). `old` is
+    /// the partition's previous state.
+    pub(in crate::node) fn leave_core(&self, key: PartitionKey, old: &Partition) {
+        if old.replicas.len() > 1 {
+            // Fail the produce requests that still wait for followers. Dropping the partition would acknowledge them.
+            self.replicas.step_down(key, old.leader_epoch);
+        }
+        let has_left = self.shard.host().complete_move_out(key);
+        assert!(has_left, "{key} must be quiesced during its move");
     }
 
     pub(super) async fn adopt_partition(
@@ -167,41 +216,54 @@ impl<R: Runtime> PartitionMover<R> {
     }
 
     /// Assigns the partition to the new core in the metadata. On success, every core has applied the change.
-    async fn commit_core_assignment(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
-        if !self.is_pending(key, to) {
-            return Err("the move was cancelled".to_owned());
-        }
-        let cores = self.context.node.cores;
-        let change = self.metadata.change_metadata(move |catalog| match decide(catalog, cores, key, to) {
-            Ok(record) => (record.into_iter().collect(), Ok(())),
-            Err(refused) => (Vec::new(), Err(refused)),
+    async fn commit_core_assignment(&self, claim: &MoveClaim<'_>, planned: CoreMove) -> Result<(), String> {
+        const CHANGED: &str = "the partition changed during the move";
+        let (CoreMove { key, to, number, partition_epoch }, cores) = (planned, self.context.node.cores);
+        claim.allow_transfer(number, partition_epoch);
+        let change = self.metadata.change_metadata_confirmed(ChangeCause::Requested, move |catalog| {
+            // An election or reassignment may have invalidated the state that the new core received.
+            if catalog.image().partition(key).is_none_or(|state| state.partition_epoch != partition_epoch) {
+                return (Vec::new(), Err(CHANGED.to_owned()));
+            }
+            match decide(catalog, cores, key, to) {
+                Ok(record) => (record.into_iter().collect(), Ok(())),
+                Err(refused) => (Vec::new(), Err(refused)),
+            }
         });
-        change.await.map_err(|error| error.to_string())??;
-        // In a cluster, the change may be committed but not yet applied on this broker. Fail in that case; the move
-        // starts again when the change is applied.
-        let catalog = self.context.catalog();
-        let is_applied =
-            catalog.image().partition(key).is_some_and(|state| self.context.node.core_of(state) == to);
-        is_applied
-            .then_some(())
-            .ok_or_else(|| "the metadata change has not reached this broker yet".to_owned())
+        let outcome = change.await;
+        let Some(index) = claim.settle() else {
+            outcome.map_err(|error| error.to_string())??;
+            return Err(CHANGED.to_owned());
+        };
+        self.metadata.until_applied(index).await;
+        Ok(())
     }
 
-    /// Writes both checkpoints on every core that has received a partition since the last call (step 6 in the module
-    /// documentation). After a failure, the next move or restart completes this step.
-    async fn checkpoint_moves(self: &Rc<Self>) {
-        let targets = self.unconfirmed_targets.borrow().clone();
-        for core in targets {
-            let checkpointed = self
-                .context
-                .call(self, core, |mover| async move { mover.shard.checkpointer().checkpoint_both().await })
-                .await;
-            if checkpointed != Ok(true) {
+    /// Writes both checkpoints on every core that has received a partition from one of the `sources` (step 6 in the
+    /// module documentation). After a failure, the next move or restart completes this step.
+    pub(super) async fn checkpoint_moves(self: &Rc<Self>, sources: &[CoreId]) {
+        let mut moves = Vec::new();
+        for &source in sources {
+            let list = |mover: Rc<Self>| async move { mover.unconfirmed.borrow().clone() };
+            moves.push((source, self.context.call(self, source, list).await));
+        }
+        for core in moves.iter().flat_map(|(_, moved)| moved.values().copied()).collect::<BTreeSet<_>>() {
+            let checkpoint = |mover: Rc<Self>| async move {
+                !mover.context.is_stopping() && mover.shard.checkpointer().checkpoint_both().await == Ok(true)
+            };
+            if !self.context.call(self, core, checkpoint).await {
                 return;
             }
         }
-        self.unconfirmed_targets.borrow_mut().clear();
-        self.shard.host().stop_checkpointing_moved();
+        for (source, moved) in moves {
+            let confirm = move |mover: Rc<Self>| async move {
+                if *mover.unconfirmed.borrow() == moved && mover.leaving.borrow().is_empty() {
+                    mover.unconfirmed.borrow_mut().clear();
+                    mover.shard.host().stop_checkpointing_moved();
+                }
+            };
+            self.context.call(self, source, confirm).await;
+        }
     }
 }
 
@@ -215,5 +277,7 @@ fn decide(
     // Each core sends transaction markers over its own connections. Without a new coordinator epoch, a delayed marker
     // from the old core could end the producer's next transaction.
     let sends_markers = catalog.topic(TRANSACTIONS_TOPIC).is_some_and(|entry| entry.topic.id == key.topic);
-    move_to_core(context, key, to, sends_markers).map_err(|refused| refused.message)
+    // A new epoch also fences the uploads that the old core still has in flight.
+    let uploads = catalog.image().remote().generation(key.topic).is_some();
+    move_to_core(context, key, to, sends_markers || uploads).map_err(|refused| refused.message)
 }

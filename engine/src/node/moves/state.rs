@@ -22,8 +22,11 @@ pub struct PartitionMover<R: Runtime> {
     /// The target core of each queued or running move.
     pub(super) pending: RefCell<BTreeMap<PartitionKey, CoreId>>,
     pub(super) is_running: Cell<bool>,
-    /// Cores that received partitions and may not have recorded them in both checkpoints yet.
-    pub(super) unconfirmed_targets: RefCell<BTreeSet<CoreId>>,
+    pub(super) completed: Cell<u64>,
+    /// The partitions that this core is handing over to another core.
+    pub(super) leaving: RefCell<BTreeSet<PartitionKey>>,
+    /// The partitions that have left, each with its new core, whose checkpoints may not both include it yet.
+    pub(super) unconfirmed: RefCell<BTreeMap<PartitionKey, CoreId>>,
     /// Replicas that were reassigned and whose files still exist.
     pub(super) removals: RefCell<BTreeMap<PartitionKey, WithdrawnReplica>>,
     pub(super) is_removing: Cell<bool>,
@@ -45,7 +48,9 @@ impl<R: Runtime> PartitionMover<R> {
             replicas: replicas.clone(),
             pending: RefCell::default(),
             is_running: Cell::default(),
-            unconfirmed_targets: RefCell::default(),
+            completed: Cell::default(),
+            leaving: RefCell::default(),
+            unconfirmed: RefCell::default(),
             removals: RefCell::default(),
             is_removing: Cell::default(),
             reserved: RefCell::default(),
@@ -64,6 +69,12 @@ impl<R: Runtime> PartitionMover<R> {
                 "no task runs the pending removals"
             );
         }
+    }
+
+    /// The number of replicas that have moved from this core to another core of its log directory.
+    #[must_use]
+    pub fn completed_moves(&self) -> u64 {
+        self.completed.get()
     }
 
     /// Whether a move of the partition to core `to` is still pending.

@@ -77,6 +77,16 @@ impl<R: Runtime> QuorumClient<R> {
             .await
     }
 
+    /// Waits until every core has applied the metadata up to `index`.
+    pub(in crate::node) async fn until_applied(self: &Rc<Self>, index: u64) {
+        let wait = move |client: Rc<Self>| async move {
+            while client.quorum().applied_index.get() < index {
+                client.quorum().changed.wait().await;
+            }
+        };
+        self.context.call(self, CoreId(0), wait).await;
+    }
+
     /// Requests ISR changes as the partitions' leader, with the guarantee of [`Self::change_metadata_confirmed`].
     pub(in crate::node) async fn change_isrs(
         self: &Rc<Self>,

@@ -94,6 +94,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         if index <= self.applied_index.get() {
             return;
         }
+        let node = &self.context.node;
+        let image = node.ownership.next_image(node.id, self.context.catalog().image(), &image);
         self.publisher.publish(image.clone());
         // Apply the image on the other cores concurrently. Each core visits every changed partition, and a failover
         // changes thousands of partitions.

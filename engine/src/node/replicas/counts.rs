@@ -86,6 +86,7 @@ mod tests {
             last_known_elr: Vec::new(),
             absent: Vec::new(),
             directories: Vec::new(),
+            cores: Vec::new(),
         }
     }
 

@@ -52,6 +52,7 @@ use crate::node::connection::client::{
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
+use crate::node::connection::slots::ConnectionSlot;
 use crate::node::core::Core;
 use crate::node::limits::SMALL_REQUEST_BYTES_MAX;
 use crate::node::mailbox::message::{CoreMessage, core_task};
@@ -321,6 +322,13 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
             }
         }
         Err(reason)
+    }
+
+    fn place(&self, listener: usize) -> Option<ConnectionSlot> {
+        let (node, here) = (&self.core.node, self.core.id);
+        // On a core-direct listener, the client has chosen the core.
+        let is_shared = node.direct.as_ref().is_none_or(|direct| direct.listener != listener);
+        is_shared.then(|| node.slots.take_least_loaded(here)).filter(|slot| slot.core() != here)
     }
 
     fn send(&self, to: CoreId, connection: MigratingConnection<R>) {

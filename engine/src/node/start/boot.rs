@@ -112,6 +112,7 @@ pub(super) async fn boot<D: Disk>(
         clients: setup.clients.clone(),
         directory_status: setup.directory_status.clone(),
         latest_move: 0.into(),
+        ownership: Default::default(),
         telemetry: Arc::default(),
         incomplete_at_start: Default::default(),
         share_sessions: Default::default(),
@@ -271,7 +272,7 @@ async fn append_start_records<D: Disk>(
     let context = ControllerContext { image: &image, settings: &settings, cores: setup.cores };
     let (moves, records): (Vec<_>, Vec<_>) = start_records(context, &start).into_iter().partition(|record| {
         matches!(record, MetadataRecord::PartitionChanged { key, state }
-            if image.partition(*key).is_some_and(|old| old.core != state.core))
+            if image.partition(*key).is_some_and(|old| old.core_number(settings.node_id) != state.core_number(settings.node_id)))
     });
     append_all(voter, &records).await?;
     append_all(voter, &setup.log_dirs().cordon(&setup.settings).records(&image)).await?;

@@ -158,6 +158,14 @@ pub async fn start_cores<R: Runtime, N: Network>(
             core.runtime.spawn(core.directory_mover().clone().run());
         }
     }
+    for (core, tasks) in
+        cores.iter().zip(&mut tasks).filter(|(core, _)| core.id == CoreId(0) && !setup.read_only)
+    {
+        tasks.push(core.runtime.start(core.mover.clone().correct_core_numbers()));
+        if setup.settings.rebalances_cores && setup.cores > 1 {
+            core.runtime.spawn(core.mover.clone().rebalance_cores());
+        }
+    }
     cores.iter().for_each(|core| core.tiering.start());
     if let Some(core) = first.filter(|_| !users.is_empty()) {
         core.metadata.add_bootstrap_users(users.clone()).await?;

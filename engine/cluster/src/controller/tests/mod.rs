@@ -1,6 +1,7 @@
 //! Controller tests. Each decision's records are applied to the image that the decision was based on.
 
 mod alter;
+mod core_balance;
 mod directories;
 mod elections;
 mod grow;

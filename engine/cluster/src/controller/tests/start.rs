@@ -51,13 +51,14 @@ fn only_partitions_of_removed_cores_move() {
 }
 
 #[test]
-fn partitions_spread_over_cores_that_were_added() {
+fn partitions_spread_over_added_cores_after_the_start() {
     let mut cluster = Cluster::new(&[]);
     cluster.cores = 1;
     cluster.create_named("t", 9);
     started(&mut cluster, &a_start());
     cluster.cores = 4;
-    assert_eq!(started(&mut cluster, &a_start()), 6);
+    assert_eq!(started(&mut cluster, &a_start()), 0);
+    assert_eq!(cluster.rebalance_cores(NodeId(1), 4), 6);
     let mut counts = cluster.partitions_per_core();
     counts.sort_unstable();
     assert_eq!(counts, [2, 2, 2, 3]);

@@ -35,6 +35,7 @@ fn features_for(event: &str) -> Option<&'static [Feature]> {
         "transactions" | "compacted" | "keys_ended" | "markers_removed" => &[Transactions, Compaction],
         "rollbacks" => &[Rollback],
         "damages" => &[Corruption],
+        "core_moves" => &[Feature::CoreMoves],
         "directory_moves" => &[LogDirs],
         "disks_filled" => &[FullDisks],
         "deleted" => &[DeleteRecords],

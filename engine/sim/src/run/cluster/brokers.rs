@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{NodeId, PartitionKey, Signal};
+use engine::node::Core;
 use engine::telemetry::ClientTelemetry;
 use metadata::{Image, PartitionState};
 use sim_machine::disk::SimDisk;
@@ -120,7 +121,9 @@ impl Brokers {
     pub(super) fn count_journal(&self, broker: usize, crashes: bool) {
         for core in self.nodes.borrow()[broker].iter().flat_map(|node| &node.cores) {
             self.story.borrow_mut().count_journal(&core.shard.stats(), crashes);
-            self.story.borrow_mut().directory_moves += core.counters.partitions_moved.get();
+            self.story.borrow_mut().core_moves += core.mover.completed_moves();
+            self.story.borrow_mut().directory_moves +=
+                core.counters.partitions_moved.get() - core.mover.completed_moves();
             self.story.borrow_mut().producers_evicted += core.shard.stats().producers_evicted;
             if core.id.0 == 0 {
                 self.story.borrow_mut().groups_refused += core.node.group_budget.refusals();
@@ -144,6 +147,16 @@ impl Brokers {
     /// Returns a broker's metadata image, or `None` if it is not serving.
     pub(super) fn image(&self, broker: usize) -> Option<Image> {
         self.nodes.borrow()[broker].as_ref().map(|node| node.cores[0].catalog().image().clone())
+    }
+
+    /// Core 0 of a running broker.
+    pub(super) fn first_core(&self, broker: usize) -> Option<Rc<Core<SimRuntime>>> {
+        self.nodes.borrow()[broker].as_ref().map(|node| node.cores[0].clone())
+    }
+
+    /// Whether a broker has kept a replica on another core than the committed metadata names.
+    pub(super) fn has_uncommitted_cores(&self, broker: usize) -> bool {
+        self.nodes.borrow()[broker].iter().any(|node| !node.cores[0].node.ownership.uncommitted().is_empty())
     }
 
     /// A broker's metadata, if all its cores have the same version.

@@ -86,6 +86,8 @@ pub enum Feature {
     Tiering,
     /// Disks have no volatile write cache, or wrongly report whether they have one
     WriteThrough,
+    /// Replicas move to random cores, in addition to the moves with which every broker rebalances its cores
+    CoreMoves,
 }
 
 impl Feature {
@@ -145,6 +147,7 @@ impl FeatureOverrides {
                 // These features use their own random generators, so that they do not change the runs of seeds that
                 // leave them disabled.
                 Feature::LogDirs
+                | Feature::CoreMoves
                 | Feature::Telemetry
                 | Feature::IopsLimits
                 | Feature::WriteThrough

@@ -77,6 +77,8 @@ pub enum Act {
     Reassign { draw: u64 },
     /// A partition's replicas move to other log directories.
     MoveReplicas { draw: u64 },
+    /// Some replicas on every broker move to other cores.
+    MoveToCores { draw: u64 },
     /// A broker restarts with one more log directory.
     AddDisk { broker: usize, how: Shutdown },
     /// A disk other than the metadata disk fails until all faults end. With `restarts`, the broker also restarts
@@ -415,6 +417,7 @@ impl Plan {
             (Feature::Corruption, 5, tamper(Tampering::Corrupt { how: corruption, draw })),
             (Feature::Rollback, 3, Act::BackUp { broker: victim, stops: random.coin() }),
             (Feature::Rollback, 4, tamper(Tampering::RollBack)),
+            (Feature::CoreMoves, 12, Act::MoveToCores { draw }),
             (Feature::LogDirs, 12, Act::MoveReplicas { draw }),
             (Feature::LogDirs, 1, Act::AddDisk { broker, how }),
             (Feature::LogDirs, 3, Act::FailDisk { broker, restarts: outage }),

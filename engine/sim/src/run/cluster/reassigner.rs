@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use base::CoreId;
 use metadata::config::MAINTENANCE;
 use sim_machine::network::Net;
 use sim_machine::random::Random;
@@ -50,6 +51,30 @@ pub(super) async fn rotate_leader(
 ) -> CheckResult {
     for _ in 0..random.within(1..4) {
         elect_next(brokers, random.index(brokers.count), partition, random).await?;
+    }
+    Ok(())
+}
+
+/// Has each broker move its replica of `partition` to a random core, and one replica of any topic, which may be internal.
+pub(super) async fn move_to_cores(
+    brokers: &Brokers,
+    partition: &Partition,
+    random: &mut Random,
+) -> CheckResult {
+    const PAUSE_MS_MAX: u64 = 100;
+    for broker in 0..brokers.count {
+        brokers.world.sleep(Duration::from_millis(random.within(0..PAUSE_MS_MAX))).await;
+        let Some(core) = brokers.first_core(broker) else {
+            continue;
+        };
+        let keys: Vec<_> =
+            core.catalog().image().topics().flat_map(|topic| topic.keyed()).map(|(key, _)| key).collect();
+        let other = keys.get(random.index(keys.len().max(1))).copied();
+        for key in brokers.partition(partition).map(|(key, _)| key).into_iter().chain(other) {
+            let to = CoreId(random.index(core.node.cores.into()) as u16);
+            brokers.trace(|| format!("moving {key} to core {} on machine {broker}", to.0));
+            core.mover.move_partition(key, to);
+        }
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ use super::log_dirs::{check_directories_online, check_single_copy, images_agree,
 use super::machines::Machines;
 use super::plan::{Act, DiskReplacement, LastReplicaLoss, Plan, Shutdown, Tampering};
 use super::read_back::check_last_copies;
-use super::reassigner::{diverge, maintain_leader, reassign, rotate_leader};
+use super::reassigner::{diverge, maintain_leader, move_to_cores, reassign, rotate_leader};
 use super::slow_links::FAST;
 use super::workload::Workload;
 use crate::bucket::SimBucket;
@@ -327,6 +327,10 @@ impl Run<'_> {
                 workload.send_everywhere(2);
                 self.administer(draw, Workload::draw_partition, move_replicas);
             }
+            Act::MoveToCores { draw } => {
+                workload.send_everywhere(2);
+                self.administer(draw, Workload::draw_partition, move_to_cores);
+            }
             Act::AddDisk { broker, how } => self.machines.add_disk(broker, how),
             Act::FailDisk { broker, restarts } => self.machines.fail_disk(broker, restarts),
             Act::RotateLeader { draw } => self.administer(draw, Workload::draw_partition, rotate_leader),
@@ -472,6 +476,10 @@ impl Run<'_> {
         }
         for broker in 0..BROKERS {
             let Some(known) = self.brokers.image(broker) else { continue };
+            // Such an image is local. The one that follows the broker's correction is compared again.
+            if self.brokers.has_uncommitted_cores(broker) {
+                continue;
+            }
             let same = self.images.entry(known.position().index).or_insert_with(|| known.clone());
             if !images_agree([same, &known]) {
                 return Err(format!("broker {} knows other metadata than others did", id(broker).0));

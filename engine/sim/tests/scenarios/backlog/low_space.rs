@@ -77,6 +77,22 @@ fn shutdown_copies_the_deferred_records_of_every_shard() {
 }
 
 #[test]
+fn a_nearly_full_broker_with_a_backlog_starts_with_more_cores() {
+    let world = World::new(3);
+    world.run(async |w| {
+        let node = nearly_full(&w).await;
+        assert_eq!(create(&mut node.connect(0), "u", CORES.into()).await, ErrorCode::None);
+    });
+    world.crash();
+    world.run(async |w| {
+        let capacity = w.used() + 6 * FILE_BYTES;
+        w.faults(|f| f.capacity = Some(capacity));
+        let node = start(&w, 2 * CORES).await.unwrap();
+        assert_eq!(read_all(&mut node.connect(0), "t").await.0, BATCHES);
+    });
+}
+
+#[test]
 fn failed_change_of_the_core_count_keeps_the_previous_partition_placement() {
     let world = World::new(3);
     world.run(async |w| drop(nearly_full(&w).await));

@@ -26,6 +26,7 @@ pub(super) fn records() -> Vec<MetadataRecord> {
         last_known_elr: Vec::new(),
         absent: Vec::new(),
         directories: Vec::new(),
+        cores: Vec::new(),
     };
     let unclean_epoch = Some(LeaderEpoch(4));
     let moved =

@@ -1,6 +1,6 @@
 //! Decides when to migrate a consumer's connection to the core that owns its partitions.
 //!
-//! The kernel assigns a connection to an arbitrary core. Reading another core's partitions takes cross-core messages
+//! A new connection goes to the core with the fewest. Reading another core's partitions takes cross-core messages
 //! to borrow and return buffers. A consumer whose partitions are all on one core therefore migrates there, unless
 //! that core has too many connections. A consumer that reads from several cores would gain nothing and stays.
 //!

@@ -50,7 +50,7 @@ pub(crate) struct Partitions<D: Disk> {
     pub(super) by_key: FxHashMap<PartitionKey, u32>,
     /// Partitions that moved to another core. Their last state stays in this core's checkpoints until the new core's
     /// checkpoints include them.
-    pub(super) moved_away: BTreeMap<PartitionKey, Option<Box<PartitionState>>>,
+    pub(super) moved_away: BTreeMap<PartitionKey, MovedPartition>,
     pub(super) shared: SharedSettings,
     pub(super) changes: PartitionChanges,
     pub(super) producer_budget: ProducerBudget,
@@ -299,10 +299,20 @@ impl<D: Disk> Partitions<D> {
         self.moved_away.contains_key(&key)
     }
 
+    /// Whether the partition has moved to another core after its whole log was committed.
+    pub(in crate::shard) fn has_moved_committed(&self, key: PartitionKey) -> bool {
+        self.moved_away.get(&key).is_some_and(|moved| moved.is_committed)
+    }
+
     /// Records that a partition has moved to another core. If `last` is given, it is the partition's final state on
     /// this core, and this core's checkpoints continue to include that state.
-    pub(in crate::shard) fn note_moved(&mut self, key: PartitionKey, last: Option<Box<PartitionState>>) {
-        self.moved_away.insert(key, last);
+    pub(in crate::shard) fn note_moved(
+        &mut self,
+        key: PartitionKey,
+        last: Option<Box<PartitionState>>,
+        is_committed: bool,
+    ) {
+        self.moved_away.insert(key, MovedPartition { last, is_committed });
     }
 
     pub(in crate::shard) fn clear_moved(&mut self, key: PartitionKey) {
@@ -311,10 +321,17 @@ impl<D: Disk> Partitions<D> {
 
     /// The last states of moved partitions that checkpoints must still include.
     pub(in crate::shard) fn moved_states(&self) -> impl Iterator<Item = &PartitionState> {
-        self.moved_away.values().filter_map(Option::as_deref)
+        self.moved_away.values().filter_map(|moved| moved.last.as_deref())
     }
 
     pub(in crate::shard) fn drop_moved_states(&mut self) {
-        self.moved_away.values_mut().for_each(|last| *last = None);
+        self.moved_away.values_mut().for_each(|moved| moved.last = None);
     }
+}
+
+/// The remains of a partition on a core that it has left.
+pub(super) struct MovedPartition {
+    last: Option<Box<PartitionState>>,
+    /// Whether the whole log was committed when the partition left. That is certain only for a sole replica.
+    is_committed: bool,
 }

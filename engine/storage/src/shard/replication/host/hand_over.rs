@@ -5,10 +5,11 @@
 //! uses the state with the highest generation, so the duplicate is harmless, and one corrupt checkpoint or frame cannot
 //! lose the partition.
 
-use base::io::{Disk, FileName};
+use base::io::{Disk, DiskResult, FileName};
 use base::{Bug, LeaderEpoch, PartitionKey, planted};
 
 use super::state::PartitionHost;
+use crate::partition::Role;
 use crate::partition::assignment::HostedPartition;
 use crate::partition::hosted::{Partition, UnstoredState};
 use crate::partition::stored::PartitionState;
@@ -149,7 +150,7 @@ impl<D: Disk> PartitionHost<D> {
         let key = self.table.borrow().key_of(quiesced.0);
         if let Some(key) = key {
             self.remove_from_memory(key);
-            self.table.borrow_mut().note_moved(key, None);
+            self.table.borrow_mut().note_moved(key, None, false);
         }
         self.release(quiesced);
     }
@@ -192,12 +193,14 @@ impl<D: Disk> PartitionHost<D> {
     /// up and are redirected. Returns false if the partition is active here or its move is being aborted.
     #[must_use]
     pub fn complete_move_out(&self, key: PartitionKey) -> bool {
-        let state = match self.table.borrow().by_key(key) {
-            Some(partition) if partition.quiescence().may_complete_move() => partition.to_state(),
+        let (state, role) = match self.table.borrow().by_key(key) {
+            Some(partition) if partition.quiescence().may_complete_move() => {
+                (partition.to_state(), partition.role())
+            }
             partition => return partition.is_none(),
         };
         self.remove_from_memory(key);
-        self.table.borrow_mut().note_moved(key, Some(Box::new(state)));
+        self.table.borrow_mut().note_moved(key, Some(Box::new(state)), role == Role::SoleReplica);
         true
     }
 
@@ -210,6 +213,18 @@ impl<D: Disk> PartitionHost<D> {
     /// partitions.
     pub fn stop_checkpointing_moved(&self) {
         self.table.borrow_mut().drop_moved_states();
+    }
+
+    /// Removes the states that moves of these replicas have left in this core's checkpoints and journal. Call it before
+    /// another core deletes the replicas. A replica that is assigned again starts at the first generation, so recovery
+    /// would prefer such a state. Returns false if the checkpoints cannot be taken now.
+    ///
+    /// # Errors
+    /// Returns any disk error.
+    pub async fn erase_moved(&self, keys: &[PartitionKey]) -> DiskResult<bool> {
+        let moved: Vec<_> = keys.iter().filter(|key| self.table.borrow().has_moved(**key)).collect();
+        moved.iter().for_each(|key| self.table.borrow_mut().note_moved(**key, None, false));
+        Ok(moved.is_empty() || self.remove_withdrawn(&[]).await?)
     }
 
     /// Forgets that a partition moved away from this core. Call it when the partition has been deleted.

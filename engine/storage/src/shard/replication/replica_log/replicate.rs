@@ -365,14 +365,14 @@ impl<D: Disk> ReplicaLog<D> {
     }
 
     /// Returns the leader epoch and the high watermark of a partition. The epoch is −1 if this broker is not the
-    /// leader. Returns `None` if the partition has moved to another core, which happens only after its whole log is
+    /// leader. Returns `None` if a sole replica has moved to another core, which happens only after its whole log is
     /// committed.
     #[must_use]
     pub fn commit_position(&self, key: PartitionKey) -> Option<(LeaderEpoch, Offset)> {
         let table = self.table.borrow();
         match table.by_key(key) {
             Some(p) if p.role() != Role::Follower => Some((p.leader_epoch(), p.offsets().high_watermark())),
-            None if table.has_moved(key) => None,
+            None if table.has_moved_committed(key) => None,
             _ => Some((LeaderEpoch(-1), Offset::ZERO)),
         }
     }

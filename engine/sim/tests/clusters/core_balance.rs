@@ -1,0 +1,138 @@
+//! Moves of replicas between the cores of cluster members, and the rebalancing that requests them.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use base::{CoreId, NodeId, PartitionKey};
+use engine::node::Core;
+use metadata::Image;
+use sim_machine::runtime::SimRuntime;
+use wire::ErrorCode;
+
+use crate::cluster::{BROKERS, Cluster, SETTLED, id};
+use crate::placement::move_to;
+use crate::txn_client::create;
+
+const TOPIC: &str = "orders";
+
+fn cores(cluster: &Cluster, machine: usize) -> &[Rc<Core<SimRuntime>>] {
+    &cluster.nodes[machine].as_ref().expect("the broker runs").cores
+}
+
+fn image(cluster: &Cluster, machine: usize) -> Image {
+    cores(cluster, machine)[0].catalog().image().clone()
+}
+
+/// The number of the topic's replicas that each shard hosts, and how many of them are preferred leaders.
+fn hosted(cluster: &Cluster, machine: usize) -> Vec<(usize, usize)> {
+    let image = image(cluster, machine);
+    let topic = image.topic(TOPIC).expect("the topic exists");
+    let count = |core: &Rc<Core<SimRuntime>>| {
+        let own = || topic.keyed().filter(|(key, _)| core.shard.bounds(*key).is_ok());
+        (own().count(), own().filter(|(_, state)| state.replicas[0].0 == id(machine)).count())
+    };
+    cores(cluster, machine).iter().map(count).collect()
+}
+
+/// The core of machine 0 that hosts the first partition, according to the metadata of `machine`.
+fn owner(cluster: &Cluster, machine: usize) -> CoreId {
+    let image = image(cluster, machine);
+    image.core_on(NodeId(id(0)), &image.topic(TOPIC).expect("the topic exists").partitions[0])
+}
+
+/// Asks machine 0 to move the first partition to its other core after `delay`, and returns that core.
+fn start_move(cluster: &Cluster, delay: Duration) -> CoreId {
+    let key = PartitionKey { topic: image(cluster, 0).topic(TOPIC).expect("the topic exists").id, index: 0 };
+    let (core, to) = (cores(cluster, 0)[0].clone(), CoreId(1 - owner(cluster, 0).0));
+    let world = cluster.universe.machine(0).clone();
+    cluster.universe.machine(0).spawn(async move {
+        world.sleep(delay).await;
+        core.mover.move_partition(key, to);
+    });
+    to
+}
+
+fn without_rebalancing(seed: u64, replicas: &[usize]) -> Cluster {
+    let cluster =
+        Cluster::with_cores(seed, BROKERS, vec![2; BROKERS], &[("server.rebalance_cores", "false")]);
+    create(&cluster, TOPIC, replicas, &[]);
+    assert_eq!(cluster.produce(TOPIC, "first"), Some(0));
+    cluster
+}
+
+#[track_caller]
+fn assert_replicated(cluster: &Cluster) {
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.produce(TOPIC, "last"), Some(1));
+    assert_eq!(cluster.consume(TOPIC), [(0, "first".to_owned()), (1, "last".to_owned())]);
+    assert_eq!((cluster.in_sync(TOPIC), owner(cluster, 1)), (BROKERS, owner(cluster, 0)));
+}
+
+#[test]
+fn brokers_spread_leaders_and_followers_after_their_core_counts_change() {
+    let mut cluster = Cluster::with_cores(1, BROKERS, vec![1, 1, 3], &[]);
+    cluster.create_replicated(TOPIC, 12, 3);
+    assert!((0..12).all(|partition| cluster.produce_to(TOPIC, partition, "first") == Some(0)));
+    cluster.cores = vec![4, 4, 2];
+    for machine in 0..BROKERS {
+        cluster.kill(machine);
+        cluster.start_all();
+        cluster.universe.pass(SETTLED);
+    }
+    cluster.universe.pass(SETTLED);
+    assert_eq!(
+        [0, 1, 2].map(|machine| hosted(&cluster, machine)),
+        [vec![(3, 1); 4], vec![(3, 1); 4], vec![(6, 2); 2]]
+    );
+    assert!((0..12).all(|partition| cluster.produce_to(TOPIC, partition, "last") == Some(1)));
+}
+
+#[test]
+fn moving_a_leader_does_not_acknowledge_records_that_a_follower_lacks() {
+    let cluster = without_rebalancing(2, &[0, 1, 2]);
+    let slow = (1..BROKERS).find(|machine| !cores(&cluster, *machine)[0].metadata.leads_quorum());
+    let slow = cluster.universe.machine(slow.expect("only one broker is the active controller"));
+    slow.faults(|faults| faults.flushes_late = Duration::from_secs(1));
+    let to = start_move(&cluster, Duration::from_millis(50));
+    let (error, _) = cluster.send(TOPIC, 0, "second", 900).expect("a response");
+    assert_eq!((error, owner(&cluster, 0)), (ErrorCode::NotLeaderOrFollower, to));
+}
+
+#[test]
+fn a_move_that_is_committed_while_the_broker_loses_power_is_reverted() {
+    let mut cluster = without_rebalancing(7, &[1, 0, 2]);
+    cluster.universe.machine(0).faults(|faults| faults.flushes_late = Duration::from_millis(50));
+    let to = start_move(&cluster, Duration::ZERO);
+    let is_committed = (0..5_000).any(|_| {
+        cluster.universe.pass(Duration::from_millis(1));
+        owner(&cluster, 1) == to
+    });
+    assert!(is_committed && owner(&cluster, 0) != to);
+    cluster.universe.machine(0).faults(|faults| faults.flushes_late = Duration::ZERO);
+    cluster.crash(0);
+    cluster.start_all();
+    assert_replicated(&cluster);
+    assert_ne!(owner(&cluster, 0), to);
+}
+
+#[test]
+fn a_replica_that_is_assigned_again_does_not_recover_its_state_from_before_a_move() {
+    let mut cluster = without_rebalancing(4, &[0, 1, 2]);
+    for _ in 0..2 {
+        let to = start_move(&cluster, Duration::ZERO);
+        cluster.universe.pass(Duration::from_secs(1));
+        assert_eq!(owner(&cluster, 0), to);
+    }
+    for brokers in [&[2, 3][..], &[2, 3, 1]] {
+        assert_eq!(move_to(&cluster, TOPIC, brokers), ErrorCode::None);
+        cluster.universe.pass(Duration::from_secs(2));
+    }
+    assert_replicated(&cluster);
+    // Without its leader, the broker has only what it recovers.
+    assert_eq!(move_to(&cluster, TOPIC, &[1]), ErrorCode::None);
+    cluster.universe.pass(Duration::from_secs(1));
+    cluster.crash(0);
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.consume(TOPIC).len(), 2);
+}

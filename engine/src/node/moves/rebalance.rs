@@ -1,0 +1,170 @@
+//! Keeps the cores of each log directory evenly loaded, by moving one replica at a time while the broker is running.
+//!
+//! Nothing is stored: the plan follows from the metadata, so a restart or a failed move just leads to a new plan.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base::io::Runtime;
+use base::{CoreId, PartitionKey};
+use cluster::controller::{CoreRebalance, has_replica_cores, may_unbalance_cores};
+use metadata::Image;
+use storage::shard::SpaceLevel;
+
+use super::state::PartitionMover;
+use crate::node::quorum::change_log::ChangeCause;
+
+/// How often the metadata is checked for changes that affect the balance.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// While no planned move succeeds, the time between attempts doubles up to this limit.
+const BACKOFF_MAX: Duration = Duration::from_secs(32);
+
+/// The pause after each move, which leaves the quorum and the disk free for other work.
+const MOVE_PAUSE: Duration = Duration::from_millis(20);
+
+/// The pause after a failure to commit corrected core numbers.
+const CORRECTION_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The most corrections in one metadata change.
+const CORRECTIONS_MAX: usize = 1000;
+
+impl<R: Runtime> PartitionMover<R> {
+    /// Commits the actual core of each replica for which the metadata names another, so that its leader can reach it.
+    /// Runs on core 0 until its task is cancelled.
+    pub(in crate::node) async fn correct_core_numbers(self: Rc<Self>) {
+        loop {
+            let (metadata_applied, node) = (self.context.metadata_applied.wait(), self.context.node.clone());
+            if node.ownership.corrections(self.context.catalog().image(), 1).is_empty() {
+                metadata_applied.await;
+                continue;
+            }
+            let change = self.metadata.change_metadata_confirmed(ChangeCause::Requested, move |catalog| {
+                (node.ownership.corrections(catalog.image(), CORRECTIONS_MAX), ())
+            });
+            if let Err(error) = change.await {
+                if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+                    tracing::warn!(%error, suppressed, "failed to record the cores of local replicas; retrying");
+                }
+                self.context.runtime.sleep(CORRECTION_BACKOFF).await;
+            }
+        }
+    }
+
+    /// Rebalances the cores after startup, and after each change that may have unbalanced them. Runs on core 0 until
+    /// the broker stops.
+    pub(in crate::node) async fn rebalance_cores(self: Rc<Self>) {
+        let node = &self.context.node;
+        // An operator can place sole replicas through a core-direct listener. That placement is kept, unless the broker
+        // starts with an unused core.
+        let mut moves_sole_replicas = node.direct.is_none() || self.has_unused_core();
+        let (mut balanced, mut pause) = (None::<Image>, CHECK_INTERVAL);
+        loop {
+            self.context.runtime.sleep_until_tick(CHECK_INTERVAL).await;
+            if self.context.is_stopping() {
+                return;
+            }
+            let image = self.context.catalog().image().clone();
+            if node.has_peers(&image) && !has_replica_cores(&image) {
+                balanced = None;
+                continue;
+            }
+            let is_balanced = balanced.take().is_some_and(|old| !may_unbalance_cores(&old, &image, node.id));
+            let moves = if is_balanced { Vec::new() } else { self.plan(&image, moves_sole_replicas).await };
+            if moves.is_empty() {
+                (balanced, pause, moves_sole_replicas) = (Some(image), CHECK_INTERVAL, node.direct.is_none());
+            } else if self.execute(moves).await {
+                pause = CHECK_INTERVAL;
+            } else {
+                self.context.runtime.sleep(pause - CHECK_INTERVAL).await;
+                pause = (pause * 2).min(BACKOFF_MAX);
+            }
+        }
+    }
+
+    fn has_unused_core(&self) -> bool {
+        let (catalog, node) = (self.context.catalog(), &self.context.node);
+        let partitions = catalog.image().topics().flat_map(|topic| &topic.partitions);
+        let cores: Vec<_> =
+            partitions.filter(|state| node.has_replica(state)).map(|state| node.core_of(state)).collect();
+        cores.iter().collect::<BTreeSet<_>>().len() < cores.len().min(node.cores.into())
+    }
+
+    /// Returns the replicas to move, each with its new core.
+    async fn plan(&self, image: &Image, moves_sole_replicas: bool) -> Vec<(PartitionKey, CoreId)> {
+        let (context, mut moves) = (&self.context, Vec::new());
+        let node = &context.node;
+        for dir in node.log_dirs.iter().filter(|dir| dir.cores > 1) {
+            let mut plan = CoreRebalance::new(image, node.id, dir.id, dir.cores);
+            for topic in image.topics() {
+                self.paced(|| plan.add_topic(topic, |state| moves_sole_replicas || state.replicas.len() > 1))
+                    .await;
+            }
+            while self.paced(|| plan.step()).await {}
+            let mut topics = plan.into_moves();
+            while let Some(of_topic) = self.paced(|| topics.next()).await {
+                let locate = |(key, number)| Some((key, node.log_dirs.core_in(dir.id, number)?));
+                moves.extend(of_topic.into_iter().filter_map(locate));
+            }
+        }
+        // Brokers often plan to move the same partitions, and only one of two simultaneous moves of a partition
+        // succeeds. Each broker therefore starts with the partitions that it leads.
+        moves.sort_by_cached_key(|(key, _)| {
+            image.partition(*key).and_then(|state| state.replicas.iter().position(|other| *other == node.id))
+        });
+        moves
+    }
+
+    async fn paced<T>(&self, step: impl FnOnce() -> T) -> T {
+        let work = self.context.begin_work();
+        let result = step();
+        self.context.end_work(work).await;
+        result
+    }
+
+    /// Attempts each move once. Returns whether any succeeded.
+    async fn execute(self: &Rc<Self>, moves: Vec<(PartitionKey, CoreId)>) -> bool {
+        let (mut sources, mut last_error) = (BTreeSet::new(), None);
+        for (key, to) in moves {
+            if self.context.is_stopping() {
+                return true;
+            }
+            let Some(source) = self.paced(|| self.source_if_movable(key)).await else { continue };
+            let transfer = move |mover: Rc<Self>| async move {
+                // The move copies the replica's backlog to its segments, which takes additional space.
+                if mover.shard.space().space_level() != SpaceLevel::Plenty {
+                    return Err("the disk is low on space".to_owned());
+                }
+                mover.transfer_partition(key, to, || !mover.context.is_stopping()).await
+            };
+            match self.context.call(self, source, transfer).await {
+                Ok(()) => sources.extend([source]),
+                Err(error) => last_error = Some(error),
+            }
+            self.context.runtime.sleep(MOVE_PAUSE).await;
+        }
+        if let Some(error) = last_error {
+            tracing::info!(%error, "postponed some of the moves that rebalance the cores");
+        }
+        let sources = Vec::from_iter(sources);
+        self.checkpoint_moves(&sources).await;
+        !sources.is_empty()
+    }
+
+    /// Returns the core of a replica, unless a move would disturb its partition's recovery. The new leader epoch would
+    /// restart the segment copy of a follower that is catching up.
+    fn source_if_movable(&self, key: PartitionKey) -> Option<CoreId> {
+        let (catalog, node) = (self.context.catalog(), &self.context.node);
+        let (image, state) = (catalog.image(), catalog.image().partition(key)?);
+        let is_settled = state.leader.is_some()
+            && state.reassignment.is_none()
+            && state.isr.contains(&node.id)
+            && state
+                .replicas
+                .iter()
+                .all(|other| state.isr.contains(other) || !image.is_replica_online(*other, state));
+        let is_healthy = !node.has_peers(image) || image.is_replica_healthy(node.id, state);
+        (is_settled && is_healthy).then(|| node.core_of(state))
+    }
+}
