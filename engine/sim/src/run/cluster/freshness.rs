@@ -18,6 +18,12 @@ use crate::tail_consumer::{TailConsumer, TailedPartition};
 
 const FETCHES_PER_CONNECTION: usize = 60;
 
+/// A core's guaranteed memory for fetches in runs with small budgets. The consumer must borrow beyond it.
+pub(super) const SMALL_FETCH_BUDGET_BYTES: usize = 8 * 1024;
+
+/// Unknown partitions make the fetch too wide to be admitted without memory.
+const UNKNOWN_PARTITIONS: i32 = 16;
+
 /// The exclusive upper bound on the pause between fetches, and on their `max_wait_ms`.
 const PAUSE_MS: u64 = 300;
 
@@ -56,6 +62,7 @@ pub(super) async fn follow_log_ends(
         let broker = random.index(brokers.count);
         let Some(connection) = brokers.connect(broker, &mut random) else { continue };
         let names = partitions.iter().map(|partition| (&*partition.topic, partition.index));
+        let names = names.chain((0..UNKNOWN_PARTITIONS).map(|index| ("unknown", index)));
         let mut consumer = TailConsumer::new(connection, random.index(2) == 0, names);
         consumer.is_read_committed = random.index(2) == 0;
         for round in 0..FETCHES_PER_CONNECTION {
@@ -75,7 +82,7 @@ pub(super) async fn follow_log_ends(
                 break;
             }
             let after = snapshot(&brokers, broker, &partitions);
-            for (at, tailed) in consumer.partitions.iter().enumerate() {
+            for (at, tailed) in consumer.partitions.iter().take(partitions.len()).enumerate() {
                 let stable = after[at].as_ref().filter(|_| before[at] == after[at]);
                 let result =
                     stable.map_or(Ok(()), |replica| check_offsets(tailed, broker, replica)).and_then(|()| {

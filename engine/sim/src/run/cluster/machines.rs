@@ -143,6 +143,7 @@ impl<'a> Machines<'a> {
         if plan.has(Feature::MemoryLimits) {
             memory_limits::shrink_budgets(&mut setup.sizes);
             super::shared_budgets::contend(self.universe.machine(broker), &mut setup, &self.brokers);
+            setup.sizes.fetch_bytes = super::freshness::SMALL_FETCH_BUDGET_BYTES;
         }
         if let Some(tiering) = &plan.tiering {
             setup.sizes.tiering = tiering.sizes;
