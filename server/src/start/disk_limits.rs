@@ -1,13 +1,14 @@
 //! Gives each disk one scheduler, and tells it the limits from the settings and from the process's cgroups, and whether
 //! the device has a volatile write cache.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use engine::node::LogDir;
-use storage::shard::{DiskLimits, DiskScheduler, RateLimit};
+use storage::shard::{DiskLimits, DiskScheduler, RateLimit, iops_per_shard};
 
 use crate::cgroup;
 
@@ -45,6 +46,32 @@ fn is_write_through(disk: Option<&str>) -> bool {
 
 fn limits_of(disk: Option<&str>, total: RateLimit) -> DiskLimits {
     DiskLimits { total, ..disk.map(cgroup::io_limits).unwrap_or_default() }
+}
+
+/// A disk with a known IOPS limit.
+#[derive(Clone, Copy, Debug)]
+pub struct DiskIops {
+    /// The lowest limit that applies to writes.
+    pub limit: u64,
+    /// The IOPS that the commits of the disk's shards need.
+    pub needed: u64,
+}
+
+impl DiskIops {
+    /// The limited disks below these log directories, each given with its number of shards. They need not exist yet.
+    #[must_use]
+    pub fn of_dirs(dirs: &[(PathBuf, usize)], configured: RateLimit) -> Vec<DiskIops> {
+        let mut disks: BTreeMap<Option<String>, u64> = BTreeMap::new();
+        for (dir, shards) in dirs {
+            let disk = Path::new(".").join(dir).ancestors().find_map(disk_of);
+            *disks.entry(disk).or_default() += *shards as u64;
+        }
+        let limited = disks.into_iter().filter_map(|(disk, shards)| {
+            let limit = limits_of(disk.as_deref(), configured).write_iops()?;
+            Some(DiskIops { limit, needed: shards * iops_per_shard(is_write_through(disk.as_deref())) })
+        });
+        limited.collect()
+    }
 }
 
 /// Keeps the stated limits of one log directory's scheduler up to date.

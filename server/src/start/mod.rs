@@ -62,6 +62,7 @@ use bucket::BucketClient;
 use cluster::peer::Secret;
 use descriptors::DescriptorBudget;
 use directory::DataDirMonitor;
+pub use disk_limits::DiskIops;
 use engine::node::{CoreSizes, LogDirs, PeerSetup, Setup, TieringSizes};
 pub use error::StartError;
 pub use first_users::leave_first_users;

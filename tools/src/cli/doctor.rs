@@ -1,5 +1,6 @@
 //! `ringlog doctor`, which checks this machine against the broker's requirements and suggests fixes.
 
+mod iops;
 mod limits;
 
 use std::fs;
@@ -173,6 +174,7 @@ fn findings(args: &DoctorArgs, config: &server::Config, with_env: &server::Confi
     let mut all = vec![kernel(&uname.release().to_string_lossy())];
     let preflight = preflight(args, with_env);
     all.extend(limits::findings(with_env, &preflight));
+    all.extend(preflight.iter().filter_map(|planned| iops::finding(&planned.shards, with_env.disk_limit)));
     for dir in directories(args, config) {
         // Do not require write access to the directories from `--config`, because they often belong to another user.
         all.extend(disk(&dir, args.config.is_none() || args.data.contains(&dir)));
