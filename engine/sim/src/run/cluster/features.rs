@@ -88,6 +88,8 @@ pub enum Feature {
     WriteThrough,
     /// Replicas move to random cores, in addition to the moves with which every broker rebalances its cores
     CoreMoves,
+    /// Brokers start with up to 16 shards per log directory, instead of up to three
+    ManyShards,
 }
 
 impl Feature {
@@ -155,6 +157,8 @@ impl FeatureOverrides {
                 | Feature::RecordCache
                 | Feature::MemoryLimits
                 | Feature::Tiering => feature.random(seed).index(4) == 0,
+                // Every shard adds its own journal, timers and connections to the cost of a run.
+                Feature::ManyShards => feature.random(seed).index(32) == 0,
                 Feature::ShareGroups | Feature::StreamsGroups | Feature::GroupOperations => {
                     feature.random(seed).coin()
                 }

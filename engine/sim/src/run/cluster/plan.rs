@@ -32,6 +32,9 @@ const FIRST: [usize; 12] = [1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5];
 const TOPICS_MAX: u64 = 3;
 const PARTITIONS_MAX: u64 = 2;
 
+/// The most shards per log directory with [`Feature::ManyShards`].
+const MANY_SHARDS: u64 = 16;
+
 /// The partition count of `__consumer_offsets` and of `__transaction_state`.
 pub(super) const INTERNAL_PARTITIONS: i32 = 2;
 
@@ -256,7 +259,7 @@ impl Plan {
             topics,
             keyed: (has(Feature::Transactions) || has(Feature::Compaction)).then_some(keyed),
             internal_in_sync_min: random.within(copies_min.into()..3) as u16,
-            cores_max: random.within(1..4),
+            cores_max: random.within(1..4).max(if has(Feature::ManyShards) { MANY_SHARDS } else { 1 }),
             uptime: if has(Feature::Overflow) { before_wrap } else { Duration::ZERO },
             faults: if has(Feature::FlakyNetwork) { FLAKY_NETWORK } else { NetFaults::default() },
             slow_links: has(Feature::SlowLinks).then(|| SlowLinksPlan::draw(seed, first)),
