@@ -14,7 +14,6 @@ use super::fetch::{FetchPosition, IsolationLevel, fetch};
 use super::history::History;
 use super::keyed_writer::KeyedWriter;
 use super::ledger::Partition;
-use super::memory_limits::first_sequence;
 use super::plan::Plan;
 use super::read_back::{ReplicaLog, check_identical, read_replicas};
 use super::transactor::{GROUP, PARTITIONS, TOPIC, TRANSACTORS, Transactor, coordinator};
@@ -49,7 +48,7 @@ impl Auditor {
     pub(super) fn new(plan: &Plan, partitions: &[Rc<Partition>]) -> Auditor {
         let history = Rc::new(History::new(plan.has(Feature::Compaction)));
         let transactor = |number| Rc::new(Transactor::new(number, history.clone(), plan.linger_ms_max));
-        let writer = |partition| Rc::new(KeyedWriter::new(partition, history.clone(), first_sequence(plan)));
+        let writer = |partition| Rc::new(KeyedWriter::new(partition, history.clone()));
         Auditor {
             partitions: partitions.to_vec(),
             transactors: (0..TRANSACTORS)

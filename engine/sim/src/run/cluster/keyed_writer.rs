@@ -20,20 +20,13 @@ const PAUSE_MS_MAX: u64 = 250;
 pub(super) struct KeyedWriter {
     partition: Rc<Partition>,
     history: Rc<History>,
-    first_sequence: i32,
     requested: Cell<u64>,
     acknowledged: Cell<u64>,
 }
 
 impl KeyedWriter {
-    pub(super) fn new(partition: Rc<Partition>, history: Rc<History>, first_sequence: i32) -> KeyedWriter {
-        KeyedWriter {
-            partition,
-            history,
-            first_sequence,
-            requested: Cell::new(0),
-            acknowledged: Cell::new(0),
-        }
+    pub(super) fn new(partition: Rc<Partition>, history: Rc<History>) -> KeyedWriter {
+        KeyedWriter { partition, history, requested: Cell::new(0), acknowledged: Cell::new(0) }
     }
 
     /// Makes the producer send `batches` more batches.
@@ -54,7 +47,7 @@ impl KeyedWriter {
 
     /// Sends one batch at a time, and retries it until it is acknowledged.
     pub(super) async fn run(self: Rc<Self>, brokers: Rc<Brokers>, mut random: Random) {
-        let (mut producer, mut sequence, mut in_flight) = (None, self.first_sequence, None);
+        let (mut producer, mut sequence, mut in_flight) = (None, 0_i32, None);
         loop {
             brokers.world.sleep(Duration::from_millis(random.within(1..PAUSE_MS_MAX))).await;
             let Some((id, epoch)) = producer else {

@@ -1,8 +1,10 @@
 //! Exhausts small memory budgets with abandoned groups and one-time producers, while the other workloads run.
 //!
-//! The other workloads keep their invariants. In particular, their producers must not be evicted, which would duplicate
-//! their retries. Their groups may be refused until the faults end. The abandoned groups are then deleted, and the
-//! memory that this frees must let every workload finish.
+//! The one-time producers keep retrying their batches until the faults end, and no batch may be stored twice.
+//!
+//! The other workloads keep their invariants, although their producers are evicted too. Their groups may be refused
+//! until the faults end. The abandoned groups are then deleted, and the memory that this frees must let every workload
+//! finish.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -30,22 +32,18 @@ const PRODUCERS_PER_CORE: usize = 64;
 const GROUPS: usize = 32;
 const GROUP_ID_BYTES: usize = 16_000;
 
-const ONE_TIME_PRODUCERS: u64 = 128;
+const ONE_TIME_PRODUCERS: usize = 128;
 
-/// The number under which the ledger knows all one-time producers.
-const LEDGER_PRODUCER: usize = usize::MAX;
+/// The number under which the ledger knows the first one-time producer. It is above those of all other producers.
+const FIRST_LEDGER_PRODUCER: usize = 1 << 30;
+
+/// One in this many requests is a retry, until all producers have started.
+const RETRIES_EVERY: usize = 4;
 
 const PAUSE_MS_MAX: u64 = 60;
 
 pub(super) fn shrink_budgets(sizes: &mut CoreSizes) {
     (sizes.group_bytes_max, sizes.producer_bytes) = (GROUP_BUDGET_BYTES, PRODUCERS_PER_CORE * PRODUCER_BYTES);
-}
-
-/// Returns the first sequence number for idempotent producers that retry. A full broker may evict a producer whose only
-/// batch has sequence number 0, and cannot detect that batch's retry after a restart, so these producers skip that
-/// number.
-pub(super) fn first_sequence(plan: &Plan) -> i32 {
-    i32::from(plan.has(Feature::MemoryLimits))
 }
 
 pub(super) struct MemoryLoad {
@@ -124,26 +122,39 @@ impl MemoryLoad {
     }
 
     async fn run_producers(self: Rc<Self>, brokers: Rc<Brokers>, mut random: Random) {
-        let mut number = 0;
-        while number < ONE_TIME_PRODUCERS && !brokers.is_healed.get() {
-            number += u64::from(self.produce_once(&brokers, number, &mut random).await.is_some());
+        let mut batches = Vec::new();
+        while !brokers.is_healed.get() {
+            if batches.len() < ONE_TIME_PRODUCERS
+                && random.index(RETRIES_EVERY) > 0
+                && let Some(batch) = self.new_batch(&brokers, batches.len(), &mut random).await
+            {
+                self.send(&brokers, &batch, &mut random).await;
+                batches.push(batch);
+            } else if !batches.is_empty() {
+                self.send(&brokers, &batches[random.index(batches.len())], &mut random).await;
+            }
             pause(&brokers, &mut random).await;
         }
     }
 
-    /// Sends one batch under a new producer ID, and never retries it.
-    async fn produce_once(&self, brokers: &Brokers, number: u64, random: &mut Random) -> Option<()> {
-        const VERSION: i16 = 9;
-        let Partition { topic, index, ledger, .. } = &*self.partition;
+    /// Builds the only batch of a new producer.
+    async fn new_batch(&self, brokers: &Brokers, number: usize, random: &mut Random) -> Option<Vec<u8>> {
         let (id, epoch) = init(brokers, random).await?;
-        let (leader, _) = brokers.leader(topic, *index, random).filter(|_| !brokers.is_healed.get())?;
+        let producer = FIRST_LEDGER_PRODUCER + number;
         let mut builder = BatchBuilder::new(Codec::None);
         builder.set_producer(id, epoch, 0);
-        let value = [LEDGER_PRODUCER as u64, number, id.0 as u64].map(u64::to_be_bytes).concat();
+        let value = [producer as u64, 0, id.0 as u64].map(u64::to_be_bytes).concat();
         builder.push(brokers.world.now().wall.0, None, Some(&value), &[]);
         let batch = builder.finish();
-        ledger.borrow_mut().send(&batch, LEDGER_PRODUCER, number, false);
-        let partitions = [produce::PartitionData { index: *index, records: Records::copied(&batch) }];
+        self.partition.ledger.borrow_mut().send(&batch, producer, 0, true);
+        Some(batch)
+    }
+
+    async fn send(&self, brokers: &Brokers, batch: &[u8], random: &mut Random) -> Option<()> {
+        const VERSION: i16 = 9;
+        let Partition { topic, index, .. } = &*self.partition;
+        let (leader, _) = brokers.leader(topic, *index, random).filter(|_| !brokers.is_healed.get())?;
+        let partitions = [produce::PartitionData { index: *index, records: Records::copied(batch) }];
         let topics =
             [produce::TopicData { name: topic, partition_data: List::of(&partitions), ..Default::default() }];
         let request = produce::Request {

@@ -16,7 +16,7 @@ use super::group_operations::GroupOperations;
 use super::invariants::is_writable;
 use super::ledger::Partition;
 use super::members::{GroupMembers, MEMBERS};
-use super::memory_limits::{MemoryLoad, first_sequence};
+use super::memory_limits::MemoryLoad;
 use super::plan::{INTERNAL_PARTITIONS, PRODUCERS, Plan};
 use super::producer::Producer;
 use super::queue::ShareGroup;
@@ -79,10 +79,7 @@ impl Workload {
         }
         let mut producer = |number, target: usize| {
             let near_wrap = i32::MAX - random.within(0..RECORDS_BEFORE_WRAP_MAX) as i32;
-            let first_sequence = match first_sequence(plan) {
-                0 if plan.has(Feature::Overflow) => near_wrap,
-                first => first,
-            };
+            let first_sequence = if plan.has(Feature::Overflow) { near_wrap } else { 0 };
             Rc::new(Producer::new(number, plain[target].clone(), first_sequence))
         };
         let producers =

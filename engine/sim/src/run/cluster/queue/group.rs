@@ -19,7 +19,6 @@ use crate::run::cluster::fetch::{ConsumedRecord, split_batches};
 use crate::run::cluster::history::History;
 use crate::run::cluster::ledger::Partition;
 use crate::run::cluster::members::current_coordinator;
-use crate::run::cluster::memory_limits::first_sequence;
 use crate::run::cluster::plan::Plan;
 use crate::run::cluster::producer::Producer;
 use crate::run::cluster::read_back::read_leader;
@@ -74,7 +73,7 @@ impl ShareGroup {
                 is_draining: Cell::new(false),
             }),
             members: std::array::from_fn(|number| Rc::new(ShareMember::new(number))),
-            expiring: Rc::new(Producer::new(EXPIRING_PRODUCER, expiring, first_sequence(plan))),
+            expiring: Rc::new(Producer::new(EXPIRING_PRODUCER, expiring, 0)),
             dead_letters,
             replicas: plan.first.min(3) as i16,
             random: RefCell::new(random),
