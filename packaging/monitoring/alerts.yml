@@ -160,8 +160,8 @@ groups:
         expr: sum without (core) (increase(ringlog_producers_evicted_early_total[10m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Broker {{ $labels.instance }} evicts the state of recently active producers"
-          description: "Their retries can be stored twice. Reuse producers, or raise the broker's memory limit."
+          summary: "Broker {{ $labels.instance }} has a replica with more producers than a leader accepts"
+          description: "This is harmless while it copies an old log. Otherwise check that all brokers have the same release, time and producer.id.expiration.ms."
       - alert: RinglogGroupLagIncomplete
         expr: ringlog_group_live_offsets_left_out > 0
         for: 10m

@@ -43,6 +43,8 @@ bugs! {
     ReuseOffsets,
     /// A checkpoint omits the producer state.
     ForgetProducers,
+    /// An eviction discards the state of its producers.
+    ForgetEvictedProducers,
     /// Replay does not update the producer state.
     ReplayWithoutProducers,
     /// Producers expire as soon as they are idle.

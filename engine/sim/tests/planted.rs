@@ -55,6 +55,7 @@ fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
         | Bug::FollowWithoutProducers => &[Crashes, Isolation],
         Bug::LeadOutOfSync => &[UncleanElection, Reassignment, Crashes],
         Bug::AdoptWithoutProducers => &[Transactions, Reassignment],
+        Bug::ForgetEvictedProducers => &[MemoryLimits],
         Bug::ShowAllAfterRestart => &[Outages, Divergence],
         Bug::ShrinkTooEarly => &[CutLinks, SlowDisks],
         Bug::CountJoinedLate => {

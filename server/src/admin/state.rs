@@ -207,12 +207,12 @@ impl AdminState {
         report.counters.extend([
             (
                 "producers_evicted",
-                "Producers whose state was evicted from a partition before it expired, to free memory.",
+                "Producers whose state in a partition was packed to free memory. Their retries are still detected.",
 evicted,
             ),
             (
                 "producers_evicted_early",
-                "Evicted producers that may have written within the last two minutes. Their retries can be duplicates.",
+                "Producers that a replica dropped, oldest first, because it had more than a leader accepts.",
 early,
             ),
         ]);

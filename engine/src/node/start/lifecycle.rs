@@ -71,7 +71,6 @@ async fn recover_and_open<R: Runtime>(
     let dir = node.log_dirs.of_core(core).clone();
     let hosted = catalog.hosted(&node, dir.id);
     let was_corrupt = journal.had_corrupt_frames();
-    let journal = journal.with_producer_bytes(setup.sizes.producer_bytes);
     let (shard, report) = recover(&args.disk, hosted, journal, runtime.now()).await?;
     log_recovery(Some(core), &report, catalog.image());
     let settings = setup.shard_settings(&dir, runtime.is_clock_synchronised());

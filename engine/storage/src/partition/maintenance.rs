@@ -12,7 +12,6 @@ use super::hosted::Partition;
 use super::locks::MaintenanceLock;
 use super::revision::SwapState;
 use crate::log::Segment;
-use crate::log::producers::Evictable;
 
 impl<D: Disk> Partition<D> {
     /// Tries to lock the closed segments. Fails if they are already locked, or if compaction was interrupted while
@@ -31,14 +30,14 @@ impl<D: Disk> Partition<D> {
         self.producers.expire(now, idle_ms);
     }
 
-    /// Evicts up to `wanted` producers of `class`, and returns their number.
-    pub(crate) fn evict_producers(&mut self, class: Evictable, wanted: usize) -> usize {
-        self.producers.evict(class, wanted)
+    /// Evicts some producers, and returns their number.
+    pub(crate) fn evict_producers(&mut self) -> usize {
+        self.producers.evict()
     }
 
-    /// Frees the memory for recognizing retries of evicted producers' batches below `offset`.
-    pub(crate) fn forget_evicted_producers(&mut self, offset: Offset) {
-        self.producers.forget_evicted_below(offset);
+    /// Returns the number of producers that were dropped for lack of capacity since the last call.
+    pub(crate) fn take_dropped_producers(&mut self) -> u64 {
+        self.producers.take_dropped()
     }
 
     /// Removes the segments that lie entirely below `log_start` from the segment list. Returns the removed segments

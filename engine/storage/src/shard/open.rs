@@ -42,7 +42,7 @@ impl<D: Disk> Shard<D> {
         self.inner.space.reset(settings.space);
         self.inner.files.reset_file_cache(&settings.descriptors);
         self.inner.table.borrow_mut().finish_recovery();
-        self.inner.table.borrow_mut().set_producer_bytes(settings.producer_bytes);
+        self.inner.table.borrow_mut().set_producer_budget(&settings.memory, settings.producer_bytes);
         self.inner.env.configure(settings);
     }
 
@@ -85,7 +85,7 @@ impl<D: Disk> Shard<D> {
         self.inner.segment_reader.free_memory_for_read(&self.inner.env.disk);
         self.inner.cache.tick(now.mono, self.inner.buffer.unwritten_bytes());
         self.inner.appender.expire_large_batch(now);
-        self.inner.table.borrow_mut().age_producers(now.mono);
+        self.inner.table.borrow_mut().tick_producers(now.mono);
         self.check_components();
         self.inner.env.signals.writer_wakeup.notify();
         self.inner.env.signals.capacity_freed.notify();

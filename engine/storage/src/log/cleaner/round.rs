@@ -38,7 +38,7 @@ impl Round {
             offset: entry.last().map(|batch| batch.last_offset),
             epoch: entry.epoch,
         };
-        let producers = producers.sorted().into_iter().map(|(id, entry)| (id, last(entry))).collect();
+        let producers = producers.sorted().map(|(id, entry)| (id, last(&entry))).collect();
         let (removable_end, epoch_boundaries) = (Offset(i64::MAX), Vec::new());
         Round { map, producers, now, delete_retention_ms, removable_end, epoch_boundaries }
     }

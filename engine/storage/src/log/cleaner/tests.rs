@@ -536,7 +536,7 @@ proptest! {
         cleaned.batches.iter().for_each(|batch| rebuilt.apply(BatchHeader::peek(batch).unwrap()));
         for (id, entry) in log.producers().sorted() {
             let last = |e: &ProducerEntry| e.last().map(|b| (b.epoch, b.last_sequence, b.last_offset));
-            prop_assert_eq!(rebuilt.get(id).and_then(last), last(entry));
+            prop_assert_eq!(rebuilt.get(id).as_deref().and_then(last), last(&entry));
         }
 
         // After the tombstones expire, only values remain, and another round changes nothing.

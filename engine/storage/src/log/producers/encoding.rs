@@ -129,7 +129,7 @@ impl ProducerTable {
             }
             previous = producer;
             let entry = decode_entry(&mut from, has_transactions)?;
-            table.insert(producer, entry);
+            table.entries.restore(producer, entry);
         }
         if has_transactions {
             let malformed = from.malformed("ended transactions");

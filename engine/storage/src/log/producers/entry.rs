@@ -12,6 +12,14 @@ pub const BATCHES_KEPT: usize = 5;
 /// The coordinator epoch of a producer for which no marker has been written.
 pub const NO_COORDINATOR_EPOCH: i32 = -1;
 
+/// The sizes of the parts of an entry in a checkpoint.
+pub(super) const STORED_ENTRY_BYTES_MIN: usize = 32;
+const STORED_MARKER_BYTES: usize = 18;
+const STORED_BATCH_BYTES: usize = 26;
+
+pub(super) const STORED_ENTRY_BYTES_MAX: usize =
+    STORED_ENTRY_BYTES_MIN + STORED_MARKER_BYTES + BATCHES_KEPT * STORED_BATCH_BYTES;
+
 /// The fields of a batch that are needed to detect a retry of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchMetadata {
@@ -109,6 +117,18 @@ impl ProducerEntry {
     #[must_use]
     pub fn last_marker(&self) -> Option<Offset> {
         self.marker.map(|marker| marker.offset)
+    }
+
+    /// Returns the offset of the producer's last record or marker, if known.
+    pub(super) fn last_offset(&self) -> Option<Offset> {
+        self.batches.last().map(|batch| batch.last_offset).max(self.last_marker())
+    }
+
+    /// Returns the size of the entry in a checkpoint.
+    pub(super) fn stored_bytes(&self) -> usize {
+        STORED_ENTRY_BYTES_MIN
+            + self.marker.map_or(0, |_| STORED_MARKER_BYTES)
+            + self.batches.len() * STORED_BATCH_BYTES
     }
 
     /// Returns the current epoch's batches, which retries are compared with, oldest first.

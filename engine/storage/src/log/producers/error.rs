@@ -68,11 +68,8 @@ pub enum ProducerError {
         /// The producer ID.
         producer: i64,
     },
-    /// KAFKA_STORAGE_ERROR (56), which clients retry: the core's memory for producer state is full, and no producer can
-    /// be evicted.
-    #[error(
-        "producer {producer} cannot start writing to this partition: the memory for producer state is full"
-    )]
+    /// KAFKA_STORAGE_ERROR (56), which clients retry: the partition or its shard cannot hold more producer state.
+    #[error("producer {producer} cannot start writing to this partition: there is no capacity for its state")]
     TooManyProducers {
         /// The producer ID.
         producer: i64,

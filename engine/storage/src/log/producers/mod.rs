@@ -8,9 +8,9 @@
 //! |---|---|
 //! | `table` | checks a batch's epoch and sequence number |
 //! | `txn_boundaries` | updates the table when a transaction begins or ends |
-//! | `evictable` | which producers may be evicted |
-//! | `eviction` | removes producers early, to free memory |
-//! | `first_batches` | recognizes the retries of evicted one-time producers |
+//! | `entries` | the map of resident and evicted producers |
+//! | `packed` | the compact form of evicted producers |
+//! | `capacity` | the table's size and its limits |
 //! | `refused` | keeps an unknown producer's later batches from overtaking a rejected one |
 //! | `error` | reasons for rejecting a batch or marker |
 //! | `entry`, `marker` | the state of one producer |
@@ -20,17 +20,18 @@
 //! | `snapshot` | Kafka's `.snapshot` file |
 //!
 //! Invariants:
-//! - There are at most [`PRODUCERS_MAX`] entries, each with at most [`BATCHES_KEPT`] batches in offset order.
+//! - Evicting a producer changes only how its entry is held in memory.
+//! - Each entry has at most [`BATCHES_KEPT`] batches in offset order.
 //! - An entry has the epoch of its newest batch or marker, if there is one.
 
+mod capacity;
 mod displaced;
 mod encoding;
+mod entries;
 mod entry;
 mod error;
-mod evictable;
-mod eviction;
-mod first_batches;
 mod marker;
+mod packed;
 mod refused;
 mod snapshot;
 mod table;
@@ -39,9 +40,9 @@ mod tests;
 mod transactions;
 mod txn_boundaries;
 
+pub(crate) use capacity::{EVICTION_STEP, ProducerTally, STORED_BYTES_MAX};
+pub use entries::PRODUCER_BYTES;
 pub use entry::{BATCHES_KEPT, BatchMetadata, NO_COORDINATOR_EPOCH, ProducerEntry};
 pub use error::ProducerError;
-pub(crate) use evictable::{EVICTED_SHARE, Evictable};
-pub use eviction::PRODUCER_BYTES;
 pub(crate) use snapshot::SNAPSHOT_BYTES_MAX;
-pub use table::{OPEN_MAX, PRODUCERS_MAX, ProducerTable, SequenceVerdict};
+pub use table::{OPEN_MAX, ProducerTable, SequenceVerdict};

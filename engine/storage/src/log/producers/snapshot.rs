@@ -13,8 +13,9 @@ use std::collections::VecDeque;
 
 use base::Offset;
 
-use super::entry::{BatchMetadata, ProducerEntry};
-use super::table::{PRODUCERS_MAX, ProducerTable};
+use super::capacity::STORED_BYTES_MAX;
+use super::entry::{BatchMetadata, ProducerEntry, STORED_ENTRY_BYTES_MIN};
+use super::table::ProducerTable;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
@@ -23,9 +24,10 @@ const ENTRIES_AT: usize = 6;
 const ENTRY_BYTES: usize = 46;
 
 /// The maximum size of a `.snapshot` file.
-pub(crate) const SNAPSHOT_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub(crate) const SNAPSHOT_BYTES_MAX: usize = 96 * 1024 * 1024;
 
-const _: () = assert!(ENTRIES_AT + 4 + PRODUCERS_MAX * ENTRY_BYTES <= SNAPSHOT_BYTES_MAX);
+const _: () =
+    assert!(ENTRIES_AT + 4 + STORED_BYTES_MAX / STORED_ENTRY_BYTES_MIN * ENTRY_BYTES <= SNAPSHOT_BYTES_MAX);
 
 impl ProducerTable {
     /// Encodes the table as a `.snapshot` file.
@@ -90,12 +92,12 @@ impl ProducerTable {
             } else {
                 entry.is_forgotten = true;
             }
-            if producer < 0 || table.get(producer).is_some() {
+            if producer < 0 || table.entries.contains(producer) {
                 return Err(malformed);
             }
-            table.insert(producer, entry);
+            table.restore(producer, entry);
         }
-        if table.sorted().iter().any(|(_, entry)| entry.txn_first_offset.is_some()) {
+        if table.entries.open_transactions().next().is_some() {
             // A `.snapshot` file does not list completed transactions, so start with an empty history.
             table.restore_transactions(Offset(i64::MAX), VecDeque::new());
         }

@@ -1,20 +1,18 @@
 //! The producer state table of a partition.
 
+use std::borrow::Cow;
+
 use base::record::BatchHeader;
 use base::{Offset, WallMs};
 use rustc_hash::FxHashMap;
 
 use super::displaced::{DisplacedBatch, DisplacedBatches};
+use super::entries::ProducerEntries;
 use super::entry::{BatchMetadata, ProducerEntry, in_sequence, last_sequence};
 use super::error::ProducerError;
-use super::first_batches::FirstBatches;
 use super::marker::CompletedTxn;
 use super::refused::{RefusedBatches, is_later};
 use super::transactions::Transactions;
-
-/// The maximum number of producers tracked per partition, which keeps a `.snapshot` file readable. Beyond it, the least
-/// recently active producers are evicted. It is above a core's largest budget, so a leader refuses new producers first.
-pub const PRODUCERS_MAX: usize = 360_000;
 
 /// The maximum number of open transactions per partition. Their producers cannot be evicted.
 pub const OPEN_MAX: usize = 8 * 1024;
@@ -38,16 +36,12 @@ pub enum SequenceVerdict {
 /// The producer state of a partition. Call `check` before appending a batch, and `apply` afterwards.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ProducerTable {
-    /// The entries are boxed, because up to half of a hash table's slots are empty.
-    pub(super) entries: FxHashMap<i64, Box<ProducerEntry>>,
-    pub(super) evicted: u64,
-    /// The offset of the newest batch or marker of any evicted producer.
-    pub(super) evicted_through: Option<Offset>,
-    /// The batches of the producers that were evicted after writing only one.
-    pub(super) first_batches: FirstBatches,
+    pub(super) entries: ProducerEntries,
+    /// The number of producers that were dropped for lack of capacity, and have not been reported yet.
+    pub(super) dropped: u64,
     /// The rejected batches of unknown producers, whose retries must be appended before their later batches.
     refused: RefusedBatches,
-    /// The older batches that were evicted from the producers' entries. `None` until a producer has sent more batches
+    /// The older batches that were displaced from the producers' entries. `None` until a producer has sent more batches
     /// than its entry holds.
     displaced: Option<Box<DisplacedBatches>>,
     /// `None` if the partition has never had a transaction.
@@ -70,27 +64,18 @@ impl ProducerTable {
     /// Returns whether no producer is tracked.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
-    }
-
-    /// Returns the number of producers evicted for lack of capacity since the table was created.
-    #[must_use]
-    pub fn evicted(&self) -> u64 {
-        self.evicted
+        self.len() == 0
     }
 
     /// Returns a producer's state.
     #[must_use]
-    pub fn get(&self, producer: i64) -> Option<&ProducerEntry> {
-        self.entries.get(&producer).map(Box::as_ref)
+    pub fn get(&self, producer: i64) -> Option<Cow<'_, ProducerEntry>> {
+        self.entries.get(producer)
     }
 
     /// Returns all producers, sorted by ID.
-    #[must_use]
-    pub fn sorted(&self) -> Vec<(i64, &ProducerEntry)> {
-        let mut sorted: Vec<_> = self.entries.iter().map(|(&producer, entry)| (producer, &**entry)).collect();
-        sorted.sort_unstable_by_key(|&(producer, _)| producer);
-        sorted
+    pub fn sorted(&self) -> impl Iterator<Item = (i64, Cow<'_, ProducerEntry>)> {
+        self.entries.sorted()
     }
 
     /// Validates the epoch and sequence number of a client's batch, ignoring its base offset. A batch without a
@@ -101,11 +86,12 @@ impl ProducerTable {
     pub fn check(&self, header: &BatchHeader) -> Result<SequenceVerdict, ProducerError> {
         let producer = header.producer_id();
         let (epoch, first) = (header.producer_epoch(), header.base_sequence());
-        let Some(entry) = (producer >= 0).then(|| self.entries.get(&producer)).flatten() else {
-            if let Some(end) = self.end_of_evicted_batch(header) {
-                return Err(ProducerError::Old { producer, epoch, got: first, end });
-            }
-            if producer >= 0 && self.refused.blocks(producer, epoch, first) {
+        if producer < 0 {
+            return Ok(SequenceVerdict::Append);
+        }
+        let entry = self.entries.get(producer);
+        let Some(entry) = entry.as_deref() else {
+            if self.refused.blocks(producer, epoch, first) {
                 return Err(ProducerError::OutOfOrder { producer, epoch, last: -1, got: first });
             }
             return Ok(SequenceVerdict::Append);
@@ -122,8 +108,7 @@ impl ProducerTable {
             }
             // Check for a duplicate of an older batch. A smaller sequence number is not a duplicate if the sequence
             // has wrapped around to 0.
-            if let Some(end) =
-                entry.end_of_old_duplicate(first, last).or_else(|| self.end_of_evicted_batch(header))
+            if let Some(end) = entry.end_of_old_duplicate(first, last)
                 && !is_later(first, entry.last_sequence())
             {
                 return Err(ProducerError::Old { producer, epoch, got: first, end });
@@ -152,11 +137,7 @@ impl ProducerTable {
     pub fn refuse(&mut self, header: &BatchHeader) {
         let (producer, epoch) = (header.producer_id(), header.producer_epoch());
         let first = header.base_sequence();
-        if producer < 0 || first < 0 || self.entries.contains_key(&producer) {
-            return;
-        }
-        // A duplicate is never appended, so the producer's later batches must not wait for it.
-        if self.end_of_evicted_batch(header).is_some() {
+        if producer < 0 || first < 0 || self.entries.contains(producer) {
             return;
         }
         self.refused.insert(producer, epoch, first);
@@ -175,26 +156,24 @@ impl ProducerTable {
         if attributes.is_transactional() {
             self.begin(producer, header);
         }
+        self.limit_stored_size();
     }
 
     fn remember(&mut self, producer: i64, header: &BatchHeader) {
         let memo = BatchMetadata::of(header);
-        if let Some(entry) = self.entries.get_mut(&producer) {
-            if entry.batches.last().is_none_or(|last| last.last_offset < memo.last_offset)
-                && let Some(batch) = entry.remember(memo)
-            {
-                self.displaced.get_or_insert_default().push(DisplacedBatch {
-                    producer,
-                    batch,
-                    by: memo.last_offset,
-                });
-            }
-            return;
+        let entry = self.entries.load(producer, || {
+            self.refused.remove(producer);
+            ProducerEntry::new(memo.epoch)
+        });
+        if entry.batches.last().is_none_or(|last| last.last_offset < memo.last_offset)
+            && let Some(batch) = entry.remember(memo)
+        {
+            self.displaced.get_or_insert_default().push(DisplacedBatch {
+                producer,
+                batch,
+                by: memo.last_offset,
+            });
         }
-        let mut entry = ProducerEntry::new(memo.epoch);
-        entry.remember(memo);
-        self.refused.remove(producer);
-        self.insert(producer, entry);
     }
 
     /// Removes the producers without an open transaction whose last timestamp is at least `expiration_ms` old
@@ -216,17 +195,16 @@ impl ProducerTable {
         self.displaced.iter_mut().for_each(|displaced| displaced.settle(high_watermark, written));
     }
 
-    /// Frees the slots of removed producers, and drops the older batches that are remembered for them. If such a
-    /// producer returned, its batch history would have a gap.
+    /// Drops the older batches that are remembered for removed producers. If such a producer returned, its batch
+    /// history would have a gap.
     pub(super) fn release_removed(&mut self) {
-        self.entries.shrink_to(2 * self.entries.len());
         let entries = &self.entries;
         self.displaced
             .iter_mut()
-            .for_each(|displaced| displaced.retain(|producer| entries.contains_key(&producer)));
+            .for_each(|displaced| displaced.retain(|producer| entries.contains(producer)));
     }
 
-    /// Returns the batches that appends at or above `offset` evicted from the producers' entries, grouped by producer
+    /// Returns the batches that appends at or above `offset` displaced from the producers' entries, grouped by producer
     /// and oldest first.
     fn displaced_from(&self, offset: Offset) -> FxHashMap<i64, Vec<BatchMetadata>> {
         let mut batches: FxHashMap<i64, Vec<BatchMetadata>> = FxHashMap::default();
@@ -250,29 +228,31 @@ impl ProducerTable {
         self.entries
             .iter()
             .filter(|(producer, entry)| is_lost(producer, entry))
-            .map(|(producer, _)| *producer)
+            .map(|(producer, _)| producer)
             .collect()
     }
 
     /// Restores a producer's batch history after a truncation. `read` is a table rebuilt by replaying the log, and
     /// `later` is the table from before the truncation.
     pub fn recall(&mut self, producer: i64, read: &ProducerTable, later: &ProducerTable) {
-        let Some(mut entry) = read.get(producer).filter(|entry| entry.last().is_some()).cloned() else {
+        let Some(mut entry) = read.get(producer).filter(|entry| entry.last().is_some()).map(Cow::into_owned)
+        else {
             return;
         };
         // A `.snapshot` does not store whether the epoch began at sequence number 0 (`is_whole`), so take that from
         // the table before the truncation.
         entry.is_whole |=
             later.get(producer).is_some_and(|later| later.is_whole && later.epoch == entry.epoch);
-        match self.entries.get_mut(&producer) {
-            Some(ours) if ours.epoch <= entry.epoch => {
+        match self.get(producer).map(Cow::into_owned) {
+            Some(mut ours) if ours.epoch <= entry.epoch => {
                 (ours.epoch, ours.batches) = (entry.epoch, entry.batches);
                 (ours.is_whole, ours.is_forgotten) = (entry.is_whole, false);
+                self.restore(producer, ours);
             }
             Some(_) => {}
             // The producer is missing from the table, so it has no open transaction at the new log end. Producers
             // with an open transaction are never dropped.
-            None => self.insert(producer, ProducerEntry { txn_first_offset: None, ..entry }),
+            None => self.restore(producer, ProducerEntry { txn_first_offset: None, ..entry }),
         }
     }
 
@@ -290,23 +270,19 @@ impl ProducerTable {
             undone.entry(ended.producer).or_insert(ended);
         }
         let displaced = self.displaced_from(offset);
-        let below = |producer: i64, entry: &ProducerEntry| {
+        let entries = self.entries.below(offset, |producer, entry| {
             let displaced = displaced.get(&producer).map_or(&[][..], Vec::as_slice);
-            Some((producer, Box::new(entry.below(offset, undone.get(&producer).copied(), displaced)?)))
-        };
-        let entries: FxHashMap<i64, Box<ProducerEntry>> =
-            self.entries.iter().filter_map(|(&producer, entry)| below(producer, entry)).collect();
-        let transactions = self.transactions.as_ref().map(|transactions| {
-            let open = entries.values().filter_map(|entry| entry.txn_first_offset);
-            Box::new(transactions.below(offset, open))
+            entry.below(offset, undone.get(&producer).copied(), displaced)
         });
-        let first_batches = self.first_batches.below(offset);
-        ProducerTable { entries, first_batches, transactions, ..ProducerTable::default() }
+        let transactions =
+            self.transactions.as_ref().map(|all| Box::new(all.below(offset, entries.open_transactions())));
+        ProducerTable { entries, transactions, ..ProducerTable::default() }
     }
 
-    pub(super) fn insert(&mut self, producer: i64, entry: ProducerEntry) {
-        self.evict_if_full(PRODUCERS_MAX);
-        self.entries.insert(producer, Box::new(entry));
+    /// Adds or replaces an entry that comes from a `.snapshot` or from another table.
+    pub(super) fn restore(&mut self, producer: i64, entry: ProducerEntry) {
+        self.entries.restore(producer, entry);
+        self.limit_stored_size();
     }
 }
 
@@ -314,7 +290,6 @@ impl ProducerTable {
 mod tests {
     use super::*;
     use crate::log::fixture::Batch;
-    use crate::log::producers::EVICTED_SHARE;
 
     const PRODUCER: i64 = 9;
 
@@ -530,7 +505,7 @@ mod tests {
             batches[offset as usize..].iter().for_each(|b| snapshot.apply(&b.header()));
             assert_eq!(snapshot.check(&batch(1, 4, 1, 8).header()), Ok(SequenceVerdict::Append));
             assert_eq!(snapshot.check(&batches[7].header()), duplicate(7, 7));
-            assert_eq!(snapshot.get(PRODUCER).map(ProducerEntry::last_sequence), Some(3));
+            assert_eq!(snapshot.get(PRODUCER).map(|entry| entry.last_sequence()), Some(3));
         }
     }
 
@@ -541,22 +516,5 @@ mod tests {
         assert_eq!(table.expire(WallMs(0), 500), 0);
         assert_eq!(table.expire(WallMs(1_000 + 500), 500), 1);
         assert_eq!(offer(&mut table, batch(0, 77, 1, 1)), Ok(SequenceVerdict::Append));
-    }
-
-    #[test]
-    fn full_table_evicts_the_least_recently_active_producers() {
-        let mut table = ProducerTable::new();
-        let of = |producer: i64, sequence, base| Batch { producer, ..batch(0, sequence, 1, base) };
-        let evicted = PRODUCERS_MAX / EVICTED_SHARE;
-        for producer in 0..PRODUCERS_MAX as i64 {
-            table.apply(&of(producer, 0, producer).header());
-        }
-        table.apply(&of(0, 1, 1 << 20).header());
-        table.apply(&of(1 << 30, 0, 1 << 21).header());
-        assert_eq!(table.evicted(), evicted as u64);
-        assert_eq!(table.len(), PRODUCERS_MAX + 1 - evicted);
-        assert!(table.get(0).is_some() && table.get(1 << 30).is_some());
-        assert!(table.get(1).is_none() && table.get(evicted as i64).is_none());
-        assert!(table.get(evicted as i64 + 1).is_some());
     }
 }

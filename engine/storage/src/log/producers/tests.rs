@@ -141,16 +141,16 @@ fn told(table: &ProducerTable) -> BTreeMap<i64, Told> {
         let (epoch, sequence) = (entry.epoch, entry.last_sequence());
         (epoch, sequence, entry.coordinator_epoch, entry.txn_first_offset, entry.last_marker())
     };
-    table.sorted().into_iter().map(|(producer, entry)| (producer, of(entry))).collect()
+    table.sorted().map(|(producer, entry)| (producer, of(&entry))).collect()
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(300) })]
 
     /// Rolling back to any offset must give the state of a log that ends there, and replaying the rest must restore
-    /// the table.
+    /// the table. Evictions must make no difference.
     #[test]
-    fn snapshot_below_matches_replaying_the_log_prefix(steps in prop::collection::vec((0..3i64, 0..6u8), 1..40)) {
+    fn snapshot_below_matches_replaying_the_log_prefix(steps in prop::collection::vec((0..3i64, 0..6u8), 1..40), evictions: u64) {
         let mut log: Vec<Entry> = Vec::new();
         let mut next: BTreeMap<i64, (i16, i32)> = BTreeMap::new();
         for (base, (producer, what)) in (0..).zip(steps) {
@@ -167,10 +167,18 @@ proptest! {
                 }
             });
         }
-        let table = of(&log);
+        let mut table = ProducerTable::new();
+        for (index, (header, end)) in log.iter().enumerate() {
+            table.apply_with(header, *end);
+            if evictions & (1 << index) != 0 {
+                table.evict();
+            }
+        }
+        prop_assert_eq!(&table, &of(&log));
         for at in 0..=log.len() {
             let (before, after) = log.split_at(at);
             let mut was = table.snapshot_below(Offset(at as i64));
+            prop_assert_eq!(&was, &of(&log).snapshot_below(Offset(at as i64)));
             prop_assert_eq!(told(&was), told(&of(before)), "at {}", at);
             let undecided = |table: &ProducerTable| table.clone().settle(Offset(at as i64), Offset(0));
             prop_assert_eq!(undecided(&was), undecided(&of(before)));

@@ -1,5 +1,6 @@
 //! Producer table updates for transactions, which begin with a data batch and end with a marker.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use base::Offset;
@@ -30,7 +31,7 @@ impl ProducerTable {
         transaction_version: i8,
     ) -> Result<(), ProducerError> {
         let (producer, got) = (header.producer_id(), header.producer_epoch());
-        let Some(entry) = self.entries.get(&producer) else { return Ok(()) };
+        let Some(entry) = self.get(producer) else { return Ok(()) };
         let raises = transaction_version >= 2 && entry.txn_first_offset.is_some();
         if got < entry.epoch || raises && got == entry.epoch {
             return Err(ProducerError::InvalidEpoch { producer, current: entry.epoch, got });
@@ -57,10 +58,7 @@ impl ProducerTable {
             return;
         }
         let (epoch, first) = (header.producer_epoch(), header.base_offset());
-        if !self.entries.contains_key(&producer) {
-            self.insert(producer, ProducerEntry::new(epoch));
-        }
-        let entry = self.entries.get_mut(&producer).expect("the producer entry exists or was just inserted");
+        let entry = self.entries.load(producer, || ProducerEntry::new(epoch));
         if entry.txn_first_offset.is_some() || entry.last_marker() > Some(first) {
             return;
         }
@@ -71,10 +69,7 @@ impl ProducerTable {
 
     fn end(&mut self, header: &BatchHeader, end: EndMarker) {
         let (producer, offset) = (header.producer_id(), header.base_offset());
-        if !self.entries.contains_key(&producer) {
-            self.insert(producer, ProducerEntry::new(NO_EPOCH));
-        }
-        let entry = self.entries.get_mut(&producer).expect("the producer entry exists or was just inserted");
+        let entry = self.entries.load(producer, || ProducerEntry::new(NO_EPOCH));
         if entry.last_marker() >= Some(offset) {
             return;
         }
@@ -85,6 +80,7 @@ impl ProducerTable {
         let (committed, last_stable) = (end.committed, offset);
         let ended = CompletedTxn { producer, first, marker: offset, committed, last_stable, before };
         self.transactions.get_or_insert_default().end(ended);
+        self.limit_stored_size();
     }
 
     /// Advances the table to `high_watermark` and to `written`, the end of the data in segments, dropping history
@@ -131,12 +127,11 @@ impl ProducerTable {
     /// Replaces the producers and their transaction state with those of `known`, but keeps this table's longer batch
     /// history.
     pub fn adopt_transactions(&mut self, known: &ProducerTable) {
-        self.entries.retain(|producer, _| known.entries.contains_key(producer));
-        for (&producer, theirs) in &known.entries {
-            match self.entries.get_mut(&producer) {
-                Some(ours) => ours.adopt(theirs),
-                None => self.insert(producer, ProducerEntry::clone(theirs)),
-            }
+        self.entries.retain(|producer, _| known.entries.contains(producer));
+        for (producer, theirs) in known.entries.iter() {
+            let mut entry = self.get(producer).map_or_else(|| ProducerEntry::clone(&theirs), Cow::into_owned);
+            entry.adopt(&theirs);
+            self.restore(producer, entry);
         }
         self.transactions.clone_from(&known.transactions);
     }
@@ -145,10 +140,10 @@ impl ProducerTable {
     /// open transaction. Their state at `offset` is then the same as in `later`.
     pub(crate) fn keep_idle(&mut self, later: &ProducerTable, offset: Offset) {
         for (producer, entry) in later.sorted() {
-            let last = entry.batches.last().map(|batch| batch.last_offset).max(entry.last_marker());
-            let is_idle = entry.txn_first_offset.is_none() && last.is_some_and(|last| last < offset);
-            if is_idle && !self.entries.contains_key(&producer) {
-                self.insert(producer, entry.clone());
+            let is_idle =
+                entry.txn_first_offset.is_none() && entry.last_offset().is_some_and(|last| last < offset);
+            if is_idle && !self.entries.contains(producer) {
+                self.restore(producer, entry.into_owned());
             }
         }
     }
@@ -157,14 +152,11 @@ impl ProducerTable {
     /// transaction that no marker from `offset` on will end, which a `.snapshot` can hold if the log has since been
     /// salvaged or restarted.
     pub(crate) fn reconcile_transactions(&mut self, later: &ProducerTable, offset: Offset) {
-        for (producer, entry) in &mut self.entries {
-            let will_end = later
-                .get(*producer)
-                .is_some_and(|later| later.txn_first_offset.is_some() || later.last_marker() >= Some(offset));
-            if !will_end {
-                entry.txn_first_offset = None;
-            }
-        }
+        self.entries.retain_transactions(|producer| {
+            later
+                .get(producer)
+                .is_some_and(|later| later.txn_first_offset.is_some() || later.last_marker() >= Some(offset))
+        });
         // Entries taken from `later` may have markers, which only a table with transactions can encode.
         if self.has_transactions() || later.has_transactions() {
             self.know_ends_from(offset);
@@ -173,7 +165,7 @@ impl ProducerTable {
 
     /// Discards all open transactions.
     pub(crate) fn forget_open(&mut self) {
-        self.entries.values_mut().for_each(|entry| entry.txn_first_offset = None);
+        self.entries.retain_transactions(|_| false);
         if self.transactions.is_some() {
             self.restore_transactions(self.ends_known_from(), VecDeque::new());
         }
@@ -211,7 +203,7 @@ impl ProducerTable {
     /// Rebuilds the transaction state from a history of completed transactions. The open transactions are taken from
     /// the producer entries.
     pub(super) fn restore_transactions(&mut self, known_from: Offset, ended: VecDeque<CompletedTxn>) {
-        let open = self.entries.values().filter_map(|entry| entry.txn_first_offset);
+        let open = self.entries.open_transactions();
         self.transactions = Some(Box::new(Transactions::restored(open, known_from, ended)));
     }
 }

@@ -42,11 +42,11 @@ pub struct ShardStats {
     pub compaction_map_bytes: u64,
     /// The estimated memory of the producer state.
     pub producer_bytes: u64,
-    /// Producers whose state was evicted before it expired, counted once per partition.
+    /// Producers whose state was packed to free memory, counted once per partition.
     pub producers_evicted: u64,
-    /// The part of `producers_evicted` that may have been active recently.
+    /// Producers that a replica dropped because it had more than a leader accepts.
     pub producers_evicted_early: u64,
-    /// Batches of new producers that were refused because the memory for producer state was full.
+    /// Batches that were refused for lack of capacity for producer state.
     pub producers_refused: u64,
     /// Group commits.
     pub commits: u64,

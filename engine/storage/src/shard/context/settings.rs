@@ -95,7 +95,7 @@ const DURABLE_AFTER_TRANSACTION: Duration = Duration::from_secs(10);
 pub const ADOPTED_BYTES_MIN: u32 = 512 * 1024;
 
 /// The budget for producer state of a shard that is opened without a memory plan, as the offline tools do.
-pub(in crate::shard) const PRODUCER_BYTES_DEFAULT: usize = 128 * 1024 * 1024;
+const PRODUCER_BYTES_DEFAULT: usize = 128 * 1024 * 1024;
 
 /// The most journal files that the shards of a log directory retain together under the default backlog limit, which
 /// is 1 TiB in files of the default size. Every checkpoint lists each file, and a start reads its header: this many

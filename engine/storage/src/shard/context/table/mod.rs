@@ -9,7 +9,7 @@
 //! | `changes` | Tracks which partitions have changed, so that delayed produce and fetch requests can be completed |
 //! | `observers` | Reports every change of a partition's readable range, so that fetches need not poll |
 //! | `locks` | The maintenance lock, which gives one task exclusive use of a partition's closed segments |
-//! | `producer_budget` | The counters behind a core's budget for producer state |
+//! | `producer_budget` | Decides when to evict or refuse producers |
 //! | `producers` | Bounds the memory used for producer state |
 
 pub(in crate::shard) mod changes;

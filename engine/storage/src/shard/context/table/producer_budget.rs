@@ -1,95 +1,157 @@
-//! The counters behind a core's budget for producer state.
+//! Decides when a shard evicts or refuses producers, from the size of its producer state.
 
-use std::collections::VecDeque;
+use base::{BudgetAccount, Instant, LogRateLimiter, SharedBudget};
 
-use base::{Instant, LogRateLimiter, Offset};
+use crate::journal::FRAME_BYTES_MAX;
+use crate::log::producers::{PRODUCER_BYTES, ProducerTally, STORED_BYTES_MAX};
+use crate::shard::context::counters::ShardStats;
 
-use crate::log::ProducerTable;
-use crate::log::producers::PRODUCER_BYTES;
-use crate::shard::context::settings::PRODUCER_BYTES_DEFAULT;
+/// The stored size from which a leader refuses new producers. Every checkpoint contains all producer state.
+const NEW_PRODUCERS_BYTES_MAX: usize = 256 << 20;
 
-/// The size of a partition's producer table, taken before a change.
-#[derive(Clone, Copy, Default, Debug)]
-pub(in crate::shard) struct ProducerTally {
-    pub(super) producers: usize,
-    pub(super) open_transactions: usize,
-    pub(super) evicted: u64,
+/// The stored size from which no producer becomes resident, even on a follower. The rest of a checkpoint has to fit too.
+pub(in crate::shard) const PRODUCERS_STORED_BYTES_MAX: usize = 768 << 20;
+
+const _: () =
+    assert!(STORED_BYTES_MAX < FRAME_BYTES_MAX / 2, "a partition's state must fit into a journal frame");
+
+/// The memory from which recovery evicts producers. It does not know the broker's memory, so it assumes little.
+const RECOVERY_BYTES: usize = 4 << 20;
+
+/// Resident producers may always use 1/N of the guaranteed memory, so that a full shard does not evict on every append.
+const RESIDENT_SHARE: usize = 8;
+
+/// Followers may overdraw the shared budget by 1/N, because the memory of replicas never fills at the same moment.
+const OVERDRAFT_SHARE: usize = 8;
+
+/// Why a batch needs a resident entry that its partition does not have.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum EntryDemand {
+    NewOnLeader,
+    NewOnFollower,
+    Evicted,
 }
 
-impl ProducerTally {
-    pub(in crate::shard) fn of(table: &ProducerTable) -> ProducerTally {
-        ProducerTally {
-            producers: table.charged_entries(),
-            open_transactions: table.open_len(),
-            evicted: table.evicted(),
-        }
-    }
-}
-
-/// A core's budget for producer state.
+/// A shard's budget for producer state.
 #[derive(Debug)]
 pub(super) struct ProducerBudget {
-    pub(super) producers_max: usize,
-    /// Upper bounds on the producers and open transactions in all partitions. Removals are noticed by recounting.
-    /// `producers` includes the memory that is kept for evicted producers.
-    pub(super) producers: usize,
-    pub(super) open_transactions: usize,
-    /// The number of producers from which to evict again. It is above `producers_max` for a while after an eviction
-    /// that freed too little, so that not every append scans all producers.
-    pub(super) evict_from: usize,
-    pub(super) aged_at: Instant,
-    /// Earlier high watermarks by slot, oldest first, each with the time at which they were noted.
-    pub(super) watermarks: VecDeque<(Instant, Vec<Offset>)>,
-    /// The high watermarks, by slot, below which producers count as idle.
-    pub(super) idle_below: Vec<Offset>,
+    memory: SharedBudget,
+    account: BudgetAccount,
+    /// The size of all partitions' tables. Expiry and the removal of a partition are noticed by recounting.
+    total: ProducerTally,
+    pub(super) recounted_at: Instant,
     pub(super) evicted: u64,
-    pub(super) evicted_early: u64,
+    pub(super) dropped: u64,
     pub(super) refused: u64,
-    /// The values of `evicted`, `evicted_early` and `refused` that the log has reported.
-    logged: [u64; 3],
+    /// The values of `dropped` and `refused` that the log has reported.
+    logged: (u64, u64),
     log_limiter: LogRateLimiter,
 }
 
 impl ProducerBudget {
-    pub(super) fn new() -> ProducerBudget {
-        let producers_max = PRODUCER_BYTES_DEFAULT / PRODUCER_BYTES;
+    pub(super) fn new(memory: &SharedBudget, minimum: usize) -> ProducerBudget {
         ProducerBudget {
-            producers_max,
-            producers: 0,
-            open_transactions: 0,
-            evict_from: producers_max,
-            aged_at: Instant(0),
-            watermarks: VecDeque::new(),
-            idle_below: Vec::new(),
+            memory: memory.clone(),
+            account: memory.account(minimum),
+            total: ProducerTally::default(),
+            recounted_at: Instant(0),
             evicted: 0,
-            evicted_early: 0,
+            dropped: 0,
             refused: 0,
-            logged: [0; 3],
+            logged: (0, 0),
             log_limiter: LogRateLimiter::default(),
         }
     }
 
+    pub(super) fn for_recovery() -> ProducerBudget {
+        ProducerBudget::new(&SharedBudget::default(), RECOVERY_BYTES)
+    }
+
+    pub(super) fn total(&self) -> ProducerTally {
+        self.total
+    }
+
+    /// Records that some tables have changed from `before` to `after`, even if that overdraws the budget.
+    pub(super) fn replace(&mut self, before: ProducerTally, after: ProducerTally) {
+        self.total.replace(before, after);
+        self.account.set(self.total.memory_bytes);
+    }
+
+    /// Returns whether capacity is short. Eviction is harmless, so it starts before any use of memory is refused.
+    pub(super) fn is_short(&self) -> bool {
+        self.total.memory_bytes + PRODUCER_BYTES > self.account.backpressure_limit()
+            || self.total.stored_bytes >= NEW_PRODUCERS_BYTES_MAX
+    }
+
+    pub(super) fn should_evict(&self) -> bool {
+        self.total.evictable * PRODUCER_BYTES > self.account.minimum() / RESIDENT_SHARE && self.is_short()
+    }
+
+    pub(super) fn admits(&self, demand: EntryDemand) -> bool {
+        let (needed, minimum) = (self.total.memory_bytes + PRODUCER_BYTES, self.account.minimum());
+        self.total.stored_bytes < PRODUCERS_STORED_BYTES_MAX
+            && match demand {
+                EntryDemand::NewOnLeader => {
+                    needed <= self.account.limit() && self.total.stored_bytes < NEW_PRODUCERS_BYTES_MAX
+                }
+                EntryDemand::NewOnFollower => {
+                    let overdraft = self.memory.lent().saturating_sub(self.memory.size());
+                    needed <= minimum || overdraft <= minimum + self.memory.size() / OVERDRAFT_SHARE
+                }
+                EntryDemand::Evicted => true,
+            }
+    }
+
+    pub(super) fn fill_stats(&self, stats: &mut ShardStats) {
+        stats.producer_bytes = self.total.memory_bytes as u64;
+        stats.producers_evicted = self.evicted;
+        stats.producers_evicted_early = self.dropped;
+        stats.producers_refused = self.refused;
+    }
+
     pub(super) fn log_changes(&mut self, now: Instant) {
-        let totals = [self.evicted, self.evicted_early, self.refused];
-        if totals == self.logged || self.log_limiter.admit(now).is_none() {
+        if (self.dropped, self.refused) == self.logged || self.log_limiter.admit(now).is_none() {
             return;
         }
-        let [evicted, evicted_early, refused] =
-            std::array::from_fn(|index| totals[index] - self.logged[index]);
-        self.logged = totals;
-        if evicted_early + refused == 0 {
-            tracing::info!(
-                evicted,
-                "evicted idle or one-time producers to limit the memory for producer state"
-            );
-        } else {
+        let (dropped, refused) = (self.dropped - self.logged.0, self.refused - self.logged.1);
+        self.logged = (self.dropped, self.refused);
+        if dropped > 0 {
             tracing::warn!(
-                evicted,
-                evicted_early,
-                refused,
-                "too many producers were active in the last two minutes; a retry by a producer that was evicted early \
-                 can be a duplicate: reuse producers, or give the broker more memory"
+                dropped,
+                "a replica had more producers than a leader accepts, and dropped the oldest; this is expected only \
+                 while it copies a log that is older than producer.id.expiration.ms"
             );
         }
+        if refused > 0 && self.total.memory_bytes + PRODUCER_BYTES > self.account.backpressure_limit() {
+            tracing::warn!(
+                refused,
+                "refused new producers for lack of memory; reuse producers, lower producer.id.expiration.ms, or give \
+                 the broker more memory"
+            );
+        } else if refused > 0 {
+            tracing::warn!(
+                refused,
+                "refused producers because a partition or shard cannot store more producer state; reuse producers, or \
+                 lower producer.id.expiration.ms"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_size_is_limited_even_if_memory_is_free() {
+        let admitted = |stored_bytes| {
+            let mut budget = ProducerBudget::new(&SharedBudget::new(1 << 40), 1 << 20);
+            budget.replace(budget.total(), ProducerTally { stored_bytes, ..ProducerTally::default() });
+            [EntryDemand::NewOnLeader, EntryDemand::NewOnFollower, EntryDemand::Evicted]
+                .map(|d| budget.admits(d))
+        };
+        assert_eq!(admitted(NEW_PRODUCERS_BYTES_MAX - 1), [true; 3]);
+        assert_eq!(admitted(NEW_PRODUCERS_BYTES_MAX), [false, true, true]);
+        assert_eq!(admitted(PRODUCERS_STORED_BYTES_MAX), [false; 3]);
     }
 }

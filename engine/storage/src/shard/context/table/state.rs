@@ -9,9 +9,10 @@ use base::{LeaderEpoch, PartitionKey};
 use rustc_hash::FxHashMap;
 
 use super::observers::{ObservedLogs, PartitionsMut};
-use super::producer_budget::{ProducerBudget, ProducerTally};
+use super::producer_budget::ProducerBudget;
 use crate::journal::Lane;
 use crate::log::names::SegmentFile;
+use crate::log::producers::ProducerTally;
 use crate::partition::assignment::Role;
 use crate::partition::hosted::{Partition, SharedSettings};
 use crate::partition::incoming_segment::IncomingSegment;
@@ -155,7 +156,7 @@ impl<D: Disk> Partitions<D> {
             moved_away: BTreeMap::new(),
             shared: SharedSettings::default(),
             changes: PartitionChanges::default(),
-            producer_budget: ProducerBudget::new(),
+            producer_budget: ProducerBudget::for_recovery(),
             had_unhealthy_partitions: false,
             removed_locks: Vec::new(),
         }

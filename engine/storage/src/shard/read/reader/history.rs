@@ -49,22 +49,22 @@ impl<D: Disk> LogReader<D> {
         partition.epochs().epoch_of(offset)
     }
 
-    /// Returns a partition's producers sorted by ID. There are at most [`crate::log::producers::PRODUCERS_MAX`].
+    /// Returns a partition's producers sorted by ID.
     ///
     /// # Errors
     /// As `PartitionTable::bounds`.
     pub fn producers(&self, key: PartitionKey) -> Result<Vec<ProducerView>, FetchError> {
         self.table.bounds(key)?;
         let partition = self.table.hosted(key)?;
-        let view = |(id, entry): (i64, &crate::log::producers::ProducerEntry)| ProducerView {
+        let views = partition.producers().sorted().map(|(id, entry)| ProducerView {
             id,
             epoch: entry.epoch,
             last_sequence: entry.last_sequence(),
             last_timestamp: entry.last_timestamp,
             coordinator_epoch: entry.coordinator_epoch,
             txn_first_offset: entry.txn_first_offset,
-        };
-        Ok(partition.producers().sorted().into_iter().map(view).collect())
+        });
+        Ok(views.collect())
     }
 }
 

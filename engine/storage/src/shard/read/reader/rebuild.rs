@@ -133,7 +133,7 @@ impl<D: Disk> LogReader<D> {
             let is_control = found.header.attributes().is_control();
             let end = is_control.then(|| EndMarker::read(&found.header, &batch[HEADER_BYTES..])).flatten();
             producers.apply_with(&found.header, end);
-            producers.limit_replay(self.env.settings().producer_bytes);
+            producers.limit_replay();
             producers.settle_batches(to, to);
             walk.advance_past(&found);
         }

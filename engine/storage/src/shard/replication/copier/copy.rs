@@ -21,7 +21,6 @@ use crate::log::names::{COPIED_SUFFIX, SegmentFile};
 use crate::log::{IndexTail, Segments};
 use crate::partition::incoming_segment::IncomingSegment;
 use crate::partition::stored::PartitionState;
-use crate::shard::context::table::producer_budget::ProducerTally;
 use crate::shard::context::table::state::{Partitions, accepts_segment_copy};
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::replication::replicated_batch::{gap_before, replicated_batch_header};
@@ -265,11 +264,15 @@ impl<D: Disk> SegmentCopier<D> {
     ) -> Result<bool, AppendError> {
         let header = BatchHeader::peek(batch).filter(|header| header.base_offset() == copied.log.end());
         let header = header.ok_or(AppendError::NonContiguous)?;
-        let table = self.table.borrow();
+        let mut table = self.table.borrow_mut();
         let interval =
             table.segment_copy_target(copied).ok_or(AppendError::NotLeader)?.settings().index_interval_bytes;
         if !self.space.admits(purpose, batch.len() as u64) {
             self.env.stats().appends_no_space += 1;
+            return Err(AppendError::NoSpace);
+        }
+        let (slot, ..) = copied.started_under;
+        if purpose == AppendPurpose::Produce && table.exceeds_producer_budget(slot, header, false) {
             return Err(AppendError::NoSpace);
         }
         let place = copied.log.end_place();
@@ -289,7 +292,7 @@ impl<D: Disk> SegmentCopier<D> {
         // Drop completed transactions from memory, since a segment may hold millions. The aborted ones are in the
         // index, and all are below the leader's high watermark.
         copied.producers.settle(header.next_offset(), header.next_offset());
-        copied.producers.limit_replay(self.env.settings().producer_bytes);
+        copied.producers.limit_replay();
         copied.batches += 1;
         copied.records += u64::from(header.record_count().unsigned_abs());
         Ok(true)
@@ -349,10 +352,10 @@ impl<D: Disk> SegmentCopier<D> {
         let renamed = self.rename_copied_files(&copied).await;
         self.files.forget_all(key);
         renamed?;
-        let (producers_before, mut state) = {
+        let mut state = {
             let table = self.table.borrow();
             let partition = table.segment_copy_target(&copied).ok_or(AppendError::NotLeader)?;
-            (ProducerTally::of(partition.producers()), partition.to_state())
+            partition.to_state()
         };
         let IncomingSegment {
             started_under: (_, _, epoch),
@@ -374,7 +377,6 @@ impl<D: Disk> SegmentCopier<D> {
         self.truncator.install_partition_state(slot, state, epoch, |_| false).await?;
         let bytes = u64::from(log.active().bytes);
         let mut table = self.table.borrow_mut();
-        table.track_producers(slot, producers_before);
         if let Some(partition) = table.partition(slot) {
             partition.count_appended(bytes, records);
         }

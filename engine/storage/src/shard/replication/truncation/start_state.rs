@@ -11,7 +11,6 @@ use super::truncate::{TruncateError, map_read_error};
 use crate::log::ProducerTable;
 use crate::log::names::SegmentFile;
 use crate::partition::stored::PartitionState;
-use crate::shard::context::table::producer_budget::ProducerTally;
 use crate::shard::read::fetched::FetchError;
 
 impl<D: Disk> Truncator<D> {
@@ -81,14 +80,10 @@ impl<D: Disk> Truncator<D> {
         is_obsolete: impl Fn(Offset) -> bool,
     ) -> Result<(), TruncateError> {
         let (key, at, snapshot) = (state.key, state.log_start, state.producers.encode_snapshot());
-        let before = ProducerTally::of(
-            self.table.borrow().by_key(key).ok_or(TruncateError::UnknownPartition)?.producers(),
-        );
         self.install_partition_state(slot, state, epoch, is_obsolete).await?;
         {
             let mut table = self.table.borrow_mut();
             table.partition(slot).ok_or(TruncateError::UnknownPartition)?.tombstones_mut().note_empty(epoch);
-            table.track_producers(slot, before);
         }
         // The journal has the state, so the file is needed only to rebuild it in a deep truncation. An empty state is
         // written too, to replace a snapshot of the discarded log.

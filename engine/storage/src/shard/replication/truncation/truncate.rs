@@ -21,6 +21,7 @@ use base::{Bug, LeaderEpoch, Now, Offset, PartitionKey, planted};
 use super::state::Truncator;
 use crate::log::index::{AbortedTxn, Entry, FileTail, NO_TIMESTAMP};
 use crate::log::names::SegmentFile;
+use crate::log::producers::ProducerTally;
 use crate::log::{CorruptRange, IndexTail, ProducerTable};
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
@@ -567,8 +568,9 @@ impl<D: Disk> Truncator<D> {
     fn replace_partition_state(&self, table: &mut Partitions<D>, slot: u32, state: PartitionState, now: Now) {
         self.segment_reader.invalidate_read_caches(state.key);
         let Some(partition) = table.partition(slot) else { return };
+        let before = ProducerTally::of(partition.producers());
         partition.replace_log(state, now);
-        table.lower_idle_marks(slot);
+        table.track_producers(slot, before);
         table.note_change(slot);
     }
 }

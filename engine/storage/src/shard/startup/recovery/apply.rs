@@ -7,11 +7,11 @@ use base::{Bug, CoreId, Now, Offset, planted};
 use super::report::RecoveryReport;
 use super::state::Recovery;
 use crate::journal::{BatchPlacement, EntryKind, HighWatermarkEntry, JournalEntry, Lane, LogEnd};
+use crate::log::producers::ProducerTally;
 use crate::log::segments::{Applied, BatchLocation};
 use crate::partition::hosted::Partition;
 use crate::partition::tail::{TailBatch, TailBatchLayout};
 use crate::shard::context::env::ShardEnv;
-use crate::shard::context::table::producer_budget::ProducerTally;
 use crate::shard::write::commit::extents::recover_extent;
 use crate::shard::write::journal::flight::slices_of;
 

@@ -48,17 +48,9 @@ pub struct CoreJournal {
     policy: LossPolicy,
     strays: StrayFilter,
     incomplete: Arc<IncompleteReplicas>,
-    producer_bytes: Option<usize>,
 }
 
 impl CoreJournal {
-    /// Applies a budget for producer state during the replay, which would otherwise restore every producer that was
-    /// evicted since the last checkpoint.
-    #[must_use]
-    pub fn with_producer_bytes(self, bytes: usize) -> CoreJournal {
-        CoreJournal { producer_bytes: Some(bytes), ..self }
-    }
-
     /// The replicas in this core's log directory whose files are missing or too short.
     pub fn incomplete_replicas(&self) -> impl Iterator<Item = PartitionKey> {
         self.incomplete.keys().copied()
@@ -83,7 +75,7 @@ pub async fn recover<D: Disk>(
     journal: CoreJournal,
     now: Now,
 ) -> Result<(Shard<D>, RecoveryReport), RecoveryError> {
-    let CoreJournal { core, newest: read, policy, strays, incomplete, producer_bytes, .. } = journal;
+    let CoreJournal { core, newest: read, policy, strays, incomplete, .. } = journal;
     let mut read = match read {
         Some(read) => read,
         None => newest(disk, core, policy).await?,
@@ -92,9 +84,6 @@ pub async fn recover<D: Disk>(
     let own = hosted.filter(|partition| partition.core == core);
     let mut recovery =
         Recovery::assemble(disk, own, strays, [(core, read)].into(), [core], policy, now).await?;
-    if let Some(bytes) = producer_bytes {
-        recovery.shards[&core].inner.table.borrow_mut().set_producer_bytes(bytes);
-    }
     recovery.run(policy, &incomplete).await?;
     let shard = recovery.shards.remove(&core).expect("recovery creates a shard for this core");
     assert!(recovery.shards.is_empty(), "core {} recovered another core's shard", core.0);
@@ -143,7 +132,6 @@ pub async fn prepare_recovery<D: Disk>(
             policy,
             strays: strays.clone(),
             incomplete: incomplete.clone(),
-            producer_bytes: None,
         };
         return Ok((all.map(own).collect(), None));
     }
@@ -160,7 +148,6 @@ pub async fn prepare_recovery<D: Disk>(
             policy,
             strays: StrayFilter::default(),
             incomplete: incomplete.clone(),
-            producer_bytes: None,
         })
         .collect(),
         Some(recovery.report),

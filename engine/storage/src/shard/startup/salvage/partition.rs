@@ -279,8 +279,7 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
         output: &mut SegmentOutput<'a, D>,
         limit: Offset,
     ) -> DiskResult<()> {
-        let open =
-            self.state.producers.sorted().into_iter().filter(|(_, entry)| entry.txn_first_offset.is_some());
+        let open = self.state.producers.sorted().filter(|(_, entry)| entry.txn_first_offset.is_some());
         let markers = open.map(|(producer, entry)| {
             let marker = EndMarker { committed: false, coordinator_epoch: entry.coordinator_epoch.max(0) };
             marker.batch(producer, entry.epoch, self.now.wall)

@@ -9,10 +9,10 @@ use base::{LeaderEpoch, Now, Offset, PartitionKey, Site, Verification, buggify};
 use super::state::{AppendState, Appender, LargeBatch};
 use crate::journal::{BatchPlacement, FRAME_BYTES_MAX};
 use crate::log::ProducerTable;
+use crate::log::producers::ProducerTally;
 use crate::log::producers::{ProducerError, SequenceVerdict};
 use crate::partition::append::JournaledBatch;
 use crate::partition::assignment::Role;
-use crate::shard::context::table::producer_budget::ProducerTally;
 use crate::shard::context::table::state::Partitions;
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::read::segment_reader::read_budget::READ_HEADROOM_SHARE;
@@ -318,12 +318,10 @@ impl<D: Disk> Appender<D> {
                 ));
             }
         }
-        if matches!(origin, AppendOrigin::Local(AppendPurpose::Produce, _))
-            && table.exceeds_producer_budget(slot, header)
-        {
-            return Err(AppendError::Producer(ProducerError::TooManyProducers {
-                producer: header.producer_id(),
-            }));
+        let is_leader = matches!(origin, AppendOrigin::Local(..));
+        if purpose == AppendPurpose::Produce && table.exceeds_producer_budget(slot, header, is_leader) {
+            let refusal = ProducerError::TooManyProducers { producer: header.producer_id() };
+            return Err(if is_leader { AppendError::Producer(refusal) } else { AppendError::NoSpace });
         }
         let partition = table.partition(slot).expect("by_key contains only hosted partitions");
         let plan = partition.plan(batch.len(), header, now).map_err(|_| {

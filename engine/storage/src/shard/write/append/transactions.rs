@@ -51,10 +51,11 @@ impl<D: Disk> Appender<D> {
         let producers = table.by_key(key)?.producers();
         let entry = producers.get(header.producer_id());
         let is_open = entry
+            .as_ref()
             .is_some_and(|entry| entry.txn_first_offset.is_some() && entry.epoch == header.producer_epoch());
         // Duplicate and invalid batches are never appended, so they need no verification.
         let is_new = producers.check(header) == Ok(SequenceVerdict::Append);
-        let last_marker = entry.and_then(ProducerEntry::last_marker);
+        let last_marker = entry.as_deref().and_then(ProducerEntry::last_marker);
         (!is_open && is_new).then_some(marker_only_verification(last_marker))
     }
 
@@ -94,7 +95,7 @@ impl<D: Disk> Appender<D> {
     pub fn verification_of(&self, key: PartitionKey, producer_id: i64) -> Verification {
         let table = self.table.borrow();
         let entry = table.by_key(key).and_then(|partition| partition.producers().get(producer_id));
-        marker_only_verification(entry.and_then(ProducerEntry::last_marker))
+        marker_only_verification(entry.as_deref().and_then(ProducerEntry::last_marker))
     }
 
     /// Appends a transaction marker. It is written even if the producer has no open transaction here, so that the

@@ -58,10 +58,13 @@ use crate::log::index::AbortedIndexes;
 use crate::log::{CorruptRanges, IndexTail, LeaderEpochs, ProducerTable, Segments};
 use crate::partition::deferred::DeferredRanges;
 use crate::partition::stored::PartitionState;
+use crate::shard::context::table::producer_budget::PRODUCERS_STORED_BYTES_MAX;
 use crate::shard::write::backlog::retained::RetainedFile;
 
 /// The maximum size of a checkpoint. Recovery reads no more than this, so a larger one must never be written.
 pub(crate) const CHECKPOINT_BYTES_MAX: u64 = 1 << 30;
+
+const _: () = assert!((PRODUCERS_STORED_BYTES_MAX as u64) < CHECKPOINT_BYTES_MAX);
 
 pub(crate) const MAGIC: [u8; 8] = *b"RLCHKPT1";
 

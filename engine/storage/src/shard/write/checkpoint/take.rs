@@ -28,6 +28,9 @@ use crate::shard::write::journal::ticket::Ticket;
 /// The number of partitions whose state is encoded between yields, about 50 µs of work.
 const CAPTURE_STEP: usize = 64;
 
+/// A step ends early after this many bytes, which partitions with many producers reach.
+const CAPTURE_STEP_BYTES: usize = 256 * 1024;
+
 /// The delay before retrying a failed checkpoint.
 const CHECKPOINT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -102,6 +105,11 @@ impl<D: Disk> Checkpointer<D> {
             return Ok(false);
         }
         let mut out = std::mem::take(&mut self.state.borrow_mut().buffer);
+        // Growing a large buffer would need memory for two copies of it.
+        let producer_bytes = self.table.borrow().stored_producer_bytes();
+        if out.capacity() < producer_bytes + producer_bytes / 4 {
+            out = Vec::with_capacity(producer_bytes + producer_bytes / 2);
+        }
         begin(&mut out);
         self.state.borrow_mut().captured_watermarks.clear();
         self.backlog.begin_checkpoint();
@@ -176,7 +184,8 @@ impl<D: Disk> Checkpointer<D> {
                 "the checkpoint's name is not durable"
             );
             state.generation = head.generation;
-            state.buffer = out;
+            // Release the memory of producers that have expired.
+            state.buffer = if out.len() < out.capacity() / 4 { Vec::new() } else { out };
             self.journal.release_checkpointed(if planted(Bug::TrimTooSoon) { Ticket::MAX } else { covered });
             self.env.stats().checkpoints += 1;
         }
@@ -293,6 +302,7 @@ impl<D: Disk> Checkpointer<D> {
     fn capture_some(&self, slot: &mut usize, count: &mut u32, out: &mut Vec<u8>) -> bool {
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();
+        let step_end = out.len() + CAPTURE_STEP_BYTES;
         for _ in 0..CAPTURE_STEP {
             if *slot >= table.slots().len() {
                 return true;
@@ -306,7 +316,7 @@ impl<D: Disk> Checkpointer<D> {
                 }
             }
             *slot += 1;
-            if buggify(Site::CapturePauses) {
+            if buggify(Site::CapturePauses) || out.len() >= step_end {
                 break;
             }
         }
