@@ -11,6 +11,10 @@
 //! The archives of 6fe3e52 hold one broker with two disks. Much of the topic `bulk` is in the journal backlog of
 //! both, the topic `relaxed` has one record, and the share group `workers` has accepted four of the ten records of
 //! `jobs`.
+//!
+//! The archives of ba3ef3a hold three brokers at metadata version 10, and their bucket. The topic `tiered` has an
+//! aborted record and then a transaction of 220 records. Its offsets below 122 are only in the bucket, and those from
+//! 182 on only on the brokers.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -71,7 +75,7 @@ fn open_archives(release: &str, open: impl Fn(&Path, &str)) {
 }
 
 /// Starts the three brokers on new ports, concurrently because none is ready without a quorum.
-fn start_cluster(data: &Path) -> [Process; 3] {
+fn start_cluster(data: &Path, extra_settings: &[String]) -> [Process; 3] {
     let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let addresses = listeners.map(|listener| listener.local_addr().expect("an address"));
     let voters = [1, 2, 3].map(|id| format!("{id}@{}", addresses[id - 1])).join(",");
@@ -81,7 +85,8 @@ fn start_cluster(data: &Path) -> [Process; 3] {
             format!("interbroker.listen={}", addresses[id - 1]),
             format!("controller.quorum.voters={voters}"),
         ];
-        let settings: Vec<&str> = own.iter().map(String::as_str).chain(SETTINGS).collect();
+        let settings: Vec<&str> =
+            own.iter().chain(extra_settings).map(String::as_str).chain(SETTINGS).collect();
         Process::start(&data.join(format!("broker-{id}")), "0", &settings)
     };
     std::thread::scope(|scope| {
@@ -107,7 +112,7 @@ fn broker_data_of_format_version_1_opens_without_loss() {
 #[test]
 fn cluster_data_of_format_version_2_opens_without_loss() {
     open_archives("502ff03", |data, case| {
-        let brokers = start_cluster(data);
+        let brokers = start_cluster(data, &[]);
         until("every ISR is full", || brokers.iter().all(is_healthy));
         let broker = &brokers[0];
         check(broker, case);
@@ -140,5 +145,24 @@ fn broker_data_of_format_version_3_opens_without_loss() {
         let jobs = ringlog(&broker, &["consume", "-t", "jobs", "-g", "workers", "--share", "-n", "3"]);
         assert_eq!(jobs, if is_first_start { "5\n6\n7\n" } else { "8\n9\n10\n" }, "{case}");
         broker.stop();
+    });
+}
+
+#[test]
+fn tiered_cluster_data_of_format_version_4_opens_without_loss() {
+    open_archives("ba3ef3a", |data, case| {
+        let brokers = start_cluster(data, &[format!("tiering.url=file://{}/bucket", data.display())]);
+        until("every ISR is full", || brokers.iter().all(is_healthy));
+        let broker = &brokers[0];
+        check(broker, case);
+        let tiered =
+            |isolation| ringlog(broker, &["consume", "-t", "tiered", "-e", "--isolation-level", isolation]);
+        let committed: String = (0..220).map(|n| format!("{n} {}\n", "x".repeat(16_000))).collect();
+        assert!(tiered("committed") == committed, "{case}: the committed records differ");
+        assert!(
+            tiered("uncommitted") == format!("aborted\n{committed}"),
+            "{case}: the uncommitted records differ"
+        );
+        brokers.into_iter().for_each(Process::stop);
     });
 }
