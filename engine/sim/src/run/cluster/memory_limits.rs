@@ -24,9 +24,11 @@ use super::ledger::Partition;
 use super::plan::Plan;
 use super::producer::init;
 
-/// The budgets hold the groups and producers of all other workloads, but only a part of this one's.
+/// The budget holds the groups of all other workloads, but only a part of this one's.
 const GROUP_BUDGET_BYTES: usize = 512 << 10;
-const PRODUCERS_PER_CORE: usize = 64;
+
+/// With so few, the producers of every workload are evicted and refused whenever the shared budget is taken.
+const PRODUCERS_PER_CORE: usize = 4;
 
 /// Long IDs let a few groups fill the budget, even if they are spread over two brokers.
 const GROUPS: usize = 32;
