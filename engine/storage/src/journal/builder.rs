@@ -92,6 +92,15 @@ pub struct SealedFrame<B> {
     pub extents: Vec<Extent<B>>,
 }
 
+impl<B: Deref<Target = [u8]>> SealedFrame<B> {
+    /// Returns the size of the buffers of the frame and its extents, including their unused space.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        let extents = self.extents.iter().flat_map(|extent| &extent.buffers);
+        self.buffers.iter().chain(extents).map(|(buffer, _)| buffer.len()).sum()
+    }
+}
+
 impl<B: DerefMut<Target = [u8]>> Default for FrameBuilder<B> {
     fn default() -> Self {
         FrameBuilder::new()

@@ -254,12 +254,17 @@ pub(crate) struct TailFrames {
     frames: VecDeque<FrameTail>,
     spare: Vec<Vec<u32>>,
     unwritten: usize,
+    memory_bytes: usize,
+    /// The position of the next frame.
+    end: u64,
 }
 
 /// The partitions that have batches in one journal frame, by slot in the partition table.
 pub(crate) struct FrameTail {
     pub(crate) sequence: u64,
     pub(crate) slots: Vec<u32>,
+    memory_bytes: usize,
+    position: u64,
 }
 
 impl TailFrames {
@@ -268,9 +273,29 @@ impl TailFrames {
         self.spare.pop().unwrap_or_default()
     }
 
-    pub(crate) fn push(&mut self, sequence: u64, slots: Vec<u32>, bytes: usize) {
+    pub(crate) fn push(&mut self, sequence: u64, slots: Vec<u32>, bytes: usize, memory_bytes: usize) {
+        // No batch refers to the buffers of a frame that holds only other entries.
+        let memory_bytes = if slots.is_empty() { 0 } else { memory_bytes };
+        self.frames.push_back(FrameTail { sequence, slots, memory_bytes, position: self.end });
         self.unwritten += bytes;
-        self.frames.push_back(FrameTail { sequence, slots });
+        self.memory_bytes += memory_bytes;
+        self.end += memory_bytes as u64;
+    }
+
+    /// Returns the size of the queued frames' buffers.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// Returns the position of a queued frame or of the next one: the memory of all earlier frames, evicted or not.
+    pub(crate) fn position(&self, sequence: u64) -> u64 {
+        let index = self.frames.partition_point(|frame| frame.sequence < sequence);
+        self.frames.get(index).map_or(self.end, |frame| frame.position)
+    }
+
+    /// Returns the memory of the frames from `position` on.
+    pub(crate) fn age(&self, position: u64) -> u64 {
+        self.end - position
     }
 
     /// Returns the number of bytes not yet written to segments, over all partitions.
@@ -288,10 +313,11 @@ impl TailFrames {
     }
 
     pub(crate) fn take_oldest(&mut self) -> Option<FrameTail> {
-        self.frames.pop_front()
+        self.frames.pop_front().inspect(|frame| self.memory_bytes -= frame.memory_bytes)
     }
 
     pub(crate) fn put_back(&mut self, frame: FrameTail) {
+        self.memory_bytes += frame.memory_bytes;
         self.frames.push_front(frame);
     }
 

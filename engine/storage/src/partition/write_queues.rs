@@ -25,15 +25,15 @@ impl WriteQueueMembership {
     }
 
     /// Records that a worker took the partition from one of the two urgent queues, `write_due` or `forced`. The
-    /// partition keeps its place in the dirty queue.
-    pub(crate) fn leave_due(&mut self) {
-        self.is_due = false;
+    /// partition keeps its place in the dirty queue. Returns false if it was not due, because a forced write has
+    /// already served its entry in `write_due`.
+    pub(crate) fn leave_due(&mut self) -> bool {
+        std::mem::take(&mut self.is_due)
     }
 
-    /// Records that a worker took the partition from the dirty queue. A worker does that only when the urgent queues
-    /// are empty, so the partition is now in no queue.
-    pub(crate) fn leave_all(&mut self) {
-        *self = WriteQueueMembership::default();
+    /// Records that the partition was taken from the dirty queue.
+    pub(crate) fn leave_dirty(&mut self) {
+        self.is_dirty = false;
     }
 }
 
@@ -46,9 +46,9 @@ mod tests {
         let mut queues = WriteQueueMembership::default();
         assert!(queues.join_dirty() && queues.join_due());
         assert!(!queues.join_dirty() && !queues.join_due());
-        queues.leave_due();
+        assert!(queues.leave_due() && !queues.leave_due());
         assert!(!queues.join_dirty() && queues.join_due());
-        queues.leave_all();
-        assert!(queues.join_dirty() && queues.join_due());
+        queues.leave_dirty();
+        assert!(queues.join_dirty() && !queues.join_due());
     }
 }

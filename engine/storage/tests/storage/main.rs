@@ -48,4 +48,5 @@ mod stored_high_watermark;
 mod truncation;
 mod unreadable;
 mod void_frames;
+mod write_behind;
 mod write_through;

@@ -202,7 +202,7 @@ impl<D: Disk> Recovery<D> {
             slices: slices_of(chunks, entry.at, entry.payload.len()),
             layout: held,
         });
-        shard.inner.buffer.add_frame(commit, Vec::new(), bytes);
+        shard.inner.buffer.add_frame(commit, Vec::new(), bytes, 0);
         shard.inner.buffer.mark_dirty(&mut table, slot);
         shard.inner.buffer.force(0, [slot]);
         self.report.batches += 1;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::io::{BLOCK, Disk, IO_BYTES_MAX, WRITER_SHARE};
+use base::io::{BLOCK, Disk, IO_BYTES_MAX};
 use base::record::{BatchHeader, EndMarker, HEADER_BYTES};
 use base::{LeaderEpoch, Now, Offset, PartitionKey, Site, Verification, buggify};
 
@@ -15,7 +15,7 @@ use crate::partition::append::JournaledBatch;
 use crate::partition::assignment::Role;
 use crate::shard::context::table::state::Partitions;
 use crate::shard::disk::space::admission::AppendPurpose;
-use crate::shard::read::segment_reader::read_budget::READ_HEADROOM_SHARE;
+use crate::shard::write::buffer::memory::reserved_pool_bytes;
 use crate::shard::write::journal::open_frame::FRAME_BYTES_TARGET;
 use crate::shard::write::journal::ticket::Ticket;
 
@@ -480,11 +480,6 @@ fn check_producer_state(
         }
         _ => Ok(verdict),
     }
-}
-
-/// Pool bytes that appends must leave free, so that the segment writer and readers can always make progress.
-fn reserved_pool_bytes<D: Disk>(disk: &D) -> usize {
-    disk.pool_size() / WRITER_SHARE + disk.pool_size() / READ_HEADROOM_SHARE
 }
 
 /// The free pool bytes needed to append `batch`: its frame buffers, an extent's head and tail, and the reserve.

@@ -1,13 +1,16 @@
 //! Allocates I/O buffers, evicting written batches from memory when the pool runs low.
 
-use base::io::{BLOCK, Disk, DiskResult, IO_BYTES_MAX};
+use base::io::{BLOCK, Disk, DiskResult, IO_BYTES_MAX, WRITER_SHARE};
 use smallvec::SmallVec;
 
 use super::state::{BufferState, WriteBuffer};
 use crate::shard::context::table::state::Partitions;
+use crate::shard::read::segment_reader::read_budget::READ_HEADROOM_SHARE;
 
-/// Cached batches are evicted when less than 1/N of the buffer pool is free.
-const EVICTION_POOL_DIVISOR: usize = 4;
+/// Pool bytes that appends must leave free, so that the segment writer and readers can always make progress.
+pub(in crate::shard) fn reserved_pool_bytes<D: Disk>(disk: &D) -> usize {
+    disk.pool_size() / WRITER_SHARE + disk.pool_size() / READ_HEADROOM_SHARE
+}
 
 impl<D: Disk> WriteBuffer<D> {
     /// Waits until an append that met backpressure is worth retrying: after the next frame seal, segment write or tick.
@@ -23,7 +26,7 @@ impl<D: Disk> WriteBuffer<D> {
     /// this, because they do not evict anything themselves.
     pub(in crate::shard) fn evict_if_pool_low(&self, table: &mut Partitions<D>, disk: &D) {
         let mut state = self.state.borrow_mut();
-        let goal = disk.pool_size() / EVICTION_POOL_DIVISOR;
+        let goal = reserved_pool_bytes(disk);
         if disk.pool_free() < goal {
             state.evict(table, goal - disk.pool_free(), disk);
         }

@@ -1,8 +1,8 @@
 //! Chooses the partition that a segment worker writes next.
 //!
 //! *Forced* partitions, which a checkpoint is waiting for, come first. Next are *due* partitions, which have a full I/O
-//! transfer to write or were scheduled explicitly. Other *dirty* partitions are written, oldest first, only when too
-//! much acknowledged data is not yet in segments.
+//! transfer to write or were scheduled explicitly. Other *dirty* partitions become due as their batches age; see
+//! [`super::write_behind`].
 
 use base::io::{Disk, IO_BYTES_MAX};
 use base::{Site, buggify};
@@ -36,34 +36,20 @@ impl<D: Disk> WriteBuffer<D> {
     }
 
     /// Whether there is work for a segment worker.
-    pub(in crate::shard) fn has_writes(&self, disk: &D) -> bool {
+    pub(in crate::shard) fn has_writes(&self) -> bool {
         let state = self.state.borrow();
-        !state.forced.is_empty() || !state.write_due.is_empty() || state.above_write_behind(disk)
-    }
-
-    /// Whether the acknowledged data not yet written to segments exceeds half of the buffer pool.
-    pub(in crate::shard) fn above_write_behind(&self, disk: &D) -> bool {
-        self.state.borrow().above_write_behind(disk)
+        !state.forced.is_empty() || !state.write_due.is_empty()
     }
 
     /// Locks the partition that a worker should write next.
-    pub(in crate::shard) fn next_write(
-        &self,
-        table: &mut Partitions<D>,
-        disk: &D,
-    ) -> Option<WriteGuard<'_, D>> {
+    pub(in crate::shard) fn next_write(&self, table: &mut Partitions<D>) -> Option<WriteGuard<'_, D>> {
         let mut state = self.state.borrow_mut();
         loop {
-            let (slot, stays_queued) = match state.forced.pop_front().or_else(|| state.write_due.pop_front())
-            {
-                Some(slot) => (slot, true),
-                None if state.above_write_behind(disk) => (state.dirty.pop_front()?, false),
-                None => return None,
-            };
+            let forced = state.forced.pop_front();
+            let slot = forced.or_else(|| state.write_due.pop_front())?;
             let Some(partition) = table.partition(slot) else { continue };
-            match stays_queued {
-                true => partition.write_queues_mut().leave_due(),
-                false => partition.write_queues_mut().leave_all(),
+            if !partition.write_queues_mut().leave_due() && forced.is_none() {
+                continue;
             }
             let has_work = partition.tail().unwritten_bytes() > 0 || partition.health().needs_rewrite();
             if has_work && let Some(guard) = self.try_lock_writes(table, slot) {
@@ -125,8 +111,9 @@ impl BufferState {
         let queues = partition.write_queues_mut();
         let becomes_due = enough && queues.join_due();
         if queues.join_dirty() {
-            self.dirty.push_back(slot);
-            assert!(self.dirty.len() <= table.slots().len(), "duplicate entry in the dirty queue");
+            let oldest = partition.tail().oldest_unwritten().expect("a dirty partition has a batch");
+            self.dirty.push(self.tails.position(oldest), slot);
+            assert!(self.dirty.count() <= table.slots().len(), "duplicate entry in the dirty queue");
         }
         if becomes_due {
             self.write_due.push_back(slot);
@@ -138,9 +125,5 @@ impl BufferState {
         if partition.write_queues_mut().join_due() {
             self.write_due.push_back(slot);
         }
-    }
-
-    fn above_write_behind<D: Disk>(&self, disk: &D) -> bool {
-        self.tails.unwritten() > disk.pool_size() / 2
     }
 }

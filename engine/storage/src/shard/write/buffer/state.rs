@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use base::io::Disk;
 
+use super::write_behind::DirtyQueue;
 use crate::partition::tail::TailFrames;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
@@ -22,7 +23,7 @@ pub struct WriteBuffer<D: Disk> {
 /// The mutable state of the [`WriteBuffer`].
 pub(super) struct BufferState {
     pub(super) tails: TailFrames,
-    pub(super) dirty: VecDeque<u32>,
+    pub(super) dirty: DirtyQueue,
     pub(super) write_due: VecDeque<u32>,
     /// Partitions that a checkpoint is waiting for. They must be written up to and including frame `force_below`.
     pub(super) forced: VecDeque<u32>,
@@ -53,9 +54,16 @@ impl<D: Disk> WriteBuffer<D> {
         self.state.borrow_mut().tails.spare()
     }
 
-    /// Records an acknowledged frame with `bytes` of batches for the partitions in `slots`.
-    pub(in crate::shard) fn add_frame(&self, sequence: u64, slots: Vec<u32>, bytes: usize) {
-        self.state.borrow_mut().tails.push(sequence, slots, bytes);
+    /// Records an acknowledged frame with `bytes` of batches for the partitions in `slots`, in buffers of
+    /// `memory_bytes`.
+    pub(in crate::shard) fn add_frame(
+        &self,
+        sequence: u64,
+        slots: Vec<u32>,
+        bytes: usize,
+        memory_bytes: usize,
+    ) {
+        self.state.borrow_mut().tails.push(sequence, slots, bytes, memory_bytes);
     }
 
     /// Records that `bytes` of batches have reached their segment.
@@ -66,7 +74,7 @@ impl<D: Disk> WriteBuffer<D> {
     /// Forgets the unwritten batches of a removed partition.
     pub(in crate::shard) fn discard_partition(&self, slot: u32, unwritten_bytes: usize) {
         let mut state = self.state.borrow_mut();
-        state.dirty.retain(|waiting| *waiting != slot);
+        state.dirty.remove(slot);
         state.tails.discard_unwritten(unwritten_bytes);
     }
 
@@ -83,7 +91,10 @@ impl<D: Disk> WriteBuffer<D> {
     /// Asserts the invariants that hold at every await point.
     pub(in crate::shard) fn check(&self) {
         let state = self.state.borrow();
-        assert!(state.dirty.len() <= self.table.borrow().slots().len(), "duplicate entry in the dirty queue");
+        assert!(
+            state.dirty.count() <= self.table.borrow().slots().len(),
+            "duplicate entry in the dirty queue"
+        );
     }
 }
 
@@ -91,7 +102,7 @@ impl BufferState {
     fn new() -> Self {
         BufferState {
             tails: TailFrames::default(),
-            dirty: VecDeque::new(),
+            dirty: DirtyQueue::default(),
             write_due: VecDeque::new(),
             forced: VecDeque::new(),
             force_below: 0,

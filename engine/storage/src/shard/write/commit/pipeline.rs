@@ -74,6 +74,7 @@ impl<D: Disk> Committer<D> {
             "too many frames in flight"
         );
         assert!(lane == Lane::Durable || frame.extents.is_empty(), "the relaxed lane writes no extents");
+        let memory_bytes = frame.memory_bytes();
         let mut chunks: SmallVec<[D::Chunk; 8]> = SmallVec::new();
         for (buffer, bytes) in frame.buffers {
             chunks.push(self.env.disk.seal(buffer, bytes));
@@ -89,6 +90,7 @@ impl<D: Disk> Committer<D> {
             entries,
             sealed_at: sealed,
             bytes,
+            memory_bytes,
         };
         self.publish_to_followers(&flight);
         if planted(Bug::AcknowledgeUnwritten) && !frame.needs_flush {

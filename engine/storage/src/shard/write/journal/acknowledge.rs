@@ -42,7 +42,8 @@ impl<D: Disk> Journal<D> {
                     bytes += entry.bytes as usize;
                 }
             }
-            self.buffer.add_frame(commit, slots, bytes);
+            self.buffer.add_frame(commit, slots, bytes, flight.memory_bytes);
+            self.buffer.write_behind(&mut table, flight.memory_bytes);
             self.count_commit(lane, times);
             self.progress[lane].acknowledge(times);
             self.buffer.evict_if_pool_low(&mut table, &self.env.disk);
@@ -63,7 +64,7 @@ impl<D: Disk> Journal<D> {
     }
 
     fn writer_is_due(&self) -> bool {
-        self.buffer.has_writes(&self.env.disk)
+        self.buffer.has_writes()
             || self.capacity.needed_journal_bytes().is_some()
             || self.capacity.checkpoint_due()
     }

@@ -58,6 +58,8 @@ pub(crate) struct InFlightFrame<D: Disk> {
     pub(crate) sealed_at: Instant,
     /// The frame's size on disk.
     pub(crate) bytes: u64,
+    /// The size of the buffers of the frame and its extents, including their unused space.
+    pub(crate) memory_bytes: usize,
 }
 
 impl<D: Disk> InFlightFrame<D> {

@@ -38,8 +38,8 @@ impl<D: Disk> SegmentWriter<D> {
             let wait = self.env.signals.writer_wakeup.wait();
             let guard = {
                 let mut table = self.table.borrow_mut();
-                let is_idle = is_extra && !self.buffer.above_write_behind(&self.env.disk);
-                if is_idle { None } else { self.buffer.next_write(&mut table, &self.env.disk) }
+                let is_idle = is_extra && !self.buffer.is_lagging(&mut table);
+                if is_idle { None } else { self.buffer.next_write(&mut table) }
             };
             let Some(guard) = guard else {
                 if self.health.is_closing() {
@@ -61,7 +61,7 @@ impl<D: Disk> SegmentWriter<D> {
         join_all((0..WORKERS_WHEN_LAGGING).map(|_| async {
             let mut gathered = GatheredWrite::new();
             loop {
-                let guard = self.buffer.next_write(&mut self.table.borrow_mut(), &self.env.disk);
+                let guard = self.buffer.next_write(&mut self.table.borrow_mut());
                 let Some(guard) = guard else { return };
                 self.write_slot(guard, &mut gathered).await;
             }

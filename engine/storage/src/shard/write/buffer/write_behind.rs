@@ -1,0 +1,100 @@
+//! Schedules partitions with little traffic for writing, before their batches fill the buffer pool.
+//!
+//! Frames are evicted in order, so a single unwritten batch pins its own frame and all later ones. Their memory is the
+//! batch's *age*. Appends wait once an age reaches the pool's *capacity* for frames, however few bytes are unwritten.
+//!
+//! A partition is therefore due at a *deadline*, one margin below the capacity. That alone is not enough: the partitions
+//! of a new topic would all reach it at once, when each still has to create its files. So they are also written ahead
+//! of it, oldest first, at the even pace of one write per partition and deadline. Under a steady load, that is as many
+//! writes as the deadline itself would cause.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use base::io::Disk;
+
+use super::memory::reserved_pool_bytes;
+use super::state::{BufferState, WriteBuffer};
+use crate::shard::context::table::state::Partitions;
+
+/// The margin is 1/N of the capacity. It is also the age at which paced writes start, so that one round of them ends
+/// before appends would wait.
+const MARGIN_SHARE: u64 = 6;
+
+/// The partitions with unwritten batches, oldest first.
+#[derive(Default)]
+pub(super) struct DirtyQueue {
+    /// Each slot, after the position of its oldest unwritten frame. A write does not update the position, which is
+    /// corrected when it reaches the top.
+    heap: BinaryHeap<Reverse<(u64, u32)>>,
+    /// Grows by each frame's memory for every queued partition. A write costs one deadline.
+    credit: u64,
+}
+
+impl DirtyQueue {
+    pub(super) fn push(&mut self, position: u64, slot: u32) {
+        self.heap.push(Reverse((position, slot)));
+    }
+
+    pub(super) fn remove(&mut self, slot: u32) {
+        self.heap.retain(|Reverse((_, queued))| *queued != slot);
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.heap.len()
+    }
+}
+
+impl<D: Disk> WriteBuffer<D> {
+    /// Schedules the writes that become due through a new frame, whose buffers take `memory_bytes`.
+    pub(in crate::shard) fn write_behind(&self, table: &mut Partitions<D>, memory_bytes: usize) {
+        let state = &mut *self.state.borrow_mut();
+        let (margin, deadline) = state.margin_and_deadline(&*self.env.disk);
+        state.dirty.credit += memory_bytes as u64 * state.dirty.count() as u64;
+        while let Some(&Reverse((position, slot))) = state.dirty.heap.peek()
+            && let age = state.tails.age(position)
+            && age > margin
+        {
+            if age <= deadline && state.dirty.credit < deadline {
+                return;
+            }
+            state.dirty.heap.pop();
+            let Some(partition) = table.partition(slot) else { continue };
+            let oldest = partition.tail().oldest_unwritten().map(|sequence| state.tails.position(sequence));
+            if let Some(later) = oldest.filter(|oldest| *oldest > position) {
+                state.dirty.push(later, slot);
+                continue;
+            }
+            partition.write_queues_mut().leave_dirty();
+            // Releasing the lock queues a partition again, and an offline partition is retried on the next tick.
+            let is_writable = !partition.locks().is_write_locked() && !partition.health().is_offline();
+            if oldest.is_some() && is_writable && partition.write_queues_mut().join_due() {
+                state.write_due.push_back(slot);
+                state.dirty.credit = state.dirty.credit.saturating_sub(deadline);
+            }
+        }
+        state.dirty.credit = 0;
+    }
+
+    /// Whether appends are about to wait for the segment writer: the next partition to write has passed its deadline,
+    /// or half of the pool is unwritten.
+    pub(in crate::shard) fn is_lagging(&self, table: &mut Partitions<D>) -> bool {
+        let (state, disk) = (self.state.borrow(), &*self.env.disk);
+        let next = state.forced.front().or(state.write_due.front());
+        let oldest = next.and_then(|slot| table.partition(*slot)?.tail().oldest_unwritten());
+        let (_, deadline) = state.margin_and_deadline(disk);
+        oldest.is_some_and(|sequence| state.tails.age(state.tails.position(sequence)) > deadline)
+            || state.tails.unwritten() > disk.pool_size() / 2
+    }
+}
+
+impl BufferState {
+    fn margin_and_deadline<D: Disk>(&self, disk: &D) -> (u64, u64) {
+        // Memory that readers or frames in flight hold is not available. The sum exceeds the pool's size while a large
+        // batch is stored outside the pool.
+        let available = (disk.pool_free() + self.tails.memory_bytes()).min(disk.pool_size());
+        let capacity = available.saturating_sub(reserved_pool_bytes(disk)) as u64;
+        let margin = capacity / MARGIN_SHARE;
+        (margin, capacity - margin)
+    }
+}
