@@ -155,6 +155,7 @@ impl Setup {
             descriptors: self.descriptors.clone(),
             retention_check_interval_ms: self.settings.retention_check_interval_ms,
             scrub_bytes_per_second: scrub.bytes_per_second,
+            followers_serve_consumers: self.settings.selects_by_rack,
             read_only: self.read_only,
             scrub_interval_ms: scrub.interval_ms,
             space: space_limits(&self.settings, dir.cores),

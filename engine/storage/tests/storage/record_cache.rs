@@ -5,11 +5,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use base::io::{BLOCK, Disk, IO_BYTES_MAX};
-use base::{Offset, Site, decide};
+use base::record::BatchHeader;
+use base::{LeaderEpoch, Offset, Site, decide};
 use metadata::config::{BacklogLimit, TopicSettings};
 use sim_machine::script::{append, batch, batches, fill, hosted, journals, key, produce};
 use sim_machine::{PageCorruption, SimDisk, World, recover};
-use storage::shard::{DeleteRecords, ScrubLimits, Shard, ShardSettings};
+use storage::partition::Role;
+use storage::shard::{AppendPurpose, DeleteRecords, ScrubLimits, Shard, ShardSettings};
 
 const MIB: usize = 1 << 20;
 const POOL: usize = 4 * MIB;
@@ -118,6 +120,32 @@ fn recent_records_are_read_without_the_disk_on_every_write_path() {
             assert_eq!((stats.backlog_bytes > 0, stats.extents > 0), (defers, path == "extent"), "{path}");
             assert_eq!([rig.read(0, 0..end, MIB).await, rig.read(0, 0..end, 50_000).await], [0, 0], "{path}");
             assert!(rig.shard.stats().cache_bytes_hit > 12 * MIB as u64, "{path}");
+        });
+    }
+}
+
+#[test]
+fn follower_caches_records_only_if_it_serves_consumers() {
+    for followers_serve_consumers in [false, true] {
+        World::new(1).run(async move |w| {
+            let settings = ShardSettings { followers_serve_consumers, ..journals(4 << 20) };
+            let rig = Rig::with_settings(w, (32 * MIB, settings), 1, &topic()).await;
+            let (log, epoch) = (rig.shard.replica_log(), LeaderEpoch(0));
+            log.set_role(key(0), Role::Follower, epoch);
+            for offset in (0..40).map(Offset) {
+                let mut batch = batch(offset.0 as u8, BATCH);
+                BatchHeader::peek_mut(&mut batch).expect("a header").stamp(offset, epoch);
+                let (now, from) = (|| rig.world.now(), (key(0), epoch, offset));
+                let appended = log.append_replicated_batch(now, from, AppendPurpose::Produce, &batch).await;
+                rig.shard.until_durable(appended.expect("contiguous").ticket).await.expect("online");
+            }
+            assert_eq!(rig.disk.cache_used() > 0, followers_serve_consumers);
+
+            log.set_role(key(0), Role::Leader, LeaderEpoch(1));
+            rig.write(0, 40..120, BATCH).await;
+            log.raise_high_watermark(key(0), Offset(120));
+            assert_eq!(rig.read(0, 50..120, MIB).await, 0);
+            assert_eq!(rig.read(0, 0..120, MIB).await == 0, followers_serve_consumers);
         });
     }
 }

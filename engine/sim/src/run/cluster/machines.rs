@@ -136,6 +136,11 @@ impl<'a> Machines<'a> {
         self.brokers.trace(|| format!("machine {broker} starts broker {} on {cores} cores", id(broker).0));
         let mut settings = plan.broker_settings();
         settings.push(("node.id", id(broker).0.to_string()));
+        if plan.has(Feature::RecordCache) && broker.is_multiple_of(2) {
+            // With this setting, the broker also caches the records that it writes as a follower.
+            let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+            settings.push(("replica.selector.class", selector.to_owned()));
+        }
         let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let mut setup = setup(cores, &settings);
         plan.backlog.draw_limit(self.universe.machine(broker)).apply_to_broker(&mut setup);

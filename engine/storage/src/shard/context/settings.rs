@@ -58,6 +58,8 @@ pub struct ShardSettings {
     pub descriptors: SharedBudget,
     /// The initial `log.retention.check.interval.ms`. See `Retention::set_retention_check_interval`.
     pub retention_check_interval_ms: u64,
+    /// Whether consumers are directed to followers, so that followers should cache the records that they write.
+    pub followers_serve_consumers: bool,
     /// Serve reads only: appends, deletions and retention are disabled.
     pub read_only: bool,
     /// The initial read rate limit of the segment scrubber; 0 disables scrubbing. See `Scrubber::set_scrub_limits`.
@@ -124,6 +126,7 @@ impl Default for ShardSettings {
             cache_bypass_rate: u64::MAX,
             descriptors: SharedBudget::default(),
             retention_check_interval_ms: 300_000,
+            followers_serve_consumers: false,
             read_only: false,
             scrub_bytes_per_second: 0,
             scrub_interval_ms: 0,

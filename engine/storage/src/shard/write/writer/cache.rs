@@ -4,6 +4,8 @@ use base::io::{BLOCK, Disk, IO_BYTES_MAX};
 
 use super::state::SegmentWriter;
 use crate::log::names::SegmentFile;
+use crate::partition::assignment::Role;
+use crate::partition::hosted::Partition;
 use crate::partition::next_write::GatheredWrite;
 use crate::partition::segment_file::FileKey;
 use crate::shard::cache::key::EntryKind;
@@ -17,6 +19,11 @@ impl<D: Disk> SegmentWriter<D> {
         self.cache.has_memory() && !self.env.is_recovering() && !self.health.is_closing()
     }
 
+    /// Caching records that no consumer reads would cost a copy, and evict the records of this shard's leaders.
+    fn serves_consumers(&self, partition: &Partition<D>) -> bool {
+        partition.role() != Role::Follower || self.env.settings().followers_serve_consumers
+    }
+
     /// Caches the `bytes` that were written at position `at` of an offset index, or of a segment's last block.
     pub(super) fn cache_file_bytes(&self, file: FileKey, at: u64, bytes: &[u8]) {
         let kind = match file.kind {
@@ -26,7 +33,8 @@ impl<D: Disk> SegmentWriter<D> {
         };
         // The partition may have been removed during the write.
         let is_cacheable = self.table.hosted(file.partition).is_ok_and(|partition| {
-            kind == EntryKind::OffsetIndex || at >= u64::from(partition.segment().loaded_bytes)
+            self.serves_consumers(&partition)
+                && (kind == EntryKind::OffsetIndex || at >= u64::from(partition.segment().loaded_bytes))
         });
         if self.caches_writes() && is_cacheable {
             self.cache.copy_in(
@@ -50,7 +58,7 @@ impl<D: Disk> SegmentWriter<D> {
                 self.env.disk.yield_to_writes().await;
             }
             let mut table = self.table.borrow_mut();
-            let Some(partition) = table.partition(slot) else { return };
+            let Some(partition) = table.partition(slot).filter(|p| self.serves_consumers(p)) else { return };
             let loaded_end = u64::from(partition.segment().loaded_bytes).next_multiple_of(BLOCK as u64);
             self.cache.copy_in(
                 start.max(loaded_end)..end.min(start + STEP_BYTES),
