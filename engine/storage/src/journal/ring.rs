@@ -117,6 +117,13 @@ impl JournalRing {
         free + self.sealed.iter().chain(&self.active).map(|u| u.file.bytes).sum::<u64>()
     }
 
+    /// Returns the space that frames can use without a checkpoint or a new file.
+    #[must_use]
+    pub fn bytes_writable(&self) -> u64 {
+        let free: u64 = self.free.iter().map(|f| f.bytes).sum();
+        free + self.active.map_or(0, |u| u.file.bytes.saturating_sub(u.end))
+    }
+
     /// Returns the size of the largest file, which limits the size of a frame.
     #[must_use]
     pub fn bytes_largest(&self) -> u64 {

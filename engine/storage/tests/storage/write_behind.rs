@@ -90,3 +90,23 @@ fn writes_start_earlier_while_readers_hold_pool_memory() {
         assert_eq!(rig.shard.stats().appends_waited, 0);
     });
 }
+
+#[test]
+fn new_journal_file_is_zero_filled_in_step_with_the_commits() {
+    World::new(1).run(async |world| {
+        let rig = Rig::start(world, 1, ShardSettings { journal_files: 2, ..journals(16 << 20) }).await;
+        let written = || {
+            let stats = rig.shard.stats();
+            rig.world.counters().bytes_written.saturating_sub(stats.journal_bytes + stats.segment_bytes)
+        };
+        let start = written();
+        // The file is created after 8 MiB of frames, and needed after 16 MiB.
+        while rig.shard.stats().journal_bytes < 13 << 20 {
+            let before = written();
+            rig.produce(1, |_| 0).await;
+            let burst = written().saturating_sub(before);
+            assert!(burst <= 1 << 20, "{burst} other bytes were written during one request");
+        }
+        assert!(written() - start >= 16 << 20, "the file is not ready in time");
+    });
+}

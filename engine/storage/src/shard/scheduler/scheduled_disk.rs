@@ -114,11 +114,6 @@ impl<D: Disk> ScheduledDisk<D> {
         self.commits.borrow().mean_frame_bytes
     }
 
-    /// Whether `load` is subject to a limit, and so may have to wait.
-    pub(in crate::shard) fn is_paced(&self, load: Load) -> bool {
-        self.budget_for(load).is_some()
-    }
-
     /// The total time that `class` has waited for the budget.
     pub(in crate::shard) fn waited(&self, class: IoClass) -> Duration {
         self.waited[class as usize].get()

@@ -9,6 +9,7 @@ use base::{Instant, Site, buggify};
 use futures_util::future::join;
 
 use super::files::JournalFiles;
+use super::fill_pace::FillPace;
 use super::open_frame::OpenFrame;
 use super::progress::LaneProgress;
 use super::relaxed::RelaxedFlusher;
@@ -112,7 +113,9 @@ impl<D: Disk> JournalCapacity<D> {
         // add another file to the ring.
         let is_reduced = lane == Lane::Relaxed && self.file_bytes_min(lane) <= reduced;
         let bytes = if is_reduced { bytes.min(reduced) } else { bytes };
-        let prepared = self.files.prepare_journal(lane, bytes).await;
+        let pace =
+            (lane == Lane::Durable).then(|| FillPace::new(&self.env, &self.health, &self.files, bytes));
+        let prepared = self.files.add_file(lane, bytes, pace).await;
         self.preallocation_failed[lane].set(prepared.is_err());
         if prepared.is_err() {
             // Wake a checkpoint that expects this file.

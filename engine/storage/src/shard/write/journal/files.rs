@@ -6,13 +6,13 @@ use std::rc::Rc;
 use base::io::{DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
 use rustc_hash::FxHashMap;
 
+use super::fill_pace::FillPace;
 use super::progress::LaneProgress;
 use crate::journal::{JournalFile, JournalRing, Lane, PerLane, file_name, file_number};
 use crate::shard::context::env::ShardEnv;
 use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::scheduler::budget::IoClass;
 use crate::shard::scheduler::load::Load;
-use crate::shard::write::buffer::state::WriteBuffer;
 
 /// For smaller frames, a metadata write with every commit costs a saturated disk more than zero-filling the file once.
 const UNFILLED_FRAME_BYTES_MIN: u64 = 32 * 1024;
@@ -21,7 +21,6 @@ const UNFILLED_FRAME_BYTES_MIN: u64 = 32 * 1024;
 pub(crate) struct JournalFiles<D: Disk> {
     env: Rc<ShardEnv<D>>,
     space: Rc<SpaceMonitor<D>>,
-    buffer: Rc<WriteBuffer<D>>,
     progress: Rc<PerLane<LaneProgress>>,
     lanes: PerLane<RefCell<LaneFiles<D::File>>>,
 }
@@ -54,13 +53,11 @@ impl<D: Disk> JournalFiles<D> {
     pub(super) fn new(
         env: &Rc<ShardEnv<D>>,
         space: &Rc<SpaceMonitor<D>>,
-        buffer: &Rc<WriteBuffer<D>>,
         progress: &Rc<PerLane<LaneProgress>>,
     ) -> Rc<Self> {
         Rc::new(JournalFiles {
             env: Rc::clone(env),
             space: Rc::clone(space),
-            buffer: Rc::clone(buffer),
             progress: Rc::clone(progress),
             lanes: PerLane::from_fn(|lane| RefCell::new(LaneFiles::new(lane))),
         })
@@ -101,6 +98,16 @@ impl<D: Disk> JournalFiles<D> {
 
     /// Adds a new file to a lane.
     pub(in crate::shard) async fn prepare_journal(&self, lane: Lane, bytes: u64) -> DiskResult<()> {
+        self.add_file(lane, bytes, None).await
+    }
+
+    /// Like [`Self::prepare_journal`], with a `pace` for a file that is not needed yet.
+    pub(super) async fn add_file(
+        &self,
+        lane: Lane,
+        bytes: u64,
+        pace: Option<FillPace<'_, D>>,
+    ) -> DiskResult<()> {
         let number = {
             let mut state = self.state_mut(lane);
             state.next_file += 1;
@@ -115,7 +122,7 @@ impl<D: Disk> JournalFiles<D> {
         }
         let handle = self.env.disk.open(&name, Open::OrCreate).await?;
         self.space.record_admitted(bytes);
-        let filled = match self.fill_journal(lane, &handle, &dir, bytes).await {
+        let filled = match self.fill_journal(lane, &handle, &dir, bytes, pace).await {
             Ok(filled) => filled,
             Err(error) => {
                 self.space.record_if_out_of_space(&error);
@@ -137,14 +144,14 @@ impl<D: Disk> JournalFiles<D> {
     /// Allocates a new journal file and makes it durable. Returns how many bytes were zero-filled.
     ///
     /// A file of the durable lane is filled with zeros, so that commits do not have to convert unwritten file system
-    /// extents. Zero-filling is skipped while large frames saturate the disk or there is a backlog. On a disk that is
-    /// limited or saturated it is slow, so it also stops as soon as a commit waits for the file.
+    /// extents. Zero-filling is skipped while large frames saturate the disk or there is a backlog.
     async fn fill_journal(
         &self,
         lane: Lane,
         handle: &D::File,
         dir: &FileName,
         bytes: u64,
+        pace: Option<FillPace<'_, D>>,
     ) -> DiskResult<u64> {
         let disk = &self.env.disk;
         disk.allocate(handle, bytes).await?;
@@ -152,12 +159,15 @@ impl<D: Disk> JournalFiles<D> {
         let should_fill = || lane == Lane::Durable && !self.state(lane).ring.has_held() && !lacks_bandwidth();
         let mut filled = 0;
         if should_fill() {
-            let mut zeros = self.buffer.acquire_io_buffer(IO_BYTES_MAX).await;
+            // A paced fill holds its buffer for seconds, and a large batch may need the whole pool.
+            let mut zeros = disk.take_outside_pool(IO_BYTES_MAX);
             zeros[..IO_BYTES_MAX].fill(0);
             let chunk = disk.seal(zeros, IO_BYTES_MAX);
             let (class, load) = (IoClass::SegmentWrite, Load::writing(IO_BYTES_MAX as u64));
             for at in (0..bytes).step_by(IO_BYTES_MAX).take_while(|_| should_fill()) {
-                if self.is_lane_starved(lane) && (disk.is_paced(load) || disk.is_saturated()) {
+                if let Some(pace) = &pace
+                    && !pace.until_due(at).await
+                {
                     break;
                 }
                 disk.pace(class, load).await;

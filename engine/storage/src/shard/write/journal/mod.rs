@@ -55,6 +55,7 @@
 //! | `acknowledge` | Acknowledges written frames in sequence order and makes their batches visible |
 //! | `durability` | Issues tickets and waits until they are durable |
 //! | `entries` | Journals partition states and log start offsets |
+//! | `fill_pace` | Spreads the zero-filling of an additional journal file over the time until it is needed |
 //! | `flight` | An in-flight journal frame, and helpers that locate batches in its buffers |
 //! | `frame_times` | Commit timestamps of recent journal frames, measured with the disk's clock |
 //! | `lifecycle` | The journal's part in startup, checkpoints, failovers and shutdown |
@@ -66,6 +67,7 @@ pub(in crate::shard) mod capacity;
 pub(in crate::shard) mod durability;
 pub(in crate::shard) mod entries;
 pub(in crate::shard) mod files;
+pub(in crate::shard) mod fill_pace;
 pub(in crate::shard) mod flight;
 pub(in crate::shard) mod frame_times;
 pub(in crate::shard) mod header;

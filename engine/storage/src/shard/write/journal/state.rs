@@ -66,7 +66,7 @@ impl<D: Disk> Journal<D> {
             LaneProgress::new(Lane::Relaxed, 1),
         ]));
         let frames = Rc::new(PerLane::from_fn(|_| OpenFrame::new()));
-        let files = JournalFiles::new(env, space, buffer, &progress);
+        let files = JournalFiles::new(env, space, &progress);
         let inventory = JournalInventory::new(env, health, &progress, &files);
         let rotator = JournalRotator::new(
             env,
