@@ -482,22 +482,14 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, client: Clie
             Ok(FrameOutcome::MigrateTo(home)) => {
                 out.flush();
                 out.until_empty().await;
-                let identity = handler.identity(&session);
                 let client = Client {
                     migrated_at: Some(core.monotonic()),
-                    identity,
+                    identity: handler.identity(&session),
                     software: handler.software(&session),
                     ..client
                 };
-                handler.send(
-                    home,
-                    MigratingConnection {
-                        socket: Socket(line.number),
-                        client,
-                        received: frame,
-                        placement: None,
-                    },
-                );
+                let (socket, received) = (Socket(line.number), frame);
+                handler.send(home, MigratingConnection { socket, client, received, placement: None });
                 return;
             }
             Err(reason) => {
