@@ -7,6 +7,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use wire::ErrorCode;
+
 use super::LoadError;
 use super::topics::TopicsView;
 
@@ -156,6 +158,12 @@ impl Leaders {
         self.nodes.len() > 1
     }
 
+    /// Returns whether a partition's error calls for a metadata refresh and a retry. Even a single broker can respond
+    /// that it is not the leader, while it moves the partition to another core.
+    pub(super) fn may_have_moved(&self, code: ErrorCode) -> bool {
+        code == ErrorCode::NotLeaderOrFollower || self.are_several() && code.is_retriable()
+    }
+
     /// Returns whether any partition has no leader.
     pub(super) fn are_missing(&self) -> bool {
         self.led.iter().map(Vec::len).sum::<usize>() < self.of.len()
@@ -190,6 +198,15 @@ mod tests {
             topics: Topics::new(vec![Default::default()], leaders.len()),
             leaders: leaders.to_vec(),
             nodes,
+        }
+    }
+
+    #[test]
+    fn a_single_broker_is_retried_only_after_a_move_between_its_cores() {
+        let codes = [ErrorCode::NotLeaderOrFollower, ErrorCode::NotEnoughReplicas];
+        for (nodes, retries) in [(&[1][..], [true, false]), (&[1, 2][..], [true, true])] {
+            let leaders = Leaders::new(&view(&[1], nodes)).expect("leaders");
+            assert_eq!(codes.map(|code| leaders.may_have_moved(code)), retries);
         }
     }
 

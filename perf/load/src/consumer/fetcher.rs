@@ -250,7 +250,7 @@ impl Fetcher {
                         }
                     }
                     ErrorCode::OffsetOutOfRange => self.out_of_range.push(handle),
-                    code if code.is_retriable() && run.leaders.are_several() => effects.moved.push(handle),
+                    code if run.leaders.may_have_moved(code) => effects.moved.push(handle),
                     code => return Err(failure(code, tally)),
                 }
             }
@@ -290,7 +290,7 @@ impl Fetcher {
                     }
                     ErrorCode::None if run.leaders.changed() > 0 => effects.truncated.push(handle),
                     ErrorCode::None => return Err(LoadError::Fetch { code: ErrorCode::OffsetOutOfRange }),
-                    code if code.is_retriable() && run.leaders.are_several() => effects.moved.push(handle),
+                    code if run.leaders.may_have_moved(code) => effects.moved.push(handle),
                     code => return Err(LoadError::Fetch { code }),
                 }
             }
