@@ -301,6 +301,13 @@ impl LeaderState {
             .and_then(|follower| self.plan_request(follower))
     }
 
+    /// Like [`Self::next_request`], but returns `None` if the follower has left that core. A request that is lost on
+    /// the way to its old core would never be sent again.
+    #[must_use]
+    pub fn next_request_to(&self, peer: (NodeId, CoreId)) -> Option<ReplicatePlan> {
+        self.plan_request(self.followers.iter().find(|f| (f.node, f.core) == peer)?)
+    }
+
     fn plan_request(&self, follower: &Follower) -> Option<ReplicatePlan> {
         let Follower { attempt, mode, next, is_matched, is_probing, .. } = *follower;
         let is_caught_up = is_matched && next >= self.sendable_end;

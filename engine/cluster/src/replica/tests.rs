@@ -423,3 +423,11 @@ fn a_follower_of_a_tiered_partition_joins_the_isr_while_the_local_start_moves() 
         assert_eq!(has_joined, joins, "{limit:?}");
     }
 }
+
+#[test]
+fn follower_that_has_moved_is_probed_only_on_its_new_core() {
+    let mut leader = new_leader();
+    leader.set_followers([(NodeId(2), CoreId(1)), (NodeId(3), CoreId(0))].into_iter(), at(1));
+    assert_eq!(leader.next_request_to((NodeId(2), CoreId(0))), None);
+    assert!(leader.next_request_to((NodeId(2), CoreId(1))).is_some());
+}

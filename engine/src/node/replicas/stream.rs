@@ -172,7 +172,7 @@ impl<R: Runtime> ReplicaManager<R> {
             && let Some(key) = queue.pop(&mut skipped, &mut shares_lane)
         {
             let planned = |leader: &LeaderState| {
-                Some((leader.epoch(), leader.next_request(peer.0)?, leader.is_in_sync(peer.0)))
+                Some((leader.epoch(), leader.next_request_to(peer)?, leader.is_in_sync(peer.0)))
             };
             let planned = self.leaders.borrow().get(&key).and_then(planned);
             let Some((epoch, plan, is_in_sync)) = planned else { continue };
