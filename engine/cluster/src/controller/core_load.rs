@@ -21,6 +21,10 @@ use uuid::Uuid;
 /// of leaders matters more than an even number of replicas.
 const LEADER_WEIGHT: i64 = 2;
 
+/// The difference between cores, in leaders and in replicas, that a deletion may leave. Two evenly spread topics can
+/// add up to this much.
+const TOLERATED_SKEW: i64 = 2;
+
 /// The three counts in the module documentation, for one replica and core.
 pub(super) type CoreCost = [i64; 3];
 
@@ -74,6 +78,16 @@ impl CoreLoad {
 
     pub(super) fn cores(&self) -> usize {
         self.all.total.len()
+    }
+
+    /// Whether every core is in use, and has about the same number of replicas and of leaders. `node` is this broker.
+    pub(super) fn is_nearly_even(&self, node: NodeId) -> bool {
+        let is_even = |counts: &Vec<i64>| {
+            counts.iter().max().zip(counts.iter().min()).is_none_or(|(max, min)| max - min <= TOLERATED_SKEW)
+        };
+        !self.all.total.contains(&0)
+            && is_even(&self.all.total)
+            && self.all.by_leader.get(&node).is_none_or(is_even)
     }
 
     /// Turns to another topic. Its `existing` replicas must already be included in the counts of all topics.

@@ -12,15 +12,32 @@ use super::core_load::{CoreLoad, PlacedReplica};
 /// because they are placed evenly. Nor do elections, because the plan counts preferred leaders.
 #[must_use]
 pub fn may_unbalance_cores(old: &Image, new: &Image, node: NodeId) -> bool {
+    old.topics_unlike(Some(new)).any(|before| has_new_placement(before, new, node))
+}
+
+/// Whether those changes are only deletions, which left the cores too even to be worth disturbing other topics.
+/// `directories` lists the broker's log directories with their core counts.
+#[must_use]
+pub fn is_even_after_deletions(
+    old: &Image,
+    new: &Image,
+    node: NodeId,
+    mut directories: impl Iterator<Item = (Uuid, u16)>,
+) -> bool {
+    old.topics_unlike(Some(new))
+        .all(|before| new.topic_by_id(before.id).is_none() || !has_new_placement(before, new, node))
+        && directories
+            .all(|(id, cores)| cores <= 1 || CoreLoad::new(new, node, id, cores.into()).is_nearly_even(node))
+}
+
+fn has_new_placement(before: &Topic, new: &Image, node: NodeId) -> bool {
     let placement = |state: &PartitionState| {
         let leader = state.replicas.first().filter(|_| state.replicas.contains(&node))?;
         let followed = (*leader != node).then(|| (*leader, state.core_number(*leader)));
         Some((followed, state.directory_on(node, &[])))
     };
-    old.topics_unlike(Some(new)).any(|before| {
-        let after = new.topic_by_id(before.id).into_iter().flat_map(|topic| &topic.partitions);
-        !before.partitions.iter().map(placement).eq(after.map(placement))
-    })
+    let after = new.topic_by_id(before.id).into_iter().flat_map(|topic| &topic.partitions);
+    !before.partitions.iter().map(placement).eq(after.map(placement))
 }
 
 /// A replica that the plan may move.

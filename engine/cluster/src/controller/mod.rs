@@ -78,7 +78,7 @@ pub use bootstrap_users::BootstrapUsers;
 pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
 pub use controller_defaults::{controller_default_records, with_controller_defaults};
 pub use cordon::{LocalCordon, is_cordoned, is_directory_cordoned};
-pub use core_rebalance::{CoreRebalance, may_unbalance_cores};
+pub use core_rebalance::{CoreRebalance, is_even_after_deletions, may_unbalance_cores};
 pub use create::{CreateTopic, CreatedTopic, create_topics};
 pub use create_partitions::{NewPartitions, add_partitions};
 pub use data_loss::{accept_loss_record, deletion_record, doubtful_leader_record, resign_record};

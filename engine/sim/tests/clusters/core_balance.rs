@@ -88,6 +88,22 @@ fn brokers_spread_leaders_and_followers_after_their_core_counts_change() {
 }
 
 #[test]
+fn rebalancing_waits_for_an_offline_replica() {
+    let mut cluster = Cluster::with_cores(3, BROKERS, vec![1; BROKERS], &[]);
+    cluster.create_replicated(TOPIC, 6, 3);
+    cluster.kill(2);
+    cluster.universe.pass(SETTLED);
+    cluster.kill(0);
+    cluster.cores[0] = 2;
+    cluster.start_some(vec![0]);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(hosted(&cluster, 0), [(6, 2), (0, 0)]);
+    cluster.start_all();
+    cluster.universe.pass(Duration::from_secs(40));
+    assert_eq!(hosted(&cluster, 0), [(3, 1); 2]);
+}
+
+#[test]
 fn moving_a_leader_does_not_acknowledge_records_that_a_follower_lacks() {
     let cluster = without_rebalancing(2, &[0, 1, 2]);
     let slow = (1..BROKERS).find(|machine| !cores(&cluster, *machine)[0].metadata.leads_quorum());

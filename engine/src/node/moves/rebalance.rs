@@ -1,6 +1,8 @@
 //! Keeps the cores of each log directory evenly loaded, by moving one replica at a time while the broker is running.
 //!
-//! Nothing is stored: the plan follows from the metadata, so a restart or a failed move just leads to a new plan.
+//! Nothing is stored: the plan follows from the metadata, so a restart just leads to a new plan. A running broker
+//! completes each plan before it makes the next. Moves often come in pairs, and while one of a pair is postponed, new
+//! plans could undo and repeat the other without end.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -8,8 +10,8 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{CoreId, PartitionKey};
-use cluster::controller::{CoreRebalance, has_replica_cores, may_unbalance_cores};
-use metadata::Image;
+use cluster::controller::{CoreRebalance, has_replica_cores, is_even_after_deletions, may_unbalance_cores};
+use metadata::{Image, Partition};
 use storage::shard::SpaceLevel;
 
 use super::state::PartitionMover;
@@ -18,7 +20,7 @@ use crate::node::quorum::change_log::ChangeCause;
 /// How often the metadata is checked for changes that affect the balance.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// While no planned move succeeds, the time between attempts doubles up to this limit.
+/// The time between attempts at a postponed move doubles up to this limit.
 const BACKOFF_MAX: Duration = Duration::from_secs(32);
 
 /// The pause after each move, which leaves the quorum and the disk free for other work.
@@ -59,7 +61,7 @@ impl<R: Runtime> PartitionMover<R> {
         // An operator can place sole replicas through a core-direct listener. That placement is kept, unless the broker
         // starts with an unused core.
         let mut moves_sole_replicas = node.direct.is_none() || self.has_unused_core();
-        let (mut balanced, mut pause) = (None::<Image>, CHECK_INTERVAL);
+        let mut balanced = None::<Image>;
         loop {
             self.context.runtime.sleep_until_tick(CHECK_INTERVAL).await;
             if self.context.is_stopping() {
@@ -70,16 +72,39 @@ impl<R: Runtime> PartitionMover<R> {
                 balanced = None;
                 continue;
             }
-            let is_balanced = balanced.take().is_some_and(|old| !may_unbalance_cores(&old, &image, node.id));
+            let is_balanced = balanced.take().is_some_and(|old| {
+                let directories = node.log_dirs.iter().map(|dir| (dir.id, dir.cores));
+                !may_unbalance_cores(&old, &image, node.id)
+                    || is_even_after_deletions(&old, &image, node.id, directories)
+            });
             let moves = if is_balanced { Vec::new() } else { self.plan(&image, moves_sole_replicas).await };
             if moves.is_empty() {
-                (balanced, pause, moves_sole_replicas) = (Some(image), CHECK_INTERVAL, node.direct.is_none());
-            } else if self.execute(moves).await {
-                pause = CHECK_INTERVAL;
+                (balanced, moves_sole_replicas) = (Some(image), node.direct.is_none());
             } else {
-                self.context.runtime.sleep(pause - CHECK_INTERVAL).await;
-                pause = (pause * 2).min(BACKOFF_MAX);
+                self.complete_plan(&image, moves).await;
             }
+        }
+    }
+
+    /// Retries the moves that were planned for the metadata `planned`, until each is done or obsolete.
+    async fn complete_plan(self: &Rc<Self>, planned: &Image, mut moves: Vec<(PartitionKey, CoreId)>) {
+        let (node, mut pause) = (&self.context.node, CHECK_INTERVAL);
+        let is_unchanged = |(old, new): (&Partition, &Partition)| {
+            old.replicas == new.replicas
+                && old.directory_on(node.id, &[]) == new.directory_on(node.id, &[])
+                && node.core_of(old) == node.core_of(new)
+        };
+        while !self.context.is_stopping() {
+            self.execute(&moves).await;
+            moves.retain(|&(key, _)| {
+                let catalog = self.context.catalog();
+                planned.partition(key).zip(catalog.image().partition(key)).is_some_and(is_unchanged)
+            });
+            if moves.is_empty() {
+                return;
+            }
+            self.context.runtime.sleep(pause).await;
+            pause = (pause * 2).min(BACKOFF_MAX);
         }
     }
 
@@ -123,12 +148,12 @@ impl<R: Runtime> PartitionMover<R> {
         result
     }
 
-    /// Attempts each move once. Returns whether any succeeded.
-    async fn execute(self: &Rc<Self>, moves: Vec<(PartitionKey, CoreId)>) -> bool {
+    /// Attempts each move once.
+    async fn execute(self: &Rc<Self>, moves: &[(PartitionKey, CoreId)]) {
         let (mut sources, mut last_error) = (BTreeSet::new(), None);
-        for (key, to) in moves {
+        for &(key, to) in moves {
             if self.context.is_stopping() {
-                return true;
+                return;
             }
             let Some(source) = self.paced(|| self.source_if_movable(key)).await else { continue };
             let transfer = move |mover: Rc<Self>| async move {
@@ -149,21 +174,18 @@ impl<R: Runtime> PartitionMover<R> {
         }
         let sources = Vec::from_iter(sources);
         self.checkpoint_moves(&sources).await;
-        !sources.is_empty()
     }
 
     /// Returns the core of a replica, unless a move would disturb its partition's recovery. The new leader epoch would
-    /// restart the segment copy of a follower that is catching up.
+    /// restart the segment copy of a follower that is catching up. Below `min.insync.replicas`, it would also make
+    /// ListOffsets and coordinators wait until the ISR has recovered.
     fn source_if_movable(&self, key: PartitionKey) -> Option<CoreId> {
         let (catalog, node) = (self.context.catalog(), &self.context.node);
         let (image, state) = (catalog.image(), catalog.image().partition(key)?);
         let is_settled = state.leader.is_some()
             && state.reassignment.is_none()
             && state.isr.contains(&node.id)
-            && state
-                .replicas
-                .iter()
-                .all(|other| state.isr.contains(other) || !image.is_replica_online(*other, state));
+            && state.isr.len() == state.replicas.len();
         let is_healthy = !node.has_peers(image) || image.is_replica_healthy(node.id, state);
         (is_settled && is_healthy).then(|| node.core_of(state))
     }

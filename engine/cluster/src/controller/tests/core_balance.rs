@@ -137,6 +137,18 @@ fn leaders_on_a_third_of_the_cores_are_spread_whatever_the_topic_size() {
     }
 }
 
+#[test]
+fn a_deletion_calls_for_moves_only_if_it_leaves_the_cores_uneven() {
+    for (sizes, is_even) in [([50, 1000, 1000], true), ([7, 8, 7], false)] {
+        let mut cluster = Cluster::with_sizes(&[15; 3], METADATA_VERSION_MAX);
+        let topics = sizes.map(|partitions| cluster.create_spread(partitions, 3));
+        let before = cluster.image.clone();
+        cluster.apply(&[MetadataRecord::TopicDeleted { id: topics[1] }]);
+        let directories = std::iter::once((METADATA_DIRECTORY, 15));
+        assert_eq!(is_even_after_deletions(&before, &cluster.image, NodeId(1), directories), is_even);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 40, rng_seed: RngSeed::Fixed(1), max_shrink_iters: 0, ..ProptestConfig::default() })]
 
