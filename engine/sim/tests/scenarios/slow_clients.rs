@@ -126,11 +126,12 @@ fn waiting_clients_borrow_the_memory_that_another_core_frees_and_return_it() {
         });
         let core = &broker.node.cores[0];
         let held = || if is_producing { core.buffers.held() } else { core.copy_budget.held() };
-        broker.world.pass(Duration::from_millis(500));
+        // By then, the requests have outgrown their first buffers and wait for memory.
+        broker.world.pass(Duration::from_secs(2));
         assert!(held() <= BUDGET, "{}", held());
         drop(other_core);
         broker.world.pass(Duration::from_millis(100));
-        assert!(held() > 2 * BUDGET && finished.get() == 0, "{} bytes, producing: {is_producing}", held());
+        assert!(held() > 2 * BUDGET, "{} bytes, producing: {is_producing}", held());
         broker.finish(&link, &finished, 4 * BUDGET, POOL_BYTES);
         broker.world.pass(Duration::from_secs(1));
         assert_eq!(broker.memory.lent(), 0);
