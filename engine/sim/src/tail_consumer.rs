@@ -17,6 +17,8 @@ pub struct TailedPartition {
     pub index: i32,
     /// The offset to fetch next.
     pub offset: i64,
+    /// The current leader epoch to send, if any.
+    pub leader_epoch: Option<i32>,
     /// Whether fetches leave the partition out, as Java's do while it has buffered records.
     pub is_paused: bool,
     /// The last reported error.
@@ -79,7 +81,13 @@ impl TailConsumer {
                 _ if wanted == known => {}
                 Some(fetch_offset) => listed.push((
                     topic,
-                    [fetch::Partition { partition, fetch_offset, partition_max_bytes, ..Default::default() }],
+                    [fetch::Partition {
+                        partition,
+                        current_leader_epoch: tailed.leader_epoch.unwrap_or(-1),
+                        fetch_offset,
+                        partition_max_bytes,
+                        ..Default::default()
+                    }],
                 )),
                 None => forgotten.push((topic, [partition])),
             }

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use base::record::{BatchBuilder, Codec};
+use base::{CoreId, PartitionKey, ProducerEpoch, ProducerId};
 use sim::SimNode;
 use sim::node::setup;
 use sim::tail_consumer::TailConsumer;
 use sim_machine::World;
-use wire::{ErrorCode, delete_records, delete_topics};
+use storage::shard::Marker;
+use wire::{ErrorCode, create_acls, delete_records, delete_topics};
 
 use crate::node::{create, send, start};
 
@@ -90,5 +93,154 @@ fn fetches_beyond_the_memory_budget_return_early_and_still_get_their_records() {
         assert!(world.now().mono.since(sent_at) < Duration::from_secs(1));
         world.sleep(Duration::from_secs(15)).await;
         assert_eq!(core.fetch_state_bytes(), 0);
+    });
+}
+
+#[test]
+fn connections_that_stop_fetching_leave_their_memory_to_active_consumers() {
+    let owner = World::new(1);
+    let world = owner.clone();
+    owner.run_until(async move {
+        let mut setup = setup(2, &[]);
+        setup.sizes.fetch_bytes = 256 * 1024;
+        let node = SimNode::start(&world, setup).await.expect("it starts");
+        let (mut client, core) = (node.connect(1), &node.cores[0]);
+        assert_eq!(create(&mut client, "t", 50).await, ErrorCode::None);
+        let mut paused: Vec<_> = (0..15).map(|number| consumer(&node, number == 0, 50)).collect();
+        for consumer in &mut paused {
+            assert_eq!(consumer.fetch(0).await, Some(0));
+        }
+        let mut active = consumer(&node, true, 50);
+        assert_eq!((active.fetch(0).await, active.has_session()), (Some(0), false));
+        world.sleep(Duration::from_secs(21)).await;
+        let refused = core.counters.fetch_over_budget.get();
+        assert_eq!((active.fetch(0).await, active.has_session()), (Some(0), true));
+        assert_eq!(core.counters.fetch_over_budget.get(), refused);
+        assert_eq!(send(&mut client, "t", 7, "x").await.0, ErrorCode::None);
+        for consumer in &mut paused {
+            assert_eq!(consumer.fetch(0).await, Some(1));
+        }
+    });
+}
+
+/// Runs `test` with and without a session, on a topic with one partition on each of three cores.
+fn with_consumer(
+    settings: &'static [(&'static str, &'static str)],
+    test: impl AsyncFn(&World, &SimNode, TailConsumer) + Copy + 'static,
+) {
+    for wants_session in [false, true] {
+        let owner = World::new(u64::from(wants_session));
+        let world = owner.clone();
+        owner.run_until(async move {
+            let node = SimNode::start(&world, setup(3, settings)).await.expect("it starts");
+            assert_eq!(create(&mut node.connect(1), "t", 3).await, ErrorCode::None);
+            test(&world, &node, consumer(&node, wants_session, 3)).await;
+        });
+    }
+}
+
+/// Fetches until the broker skips all partitions.
+async fn make_idle(node: &SimNode, consumer: &mut TailConsumer) {
+    let checked = || node.cores.iter().map(|core| core.counters.fetch_partitions_checked.get()).sum::<u64>();
+    assert_eq!([consumer.fetch(0).await, consumer.fetch(0).await], [Some(0); 2]);
+    let before = checked();
+    assert_eq!((consumer.fetch(0).await, checked()), (Some(0), before));
+    assert!(consumer.partitions.iter().all(|tailed| tailed.error == ErrorCode::None));
+}
+
+fn locate(node: &SimNode, index: usize) -> (PartitionKey, CoreId) {
+    let catalog = node.cores[0].catalog();
+    let (key, state) = catalog.topic("t").expect("it exists").topic.keyed().nth(index).expect("a partition");
+    (key, node.cores[0].node.core_of(state))
+}
+
+#[test]
+fn an_acl_change_applies_to_idle_partitions() {
+    const SETTINGS: &[(&str, &str)] = &[
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    const READ: i8 = 3;
+    const WRITE: i8 = 4;
+    with_consumer(SETTINGS, async |_, node, mut consumer| {
+        let allow = |operation| create_acls::Request {
+            creations: vec![create_acls::Creation {
+                resource_type: 2,
+                resource_name: "t",
+                principal: "User:*",
+                host: "*",
+                operation,
+                permission_type: 3,
+                ..Default::default()
+            }],
+        };
+        let mut client = node.connect(1);
+        make_idle(node, &mut consumer).await;
+        // The topic's first ACL denies every other operation.
+        client.call(3, &allow(WRITE)).await.expect("a response");
+        assert_eq!(send(&mut client, "t", 1, "x").await.0, ErrorCode::None);
+        assert_eq!(consumer.fetch(0).await, Some(0));
+        assert!(consumer.partitions.iter().all(|tailed| tailed.error == ErrorCode::TopicAuthorizationFailed));
+        client.call(3, &allow(READ)).await.expect("a response");
+        assert_eq!(consumer.fetch(0).await, Some(1));
+        make_idle(node, &mut consumer).await;
+    });
+}
+
+#[test]
+fn a_new_last_stable_offset_wakes_a_fetch_of_an_idle_partition() {
+    with_consumer(&[], async |world, node, mut consumer| {
+        consumer.is_read_committed = true;
+        for index in 0..3 {
+            let (key, core) = locate(node, index);
+            let shard = &node.cores[usize::from(core.0)].shard;
+            make_idle(node, &mut consumer).await;
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.set_producer(ProducerId(1), ProducerEpoch(0), 0);
+            builder.set_transactional(true);
+            builder.push(sim_machine::world::WALL_AT_START, None, Some(&[7; 10]), &[]);
+            shard.append(world.now(), key, &builder.finish()).expect("it is appended");
+            world.sleep(Duration::from_millis(500)).await;
+            make_idle(node, &mut consumer).await;
+            assert_eq!(consumer.partitions[index].high_watermark, 1);
+            let sent_at = world.now().mono;
+            consumer.send(30_000);
+            world.sleep(Duration::from_millis(100)).await;
+            let marker = Marker {
+                producer_id: 1,
+                producer_epoch: 0,
+                coordinator_epoch: 0,
+                committed: true,
+                transaction_version: 0,
+            };
+            shard.appender().end_transaction(world.now(), key, marker).expect("it is appended");
+            assert_eq!(consumer.receive().await, Some(2));
+            assert!(world.now().mono.since(sent_at) < Duration::from_secs(30), "the fetch timed out");
+        }
+    });
+}
+
+#[test]
+fn an_idle_partition_is_followed_through_moves_between_cores() {
+    with_consumer(&[], async |world, node, mut consumer| {
+        let mut client = node.connect(1);
+        // Three moves return the partition to the core on which the consumer last saw it.
+        for moves in [1, 3, 1, 3, 1, 3] {
+            make_idle(node, &mut consumer).await;
+            for _ in 0..moves {
+                let (key, from) = locate(node, 0);
+                let to = CoreId((from.0 + 1) % 3);
+                node.cores[0].mover.move_partition(key, to);
+                while node.cores.iter().any(|core| !core.mover.pending_moves().is_empty()) {
+                    world.sleep(Duration::from_millis(1)).await;
+                }
+                assert_eq!(locate(node, 0).1, to);
+            }
+            for _ in 0..2 {
+                assert_eq!(send(&mut client, "t", 0, "x").await.0, ErrorCode::None);
+                assert_eq!(consumer.fetch(0).await, Some(1));
+                make_idle(node, &mut consumer).await;
+            }
+        }
     });
 }

@@ -11,6 +11,7 @@
 //! | `log_ends`, `feed` | the ends of the logs that this core's consumers read; their updates from other cores |
 //! | `peek` | how much data a partition has |
 //! | `charge` | counting the state of fetches in the memory budget |
+//! | `retained` | keeping a connection's state between fetches, and freeing it when they stop |
 //! | `execute` | deciding whether a fetch is ready, and reading in rounds |
 //! | `reserve` | reserving memory for a response, with a deadline |
 //! | `selective` | keeping, copying and lending the batches that a share fetch has acquired |
@@ -24,6 +25,7 @@ mod peek;
 pub(crate) mod plan;
 pub(crate) mod read;
 mod reserve;
+pub(crate) mod retained;
 pub(crate) mod selective;
 pub(crate) mod state;
 pub(crate) mod target;

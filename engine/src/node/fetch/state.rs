@@ -11,6 +11,7 @@ use storage::shard::Shard;
 
 use super::charge::FetchCharge;
 use super::log_ends::LogEnds;
+use super::retained::RetainedFetches;
 use super::types::OpenLoan;
 use crate::node::connection::copy_budget::CopyBudget;
 use crate::node::connection::leases::LeaseBudget;
@@ -35,6 +36,7 @@ pub(in crate::node) struct FetchPlanner<R: Runtime> {
     /// Fetched records whose buffers are lent to other cores.
     pub(super) loans: RefCell<Slab<OpenLoan<R>>>,
     pub(in crate::node) log_ends: Rc<LogEnds<R>>,
+    pub(in crate::node) retained: RetainedFetches<R>,
     /// The memory of waiting fetches and of the state that is kept between fetches.
     memory: Rc<BudgetAccount>,
     /// The charge for the core's fetch sessions.
@@ -67,6 +69,7 @@ impl<R: Runtime> FetchPlanner<R> {
             copy_budget: copy_budget.clone(),
             loans: RefCell::default(),
             log_ends: LogEnds::new(context, shard, FetchCharge::new(&memory)),
+            retained: RetainedFetches::new(),
             sessions_charge: FetchCharge::new(&memory),
             memory,
             overdraft: Permits::new(OVERDRAFT_PARTITIONS_MAX),

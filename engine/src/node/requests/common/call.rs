@@ -15,7 +15,7 @@ use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
-use crate::node::fetch::plan::FetchScratch;
+use crate::node::fetch::retained::RetainedFetch;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, ITEMS_PER_YIELD};
 use crate::node::measure::counters::CloseReason;
 use crate::node::requests::records::affinity::ConnectionAffinity;
@@ -61,7 +61,7 @@ pub struct ConnectionState<R: Runtime> {
     /// The client's quotas and throttle deadline.
     pub(crate) throttle: Throttle,
     /// The state that successive fetches reuse.
-    pub(crate) fetch: Option<Box<FetchScratch<R>>>,
+    pub(crate) fetch: Option<Rc<RetainedFetch<R>>>,
     /// The share sessions that end with this connection.
     pub(crate) share: ShareConnectionGuard,
 }

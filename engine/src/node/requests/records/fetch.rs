@@ -19,6 +19,7 @@ use super::fetch_resolve::FetchResolver;
 use super::{fetch_response, fetch_session, fetch_wait};
 use crate::node::connection::leases::ResponseLeases;
 use crate::node::fetch::plan::{FetchScratch, FetchSessionMode};
+use crate::node::fetch::retained::RetainedFetch;
 use crate::node::measure::stages::Stage;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
@@ -61,7 +62,7 @@ pub(crate) fn serve_now<'a, R: Runtime>(
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
         return Err(RequestError::FromReplica);
     }
-    let mut scratch = call.session.fetch.take().unwrap_or_default();
+    let mut scratch = call.session.fetch.as_deref().and_then(RetainedFetch::take).unwrap_or_default();
     if let Some(rate) = call.session.throttle.rate(Quota::Fetch) {
         // Limit the response to the bytes that the fetch quota allows in one second, so that throttle times stay well
         // below client timeouts.
@@ -170,8 +171,8 @@ async fn serve_unwatched<'a, R: Runtime>(
         core.purgatory.delay_fetch().changed_cores(remaining).await;
     };
     read_and_respond(call, request, FetchSessionMode::Sessionless, scratch, waiting_since).await;
-    if let Some(scratch) = &mut call.session.fetch {
-        scratch.release();
+    if let Some(retained) = &call.session.fetch {
+        retained.release();
     }
 }
 

@@ -159,7 +159,8 @@ pub(crate) fn respond_empty<R: Runtime>(
 /// Returns the scratch buffers to the connection for its next fetch.
 fn recycle_scratch<R: Runtime>(call: &mut ApiCall<'_, R>, mut scratch: Box<FetchScratch<R>>) {
     scratch.clear();
-    call.session.fetch = Some(scratch);
+    let core = call.core;
+    call.session.fetch.get_or_insert_with(|| core.fetch.retained.register()).put(scratch);
 }
 
 /// Encodes a full response, which lists each requested partition once. Idle partitions have no target.
