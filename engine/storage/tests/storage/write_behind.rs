@@ -110,3 +110,44 @@ fn new_journal_file_is_zero_filled_in_step_with_the_commits() {
         assert!(written() - start >= 16 << 20, "the file is not ready in time");
     });
 }
+
+/// Starts a shard whose second journal file needs more than ten idle seconds to be zero-filled.
+async fn start_zero_fill(world: World) -> Rig {
+    let rig = Rig::start(world, 1, ShardSettings { journal_bytes: 32 << 20, ..journals(4 << 20) }).await;
+    while rig.shard.stats().journal_bytes < 2 << 20 {
+        rig.produce(1, |_| 0).await;
+    }
+    rig.world.sleep(Duration::from_secs(3)).await;
+    assert!(bytes_written_in_a_second(&rig.world).await >= 1 << 20, "no file is being filled");
+    rig
+}
+
+async fn bytes_written_in_a_second(world: &World) -> u64 {
+    let before = world.counters().bytes_written;
+    world.sleep(Duration::from_secs(1)).await;
+    world.counters().bytes_written - before
+}
+
+#[test]
+fn failover_on_a_full_disk_does_not_wait_for_the_zero_fill() {
+    World::new(1).run(async |world| {
+        let rig = start_zero_fill(world).await;
+        let commits = rig.shard.stats().commits;
+        append(&rig.world, &rig.shard, key(0), &batch(1, 100)).await;
+        rig.world.faults(|faults| (faults.capacity, faults.eio_writes_of) = (Some(0), Some("00000000")));
+        rig.world.sleep(Duration::from_secs(2)).await;
+        let stats = rig.shard.stats();
+        assert_eq!(stats.journals_failed, 1);
+        assert!(stats.commits > commits && !rig.shard.is_offline());
+    });
+}
+
+#[test]
+fn zero_fill_stops_when_the_directory_is_lost() {
+    World::new(1).run(async |world| {
+        let rig = start_zero_fill(world).await;
+        rig.shard.mark_directory_lost();
+        rig.world.sleep(Duration::from_millis(100)).await;
+        assert_eq!(bytes_written_in_a_second(&rig.world).await, 0);
+    });
+}

@@ -39,10 +39,9 @@ impl<'a, D: Disk> FillPace<'a, D> {
         FillPace { env, health, files, began, committed_before, zeros_per_committed_byte }
     }
 
-    /// Waits until the zeros at position `at` are due. Returns false if filling must stop, because a commit waits for
-    /// the file or the shard is shutting down.
+    /// Waits until the zeros at position `at` are due. Returns false if filling must stop.
     pub(super) async fn until_due(&self, at: u64) -> bool {
-        while !self.files.is_lane_starved(Lane::Durable) && !self.health.is_draining() {
+        while !self.must_stop() {
             let committed = committed_bytes(self.env) - self.committed_before;
             let elapsed_ms = self.env.disk.now().since(self.began).as_millis() as u64;
             let due =
@@ -53,6 +52,11 @@ impl<'a, D: Disk> FillPace<'a, D> {
             select(self.env.signals.committed.wait(), self.env.signals.writer_wakeup.wait()).await;
         }
         false
+    }
+
+    /// An offline shard may be waiting for this file too, because a failover cannot create another on a full disk.
+    fn must_stop(&self) -> bool {
+        self.files.is_lane_starved(Lane::Durable) || self.health.is_offline() || self.health.is_stopping()
     }
 }
 
