@@ -112,12 +112,12 @@ fn truncation_rolls_evicted_producers_back() {
 #[test]
 fn producers_borrow_free_memory_and_return_it_when_another_use_needs_it() {
     World::new(1).run(async |w| {
-        let memory = SharedBudget::new(4 * MINIMUM);
+        let memory = SharedBudget::new(64 * MINIMUM);
         let shard = open(&w, &memory).await;
         flood(&w, &shard, 0).await;
         assert!(shard.stats().producers_evicted == 0 && memory.lent() > MINIMUM);
         let other = memory.account(0);
-        assert!(other.try_add(2 * MINIMUM));
+        assert!(other.try_add(62 * MINIMUM));
         w.sleep(Duration::from_secs(1)).await;
         assert!(other.try_add(2 * MINIMUM));
         flood(&w, &shard, 0).await;

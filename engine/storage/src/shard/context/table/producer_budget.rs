@@ -21,6 +21,10 @@ const RECOVERY_BYTES: usize = 4 << 20;
 /// Resident producers may always use 1/N of the guaranteed memory, so that a full shard does not evict on every append.
 const RESIDENT_SHARE: usize = 8;
 
+/// A shard's resident producers may use the guaranteed memory or 1/N of the shared budget. Evicted entries leave holes
+/// that the allocator cannot return, so a small broker must not fill its memory with resident entries first.
+const RESIDENT_BUDGET_SHARE: usize = 16;
+
 /// Followers may overdraw the shared budget by 1/N, because the memory of replicas never fills at the same moment.
 const OVERDRAFT_SHARE: usize = 8;
 
@@ -84,7 +88,9 @@ impl ProducerBudget {
     }
 
     pub(super) fn should_evict(&self) -> bool {
-        self.total.evictable * PRODUCER_BYTES > self.account.minimum() / RESIDENT_SHARE && self.is_short()
+        let (resident, minimum) = (self.total.evictable * PRODUCER_BYTES, self.account.minimum());
+        resident > minimum / RESIDENT_SHARE
+            && (self.is_short() || resident > minimum.max(self.memory.size() / RESIDENT_BUDGET_SHARE))
     }
 
     pub(super) fn admits(&self, demand: EntryDemand) -> bool {

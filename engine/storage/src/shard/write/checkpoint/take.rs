@@ -31,6 +31,9 @@ const CAPTURE_STEP: usize = 64;
 /// A step ends early after this many bytes, which partitions with many producers reach.
 const CAPTURE_STEP_BYTES: usize = 256 * 1024;
 
+/// A larger buffer is freed after its checkpoint. With many producers, it is twice the size of their packed state.
+const KEPT_BUFFER_BYTES_MAX: usize = 8 << 20;
+
 /// The delay before retrying a failed checkpoint.
 const CHECKPOINT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -184,8 +187,7 @@ impl<D: Disk> Checkpointer<D> {
                 "the checkpoint's name is not durable"
             );
             state.generation = head.generation;
-            // Release the memory of producers that have expired.
-            state.buffer = if out.len() < out.capacity() / 4 { Vec::new() } else { out };
+            state.buffer = if out.capacity() > KEPT_BUFFER_BYTES_MAX { Vec::new() } else { out };
             self.journal.release_checkpointed(if planted(Bug::TrimTooSoon) { Ticket::MAX } else { covered });
             self.env.stats().checkpoints += 1;
         }
