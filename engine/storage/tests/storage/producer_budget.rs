@@ -182,3 +182,26 @@ fn follower_overdraws_the_budget_and_then_waits_for_memory() {
         assert_eq!(send(&w, &shard, 0, 0).await, Ok(Offset::ZERO), "the retry is recognized");
     });
 }
+
+#[test]
+fn a_large_checkpoint_is_recovered_from_either_file() {
+    // Their state is larger than one read, so recovery does not keep the first file while it reads the second.
+    const PRODUCERS: i64 = 5_000;
+    let world = World::new(1);
+    world.run(async |w| {
+        let shard = open(&w, &SharedBudget::new(1 << 30)).await;
+        for producer in 0..PRODUCERS {
+            send(&w, &shard, producer, 0).await.expect("memory is free");
+        }
+        assert!(shard.checkpointer().checkpoint_both().await.expect("the disk works"));
+    });
+    for _ in 0..2 {
+        world.crash();
+        world.run(async |w| {
+            let shard = open(&w, &SharedBudget::new(1 << 30)).await;
+            for producer in [0, PRODUCERS / 2, PRODUCERS - 1] {
+                assert_eq!(send(&w, &shard, producer, 0).await, Ok(Offset(producer / 2)));
+            }
+        });
+    }
+}

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use base::CoreId;
-use base::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open, rewrite_and_flush};
+use base::io::{
+    Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open, rewrite_and_flush,
+};
 
 use super::format::{
     CHECKPOINT_BYTES_MAX, Checkpoint, HEADER_BYTES, claimed_bytes, file_name, has_corrupt_version, is_newer,
@@ -76,7 +78,8 @@ pub(crate) async fn newest<D: Disk>(
     core: CoreId,
     policy: LossPolicy,
 ) -> Result<NewestCheckpoint, RecoveryError> {
-    let mut newest: Option<(Checkpoint, FileName, Vec<u8>)> = None;
+    let mut newest: Option<(u64, FileName)> = None;
+    let mut contents: Option<(Checkpoint, Vec<u8>)> = None;
     let mut invalid = [None; 2];
     let mut unreadable = None;
     let names = disk.list(&FileName::core_dir(core)).await?;
@@ -85,6 +88,8 @@ pub(crate) async fn newest<D: Disk>(
         if names.iter().all(|entry| entry.name != name) {
             continue;
         }
+        // The memory budget for producer state covers only one checkpoint, so a large one is read again if needed.
+        contents.take_if(|(_, bytes)| bytes.len() > IO_BYTES_MAX);
         let file = disk.open(&name, Open::Existing).await?;
         let bytes = match read_checkpoint_file(disk, &file).await {
             Ok(bytes) => bytes,
@@ -98,9 +103,10 @@ pub(crate) async fn newest<D: Disk>(
         };
         match Checkpoint::decode(&bytes) {
             Some(checkpoint)
-                if newest.as_ref().is_none_or(|(n, ..)| n.generation < checkpoint.generation) =>
+                if newest.as_ref().is_none_or(|(generation, _)| *generation < checkpoint.generation) =>
             {
-                newest = Some((checkpoint, name, bytes));
+                newest = Some((checkpoint.generation, name));
+                contents = Some((checkpoint, bytes));
             }
             Some(_) => {}
             None if is_newer(&bytes) && (policy == LossPolicy::Refuse || !has_corrupt_version(&bytes)) => {
@@ -112,7 +118,7 @@ pub(crate) async fn newest<D: Disk>(
             }
         }
     }
-    let Some((newest, file, bytes)) = newest else {
+    let Some((generation, file)) = newest else {
         let loss = unreadable
             .map(RecoveryError::from)
             .or(invalid.iter().all(Option::is_some).then_some(RecoveryError::NoCheckpoint(core)));
@@ -120,6 +126,10 @@ pub(crate) async fn newest<D: Disk>(
             Some(error) if !policy.tolerates(&error) => Err(error),
             loss => Ok(NewestCheckpoint { loss, invalid, ..NewestCheckpoint::default() }),
         };
+    };
+    let (newest, bytes) = match contents {
+        Some(contents) => contents,
+        None => read_again(disk, &file, generation).await?,
     };
     Ok(NewestCheckpoint {
         checkpoint: Some(newest),
@@ -131,12 +141,28 @@ pub(crate) async fn newest<D: Disk>(
     })
 }
 
+/// Reads a checkpoint that has already been found valid.
+async fn read_again<D: Disk>(
+    disk: &D,
+    name: &FileName,
+    generation: u64,
+) -> DiskResult<(Checkpoint, Vec<u8>)> {
+    let file = disk.open(name, Open::Existing).await?;
+    let bytes = read_checkpoint_file(disk, &file).await?;
+    let checkpoint = Checkpoint::decode(&bytes).filter(|checkpoint| checkpoint.generation == generation);
+    Ok((checkpoint.ok_or_else(|| DiskError::found(DiskOp::Read, name.clone()))?, bytes))
+}
+
 /// Reads a checkpoint file up to the length that its headers specify. Any later bytes are left over from an earlier,
 /// longer checkpoint.
 async fn read_checkpoint_file<D: Disk>(disk: &D, file: &D::File) -> DiskResult<Vec<u8>> {
     let mut bytes = disk.read(file, 0, IO_BYTES_MAX).await?.to_vec();
     // A length above the limit is never written, so it indicates corruption.
     let claimed = claimed_bytes(&bytes).filter(|claimed| *claimed <= CHECKPOINT_BYTES_MAX).unwrap_or(0);
+    if claimed > IO_BYTES_MAX as u64 {
+        // Growing a large buffer would need memory for two copies of it.
+        bytes.reserve_exact(disk.len(file).await?.min(2 * claimed) as usize);
+    }
     read_to(disk, file, claimed, &mut bytes).await?;
     // The high watermark trailer is optional, so failing to read it is not fatal.
     let read_trailer = async {

@@ -107,18 +107,23 @@ impl<D: Disk> Checkpointer<D> {
         if !self.force_writes(self.journal.commits()).await? {
             return Ok(false);
         }
-        let mut out = std::mem::take(&mut self.state.borrow_mut().buffer);
-        // Growing a large buffer would need memory for two copies of it.
-        let producer_bytes = self.table.borrow().stored_producer_bytes();
-        if out.capacity() < producer_bytes + producer_bytes / 4 {
-            out = Vec::with_capacity(producer_bytes + producer_bytes / 2);
-        }
+        let mut out = self.take_buffer();
         begin(&mut out);
         self.state.borrow_mut().captured_watermarks.clear();
         self.backlog.begin_checkpoint();
         let partitions = self.capture(&mut out).await;
         self.finish_checkpoint(out, partitions, covered).await?;
         Ok(true)
+    }
+
+    /// Returns a buffer that can hold the producer state. Growing a large one would need memory for two copies of it.
+    fn take_buffer(&self) -> Vec<u8> {
+        let buffer = std::mem::take(&mut self.state.borrow_mut().buffer);
+        let producer_bytes = self.table.borrow().stored_producer_bytes();
+        if buffer.capacity() < producer_bytes + producer_bytes / 4 {
+            return Vec::with_capacity(producer_bytes + producer_bytes / 2);
+        }
+        buffer
     }
 
     /// Encodes the state of every partition, yielding periodically, and returns the number of partitions. Concurrent
@@ -341,7 +346,7 @@ impl<D: Disk> Checkpointer<D> {
         assert!(self.env.is_recovering(), "only recovery may checkpoint without the lock");
         assert_eq!(self.journal.durable(), self.journal.last_ticket(), "recovery must not journal entries");
         self.env.disk.make_dir(&FileName::core_dir(self.env.core)).await?;
-        let mut out = Vec::new();
+        let mut out = self.take_buffer();
         begin(&mut out);
         let mut count = leaving.len() as u32;
         for state in leaving {
