@@ -150,6 +150,12 @@ groups:
         annotations:
           summary: "Broker {{ $labels.instance }} has little memory left for new groups, producers and transactional IDs"
           description: "Find the largest share in ringlog_memory_used_bytes. If all are small, check the memory use of other processes."
+      - alert: RinglogProducerStateFilling
+        expr: ringlog_producer_state_fill_ratio >= 0.8
+        labels: { severity: warning }
+        annotations:
+          summary: "A partition or shard of {{ $labels.instance }} is close to its limit on stored producer state"
+          description: "At the limit, producers are evicted, and then new ones are refused. Reuse producers, or lower producer.id.expiration.ms."
       - alert: RinglogMemoryShareFull
         expr: increase(ringlog_memory_refusals_total[10m]) > 0
         labels: { severity: warning }

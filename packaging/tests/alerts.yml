@@ -12,6 +12,8 @@ tests:
         values: 100x7
       - series: ringlog_memory_limit_bytes{job="ringlog",instance="b",share="cache"}
         values: 100x7
+      - series: ringlog_producer_state_fill_ratio{job="ringlog",instance="c"}
+        values: 0+0.12x7
       - series: ringlog_memory_borrowed_bytes{job="ringlog",instance="b"}
         values: 0+12x7
       - series: ringlog_memory_shared_bytes{job="ringlog",instance="b"}
@@ -25,6 +27,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="RinglogMemoryShareFilling",instance="a"}', value: 1 }
           - { labels: '{alertname="RinglogSharedMemoryLow",instance="b"}', value: 1 }
+          - { labels: '{alertname="RinglogProducerStateFilling",instance="c"}', value: 1 }
   - name: a growing upload lag fires until uploads catch up, and a steady small one does not
     interval: 1m
     input_series:

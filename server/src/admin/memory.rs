@@ -83,5 +83,9 @@ impl MemoryMetrics {
         ] {
             let _ = writeln!(out, "# HELP {name} {doc}\n# TYPE {name} gauge\n{name} {value}");
         }
+        let name = "ringlog_producer_state_fill_ratio";
+        let doc = "Stored producer state of the fullest partition or shard, as a fraction of its limit.";
+        let percent = reports.iter().map(|r| r.shard.producers_stored_percent).max().unwrap_or(0);
+        let _ = writeln!(out, "# HELP {name} {doc}\n# TYPE {name} gauge\n{name} {}", percent as f64 / 100.0);
     }
 }

@@ -69,6 +69,11 @@ impl ProducerTable {
         bytes >= LEADER_BYTES_MAX || bytes >= NEW_PRODUCERS_BYTES_MAX && !self.entries.contains(producer)
     }
 
+    /// Returns the stored size as a percentage of the size from which a leader refuses new producers.
+    pub(crate) fn stored_percent(&self) -> u64 {
+        (self.entries.stored_bytes() * 100 / NEW_PRODUCERS_BYTES_MAX) as u64
+    }
+
     /// Bounds a table that is being rebuilt from a log, and therefore does not count against the shard's budget yet.
     pub(crate) fn limit_replay(&mut self) {
         if ProducerTally::of(self).evictable >= EVICTION_STEP {
@@ -153,6 +158,7 @@ mod tests {
         };
         let mut table = ProducerTable::new();
         assert_eq!(fill(&mut table, NEW_PRODUCERS_BYTES_MAX - STORED_ENTRY_BYTES_MAX), (false, false));
+        assert_eq!(table.stored_percent(), 99);
         assert_eq!(fill(&mut table, NEW_PRODUCERS_BYTES_MAX), (true, false));
         assert_eq!(fill(&mut table, LEADER_BYTES_MAX), (true, true));
         assert_eq!(table.take_dropped(), 0);

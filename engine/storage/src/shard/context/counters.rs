@@ -42,6 +42,8 @@ pub struct ShardStats {
     pub compaction_map_bytes: u64,
     /// The estimated memory of the producer state.
     pub producer_bytes: u64,
+    /// The highest use of a limit on stored producer state, by the shard or by one of its partitions.
+    pub producers_stored_percent: u64,
     /// Producers whose state was packed to free memory, counted once per partition.
     pub producers_evicted: u64,
     /// Producers that a replica dropped because it had more than a leader accepts.

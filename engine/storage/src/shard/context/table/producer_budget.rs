@@ -110,6 +110,7 @@ impl ProducerBudget {
 
     pub(super) fn fill_stats(&self, stats: &mut ShardStats) {
         stats.producer_bytes = self.total.memory_bytes as u64;
+        stats.producers_stored_percent = (self.total.stored_bytes * 100 / NEW_PRODUCERS_BYTES_MAX) as u64;
         stats.producers_evicted = self.evicted;
         stats.producers_evicted_early = self.dropped;
         stats.producers_refused = self.refused;

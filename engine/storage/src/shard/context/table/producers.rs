@@ -126,6 +126,12 @@ impl<D: Disk> Partitions<D> {
 
     pub(in crate::shard) fn fill_producer_stats(&self, stats: &mut ShardStats) {
         self.producer_budget.fill_stats(stats);
+        // A shard with little state has no partition near its limit, and needs no scan.
+        if stats.producers_stored_percent == 0 {
+            return;
+        }
+        let of_partitions = self.iter().map(|p| p.producers().stored_percent());
+        stats.producers_stored_percent = of_partitions.fold(stats.producers_stored_percent, u64::max);
     }
 
     /// Whether a batch would open a transaction beyond the partition's or the core's limit.
