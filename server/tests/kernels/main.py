@@ -15,7 +15,13 @@ from packages import KERNELS, unpacked_kernel
 from power_cut import PowerCut
 from verdict import check, same
 
-DISKS = [("ext4", "write back"), ("xfs", "write back"), ("ext4", "write through"), ("xfs", "write through")]
+DISKS = [
+    ("ext4", "write back"),
+    ("xfs", "write back"),
+    ("ext4", "write through"),
+    ("xfs", "write through"),
+    ("xfs", "hidden write cache"),
+]
 MANY_SHARDS = 96
 INVALID_RUN = 6
 

@@ -6,6 +6,7 @@ from disk import VolatileDisk
 from guest import TIMEOUT_SECONDS
 from ledger import Ledger
 from packages import output
+from verdict import same
 
 MKFS_FLAGS = {"ext4": ["-b4096", "-N4096", "-Elazy_itable_init=0"], "xfs": ["-ssize=4096"]}
 # With small journal files, a short load includes checkpoints and reused files.
@@ -19,7 +20,7 @@ class PowerCut:
         self.index, self.rng = index, rng
         self.file_system, self.cache_mode, self.is_control = file_system, cache_mode, is_control
         self.name = f"{file_system}, {cache_mode}" + (", faked flushes (control)" if is_control else "")
-        self.write_cache = cache_mode == "write back"
+        self.write_cache = cache_mode != "write through"
         self.ledger = Ledger(partitions=6)
         self.image = scratch / f"disk{index}.img"
         self.image.touch()
@@ -29,8 +30,11 @@ class PowerCut:
 
     def start_broker(self, guest):
         device = f"vd{chr(ord('a') + self.index)}"
-        mode = guest.run(f"cat /sys/block/{device}/queue/write_cache")
-        assert mode == self.cache_mode, f"the kernel treats {device} as {mode}"
+        attribute = f"/sys/block/{device}/queue/write_cache"
+        same(attribute, guest.run(f"cat {attribute}"), "write back" if self.write_cache else "write through")
+        if self.cache_mode == "hidden write cache":
+            # Misleads only the broker, whose commits must be durable whichever method it selects.
+            guest.run(f"echo write through >{device}.mode && mount --bind {device}.mode {attribute}")
         guest.run(f"mkdir /{device} && mount -t {self.file_system} /dev/{device} /{device} && chmod 1777 /{device}")
         return guest.serve(self.index, f"/{device}/data", SETTINGS)
 
