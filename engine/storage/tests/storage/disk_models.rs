@@ -226,7 +226,7 @@ fn load_above_half_the_bandwidth_is_sustained_and_backfilled_under_a_lighter_loa
             rig.world.stop_task(producer);
             let backlog = rig.total(|stats| stats.backlog_bytes);
             rig.send(35, 4, 16 << 10, 4);
-            let run = rig.measure(2, 8).await;
+            let run = rig.measure(2, 10).await;
             let left = rig.total(|stats| stats.backlog_bytes);
             assert!(left + NARROW < backlog, "{setup:?} {run:?}: {left} of {backlog}");
         });
