@@ -35,11 +35,12 @@ impl MemorySample {
 
 /// Returns the size for a shared budget that has `lent` bytes out, while the cache holds `cached` bytes.
 ///
-/// The cache gives way first, so its memory counts as spare. Once nothing is spare, the budget lends no more, even below
-/// its `planned` size. That protects the broker from other processes, and from estimates that are too low.
+/// The cache gives way first, so its memory counts as available. Once only an eighth of the memory is, the budget lends no
+/// more, even below its `planned` size. That protects the broker from other processes, and from estimates that are too low.
 #[must_use]
 pub fn shared_budget_size(planned: u64, lent: u64, cached: u64, samples: &[MemorySample]) -> u64 {
-    let Some(spare) = samples.iter().map(|sample| sample.spare()).min() else { return planned };
+    let spare = |sample: &MemorySample| i128::from(sample.available) - i128::from(sample.total / 8);
+    let Some(spare) = samples.iter().map(spare).min() else { return planned };
     let size = i128::from(lent) + (spare + i128::from(cached)).max(0);
     u64::try_from(size).map_or(planned, |size| size.min(planned))
 }
@@ -153,6 +154,13 @@ mod tests {
             }
             assert_eq!((lent, cache), (TOTAL - HEADROOM - neighbour, [0]), "{size:?}");
         }
+    }
+
+    #[test]
+    fn a_small_broker_lends_part_of_the_headroom_of_its_cache() {
+        let samples = [MemorySample { total: 512 * MIB, available: 100 * MIB }];
+        assert_eq!(AUTOMATIC.limit(0, &samples), 0);
+        assert_eq!(shared_budget_size(TOTAL, 10 * MIB, 0, &samples), 46 * MIB);
     }
 
     #[test]
