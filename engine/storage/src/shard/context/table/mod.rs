@@ -8,12 +8,14 @@
 //! | `state` | The `PartitionTable` type, its state and its invariants |
 //! | `changes` | Tracks which partitions have changed, so that delayed produce and fetch requests can be completed |
 //! | `observers` | Reports every change of a partition's readable range, so that fetches need not poll |
+//! | `observe` | Registers and wakes the observers of a partition |
 //! | `locks` | The maintenance lock, which gives one task exclusive use of a partition's closed segments |
 //! | `producer_budget` | Decides when to evict or refuse producers |
 //! | `producers` | Bounds the memory used for producer state |
 
 pub(in crate::shard) mod changes;
 pub(in crate::shard) mod locks;
+pub(in crate::shard) mod observe;
 pub(in crate::shard) mod observers;
 pub(in crate::shard) mod producer_budget;
 pub(in crate::shard) mod producers;

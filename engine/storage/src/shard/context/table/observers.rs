@@ -4,13 +4,9 @@
 //! and compares their summaries when the borrow ends. An observer therefore learns of a change before any task can act
 //! on it, for example by acknowledging a batch.
 
-use std::cell::RefMut;
-use std::ops::{Deref, DerefMut};
-
 use base::io::Disk;
-use base::{LeaderEpoch, Offset, PartitionKey};
+use base::{LeaderEpoch, Offset};
 
-use super::state::{PartitionTable, Partitions};
 use crate::partition::hosted::Partition;
 use crate::shard::read::fetched::LogBounds;
 
@@ -26,7 +22,7 @@ pub struct LogSummary {
 }
 
 impl LogSummary {
-    fn of<D: Disk>(partition: &Partition<D>) -> LogSummary {
+    pub(super) fn of<D: Disk>(partition: &Partition<D>) -> LogSummary {
         LogSummary {
             bounds: LogBounds::of(partition),
             last_batch_epoch: partition.epochs().latest(),
@@ -107,42 +103,19 @@ impl ObservedLogs {
     pub(super) fn touch_all(&mut self) {
         (0..self.by_slot.len() as u32).for_each(|slot| self.touch(slot));
     }
-}
 
-/// A mutable borrow of the partitions, which reports their changes when it ends.
-pub(in crate::shard) struct PartitionsMut<'a, D: Disk>(pub(super) RefMut<'a, Partitions<D>>);
-
-impl<D: Disk> Deref for PartitionsMut<'_, D> {
-    type Target = Partitions<D>;
-
-    fn deref(&self) -> &Partitions<D> {
-        &self.0
-    }
-}
-
-impl<D: Disk> DerefMut for PartitionsMut<'_, D> {
-    fn deref_mut(&mut self) -> &mut Partitions<D> {
-        &mut self.0
-    }
-}
-
-impl<D: Disk> Drop for PartitionsMut<'_, D> {
     #[inline]
-    fn drop(&mut self) {
-        if !self.observed.touched.is_empty() {
-            self.report_touched();
-        }
+    pub(super) fn has_touched(&self) -> bool {
+        !self.touched.is_empty()
     }
-}
 
-impl<D: Disk> Partitions<D> {
     #[inline(never)]
-    fn report_touched(&mut self) {
-        for slot in self.observed.touched.drain(..) {
-            let observed = &mut self.observed.by_slot[slot as usize];
+    pub(super) fn report_touched<D: Disk>(&mut self, partitions: &[Option<Box<Partition<D>>>]) {
+        for slot in self.touched.drain(..) {
+            let observed = &mut self.by_slot[slot as usize];
             let log = observed.as_mut().expect("only observed slots are touched");
             log.is_touched = false;
-            let partition = self.partitions[slot as usize].as_deref();
+            let partition = partitions[slot as usize].as_deref();
             match partition {
                 Some(partition) => log.report_if_changed(partition),
                 None => log.report(None, None),
@@ -153,42 +126,24 @@ impl<D: Disk> Partitions<D> {
         }
     }
 
-    /// Asserts that the observers of a partition know its current summary.
-    pub(super) fn check_observed(&self, partition: &Partition<D>) {
-        let key = partition.key();
-        if let Some(Some(log)) = self.slot(key).and_then(|slot| self.observed.by_slot.get(slot as usize)) {
-            assert_eq!(log.reported, LogSummary::of(partition), "{key} changed without notifying observers");
-        }
-    }
-}
-
-impl<D: Disk> PartitionTable<D> {
-    /// Reports a partition's later changes to `observer`. Returns the current summary, or `None` if the shard does not
-    /// host the partition.
-    pub fn observe(&self, key: PartitionKey, observer: Box<dyn LogObserver>) -> Option<LogSummary> {
-        let mut table = self.borrow_mut();
-        let (slot, reported) = (table.slot(key)? as usize, LogSummary::of(table.by_key(key)?));
-        let by_slot = &mut table.observed.by_slot;
+    /// Adds an observer of the partition in `slot`, whose current summary is `reported`.
+    pub(super) fn add(&mut self, slot: usize, reported: LogSummary, observer: Box<dyn LogObserver>) {
+        let by_slot = &mut self.by_slot;
         by_slot.resize_with(by_slot.len().max(slot + 1), || None);
         let log = by_slot[slot].get_or_insert_with(|| {
             Box::new(ObservedLog { reported, observers: Vec::new(), is_touched: false })
         });
         log.observers.retain(|observer| !observer.is_cancelled());
         log.observers.push(observer);
-        Some(reported)
     }
 
-    /// Reports a partition's summary again, because records have become readable outside the local log.
-    pub fn wake_observers(&self, key: PartitionKey) {
-        let mut table = self.borrow_mut();
-        let Some(slot) = table.slot(key) else { return };
-        if let Some(Some(log)) = table.observed.by_slot.get_mut(slot as usize) {
+    pub(super) fn last_reported(&self, slot: u32) -> Option<LogSummary> {
+        Some(self.by_slot.get(slot as usize)?.as_ref()?.reported)
+    }
+
+    pub(super) fn report_again(&mut self, slot: u32) {
+        if let Some(Some(log)) = self.by_slot.get_mut(slot as usize) {
             log.report(Some(log.reported), None);
         }
-    }
-
-    /// Counts `bytes` that a fetch has read from a copy of [`CommittedBatches`].
-    pub fn count_read_of_copy(&self, bytes: usize) {
-        self.env.stats().bytes_out += bytes as u64;
     }
 }

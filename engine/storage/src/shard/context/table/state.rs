@@ -1,14 +1,15 @@
 //! The [`PartitionTable`] type, its state and its invariants.
 
-use std::cell::{Ref, RefCell};
+use std::cell::{Ref, RefCell, RefMut};
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
 use base::io::{Disk, FileName};
 use base::{LeaderEpoch, PartitionKey};
 use rustc_hash::FxHashMap;
 
-use super::observers::{ObservedLogs, PartitionsMut};
+use super::observers::ObservedLogs;
 use super::producer_budget::ProducerBudget;
 use crate::journal::Lane;
 use crate::log::names::SegmentFile;
@@ -61,6 +62,33 @@ pub(crate) struct Partitions<D: Disk> {
     /// The slots and locks of partitions that were removed while locked. Entries whose locks have been released are
     /// dropped when the next partition is removed.
     pub(super) removed_locks: Vec<(u32, PartitionLocks)>,
+}
+
+/// A mutable borrow of the partitions, which reports their changes when it ends.
+pub(in crate::shard) struct PartitionsMut<'a, D: Disk>(RefMut<'a, Partitions<D>>);
+
+impl<D: Disk> Deref for PartitionsMut<'_, D> {
+    type Target = Partitions<D>;
+
+    fn deref(&self) -> &Partitions<D> {
+        &self.0
+    }
+}
+
+impl<D: Disk> DerefMut for PartitionsMut<'_, D> {
+    fn deref_mut(&mut self) -> &mut Partitions<D> {
+        &mut self.0
+    }
+}
+
+impl<D: Disk> Drop for PartitionsMut<'_, D> {
+    #[inline]
+    fn drop(&mut self) {
+        if self.observed.has_touched() {
+            let table = &mut *self.0;
+            table.observed.report_touched(&table.partitions);
+        }
+    }
 }
 
 impl<D: Disk> PartitionTable<D> {

@@ -1,16 +1,40 @@
 //! The [`WriteBuffer`] type, its state and its invariants.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 use std::rc::Rc;
 
 use base::io::Disk;
 
-use super::write_behind::DirtyQueue;
 use crate::partition::tail::TailFrames;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
 use crate::shard::context::table::state::PartitionTable;
+
+/// The partitions with unwritten batches, oldest first.
+#[derive(Default)]
+pub(super) struct DirtyQueue {
+    /// Each slot, after the position of its oldest unwritten frame. A write does not update the position, which is
+    /// corrected when it reaches the top.
+    pub(super) heap: BinaryHeap<Reverse<(u64, u32)>>,
+    /// Grows by each frame's memory for every queued partition. A write costs one deadline.
+    pub(super) credit: u64,
+}
+
+impl DirtyQueue {
+    pub(super) fn push(&mut self, position: u64, slot: u32) {
+        self.heap.push(Reverse((position, slot)));
+    }
+
+    pub(super) fn remove(&mut self, slot: u32) {
+        self.heap.retain(|Reverse((_, queued))| *queued != slot);
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.heap.len()
+    }
+}
 
 /// Manages the acknowledged batches that are still in memory.
 pub struct WriteBuffer<D: Disk> {

@@ -9,7 +9,6 @@
 //! writes as the deadline itself would cause.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 
 use base::io::Disk;
 
@@ -20,30 +19,6 @@ use crate::shard::context::table::state::Partitions;
 /// The margin is 1/N of the capacity. It is also the age at which paced writes start, so that one round of them ends
 /// before appends would wait.
 const MARGIN_SHARE: u64 = 6;
-
-/// The partitions with unwritten batches, oldest first.
-#[derive(Default)]
-pub(super) struct DirtyQueue {
-    /// Each slot, after the position of its oldest unwritten frame. A write does not update the position, which is
-    /// corrected when it reaches the top.
-    heap: BinaryHeap<Reverse<(u64, u32)>>,
-    /// Grows by each frame's memory for every queued partition. A write costs one deadline.
-    credit: u64,
-}
-
-impl DirtyQueue {
-    pub(super) fn push(&mut self, position: u64, slot: u32) {
-        self.heap.push(Reverse((position, slot)));
-    }
-
-    pub(super) fn remove(&mut self, slot: u32) {
-        self.heap.retain(|Reverse((_, queued))| *queued != slot);
-    }
-
-    pub(super) fn count(&self) -> usize {
-        self.heap.len()
-    }
-}
 
 impl<D: Disk> WriteBuffer<D> {
     /// Schedules the writes that become due through a new frame, whose buffers take `memory_bytes`.

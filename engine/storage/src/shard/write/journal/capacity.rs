@@ -113,8 +113,10 @@ impl<D: Disk> JournalCapacity<D> {
         // add another file to the ring.
         let is_reduced = lane == Lane::Relaxed && self.file_bytes_min(lane) <= reduced;
         let bytes = if is_reduced { bytes.min(reduced) } else { bytes };
-        let pace =
-            (lane == Lane::Durable).then(|| FillPace::new(&self.env, &self.health, &self.files, bytes));
+        let pace = (lane == Lane::Durable).then(|| {
+            let bytes_writable = self.files.ring(lane).bytes_writable();
+            FillPace::new(&self.env, &self.health, bytes_writable, bytes)
+        });
         let prepared = self.files.add_file(lane, bytes, pace).await;
         self.preallocation_failed[lane].set(prepared.is_err());
         if prepared.is_err() {

@@ -166,7 +166,7 @@ impl<D: Disk> JournalFiles<D> {
             let (class, load) = (IoClass::SegmentWrite, Load::writing(IO_BYTES_MAX as u64));
             for at in (0..bytes).step_by(IO_BYTES_MAX).take_while(|_| should_fill()) {
                 if let Some(pace) = &pace
-                    && !pace.until_due(at).await
+                    && !pace.until_due(at, || self.is_lane_starved(lane)).await
                 {
                     break;
                 }

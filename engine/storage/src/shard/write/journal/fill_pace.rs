@@ -7,8 +7,6 @@ use base::Instant;
 use base::io::Disk;
 use futures_util::future::select;
 
-use super::files::JournalFiles;
-use crate::journal::Lane;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
 
@@ -19,29 +17,22 @@ const IDLE_BYTES_PER_MS: u64 = 2 * 1024;
 pub(in crate::shard) struct FillPace<'a, D: Disk> {
     env: &'a ShardEnv<D>,
     health: &'a Health<D>,
-    files: &'a JournalFiles<D>,
     began: Instant,
     committed_before: u64,
     zeros_per_committed_byte: u64,
 }
 
 impl<'a, D: Disk> FillPace<'a, D> {
-    /// Plans to fill `bytes` by the time that commits have used half of the lane's remaining space.
-    pub(super) fn new(
-        env: &'a ShardEnv<D>,
-        health: &'a Health<D>,
-        files: &'a JournalFiles<D>,
-        bytes: u64,
-    ) -> Self {
-        let zeros_per_committed_byte =
-            (2 * bytes).div_ceil(files.ring(Lane::Durable).bytes_writable().max(1));
+    /// Plans to fill `bytes` by the time that commits have used half of the lane's `bytes_writable`.
+    pub(super) fn new(env: &'a ShardEnv<D>, health: &'a Health<D>, bytes_writable: u64, bytes: u64) -> Self {
+        let zeros_per_committed_byte = (2 * bytes).div_ceil(bytes_writable.max(1));
         let (began, committed_before) = (env.disk.now(), committed_bytes(env));
-        FillPace { env, health, files, began, committed_before, zeros_per_committed_byte }
+        FillPace { env, health, began, committed_before, zeros_per_committed_byte }
     }
 
     /// Waits until the zeros at position `at` are due. Returns false if filling must stop.
-    pub(super) async fn until_due(&self, at: u64) -> bool {
-        while !self.must_stop() {
+    pub(super) async fn until_due(&self, at: u64, is_lane_starved: impl Fn() -> bool) -> bool {
+        while !is_lane_starved() && !self.must_stop() {
             let committed = committed_bytes(self.env) - self.committed_before;
             let elapsed_ms = self.env.disk.now().since(self.began).as_millis() as u64;
             let due =
@@ -56,7 +47,7 @@ impl<'a, D: Disk> FillPace<'a, D> {
 
     /// An offline shard may be waiting for this file too, because a failover cannot create another on a full disk.
     fn must_stop(&self) -> bool {
-        self.files.is_lane_starved(Lane::Durable) || self.health.is_offline() || self.health.is_stopping()
+        self.health.is_offline() || self.health.is_stopping()
     }
 }
 
