@@ -274,14 +274,24 @@ pub(crate) async fn start(world: World, cores: u16) -> SimNode {
     SimNode::start(&world, setup(cores, &[])).await.expect("it starts")
 }
 
-/// Deleting topics leaves one core empty, so the next startup moves a partition to that core. The partition's records
-/// are only in the old core's journal, and no checkpoint lists the partition.
+/// Startup moves only the partitions of removed cores.
 #[test]
 fn partition_moved_at_startup_keeps_records_that_are_only_in_the_journal() {
+    check_move_to_empty_core(3, Duration::ZERO);
+}
+
+#[test]
+fn partition_moved_after_startup_keeps_records_that_were_only_in_the_journal() {
+    check_move_to_empty_core(2, Duration::from_secs(3));
+}
+
+/// Deleting topics leaves core 1 empty. The broker restarts with two cores, and must move a partition to that core
+/// `within` this time. The partition's records are only in the old core's journal, and no checkpoint lists it.
+fn check_move_to_empty_core(cores_before: u16, within: Duration) {
     let (mut moved, mut cut) = (0, 0);
     for seed in 0..60 {
         let world = World::new(seed);
-        let node = world.run_until(start(world.clone(), 2));
+        let node = world.run_until(start(world.clone(), cores_before));
         world.run_until(async move {
             let mut client = node.connect(0);
             for topic in ["first", "gone", "second", "gone-too"] {
@@ -302,6 +312,7 @@ fn partition_moved_at_startup_keeps_records_that_are_only_in_the_journal() {
         cut += u64::from(world.run_until_crash_point(start(world.clone(), 2)).is_none());
         world.crash();
         let node = world.run_until(start(world.clone(), 2));
+        world.pass(within);
         moved += u64::from(node.cores.iter().all(|core| core.shard.stats().partitions == 1));
         world.run_until(async move {
             let mut client = node.connect(1);
