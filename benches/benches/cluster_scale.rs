@@ -38,7 +38,14 @@ const REST_SECONDS: u32 = 4;
 
 fn main() {
     for topics in TOPICS {
-        let shape = ClusterShape { brokers: BROKERS, cores: CORES, topics, partitions: PARTITIONS };
+        // Thousands of moves between cores would overlap with the measurements.
+        let shape = ClusterShape {
+            brokers: BROKERS,
+            cores: CORES,
+            topics,
+            partitions: PARTITIONS,
+            rebalances_cores: false,
+        };
         println!(
             "\n{BROKERS} brokers with {CORES} cores, {PARTITIONS} partitions of 3 replicas in {topics} topics\n"
         );

@@ -140,7 +140,11 @@ impl LargeCluster {
             bootstrap: Vec::new(),
             address: Net::address(0),
         };
-        let setup = setup(self.shape.cores, &[("node.id", &REAL.0.to_string())]);
+        let (id, rebalances) = (REAL.0.to_string(), self.shape.rebalances_cores.to_string());
+        let setup = setup(
+            self.shape.cores,
+            &[("node.id", id.as_str()), ("server.rebalance_cores", rebalances.as_str())],
+        );
         // Checking the invariants of every core after every step would dominate the run time.
         world.disable_invariant_checks();
         let real =

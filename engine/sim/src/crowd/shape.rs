@@ -22,6 +22,9 @@ pub struct ClusterShape {
     pub topics: i32,
     /// The total number of partitions, which must be a multiple of `topics`.
     pub partitions: i32,
+    /// `server.rebalance_cores` on the real broker. The generated placement is even only across all topics, so the
+    /// broker moves some replicas of each topic.
+    pub rebalances_cores: bool,
 }
 
 /// Returns the UUID that serves as both the directory ID and the incarnation ID of a broker.

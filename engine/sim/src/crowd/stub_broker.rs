@@ -3,7 +3,7 @@
 //! does not replicate the partitions that it leads.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -57,7 +57,16 @@ impl Shared {
     }
 }
 
-/// The messages queued from one of the stub's cores to the real broker's core with the same number.
+/// The two ends of a connection. They differ for a replica that the real broker has moved to another core.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct CorePair {
+    stub: CoreId,
+    real: CoreId,
+}
+
+const METADATA_CORES: CorePair = CorePair { stub: CoreId(0), real: CoreId(0) };
+
+/// The messages queued from one of the stub's cores to one of the real broker's cores.
 #[derive(Default)]
 struct StubOutbox {
     words: RefCell<VecDeque<RpcMessage>>,
@@ -68,7 +77,8 @@ struct StubOutbox {
 pub(super) struct StubBroker {
     shared: Rc<Shared>,
     myself: LocalBroker,
-    mouths: Vec<StubOutbox>,
+    network: SimNetwork,
+    outboxes: RefCell<BTreeMap<CorePair, Rc<StubOutbox>>>,
     /// The stub's position in the metadata log, or `None` while it does not follow the metadata.
     known: Cell<Option<Position>>,
     dialled: Cell<u64>,
@@ -79,17 +89,16 @@ impl StubBroker {
     /// Starts a stub broker. It listens on the machine whose number equals its broker ID, and connects to the real
     /// broker on machine 0.
     pub(super) fn start(shared: Rc<Shared>, net: &Net, myself: LocalBroker) -> Rc<StubBroker> {
-        let mouths = (0..myself.cores).map(|_| StubOutbox::default()).collect();
-        let (known, dialled, tasks) = Default::default();
-        let this = Rc::new(StubBroker { shared, myself, mouths, known, dialled, tasks });
+        let (outboxes, known, dialled, tasks) = Default::default();
         let network = net.of(myself.node.0 as usize);
+        let this = Rc::new(StubBroker { shared, myself, network, outboxes, known, dialled, tasks });
         for core in (0..myself.cores).map(CoreId) {
-            this.spawn(this.clone().keep_connected(network.clone(), core));
+            this.connect(CorePair { stub: core, real: core });
         }
         let host = this.clone();
         this.spawn(async move {
             loop {
-                let (link, host_of_link) = (network.accept().await, host.clone());
+                let (link, host_of_link) = (host.network.accept().await, host.clone());
                 host.spawn(async move {
                     host_of_link.hear(link).await;
                 });
@@ -109,7 +118,7 @@ impl StubBroker {
     /// Sets the stub's metadata position to `after`, and fetches the later entries.
     pub(super) fn follow(&self, after: Position) {
         self.known.set(Some(after));
-        self.say(CoreId(0), RpcMessage::FetchMetadata { request_id: after.index, after });
+        self.say(METADATA_CORES, RpcMessage::FetchMetadata { request_id: after.index, after });
     }
 
     /// Stops the stub's tasks, which closes its connections.
@@ -121,43 +130,61 @@ impl StubBroker {
         self.tasks.borrow_mut().push(self.shared.runtime.start(task));
     }
 
-    fn say(&self, core: CoreId, word: RpcMessage) {
-        let mouth = &self.mouths[usize::from(core.0)];
+    /// Starts maintaining a connection between two cores, unless the stub already does.
+    fn connect(self: &Rc<Self>, cores: CorePair) {
+        self.outboxes.borrow_mut().entry(cores).or_insert_with(|| {
+            self.spawn(self.clone().keep_connected(cores));
+            Rc::default()
+        });
+    }
+
+    fn outbox(&self, cores: CorePair) -> Rc<StubOutbox> {
+        self.outboxes.borrow()[&cores].clone()
+    }
+
+    fn say(&self, cores: CorePair, word: RpcMessage) {
+        let mouth = self.outbox(cores);
         mouth.words.borrow_mut().push_back(word);
         mouth.changed.notify();
     }
 
-    async fn keep_connected(self: Rc<Self>, network: SimNetwork, core: CoreId) {
+    async fn keep_connected(self: Rc<Self>, cores: CorePair) {
         loop {
-            self.tell(&network, core).await;
+            self.tell(cores).await;
             self.shared.runtime.sleep(DIAL_EVERY).await;
         }
     }
 
     /// Runs one outgoing connection to the real broker until it closes.
-    async fn tell(&self, network: &SimNetwork, core: CoreId) -> Option<()> {
-        let (runtime, mouth) = (&self.shared.runtime, &self.mouths[usize::from(core.0)]);
-        let link = network.dial(&Net::address(0)).await.ok()?;
+    async fn tell(&self, cores: CorePair) -> Option<()> {
+        let (runtime, mouth) = (&self.shared.runtime, self.outbox(cores));
+        let link = self.network.dial(&Net::address(0)).await.ok()?;
         self.dialled.update(|dialled| dialled + 1);
-        let (secret, whom) = (self.shared.secret.clone(), DialTarget { node: None, core });
-        let mut dialling =
-            OutboundHandshake::new(&self.myself, secret, core, self.dialled.get(), whom, runtime.random_id());
+        let (secret, whom) = (self.shared.secret.clone(), DialTarget { node: None, core: cores.real });
+        let mut dialling = OutboundHandshake::new(
+            &self.myself,
+            secret,
+            cores.stub,
+            self.dialled.get(),
+            whom,
+            runtime.random_id(),
+        );
         let hello = dialling.hello(&link.receive(HANDSHAKE_BYTES_MAX).await.ok()?).ok()?;
         link.send(&[&hello]).await.ok()?;
         dialling.finish(&link.receive(HANDSHAKE_BYTES_MAX).await.ok()?).ok()?;
         self.shared.count(|traffic| traffic.connections += 1);
         // The last metadata fetch may have been lost with the previous connection, so send it again.
         mouth.words.borrow_mut().retain(|word| !matches!(word, RpcMessage::FetchMetadata { .. }));
-        self.known.get().filter(|_| core == CoreId(0)).into_iter().for_each(|known| self.follow(known));
+        self.known.get().filter(|_| cores == METADATA_CORES).into_iter().for_each(|known| self.follow(known));
         // Like a real broker, the stub sends its next message without waiting for an acknowledgement.
         let listens = async { while link.receive(HANDSHAKE_BYTES_MAX).await.is_ok() {} };
-        select(pin!(self.speak(core, &link)), pin!(listens)).await;
+        select(pin!(self.speak(cores, &link)), pin!(listens)).await;
         None
     }
 
     /// Sends one core's queued messages and heartbeat probes until the connection closes.
-    async fn speak(&self, core: CoreId, link: &SimLink) -> Option<()> {
-        let (runtime, mouth) = (&self.shared.runtime, &self.mouths[usize::from(core.0)]);
+    async fn speak(&self, cores: CorePair, link: &SimLink) -> Option<()> {
+        let (runtime, mouth) = (&self.shared.runtime, self.outbox(cores));
         let (mut number, mut probe_at) = (0, runtime.monotonic().after(PROBE_EVERY));
         loop {
             let (changed, word) = (mouth.changed.wait(), mouth.words.borrow_mut().pop_front());
@@ -182,7 +209,7 @@ impl StubBroker {
     }
 
     /// Serves one incoming connection from the real broker until it closes.
-    async fn hear(&self, link: SimLink) -> Option<()> {
+    async fn hear(self: &Rc<Self>, link: SimLink) -> Option<()> {
         let answering = InboundHandshake::new(self.shared.runtime.random_id());
         link.send(&[&answering.challenge()]).await.ok()?;
         let hello = link.receive(HANDSHAKE_BYTES_MAX).await.ok()?;
@@ -197,6 +224,8 @@ impl StubBroker {
             return None;
         }
         self.shared.count(|traffic| traffic.connections += 1);
+        let cores = CorePair { stub: guest.target_core, real: guest.core };
+        self.connect(cores);
         let mut intake = ReceiveWindow::default();
         loop {
             let frame = link.receive(PART_HEADER_BYTES + PART_BYTES_MAX).await.ok()?;
@@ -205,7 +234,7 @@ impl StubBroker {
                     let part = Bytes::from(frame).slice(PART_HEADER_BYTES..);
                     if let Some(message) = intake.receive(place, part).expect("the next part") {
                         intake.consume();
-                        self.take(guest.target_core, &message);
+                        self.take(cores, &message);
                     }
                 }
                 _ => self.shared.count(|traffic| traffic.probes += 1),
@@ -215,7 +244,7 @@ impl StubBroker {
         }
     }
 
-    fn take(&self, core: CoreId, message: &Bytes) {
+    fn take(&self, cores: CorePair, message: &Bytes) {
         match RpcMessage::decode(message).expect("a word") {
             RpcMessage::Replicate(copies) => {
                 let has = |copy: &ReplicatePartition| ReplicatePartitionResponse {
@@ -225,7 +254,7 @@ impl StubBroker {
                 };
                 let told = copies.partitions.iter().map(has).collect();
                 self.say(
-                    core,
+                    cores,
                     RpcMessage::ReplicateResponse(ReplicateResponse {
                         request_id: copies.request_id,
                         partitions: told,
@@ -234,7 +263,7 @@ impl StubBroker {
             }
             RpcMessage::QueryLogs { request_id: question, keys } => {
                 let reaches = keys.into_iter().map(|key| (key, (LeaderEpoch(-1), Offset::ZERO))).collect();
-                self.say(core, RpcMessage::LogEnds { request_id: question, log_ends: reaches });
+                self.say(cores, RpcMessage::LogEnds { request_id: question, log_ends: reaches });
             }
             RpcMessage::FetchMetadataResponse { committed, .. } => {
                 self.shared.count(|traffic| {

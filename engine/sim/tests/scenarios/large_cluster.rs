@@ -6,7 +6,8 @@ use base::NodeId;
 use metadata::{MetadataRecord, PartitionState};
 use sim::crowd::{ClusterShape, LargeCluster, REAL};
 
-const SHAPE: ClusterShape = ClusterShape { brokers: 10, cores: 2, topics: 20, partitions: 1000 };
+const SHAPE: ClusterShape =
+    ClusterShape { brokers: 10, cores: 2, topics: 20, partitions: 1000, rebalances_cores: true };
 
 fn in_sync(crowd: &LargeCluster) -> usize {
     crowd.image().topics().flat_map(|topic| &topic.partitions).map(|partition| partition.isr.len()).sum()
@@ -15,6 +16,9 @@ fn in_sync(crowd: &LargeCluster) -> usize {
 #[test]
 fn idle_cluster_makes_no_metadata_changes_or_new_connections() {
     let crowd = LargeCluster::gather(1, SHAPE);
+    // The real broker first spreads each topic over its cores.
+    crowd.pass(Duration::from_secs(5));
+    assert_eq!(in_sync(&crowd), 3000);
     let (known, before) = (crowd.image().position(), crowd.traffic());
     crowd.pass(Duration::from_secs(10));
     let after = crowd.traffic();
