@@ -67,7 +67,12 @@ fn data_survives_a_change_of_core_count() {
         let mut client = crate::harness::Client::connect(running.bound()[0]);
         client.create_topic("t", 4, &[]);
         for partition in 0..4 {
-            let sent = client.produce("t", partition, -1, &batch(&[b"x"]));
+            let mut sent = (ErrorCode::None, -1);
+            // The broker moves partitions to an added core while it serves clients.
+            crate::harness::until("the partition has a leader", || {
+                sent = client.produce("t", partition, -1, &batch(&[b"x"]));
+                sent.0 != ErrorCode::NotLeaderOrFollower
+            });
             assert_eq!(sent, (ErrorCode::None, round as i64), "partition {partition} on cores {cores}");
         }
         drop(client);

@@ -304,7 +304,11 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
 
 /// Restarts the broker and checks the invariants that must hold after every crash.
 fn check(place: &Place, mut history: History, phase: Phase) {
-    let process = place.start();
+    // After `Shrink`, a broker with two cores moves partitions while it runs, and the test's clients do not retry.
+    // Those moves therefore get a run of their own, between the two checks.
+    let rebalance = format!("server.rebalance_cores={}", phase != Phase::Shrink);
+    let start = || Process::run(place.command(Phase::Start).arg("--set").arg(&rebalance)).expect("a broker");
+    let process = start();
     let seen = history.check(&process);
     if phase == Phase::Stray {
         // The stray replica's topic was never deleted, so the broker keeps the topic's empty directory.
@@ -316,7 +320,15 @@ fn check(place: &Place, mut history: History, phase: Phase) {
         leaves_no_deleted_topics(place, &process);
     }
     process.kill();
-    let process = place.start();
+    if phase == Phase::Shrink {
+        let process = place.start();
+        until("the cores are balanced", || {
+            let counts = process.metric_of_cores("ringlog_partitions");
+            counts[0] > 0 && counts[0].abs_diff(counts[1]) <= 1
+        });
+        process.kill();
+    }
+    let process = start();
     let again = Seen::of(&process);
     assert_eq!(seen.differs(&again), Vec::<String>::new(), "a second start found something else");
     process.stop();
