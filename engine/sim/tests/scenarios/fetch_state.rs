@@ -222,7 +222,8 @@ fn a_new_last_stable_offset_wakes_a_fetch_of_an_idle_partition() {
 
 #[test]
 fn an_idle_partition_is_followed_through_moves_between_cores() {
-    with_consumer(&[], async |world, node, mut consumer| {
+    // The broker would otherwise undo the moves, which leave a core empty.
+    with_consumer(&[("server.rebalance_cores", "false")], async |world, node, mut consumer| {
         let mut client = node.connect(1);
         // Three moves return the partition to the core on which the consumer last saw it.
         for moves in [1, 3, 1, 3, 1, 3] {
