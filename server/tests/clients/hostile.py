@@ -23,12 +23,15 @@ import raw
 from broker import Broker
 
 MIB = 1 << 20
-# The pool's 64 MiB and the runtime's 32 MiB …
-RSS_ALWAYS = 64 * MIB + 32 * MIB
+# A pool below the default limits copied records to four times its size, if the machine has 8 GiB or more.
+# With the default pool, they borrow free memory.
+POOL = 56 * MIB
+# The pool and the runtime's 32 MiB …
+RSS_ALWAYS = POOL + 32 * MIB
 # … with 16 KiB for each of 10,000 connections …
 RSS_MAX = RSS_ALWAYS + 10_000 * 16 * 1024
-# … and, while readers do not read, 128 MiB on each of two cores for copies of what they asked for.
-RSS_MAX_OF = {"stalled_consumers": RSS_MAX + 2 * 128 * MIB}
+# … and, while readers do not read, four times the pool for copies of what they asked for.
+RSS_MAX_OF = {"stalled_consumers": RSS_MAX + 4 * POOL}
 # What is left of that when nobody needs it any more: the heap has holes.
 RSS_HOLES = 32 * MIB
 GIVEN_BACK_SECONDS = 30
@@ -393,7 +396,7 @@ def main():
         data = os.path.join(sys.argv[2], "hostile")
         shutil.rmtree(data, ignore_errors=True)
         # The default budgets follow the machine's memory, so select those that the limits on resident memory assume.
-        budgets = [f"memory.pool_bytes={64 * MIB}", f"net.receive_bytes={16 * MIB}", "memory.cache_bytes=0"]
+        budgets = [f"memory.pool_bytes={POOL}", f"net.receive_bytes={16 * MIB}", "memory.cache_bytes=0"]
         broker = Broker(sys.argv[1], data, settings=budgets)
         broker.start()
         address = broker.address

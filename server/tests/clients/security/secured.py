@@ -110,7 +110,9 @@ class Secured:
 
 class Ringlog(Secured):
     def spawn(self, cores="0,1"):
-        self.broker = Broker(BINARY, self.data, cores, [f"{name}={value}" for name, value in self.settings.items()])
+        # Responses are compared with Kafka's without retries, so no partition may move after a topic grows or is deleted.
+        settings = {"server.rebalance_cores": "false"} | self.settings
+        self.broker = Broker(BINARY, self.data, cores, [f"{name}={value}" for name, value in settings.items()])
         self.broker.address = self.listeners
         self.broker.spawn()
 
