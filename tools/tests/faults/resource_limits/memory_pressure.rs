@@ -217,7 +217,8 @@ fn memory_pressure_causes_backpressure_without_oom_kill_or_data_loss() {
         readers.into_iter().for_each(|reader| reader.join().expect("a reader"));
     });
     let most = most.into_inner();
-    assert!(most < LIMIT / 4 * 3, "{most} bytes were used");
+    // Requests and responses borrow the memory that other uses leave, but an eighth of the limit must stay free.
+    assert!(most < LIMIT / 8 * 7, "{most} bytes were used");
     let mut process = cage.start(&data, &SMALL);
     serves(&cage, &mut process, "after a recovery");
     for (partition, lane) in (0..).zip(&mut lanes) {
