@@ -51,9 +51,9 @@ pub(super) async fn start(world: &World, hosted: &[HostedPartition], cores: u16)
     .await
 }
 
-/// The default settings, with small journal files.
+/// The default settings, with small journal files and followers that use the cache.
 pub(super) fn settings() -> ShardSettings {
-    ShardSettings { reuse_bytes_min: 0, ..journals(256 << 10) }
+    ShardSettings { reuse_bytes_min: 0, followers_serve_consumers: true, ..journals(256 << 10) }
 }
 
 pub(super) async fn start_with(
