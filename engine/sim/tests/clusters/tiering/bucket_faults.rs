@@ -55,7 +55,14 @@ fn followers_with_full_disks_rejoin_the_isr_after_an_outage() {
     wait_for(&cluster, "the first upload", || remote_end(&cluster, TOPIC) > 0);
     bucket.faults(|faults| faults.is_down = true);
     records.extend((0..25).flat_map(|_| roll(&cluster, TOPIC)));
-    for follower in [1, 2].map(|machine| cluster.universe.machine(machine)) {
+    for machine in [1, 2] {
+        // The disk must have space for the records that the follower has already accepted.
+        for core in &cluster.nodes[machine].as_ref().expect("the follower runs").cores {
+            let shard = core.shard.clone();
+            let checkpoint = async move { shard.checkpointer().checkpoint_both().await };
+            assert_eq!(cluster.universe.run_until(machine, checkpoint), Ok(true));
+        }
+        let follower = cluster.universe.machine(machine);
         follower.capacity(Some(follower.used() + 1_000_000));
     }
     let large = " ".repeat(LARGE_RECORD_BYTES);
