@@ -8,6 +8,7 @@ use wire::ErrorCode;
 use wire::create_topics::{Topic, TopicConfig};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
+use crate::txn_client::create;
 
 #[test]
 fn record_that_the_leader_cannot_flush_stays_above_the_high_watermark() {
@@ -215,5 +216,30 @@ fn replicas_of_a_relaxed_topic_write_to_the_page_cache_without_flushing() {
             (before.0, FILE_HEADER_BYTES + bytes - before.1),
             "machine {machine}"
         );
+    }
+}
+
+#[test]
+fn follower_that_had_space_for_part_of_the_last_request_rejoins_an_idle_partition() {
+    const FLOOR: u64 = 2_000_000;
+    let small_disks = [("ringlog.disk.floor.bytes", "2000000"), ("ringlog.disk.ballast.bytes", "0")];
+    for spare in [600_000, 1_200_000, 1_800_000] {
+        let cluster = Cluster::with_layout(1, BROKERS, vec![2; BROKERS], 1, &small_disks);
+        create(&cluster, "idle", &[0, 1, 2], &[]);
+        assert_eq!(cluster.produce("idle", "first"), Some(0));
+        let follower = cluster.universe.machine(2);
+        follower.capacity(Some(follower.used() + FLOOR / 2));
+        cluster.universe.pass(Duration::from_secs(2));
+        for _ in 0..16 {
+            // These time out until the follower has left the ISR.
+            let _ = cluster.produce("idle", &"x".repeat(60_000));
+        }
+        assert_eq!(cluster.in_sync("idle"), 2, "{spare}");
+        follower.capacity(Some(follower.used() + FLOOR + spare));
+        cluster.universe.pass(Duration::from_secs(5));
+
+        follower.capacity(None);
+        cluster.universe.pass(Duration::from_secs(10));
+        assert_eq!(cluster.in_sync("idle"), BROKERS, "{spare}");
     }
 }

@@ -286,8 +286,9 @@ impl<R: Runtime> Follower<R> {
             self.tiering.note_log_matches_leader(key, epoch);
         }
         match last {
-            _ if closed.is_some() && rest.is_empty() => (ReplicateResult::Appended(end), None),
-            None if !request.records.is_empty() => REFUSED,
+            // The leader sends batches again only after a refusal, so a partial append must not count as a success.
+            _ if !rest.is_empty() => REFUSED,
+            _ if closed.is_some() => (ReplicateResult::Appended(end), None),
             // The response to a request without records confirms all earlier appends, so it must wait until they are
             // durable.
             None if ends.durable < end => (
