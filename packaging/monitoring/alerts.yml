@@ -150,6 +150,16 @@ groups:
         annotations:
           summary: "Broker {{ $labels.instance }} has little memory left for new groups, producers and transactional IDs"
           description: "Find the largest share in ringlog_memory_used_bytes. If all are small, check the memory use of other processes."
+      # Connections get the descriptors that are not reserved for the process, the cores and the segment files.
+      - alert: RinglogFileDescriptorsLow
+        expr: |
+          sum without (core) (ringlog_connections) >= 0.8 * (
+            process_max_fds - 24 - 40 * count without (core) (ringlog_connections)
+            - clamp_max((process_max_fds - 24 - 40 * count without (core) (ringlog_connections)) / 2, 8192))
+        labels: { severity: warning }
+        annotations:
+          summary: "Broker {{ $labels.instance }} has few file descriptors left for connections"
+          description: "Close unused clients, or raise LimitNOFILE and restart the broker."
       - alert: RinglogProducerStateFilling
         expr: ringlog_producer_state_fill_ratio >= 0.8
         labels: { severity: warning }

@@ -104,3 +104,19 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 8m
         exp_samples: [{ labels: '{alertname="RinglogRemoteDeletionBlocked"}', value: 1 }]
+
+  - name: the descriptor alert fires before connections are refused
+    interval: 1m
+    input_series:
+      - { series: 'process_max_fds{job="ringlog",instance="a"}', values: 1024x7 }
+      - { series: 'ringlog_connections{job="ringlog",instance="a",core="0"}', values: 0+30x7 }
+      - { series: 'ringlog_connections{job="ringlog",instance="a",core="1"}', values: 0+30x7 }
+      - { series: 'process_max_fds{job="ringlog",instance="b"}', values: 65536x7 }
+      - { series: 'ringlog_connections{job="ringlog",instance="b",core="0"}', values: 40000x7 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{ labels: '{alertname="RinglogFileDescriptorsLow",instance="a"}', value: 1 }]
