@@ -20,7 +20,7 @@ use super::socket::{Socket, SocketError};
 /// topic.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The delay before a transactional request is retried. Java's client waits 20 or 100 ms, but such a long wait would
+/// The delay before a request is retried on the same broker. Java's client waits 20 or 100 ms, but such a long wait would
 /// make the broker's results look worse.
 pub(super) const BACKOFF_NS: u64 = 1_000_000;
 

@@ -1,8 +1,10 @@
 //! Sends one producer's batches to their leaders, handles the responses and retries.
 //!
-//! With one broker, an error is final and a disconnect ends the run. With several, an idempotent producer retries on the
-//! next leader, and latency still counts from the scheduled send. Other producers never retry, because that could
-//! duplicate or reorder records.
+//! With several brokers, an idempotent producer retries on the next leader, and latency still counts from the scheduled
+//! send. Other producers do not retry there, because that could duplicate records.
+//!
+//! A single broker responds with NOT_LEADER_OR_FOLLOWER while it moves a partition to another core. It has not appended
+//! the batch, so every producer retries. Any other error is final, and a disconnect ends the run.
 //!
 //! A transactional batch is retried even with one broker: it may arrive before the previous transaction's markers.
 
@@ -276,7 +278,7 @@ impl Delivery {
             if !batch.was_sent() {
                 batch.sent_ns = sent_ns;
             }
-            if !can_fail_over(run) && self.transactional_id.is_none() {
+            if !can_retry(run) && self.transactional_id.is_none() {
                 run.buffers.release_template(&mut batch.template);
             }
         }
@@ -404,11 +406,17 @@ impl Delivery {
                 return Err(LoadError::Transaction { code });
             }
             tally.retried(now_ns);
-            if let Some(link) = &mut self.links[node] {
-                link.backoff_until_ns = link.backoff_until_ns.max(now_ns + BACKOFF_NS);
-            }
+            self.back_off(node, now_ns);
             self.queue(run, batch);
-        } else if can_fail_over(run) && (follows_retry || code.is_retriable()) {
+        } else if can_retry(run) && (follows_retry || run.leaders.may_have_moved(code)) {
+            if !run.leaders.are_several() {
+                // There is no other leader to look for, so no metadata refresh delays the retry.
+                self.back_off(node, now_ns);
+            }
+            if !run.plan.idempotence {
+                let ledger = tally.ledger(batch.partition, self.producer);
+                ledger.unordered.insert(batch.first_sequence..batch.end_sequence());
+            }
             self.queue(run, batch);
         } else {
             self.sequencer.on_failure(&batch);
@@ -422,6 +430,12 @@ impl Delivery {
             }
         }
         Ok(())
+    }
+
+    fn back_off(&mut self, node: usize, now_ns: u64) {
+        if let Some(link) = &mut self.links[node] {
+            link.backoff_until_ns = link.backoff_until_ns.max(now_ns + BACKOFF_NS);
+        }
     }
 
     /// Whether no batch is queued or in flight.
@@ -473,6 +487,7 @@ impl RequestSize {
     }
 }
 
-fn can_fail_over(run: &RunContext) -> bool {
-    run.plan.idempotence && run.leaders.are_several()
+/// Whether a batch can be sent again after its partition has moved, without the risk of a duplicate.
+fn can_retry(run: &RunContext) -> bool {
+    run.plan.idempotence || !run.leaders.are_several()
 }

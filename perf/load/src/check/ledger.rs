@@ -16,6 +16,9 @@ pub struct SentSequences {
     /// Records that were rejected or never acknowledged. They may or may not be in the log.
     #[serde(default, skip_serializing_if = "SequenceSet::is_empty")]
     pub unsure: SequenceSet,
+    /// Records that were retried without idempotence. Later records may overtake them, as with any Kafka producer.
+    #[serde(default, skip_serializing_if = "SequenceSet::is_empty")]
+    pub unordered: SequenceSet,
     /// The number of records sent before the load began.
     pub(super) prepared: u64,
     /// Samples of (time, first sequence number not yet sent at that time), in ascending order.

@@ -27,7 +27,7 @@ pub(super) struct Span {
     pub(super) seen: Streams,
     /// The sequence numbers, by producer, that first appeared after a higher one.
     #[serde(with = "pairs")]
-    reordered: Streams,
+    pub(super) reordered: Streams,
 }
 
 impl Span {
@@ -66,10 +66,6 @@ impl Span {
 
     pub(super) fn duplicates(&self) -> u64 {
         self.records.saturating_sub(count(&self.seen))
-    }
-
-    pub(super) fn reordered(&self) -> u64 {
-        count(&self.reordered)
     }
 }
 

@@ -155,12 +155,25 @@ impl PartitionCheck<'_> {
             duplicate,
             // Taken alone, an offset range mistakes a duplicate of a record from an earlier range for a reordering.
             // If there are duplicates, use only the combined log.
-            reordered: if log.duplicates() > 0 { log.reordered() } else { worst(Span::reordered) },
+            reordered: if log.duplicates() > 0 {
+                self.reordered(&log)
+            } else {
+                spans.iter().map(|span| self.reordered(span)).fold(self.reordered(&log), u64::max)
+            },
             corrupt: worst(|span| span.corrupt),
             unchecked: unread + without_ledger.map(|(_, sequences)| sequences.count()).sum::<u64>(),
             redelivered: spans.iter().map(|span| span.records).sum::<u64>().saturating_sub(read),
             foreign: worst(|span| span.foreign),
         }
+    }
+
+    /// Counts the records that are out of order, except those that their producer's own retry explains.
+    fn reordered(&self, span: &Span) -> u64 {
+        let counts = span.reordered.iter().map(|(producer, late)| match self.sent.get(producer) {
+            Some(sent) => late.without(&sent.unordered).count(),
+            None => late.count(),
+        });
+        counts.sum()
     }
 
     /// Returns the maximum number of records that `retention.bytes` may have deleted before consumers read them,

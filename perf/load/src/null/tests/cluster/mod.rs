@@ -65,6 +65,8 @@ struct Brokers {
     /// leader for its partitions.
     rejection: Option<ErrorCode>,
     rejected: usize,
+    /// The number of upcoming batches of which every second is rejected, as during a move between cores.
+    moving: usize,
 }
 
 #[derive(Clone)]
@@ -124,7 +126,8 @@ impl Brokers {
             self.rejected += 1;
             return Err(code);
         }
-        if self.leaders(partition).1 != Some(node) {
+        self.moving = self.moving.saturating_sub(1);
+        if self.moving % 2 == 1 || self.leaders(partition).1 != Some(node) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let header = BatchHeader::peek(batch).expect("a batch");
@@ -261,6 +264,7 @@ impl Cluster {
             has_ids: false,
             rejection: None,
             rejected: 0,
+            moving: 0,
         })));
         for (node, door) in doors.into_iter().enumerate() {
             let cluster = Arc::downgrade(&cluster.0);

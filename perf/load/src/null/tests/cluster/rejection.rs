@@ -1,4 +1,4 @@
-//! One of the three brokers responds to every batch with an error.
+//! A broker responds to batches with an error.
 
 use super::*;
 use crate::null::NullBroker;
@@ -32,4 +32,22 @@ fn leader_that_responds_with_errors_is_not_reported_as_unavailable() {
 fn a_leader_that_metadata_no_longer_names_is_unavailable() {
     let kinds = events(ErrorCode::LeaderNotAvailable, |_, events| events > 0);
     assert_eq!(kinds, [ClusterEventKind::LeaderUnavailable]);
+}
+
+#[test]
+fn producers_retry_while_a_single_broker_moves_a_partition() {
+    for idempotence in [false, true] {
+        let cluster = Cluster::start();
+        cluster.brokers().nodes.truncate(1);
+        cluster.brokers().moving = 20;
+        let mut plan = crate::null::tests::plan(&NullBroker::start(false).expect("a broker in memory"));
+        plan.brokers = vec![cluster.brokers().nodes[0].to_string()];
+        (plan.partitions, plan.producers, plan.consumers) = (1, 1, 1);
+        // A closed loop keeps several batches in flight, so later ones overtake those that are rejected.
+        (plan.pace, plan.idempotence) = (Pace::Closed, idempotence);
+        let outcome = run(&plan, &AtomicBool::new(false), &mut |_| {}).expect("a run");
+        assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
+        assert_eq!((outcome.records_acked, outcome.errors.len()), (outcome.records_sent, 0));
+        assert!(outcome.findings.read > 0 && outcome.findings.clean(), "{:?}", outcome.findings);
+    }
 }
