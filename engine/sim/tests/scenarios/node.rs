@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use ::metadata::MetadataRecord;
-use base::TopicId;
 use base::io::DiskOp;
 use base::record::{BatchBuilder, BatchHeader, Codec};
+use base::{ProducerEpoch, ProducerId, TopicId};
 use sim::SimNode;
 use sim::node::{Connection, POOL_BYTES, setup};
 use sim_machine::World;
@@ -40,8 +40,11 @@ pub(crate) async fn send(
     partition: i32,
     text: &str,
 ) -> (ErrorCode, i64) {
-    let batch = batch(text);
-    let partitions = [produce::PartitionData { index: partition, records: Records::copied(&batch) }];
+    send_batch(client, topic, partition, &batch(text)).await
+}
+
+async fn send_batch(client: &mut Connection, topic: &str, partition: i32, batch: &[u8]) -> (ErrorCode, i64) {
+    let partitions = [produce::PartitionData { index: partition, records: Records::copied(batch) }];
     let topics =
         [produce::TopicData { name: topic, partition_data: List::of(&partitions), ..Default::default() }];
     let request =
@@ -51,6 +54,27 @@ pub(crate) async fn send(
     let topic = response.responses.iter().next().expect("one topic");
     let told = topic.partition_responses.iter().next().expect("one partition");
     (told.error_code, told.base_offset)
+}
+
+#[test]
+fn produce_errors_are_counted_for_the_partitions_of_every_core() {
+    let owner = World::new(1);
+    let world = owner.clone();
+    owner.run_until(async move {
+        let node = SimNode::start(&world, setup(2, &[])).await.expect("it starts");
+        let mut client = node.connect(0);
+        assert_eq!(create(&mut client, "orders", 2).await, ErrorCode::None);
+        for (sequence, expected) in [(0, ErrorCode::None), (5, ErrorCode::OutOfOrderSequenceNumber)] {
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.set_producer(ProducerId(9), ProducerEpoch(0), sequence);
+            builder.push(sim_machine::world::WALL_AT_START, None, Some(b"order"), &[]);
+            let batch = builder.finish();
+            for partition in 0..2 {
+                assert_eq!(send_batch(&mut client, "orders", partition, &batch).await.0, expected);
+            }
+        }
+        assert_eq!(node.cores.iter().map(|core| core.counters.produce_errors.get()).sum::<u64>(), 2);
+    });
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
 use crate::node::errors;
 use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
-use crate::node::measure::counters::CloseReason;
+use crate::node::measure::counters::{CloseReason, Counters};
 use crate::node::measure::stages::{ResponseTiming, Stage};
 use crate::node::purgatory::produce::{AckErrors, AppendSink, ProduceAppends, ProduceCompletion};
 
@@ -79,6 +79,7 @@ impl RemoteAppends {
         let parts = self.parts.len() as u32;
         let pending = Rc::new(PendingProduce {
             runtime: core.runtime.clone(),
+            counters: core.counters.clone(),
             out: out.clone(),
             slot,
             version,
@@ -114,6 +115,7 @@ impl RemoteAppends {
 /// A Produce request that is waiting for results from other cores.
 struct PendingProduce<R: Runtime> {
     runtime: R,
+    counters: Rc<Counters>,
     out: Rc<Outbox<RecordBytes<R>>>,
     slot: Option<ResponseSlot>,
     version: i16,
@@ -132,12 +134,14 @@ impl<R: Runtime> AppendSink for PendingProduce<R> {
             self.out.close(CloseReason::Offline);
         } else if part != LOCAL_PART {
             self.fill(self.parts[part as usize], &result);
+            self.counters.produce_errors.add(u64::from(result.is_err()));
         }
         for (position, failure) in failures {
             // Another core does not know where its result goes in the response, so use the position that was stored
             // when the batch was forwarded.
             let position = self.parts.get(part as usize).map_or(*position as usize, |part| part.position);
             self.overwrite(position + size_of::<i32>(), &failure.code().code().to_be_bytes());
+            self.counters.produce_errors.add(1);
         }
         if result.is_err() {
             self.has_errors.set(true);
