@@ -12,7 +12,7 @@ use cluster::replica::{
     ReplicateMode, ReplicatePartition, ReplicatePartitionResponse, ReplicateRequest, ReplicateResponse,
     ReplicateResult,
 };
-use storage::shard::{AppendPurpose, SegmentCopyError, Ticket, TruncateError};
+use storage::shard::{AppendError, AppendPurpose, SegmentCopyError, Ticket, TruncateError};
 
 use super::state::{Follower, FollowerInbox, LeaderOffsets, PendingReplicateResponse};
 use crate::node::peers::queues::PeerCore;
@@ -263,6 +263,10 @@ impl<R: Runtime> Follower<R> {
             };
             match outcome {
                 Ok((ticket, batch_end)) => (last, end) = (ticket.or(last), batch_end),
+                // The replica is moving, was removed or has a new leader. The sender learns that from the metadata.
+                Err(SegmentCopyError::Refused(
+                    AppendError::Moved | AppendError::UnknownPartition | AppendError::NotLeader,
+                )) => break,
                 Err(error) => {
                     let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) else {
                         break;
