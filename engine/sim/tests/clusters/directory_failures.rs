@@ -74,14 +74,13 @@ fn a_sole_replica_is_offline_until_its_disk_returns() {
 
 #[test]
 fn a_consumer_of_an_idle_partition_learns_that_its_directory_is_offline() {
-    for wants_session in [false, true] {
+    for (wants_session, sends_epoch) in [(false, false), (false, true), (true, false), (true, true)] {
         let (cluster, disk) = start(2, &[0, 1, 2]);
         let partitions = TOPICS.into_iter().map(|topic| (topic, 0));
         let mut consumer = TailConsumer::new(cluster.connect(0), wants_session, partitions);
-        // Followers serve consumers too, so the leader epoch is what sends a consumer to the new leader.
         let catalog = cluster.nodes[0].as_ref().expect("it runs").cores[0].catalog();
         let state = &catalog.image().topic(AFFECTED).expect("it exists").partitions[0];
-        consumer.partitions[1].leader_epoch = Some(state.leader_epoch.0);
+        consumer.partitions[1].leader_epoch = sends_epoch.then_some(state.leader_epoch.0);
         let mut consumer = cluster.universe.run_until(0, async move {
             for batches in [2, 0, 0] {
                 assert_eq!(consumer.fetch(0).await, Some(batches));
@@ -95,7 +94,9 @@ fn a_consumer_of_an_idle_partition_learns_that_its_directory_is_offline() {
                 consumer.fetch(500).await.expect("a response");
             }
             let errors: Vec<_> = consumer.partitions.iter().map(|tailed| tailed.error).collect();
-            assert_eq!(errors, [ErrorCode::None, ErrorCode::FencedLeaderEpoch]);
+            let expected =
+                if sends_epoch { ErrorCode::FencedLeaderEpoch } else { ErrorCode::KafkaStorageError };
+            assert_eq!(errors, [ErrorCode::None, expected]);
         });
     }
 }

@@ -192,7 +192,10 @@ fn resolve_partition<R: Runtime>(
     target.error = if core.node.holds_offline(target.key) {
         Some(ErrorCode::KafkaStorageError)
     } else if is_served {
+        // A follower in an offline directory receives no more records, so its consumers would wait forever.
+        let is_offline = target.is_follower && image.is_directory_offline(core.node.id, state);
         check_epoch(requested.leader_epoch, state.leader_epoch.0)
+            .or(is_offline.then_some(ErrorCode::KafkaStorageError))
     } else {
         Some(ErrorCode::NotLeaderOrFollower)
     };
