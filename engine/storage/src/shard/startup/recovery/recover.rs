@@ -31,7 +31,7 @@ use crate::journal::{Lane, PerLane, file_number};
 use crate::partition::assignment::HostedPartition;
 use crate::shard::components::Shard;
 use crate::shard::startup::inventory::replicas::IncompleteReplicas;
-use crate::shard::write::checkpoint::format::{CHECKPOINT_BYTES_MAX, file_name};
+use crate::shard::write::checkpoint::format::file_name;
 use crate::shard::write::checkpoint::newest::{NewestCheckpoint, newest, read_checkpoints};
 
 /// Replayed batches are written to their segments once those batches and the read buffers together use more than 1/N
@@ -324,14 +324,14 @@ impl<D: Disk> Recovery<D> {
             // Copy the checkpoints instead of renaming them, so that after a crash here the next startup detects the
             // same loss.
             for name in [file_name(core, 0), file_name(core, 1)] {
-                match self.disk.read_small(&name, CHECKPOINT_BYTES_MAX as usize).await {
+                match self.disk.read_small(&name, isize::MAX as usize).await {
                     Ok(Some(bytes)) => {
                         // The checksum in the name keeps a later recovery from overwriting this copy.
                         let copy = format!("{}.{:08x}", set_aside_name(&name), crc32c::crc32c(&bytes));
                         self.disk.replace(&FileName::new(copy), bytes).await?;
                     }
                     Ok(None) => {}
-                    Err(error) if matches!(error.fault, DiskFault::Io | DiskFault::TooLarge) => {
+                    Err(error) if error.fault == DiskFault::Io => {
                         tracing::warn!(%error, "failed to keep a copy of an unreadable checkpoint");
                     }
                     Err(error) => return Err(error),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
+use base::io::{Disk, DiskResult, FileName};
 use base::{CoreId, NodeId, Now, Offset, PartitionKey};
 use metadata::{Image, MoveIntent};
 use uuid::Uuid;
@@ -131,9 +131,7 @@ async fn replace_checkpoints<D: Disk>(
         let header =
             CheckpointHeader { core, generation, included, next_sequence: included + 1, incarnation };
         let file = format::file_name(core, generation % 2);
-        if !format::seal(&mut bytes, &header, states.len() as u32) {
-            return Err(DiskError { op: DiskOp::Replace, file, fault: DiskFault::TooLarge, errno: 0 });
-        }
+        format::seal(&mut bytes, &header, states.len() as u32);
         set_aside.copy_file(disk, &file).await?;
         disk.replace(&file, bytes.clone()).await?;
     }

@@ -58,13 +58,7 @@ use crate::log::index::AbortedIndexes;
 use crate::log::{CorruptRanges, IndexTail, LeaderEpochs, ProducerTable, Segments};
 use crate::partition::deferred::DeferredRanges;
 use crate::partition::stored::PartitionState;
-use crate::shard::context::table::producer_budget::PRODUCERS_STORED_BYTES_MAX;
 use crate::shard::write::backlog::retained::RetainedFile;
-
-/// The maximum size of a checkpoint. Recovery reads no more than this, so a larger one must never be written.
-pub(crate) const CHECKPOINT_BYTES_MAX: u64 = 1 << 30;
-
-const _: () = assert!((PRODUCERS_STORED_BYTES_MAX as u64) < CHECKPOINT_BYTES_MAX);
 
 pub(crate) const MAGIC: [u8; 8] = *b"RLCHKPT1";
 
@@ -308,12 +302,8 @@ pub(crate) fn is_supported_version(bytes: &[u8]) -> bool {
     MAGICS.iter().any(|magic| bytes.starts_with(magic))
 }
 
-/// Fills in the header. Returns false if the checkpoint is too large for recovery to read and must not be written.
-#[must_use]
-pub(crate) fn seal(out: &mut [u8], head: &CheckpointHeader, partitions: u32) -> bool {
-    if out.len() as u64 > CHECKPOINT_BYTES_MAX {
-        return false;
-    }
+/// Fills in the header. The size has no limit, because a core may inherit the partitions of any number of others.
+pub(crate) fn seal(out: &mut [u8], head: &CheckpointHeader, partitions: u32) {
     assert!(is_supported_version(out), "the checkpoint has no header");
     let body_bytes = (out.len() - HEADER_BYTES) as u64;
     let (header, body) = out.split_at_mut(HEADER_BYTES);
@@ -326,7 +316,6 @@ pub(crate) fn seal(out: &mut [u8], head: &CheckpointHeader, partitions: u32) -> 
     header[50..54].copy_from_slice(&partitions.to_be_bytes());
     let crc = crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), body);
     header[CRC_AT..].copy_from_slice(&crc.to_be_bytes());
-    true
 }
 
 /// The checkpoint's length according to its unverified header. The file may be longer. Returns `None` if `bytes` does
@@ -393,7 +382,7 @@ mod tests {
     use crate::log::index::AbortedTxn;
 
     #[test]
-    fn oversized_checkpoint_is_rejected() {
+    fn header_states_the_length() {
         let head = CheckpointHeader {
             core: CoreId(0),
             generation: 1,
@@ -401,11 +390,9 @@ mod tests {
             next_sequence: 1,
             incarnation: 1,
         };
-        let mut out = vec![0; CHECKPOINT_BYTES_MAX as usize + 1];
+        let mut out = vec![0; HEADER_BYTES + 100];
         out[..MAGIC.len()].copy_from_slice(&MAGIC);
-        assert!(!seal(&mut out, &head, 0));
-        out.truncate(HEADER_BYTES + 100);
-        assert!(seal(&mut out, &head, 0));
+        seal(&mut out, &head, 0);
         assert_eq!(claimed_bytes(&out), Some(out.len() as u64));
     }
 
@@ -436,7 +423,8 @@ mod tests {
             let mut out = Vec::new();
             begin(&mut out);
             states.iter().for_each(|state| add(&mut out, state));
-            assert!(seal(&mut out, &head, 2) && out.starts_with(magic));
+            seal(&mut out, &head, 2);
+            assert!(out.starts_with(magic));
             let read = Checkpoint::decode(&out).expect("the checkpoint is valid").partitions;
             assert!(read.iter().map(|state| &state.aborted).eq(states.map(|state| &state.aborted)));
         }
@@ -457,7 +445,7 @@ mod tests {
             let mut out = Vec::new();
             begin(&mut out);
             add(&mut out, &state);
-            assert!(seal(&mut out, &head, 1));
+            seal(&mut out, &head, 1);
             Checkpoint::decode(&out)
         };
         assert_eq!(read(Offset(0)).expect("the checkpoint is valid").partitions.len(), 1);

@@ -7,9 +7,7 @@ use base::io::{
     Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open, rewrite_and_flush,
 };
 
-use super::format::{
-    CHECKPOINT_BYTES_MAX, Checkpoint, HEADER_BYTES, claimed_bytes, file_name, has_corrupt_version, is_newer,
-};
+use super::format::{Checkpoint, HEADER_BYTES, claimed_bytes, file_name, has_corrupt_version, is_newer};
 use super::high_watermarks;
 use crate::shard::startup::recovery::error::{LossPolicy, RecoveryError};
 
@@ -157,11 +155,13 @@ async fn read_again<D: Disk>(
 /// longer checkpoint.
 async fn read_checkpoint_file<D: Disk>(disk: &D, file: &D::File) -> DiskResult<Vec<u8>> {
     let mut bytes = disk.read(file, 0, IO_BYTES_MAX).await?.to_vec();
-    // A length above the limit is never written, so it indicates corruption.
-    let claimed = claimed_bytes(&bytes).filter(|claimed| *claimed <= CHECKPOINT_BYTES_MAX).unwrap_or(0);
+    let mut claimed = claimed_bytes(&bytes).unwrap_or(0);
     if claimed > IO_BYTES_MAX as u64 {
+        // A corrupt header can claim any length.
+        let file_bytes = disk.len(file).await?;
+        claimed = claimed.min(file_bytes);
         // Growing a large buffer would need memory for two copies of it.
-        bytes.reserve_exact(disk.len(file).await?.min(2 * claimed) as usize);
+        bytes.reserve_exact(file_bytes.min(2 * claimed) as usize);
     }
     read_to(disk, file, claimed, &mut bytes).await?;
     // The high watermark trailer is optional, so failing to read it is not fatal.

@@ -176,11 +176,7 @@ impl<D: Disk> Checkpointer<D> {
                 return Err(DiskError::found(DiskOp::Flush, name));
             }
         }
-        if !seal(&mut out, &head, partitions) {
-            // The previous checkpoint remains valid, and no journal file is freed.
-            let file = file_name(self.env.core, head.generation % 2);
-            return Err(DiskError { op: DiskOp::Write, file, fault: DiskFault::TooLarge, errno: 0 });
-        }
+        seal(&mut out, &head, partitions);
         let watermarks = std::mem::take(&mut self.state.borrow_mut().captured_watermarks);
         high_watermarks::add(&mut out, head.generation, &watermarks);
         self.write_checkpoint_file(head.generation, &out).await?;
