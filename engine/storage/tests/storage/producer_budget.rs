@@ -152,6 +152,31 @@ fn new_producers_are_refused_until_others_expire() {
 }
 
 #[test]
+fn state_beyond_the_budget_opens_and_stops_growing_until_memory_is_free() {
+    let world = World::new(1);
+    world.run(async |w| {
+        let shard = open(&w, &SharedBudget::new(1 << 30)).await;
+        for (producer, sequence) in (0..400).map(|id| (id, 0)).chain((1..5).map(|sequence| (0, sequence))) {
+            send(&w, &shard, producer, sequence).await.expect("memory is free");
+        }
+    });
+    world.crash();
+    world.run(async |w| {
+        let memory = SharedBudget::default();
+        let shard = open(&w, &memory).await;
+        assert_eq!(send(&w, &shard, 2, 0).await, Ok(Offset(1)), "the retry is recognized");
+        send(&w, &shard, 0, 5).await.expect("an entry with five batches does not grow");
+        for (producer, sequence) in [(2, 1), (400, 0)] {
+            memory.resize(0);
+            let refusal = AppendError::Producer(ProducerError::TooManyProducers { producer });
+            assert_eq!(send(&w, &shard, producer, sequence).await, Err(refusal));
+            memory.resize(1 << 30);
+            send(&w, &shard, producer, sequence).await.expect("memory is free");
+        }
+    });
+}
+
+#[test]
 fn open_transactions_are_never_evicted() {
     World::new(1).run(async |w| {
         let shard = open(&w, &SharedBudget::default()).await;

@@ -1,22 +1,23 @@
 //! The size of a producer table, in memory and when stored, and the limits on it.
 //!
 //! A truncation or a move writes a partition's whole state into one journal frame, which limits its stored size. A
-//! leader refuses batches before it reaches that limit.
+//! leader admits only as many producers as fit at their largest size, because a producer's entry can be larger on
+//! another replica.
 
-use super::table::ProducerTable;
+use super::entry::{ProducerEntry, STORED_ENTRY_BYTES_MAX};
+use super::table::{OPEN_MAX, ProducerTable};
 
-/// The stored size from which a leader refuses new producers.
-const NEW_PRODUCERS_BYTES_MAX: usize = 55 << 20;
+/// The number of producers from which a leader refuses new ones.
+const PRODUCERS_MAX: usize = 340_000;
 
-/// The stored size from which a leader also refuses evicted producers, whose entries could grow.
-const LEADER_BYTES_MAX: usize = 59 << 20;
-
-/// The stored size above which a replica drops its oldest producers, and the size that it keeps. Both are more than a
-/// leader accepts, so the leader has already expired the dropped producers.
+/// The stored size above which a replica drops its oldest producers, and the size that it keeps. It keeps more producers
+/// than a leader admits, so the leader had to expire the dropped ones before it admitted the others.
 pub(crate) const STORED_BYTES_MAX: usize = 62 << 20;
 const KEPT_BYTES: usize = 60 << 20;
 
-const _: () = assert!(LEADER_BYTES_MAX < KEPT_BYTES && KEPT_BYTES < STORED_BYTES_MAX);
+const _: () = assert!(
+    (PRODUCERS_MAX + OPEN_MAX) * STORED_ENTRY_BYTES_MAX < KEPT_BYTES && KEPT_BYTES < STORED_BYTES_MAX
+);
 
 /// The number of producers that are evicted at once, so that an eviction does not stall the shard.
 pub(crate) const EVICTION_STEP: usize = 1024;
@@ -24,6 +25,7 @@ pub(crate) const EVICTION_STEP: usize = 1024;
 /// The size of one or more producer tables.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct ProducerTally {
+    pub(crate) producers: usize,
     pub(crate) memory_bytes: usize,
     /// An upper bound on the size in a checkpoint.
     pub(crate) stored_bytes: usize,
@@ -35,6 +37,7 @@ pub(crate) struct ProducerTally {
 impl ProducerTally {
     pub(crate) fn of(table: &ProducerTable) -> ProducerTally {
         ProducerTally {
+            producers: table.len(),
             memory_bytes: table.entries.memory_bytes(),
             stored_bytes: table.entries.stored_bytes(),
             evictable: table.entries.resident_len().saturating_sub(table.open_len()),
@@ -45,6 +48,7 @@ impl ProducerTally {
     /// Updates a total for a table whose size has changed from `before` to `after`.
     pub(crate) fn replace(&mut self, before: ProducerTally, after: ProducerTally) {
         let replace = |total: &mut usize, before, after| *total = total.saturating_sub(before) + after;
+        replace(&mut self.producers, before.producers, after.producers);
         replace(&mut self.memory_bytes, before.memory_bytes, after.memory_bytes);
         replace(&mut self.stored_bytes, before.stored_bytes, after.stored_bytes);
         replace(&mut self.evictable, before.evictable, after.evictable);
@@ -63,15 +67,14 @@ impl ProducerTable {
         if ProducerTally::of(self).evictable == 0 { 0 } else { self.entries.evict(EVICTION_STEP) }
     }
 
-    /// Returns whether a leader must refuse a producer that is not resident, unless an eviction changes that.
+    /// Returns whether a leader must refuse a producer. A marker is never refused, so it does not admit its producer.
     pub(crate) fn is_full_for(&self, producer: i64) -> bool {
-        let bytes = self.entries.stored_bytes();
-        bytes >= LEADER_BYTES_MAX || bytes >= NEW_PRODUCERS_BYTES_MAX && !self.entries.contains(producer)
+        self.len() >= PRODUCERS_MAX && self.get(producer).is_none_or(|entry| entry.batches.is_empty())
     }
 
-    /// Returns the stored size as a percentage of the size from which a leader refuses new producers.
+    /// Returns the number of producers as a percentage of the number from which a leader refuses new ones.
     pub(crate) fn stored_percent(&self) -> u64 {
-        (self.entries.stored_bytes() * 100 / NEW_PRODUCERS_BYTES_MAX) as u64
+        (self.len() * 100 / PRODUCERS_MAX) as u64
     }
 
     /// Bounds a table that is being rebuilt from a log, and therefore does not count against the shard's budget yet.
@@ -97,15 +100,16 @@ impl ProducerTable {
         }
     }
 
-    /// Drops producers in the order in which they expire. Those that have only a marker go first, because they have
-    /// nothing to retry, and a leader never refuses a marker.
+    /// Drops producers in the order in which their batches expire. A marker does not make a producer younger, because
+    /// it leaves nothing to retry, and a leader accepts markers beyond its limit.
     #[cold]
     fn drop_oldest(&mut self, kept_bytes: usize) {
         let candidates = self.entries.iter().filter(|(_, entry)| entry.txn_first_offset.is_none());
-        let mut by_age: Vec<_> =
-            candidates.map(|(id, entry)| (!entry.batches.is_empty(), entry.last_timestamp, id)).collect();
+        let written_at =
+            |entry: &ProducerEntry| Some(entry.batches.last()?.timestamp.min(entry.last_timestamp));
+        let mut by_age: Vec<_> = candidates.map(|(id, entry)| (written_at(&entry), id)).collect();
         by_age.sort_unstable();
-        for (_, _, producer) in by_age {
+        for (_, producer) in by_age {
             if self.entries.stored_bytes() <= kept_bytes {
                 break;
             }
@@ -122,9 +126,8 @@ mod tests {
 
     use super::*;
     use crate::log::fixture::Batch;
-    use crate::log::producers::entry::STORED_ENTRY_BYTES_MAX;
     use crate::log::producers::marker::MarkerMetadata;
-    use crate::log::producers::{BATCHES_KEPT, BatchMetadata, ProducerEntry};
+    use crate::log::producers::{BATCHES_KEPT, BatchMetadata};
 
     fn first_batch(producer: i64) -> Batch {
         Batch { base: producer, producer, producer_epoch: 0, sequence: 0, ..Batch::default() }
@@ -150,19 +153,25 @@ mod tests {
         largest.batches = [BatchMetadata::of(&first_batch(0).header()); BATCHES_KEPT].into();
         largest.marker = Some(MarkerMetadata { offset: Offset(1), epoch: 0, timestamp: 0 });
         // Higher IDs are older, so that the order of the IDs cannot stand in for the age.
-        let fill = |table: &mut ProducerTable, bytes: usize| {
-            for producer in table.len() as i64..bytes.div_ceil(STORED_ENTRY_BYTES_MAX) as i64 {
-                table.restore(producer, ProducerEntry { last_timestamp: -producer, ..largest.clone() });
+        let fill = |table: &mut ProducerTable, entry: &ProducerEntry, producers: usize| {
+            for producer in table.len() as i64..producers as i64 {
+                table.restore(producer, ProducerEntry { last_timestamp: -producer, ..entry.clone() });
             }
             (table.is_full_for(i64::MAX), table.is_full_for(0))
         };
+        // A leader that has read a `.snapshot` knows only one batch of each producer.
+        let (mut leader, mut smallest) = (ProducerTable::new(), largest.clone());
+        smallest.batches.truncate(1);
+        assert_eq!(fill(&mut leader, &smallest, PRODUCERS_MAX - 1), (false, false));
+        assert_eq!(leader.stored_percent(), 99);
+        assert_eq!(fill(&mut leader, &smallest, PRODUCERS_MAX), (true, false));
+        leader.restore(i64::MAX, ProducerEntry { marker: largest.marker, ..ProducerEntry::new(0) });
+        assert!(leader.is_full_for(i64::MAX), "a marker does not admit a producer");
+
         let mut table = ProducerTable::new();
-        assert_eq!(fill(&mut table, NEW_PRODUCERS_BYTES_MAX - STORED_ENTRY_BYTES_MAX), (false, false));
-        assert_eq!(table.stored_percent(), 99);
-        assert_eq!(fill(&mut table, NEW_PRODUCERS_BYTES_MAX), (true, false));
-        assert_eq!(fill(&mut table, LEADER_BYTES_MAX), (true, true));
+        assert_eq!(fill(&mut table, &largest, PRODUCERS_MAX), (true, false));
         assert_eq!(table.take_dropped(), 0);
-        fill(&mut table, STORED_BYTES_MAX);
+        fill(&mut table, &largest, STORED_BYTES_MAX.div_ceil(STORED_ENTRY_BYTES_MAX));
         let kept = KEPT_BYTES / STORED_ENTRY_BYTES_MAX;
         assert!(table.len() == kept && table.take_dropped() > 0);
         assert!(table.get(0).is_some() && table.get(kept as i64).is_none());

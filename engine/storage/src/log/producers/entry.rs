@@ -124,6 +124,11 @@ impl ProducerEntry {
         self.batches.last().map(|batch| batch.last_offset).max(self.last_marker())
     }
 
+    /// Returns whether another batch would be added to the entry instead of replacing the oldest.
+    pub(crate) fn can_grow(&self) -> bool {
+        self.batches.len() < BATCHES_KEPT
+    }
+
     /// Returns the size of the entry in a checkpoint.
     pub(super) fn stored_bytes(&self) -> usize {
         STORED_ENTRY_BYTES_MIN

@@ -17,6 +17,6 @@ pub(in crate::shard) mod changes;
 pub(in crate::shard) mod locks;
 pub(in crate::shard) mod observe;
 pub(in crate::shard) mod observers;
-pub(in crate::shard) mod producer_budget;
+mod producer_budget;
 pub(in crate::shard) mod producers;
 pub(in crate::shard) mod state;

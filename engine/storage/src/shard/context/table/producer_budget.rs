@@ -6,11 +6,8 @@ use crate::journal::FRAME_BYTES_MAX;
 use crate::log::producers::{PRODUCER_BYTES, ProducerTally, STORED_BYTES_MAX};
 use crate::shard::context::counters::ShardStats;
 
-/// The stored size from which a leader refuses new producers. Every checkpoint contains all producer state.
-const NEW_PRODUCERS_BYTES_MAX: usize = 256 << 20;
-
-/// The stored size from which no producer becomes resident, even on a follower. The rest of a checkpoint has to fit too.
-pub(in crate::shard) const PRODUCERS_STORED_BYTES_MAX: usize = 768 << 20;
+/// The number of producers from which a leader refuses new ones. Every checkpoint contains all producer state.
+const PRODUCERS_MAX: usize = 4_000_000;
 
 const _: () =
     assert!(STORED_BYTES_MAX < FRAME_BYTES_MAX / 2, "a partition's state must fit into a journal frame");
@@ -26,14 +23,17 @@ const RESIDENT_SHARE: usize = 8;
 const RESIDENT_BUDGET_SHARE: usize = 16;
 
 /// Followers may overdraw the shared budget by 1/N, because the memory of replicas never fills at the same moment.
-const OVERDRAFT_SHARE: usize = 8;
+const FOLLOWER_OVERDRAFT_SHARE: usize = 8;
 
-/// Why a batch needs a resident entry that its partition does not have.
+/// A leader's known producers may overdraw it by less, so that the leader stops before its followers do.
+const LEADER_OVERDRAFT_SHARE: usize = 16;
+
+/// Why a batch needs memory that no eviction would return.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum EntryDemand {
     NewOnLeader,
-    NewOnFollower,
-    Evicted,
+    GrowthOnLeader,
+    Replication,
 }
 
 /// A shard's budget for producer state.
@@ -84,7 +84,7 @@ impl ProducerBudget {
     /// Returns whether capacity is short. Eviction is harmless, so it starts before any use of memory is refused.
     pub(super) fn is_short(&self) -> bool {
         self.total.memory_bytes + PRODUCER_BYTES > self.account.backpressure_limit()
-            || self.total.stored_bytes >= NEW_PRODUCERS_BYTES_MAX
+            || self.total.producers >= PRODUCERS_MAX
     }
 
     pub(super) fn should_evict(&self) -> bool {
@@ -95,22 +95,22 @@ impl ProducerBudget {
 
     pub(super) fn admits(&self, demand: EntryDemand) -> bool {
         let (needed, minimum) = (self.total.memory_bytes + PRODUCER_BYTES, self.account.minimum());
-        self.total.stored_bytes < PRODUCERS_STORED_BYTES_MAX
-            && match demand {
-                EntryDemand::NewOnLeader => {
-                    needed <= self.account.limit() && self.total.stored_bytes < NEW_PRODUCERS_BYTES_MAX
-                }
-                EntryDemand::NewOnFollower => {
-                    let overdraft = self.memory.lent().saturating_sub(self.memory.size());
-                    needed <= minimum || overdraft <= minimum + self.memory.size() / OVERDRAFT_SHARE
-                }
-                EntryDemand::Evicted => true,
+        let may_overdraw = |share: usize| {
+            let size = self.memory.size();
+            needed <= minimum || self.memory.lent().saturating_sub(size) <= minimum + size / share
+        };
+        match demand {
+            EntryDemand::NewOnLeader => {
+                needed <= self.account.limit() && self.total.producers < PRODUCERS_MAX
             }
+            EntryDemand::GrowthOnLeader => may_overdraw(LEADER_OVERDRAFT_SHARE),
+            EntryDemand::Replication => may_overdraw(FOLLOWER_OVERDRAFT_SHARE),
+        }
     }
 
     pub(super) fn fill_stats(&self, stats: &mut ShardStats) {
         stats.producer_bytes = self.total.memory_bytes as u64;
-        stats.producers_stored_percent = (self.total.stored_bytes * 100 / NEW_PRODUCERS_BYTES_MAX) as u64;
+        stats.producers_stored_percent = (self.total.producers * 100 / PRODUCERS_MAX) as u64;
         stats.producers_evicted = self.evicted;
         stats.producers_evicted_early = self.dropped;
         stats.producers_refused = self.refused;
@@ -132,7 +132,7 @@ impl ProducerBudget {
         if refused > 0 && self.total.memory_bytes + PRODUCER_BYTES > self.account.backpressure_limit() {
             tracing::warn!(
                 refused,
-                "refused new producers for lack of memory; reuse producers, lower producer.id.expiration.ms, or give \
+                "refused producers for lack of memory; reuse producers, lower producer.id.expiration.ms, or give \
                  the broker more memory"
             );
         } else if refused > 0 {
@@ -149,16 +149,27 @@ impl ProducerBudget {
 mod tests {
     use super::*;
 
+    const MINIMUM: usize = 1 << 20;
+    const SHARED: usize = 1 << 30;
+
+    fn admitted(producers: usize, memory_bytes: usize) -> [bool; 3] {
+        let mut budget = ProducerBudget::new(&SharedBudget::new(SHARED), MINIMUM);
+        budget.replace(budget.total(), ProducerTally { producers, memory_bytes, ..ProducerTally::default() });
+        [EntryDemand::NewOnLeader, EntryDemand::GrowthOnLeader, EntryDemand::Replication]
+            .map(|d| budget.admits(d))
+    }
+
     #[test]
-    fn stored_size_is_limited_even_if_memory_is_free() {
-        let admitted = |stored_bytes| {
-            let mut budget = ProducerBudget::new(&SharedBudget::new(1 << 40), 1 << 20);
-            budget.replace(budget.total(), ProducerTally { stored_bytes, ..ProducerTally::default() });
-            [EntryDemand::NewOnLeader, EntryDemand::NewOnFollower, EntryDemand::Evicted]
-                .map(|d| budget.admits(d))
-        };
-        assert_eq!(admitted(NEW_PRODUCERS_BYTES_MAX - 1), [true; 3]);
-        assert_eq!(admitted(NEW_PRODUCERS_BYTES_MAX), [false, true, true]);
-        assert_eq!(admitted(PRODUCERS_STORED_BYTES_MAX), [false; 3]);
+    fn number_of_producers_stops_only_new_ones_on_a_leader() {
+        assert_eq!(admitted(PRODUCERS_MAX - 1, 0), [true; 3]);
+        assert_eq!(admitted(PRODUCERS_MAX, 0), [false, true, true]);
+        assert_eq!(admitted(10 * PRODUCERS_MAX, 0), [false, true, true]);
+    }
+
+    #[test]
+    fn leader_stops_overdrawing_before_a_follower() {
+        assert_eq!(admitted(1, MINIMUM + SHARED), [false, true, true]);
+        assert_eq!(admitted(1, SHARED + SHARED / 10), [false, false, true]);
+        assert_eq!(admitted(1, SHARED + SHARED / 7), [false; 3]);
     }
 }

@@ -7,7 +7,8 @@
 //!
 //! 1. It evicts producers, which packs their entries. They remain in every checkpoint and `.snapshot`.
 //! 2. As a leader, it refuses new producers with a retriable error. None of their batches is in the log.
-//! 3. As a follower, it overdraws the budget, and finally stops replicating the batches of new producers.
+//! 3. It overdraws the budget for known producers, and further as a follower. Finally it refuses every batch that would
+//!    enlarge the state, until memory is free again.
 
 use std::time::Duration;
 
@@ -62,20 +63,24 @@ impl<D: Disk> Partitions<D> {
     ) -> bool {
         let (producer, slot) = (header.producer_id(), slot as usize);
         let Some(table) = self.partitions[slot].as_deref().map(|p| p.producers()) else { return false };
-        if producer < 0 || header.attributes().is_control() || table.is_resident(producer) {
+        if producer < 0 || header.attributes().is_control() {
+            return false;
+        }
+        if is_leader && table.is_full_for(producer) {
+            self.producer_budget.refused += 1;
+            return true;
+        }
+        if table.is_resident(producer) {
             return false;
         }
         let demand = match table.get(producer) {
-            Some(_) => EntryDemand::Evicted,
-            None if is_leader => EntryDemand::NewOnLeader,
-            None => EntryDemand::NewOnFollower,
+            Some(entry) if !entry.can_grow() => return false,
+            _ if !is_leader => EntryDemand::Replication,
+            Some(_) => EntryDemand::GrowthOnLeader,
+            None => EntryDemand::NewOnLeader,
         };
-        let is_partition_full = |this: &Self| {
-            is_leader && this.partitions[slot].as_ref().is_some_and(|p| p.producers().is_full_for(producer))
-        };
-        while is_partition_full(self) && self.evict_producers_of(slot) > 0 {}
         self.evict_producers_if_short(slot);
-        let is_refused = is_partition_full(self) || !self.producer_budget.admits(demand);
+        let is_refused = !self.producer_budget.admits(demand);
         self.producer_budget.refused += u64::from(is_refused);
         is_refused
     }
