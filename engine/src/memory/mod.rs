@@ -12,6 +12,6 @@ mod pressure;
 
 pub use cache_shares::{CacheDemand, divide_cache};
 pub use plan::{MemoryPlan, MemorySettings, OversizedPool};
-pub use pressure::{CacheSize, MemorySample, shared_budget_size};
+pub use pressure::{CacheSize, MemorySample, resize_shared_budget};
 
 const MIB: u64 = 1024 * 1024;

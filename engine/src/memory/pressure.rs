@@ -6,6 +6,8 @@
 //!
 //! The limit depends only on the current figures, so a late or repeated sample cannot build up an error.
 
+use base::SharedBudget;
+
 use super::MIB;
 
 /// The headroom is an eighth of the memory, but at least this much, or a quarter of a smaller memory. It must absorb
@@ -33,12 +35,18 @@ impl MemorySample {
     }
 }
 
+/// Adapts a shared budget to the available memory, up to its `planned` size, while the cache holds `cached` bytes.
+pub fn resize_shared_budget(budget: &SharedBudget, planned: u64, cached: u64, samples: &[MemorySample]) {
+    // An overdraft must not become part of the size, or every sample would allow another one.
+    let lent = budget.lent().min(budget.size()) as u64;
+    budget.resize(shared_budget_size(planned, lent, cached, samples) as usize);
+}
+
 /// Returns the size for a shared budget that has `lent` bytes out, while the cache holds `cached` bytes.
 ///
 /// The cache gives way first, so its memory counts as available. Once only an eighth of the memory is, the budget lends no
 /// more, even below its `planned` size. That protects the broker from other processes, and from estimates that are too low.
-#[must_use]
-pub fn shared_budget_size(planned: u64, lent: u64, cached: u64, samples: &[MemorySample]) -> u64 {
+fn shared_budget_size(planned: u64, lent: u64, cached: u64, samples: &[MemorySample]) -> u64 {
     let spare = |sample: &MemorySample| i128::from(sample.available) - i128::from(sample.total / 8);
     let Some(spare) = samples.iter().map(spare).min() else { return planned };
     let size = i128::from(lent) + (spare + i128::from(cached)).max(0);
@@ -110,6 +118,16 @@ mod tests {
             lowest = lowest.min(available(caches));
         }
         lowest
+    }
+
+    #[test]
+    fn overdraft_is_not_renewed_under_pressure_and_ends_with_it() {
+        let budget = SharedBudget::new(1_000);
+        budget.change_loan(0, 1_100);
+        for (available, size) in [(HEADROOM, 1_000), (0, 1_000), (TOTAL, 5_000)] {
+            resize_shared_budget(&budget, 5_000, 0, &[MemorySample { total: TOTAL, available }]);
+            assert_eq!(budget.size(), size);
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use base::SharedBudget;
-use engine::memory::{CacheDemand, MemoryPlan, MemorySample, divide_cache, shared_budget_size};
+use engine::memory::{CacheDemand, MemoryPlan, MemorySample, divide_cache, resize_shared_budget};
 use runtime::CacheBudget;
 
 use super::error::StartError;
@@ -64,7 +64,7 @@ impl PressureMonitor {
 
 fn update_limits(plan: &MemoryPlan, cache: &CacheBudget, shared: &SharedBudget, samples: &[MemorySample]) {
     let cached = cache.used() as u64;
-    shared.resize(shared_budget_size(plan.shared, shared.lent() as u64, cached, samples) as usize);
+    resize_shared_budget(shared, plan.shared, cached, samples);
     let limit = plan.cache.limit(cached, samples) as usize;
     let demands: Vec<_> =
         cache.take_demands().map(|(needs, written)| CacheDemand { needs, written }).collect();
