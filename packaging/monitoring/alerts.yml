@@ -139,11 +139,11 @@ groups:
           summary: "Consumer group {{ $labels.group }} lags by {{ $value | humanizeDuration }} on topic {{ $labels.topic }}"
           description: "Run ringlog group describe {{ $labels.group }} to see the lagging partitions and their consumers."
       - alert: RinglogMemoryShareFilling
-        expr: ringlog_memory_used_bytes{share=~"groups|transactions|producers"} / ringlog_memory_limit_bytes > 0.6
+        expr: ringlog_memory_used_bytes{share=~"groups|transactions"} / ringlog_memory_limit_bytes > 0.6
         labels: { severity: warning }
         annotations:
           summary: "The {{ $labels.share }} of {{ $labels.instance }} use {{ $value | humanizePercentage }} of the memory that they can get"
-          description: "New groups and transactional IDs are refused from 75%. Delete unused groups, reuse producers and transactional IDs, or raise the broker's memory limit."
+          description: "New groups and transactional IDs are refused from 75%. Delete unused groups, reuse transactional IDs, or raise the broker's memory limit."
       - alert: RinglogSharedMemoryLow
         expr: ringlog_memory_borrowed_bytes >= 0.8 * ringlog_memory_shared_bytes
         labels: { severity: warning }
@@ -165,7 +165,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A partition or shard of {{ $labels.instance }} is close to its limit on stored producer state"
-          description: "At the limit, producers are evicted, and then new ones are refused. Reuse producers, or lower producer.id.expiration.ms."
+          description: "At the limit, new producers are refused. Reuse producers, or lower producer.id.expiration.ms."
       - alert: RinglogMemoryShareFull
         expr: increase(ringlog_memory_refusals_total[10m]) > 0
         labels: { severity: warning }

@@ -1,7 +1,7 @@
 # Unit tests of the alerts for memory and tiered storage, for `promtool test rules`.
 rule_files: [../monitoring/alerts.yml]
 tests:
-  - name: memory alerts fire before refusals begin, and not for a full cache
+  - name: memory alerts fire before refusals begin, and not for a full cache or evictable producers
     interval: 1m
     input_series:
       - series: ringlog_memory_used_bytes{job="ringlog",instance="a",share="transactions"}
@@ -11,6 +11,10 @@ tests:
       - series: ringlog_memory_used_bytes{job="ringlog",instance="b",share="cache"}
         values: 100x7
       - series: ringlog_memory_limit_bytes{job="ringlog",instance="b",share="cache"}
+        values: 100x7
+      - series: ringlog_memory_used_bytes{job="ringlog",instance="c",share="producers"}
+        values: 70x7
+      - series: ringlog_memory_limit_bytes{job="ringlog",instance="c",share="producers"}
         values: 100x7
       - series: ringlog_producer_state_fill_ratio{job="ringlog",instance="c"}
         values: 0+0.12x7

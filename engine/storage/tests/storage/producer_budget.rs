@@ -200,7 +200,8 @@ fn follower_overdraws_the_budget_and_then_waits_for_memory() {
         };
         let refused =
             (0..1_000).find(|offset| replicate(*offset).is_err()).expect("the overdraft is limited");
-        assert_eq!(replicate(refused), Err(AppendError::NoSpace));
+        let refusal = ProducerError::TooManyProducers { producer: 2 * refused };
+        assert_eq!(replicate(refused), Err(AppendError::Producer(refusal)));
         assert!(memory.lent() > MINIMUM);
         memory.resize(MINIMUM);
         assert_eq!(replicate(refused), Ok(()));

@@ -69,7 +69,7 @@ pub enum ProducerError {
         producer: i64,
     },
     /// KAFKA_STORAGE_ERROR (56), which clients retry: the partition or its shard cannot hold more producer state.
-    #[error("producer {producer} cannot start writing to this partition: there is no capacity for its state")]
+    #[error("producer {producer} cannot write to this partition: there is no capacity for its state")]
     TooManyProducers {
         /// The producer ID.
         producer: i64,

@@ -18,6 +18,7 @@ use base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
 use super::state::SegmentCopier;
 use crate::log::index::{Entry, FileTail};
 use crate::log::names::{COPIED_SUFFIX, SegmentFile};
+use crate::log::producers::ProducerError;
 use crate::log::{IndexTail, Segments};
 use crate::partition::incoming_segment::IncomingSegment;
 use crate::partition::stored::PartitionState;
@@ -273,7 +274,8 @@ impl<D: Disk> SegmentCopier<D> {
         }
         let (slot, ..) = copied.started_under;
         if purpose == AppendPurpose::Produce && table.exceeds_producer_budget(slot, header, false) {
-            return Err(AppendError::NoSpace);
+            let producer = header.producer_id();
+            return Err(AppendError::Producer(ProducerError::TooManyProducers { producer }));
         }
         let place = copied.log.end_place();
         if copied.log.apply(header, place, self.clock.now(), interval).is_err() {

@@ -321,7 +321,7 @@ impl<D: Disk> Appender<D> {
         let is_leader = matches!(origin, AppendOrigin::Local(..));
         if purpose == AppendPurpose::Produce && table.exceeds_producer_budget(slot, header, is_leader) {
             let refusal = ProducerError::TooManyProducers { producer: header.producer_id() };
-            return Err(if is_leader { AppendError::Producer(refusal) } else { AppendError::NoSpace });
+            return Err(AppendError::Producer(refusal));
         }
         let partition = table.partition(slot).expect("by_key contains only hosted partitions");
         let plan = partition.plan(batch.len(), header, now).map_err(|_| {
