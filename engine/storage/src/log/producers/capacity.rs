@@ -5,19 +5,17 @@
 //! another replica.
 
 use super::entry::{ProducerEntry, STORED_ENTRY_BYTES_MAX};
-use super::table::{OPEN_MAX, ProducerTable};
+use super::table::ProducerTable;
 
 /// The number of producers from which a leader refuses new ones.
-const PRODUCERS_MAX: usize = 340_000;
+const PRODUCERS_MAX: usize = 350_000;
 
 /// The stored size above which a replica drops its oldest producers, and the size that it keeps. It keeps more producers
 /// than a leader admits, so the leader had to expire the dropped ones before it admitted the others.
 pub(crate) const STORED_BYTES_MAX: usize = 62 << 20;
-const KEPT_BYTES: usize = 60 << 20;
+const KEPT_BYTES: usize = (PRODUCERS_MAX + 1) * STORED_ENTRY_BYTES_MAX;
 
-const _: () = assert!(
-    (PRODUCERS_MAX + OPEN_MAX) * STORED_ENTRY_BYTES_MAX < KEPT_BYTES && KEPT_BYTES < STORED_BYTES_MAX
-);
+const _: () = assert!(KEPT_BYTES < STORED_BYTES_MAX);
 
 /// The number of producers that are evicted at once, so that an eviction does not stall the shard.
 pub(crate) const EVICTION_STEP: usize = 1024;
