@@ -237,7 +237,8 @@ fn no_quorum_remedy(own: i32, voters: &[i32], connected: &[i32]) -> String {
     }
     let action = if missing.len() * 2 < voters.len() {
         format!(
-            "a majority is running, but a voter that was restored from a copy waits for the others. Start the missing voters {missing:?}"
+            "a majority is running, but it is overloaded, or includes a voter that was restored from a copy and waits for the \
+             others. Start the missing voters {missing:?}"
         )
     } else {
         "start a majority of the voters".to_owned()
