@@ -192,11 +192,15 @@ impl<R: Runtime> Follower<R> {
             }
             let Some(before) = self.shard.replica_log().replica_offsets(key) else { return REFUSED };
             if let Err(error) = Box::pin(self.align_with_leader(request)).await {
+                let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) else {
+                    return REFUSED;
+                };
                 tracing::warn!(
                     topic = self.context.topic_name(key),
                     partition = %key,
                     from = from.0,
                     %error,
+                    suppressed,
                     "failed to truncate the follower's log to match the leader; the leader will retry"
                 );
                 return REFUSED;
