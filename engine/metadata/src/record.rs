@@ -30,7 +30,7 @@
 //! | 26 | client metrics config set | subscription string, name string, value string |
 //! | 27 | client metrics config removed | subscription string, name string |
 //! | 28 | earlier topic deletion, only in snapshots | topic uuid |
-//! | 29 to 33 | tiered storage | see `remote_storage` |
+//! | 29 to 33, and from 50 | tiered storage | see `remote_storage` |
 //!
 //! | Structure | Encoding |
 //! |---|---|
@@ -191,6 +191,7 @@ impl MetadataRecord {
             }
             MetadataRecord::BrokerDirectories { .. } => DIRECTORIES_LEVEL,
             MetadataRecord::EarlierDeletion { .. } => DELETIONS_LEVEL,
+            MetadataRecord::Remote(record) if record.kind() >= 50 => REPLICA_CORES_LEVEL,
             MetadataRecord::Remote(_) => TIERING_LEVEL,
             MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
                 SHARE_GROUPS_LEVEL

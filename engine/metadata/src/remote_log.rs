@@ -95,6 +95,9 @@ pub struct RemoteLog {
     pub before_last: Option<RemoteObject>,
     /// The leader epoch of the last uploaded batch.
     pub last_epoch: LeaderEpoch,
+    /// An upper bound on the timestamps of the retained records. It is `i64::MAX` if there is a gap between objects,
+    /// and `None` until the first upload at metadata version 11.
+    pub max_timestamp: Option<i64>,
 }
 
 impl RemoteLog {
@@ -120,9 +123,12 @@ impl RemoteLog {
         if let Some(object) = &self.before_last {
             object.encode(out);
         }
+        if let Some(timestamp) = self.max_timestamp {
+            out.extend_from_slice(&timestamp.to_be_bytes());
+        }
     }
 
-    pub(super) fn decode(r: &mut Reader<'_>) -> Result<RemoteLog, Malformed> {
+    pub(super) fn decode(r: &mut Reader<'_>, has_timestamp: bool) -> Result<RemoteLog, Malformed> {
         Ok(RemoteLog {
             start: Offset(r.i64()?),
             start_position: r.u64()?,
@@ -134,6 +140,7 @@ impl RemoteLog {
                 1 => Some(RemoteObject::decode(r)?),
                 _ => return Err(Malformed::Range),
             },
+            max_timestamp: has_timestamp.then(|| r.i64()).transpose()?,
         })
     }
 }

@@ -7,6 +7,7 @@
 //! | 31 | topic retired | topic uuid, u64 generation |
 //! | 32 | topic purged | topic uuid, u64 generation |
 //! | 33 | log set | topic uuid, i32 index, i64 start, u64 start position, i64 expired below, i32 last epoch, object, u8 has second object, object if so |
+//! | 50 | log set | as 33, then i64 max timestamp |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -59,6 +60,7 @@ impl RemoteRecord {
             RemoteRecord::TopicEnabled(_) => 30,
             RemoteRecord::TopicRetired(_) => 31,
             RemoteRecord::TopicPurged(_) => 32,
+            RemoteRecord::LogSet(_, log) if log.max_timestamp.is_some() => 50,
             RemoteRecord::LogSet(..) => 33,
         }
     }
@@ -93,9 +95,9 @@ impl RemoteRecord {
             30 => RemoteRecord::TopicEnabled(generation(r)?),
             31 => RemoteRecord::TopicRetired(generation(r)?),
             32 => RemoteRecord::TopicPurged(generation(r)?),
-            33 => {
+            33 | 50 => {
                 let key = PartitionKey { topic: TopicId(r.uuid()?), index: r.i32()? };
-                RemoteRecord::LogSet(key, Box::new(RemoteLog::decode(r)?))
+                RemoteRecord::LogSet(key, Box::new(RemoteLog::decode(r, kind == 50)?))
             }
             _ => return Ok(None),
         }))

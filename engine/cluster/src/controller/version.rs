@@ -7,7 +7,7 @@
 use base::NodeId;
 use metadata::{
     ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, REPLICA_CORES_LEVEL,
-    SHARE_GROUPS_LEVEL,
+    SHARE_GROUPS_LEVEL, TIERING_LEVEL,
 };
 
 /// The latest metadata version that this build reads.
@@ -29,6 +29,12 @@ pub fn has_share_groups(image: &Image) -> bool {
 /// Whether the replicas of a partition can have different core numbers.
 #[must_use]
 pub fn has_replica_cores(image: &Image) -> bool {
+    metadata_version(image) >= REPLICA_CORES_LEVEL.into()
+}
+
+/// Whether uploads may record the remote log's largest timestamp and its producer state.
+#[must_use]
+pub fn has_upload_summaries(image: &Image) -> bool {
     metadata_version(image) >= REPLICA_CORES_LEVEL.into()
 }
 
@@ -60,6 +66,11 @@ pub fn required_upgrade(
     level_of: impl Fn(NodeId) -> Option<u8>,
 ) -> Result<Option<MetadataRecord>, NodeId> {
     let needed = records.iter().map(MetadataRecord::level).max().unwrap_or(1);
+    // A single broker never raises its version later, so its first tiered topic gets all records of tiered storage.
+    let begins_tiering = needed == TIERING_LEVEL
+        && metadata_version(image) < needed.into()
+        && records.iter().any(|record| matches!(record, MetadataRecord::Remote(_)));
+    let needed = if begins_tiering && image.brokers().len() <= 1 { REPLICA_CORES_LEVEL } else { needed };
     let Some(raised) = upgrade_record(image, needed) else { return Ok(None) };
     match image.brokers().find(|(node, _)| level_of(*node) < Some(needed)) {
         Some((node, _)) => Err(node),

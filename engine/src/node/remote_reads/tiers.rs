@@ -99,6 +99,7 @@ mod tests {
             last,
             before_last: None,
             last_epoch: LeaderEpoch(0),
+            max_timestamp: None,
         };
         let key = PartitionKey { topic: TopicId::ZERO, index: 0 };
         RemotePartition { store: Uuid::nil(), key, generation: 1, log, deleted_below }

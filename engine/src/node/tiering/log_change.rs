@@ -22,11 +22,12 @@ pub(super) struct LogFence {
     incarnation: Uuid,
 }
 
-/// An object and the leader epoch of its last batch.
+/// An object, and the fields of the [`RemoteLog`] that ends with it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct UploadedObject {
     pub(super) object: RemoteObject,
     pub(super) last_epoch: LeaderEpoch,
+    pub(super) max_timestamp: Option<i64>,
 }
 
 /// A change to one remote log.
@@ -98,11 +99,11 @@ fn extend(
         None if last == previous => 0,
         None => return None,
     };
-    for &UploadedObject { object, last_epoch } in &objects[committed..] {
+    for &UploadedObject { object, last_epoch, max_timestamp } in &objects[committed..] {
         log = Some(match log {
             Some(log) if object.base < log.end() => return None,
             Some(log) if log.start.max(deleted_below) < log.end() => {
-                RemoteLog { last: object, before_last: Some(log.last), last_epoch, ..log }
+                RemoteLog { last: object, before_last: Some(log.last), last_epoch, max_timestamp, ..log }
             }
             empty => RemoteLog {
                 start: object.base,
@@ -111,6 +112,7 @@ fn extend(
                 last: object,
                 before_last: None,
                 last_epoch,
+                max_timestamp,
             },
         });
     }
@@ -152,7 +154,8 @@ pub(super) mod tests {
     }
 
     fn append(log: Option<RemoteLog>, deleted: i64, previous: Option<u32>, new: &[u32]) -> Option<RemoteLog> {
-        let uploaded = |&n| UploadedObject { object: object(n), last_epoch: LeaderEpoch(n as i32) };
+        let uploaded =
+            |&n| UploadedObject { object: object(n), last_epoch: LeaderEpoch(n as i32), max_timestamp: None };
         let objects: Vec<_> = new.iter().map(uploaded).collect();
         extend(log, Offset(deleted), previous.map(|n| object(n).id), &objects)
     }

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use base::io::Runtime;
 use base::record::BatchHeader;
 use base::{Bug, Offset, Signal, planted};
+use cluster::controller::has_upload_summaries;
 use futures_util::future::join;
 use metadata::RemotePartition;
 use storage::shard::{FetchError, UploadBacklog};
@@ -104,6 +105,7 @@ impl<R: Runtime> RemoteLogManager<R> {
         let (mut end, mut position) =
             remote.map_or((Offset::ZERO, 0), |r| (r.log.end(), r.log.last.end_position()));
         let mut retained = remote.filter(|remote| !remote.offsets().is_empty());
+        let mut start = retained.map(|remote| remote.offsets().start);
         let mut spine = Spine::default();
         loop {
             run.until_next_object_is_allowed().await;
@@ -123,14 +125,19 @@ impl<R: Runtime> RemoteLogManager<R> {
                 return filled;
             }
             let work = self.context.begin_work();
+            let start = start.get_or_insert(current.start);
             if let Some(log) = self.context.catalog().image().remote().log(run.fence.key) {
+                *start = log.start.max(*start);
                 spine.prune(log.start);
             }
             // An upload time that is too early would expire records without timestamps too soon.
             let now = self.context.now().wall.max(self.trusted_time());
             let built = builder.finish(self.context.runtime.random_id(), now, &mut spine);
             (end, position) = (built.object.end, built.object.end_position());
-            let uploaded = UploadedObject { object: built.object, last_epoch: built.last_epoch };
+            let max_timestamp =
+                has_upload_summaries(self.context.catalog().image()).then(|| spine.max_timestamp(*start));
+            let uploaded =
+                UploadedObject { object: built.object, last_epoch: built.last_epoch, max_timestamp };
             run.uncommitted.borrow_mut().push_back((uploaded, None));
             self.context.runtime.spawn(self.clone().put_object(run.clone(), built, permit));
             self.context.end_work(work).await;

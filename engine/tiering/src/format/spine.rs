@@ -112,6 +112,17 @@ impl Spine {
         self.entries.retain(|entry| entry.end() > start);
     }
 
+    /// An upper bound on the timestamps from offset `start` on. The records of a gap may have any timestamp.
+    #[must_use]
+    pub fn max_timestamp(&self, start: Offset) -> i64 {
+        let (mut next, mut max) = (start, -1);
+        for entry in self.entries.iter().filter(|entry| entry.end() > start) {
+            max = if next < entry.base { i64::MAX } else { max.max(entry.max_timestamp) };
+            next = entry.end();
+        }
+        max
+    }
+
     /// The heap memory of the spine.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {

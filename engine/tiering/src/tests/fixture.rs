@@ -89,8 +89,15 @@ impl Fixture {
         let built = builder.finish(Uuid::from_u128(self.objects.len() as u128), UPLOAD_TIME, &mut self.spine);
         let (last, last_epoch) = (built.object, built.last_epoch);
         let start = Offset(base);
-        let first =
-            RemoteLog { start, start_position: 0, expired_below: Offset(0), last, before_last, last_epoch };
+        let first = RemoteLog {
+            start,
+            start_position: 0,
+            expired_below: Offset(0),
+            last,
+            before_last,
+            last_epoch,
+            max_timestamp: None,
+        };
         self.log = Some(RemoteLog { last, before_last, ..self.log.unwrap_or(first) });
         self.objects.push(last);
         self.store.objects.borrow_mut().insert(self.name(self.objects.len() - 1), built.parts.concat());

@@ -46,8 +46,15 @@ fn upload(cluster: &mut Cluster, topic: TopicId) -> base::PartitionKey {
         retention_time: base::WallMs(6),
     };
     let (expired_below, last_epoch) = (base::Offset(2), base::LeaderEpoch(4));
-    let log =
-        RemoteLog { start, start_position: 11, expired_below, last, before_last: Some(last), last_epoch };
+    let log = RemoteLog {
+        start,
+        start_position: 11,
+        expired_below,
+        last,
+        before_last: Some(last),
+        last_epoch,
+        max_timestamp: Some(5),
+    };
     let store = RemoteStore { id: Uuid::from_u128(8), claims: vec![Uuid::from_u128(9)] };
     cluster.apply(
         &[RemoteRecord::StoreSet(store), RemoteRecord::LogSet(key, Box::new(log))]
