@@ -10,9 +10,11 @@ use base::io::{ObjectStore, StoreError, StoreFuture};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use metadata::config::TieringSettings;
+use object_store::PutResult;
 
+use crate::connections::tls_config;
 use crate::directory::DirectoryStore;
-use crate::http::{self, Transport};
+use crate::http::{StalledReads, Transport};
 use crate::location::{BucketLocation, is_valid_name};
 use crate::s3::S3Store;
 use crate::thread_pool::{RequestSlots, ThreadPool};
@@ -67,6 +69,7 @@ pub struct BucketClient {
     upload_pool: Arc<ThreadPool>,
     upload_store: Store,
     delete_slots: RequestSlots,
+    stalled_reads: Arc<StalledReads>,
 }
 
 impl BucketClient {
@@ -87,16 +90,17 @@ impl BucketClient {
             OpenError("tiering.url must be s3://BUCKET[/PREFIX] or file:///PATH".to_owned())
         })?;
         let limits = Limits::for_cores(cores);
+        let stalled_reads = StalledReads::new();
         let (read_store, upload_store) = match &location {
             BucketLocation::Directory(root) => {
                 let store = Store::Directory(Arc::new(DirectoryStore::new(root.clone())));
                 (store.clone(), store)
             }
             BucketLocation::S3 { bucket, prefix } => {
-                let tls = http::tls_config().map_err(|e| OpenError(e.to_string()))?;
+                let tls = tls_config().map_err(|e| OpenError(e.to_string()))?;
                 let store = |connections| {
-                    let store =
-                        S3Store::new(bucket, prefix, settings, env, Transport::new(&tls, env, connections));
+                    let transport = Transport::new(&tls, env, connections, stalled_reads.clone());
+                    let store = S3Store::new(bucket, prefix, settings, env, transport);
                     store.map(|store| Store::S3(Arc::new(store))).map_err(OpenError)
                 };
                 (store(limits.reads)?, store(limits.uploads)?)
@@ -113,6 +117,7 @@ impl BucketClient {
             upload_pool: pool("bucket-upload", limits.uploads, UPLOAD_NICENESS)?,
             upload_store,
             delete_slots: RequestSlots::new(DELETES_AT_ONCE),
+            stalled_reads,
         }))
     }
 
@@ -121,6 +126,7 @@ impl BucketClient {
     pub fn descriptors(cores: usize) -> usize {
         let limits = Limits::for_cores(cores);
         // A request that finds no idle connection opens one, which is kept even if another becomes idle first.
+        // A stalled read has a second connection too.
         FIXED_DESCRIPTORS + 2 * (limits.reads + limits.uploads)
     }
 
@@ -129,19 +135,43 @@ impl BucketClient {
     pub fn location(&self) -> &BucketLocation {
         &self.location
     }
-}
 
-impl ObjectStore for BucketClient {
-    fn put(&self, name: &str, parts: Vec<Bytes>) -> StoreFuture<()> {
+    /// Stores an object, and returns the response if the store is S3.
+    pub(crate) fn upload(&self, name: &str, parts: Vec<Bytes>) -> StoreFuture<Option<PutResult>> {
         let (store, slots, name) = (self.upload_store.clone(), self.upload_pool.slots(), name.to_owned());
         self.upload_pool.spawn(async move {
             check_name(&name)?;
             let bytes = parts.iter().map(|part| part.len() as u64).sum();
             match store {
-                Store::S3(s3) => slots.run(bytes, s3.put(&name, parts)).await,
-                Store::Directory(files) => slots.run_blocking(bytes, move || files.put(&name, &parts)).await,
+                Store::S3(s3) => slots.run(bytes, s3.put(&name, parts)).await.map(Some),
+                Store::Directory(files) => {
+                    slots.run_blocking(bytes, move || files.put(&name, &parts)).await.map(|()| None)
+                }
             }
         })
+    }
+}
+
+impl ObjectStore for BucketClient {
+    fn put(&self, name: &str, parts: Vec<Bytes>) -> StoreFuture<()> {
+        let upload = self.upload(name, parts);
+        Box::pin(async move { upload.await.map(drop) })
+    }
+
+    fn verifies_checksums(&self, name: &str) -> StoreFuture<bool> {
+        let (store, slots, name) = (self.upload_store.clone(), self.upload_pool.slots(), name.to_owned());
+        self.upload_pool.spawn(async move {
+            check_name(&name)?;
+            match store {
+                Store::S3(s3) => slots.run(0, s3.verifies_checksums(&name)).await,
+                // The bytes go straight to the kernel, and reading them back would only test its page cache.
+                Store::Directory(_) => Ok(true),
+            }
+        })
+    }
+
+    fn take_stalled_reads(&self) -> u64 {
+        self.stalled_reads.take()
     }
 
     fn get(&self, name: &str, range: Range<u64>) -> StoreFuture<Bytes> {

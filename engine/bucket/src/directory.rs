@@ -87,6 +87,9 @@ impl DirectoryStore {
         };
         read().map_err(|e| match e.kind() {
             ErrorKind::NotFound => self.check_root().err().unwrap_or(StoreError::NotFound),
+            ErrorKind::PermissionDenied => {
+                StoreError::Unreadable { reason: failure("read", &path, &e).to_string(), exists: false }
+            }
             ErrorKind::UnexpectedEof => StoreError::TooShort,
             _ => failure("read", &path, &e),
         })

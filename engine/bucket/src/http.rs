@@ -1,160 +1,119 @@
 //! The HTTP transport of `object_store`, for S3 and for credential lookups.
 //!
-//! It differs from the library's own transport in three ways. Timeouts measure progress, so they suit both a fast and
-//! a slow link. Responses have a size limit. An error response is reduced to its error code, because S3 quotes the
-//! access key ID and the session token in the rest.
+//! Unlike the library's own transport, it sends `Content-MD5`, retries on new connections, times an upload by its
+//! progress, limits the size of responses, and keeps secrets out of errors.
 
 use std::error::Error;
-use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use auth::rustls::{ClientConfig, RootCertStore};
-use auth::tls::Ciphers;
-use bytes::Bytes;
+use auth::rustls::ClientConfig;
+use base::LogRateLimiter;
 use futures_util::future::{Either, select};
-use http_body_util::BodyExt;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{HeaderValue, RANGE, USER_AGENT};
-use hyper::{HeaderMap, Response, Uri};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::connect::proxy::Tunnel;
-use hyper_util::client::legacy::{Client, connect};
-use hyper_util::client::proxy::matcher::Matcher;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper::header::HOST;
+use hyper::{Method, Response, StatusCode};
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
-    HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::checksum::UploadChecksum;
+use crate::connections::{ConnectionPool, RotatingResolver, failure, server_of};
+use crate::response;
 
-/// An attempt fails if it neither sends nor receives anything for this long.
-const STALL_TIMEOUT: Duration = Duration::from_secs(20);
+/// A GET that receives nothing for this long is sent a second time, as Amazon S3's performance guide advises.
+const HEDGE_AFTER: Duration = Duration::from_secs(2);
 
-/// The additional wait for the response to an upload, during which the socket's send buffer drains.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(40);
-
-/// S3 closes a connection that has been idle for about 20 s.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The size limit of a response, unless the request asks for a longer range. It fits a page of 1,000 long keys.
-const RESPONSE_BYTES_MAX: usize = 4 << 20;
-
-/// The unit in which an upload reports progress, and the size of a connection's buffers.
-const CHUNK_BYTES: usize = 128 << 10;
-
-/// A placeholder for the proxy matcher. It is never contacted.
-const ANY_URL: &str = "https://any.invalid";
-
-/// Returns a TLS configuration that trusts the system's CAs, or those of `SSL_CERT_FILE` and `SSL_CERT_DIR`.
-pub(crate) fn tls_config() -> Result<Arc<ClientConfig>, Box<dyn Error>> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let builder = ClientConfig::builder_with_provider(Ciphers::default().provider()?);
-    Ok(Arc::new(
-        builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth(),
-    ))
+/// Counts and logs the GET requests that a second request has overtaken.
+#[derive(Debug)]
+pub(crate) struct StalledReads {
+    count: AtomicU64,
+    created: Instant,
+    log_limiter: Mutex<LogRateLimiter>,
 }
 
-/// A pool of HTTP/1.1 connections.
+impl StalledReads {
+    pub(crate) fn new() -> Arc<StalledReads> {
+        Arc::new(StalledReads {
+            count: AtomicU64::new(0),
+            created: Instant::now(),
+            log_limiter: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn take(&self) -> u64 {
+        self.count.swap(0, Ordering::Relaxed)
+    }
+
+    fn report(&self, server: &str) {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        let limiter = self.log_limiter.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(suppressed) = limiter.admit(base::Instant(0).after(self.created.elapsed())) {
+            tracing::warn!(
+                server,
+                suppressed,
+                "a read from the bucket stalled, and succeeded on a new connection"
+            );
+        }
+    }
+}
+
+/// Performs one attempt of a request. The library retries it, depending on the kind of error.
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
-    direct: Client<HttpsConnector<connect::HttpConnector>, RequestBody>,
-    proxy: Option<Proxy>,
+    pooled: ConnectionPool,
+    /// Keeps no idle connections, so each request looks up the server's name and connects.
+    fresh: ConnectionPool,
+    stalled_reads: Arc<StalledReads>,
     allows_http: bool,
 }
 
-/// The connections through `HTTPS_PROXY`.
-#[derive(Clone, Debug)]
-struct Proxy {
-    /// Selects the requests that must use the proxy.
-    matcher: Arc<Matcher>,
-    /// `None` if the variable is not the URL of an HTTP proxy.
-    client: Option<Client<ProxyConnector, RequestBody>>,
-}
-
-type ProxyConnector = HttpsConnector<Tunnel<HttpsConnector<connect::HttpConnector>>>;
-
 impl Transport {
-    pub(crate) fn new(tls: &Arc<ClientConfig>, env: &[(String, String)], idle_max: usize) -> Transport {
-        let mut tcp = connect::HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        // Closes the socket of an abandoned upload whose peer has stopped reading.
-        tcp.set_tcp_user_timeout(Some(STALL_TIMEOUT));
-        let mut builder = Client::builder(TokioExecutor::new());
-        builder
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(idle_max);
-        builder.http1_max_buf_size(CHUNK_BYTES);
+    pub(crate) fn new(
+        tls: &Arc<ClientConfig>,
+        env: &[(String, String)],
+        idle_max: usize,
+        stalled_reads: Arc<StalledReads>,
+    ) -> Transport {
+        let resolver = RotatingResolver::default();
+        let [pooled, fresh] = [idle_max, 0].map(|idle| ConnectionPool::new(tls, env, resolver.clone(), idle));
+        Transport { pooled, fresh, stalled_reads, allows_http: false }
+    }
 
-        let variable = |wanted: &str| {
-            let found =
-                env.iter().find(|(name, value)| name.eq_ignore_ascii_case(wanted) && !value.is_empty());
-            found.map(|(_, value)| value.clone()).unwrap_or_default()
-        };
-        let matcher = |url: &str| Matcher::builder().https(url);
-        let proxy = Some(variable("HTTPS_PROXY")).filter(|url| !url.is_empty()).map(|url| {
-            let proxy = matcher(&url).build_lossy().intercept(&Uri::from_static(ANY_URL));
-            let proxy = proxy.filter(|proxy| matches!(proxy.uri().scheme_str(), Some("http" | "https")));
-            let client = proxy.map(|proxy| {
-                // A proxy with an https URL must not be sent its password in plain text.
-                let to_proxy = HttpsConnector::from((tcp.clone(), tls.clone()));
-                let mut tunnel = Tunnel::new(proxy.uri().clone(), to_proxy);
-                if let Some(login) = proxy.basic_auth() {
-                    tunnel = tunnel.with_auth(login.clone());
-                }
-                builder.build(HttpsConnector::from((tunnel, tls.clone())))
-            });
-            // With a malformed URL, the matcher would let every request bypass the proxy.
-            Proxy { matcher: Arc::new(matcher(ANY_URL).no(variable("NO_PROXY")).build_lossy()), client }
-        });
-        Transport {
-            direct: builder.build(HttpsConnector::from((tcp, tls.clone()))),
-            proxy,
-            allows_http: false,
+    async fn exchange(&self, request: &HttpRequest) -> Result<Response<Vec<u8>>, HttpError> {
+        if request.method() == Method::GET {
+            return self.hedged_get(request).await;
+        }
+        let result = self.pooled.exchange(request.clone(), &Notify::new()).await;
+        if request.extensions().get::<UploadChecksum>().is_some() {
+            check_upload_ended(result)
+        } else {
+            result
         }
     }
 
-    /// Sends a request, and returns the head of the response.
-    async fn send(&self, request: HttpRequest) -> Result<Response<Incoming>, HttpError> {
-        let limit = match request.body().content_length() > CHUNK_BYTES {
-            true => STALL_TIMEOUT + DRAIN_TIMEOUT,
-            false => STALL_TIMEOUT,
-        };
-        let progress = Arc::new(Notify::new());
-        let mut request =
-            request.map(|rest| RequestBody { part: Bytes::new(), rest, progress: progress.clone() });
-        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("ringlog"));
-        let mut response = match &self.proxy {
-            Some(proxy) if proxy.matcher.intercept(request.uri()).is_some() => {
-                // The variable may hold a password, so it is not quoted.
-                let text = "HTTPS_PROXY must have the form http[s]://[USER:PASSWORD@]HOST[:PORT]";
-                let malformed = || failure(HttpErrorKind::InvalidRequest, text.to_owned());
-                proxy.client.as_ref().ok_or_else(malformed)?.request(request)
+    /// Sends a second request if the first stalls. The first continues, so a store that is merely slow loses nothing.
+    async fn hedged_get(&self, request: &HttpRequest) -> Result<Response<Vec<u8>>, HttpError> {
+        let progress = Notify::new();
+        let first = pin!(self.pooled.exchange(request.clone(), &progress));
+        let second = pin!(async {
+            while timeout(HEDGE_AFTER, progress.notified()).await.is_ok() {}
+            self.fresh.exchange(request.clone(), &progress).await
+        });
+        let first = match select(first, second).await {
+            Either::Left((result, _)) => return result,
+            Either::Right((Ok(response), _)) if response.status().is_success() => {
+                self.stalled_reads.report(&server_of(request.uri()));
+                return Ok(response);
             }
-            _ => self.direct.request(request),
+            Either::Right((_, first)) => first,
         };
-        loop {
-            let progressed = pin!(progress.notified());
-            let event =
-                timeout(limit, select(&mut response, progressed)).await.map_err(|_| stalled(limit))?;
-            if let Either::Left((response, _)) = event {
-                return response.map_err(|e| {
-                    let kind = if e.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
-                    let causes = with_causes(&e);
-                    failure(kind, format!("{causes}{}", connection_remedy(&causes)))
-                });
-            }
-        }
+        first.await
     }
 }
 
@@ -167,133 +126,37 @@ impl HttpConnector for Transport {
 
 #[async_trait]
 impl HttpService for Transport {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if !self.allows_http && request.uri().scheme_str() != Some("https") {
-            return Err(failure(HttpErrorKind::InvalidRequest, "the endpoint must use https".to_owned()));
+            let text = "the endpoint must use https: check its URL and AWS_ALLOW_HTTP";
+            return Err(failure(HttpErrorKind::InvalidRequest, text.to_owned()));
         }
-        let bytes_max = range_length(request.headers()).unwrap_or(0).max(RESPONSE_BYTES_MAX);
-        let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
-        let is_listing =
-            request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair == "list-type=2"));
-        let (head, body) = self.send(request).await.map_err(|e| name_server(&server, &e))?.into_parts();
-        if head.status.is_redirection() {
-            let region = head.headers.get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
-            let region = region.filter(|region| is_identifier(region)).unwrap_or("the bucket's region");
-            let text = format!("{server} responded with {}: set tiering.region to {region}", head.status);
-            return Err(failure(HttpErrorKind::Unknown, text));
+        UploadChecksum::add_header(&mut request)?;
+        let mut response = self.exchange(&request).await?;
+        if let Some(target) = response::temporary_redirect(&request, &response)
+            && let Ok(host) = server_of(request.uri()).parse()
+        {
+            // The signature covers the original host.
+            request.headers_mut().insert(HOST, host);
+            *request.uri_mut() = target;
+            response = self.exchange(&request).await?;
         }
-        let mut body = receive(body, bytes_max).await.map_err(|e| name_server(&server, &e))?;
-        if !head.status.is_success() {
-            body = error_code(&String::from_utf8_lossy(&body)).unwrap_or_default().as_bytes().to_vec();
-        } else if is_listing && !is_valid_listing(&String::from_utf8_lossy(&body)) {
-            let text =
-                format!("{server} did not respond with a ListObjectsV2 result: check tiering.endpoint");
-            return Err(failure(HttpErrorKind::Decode, text));
+        response::check(&request, response)
+    }
+}
+
+/// Keeps the library from retrying an upload that may still take effect. The engine decides whether that is safe.
+fn check_upload_ended(result: Result<Response<Vec<u8>>, HttpError>) -> Result<Response<Vec<u8>>, HttpError> {
+    let text = match &result {
+        Ok(response)
+            if matches!(response.status(), StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT) =>
+        {
+            format!("the server responded with {}", response.status())
         }
-        Ok(HttpResponse::from_parts(head, body.into()))
-    }
-}
-
-/// A request body that reports when the connection takes more of it.
-#[derive(Debug)]
-struct RequestBody {
-    /// The unsent bytes of the current part.
-    part: Bytes,
-    rest: HttpRequestBody,
-    progress: Arc<Notify>,
-}
-
-impl Body for RequestBody {
-    type Data = Bytes;
-    type Error = HttpError;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
-        while self.part.is_empty() {
-            match ready!(Pin::new(&mut self.rest).poll_frame(cx)) {
-                Some(Ok(frame)) => self.part = frame.into_data().unwrap_or_default(),
-                end => return Poll::Ready(end),
-            }
+        Err(error) if error.kind() != HttpErrorKind::Connect => {
+            error.source().map(ToString::to_string).unwrap_or_default()
         }
-        self.progress.notify_one();
-        let length = self.part.len().min(CHUNK_BYTES);
-        Poll::Ready(Some(Ok(Frame::data(self.part.split_to(length)))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.part.is_empty() && self.rest.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.part.len() as u64 + self.rest.size_hint().lower())
-    }
-}
-
-/// Reads a whole response body into one allocation.
-async fn receive(mut body: Incoming, bytes_max: usize) -> Result<Vec<u8>, HttpError> {
-    let too_long = || failure(HttpErrorKind::Decode, format!("the response exceeds {bytes_max} bytes"));
-    let announced = usize::try_from(body.size_hint().lower()).ok().filter(|bytes| *bytes <= bytes_max);
-    let mut bytes = Vec::with_capacity(announced.ok_or_else(too_long)?);
-    while let Some(frame) = timeout(STALL_TIMEOUT, body.frame()).await.map_err(|_| stalled(STALL_TIMEOUT))? {
-        let frame = frame.map_err(|e| failure(HttpErrorKind::Interrupted, with_causes(&e)))?;
-        let data = frame.into_data().unwrap_or_default();
-        if bytes.len() + data.len() > bytes_max {
-            return Err(too_long());
-        }
-        bytes.extend_from_slice(&data);
-    }
-    Ok(bytes)
-}
-
-fn range_length(headers: &HeaderMap) -> Option<usize> {
-    let (first, last) = headers.get(RANGE)?.to_str().ok()?.strip_prefix("bytes=")?.split_once('-')?;
-    last.parse::<usize>().ok()?.checked_sub(first.parse().ok()?)?.checked_add(1)
-}
-
-/// The library takes any XML document for a listing, and one without a continuation token for the last page. An error
-/// page with status 200 would then prove that a prefix is empty, and its objects would never be deleted.
-fn is_valid_listing(body: &str) -> bool {
-    body.contains("ListBucketResult")
-        && (!body.contains("IsTruncated>true<") || body.contains("NextContinuationToken>"))
-}
-
-/// Returns the code of an S3 error document, such as `AccessDenied`.
-fn error_code(body: &str) -> Option<&str> {
-    let (code, _) = body.split_once("<Code>")?.1.split_once("</Code>")?;
-    is_identifier(code).then_some(code)
-}
-
-fn is_identifier(text: &str) -> bool {
-    text.len() <= 64 && text.bytes().all(|c| c.is_ascii_alphanumeric() || b".-".contains(&c))
-}
-
-fn with_causes(error: &(dyn Error + 'static)) -> String {
-    let chain = std::iter::successors(Some(error), |&error| error.source());
-    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
-}
-
-/// Matches text, because the libraries hide these errors in private types and in `io::Error`.
-fn connection_remedy(causes: &str) -> &'static str {
-    if causes.contains("tunnel error") {
-        ": check HTTPS_PROXY and NO_PROXY"
-    } else if causes.contains("UnknownIssuer") {
-        ": set SSL_CERT_FILE to a readable PEM file with the certificate of the server's CA"
-    } else {
-        ""
-    }
-}
-
-fn failure(kind: HttpErrorKind, text: String) -> HttpError {
-    HttpError::new_boxed(kind, text.into())
-}
-
-fn stalled(limit: Duration) -> HttpError {
-    failure(HttpErrorKind::Timeout, format!("no progress for {} s", limit.as_secs()))
-}
-
-fn name_server(server: &str, error: &HttpError) -> HttpError {
-    let cause = error.source().map(ToString::to_string).unwrap_or_default();
-    failure(error.kind(), format!("the request to {server} failed: {cause}"))
+        _ => return result,
+    };
+    Err(failure(HttpErrorKind::Unknown, text))
 }

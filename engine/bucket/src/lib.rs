@@ -6,19 +6,25 @@
 //! | `location` | Parses `tiering.url` |
 //! | `thread_pool` | The threads of one kind of request, with its concurrency limit and deadline |
 //! | `directory` | A directory that stands in for a bucket |
-//! | `http` | The HTTP transport: TLS, timeouts and response size limits |
+//! | `connections` | HTTP connections: TLS, the proxy, timeouts and response size limits |
+//! | `checksum` | The `Content-MD5` header of an upload |
+//! | `response` | Checks responses, and removes secrets from errors |
+//! | `http` | The HTTP transport, which repeats stalled reads and follows redirects |
 //! | `s3` | S3 requests, using `object_store` for signatures, credentials and retries |
 //! | `client` | Routes each request to a thread pool and a store |
 //! | `probe` | The blocking check of `ringlog doctor` |
 
+mod checksum;
 mod client;
+mod connections;
 mod directory;
 mod http;
 mod location;
 mod probe;
+mod response;
 mod s3;
 mod thread_pool;
 
 pub use client::{BucketClient, OpenError};
 pub use location::BucketLocation;
-pub use probe::{ProbeFailure, ProbeStep};
+pub use probe::{BucketHazards, ProbeFailure, ProbeStep};

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use crate::client::BucketClient;
 use crate::location::BucketLocation;
+use crate::response::Expiration;
 
 const CONTENTS: &[u8] = b"ringlog doctor wrote this object, and it can be deleted";
 
@@ -31,12 +32,23 @@ pub struct ProbeFailure {
     pub reason: String,
 }
 
+/// The properties of a working bucket that lose records or add costs.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct BucketHazards {
+    /// The date and the name of a lifecycle rule that would have deleted the probe object.
+    pub expiration: Option<String>,
+    /// Whether the bucket keeps deleted objects as old versions.
+    pub is_versioned: bool,
+    /// Whether the store did not refuse an upload for its wrong checksum.
+    pub ignores_checksums: bool,
+}
+
 impl BucketClient {
     /// Writes, reads, lists and deletes an object with a random name. This call blocks.
     ///
     /// # Errors
     /// The first operation that failed or gave a wrong result.
-    pub fn probe(&self) -> Result<(), ProbeFailure> {
+    pub fn probe(&self) -> Result<BucketHazards, ProbeFailure> {
         // An upload would create the directory, but with this user as its owner instead of the broker's.
         if let BucketLocation::Directory(root) = self.location()
             && let Some(Err(error)) = self.location().inspect_dir(|dir| dir.metadata())
@@ -47,9 +59,11 @@ impl BucketClient {
         let directory = format!("doctor-{}", Uuid::new_v4().simple());
         let name = format!("{directory}/probe");
         self.read_pool.block_on(async {
-            let written = self.put(&name, vec![Bytes::from_static(CONTENTS)]).await;
-            expect(ProbeStep::Write, written, (), "")?;
+            let written = self.upload(&name, vec![Bytes::from_static(CONTENTS)]).await;
+            let response =
+                written.map_err(|e| ProbeFailure { step: ProbeStep::Write, reason: e.to_string() })?;
             let (read, listed) = (self.get(&name, 8..14).await, self.list(&directory, 2).await);
+            let ignores_checksums = self.verifies_checksums(&name).await != Ok(true);
             let deleted = self.delete(vec![name.clone()]).await;
             let part = Bytes::from_static(&CONTENTS[8..14]);
             expect(ProbeStep::RangedRead, read, part, "the store returned the wrong bytes")?;
@@ -59,7 +73,13 @@ impl BucketClient {
                 Err(StoreError::NotFound) => Ok(true),
                 other => other.map(|_| false),
             };
-            expect(ProbeStep::Delete, is_missing, true, "the deleted object is still readable")
+            expect(ProbeStep::Delete, is_missing, true, "the deleted object is still readable")?;
+            Ok(response.map_or_else(BucketHazards::default, |response| BucketHazards {
+                expiration: response.extensions.get::<Expiration>().map(|rule| rule.0.clone()),
+                // The version is "null" while versioning is suspended.
+                is_versioned: response.version.is_some_and(|id| !matches!(id.as_str(), "" | "null")),
+                ignores_checksums,
+            }))
         })
     }
 }

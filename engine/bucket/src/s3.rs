@@ -1,19 +1,24 @@
 //! S3 requests. `object_store` signs them, finds and refreshes the credentials, and retries.
 
 use std::error::Error;
+use std::net::Ipv4Addr;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::io::StoreError;
 use bytes::Bytes;
 use hyper::{StatusCode, Uri};
 use metadata::config::TieringSettings;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::client::HttpError;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
+use object_store::client::{HttpError, HttpErrorKind};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{BackoffConfig, ObjectStoreExt, RetryConfig, RetryError};
+use object_store::{
+    BackoffConfig, ClientConfigKey, ObjectStoreExt, PutOptions, PutResult, RetryConfig, RetryError,
+};
 
+use crate::checksum::UploadChecksum;
 use crate::http::Transport;
 
 /// A few quick retries hide a closed connection or a throttled request. Callers wait out longer outages, which they
@@ -31,10 +36,20 @@ const RETRIES: RetryConfig = RetryConfig {
 /// The most keys that S3 returns for one request.
 const PAGE_KEYS_MAX: usize = 1000;
 
+/// The errors of a GET that can depend on the object: its storage class, its owner or its encryption key.
+const UNREADABLE_CODES: [&str; 5] = [
+    "InvalidObjectState",
+    "AccessDenied",
+    "KMS.DisabledException",
+    "KMS.KMSInvalidStateException",
+    "KMS.NotFoundException",
+];
+
 /// The objects below one prefix of a bucket.
 pub(crate) struct S3Store {
     s3: AmazonS3,
     prefix: String,
+    region: String,
 }
 
 impl S3Store {
@@ -46,7 +61,7 @@ impl S3Store {
         env: &[(String, String)],
         transport: Transport,
     ) -> Result<S3Store, String> {
-        let mut builder = AmazonS3Builder::new();
+        let mut builder = AmazonS3Builder::new().with_allow_http(true);
         for (name, value) in env.iter().filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty())
         {
             match name.to_ascii_lowercase().parse() {
@@ -69,16 +84,24 @@ impl S3Store {
         let endpoint = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint]
             .iter()
             .find_map(|key| builder.get_config_value(key));
-        if endpoint.is_some_and(|endpoint| !is_valid_endpoint(&endpoint)) {
+        if endpoint.as_ref().is_some_and(|endpoint| !is_valid_endpoint(endpoint)) {
             return Err(
                 "tiering.endpoint or AWS_ENDPOINT_URL must have the form http[s]://HOST[:PORT]".to_owned()
             );
         }
+        if let Some(endpoint) =
+            endpoint.filter(|_| is_enabled(&builder, AmazonS3ConfigKey::VirtualHostedStyleRequest))
+        {
+            builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, virtual_host(&endpoint, bucket));
+        }
         check_container_credentials(&builder)?;
+        let allows_http = is_enabled(&builder, AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp));
+        let region =
+            builder.get_config_value(&AmazonS3ConfigKey::Region).unwrap_or_else(|| "us-east-1".to_owned());
         let built = builder
             .with_bucket_name(bucket)
-            .with_allow_http(true)
-            // The signature covers the SHA-256 of the payload, so the store rejects an upload that arrives corrupt.
+            .with_region(&region)
+            .with_allow_http(allows_http)
             .with_skip_signature(false)
             .with_unsigned_payload(false)
             // Some S3-compatible stores lack DeleteObjects, and the library panics on an unexpected key in its response.
@@ -87,16 +110,41 @@ impl S3Store {
             .with_http_connector(transport)
             .build();
         let s3 = built.map_err(|e| format!("check the tiering settings and the AWS_ variables: {e}"))?;
-        Ok(S3Store { s3, prefix: prefix.to_owned() })
+        Ok(S3Store { s3, prefix: prefix.to_owned(), region })
     }
 
-    pub(crate) async fn put(&self, name: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
-        self.check_credentials().await?;
-        self.s3
-            .put(&self.path(name)?, parts.into_iter().collect())
-            .await
-            .map(drop)
-            .map_err(|e| unavailable(&e))
+    pub(crate) async fn put(&self, name: &str, parts: Vec<Bytes>) -> Result<PutResult, StoreError> {
+        let options = self.put_options(&parts).await?;
+        let (path, payload) = (self.path(name)?, parts.into_iter().collect());
+        object_store::ObjectStore::put_opts(&self.s3, &path, payload, options).await.map_err(|e| {
+            let is_unsent = find_cause::<HttpError>(&e).is_some_and(|e| e.kind() == HttpErrorKind::Connect);
+            if is_unsent || refusal(&e).is_some() {
+                StoreError::Refused(describe(&e))
+            } else {
+                unavailable(&e)
+            }
+        })
+    }
+
+    /// Uploads an object with the checksum of other bytes, and returns whether the store refuses it for that reason.
+    pub(crate) async fn verifies_checksums(&self, name: &str) -> Result<bool, StoreError> {
+        let options = self.put_options(&[Bytes::from_static(b"other bytes")]).await?;
+        let payload =
+            Bytes::from_static(b"Ringlog sent this object with a wrong checksum. It can be deleted.");
+        match object_store::ObjectStore::put_opts(&self.s3, &self.path(name)?, payload.into(), options).await
+        {
+            Ok(_) => Ok(false),
+            Err(e) if matches!(refusal(&e), Some((_, "BadDigest" | "InvalidDigest", _))) => Ok(true),
+            Err(e) => Err(unavailable(&e)),
+        }
+    }
+
+    /// Returns the options that send the checksum of `parts`.
+    async fn put_options(&self, parts: &[Bytes]) -> Result<PutOptions, StoreError> {
+        let credential = self.check_credentials().await.map_err(|e| StoreError::Refused(e.to_string()))?;
+        let mut options = PutOptions::default();
+        options.extensions.insert(UploadChecksum::new(parts, credential, self.region.clone()));
+        Ok(options)
     }
 
     pub(crate) async fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
@@ -104,7 +152,10 @@ impl S3Store {
         let options = object_store::GetOptions { range: Some(range.clone().into()), ..Default::default() };
         let found = object_store::ObjectStore::get_opts(&self.s3, &self.path(name)?, options).await;
         let found = found.map_err(|e| match refusal(&e) {
-            Some((StatusCode::RANGE_NOT_SATISFIABLE, _)) => StoreError::TooShort,
+            Some((StatusCode::RANGE_NOT_SATISFIABLE, ..)) => StoreError::TooShort,
+            Some((_, code, _)) if UNREADABLE_CODES.contains(&code) => {
+                StoreError::Unreadable { reason: describe(&e), exists: code != "AccessDenied" }
+            }
             _ if is_missing_key(&e) => StoreError::NotFound,
             _ => unavailable(&e),
         })?;
@@ -148,8 +199,8 @@ impl S3Store {
     }
 
     /// Loads the credentials into the library's cache, so that a failed lookup is not blamed on the bucket.
-    async fn check_credentials(&self) -> Result<(), StoreError> {
-        self.s3.credentials().get_credential().await.map(drop).map_err(|e| {
+    async fn check_credentials(&self) -> Result<Arc<AwsCredential>, StoreError> {
+        self.s3.credentials().get_credential().await.map_err(|e| {
             StoreError::Unavailable(format!(
                 "found no AWS credentials ({}): set tiering.access_key_id and tiering.secret_access_key, or give \
                  the broker an IAM role",
@@ -160,6 +211,26 @@ impl S3Store {
 
     fn path(&self, name: &str) -> Result<Path, StoreError> {
         Path::parse(format!("{}{name}", self.prefix)).map_err(|e| StoreError::Unavailable(e.to_string()))
+    }
+}
+
+/// Parses a flag as the library does.
+fn is_enabled(builder: &AmazonS3Builder, key: AmazonS3ConfigKey) -> bool {
+    let value = builder.get_config_value(&key).unwrap_or_default().to_ascii_lowercase();
+    matches!(value.as_str(), "1" | "true" | "on" | "yes" | "y")
+}
+
+/// Returns the bucket's URL for virtual-hosted addressing, in which the library expects the endpoint to name the bucket.
+fn virtual_host(endpoint: &str, bucket: &str) -> String {
+    let endpoint = endpoint.trim_end_matches('/');
+    let uri: Uri = endpoint.parse().unwrap_or_default();
+    let host = uri.host().unwrap_or_default();
+    if host == bucket || host.starts_with(&format!("{bucket}.")) || uri.path() != "/" {
+        endpoint.to_owned()
+    } else if host.starts_with('[') || host.parse::<Ipv4Addr>().is_ok() {
+        format!("{endpoint}/{bucket}")
+    } else {
+        endpoint.replacen("://", &format!("://{bucket}."), 1)
     }
 }
 
@@ -192,32 +263,43 @@ fn find_cause<T: Error + 'static>(error: &object_store::Error) -> Option<&T> {
     chain.find_map(|cause| cause.downcast_ref())
 }
 
-/// Returns the status and the S3 error code of an error response. The code may be empty.
-fn refusal(error: &object_store::Error) -> Option<(StatusCode, &str)> {
+/// Returns the status, the S3 error code and the description of an error response. Both texts may be empty.
+fn refusal(error: &object_store::Error) -> Option<(StatusCode, &str, &str)> {
     let response = find_cause::<RetryError>(error)?;
-    Some((response.status()?, response.body().unwrap_or_default()))
+    let (code, details) = response.body().and_then(|body| body.split_once('\n')).unwrap_or_default();
+    Some((response.status()?, code, details))
 }
 
 /// A missing bucket, or a load balancer without a back end, also gives 404. Neither says anything about the object.
 fn is_missing_key(error: &object_store::Error) -> bool {
-    refusal(error) == Some((StatusCode::NOT_FOUND, "NoSuchKey"))
+    matches!(refusal(error), Some((StatusCode::NOT_FOUND, "NoSuchKey", _)))
+}
+
+fn unavailable(error: &object_store::Error) -> StoreError {
+    StoreError::Unavailable(describe(error))
 }
 
 /// Describes an error without the request's URL, whose path is a secret for some credential endpoints.
-fn unavailable(error: &object_store::Error) -> StoreError {
-    StoreError::Unavailable(match (refusal(error), find_cause::<HttpError>(error).and_then(Error::source)) {
-        (Some((status, "")), _) => format!("the server responded with {status}"),
-        (Some((status, code)), _) => format!("the server responded with {status} ({code}){}", remedy(code)),
+fn describe(error: &object_store::Error) -> String {
+    match (refusal(error), find_cause::<HttpError>(error).and_then(Error::source)) {
+        (Some((status, _, "")), _) => format!("the server responded with {status}"),
+        (Some((status, code, details)), _) => {
+            format!("the server responded with {status} ({details}){}", remedy(code, details))
+        }
         (None, Some(cause)) => cause.to_string(),
         (None, None) => error.to_string(),
-    })
+    }
 }
 
-fn remedy(code: &str) -> &'static str {
+fn remedy(code: &str, details: &str) -> &'static str {
     match code {
         "NoSuchBucket" => ": create the bucket, or correct tiering.url",
         "InvalidAccessKeyId" | "SignatureDoesNotMatch" => {
             ": check the access key ID and the secret access key"
+        }
+        "InvalidObjectState" => ": restore the object, and remove the lifecycle rule that archived it",
+        "AccessDenied" if details.contains("kms:") => {
+            ": allow kms:GenerateDataKey and kms:Decrypt on the key"
         }
         "AccessDenied" => ": allow s3:PutObject, s3:GetObject, s3:DeleteObject and s3:ListBucket",
         "AuthorizationHeaderMalformed" => ": set tiering.region to the bucket's region",

@@ -6,6 +6,9 @@ use std::rc::Rc;
 
 use base::io::{ObjectStore, StoreError};
 use bytes::Bytes;
+use uuid::Uuid;
+
+use crate::names;
 
 /// One core's use of the bucket since the broker started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -26,7 +29,7 @@ pub struct BucketStats {
     pub downloaded_bytes: u64,
     /// The number of objects in successful deletions.
     pub deleted_objects: u64,
-    /// The number of times that a read found a missing or corrupt object, or a gap between objects.
+    /// The number of times that a read found a missing, archived or corrupt object, or a gap between objects.
     pub unreadable_objects: u64,
 }
 
@@ -35,13 +38,14 @@ pub struct BucketStats {
 pub struct Bucket {
     store: Rc<dyn ObjectStore>,
     stats: Cell<BucketStats>,
+    verifies_checksums: Cell<Option<bool>>,
 }
 
 impl Bucket {
     /// Wraps a store.
     #[must_use]
     pub fn new(store: Rc<dyn ObjectStore>) -> Rc<Bucket> {
-        Rc::new(Bucket { store, stats: Cell::default() })
+        Rc::new(Bucket { store, stats: Cell::default(), verifies_checksums: Cell::new(None) })
     }
 
     /// Calls [`ObjectStore::put`].
@@ -56,6 +60,24 @@ impl Bucket {
         Ok(())
     }
 
+    /// Returns whether the store is known to refuse corrupt uploads. Each call tests it, until a test has a result.
+    pub(crate) async fn verifies_checksums(&self, store: Uuid) -> bool {
+        if self.verifies_checksums.get().is_none() {
+            self.count(|stats| stats.put_requests += 1);
+            if let Ok(verifies) = self.store.verifies_checksums(&names::checksum_probe(store)).await
+                && self.verifies_checksums.get() != Some(false)
+            {
+                self.verifies_checksums.set(Some(verifies));
+                if !verifies {
+                    tracing::info!(
+                        "the bucket accepts wrong checksums, so every upload is read back in full"
+                    );
+                }
+            }
+        }
+        self.verifies_checksums.get() == Some(true)
+    }
+
     /// Calls [`ObjectStore::get`].
     ///
     /// # Errors
@@ -64,6 +86,7 @@ impl Bucket {
         self.count(|stats| stats.get_requests += 1);
         let bytes = self.store.get(name, range).await.inspect_err(|error| self.count_failure(error))?;
         self.count(|stats| stats.downloaded_bytes += bytes.len() as u64);
+        self.count(|stats| stats.failed_requests += self.store.take_stalled_reads());
         Ok(bytes)
     }
 
@@ -100,7 +123,7 @@ impl Bucket {
 
     /// A response that an object is absent is not a failure of the store.
     fn count_failure(&self, error: &StoreError) {
-        if matches!(error, StoreError::Unavailable(_)) {
+        if !matches!(error, StoreError::NotFound | StoreError::TooShort) {
             self.count(|stats| stats.failed_requests += 1);
         }
     }

@@ -20,6 +20,14 @@ pub enum RemoteError {
         /// The object's name.
         name: String,
     },
+    /// The store withholds an object, for example because it is archived. The object may be intact.
+    #[error("object {name} cannot be read: {reason}")]
+    Unreadable {
+        /// The object's name.
+        name: String,
+        /// The store's error.
+        reason: String,
+    },
     /// An object differs from what was uploaded.
     #[error("object {name} is corrupt: {reason}")]
     Corrupt {
@@ -54,7 +62,12 @@ impl RemoteError {
         match error {
             StoreError::NotFound => RemoteError::Missing { name: name.to_owned() },
             StoreError::TooShort => RemoteError::corrupt(name, "it is shorter than expected"),
-            StoreError::Unavailable(reason) => RemoteError::Unavailable { name: name.to_owned(), reason },
+            StoreError::Unreadable { reason, .. } => {
+                RemoteError::Unreadable { name: name.to_owned(), reason }
+            }
+            StoreError::Refused(reason) | StoreError::Unavailable(reason) => {
+                RemoteError::Unavailable { name: name.to_owned(), reason }
+            }
         }
     }
 

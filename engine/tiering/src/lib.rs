@@ -11,7 +11,7 @@
 //! | `reader` | fetches, timestamp lookups and retention planning |
 //!
 //! Invariants:
-//! - An object is never rewritten, and the objects of one remote log never overlap.
+//! - An object never changes, and the objects of one remote log never overlap.
 //! - Every byte from the store is checked against a checksum that leads back to the metadata.
 //! - The loss of any one object makes no other object unreadable.
 //! - A read returns the first batch that ends above its offset, or an error. It never skips records.
@@ -32,4 +32,4 @@ pub use error::RemoteError;
 pub use format::{BuiltObject, InvalidBatches, ObjectBuilder, RemoteAborted, RemoteBatches, Spine};
 pub use reader::{LocalTask, ReaderHooks, RemoteReader};
 pub use sizes::TieringSizes;
-pub use upload::upload;
+pub use upload::ObjectUpload;

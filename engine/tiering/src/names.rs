@@ -3,6 +3,7 @@
 //! | Name | Object |
 //! |---|---|
 //! | `STORE/marker` | proves that a broker is using the cluster's bucket |
+//! | `STORE/checksum-probe` | exists only in a store that accepts a wrong checksum |
 //! | `STORE/claims/TOKEN` | reveals a copy of the cluster |
 //! | `STORE/topics/TOPIC-GENERATION/PARTITION/END-BASE-ID.seg` | record batches and their index |
 //!
@@ -19,6 +20,12 @@ const OFFSET_DIGITS: usize = 20;
 #[must_use]
 pub fn marker(store: Uuid) -> String {
     format!("{store}/marker")
+}
+
+/// The name that is uploaded with a wrong checksum, to test the store.
+#[must_use]
+pub fn checksum_probe(store: Uuid) -> String {
+    format!("{store}/checksum-probe")
 }
 
 /// The directory of the claims.

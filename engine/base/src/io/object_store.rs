@@ -19,7 +19,18 @@ pub enum StoreError {
     /// The object ends before the requested range does.
     #[error("the object is shorter than expected")]
     TooShort,
-    /// The store did not respond, or refused the request. The text holds no secrets.
+    /// The store will not return the object until an operator restores it from an archive, or allows access to it.
+    #[error("{reason}")]
+    Unreadable {
+        /// The store's response. It holds no secrets.
+        reason: String,
+        /// Whether the response proves that the object exists.
+        exists: bool,
+    },
+    /// A write failed, and cannot take effect later. The text holds no secrets.
+    #[error("{0}")]
+    Refused(String),
+    /// Any other failure, such as a timeout. The text holds no secrets.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -30,6 +41,10 @@ pub trait ObjectStore: fmt::Debug {
     /// Stores the concatenation of `parts` atomically and durably. Callers never use one name for different contents.
     fn put(&self, name: &str, parts: Vec<Bytes>) -> StoreFuture<()>;
 
+    /// Returns whether the store refuses an upload that was corrupted in transit. To find out, it may upload a few
+    /// bytes with a wrong checksum as `name`.
+    fn verifies_checksums(&self, name: &str) -> StoreFuture<bool>;
+
     /// Returns exactly the bytes in `range`, which must not be empty.
     fn get(&self, name: &str, range: Range<u64>) -> StoreFuture<Bytes>;
 
@@ -39,4 +54,9 @@ pub trait ObjectStore: fmt::Debug {
 
     /// Deletes objects, in any order. An object that does not exist is not an error.
     fn delete(&self, names: Vec<String>) -> StoreFuture<()>;
+
+    /// Returns the number of reads since the last call that stalled, and that a second request completed.
+    fn take_stalled_reads(&self) -> u64 {
+        0
+    }
 }

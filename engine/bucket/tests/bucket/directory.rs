@@ -88,7 +88,7 @@ fn a_root_that_disappears_is_unavailable_until_it_returns() {
 #[test]
 fn the_probe_leaves_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();
-    assert_eq!(open(dir.path()).probe(), Ok(()));
+    assert_eq!(open(dir.path()).probe(), Ok(bucket::BucketHazards::default()));
     assert_eq!(open(&dir.path().join("missing")).probe().unwrap_err().step, ProbeStep::Write);
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }

@@ -78,8 +78,13 @@ impl Exchange {
     }
 
     pub(crate) fn send(mut self, response: &str) -> String {
-        self.stream.write_all(response.as_bytes()).unwrap();
+        self.write(response);
         self.head
+    }
+
+    /// Sends bytes, and keeps the connection open.
+    pub(crate) fn write(&mut self, response: &str) {
+        self.stream.write_all(response.as_bytes()).unwrap();
     }
 
     pub(crate) fn is_closed_by_client(&mut self) -> bool {

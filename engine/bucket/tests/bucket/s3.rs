@@ -1,7 +1,7 @@
 //! `s3://` URLs.
 
 use base::io::{ObjectStore, StoreError};
-use bucket::BucketClient;
+use bucket::{BucketClient, BucketHazards};
 use bytes::Bytes;
 use metadata::config::TieringSettings;
 
@@ -31,12 +31,18 @@ fn read(head: &str, body: &str) -> Result<Bytes, StoreError> {
     wait(result)
 }
 
+fn open_with(settings: &TieringSettings, env: &[(&str, &str)]) -> BucketClient {
+    let env: Vec<_> = env.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
+    BucketClient::open(settings, &env, 1).unwrap().unwrap()
+}
+
 /// Opens a client that addresses `server` over HTTPS, with these values for `HTTPS_PROXY` and `NO_PROXY`.
 fn https_client(server: &MockServer, proxy: &str, no_proxy: &str) -> BucketClient {
     let endpoint = Some(server.url().replace("http:", "https:"));
-    let env = [("HTTPS_PROXY", proxy), ("NO_PROXY", no_proxy)]
-        .map(|(name, value)| (name.to_owned(), value.to_owned()));
-    BucketClient::open(&TieringSettings { endpoint, ..server.settings() }, &env, 1).unwrap().unwrap()
+    open_with(
+        &TieringSettings { endpoint, ..server.settings() },
+        &[("HTTPS_PROXY", proxy), ("NO_PROXY", no_proxy)],
+    )
 }
 
 fn reason<T: std::fmt::Debug>(result: Result<T, StoreError>) -> String {
@@ -64,7 +70,8 @@ fn settings_override_the_environment_and_the_payload_is_always_signed() {
     let request = exchange.respond(STORED, "");
     wait(result).unwrap();
     let hash = "x-amz-content-sha256: ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
-    for expected in ["PUT /bucket/prefix/a/b ", "Credential=KEYID/", "/eu-west-1/s3/", hash] {
+    let (md5, signed) = ("content-md5: kAFQmDzST7DWlj99KOF/cg==", "content-md5;host;");
+    for expected in ["PUT /bucket/prefix/a/b ", "Credential=KEYID/", "/eu-west-1/s3/", hash, md5, signed] {
         assert!(request.contains(expected), "{request}");
     }
     assert!(!request.contains("other-token"), "{request}");
@@ -268,4 +275,139 @@ fn an_error_page_or_a_truncated_listing_is_not_an_empty_listing() {
     for body in [page(true), error("InternalError"), "<html><body>Maintenance</body></html>".to_owned()] {
         assert!(reason(list(&body)).contains("ListObjectsV2"), "{body}");
     }
+}
+
+#[test]
+fn only_a_digest_error_proves_that_the_store_verifies_checksums() {
+    let server = MockServer::start();
+    let client = server.client();
+    for (head, code, expected) in
+        [("400 Bad", "BadDigest", Some(true)), ("400 Bad", "RequestTimeout", None), (STORED, "", Some(false))]
+    {
+        let result = client.verifies_checksums("a");
+        server.accept().respond(head, &error(code));
+        assert_eq!(wait(result).ok(), expected, "{code}");
+    }
+}
+
+#[test]
+fn an_upload_that_may_still_take_effect_is_neither_refused_nor_sent_again() {
+    let server = MockServer::start();
+    let client = server.client();
+    let put = |response: &str| {
+        let result = client.put("a", vec![Bytes::from("x")]);
+        server.accept().send(response);
+        wait(result)
+    };
+    assert!(matches!(put("HTTP/1.1 400 Bad Request\r\n\r\n"), Err(StoreError::Refused(_))));
+    assert!(reason(put("HTTP/1.1 504 Gateway Timeout\r\n\r\n")).contains("504"));
+    assert!(reason(put("")).contains("closed"));
+}
+
+#[test]
+fn a_stalled_read_is_sent_again_and_either_request_can_complete_it() {
+    let servers = [MockServer::start(), MockServer::start()];
+    let clients = servers.each_ref().map(MockServer::client);
+    let results = clients.each_ref().map(|client| client.get("a", 2..6));
+    for (winner, result) in results.into_iter().enumerate() {
+        let mut requests = vec![servers[winner].accept(), servers[winner].accept()];
+        requests.remove(winner).respond(PARTIAL, "2345");
+        assert_eq!(wait(result).unwrap(), "2345");
+        assert!(requests[0].is_closed_by_client());
+        assert_eq!(clients[winner].take_stalled_reads(), winner as u64);
+    }
+}
+
+#[test]
+fn a_server_error_is_retried_on_a_new_connection() {
+    let server = MockServer::start();
+    let client = server.client();
+    let result = client.get("a", 2..6);
+    let mut first = server.accept();
+    first.write("HTTP/1.1 503 Slow Down\r\ncontent-length: 0\r\n\r\n");
+    assert!(first.is_closed_by_client());
+    server.accept().respond(PARTIAL, "2345");
+    assert_eq!(wait(result).unwrap(), "2345");
+}
+
+#[test]
+fn an_archived_or_denied_object_is_unreadable_and_the_error_quotes_the_store() {
+    let archived = read("403 Forbidden", &error("InvalidObjectState"));
+    assert!(matches!(archived, Err(StoreError::Unreadable { exists: true, .. })));
+
+    let server = MockServer::start();
+    let settings = TieringSettings { access_key_id: None, ..server.settings() };
+    let client = open_with(&settings, &[("AWS_ACCESS_KEY_ID", "KEYID"), ("AWS_SESSION_TOKEN", "TOKEN")]);
+    let result = client.get("a", 0..1);
+    let body = "<Error><Code>AccessDenied</Code><Message>KEYID, TOKEN:\nno kms:Decrypt</Message></Error>";
+    server.accept().respond("403 Forbidden\r\nx-amz-request-id: R42", body);
+    let reason = "the server responded with 403 Forbidden (AccessDenied, \"[redacted], [redacted]: no \
+                  kms:Decrypt\", request ID R42): allow kms:GenerateDataKey and kms:Decrypt on the key";
+    assert_eq!(wait(result), Err(StoreError::Unreadable { reason: reason.to_owned(), exists: false }));
+}
+
+#[test]
+fn a_temporary_redirect_is_followed_once() {
+    let (server, other) = (MockServer::start(), MockServer::start());
+    let client = server.client();
+    let redirect =
+        format!("307 Moved\r\nx-amz-bucket-region: us-east-1\r\nlocation: {}/bucket/prefix/a", other.url());
+    let put = |head: &str| {
+        let result = client.put("a", vec![Bytes::from("x")]);
+        server.accept().respond(&redirect, "");
+        let exchange = other.accept();
+        assert_eq!(exchange.body, b"x");
+        assert!(exchange.respond(head, "").contains(&server.url().replace("http://", "host: ")));
+        wait(result)
+    };
+    assert_eq!(put(STORED), Ok(()));
+    assert!(reason(put(&redirect)).ends_with(&format!("{}, so correct tiering.endpoint", other.url())));
+}
+
+#[test]
+fn plain_http_can_be_forbidden() {
+    let server = MockServer::start();
+    let client = open_with(&server.settings(), &[("AWS_ALLOW_HTTP", "false")]);
+    assert!(reason(wait(client.get("a", 0..1))).contains("AWS_ALLOW_HTTP"));
+}
+
+#[test]
+fn virtual_hosted_requests_name_the_bucket_once() {
+    for (endpoint, expected) in [
+        (Some("https://localhost"), "CONNECT bucket.localhost:443 "),
+        (Some("https://bucket.localhost/"), "CONNECT bucket.localhost:443 "),
+        (None, "GET /bucket/prefix/a "),
+    ] {
+        // As the proxy, the mock sees the host name without a name lookup.
+        let server = MockServer::start();
+        let url = server.url();
+        let settings =
+            TieringSettings { endpoint: Some(endpoint.unwrap_or(&url).to_owned()), ..server.settings() };
+        let client =
+            open_with(&settings, &[("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true"), ("HTTPS_PROXY", &url)]);
+        let _result = client.get("a", 0..1);
+        let head = server.accept().head;
+        assert!(head.starts_with(expected), "{head}");
+    }
+}
+
+#[test]
+fn the_probe_reports_expiry_versioning_and_ignored_checksums() {
+    let server = MockServer::start();
+    let client = server.client();
+    let probe = std::thread::spawn(move || client.probe());
+    let put =
+        server.accept().respond(&format!("{STORED}\r\nx-amz-expiration: soon\r\nx-amz-version-id: 7"), "");
+    let key = put.split(' ').nth(1).unwrap().strip_prefix("/bucket/").unwrap();
+    let entry = format!("<Key>{key}</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified>");
+    server.accept().respond("206 Partial Content\r\ncontent-range: bytes 8-13/55", "doctor");
+    server
+        .accept()
+        .respond("200 OK", &format!("<ListBucketResult><Contents>{entry}</Contents></ListBucketResult>"));
+    server.accept().respond(STORED, "");
+    server.accept().respond("204 No Content", "");
+    server.accept().respond("404 Not Found", &error("NoSuchKey"));
+    let hazards =
+        BucketHazards { expiration: Some("soon".to_owned()), is_versioned: true, ignores_checksums: true };
+    assert_eq!(probe.join().unwrap(), Ok(hazards));
 }

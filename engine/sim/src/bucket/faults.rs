@@ -26,6 +26,10 @@ pub struct BucketFaults {
     pub late_by_ms: Range<u64>,
     /// The PUT of an object with records is acknowledged, but stores nothing.
     pub lost_put_ppm: u32,
+    /// The PUT of an object with records arrives with one flipped bit. A store that verifies checksums refuses it.
+    pub corrupt_put_ppm: u32,
+    /// The objects that exist, but that a GET cannot read.
+    pub archived: Vec<String>,
     /// A GET returns one flipped bit. The stored object stays intact.
     pub corrupt_get_ppm: u32,
 }
@@ -43,6 +47,8 @@ impl Default for BucketFaults {
             late_ppm: 0,
             late_by_ms: 0..6_000,
             lost_put_ppm: 0,
+            corrupt_put_ppm: 0,
+            archived: Vec::new(),
             corrupt_get_ppm: 0,
         }
     }
@@ -69,6 +75,6 @@ pub struct BucketCounters {
     pub failed: u64,
     /// PUT and DELETE requests that timed out, but take effect.
     pub late: u64,
-    /// GET responses with a flipped bit.
+    /// PUT requests and GET responses with a flipped bit.
     pub corrupted: u64,
 }

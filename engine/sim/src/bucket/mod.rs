@@ -51,6 +51,7 @@ struct BucketState {
     random: Random,
     faults: BucketFaults,
     contents: Contents,
+    verifies_checksums: bool,
 }
 
 /// A simulated bucket. Clones share the same objects.
@@ -65,7 +66,7 @@ impl SimBucket {
     #[must_use]
     pub fn new(seed: u64, clock: &World) -> SimBucket {
         let (random, faults) = (Random::new(seed), BucketFaults::default());
-        let state = BucketState { random, faults, contents: Contents::default() };
+        let state = BucketState { random, faults, contents: Contents::default(), verifies_checksums: true };
         SimBucket { clock: clock.clone(), state: Rc::new(RefCell::new(state)) }
     }
 
@@ -79,6 +80,11 @@ impl SimBucket {
     #[must_use]
     pub fn store(&self, world: &World) -> Rc<dyn ObjectStore> {
         Rc::new(SimStore { bucket: self.clone(), world: world.clone() })
+    }
+
+    /// Makes this a store that accepts corrupt uploads. Brokers test that once, so call it before their first upload.
+    pub fn ignore_checksums(&self) {
+        self.state().verifies_checksums = false;
     }
 
     /// Changes which faults are injected into new requests.

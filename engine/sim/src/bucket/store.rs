@@ -32,13 +32,21 @@ impl BucketState {
         Duration::from_micros(self.random.within(self.faults.latency_us.clone()))
     }
 
+    fn with_flipped_bit(&mut self, bytes: &[u8]) -> Bytes {
+        let (bit, mut bytes) = (self.random.index(bytes.len() * 8), bytes.to_vec());
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        self.contents.counters.corrupted += 1;
+        bytes.into()
+    }
+
     /// Decides whether a request fails without an effect. Returns its error, and the time until the caller sees it.
     fn failure(&mut self, is_write: bool) -> Option<(StoreError, Duration)> {
         let is_refused = self.faults.is_down || (is_write && self.faults.is_read_only);
         let failure = if self.faults.is_hanging || self.random.chance(self.faults.hang_ppm) {
             (timed_out(), self.faults.timeout)
         } else if is_refused || self.random.chance(self.faults.error_ppm) {
-            (StoreError::Unavailable("503 Service Unavailable".to_owned()), self.latency())
+            let error = if is_write { StoreError::Refused } else { StoreError::Unavailable };
+            (error("503 Service Unavailable".to_owned()), self.latency())
         } else {
             return None;
         };
@@ -57,10 +65,20 @@ impl SimStore {
     }
 
     /// Schedules the change at once, so that it takes effect even if the caller abandons the request or crashes.
-    fn write(&self, change: Change) -> StoreFuture<()> {
+    fn write(&self, mut change: Change) -> StoreFuture<()> {
         let state = &mut *self.bucket.state();
         if let Some((error, after)) = state.failure(true) {
             return self.respond(after, Err(error));
+        }
+        if let Change::Put(name, bytes) = &mut change
+            && is_segment(name)
+            && state.random.chance(state.faults.corrupt_put_ppm)
+        {
+            *bytes = state.with_flipped_bit(bytes);
+            if state.verifies_checksums {
+                state.contents.counters.failed += 1;
+                return self.respond(state.latency(), Err(StoreError::Refused("400 BadDigest".to_owned())));
+            }
         }
         let now = self.world.now().mono;
         if state.random.chance(state.faults.late_ppm) {
@@ -108,6 +126,11 @@ impl ObjectStore for SimStore {
         self.write(Change::Put(name.to_owned(), bytes))
     }
 
+    fn verifies_checksums(&self, name: &str) -> StoreFuture<bool> {
+        self.world.note(&[], || format!("PUT {name} with a wrong checksum"));
+        self.read(|state| Ok(state.verifies_checksums))
+    }
+
     fn get(&self, name: &str, range: Range<u64>) -> StoreFuture<Bytes> {
         assert!(!range.is_empty(), "GET of the empty range {range:?} of {name}");
         self.world.note(&[range.start, range.end], || format!("GET {name}, bytes {range:?}"));
@@ -115,15 +138,19 @@ impl ObjectStore for SimStore {
         let name = name.to_owned();
         self.read(move |state| {
             let object = state.contents.objects.get(&name).ok_or(StoreError::NotFound)?;
+            if state.faults.archived.contains(&name) {
+                return Err(StoreError::Unreadable {
+                    reason: "403 InvalidObjectState".to_owned(),
+                    exists: true,
+                });
+            }
             if range.end > object.len() as u64 {
                 return Err(StoreError::TooShort);
             }
-            let mut bytes = object[range.start as usize..range.end as usize].to_vec();
+            let bytes = object[range.start as usize..range.end as usize].to_vec();
             state.contents.counters.bytes_read += bytes.len() as u64;
             if state.random.chance(state.faults.corrupt_get_ppm) {
-                let bit = state.random.index(bytes.len() * 8);
-                bytes[bit / 8] ^= 1 << (bit % 8);
-                state.contents.counters.corrupted += 1;
+                return Ok(state.with_flipped_bit(&bytes));
             }
             Ok(bytes.into())
         })

@@ -71,7 +71,10 @@ impl<R: Runtime> RemoteLogManager<R> {
         let Some(store) = store_id(self.context.catalog().image()) else { return Ok(()) };
         let name = names::marker(store);
         match bucket.get(&name, 0..1).await {
-            Ok(_) => self.identity.verified.set(Some(store)),
+            // An archived marker identifies the bucket too.
+            Ok(_) | Err(StoreError::Unreadable { exists: true, .. }) => {
+                self.identity.verified.set(Some(store))
+            }
             Err(StoreError::NotFound) => {
                 let catalog = self.context.catalog();
                 if !self.acts_as_janitor(catalog.image()) || has_uploads(catalog.image()) {

@@ -1,8 +1,8 @@
 //! Reads a leader's closed segments, and uploads them as objects.
 //!
 //! One task builds a partition's objects in order, because each index summarizes the objects before it. Every object
-//! is then uploaded by a task of its own, and the verified objects are committed in order. If an upload fails, the later
-//! objects are abandoned, because their indexes refer to it.
+//! is then uploaded by a task of its own, and the verified objects are committed in order. A failed upload is retried.
+//! If it is given up, the later objects are abandoned, because their indexes refer to it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -16,7 +16,7 @@ use cluster::controller::has_upload_summaries;
 use futures_util::future::join;
 use metadata::RemotePartition;
 use storage::shard::{FetchError, UploadBacklog};
-use tiering::{BuiltObject, ObjectBuilder, RemoteAborted, RemoteError, Spine, names};
+use tiering::{BuiltObject, ObjectBuilder, ObjectUpload, RemoteAborted, RemoteError, Spine, names};
 use uuid::Uuid;
 
 use super::log_change::{LogChange, LogFence, UploadedObject};
@@ -235,11 +235,7 @@ impl<R: Runtime> RemoteLogManager<R> {
     async fn put_object(self: Rc<Self>, run: Rc<UploadRun>, built: BuiltObject, _permit: Permit) {
         let (fence, object) = (&run.fence, built.object);
         let name = names::object(fence.store, fence.generation, fence.key, &object);
-        let is_verified = self.may_continue(&run)
-            && tiering::upload(&run.store.bucket, &name, built)
-                .await
-                .map_err(|error| self.log_upload_error(&run, &error.into()))
-                .is_ok();
+        let is_verified = self.put_with_retries(&run, ObjectUpload::new(fence.store, name, built)).await;
         if let Some(entry) =
             run.uncommitted.borrow_mut().iter_mut().find(|entry| entry.0.object.id == object.id)
         {
@@ -251,6 +247,20 @@ impl<R: Runtime> RemoteLogManager<R> {
             run.is_broken.set(true);
         }
         run.changed.notify();
+    }
+
+    /// Returns whether the object is stored and verified.
+    async fn put_with_retries(&self, run: &UploadRun, mut upload: ObjectUpload) -> bool {
+        while self.may_continue(run) {
+            match upload.attempt(&run.store.bucket).await {
+                Ok(()) => return true,
+                Err(error) => self.log_upload_error(run, &error.into()),
+            }
+            // After a failed run, no object depends on this one, so the partition backs off without holding memory.
+            let Some(delay) = upload.next_retry().filter(|_| !run.jobs.upload.has_failed()) else { break };
+            self.context.runtime.sleep(delay).await;
+        }
+        false
     }
 
     /// Commits the verified objects as they become ready, until the run has no more. `previous` is the last object of

@@ -6,7 +6,9 @@ use uuid::Uuid;
 
 use super::fixture::{Fixture, Random, SMALL, STORE, UPLOAD_TIME, batch};
 use crate::format::ObjectIndex;
-use crate::{BuiltObject, ObjectBuilder, RemoteAborted, RemoteError, Spine, TieringSizes, names, upload};
+use crate::{
+    BuiltObject, ObjectBuilder, ObjectUpload, RemoteAborted, RemoteError, Spine, TieringSizes, names,
+};
 
 fn build(batches: &[Vec<u8>]) -> BuiltObject {
     let mut builder = ObjectBuilder::new(Offset(0), 0, &SMALL);
@@ -103,7 +105,8 @@ fn an_index_with_a_valid_checksum_and_any_contents_is_safe() {
 #[test]
 fn an_upload_succeeds_only_if_it_is_verified() {
     let (fixture, built) = (Fixture::new(SMALL), build(&[batch(0, 1, 0, 100)]));
-    let attempt = || fixture.run(upload(&fixture.bucket, "a/b", built.clone()));
+    let attempt =
+        || fixture.run(ObjectUpload::new(STORE, "a/b".to_owned(), built.clone()).attempt(&fixture.bucket));
     assert_eq!(attempt(), Ok(()));
     assert_eq!(fixture.bucket.stats().uploaded_bytes, built.parts.concat().len() as u64);
     fixture.store.lost_bytes.set(1);
@@ -111,5 +114,6 @@ fn an_upload_succeeds_only_if_it_is_verified() {
     fixture.store.lost_bytes.set(0);
     fixture.store.is_down.set(true);
     assert!(attempt().unwrap_err().is_transient());
-    assert_eq!((fixture.bucket.stats().put_requests, fixture.bucket.stats().failed_requests), (3, 1));
+    // One request tested whether the store verifies checksums.
+    assert_eq!((fixture.bucket.stats().put_requests, fixture.bucket.stats().failed_requests), (4, 1));
 }

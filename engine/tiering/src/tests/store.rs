@@ -48,6 +48,10 @@ impl ObjectStore for MemoryStore {
         Box::pin(ready(self.check()))
     }
 
+    fn verifies_checksums(&self, _name: &str) -> StoreFuture<bool> {
+        Box::pin(ready(self.check().map(|()| true)))
+    }
+
     fn get(&self, name: &str, range: Range<u64>) -> StoreFuture<Bytes> {
         let result = self.check().and_then(|()| {
             let objects = self.objects.borrow();

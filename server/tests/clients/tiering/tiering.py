@@ -191,7 +191,8 @@ class Scenario:
             config.write_text("\n".join([f"log.dirs={self.directory / 'doctor'}", *self.store.settings(secret_key)]))
             command = [self.options.binary, "doctor", "--config", str(config), "--format", "json"]
             done = subprocess.run(command, capture_output=True, text=True, timeout=WAIT_SECONDS_MAX, check=False)
-            findings = [finding for finding in json.loads(done.stdout)["findings"] if finding["condition"] == "bucket"]
+            # A store that ignored checksums would add a finding.
+            findings = [finding for finding in json.loads(done.stdout)["findings"] if "bucket" in finding["condition"]]
             same(f"the verdict in {findings}", [finding["passed"] for finding in findings], [passes])
             same("the secret key in the output", SECRET_KEY in done.stdout + done.stderr, False)
 

@@ -7,7 +7,7 @@ use std::fs;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use bucket::{BucketLocation, ProbeStep};
+use bucket::{BucketHazards, BucketLocation, ProbeStep};
 use clap::Args;
 use metadata::config::exposure::exposures;
 use perf::color::{VerdictStyle, paint};
@@ -239,6 +239,36 @@ fn stored_files(mut dirs: Vec<PathBuf>) -> Option<Finding> {
     })
 }
 
+fn bucket_hazards(hazards: BucketHazards) -> Vec<Finding> {
+    let mut all = Vec::new();
+    all.extend(hazards.expiration.map(|rule| Finding {
+        condition: "bucket lifecycle",
+        required: "objects do not expire".to_owned(),
+        current: rule,
+        severity: Severity::Warning,
+        passed: false,
+        fix: "this lifecycle rule deletes the only copy of uploaded records; remove it, and set retention.ms instead",
+    }));
+    all.extend(hazards.is_versioned.then(|| Finding {
+        condition: "bucket versioning",
+        required: "disabled".to_owned(),
+        current: "enabled".to_owned(),
+        severity: Severity::Warning,
+        passed: false,
+        fix: "retention frees no space; suspend versioning, or make sure that a lifecycle rule removes noncurrent \
+              versions and expired delete markers",
+    }));
+    all.extend(hazards.ignores_checksums.then(|| Finding {
+        condition: "bucket checksums",
+        required: "verified".to_owned(),
+        current: "a wrong Content-MD5 was not detected".to_owned(),
+        severity: Severity::Note,
+        passed: false,
+        fix: "the broker reads every upload back in full; a store that verifies checksums saves that traffic",
+    }));
+    all
+}
+
 /// Checks the bucket of tiered storage with a probe object. A broker starts without its bucket, so only invalid settings
 /// are fatal.
 fn bucket(config: &server::Config) -> Vec<Finding> {
@@ -258,17 +288,20 @@ fn bucket(config: &server::Config) -> Vec<Finding> {
         }
     };
     let is_directory = matches!(client.location(), BucketLocation::Directory(_));
-    let (current, fix) = match client.probe() {
-        Ok(()) => (config.broker.tiering.url.clone().unwrap_or_default(), ""),
+    let probed = client.probe();
+    let (current, fix) = match &probed {
+        Ok(_) => (config.broker.tiering.url.clone().unwrap_or_default(), ""),
         Err(failure) => {
             let (action, fix) = match failure.step {
                 ProbeStep::Write => (
                     "write",
-                    "check tiering.url, tiering.endpoint and the credentials, and allow s3:PutObject",
+                    "unless the error names a remedy, check tiering.url, tiering.endpoint and the credentials; some \
+                     stores need AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true",
                 ),
-                ProbeStep::RangedRead => {
-                    ("read", "allow s3:GetObject; the store must support range requests")
-                }
+                ProbeStep::RangedRead => (
+                    "read",
+                    "unless the error names a remedy, allow s3:GetObject; the store must support range requests",
+                ),
                 ProbeStep::List => ("list", "allow s3:ListBucket; listings must include new objects at once"),
                 ProbeStep::Delete => ("delete", "allow s3:DeleteObject and s3:ListBucket"),
             };
@@ -278,6 +311,7 @@ fn bucket(config: &server::Config) -> Vec<Finding> {
         }
     };
     let mut all = vec![finding(current, Severity::Warning, fix)];
+    all.extend(bucket_hazards(probed.unwrap_or_default()));
     all.extend(server::ephemeral_bucket_place(client.location()).map(|place| Finding {
         condition: "bucket directory",
         required: "permanent".to_owned(),

@@ -5,6 +5,7 @@
 //! | `fixture` | clusters with a bucket, and a client that reads across the tiers |
 //! | `reads` | consumers, share groups and ListOffsets |
 //! | `uploads` | which records are uploaded, and when |
+//! | `upload_faults` | corrupt and failed PUTs, and archived objects |
 //! | `retention` | local retention, total retention and DeleteRecords |
 //! | `lifecycle` | enabling and disabling tiering, and deleting topics |
 //! | `bucket_faults` | unreachable, hung and wrong buckets, and lost or corrupt objects |
@@ -16,4 +17,5 @@ pub(crate) mod fixture;
 mod lifecycle;
 mod reads;
 mod retention;
+mod upload_faults;
 mod uploads;

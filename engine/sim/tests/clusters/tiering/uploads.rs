@@ -81,6 +81,8 @@ fn an_acknowledged_put_that_stored_nothing_releases_no_segment() {
 #[test]
 fn a_put_that_times_out_but_succeeds_leaves_an_orphan_until_retention_passes_it() {
     let (cluster, bucket) = start_with_topic(BROKERS, &[]);
+    // With a store that verifies checksums, the retry would reuse the object.
+    bucket.ignore_checksums();
     let mut records = produce_tiered(&cluster, TOPIC, 20);
     let committed = bucket.segments();
     bucket.faults(|faults| faults.late_ppm = ALWAYS);
