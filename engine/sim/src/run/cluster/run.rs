@@ -47,7 +47,13 @@ pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Ou
     let universe = Universe::new(plan.seed ^ 0xc1, BROKERS + 1);
     universe.pass(plan.uptime);
     let count = plan.first + usize::from(plan.joins_at.is_some());
-    let bucket = plan.tiering.map(|tiering| SimBucket::new(tiering.seed, universe.machine(CLIENTS)));
+    let bucket = plan.tiering.map(|tiering| {
+        let bucket = SimBucket::new(tiering.seed, universe.machine(CLIENTS));
+        if tiering.seed & 1 == 1 {
+            bucket.ignore_checksums();
+        }
+        bucket
+    });
     let brokers = Rc::new(Brokers::new(universe.machine(CLIENTS).clone(), count, bucket, printed));
     brokers.trace(|| format!("{:?}", Plan { ops: Vec::new(), ..plan.clone() }));
     let mut run = Run {

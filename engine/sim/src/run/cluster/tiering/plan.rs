@@ -44,10 +44,12 @@ pub enum BucketFault {
     LostUploads,
     /// Some reads return a flipped bit.
     CorruptReads,
+    /// Some uploads arrive with a flipped bit, and some writes take effect late.
+    CorruptUploads,
 }
 
 impl BucketFault {
-    const ALL: [BucketFault; 8] = [
+    const ALL: [BucketFault; 9] = [
         BucketFault::Down,
         BucketFault::Hanging,
         BucketFault::ReadOnly,
@@ -56,6 +58,7 @@ impl BucketFault {
         BucketFault::LateWrites,
         BucketFault::LostUploads,
         BucketFault::CorruptReads,
+        BucketFault::CorruptUploads,
     ];
 
     pub(super) fn inject(self, faults: &mut BucketFaults) {
@@ -68,6 +71,9 @@ impl BucketFault {
             BucketFault::LateWrites => faults.late_ppm = FAULT_PPM,
             BucketFault::LostUploads => faults.lost_put_ppm = FAULT_PPM,
             BucketFault::CorruptReads => faults.corrupt_get_ppm = FAULT_PPM,
+            BucketFault::CorruptUploads => {
+                (faults.corrupt_put_ppm, faults.late_ppm) = (FAULT_PPM, FAULT_PPM / 2)
+            }
         }
     }
 }
