@@ -191,7 +191,9 @@ impl<R: Runtime> Follower<R> {
                 return REFUSED;
             }
             let Some(before) = self.shard.replica_log().replica_offsets(key) else { return REFUSED };
-            if let Err(error) = Box::pin(self.align_with_leader(request)).await {
+            let aligned = Box::pin(self.align_with_leader(request)).await;
+            self.repair.record_truncation(key, epoch, &aligned);
+            if let Err(error) = aligned {
                 let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) else {
                     return REFUSED;
                 };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::record::BatchHeader;
-use base::{NodeId, PartitionKey};
+use base::{NodeId, Offset, PartitionKey};
 use bytes::Bytes;
 use cluster::replica::{RepairRequest, RepairResponse};
 use storage::log::CorruptRange;
@@ -30,7 +30,13 @@ impl<R: Runtime> ReplicaRepair<R> {
     pub(in crate::node) async fn run_replica_repair(self: Rc<Self>) {
         for round in 0_usize.. {
             self.context.runtime.sleep(REPAIR_INTERVAL).await;
-            let corrupt = self.shard.scrubber().ranges_to_repair();
+            let mut corrupt = self.shard.scrubber().ranges_to_repair();
+            self.blocked_truncations
+                .borrow_mut()
+                .retain(|key, epoch| self.shard.table().leader_epoch(*key) == Some(*epoch));
+            for key in self.blocked_truncations.borrow().keys() {
+                corrupt.entry(*key).or_default();
+            }
             self.repairs.borrow_mut().retain(|key| corrupt.contains_key(key));
             self.repairs.borrow_mut().expire_rebuilds(|key| self.shard.table().leader_epoch(key));
             // Rotate, so that partitions that cannot be repaired do not starve the others.
@@ -42,7 +48,7 @@ impl<R: Runtime> ReplicaRepair<R> {
     }
 
     /// Asks one other replica for an intact copy of one corrupt range. Successive attempts go through every
-    /// combination of replica and range.
+    /// combination of replica and range. Without a range, the attempt only counts towards a rebuild.
     fn attempt_repair(&self, key: PartitionKey, ranges: &[CorruptRange]) {
         let catalog = self.context.catalog();
         let image = catalog.image();
@@ -57,10 +63,12 @@ impl<R: Runtime> ReplicaRepair<R> {
             return;
         }
         let attempt = self.repairs.borrow_mut().count_attempt(key);
-        let range = &ranges[attempt / peers.len() % ranges.len()];
-        self.request_range(peers[attempt % peers.len()], key, range);
+        let range = ranges.get(attempt / peers.len() % ranges.len().max(1));
+        if let Some(range) = range {
+            self.request_range(peers[attempt % peers.len()], key, range);
+        }
         if self.repairs.borrow().has_stalled(key) {
-            self.find_rebuild_source(key, range.first, &peers);
+            self.find_rebuild_source(key, range.map_or(Offset::ZERO, |range| range.first), &peers);
         }
     }
 

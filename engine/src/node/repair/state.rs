@@ -1,13 +1,14 @@
 //! The state of replica repair.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use base::io::Runtime;
+use base::io::{DiskFault, DiskOp, Runtime};
 use base::record::BatchHeader;
 use base::{LeaderEpoch, PartitionKey};
 use cluster::replica::RepairTracker;
-use storage::shard::Shard;
+use storage::shard::{Shard, TruncateError};
 
 use crate::node::context::CoreContext;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
@@ -22,6 +23,8 @@ pub(in crate::node) struct ReplicaRepair<R: Runtime> {
     pub(super) metadata: Rc<QuorumClient<R>>,
     pub(super) large_requests: Rc<LocalLock>,
     pub(super) repairs: RefCell<RepairTracker>,
+    /// The followers that cannot read what they need to truncate their logs, with the epoch of the leader that asked.
+    pub(super) blocked_truncations: RefCell<BTreeMap<PartitionKey, LeaderEpoch>>,
     /// The sender, partition and first batch header of the latest repair response.
     pub(super) sample: Cell<Option<(PeerCore, PartitionKey, BatchHeader)>>,
 }
@@ -41,6 +44,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             metadata: metadata.clone(),
             large_requests: large_requests.clone(),
             repairs: RefCell::default(),
+            blocked_truncations: RefCell::default(),
             sample: Cell::new(None),
         })
     }
@@ -48,6 +52,24 @@ impl<R: Runtime> ReplicaRepair<R> {
     /// Asserts the invariants.
     pub(in crate::node) fn check(&self) {
         self.repairs.borrow().check();
+    }
+
+    /// Records the result of a follower's truncation. A replica that keeps failing is rebuilt, because it may need a
+    /// `.snapshot` or a range below the log start offset, and neither can be repaired in place.
+    pub(in crate::node) fn record_truncation(
+        &self,
+        key: PartitionKey,
+        epoch: LeaderEpoch,
+        result: &Result<(), TruncateError>,
+    ) {
+        let mut blocked = self.blocked_truncations.borrow_mut();
+        match result {
+            Err(TruncateError::Quarantined(_)) => blocked.insert(key, epoch),
+            Err(TruncateError::Disk(error)) if error.op == DiskOp::Read && error.fault == DiskFault::Io => {
+                blocked.insert(key, epoch)
+            }
+            _ => blocked.remove(&key),
+        };
     }
 
     /// Whether a rebuild requires the replica to refuse replication requests of this epoch.

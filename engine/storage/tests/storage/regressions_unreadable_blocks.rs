@@ -429,40 +429,34 @@ fn retention_during_a_txnindex_rebuild_does_not_cause_out_of_range() {
     });
 }
 
-/// Regression test: a producer's last batch was unreadable, so truncation treated an earlier batch as the last one.
-/// The producer's next batch was then always rejected.
+/// With an earlier batch as its last, the producer's next batch would always be rejected. Without any state, its retry
+/// would be appended again.
 #[test]
-fn producer_continues_if_its_last_batch_is_unreadable_during_truncation() {
+fn truncation_fails_while_the_last_batch_of_a_producer_is_unreadable() {
     let idempotent = |sequence| {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.set_producer(ProducerId(1), ProducerEpoch(0), sequence);
         builder.push(1_000, None, Some(&[7; VALUE_BYTES]), &[]);
         builder.finish()
     };
-    // Returns whether a batch with `sequence` is accepted after truncation. The producer's last remaining batch has
-    // sequence number 1 and is in block 3.
-    let is_taken = |is_hidden: bool, sequence| {
-        World::new(1).run(async move |w| {
-            let shard = open(&w).await;
-            let others = (2..7).map(|_| batch(1_000, None));
-            // Truncate more batches than the partition remembers per producer.
-            for batch in (0..2).map(idempotent).chain(others).chain((2..10).map(idempotent)) {
-                produce(&w, &shard, key(0), &batch).await;
-            }
-            let shard = reopen(&w, shard).await;
-            if is_hidden {
-                make_unreadable(&w, 0, "log", 3);
-            }
-            shard.truncate(key(0), Offset(7), LeaderEpoch(0)).await.expect("cut");
-            shard.append(w.now(), key(0), &idempotent(sequence)).is_ok()
-        })
-    };
-    assert_eq!([2, 3].map(|sequence| is_taken(false, sequence)), [true, false]);
-    assert_eq!(
-        [2, 3].map(|sequence| is_taken(true, sequence)),
-        [true, true],
-        "it is forgotten: any may come"
-    );
+    World::new(1).run(async move |w| {
+        let shard = open(&w).await;
+        let others = (2..7).map(|_| batch(1_000, None));
+        // Truncate more batches than the partition remembers per producer.
+        for batch in (0..2).map(idempotent).chain(others).chain((2..10).map(idempotent)) {
+            produce(&w, &shard, key(0), &batch).await;
+        }
+        let shard = reopen(&w, shard).await;
+        // The producer's last remaining batch has sequence number 1 and is in block 3.
+        make_unreadable(&w, 0, "log", 3);
+        let result = shard.truncate(key(0), Offset(7), LeaderEpoch(0)).await;
+        assert!(matches!(result, Err(TruncateError::Quarantined(_))), "{result:?}");
+        heal(&w, &shard).await;
+        shard.truncate(key(0), Offset(7), LeaderEpoch(0)).await.expect("the log is readable");
+        let offset_of =
+            |sequence| Some(shard.append(w.now(), key(0), &idempotent(sequence)).ok()?.base_offset.0);
+        assert_eq!([1, 3, 2].map(offset_of), [Some(1), None, Some(7)]);
+    });
 }
 
 /// Regression test: a corrupt index entry had the segment's base offset, and looking up its predecessor returned the

@@ -58,7 +58,7 @@ pub enum TruncateError {
     /// The offset is inside a batch or a corrupt range.
     #[error("no batch begins at offset {0}")]
     NotBatchBoundary(Offset),
-    /// The transactions open at the truncation point cannot be determined until this quarantined range is readable
+    /// The producer state at the truncation point cannot be determined until this quarantined range is readable
     /// again or has been repaired.
     #[error("truncation must read offsets {} to {}, which are quarantined: {}", .0.first, .0.end.plus(-1), .0.cause.name())]
     Quarantined(CorruptRange),
@@ -314,7 +314,7 @@ impl<D: Disk> Truncator<D> {
     }
 
     /// Rebuilds the producer state as of `to`. If the in-memory history is too short, replays the log from the last
-    /// snapshot.
+    /// snapshot. Fails if that replay fails, because a forgotten producer's retry would be appended again.
     async fn producers_below(
         &self,
         state: &PartitionState,
@@ -331,15 +331,11 @@ impl<D: Disk> Truncator<D> {
         let base = state.segments.find(to).map_or(to, |segment| segment.base);
         let read = match self.reader.producers_at(state.key, base, to).await {
             Ok(read) => read,
-            // Fail if the transaction state cannot be rebuilt, unless the truncation empties the log.
-            Err(error) if lacks_txn_history && to > state.log_start => return Err(map_read_error(error, to)),
-            // Corruption may hide a producer's last batch, and with stale state the broker would reject the
-            // producer's next batch forever. Drop the producer's state instead, so that any sequence number is
-            // accepted.
-            Err(error) => {
-                tracing::warn!(topic = %self.env.topic_name(state.key), partition = %state.key, %error, producers = lost.len(), "producer state lost during truncation; duplicates are possible");
+            // An empty log needs no transaction history, and no producer has a batch below offset 0.
+            Err(_) if to == state.log_start && (lost.is_empty() || to == Offset::ZERO) => {
                 return Ok(producers);
             }
+            Err(error) => return Err(map_read_error(error, to)),
         };
         if lacks_txn_history {
             producers.adopt_transactions(&read);
