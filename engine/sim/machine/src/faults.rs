@@ -32,6 +32,8 @@ pub struct Faults {
     /// The sequence numbers of operations that never complete. The caller gets a timeout, and its buffer is never
     /// released.
     pub stall_at: BTreeSet<u64>,
+    /// Reads of files with this name suffix never complete.
+    pub stall_reads_of: Option<&'static str>,
     /// Writes to files with this name suffix never complete.
     pub stall_writes_of: Option<&'static str>,
     /// The probability that an operation stalls as with `stall_at`, in parts per million.

@@ -70,7 +70,8 @@ impl SimDisk {
 
     async fn read_blocks(&self, charge: Charge, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
         let fate = self.begin_read(file, blocks(at, len));
-        if fate == IoOutcome::Stalls {
+        let stalled_suffix = self.world().volume.faults.borrow().stall_reads_of;
+        if fate == IoOutcome::Stalls || stalled_suffix.is_some_and(|end| file.name.as_str().ends_with(end)) {
             std::mem::forget(charge);
             self.world().sleep(DEADLINE).await;
             return Err(SimDisk::error(DiskOp::Read, &file.name, DiskFault::Timeout, 0));

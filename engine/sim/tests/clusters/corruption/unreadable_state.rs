@@ -1,12 +1,15 @@
 //! State that is rebuilt from a log is complete once the log can be read or replaced.
 
+use std::time::Duration;
+
 use base::io::FileName;
 use base::record::{BatchBuilder, Codec};
 use base::{ProducerEpoch, ProducerId};
 use wire::ErrorCode;
 
-use super::fixture::{TOPIC, await_isr, elect_preferred, stop, write};
+use super::fixture::{TOPIC, await_isr, elect_preferred, eventually, stop, write};
 use crate::cluster::{BROKERS, Cluster, SETTLED};
+use crate::share_client::coordinator;
 use crate::tiering::fixture::delete_records;
 use crate::txn_client::{create, replica, send};
 
@@ -60,4 +63,24 @@ fn retry_is_detected_after_the_truncation_of_an_unreadable_log() {
 #[test]
 fn follower_rejoins_if_its_truncation_needs_an_unreadable_range_below_the_log_start() {
     assert_eq!(write(&truncate_unreadable_log(4), "plain", None), 7);
+}
+
+#[test]
+fn coordinator_loads_once_its_reads_stop_hanging() {
+    let mut cluster = Cluster::bootstrap_with_settings(1, (1, 1), &[("offsets.topic.num.partitions", "1")]);
+    create(&cluster, TOPIC, &[0], &[]);
+    coordinator(&cluster, "readers");
+    let commit = |cluster: &Cluster| {
+        eventually(cluster, "a commit", || cluster.commit(0, TOPIC).filter(|code| *code == ErrorCode::None));
+    };
+    // Fill more than the last block, which the checkpoint holds.
+    (0..50).for_each(|_| commit(&cluster));
+    stop(&mut cluster, 0);
+    cluster.universe.machine(0).faults(|faults| faults.stall_reads_of = Some(".log"));
+    cluster.start_all();
+    // Outlast all retries of the first load.
+    cluster.universe.pass(Duration::from_secs(170));
+    assert_eq!(cluster.commit(0, TOPIC), Some(ErrorCode::CoordinatorLoadInProgress));
+    cluster.universe.machine(0).faults(|faults| faults.stall_reads_of = None);
+    commit(&cluster);
 }
