@@ -19,6 +19,7 @@ mod health;
 mod identity;
 mod join;
 mod lanes;
+mod marker_only_producer;
 mod metadata_faults;
 mod mistakes;
 mod monitoring;

@@ -87,7 +87,7 @@ pub struct ProducerEntry {
     /// Whether the producer's first batch in the current epoch had sequence number 0. If so, every sequence number up
     /// to the last is known to be in the log.
     pub(super) is_whole: bool,
-    /// Whether the log has batches of the current epoch that this entry no longer lists, so that the last sequence
+    /// Whether the current epoch may have batches although this entry lists none, so that the last sequence
     /// number is unknown. Any sequence number is then accepted.
     pub(super) is_forgotten: bool,
     /// The epoch of the coordinator that wrote the producer's last marker, or [`NO_COORDINATOR_EPOCH`].

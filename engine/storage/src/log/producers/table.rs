@@ -90,12 +90,12 @@ impl ProducerTable {
             return Ok(SequenceVerdict::Append);
         }
         let entry = self.entries.get(producer);
-        let Some(entry) = entry.as_deref() else {
-            if self.refused.blocks(producer, epoch, first) {
-                return Err(ProducerError::OutOfOrder { producer, epoch, last: -1, got: first });
-            }
-            return Ok(SequenceVerdict::Append);
-        };
+        let entry = entry.as_deref();
+        let accepts_any_sequence = entry.is_none_or(|entry| entry.is_forgotten && entry.epoch == epoch);
+        if accepts_any_sequence && self.refused.blocks(producer, epoch, first) {
+            return Err(ProducerError::OutOfOrder { producer, epoch, last: -1, got: first });
+        }
+        let Some(entry) = entry else { return Ok(SequenceVerdict::Append) };
         if epoch == entry.epoch {
             let last = last_sequence(header);
             let same = |b: &&BatchMetadata| b.last_sequence == last && b.first_sequence() == first;
@@ -120,7 +120,7 @@ impl ProducerTable {
         let last = if epoch == entry.epoch { entry.last_sequence() } else { -1 };
         // Skip the sequence check if the producer's last sequence number is unknown, or if the batch has no sequence
         // number because a coordinator wrote it on the producer's behalf.
-        let is_free = first < 0 || epoch == entry.epoch && entry.is_forgotten;
+        let is_free = first < 0 || accepts_any_sequence;
         if !is_free && !in_sequence(last, first) {
             return Err(ProducerError::OutOfOrder { producer, epoch, last, got: first });
         }
@@ -132,12 +132,12 @@ impl ProducerTable {
 
     /// Records that a client's batch was rejected and will be retried.
     ///
-    /// An unknown producer may start at any sequence number. Without this record, its next in-flight batch would be
-    /// accepted first, and the retry could never be appended.
+    /// A producer whose last sequence number is unknown may start at any. Without this record, its next in-flight
+    /// batch would be accepted first, and the retry could never be appended.
     pub fn refuse(&mut self, header: &BatchHeader) {
         let (producer, epoch) = (header.producer_id(), header.producer_epoch());
         let first = header.base_sequence();
-        if producer < 0 || first < 0 || self.entries.contains(producer) {
+        if producer < 0 || first < 0 || self.get(producer).is_some_and(|entry| !entry.is_forgotten) {
             return;
         }
         self.refused.insert(producer, epoch, first);
@@ -161,10 +161,10 @@ impl ProducerTable {
 
     fn remember(&mut self, producer: i64, header: &BatchHeader) {
         let memo = BatchMetadata::of(header);
-        let entry = self.entries.load(producer, || {
+        let entry = self.entries.load(producer, || ProducerEntry::new(memo.epoch));
+        if entry.last().is_none() {
             self.refused.remove(producer);
-            ProducerEntry::new(memo.epoch)
-        });
+        }
         if entry.batches.last().is_none_or(|last| last.last_offset < memo.last_offset)
             && let Some(batch) = entry.remember(memo)
         {

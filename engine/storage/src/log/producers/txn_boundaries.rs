@@ -77,6 +77,9 @@ impl ProducerTable {
         let memo =
             MarkerMetadata { offset, epoch: header.producer_epoch(), timestamp: header.max_timestamp() };
         entry.end(memo, end.coordinator_epoch);
+        // Before transaction version 2, sequence numbers continue after a marker. An unknown producer may have
+        // batches in this epoch that this replica never received, or whose state has expired.
+        entry.is_forgotten |= before.epoch == NO_EPOCH;
         let (committed, last_stable) = (end.committed, offset);
         let ended = CompletedTxn { producer, first, marker: offset, committed, last_stable, before };
         self.transactions.get_or_insert_default().end(ended);
