@@ -135,10 +135,11 @@ pub use connection::copy_grant::CopyGrant;
 pub use connection::inbox::{Inbox, InboxSocket};
 pub use connection::leases::{LeaseBudget, LeaseGuard, ReadMemoryPressure, ResponseLeases};
 pub use connection::memory_share::{Contention, ContentionProbe};
-pub use connection::outbox::{Outbox, OutboxSocket, ResponseSlot};
+pub use connection::outbox::{Outbox, ResponseSlot};
 pub use connection::piece::RecordBytes;
 pub use connection::reply::Reply;
 pub use connection::slots::ConnectionSlot;
+pub use connection::socket::OutboxSocket;
 pub use connection::timeouts::{
     ConnectionStatus, ConnectionTimeout, ConnectionWait, ConnectionWatchdog, TIMEOUT_CHECK_INTERVAL,
     TimeoutSettings, TransferProgress,

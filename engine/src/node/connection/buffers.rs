@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 use base::{BudgetAccount, SharedBudget, Signal};
 use wire::Writer;
 
+use super::backlogged::BackloggedConnections;
 use super::memory_share::MemoryGrant;
 use super::part::ReplyPart;
 use super::receive_budget::ReceiveBudget;
@@ -18,8 +19,8 @@ pub const RECEIVE_BYTES_MIN: usize = 16 * 1024;
 /// The largest receive buffer that is pooled for reuse, in bytes.
 const POOLED_RECEIVE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Once the unsent responses exceed their limit by this multiple of their minimum, the core processes no requests until
-/// slow clients have read their responses or been disconnected.
+/// Once the unsent responses exceed their limit by this multiple of their minimum, the core disconnects slow clients in
+/// order to serve the others.
 const UNSENT_EXCESS_FACTOR: usize = 3;
 
 const CLASSES: usize = (POOLED_RECEIVE_BYTES_MAX / RECEIVE_BYTES_MIN).ilog2() as usize + 1;
@@ -49,9 +50,10 @@ pub struct Buffers<P> {
     /// The number of limits on unsent responses that were reached at the last check. See `check_unsent`.
     unsent_limits_reached: Cell<u8>,
     /// The hard limit counts from here. Memory that was borrowed within the limit stays below this level, so another use
-    /// that lowers the limit cannot stop the whole core.
+    /// that lowers the limit disconnects no client.
     unsent_allowed: Cell<usize>,
     unsent_decreased: Signal,
+    pub(super) backlogged: BackloggedConnections,
     replies: RefCell<Vec<Writer>>,
     parts: RefCell<Vec<Vec<ReplyPart<P>>>>,
 }
@@ -81,6 +83,7 @@ impl<P> Buffers<P> {
             unsent_limits_reached: Cell::new(0),
             unsent_allowed: Cell::new(budget),
             unsent_decreased: Signal::new(),
+            backlogged: BackloggedConnections::default(),
             replies: RefCell::new(Vec::with_capacity(POOLED_WRITERS_MAX)),
             parts: RefCell::default(),
         }
@@ -154,9 +157,20 @@ impl<P> Buffers<P> {
 
     /// Returns whether the core may process another request of a connection that has `unsent` response bytes. While
     /// the core's unsent total exceeds its limit, it serves only connections with nothing unsent. At the hard limit, it
-    /// serves no connection.
+    /// must first [disconnect slow clients](Self::close_slow_connections).
     pub(crate) fn has_response_capacity(&self, unsent: usize) -> bool {
-        self.check_unsent() <= u8::from(unsent == 0)
+        self.check_unsent() == 0 || unsent == 0 && !self.must_close_connection()
+    }
+
+    fn must_close_connection(&self) -> bool {
+        self.check_unsent() > 1 && self.backlogged.can_shrink()
+    }
+
+    /// Brings the unsent responses below the hard limit. Waiting for their clients instead would stop the whole core.
+    pub(super) fn close_slow_connections(&self) {
+        while self.must_close_connection() {
+            self.backlogged.close_oldest();
+        }
     }
 
     /// Waits until the core's unsent response bytes drop below the budget or below the hard limit, or until a
@@ -221,8 +235,9 @@ mod tests {
         let other = shared.account(0);
         other.set(shared.free());
         assert_eq!(serves(), [false, true]);
+        assert_eq!(buffers.check_unsent(), 1);
         buffers.add_unsent(3000);
-        assert_eq!(serves(), [false, false]);
+        assert_eq!((buffers.check_unsent(), serves()), (2, [false, true]));
 
         let cx = &mut std::task::Context::from_waker(std::task::Waker::noop());
         let mut waiting = std::pin::pin!(buffers.until_unsent_decreases());

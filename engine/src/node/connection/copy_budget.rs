@@ -200,8 +200,8 @@ mod tests {
     use wire::Writer;
 
     use super::super::buffers::Buffers;
-    use super::super::outbox::OutboxSocket;
     use super::super::reply::Reply;
+    use super::super::socket::OutboxSocket;
     use super::*;
     use crate::node::measure::counters::CloseReason;
 

@@ -15,10 +15,13 @@
 //! | `copy_grant` | the memory that one response holds for its copied records |
 //! | `memory_share` | one part of a budget, and its queue |
 //! | `transfer_rate` | tells fast clients from slow ones |
+//! | `socket` | the trait through which responses reach the socket |
+//! | `backlogged` | the connections to close if unsent responses exhaust their memory |
 //! | `leases` | the budget for the log buffers that unsent responses hold |
 //! | `timeouts` | when a stalled or idle connection is closed |
 //! | `slots` | the number of connections on each core |
 
+mod backlogged;
 pub(crate) mod buffers;
 pub(crate) mod client;
 pub(crate) mod copy_budget;
@@ -33,5 +36,6 @@ mod receive_budget;
 pub(crate) mod reply;
 mod shared_reply;
 pub(crate) mod slots;
+pub(crate) mod socket;
 pub(crate) mod timeouts;
 mod transfer_rate;

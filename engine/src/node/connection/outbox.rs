@@ -20,6 +20,7 @@ use super::copy_grant::UNCHARGED_BYTES;
 use super::memory_share::Contention;
 use super::reply::Reply;
 use super::shared_reply::{QueuedReply, ReplySlice, SharedReplies};
+use super::socket::OutboxSocket;
 use super::transfer_rate::TransferRate;
 use crate::node::limits::{IN_FLIGHT_REQUESTS_MAX, REPLY_BYTES_MAX};
 use crate::node::measure::counters::CloseReason;
@@ -32,18 +33,6 @@ const PARTS_MAX: usize = 256;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ResponseSlot(u64);
 
-/// The socket that an outbox writes to.
-pub trait OutboxSocket {
-    /// Sends the completed responses at the front of the queue.
-    fn flush(self: Rc<Self>);
-    /// Closes the socket immediately and discards unsent responses.
-    fn close(&self, reason: CloseReason);
-    /// Returns the current round-trip time to the client, if it is known.
-    fn round_trip_time(&self) -> Option<Duration> {
-        None
-    }
-}
-
 /// A connection's responses that are waiting for an earlier response or for the socket.
 pub struct Outbox<P> {
     buffers: Rc<Buffers<P>>,
@@ -51,6 +40,10 @@ pub struct Outbox<P> {
     space: Signal,
     closed: Cell<bool>,
     socket: OnceCell<Weak<dyn OutboxSocket>>,
+    /// The size of the queued responses without their records.
+    encoded_bytes: Cell<usize>,
+    /// The connection's place among the core's backlogged connections.
+    backlog_ticket: Cell<Option<u64>>,
     arrived: Cell<Instant>,
     send_rate: Cell<TransferRate>,
     /// The connection's place in the queues of the copy budget, kept after a fetch has given up waiting.
@@ -117,6 +110,8 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
             space: Signal::new(),
             closed: Cell::new(false),
             socket: OnceCell::new(),
+            encoded_bytes: Cell::new(0),
+            backlog_ticket: Cell::new(None),
             arrived: Cell::default(),
             send_rate: Cell::default(),
             queue_ticket: Cell::default(),
@@ -168,10 +163,33 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         }
         let mut queue = self.queue.borrow_mut();
         queue.bytes += reply.bytes();
-        self.buffers.add_unsent(reply.encoded_bytes());
+        self.add_unsent(reply.encoded_bytes());
         let index = (slot.0 - queue.first) as usize;
         let before = queue.slots[index].replace(QueuedReply::Owned(reply));
         assert!(before.is_none(), "slot {slot:?} was completed twice");
+    }
+
+    fn add_unsent(&self, bytes: usize) {
+        self.encoded_bytes.update(|encoded| encoded + bytes);
+        if self.is_backlogged() && self.backlog_ticket.get().is_none() {
+            self.backlog_ticket
+                .set(self.socket.get().map(|socket| self.buffers.backlogged.insert(socket.clone())));
+        }
+        self.buffers.add_unsent(bytes);
+    }
+
+    fn remove_unsent(&self, bytes: usize) {
+        self.encoded_bytes.update(|encoded| encoded - bytes);
+        if !self.is_backlogged()
+            && let Some(ticket) = self.backlog_ticket.take()
+        {
+            self.buffers.backlogged.remove(ticket);
+        }
+        self.buffers.remove_unsent(bytes);
+    }
+
+    fn is_backlogged(&self) -> bool {
+        self.encoded_bytes.get() > UNCHARGED_BYTES
     }
 
     /// Reserves a slot and completes it immediately.
@@ -204,10 +222,10 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
     pub fn abandon(&self) {
         self.closed.set(true);
         let mut queue = self.queue.borrow_mut();
-        let unsent = queue.slots.drain(..).flatten().map(|reply| reply.encoded_bytes()).sum();
+        queue.slots.clear();
         queue.bytes = 0;
         drop(queue);
-        self.buffers.remove_unsent(unsent);
+        self.remove_unsent(self.encoded_bytes.get());
         self.buffers.notify_closed();
         self.space.notify();
     }
@@ -227,9 +245,16 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
             && self.buffers.has_response_capacity(queue.bytes)
     }
 
-    /// Waits until another request may be processed or the connection closes.
+    /// Waits until another request may be processed or the connection closes. A connection with nothing unsent never
+    /// waits for other clients.
     pub async fn until_space(&self) {
-        while !self.is_closed() && !self.has_space() {
+        while !self.is_closed() {
+            if self.queued_bytes() == 0 {
+                self.buffers.close_slow_connections();
+            }
+            if self.has_space() {
+                return;
+            }
             // The unsent bytes of other connections count too, so also wait on the core-wide signal.
             let (mut own, mut all) = (pin!(self.space.wait()), pin!(self.buffers.until_unsent_decreases()));
             std::future::poll_fn(|cx| match own.as_mut().poll(cx) {
@@ -281,13 +306,10 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
     /// Returns `None` unless other connections are waiting for memory that this connection should release quickly.
     #[must_use]
     pub fn contention(&self) -> Option<Contention> {
-        let queue = self.queue.borrow();
-        let replies = || queue.slots.iter().flatten();
-        let encoded: usize = replies().map(|reply| reply.encoded_bytes()).sum();
-        if encoded > UNCHARGED_BYTES && self.buffers.has_response_backlog() {
+        if self.is_backlogged() && self.buffers.has_response_backlog() {
             return Some(Contention(0));
         }
-        replies().find_map(|reply| reply.copies()?.contention())
+        self.queue.borrow().slots.iter().flatten().find_map(|reply| reply.copies()?.contention())
     }
 
     /// Returns whether the responses that are ready may be sent without copying. A zero-copy send holds their memory
@@ -366,7 +388,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
             }
         }
         drop(queue);
-        self.buffers.remove_unsent(unsent);
+        self.remove_unsent(unsent);
         self.space.notify();
     }
 }
@@ -426,11 +448,40 @@ mod tests {
         assert!(!slow.has_space() && !other.has_space(), "1200 unsent bytes exceed the budget of 1000");
         assert!(quick.has_space(), "a connection with nothing unsent is not blocked");
         other.reply(reply(&[0; 2800]));
-        assert!(!quick.has_space(), "four times the budget blocks every connection");
+        assert!(quick.has_space(), "nor is it at the hard limit");
         other.abandon();
         assert!(quick.has_space() && slow.has_space());
         slow.advance(600, Instant(0), |_| {});
         assert!(!buffers.has_response_backlog());
+    }
+
+    #[test]
+    fn hard_limit_closes_the_oldest_backlogged_connections_instead_of_blocking_others() {
+        struct Stalled(Outbox<Vec<u8>>);
+        impl OutboxSocket for Stalled {
+            fn flush(self: Rc<Self>) {}
+            fn close(&self, _: CloseReason) {
+                self.0.abandon();
+            }
+        }
+        const BUDGET: usize = 2 * UNCHARGED_BYTES;
+        let buffers = Rc::new(Buffers::new(BUDGET));
+        let clients = [BUDGET, 100, BUDGET, BUDGET, 2 * BUDGET].map(|bytes| {
+            let client = Rc::new(Stalled(Outbox::new(buffers.clone())));
+            client.0.attach(Rc::<Stalled>::downgrade(&client));
+            client.0.reply(reply(&vec![0; bytes]));
+            client
+        });
+        let quick = &clients[0].0;
+        quick.advance(BUDGET, Instant(0), |_| {});
+        let closed_by_request = || {
+            let cx = &mut std::task::Context::from_waker(std::task::Waker::noop());
+            assert!(pin!(quick.until_space()).poll(cx).is_ready());
+            clients.each_ref().map(|client| client.0.is_closed())
+        };
+        assert_eq!(closed_by_request(), [false, false, true, false, false]);
+        clients[4].0.reply(reply(&vec![0; 4 * BUDGET]));
+        assert_eq!(closed_by_request(), [false, false, true, true, false], "the last one stays");
     }
 
     #[test]
