@@ -125,6 +125,9 @@ impl<R: Runtime> Core<R> {
                     let writer = self.dead_letters.clone();
                     self.runtime.spawn(writer.handle_append((from, core), request_id, key, batch));
                 }
+                Ok(RpcMessage::ResumeDeadLetters { group, key }) => {
+                    self.runtime.spawn(self.share.clone().resume_dead_letters(group, key));
+                }
                 Ok(RpcMessage::QueryStatus { request_id, query }) => {
                     self.runtime.spawn(self.status.clone().handle_query((from, core), request_id, query));
                 }

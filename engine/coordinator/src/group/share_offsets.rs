@@ -29,6 +29,12 @@ impl Coordinator {
         Ok(self.share_group(name)?.describe(name))
     }
 
+    /// Returns the share groups and partitions that have records waiting for the dead-letter topic.
+    #[must_use]
+    pub fn pending_dead_letters(&self) -> Vec<(String, PartitionKey)> {
+        self.share_states.pending_dead_letters().map(|(group, key)| (group.clone(), key)).collect()
+    }
+
     /// The durable delivery state of every share group, ordered by group and partition.
     pub fn share_snapshots(&self) -> impl Iterator<Item = (&str, PartitionKey, &ShareSnapshot)> {
         let store = &self.share_states;

@@ -6,9 +6,9 @@ use sim::share_session::{ACCEPT, REJECT, RELEASE, ack};
 use wire::ErrorCode;
 use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
 
-use crate::cluster::{BROKERS, Cluster, SETTLED, id};
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 use crate::share_client::{ShareConsumer, coordinator, eventually, set_group_configs};
-use crate::txn_client::replica;
+use crate::txn_client::{create, replica};
 
 const SOURCE: &str = "jobs";
 const TARGET: &str = "dlq.jobs";
@@ -89,6 +89,33 @@ fn dead_letters_survive_an_offline_topic_and_a_crash_of_the_source_leader() {
     let mut consumer = ShareConsumer::new(&cluster, "workers", "second", SOURCE);
     assert_eq!(consumer.fetch(&cluster, &[]).deliveries(), []);
     assert_eq!(settled_values(&cluster, TARGET), ["a", "c"]);
+}
+
+#[test]
+fn pending_dead_letters_are_written_after_a_failover_without_a_fetch() {
+    // Whether the next leader is on the coordinator's broker.
+    for is_local in [true, false] {
+        let settings = [("offsets.topic.num.partitions", "1")];
+        let mut cluster = Cluster::bootstrap_with_settings(1191, (BROKERS, BROKERS), &settings);
+        let home = coordinator(&cluster, "workers");
+        let (source, target) = ((home + 1) % BROKERS, (home + 2) % BROKERS);
+        let replicas = if is_local { vec![source, home] } else { vec![source] };
+        create(&cluster, SOURCE, &replicas, &[]);
+        create_on(&cluster, target, TARGET, ENABLED);
+        for text in ["a", "b", "c"] {
+            eventually(&cluster, "an append", || cluster.produce(SOURCE, text));
+        }
+        let mut consumer = acquire_all(&cluster, "workers", TARGET, "true");
+        cluster.kill(target);
+        cluster.universe.pass(SETTLED);
+        assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=2, REJECT)]), ErrorCode::None);
+        drop(consumer);
+        cluster.crash(source);
+        cluster.start_all();
+        cluster.universe.pass(WHOLE);
+        assert_eq!(cluster.leader(SOURCE) == Some(coordinator(&cluster, "workers")), is_local);
+        assert_eq!(settled_values(&cluster, TARGET), ["a", "b", "c"]);
+    }
 }
 
 #[test]

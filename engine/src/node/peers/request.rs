@@ -74,6 +74,15 @@ impl<R: Runtime> PeerRpc<R> {
         self.exchange(peer, timeout, build).await
     }
 
+    /// Sends a message that has no response, if the broker is reachable and supports the `protocol` version.
+    pub(in crate::node) async fn notify(&self, to: NodeId, protocol: u8, message: Bytes) {
+        if let Some(peer) = self.counterpart(to)
+            && self.connected_protocol(peer).await >= Some(protocol)
+        {
+            let _ = self.send_to(peer, message);
+        }
+    }
+
     /// The core of another broker that receives this core's requests.
     fn counterpart(&self, node: NodeId) -> Option<PeerCore> {
         let cores = self.context.catalog().image().session(node)?.cores;

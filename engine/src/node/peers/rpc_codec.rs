@@ -102,6 +102,11 @@ impl RpcMessage {
                 put(47, &[*request_id]);
                 out.extend_from_slice(&code.code().to_be_bytes());
             }
+            RpcMessage::ResumeDeadLetters { group, key } => {
+                put(48, &[]);
+                put_string(&mut out, group);
+                put_key(&mut out, *key);
+            }
             RpcMessage::Audit(events) => {
                 put(21, &[]);
                 put_list(&mut out, events, |out, event| {
@@ -378,6 +383,10 @@ impl RpcMessage {
                 let (request_id, code) = (r.u64()?, take_code(&mut r)?);
                 r.end().map(|()| RpcMessage::AppendDeadLettersResponse { request_id, code })
             }
+            48 => {
+                let (group, key) = (r.string()?, take_key(&mut r)?);
+                r.end().map(|()| RpcMessage::ResumeDeadLetters { group, key })
+            }
             21 => {
                 let events = r.list(EVENT_BYTES_MIN, |r| {
                     let (time_ms, bytes) = (r.i64()?.max(0), r.u32()? as usize);
@@ -421,7 +430,7 @@ mod tests {
     use crate::node::peers::lag_query::{FirstUnread, LagQuery, LagResult};
     use crate::node::peers::quorum_description::{FetchTimes, QuorumContact};
 
-    fn share_messages(key: PartitionKey) -> [RpcMessage; 4] {
+    fn share_messages(key: PartitionKey) -> [RpcMessage; 5] {
         let (snapshot, leader_epoch) = (ShareSnapshot::starting_at(Offset(300)), LeaderEpoch(4));
         let stored = |leader_epoch| Ok(Some(StoredShareState { snapshot: snapshot.clone(), leader_epoch }));
         let mut results = vec![Ok(None), stored(None), stored(Some(leader_epoch))];
@@ -435,6 +444,7 @@ mod tests {
             RpcMessage::ShareStateResponse { request_id: 1, results },
             RpcMessage::AppendDeadLetters { request_id: 2, key, batch: batch.finish().into() },
             RpcMessage::AppendDeadLettersResponse { request_id: 2, code: ErrorCode::NotEnoughReplicas },
+            RpcMessage::ResumeDeadLetters { group: "workers".to_owned(), key },
         ]
     }
 

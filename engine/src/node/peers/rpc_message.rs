@@ -32,6 +32,7 @@
 //! | 45 | `ShareStateResponse` | u64 request id · list of [results](super::share_codec) |
 //! | 46 | `AppendDeadLetters` | u64 request id · topic uuid, i32 partition · one record batch |
 //! | 47 | `AppendDeadLettersResponse` | u64 request id · i16 error code |
+//! | 48 | `ResumeDeadLetters` | string group · topic uuid, i32 partition; between any cores, from protocol version 11 |
 //!
 //! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
 //!
@@ -152,6 +153,8 @@ pub enum RpcMessage {
     AppendDeadLetters { request_id: u64, key: PartitionKey, batch: Bytes },
     /// The result of an `AppendDeadLetters`. Success means that the batch is committed.
     AppendDeadLettersResponse { request_id: u64, code: ErrorCode },
+    /// Notifies a partition's leader that a share group's stored state lists pending dead letters.
+    ResumeDeadLetters { group: String, key: PartitionKey },
     /// Forwards audit events to the leader of the audit topic.
     Audit(Vec<AuditEvent>),
 }

@@ -122,6 +122,10 @@ impl<R: Runtime> ShareLeader<R> {
         let mut snapshot = snapshot.map_err(|error| errors::from_fetch_error(&error))?;
         snapshot.record_epochs(partition.leader_epoch, &|epoch| self.epoch_end(partition.key, epoch));
         partition.records.replace(SharePartition::load(&snapshot));
+        // Dead letters are written after a successful state write, so one is needed even if no member fetches.
+        if snapshot.dead_letters().next().is_some() {
+            partition.writes.borrow_mut().required = 1;
+        }
         self.context.counters.share_partition_loads.add(1);
         Ok(owner)
     }

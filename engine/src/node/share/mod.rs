@@ -6,6 +6,7 @@
 //! | `partition` | one loaded share partition: its records, and how much of their state is durable |
 //! | `waiters` | the queue of fetches that wait for a share partition |
 //! | `lifecycle` | the task of a share partition: loading, storing, lock expiry, dead letters and unloading |
+//! | `resume` | loading the share partitions that have pending dead letters |
 //! | `poll` | finding the partitions that have records for a fetch |
 //! | `batches` | classifying the batches of a read, and selecting the acquired ones |
 //! | `acquire` | reading and locking records |
@@ -26,5 +27,6 @@ pub(crate) mod fetch;
 mod lifecycle;
 mod partition;
 mod poll;
+mod resume;
 pub(crate) mod state;
 mod waiters;

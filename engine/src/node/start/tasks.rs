@@ -25,6 +25,10 @@ impl<R: Runtime> Core<R> {
         self.replicas.adjust_tiered_logs();
         tasks.push(self.runtime.start(self.group_coordinators.clone().run_timer()));
         tasks.push(self.runtime.start(self.txn_coordinators.clone().run_timer()));
+        if !self.node.read_only {
+            let (coordinators, peers) = (self.group_coordinators.clone(), self.peers.clone());
+            tasks.push(self.runtime.start(self.share.clone().watch_dead_letters(coordinators, peers)));
+        }
         if self.node.log_dirs.local_core(self.id) == CoreId(0) {
             tasks.push(self.runtime.start(self.clone().expire_set_aside()));
         }

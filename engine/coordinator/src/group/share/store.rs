@@ -78,6 +78,16 @@ impl ShareStateStore {
         self.groups.get(group).into_iter().flat_map(|entries| entries.keys().copied())
     }
 
+    /// Returns the groups and partitions whose durable state lists pending dead letters.
+    pub(crate) fn pending_dead_letters(&self) -> impl Iterator<Item = (&String, PartitionKey)> {
+        self.groups.iter().flat_map(|(group, entries)| {
+            entries.iter().filter_map(move |(key, versions)| {
+                let state = versions.durable.as_ref()?.state.as_ref()?;
+                state.snapshot.dead_letters().next().map(|_| (group, *key))
+            })
+        })
+    }
+
     /// The topics for which a group has any state.
     pub(crate) fn topics(&self, group: &str) -> BTreeSet<TopicId> {
         self.partitions(group).map(|key| key.topic).collect()
