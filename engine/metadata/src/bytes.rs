@@ -37,6 +37,9 @@ pub enum Malformed {
         /// The record's version.
         version: u8,
     },
+    /// The cluster may store records and files that this release cannot read.
+    #[error("metadata version {0} is newer than this release supports; install a newer release")]
+    NewerMetadataVersion(u16),
     /// A value is out of range.
     #[error("a value is out of range")]
     Range,

@@ -93,8 +93,8 @@ pub use offline::{StoredMetadata, has_journals, replace_metadata};
 pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};
 pub use record::{
-    ConfigResource, DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord,
-    RECOVERY_LEVEL, REPLICA_CORES_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
+    ConfigResource, DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, METADATA_VERSION_MAX,
+    MetadataRecord, RECOVERY_LEVEL, REPLICA_CORES_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
 };
 pub use remote_log::{RemoteLog, RemoteObject};
 pub use remote_storage::{RemotePartition, RemoteRecord, RemoteStorage, RemoteStore, TopicGeneration};

@@ -41,8 +41,8 @@
 //! | entity | user, client ID and IP address, each {u8 0} if absent, {u8 1} for the default, or {u8 2, string} |
 //!
 //! Kinds 4 and 5 have further versions, each of which appends fields to the previous one. A record uses the lowest
-//! version that can represent its state. Unused lists are empty, and unused epochs are −1. All other kinds are
-//! written as version 1.
+//! version that can represent its state. Unused lists are empty, and unused epochs are −1. Kind 16 has version 2, with
+//! the same fields, if it sets the metadata version to 11 or higher. All other kinds are written as version 1.
 //!
 //! | Version | For a partition with | Appended fields |
 //! |---|---|---|
@@ -108,6 +108,10 @@ const VERSION_OF_LOG_START: u8 = 7;
 /// The record version for a partition whose replicas have different core numbers.
 const VERSION_OF_CORES: u8 = 8;
 
+/// The record version for a metadata version of 11 or higher. The releases that lack those versions do not check the
+/// level, but refuse to start on an unknown record version.
+const VERSION_OF_CHECKED_LEVEL: u8 = 2;
+
 /// The metadata version that introduces eligible leader replicas.
 pub const ELR_LEVEL: u8 = 4;
 
@@ -128,6 +132,9 @@ pub const TIERING_LEVEL: u8 = 10;
 
 /// The metadata version that introduces a core number per replica.
 pub const REPLICA_CORES_LEVEL: u8 = 11;
+
+/// The latest metadata version that this build reads.
+pub const METADATA_VERSION_MAX: u8 = REPLICA_CORES_LEVEL;
 
 /// The feature whose level says which records every broker can read.
 pub const METADATA_VERSION: &str = "ringlog.metadata.version";
@@ -319,7 +326,7 @@ impl MetadataRecord {
         let mut r = Reader(bytes);
         let (kind, version) = (r.u8()?, r.u8()?);
         let is_of_partition = matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_CORES);
-        if version != VERSION && !is_of_partition {
+        if version != VERSION && !is_of_partition && (kind, version) != (16, VERSION_OF_CHECKED_LEVEL) {
             return Err(Malformed::UnknownRecord { kind, version });
         }
         let record = match kind {
@@ -359,7 +366,7 @@ impl MetadataRecord {
             KIND_OF_VOTERS => MetadataRecord::VotersChanged {
                 set: VoterSet { voters: take_replicas(&mut r)?, outgoing: take_replicas(&mut r)? },
             },
-            16 => MetadataRecord::FeatureSet { name: r.string()?, level: r.u16()? },
+            16 => take_feature(&mut r)?,
             17 => MetadataRecord::AclAdded { acl: take_acl(&mut r)? },
             18 => MetadataRecord::AclRemoved { acl: take_acl(&mut r)? },
             19 => MetadataRecord::CredentialSet {
@@ -407,6 +414,11 @@ impl MetadataRecord {
                 PartitionState { reassignment: Some(_), .. } => VERSION_OF_MOVES,
                 _ => VERSION,
             },
+            MetadataRecord::FeatureSet { name, level }
+                if name == METADATA_VERSION && *level >= u16::from(REPLICA_CORES_LEVEL) =>
+            {
+                VERSION_OF_CHECKED_LEVEL
+            }
             _ => VERSION,
         }
     }
@@ -444,6 +456,14 @@ impl MetadataRecord {
             MetadataRecord::Remote(record) => record.kind(),
         }
     }
+}
+
+fn take_feature(r: &mut Reader<'_>) -> Result<MetadataRecord, Malformed> {
+    let (name, level) = (r.string()?, r.u16()?);
+    if name == METADATA_VERSION && level > u16::from(METADATA_VERSION_MAX) {
+        return Err(Malformed::NewerMetadataVersion(level));
+    }
+    Ok(MetadataRecord::FeatureSet { name, level })
 }
 
 fn put_state(out: &mut Vec<u8>, state: &PartitionState, version: u8) {

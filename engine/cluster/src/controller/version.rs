@@ -5,13 +5,11 @@
 //! broker to be reachable and to support the new version.
 
 use base::NodeId;
+pub use metadata::METADATA_VERSION_MAX;
 use metadata::{
     ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, REPLICA_CORES_LEVEL,
     SHARE_GROUPS_LEVEL, TIERING_LEVEL,
 };
-
-/// The latest metadata version that this build reads.
-pub const METADATA_VERSION_MAX: u8 = REPLICA_CORES_LEVEL;
 
 /// The cluster's metadata version.
 #[must_use]
@@ -20,7 +18,7 @@ pub fn metadata_version(image: &Image) -> u16 {
 }
 
 /// Returns whether every broker supports share groups, streams groups and client telemetry. This is always true for a
-/// single broker, whose metadata version stays low until a record requires a higher one.
+/// single broker, whose metadata version rises when it first uses one of them.
 #[must_use]
 pub fn has_share_groups(image: &Image) -> bool {
     metadata_version(image) >= SHARE_GROUPS_LEVEL.into() || image.brokers().len() <= 1

@@ -21,6 +21,7 @@ mod join;
 mod lanes;
 mod marker_only_producer;
 mod metadata_faults;
+mod metadata_version;
 mod mistakes;
 mod monitoring;
 mod placement;
