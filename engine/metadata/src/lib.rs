@@ -68,6 +68,7 @@ pub mod storage;
 mod tests;
 mod topics;
 mod unflushed;
+mod versions;
 mod voters;
 
 pub use absent_replica::AbsentReplica;
@@ -92,13 +93,14 @@ pub use move_intent::MoveIntent;
 pub use offline::{StoredMetadata, has_journals, replace_metadata};
 pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};
-pub use record::{
-    ConfigResource, DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, METADATA_VERSION_MAX,
-    MetadataRecord, RECOVERY_LEVEL, REPLICA_CORES_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
-};
+pub use record::{ConfigResource, MetadataRecord};
 pub use remote_log::{RemoteLog, RemoteObject};
 pub use remote_storage::{RemotePartition, RemoteRecord, RemoteStorage, RemoteStore, TopicGeneration};
 pub use starts::StartHistory;
 pub use topics::{BrokerPartitionCounts, Partition, Topic, folded};
 pub use unflushed::{read_unflushed, write_unflushed};
+pub use versions::{
+    DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, METADATA_VERSION_MAX, RECOVERY_LEVEL,
+    REPLICA_CORES_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
+};
 pub use voters::{ReplicaKey, VOTERS_MAX, VoterSet};

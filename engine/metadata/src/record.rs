@@ -77,6 +77,10 @@ use super::directories::{
 };
 use super::partition_state::{PartitionState, Reassignment};
 use super::remote_storage::RemoteRecord;
+use super::versions::{
+    DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, METADATA_VERSION_MAX, RECOVERY_LEVEL,
+    REPLICA_CORES_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
+};
 use super::voters::{VoterSet, put_replicas, take_replicas};
 
 /// The base version of every record kind.
@@ -111,33 +115,6 @@ const VERSION_OF_CORES: u8 = 8;
 /// The record version for a metadata version of 11 or higher. The releases that lack those versions do not check the
 /// level, but refuse to start on an unknown record version.
 const VERSION_OF_CHECKED_LEVEL: u8 = 2;
-
-/// The metadata version that introduces eligible leader replicas.
-pub const ELR_LEVEL: u8 = 4;
-
-/// The metadata version that introduces several log directories per broker.
-pub const DIRECTORIES_LEVEL: u8 = 6;
-
-/// The metadata version that introduces share groups, streams groups and client telemetry.
-pub const SHARE_GROUPS_LEVEL: u8 = 7;
-
-/// The metadata version that introduces the records for recovery from replaced and restored directories.
-pub const RECOVERY_LEVEL: u8 = 8;
-
-/// The metadata version from which snapshots list recently deleted topics.
-pub const DELETIONS_LEVEL: u8 = 9;
-
-/// The metadata version that introduces tiered storage.
-pub const TIERING_LEVEL: u8 = 10;
-
-/// The metadata version that introduces a core number per replica.
-pub const REPLICA_CORES_LEVEL: u8 = 11;
-
-/// The latest metadata version that this build reads.
-pub const METADATA_VERSION_MAX: u8 = REPLICA_CORES_LEVEL;
-
-/// The feature whose level says which records every broker can read.
-pub const METADATA_VERSION: &str = "ringlog.metadata.version";
 
 /// The leader ID that is encoded for a partition without a leader.
 const NO_LEADER: i32 = -1;

@@ -3,7 +3,8 @@
 use base::{NodeId, ProducerId};
 
 use super::Image;
-use crate::record::{ConfigResource, DELETIONS_LEVEL, METADATA_VERSION, MetadataRecord};
+use crate::record::{ConfigResource, MetadataRecord};
+use crate::versions::{DELETIONS_LEVEL, METADATA_VERSION};
 
 impl Image {
     /// Returns the records that rebuild this image from an empty one.
