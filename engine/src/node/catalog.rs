@@ -11,6 +11,7 @@ use metadata::config::{BrokerSettings, ConfigError, ShareGroupConfig, TopicSetti
 use metadata::security::Authorizer;
 use metadata::{ConfigResource, Image, Partition, Topic};
 use storage::partition::HostedPartition;
+use storage::shard::AppendPurpose;
 use uuid::Uuid;
 
 use super::process::Node;
@@ -34,8 +35,12 @@ impl TopicEntry {
     /// replication factor.
     #[must_use]
     pub fn has_enough_in_sync(&self, partition: &Partition) -> bool {
-        partition.isr.len()
-            >= usize::from(self.settings.min_insync_replicas).min(partition.replication_factor())
+        partition.isr.len() >= self.min_isr(partition)
+    }
+
+    /// Returns `min.insync.replicas`, capped at the partition's replication factor.
+    pub(crate) fn min_isr(&self, partition: &Partition) -> usize {
+        usize::from(self.settings.min_insync_replicas).min(partition.replication_factor())
     }
 }
 
@@ -222,6 +227,11 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The internal topic that stores transaction state.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// Returns which reserve of disk space the records of an internal topic may use.
+pub(crate) fn internal_append_purpose(topic: &str) -> AppendPurpose {
+    if topic == TRANSACTIONS_TOPIC { AppendPurpose::Transaction } else { AppendPurpose::Commit }
+}
 
 /// The topics whose partitions determine coordinators. Their partition count never changes, and clients cannot produce
 /// to them.

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use base::CoreId;
 use base::io::{Link, Runtime};
 use cluster::peer::ConnectingBroker;
+use metadata::METADATA_DIRECTORY;
 
 use super::controller::state::VoterCandidacy;
 use super::core::Core;
@@ -44,6 +45,7 @@ impl<R: Runtime> Core<R> {
                     | RpcMessage::ProposeResponse { .. }
                     | RpcMessage::DiskProblem { .. }
                     | RpcMessage::DiskFull
+                    | RpcMessage::DirectoryFull(_)
                     | RpcMessage::Progress(_)
                     | RpcMessage::Diverged { .. }
                     | RpcMessage::AnnounceAddress(_)
@@ -77,7 +79,8 @@ impl<R: Runtime> Core<R> {
                     self.liveness().record_failed_disk(from, incarnation)
                 }
                 Ok(RpcMessage::DiskProblem { is_slow: true }) => self.liveness().record_slow_disk(from),
-                Ok(RpcMessage::DiskFull) => self.liveness().record_full_disk(from),
+                Ok(RpcMessage::DiskFull) => self.liveness().record_full_disk(from, METADATA_DIRECTORY),
+                Ok(RpcMessage::DirectoryFull(directory)) => self.liveness().record_full_disk(from, directory),
                 Ok(RpcMessage::Progress(report)) => self.quorum().handle_progress(from, report),
                 Ok(RpcMessage::Diverged { index }) => self.quorum().handle_diverged(from, index),
                 Ok(RpcMessage::AnnounceAddress(address)) => self.peers.record_peer_address(from, address),

@@ -6,10 +6,11 @@ use base::io::Runtime;
 use base::record::{BatchHeader, EndMarker, Records, payload};
 use base::{Bug, LeaderEpoch, PartitionKey, ProducerId, Verification, planted};
 use storage::log::producers::ProducerError;
-use storage::shard::{AppendError, AppendPurpose, Appended, FetchError, LogLoader, Marker, Ticket};
+use storage::shard::{AppendError, Appended, FetchError, LogLoader, Marker, Ticket};
 
 use super::machine::{CoordinatorMachine, CoordinatorWriteError};
 use super::state::CoordinatorRuntime;
+use crate::node::catalog::internal_append_purpose;
 
 /// The limit on a batch's decompressed size. Ringlog does not compress coordinator batches, but Kafka may.
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
@@ -87,8 +88,9 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
         if batch.len() > metadata::config::BATCH_BYTES_MAX as usize {
             return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
         }
+        let purpose = internal_append_purpose(M::TOPIC);
         let attempt = || match verification {
-            None => self.shard.appender().append_for(AppendPurpose::Commit, self.context.now(), key, batch),
+            None => self.shard.appender().append_for(purpose, self.context.now(), key, batch),
             Some(verification) => {
                 self.shard.appender().append_offsets(self.context.now(), key, batch, verification)
             }

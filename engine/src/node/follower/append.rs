@@ -229,8 +229,7 @@ impl<R: Runtime> Follower<R> {
         if !(is_same || continues_segment) || self.shard.replica_log().is_quarantined(key) {
             return (ReplicateResult::Diverged(ends.last_epoch, ends.log_end), None);
         }
-        let is_internal = self.context.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.internal);
-        let purpose = if is_internal { AppendPurpose::Commit } else { AppendPurpose::Produce };
+        let purpose = self.replicas.follower_append_purpose(key);
         if let Err(response) = self.repair.prepare_append(request, &ends).await {
             return (response, None);
         }
@@ -249,6 +248,8 @@ impl<R: Runtime> Follower<R> {
                 );
                 break;
             };
+            let is_marker = BatchHeader::peek(batch).is_some_and(|header| header.attributes().is_control());
+            let purpose = if is_marker { AppendPurpose::Transaction } else { purpose };
             let outcome = match closed {
                 Some(until) => {
                     Box::pin(self.shard.copier().copy_closed((key, epoch, from), until, purpose, batch))

@@ -17,8 +17,9 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{CoreId, Instant, NodeId, PartitionKey};
-use cluster::controller::{handover_records, unwritable_leader_records};
+use cluster::controller::{handover_records, metadata_version, unwritable_leader_records};
 use cluster::peer::ProtocolVersions;
+use metadata::{METADATA_DIRECTORY, REPLICA_CORES_LEVEL};
 use storage::shard::{Shard, SpaceLevel};
 use uuid::Uuid;
 
@@ -26,6 +27,7 @@ use super::state::BrokerLiveness;
 use crate::node::catalog::Catalog;
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::change_log::ChangeCause;
+use crate::node::replicas::state::ReplicaManager;
 
 /// How often a broker checks the disk health of its cores and reports problems.
 pub(super) const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -259,7 +261,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    /// Reports this broker's full disk to every broker that may become the active controller.
+    /// Reports this broker's full disk to the other brokers.
     fn report_full_disk(self: &Rc<Self>) {
         let others = self.peers.connected();
         if !self.has_full_disk(self.context.node.id) && others.iter().any(|other| !self.has_full_disk(*other))
@@ -267,7 +269,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             // Resign as active controller, because the metadata log is on the full disk too.
             self.resign_as_controller();
         }
-        self.record_full_disk(self.context.node.id);
+        self.record_full_disk(self.context.node.id, METADATA_DIRECTORY);
         for other in others {
             if self.peers.protocol_to((other, CoreId(0))) >= ProtocolVersions::REPLICA_RECOVERY {
                 // Ignore a send error, because the report is repeated with the next check.
@@ -276,13 +278,33 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    /// Records that a broker reported a full disk.
-    pub(in crate::node) fn record_full_disk(&self, node: NodeId) {
-        self.full_disks.borrow_mut().insert(node, self.context.monotonic());
+    /// Reports that another log directory than the metadata directory is full. Its health in the metadata does not
+    /// distinguish a full disk from a slow one.
+    pub(super) fn report_full_directory(&self, directory: Uuid) {
+        if metadata_version(self.context.catalog().image()) >= REPLICA_CORES_LEVEL.into() {
+            for other in self.peers.connected() {
+                // Ignore a send error, because the report is repeated with the next check.
+                let _ = self.peers.send(other, RpcMessage::DirectoryFull(directory).encode());
+            }
+        }
+    }
+
+    /// Records a broker's full log directory on every core, because each core admits the appends to its own partitions.
+    pub(in crate::node) fn record_full_disk(self: &Rc<Self>, node: NodeId, directory: Uuid) {
+        let until = self.context.monotonic().after(REPORT_TTL);
+        for core in (0..self.context.node.cores).map(CoreId) {
+            let this = self.clone();
+            self.context.runtime.spawn(async move {
+                let note = move |replicas: Rc<ReplicaManager<R>>| async move {
+                    replicas.note_full(node, directory, until)
+                };
+                this.context.call(&this.replicas, core, note).await;
+            });
+        }
     }
 
     fn has_full_disk(&self, node: NodeId) -> bool {
-        self.full_disks.borrow().get(&node).is_some_and(|at| self.context.monotonic().since(*at) < REPORT_TTL)
+        self.replicas.is_full(node, METADATA_DIRECTORY)
     }
 
     /// Whether a broker recently reported a slow or full disk.

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use base::io::Runtime;
 use cluster::controller::{DirectoryReport, directory_records};
 use metadata::{BrokerDirectory, DirectoryHealth, Image, MetadataRecord};
+use uuid::Uuid;
 
 use super::disk_health::{DISK_CHECK_INTERVAL, SlowDiskDetector};
 use super::state::BrokerLiveness;
@@ -32,7 +33,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         while node.uses_several_directories(self.context.catalog().image()) {
             self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
             for (index, directory) in directories.iter_mut().enumerate().filter(|(_, dir)| dir.cores > 0) {
-                let health = self.check_directory(index, &mut detectors[index]).await;
+                let health = self.check_directory(index, directory.id, &mut detectors[index]).await;
                 if std::mem::replace(&mut directory.health, health) != health && index > 0 {
                     log_health(directory);
                 }
@@ -41,8 +42,16 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    async fn check_directory(&self, index: usize, detector: &mut SlowDiskDetector) -> DirectoryHealth {
+    async fn check_directory(
+        &self,
+        index: usize,
+        id: Uuid,
+        detector: &mut SlowDiskDetector,
+    ) -> DirectoryHealth {
         let probe = self.probe_directory(index).await;
+        if probe.is_full && index > 0 {
+            self.report_full_directory(id);
+        }
         let is_slow = detector.observe(self.context.monotonic(), probe.latency);
         if probe.is_offline && index > 0 {
             DirectoryHealth::Offline

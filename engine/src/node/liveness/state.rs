@@ -23,8 +23,6 @@ pub(in crate::node) struct BrokerLiveness<R: Runtime> {
     pub(super) replicas: Rc<ReplicaManager<R>>,
     /// When each broker last reported a failed disk, and the incarnation that did.
     pub(super) failed_disks: RefCell<BTreeMap<NodeId, (Instant, Uuid)>>,
-    /// When each broker last reported a full disk.
-    pub(super) full_disks: RefCell<BTreeMap<NodeId, Instant>>,
     /// Whether this broker is in controlled shutdown and wants to be fenced.
     pub(super) is_shutting_down: Cell<bool>,
     /// The error of the latest failed registration.
@@ -46,7 +44,6 @@ impl<R: Runtime> BrokerLiveness<R> {
             quorum: quorum.clone(),
             replicas: replicas.clone(),
             failed_disks: RefCell::default(),
-            full_disks: RefCell::default(),
             is_shutting_down: Cell::default(),
             registration_error: RefCell::default(),
         })

@@ -129,6 +129,10 @@ impl RpcMessage {
             }
             RpcMessage::Diverged { index } => put(26, &[*index]),
             RpcMessage::DiskFull => put(32, &[]),
+            RpcMessage::DirectoryFull(directory) => {
+                put(33, &[]);
+                out.extend_from_slice(directory.as_bytes());
+            }
             RpcMessage::DiskProblem { is_slow } => {
                 put(6, &[]);
                 out.push((*is_slow).into());
@@ -265,6 +269,10 @@ impl RpcMessage {
                 r.end().map(|()| RpcMessage::Diverged { index })
             }
             32 => r.end().map(|()| RpcMessage::DiskFull),
+            33 => {
+                let directory = r.uuid()?;
+                r.end().map(|()| RpcMessage::DirectoryFull(directory))
+            }
             7 => Ok(RpcMessage::Repair(RepairRequest::decode(r.0)?)),
             8 => Ok(RpcMessage::RepairResponse(RepairResponse::decode(bytes, 1)?)),
             35 => VerifyLogRequest::decode(r).map(RpcMessage::VerifyLog),
@@ -443,6 +451,7 @@ mod tests {
             RpcMessage::ShareState { request_id: 1, partition: 7, requests },
             RpcMessage::ShareStateResponse { request_id: 1, results },
             RpcMessage::AppendDeadLetters { request_id: 2, key, batch: batch.finish().into() },
+            RpcMessage::DirectoryFull(Uuid::from_u128(7)),
             RpcMessage::AppendDeadLettersResponse { request_id: 2, code: ErrorCode::NotEnoughReplicas },
             RpcMessage::ResumeDeadLetters { group: "workers".to_owned(), key },
         ]

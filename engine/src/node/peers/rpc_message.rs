@@ -25,6 +25,7 @@
 //! | 25 | `Progress` | i32 broker, uuid incarnation, u64 index of its durable metadata; from protocol version 4 |
 //! | 26 | `Diverged` | u64 index of the receiver's last committed entry; from protocol version 4 |
 //! | 32 | `DiskFull` | none; from protocol version 4 |
+//! | 33 | `DirectoryFull` | uuid of the log directory; from metadata version 11 |
 //! | 35, 36 | `VerifyLog`, `LogVerified` | see [`VerifyLogRequest`]; between any cores, from protocol version 4 |
 //! | 40, 41 | `QueryLag`, `LagResults` | u64 request id · list of [queries or results](super::lag_query); between any cores, from protocol version 6 |
 //! | 42, 43 | `QueryStatus`, `StatusReport` | u64 request id · u32 length, bytes; from protocol version 6 |
@@ -51,6 +52,7 @@ use coordinator::txn::ProducerIdAndEpoch;
 use metadata::security::AuditEvent;
 use metadata::{MetadataProgress, MetadataRecord, Position};
 use storage::shard::Marker;
+use uuid::Uuid;
 use wire::ErrorCode;
 
 use super::lag_query::{LagQuery, LagResult};
@@ -91,6 +93,8 @@ pub enum RpcMessage {
     DiskProblem { is_slow: bool },
     /// The sender refuses producers for lack of disk space.
     DiskFull,
+    /// Like `DiskFull`, for another log directory than the metadata directory.
+    DirectoryFull(Uuid),
     /// Requests records that the sender can no longer read from its own replica.
     Repair(RepairRequest),
     /// Some or all of the records requested by a `Repair`.

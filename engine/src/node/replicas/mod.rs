@@ -12,6 +12,7 @@
 //! | `local_start` | how a leader starts a follower at a tiered partition's local log start offset |
 //! | `data_loss` | what the leader does when it lacks committed records |
 //! | `stale_leader` | which client errors become retriable while the leader may have been replaced |
+//! | `full_disks` | what leaders and followers do when too few replicas have free disk space |
 //! | `delete` | DeleteRecords across the ISR |
 //! | `tiered_delete` | DeleteRecords on a tiered partition |
 //! | `counts` | the counts of under-replicated and offline partitions |
@@ -25,6 +26,7 @@
 pub(crate) mod counts;
 pub(crate) mod data_loss;
 mod delete;
+mod full_disks;
 mod local_start;
 mod missed_deletion;
 mod produce;

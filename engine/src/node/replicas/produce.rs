@@ -24,6 +24,9 @@ impl<R: Runtime> ReplicaManager<R> {
         batch: &[u8],
         verification: Option<Verification>,
     ) -> Result<Appended, AppendError> {
+        if self.followers_lack_space(key, now.mono) {
+            return Err(self.shard.appender().reject_for_lack_of_space(key, batch));
+        }
         let header = BatchHeader::peek(batch).filter(|header| header.attributes().is_transactional());
         // Check again whether the batch needs verification, because its transaction may have ended since the request
         // was first checked.

@@ -11,6 +11,7 @@ use cluster::replica::{LeaderState, LentBuffers, ReplicatedBytes};
 use metadata::Position;
 use rustc_hash::{FxHashMap, FxHashSet};
 use storage::shard::Shard;
+use uuid::Uuid;
 
 use super::counts::PartitionCounts;
 use crate::node::context::CoreContext;
@@ -56,6 +57,8 @@ pub struct ReplicaManager<R: Runtime> {
     pub(super) may_have_lost_records: Cell<bool>,
     /// Brokers that reported a slow disk, each with the time at which the report expires.
     slow_brokers: RefCell<BTreeMap<NodeId, Instant>>,
+    /// Log directories that their brokers reported as full, each with the time at which the report expires.
+    pub(super) full_directories: RefCell<BTreeMap<(NodeId, Uuid), Instant>>,
     /// Cached partition counts, or `None` until they are first requested.
     pub(super) counts: Cell<Option<PartitionCounts>>,
     /// Partitions that this broker leads, and whose log a task is adjusting to a recorded DeleteRecords or to the
@@ -91,6 +94,7 @@ impl<R: Runtime> ReplicaManager<R> {
             replicated_bytes: Cell::default(),
             may_have_lost_records: Cell::default(),
             slow_brokers: RefCell::default(),
+            full_directories: RefCell::default(),
             counts: Cell::default(),
             adjusting: RefCell::default(),
             retiring: RefCell::default(),

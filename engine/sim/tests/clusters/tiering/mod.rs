@@ -9,11 +9,13 @@
 //! | `retention` | local retention, total retention and DeleteRecords |
 //! | `lifecycle` | enabling and disabling tiering, and deleting topics |
 //! | `bucket_faults` | unreachable, hung and wrong buckets, and lost or corrupt objects |
+//! | `full_disks` | transactions, deletions and restarts on full disks |
 //! | `fencing` | old leaders, restored backups and other clusters on the same bucket |
 
 mod bucket_faults;
 mod fencing;
 pub(crate) mod fixture;
+mod full_disks;
 mod lifecycle;
 mod reads;
 mod retention;

@@ -11,6 +11,9 @@
 //! | below the floor | rejected | yes | yes | deleted | kept |
 //! | below [`CRITICAL_FREE_BYTES`] | rejected | rejected | yes | deleted | deleted |
 //!
+//! Two kinds of appends go further, because retention and uploads wait for them. A follower may use most of the space
+//! below the floor for records that the high watermark needs. Ending a transaction may use half of the critical space.
+//!
 //! Each core decides from the bytes that it has admitted, so one core may reject appends before another. All cores
 //! therefore expedite deletion before the floor is reached.
 //!
@@ -28,6 +31,9 @@ use base::io::DiskSpace;
 
 /// Free space reserved for metadata, checkpoints and log start offsets. It is capped at half the floor.
 pub const CRITICAL_FREE_BYTES: u64 = 16 << 20;
+
+/// Replicated records leave 1/N of the space between the floor and the critical level to offset commits and backfill.
+const COMMIT_SHARE: u64 = 4;
 
 /// The default free-space floor, below which produce requests are rejected, is 1/N of the file system's size.
 const FLOOR_SHARE: u64 = 20;
@@ -85,8 +91,20 @@ impl SpaceLimits {
 pub enum AppendPurpose {
     /// A producer's records.
     Produce,
+    /// A producer's records on a follower without which the high watermark cannot advance.
+    RequiredReplica,
     /// The broker's own records, such as offset commits and group metadata.
     Commit,
+    /// A transaction marker, or a record of the transaction coordinator. An open transaction blocks uploads and
+    /// compaction, so ending it frees space.
+    Transaction,
+}
+
+impl AppendPurpose {
+    /// Whether the batch comes from a producer, and not from a broker.
+    pub(crate) fn is_produced(self) -> bool {
+        matches!(self, AppendPurpose::Produce | AppendPurpose::RequiredReplica)
+    }
 }
 
 /// Which operations the free disk space allows.
@@ -245,9 +263,14 @@ impl SpaceTracker {
 
     /// Whether there is space for an append of `bytes`.
     pub(crate) fn has_space_for(&self, purpose: AppendPurpose, bytes: u64) -> bool {
+        let critical = self.critical_floor();
         let (worst, reserve) = match purpose {
             AppendPurpose::Produce => (SpaceLevel::Plenty, self.floor()),
-            AppendPurpose::Commit => (SpaceLevel::Low, self.critical_floor()),
+            AppendPurpose::RequiredReplica => {
+                (SpaceLevel::Low, critical + (self.base_floor() - critical) / COMMIT_SHARE)
+            }
+            AppendPurpose::Commit => (SpaceLevel::Low, critical),
+            AppendPurpose::Transaction => (SpaceLevel::Out, critical / 2),
         };
         let Some(disk) = self.disk.filter(|_| self.floor() > 0) else { return self.level <= worst };
         // Each shard counts its accepted bytes independently, so each may use only its share of the free space.
@@ -263,7 +286,7 @@ impl SpaceTracker {
 
     /// Records that an append was rejected for lack of space.
     pub(crate) fn record_rejection(&mut self, purpose: AppendPurpose) {
-        self.rejected_produce |= purpose == AppendPurpose::Produce;
+        self.rejected_produce |= purpose.is_produced();
     }
 
     /// Counts `bytes` of accepted writes against the free space until the next check.
@@ -336,6 +359,16 @@ mod tests {
         assert_eq!(read(&mut space, 2, 16 * MIB), SpaceLevel::Low);
         assert_eq!(read(&mut space, 3, 16 * MIB - 1), SpaceLevel::Out);
         assert!(!take(&mut space, AppendPurpose::Produce, 1) && !take(&mut space, AppendPurpose::Commit, 1));
+    }
+
+    #[test]
+    fn each_kind_of_append_leaves_space_for_the_more_important_ones() {
+        use AppendPurpose::{Commit, Produce, RequiredReplica, Transaction};
+        let mut space = space(80 * MIB, 0, 1);
+        for (purpose, reserve) in [(Produce, 80), (RequiredReplica, 32), (Commit, 16), (Transaction, 8)] {
+            read(&mut space, 0, (reserve + 1) * MIB);
+            assert!(take(&mut space, purpose, MIB) && !take(&mut space, purpose, 1), "{purpose:?}");
+        }
     }
 
     #[test]

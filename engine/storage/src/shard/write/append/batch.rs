@@ -125,8 +125,8 @@ impl<D: Disk> Appender<D> {
         self.append_with_origin(AppendOrigin::Local(purpose, txn_check), now, key, batch)
     }
 
-    /// Appends one batch replicated from the leader, keeping its offsets and leader epoch. `purpose` is that of the
-    /// leader's append. The caller must have verified the checksum.
+    /// Appends one batch replicated from the leader, keeping its offsets and leader epoch. The caller
+    /// must have verified the checksum.
     ///
     /// # Errors
     /// Those of [`Appender::append`], and [`AppendError::NonContiguous`].
@@ -198,6 +198,15 @@ impl<D: Disk> Appender<D> {
         {
             partition.on_rejected(header);
         }
+    }
+
+    /// Rejects a producer's batch as if this disk were full, and returns the error for the producer.
+    #[must_use]
+    pub fn reject_for_lack_of_space(&self, key: PartitionKey, batch: &[u8]) -> AppendError {
+        self.env.stats().appends_no_space += 1;
+        let origin = AppendOrigin::Local(AppendPurpose::Produce, TxnCheck::None);
+        let table = &mut *self.table.borrow_mut();
+        self.state.borrow_mut().record_rejected_append(table, origin, key, batch, AppendError::NoSpace)
     }
 
     /// Tries to evict the last batch that was allocated outside the buffer pool, and returns whether another such
@@ -296,7 +305,6 @@ impl<D: Disk> Appender<D> {
             AppendOrigin::Replication(_) if header.base_offset() != partition.log_end() => {
                 return Err(AppendError::NonContiguous);
             }
-            // A batch that may use reserved disk space on the leader may also use it on the follower.
             AppendOrigin::Replication(purpose) => (purpose, header.leader_epoch(), SequenceVerdict::Append),
         };
         match verdict {
@@ -319,7 +327,7 @@ impl<D: Disk> Appender<D> {
             }
         }
         let is_leader = matches!(origin, AppendOrigin::Local(..));
-        if purpose == AppendPurpose::Produce && table.exceeds_producer_budget(slot, header, is_leader) {
+        if purpose.is_produced() && table.exceeds_producer_budget(slot, header, is_leader) {
             let refusal = ProducerError::TooManyProducers { producer: header.producer_id() };
             return Err(AppendError::Producer(refusal));
         }

@@ -113,7 +113,7 @@ impl<D: Disk> Appender<D> {
         let end = EndMarker { committed: marker.committed, coordinator_epoch: marker.coordinator_epoch };
         let batch = end.batch(marker.producer_id, marker.producer_epoch, now.wall);
         self.append_with_txn_check(
-            AppendPurpose::Commit,
+            AppendPurpose::Transaction,
             TxnCheck::Marker(marker.transaction_version),
             now,
             key,

@@ -1,0 +1,116 @@
+//! Whatever frees space works on full disks.
+
+use std::time::Duration;
+
+use storage::shard::SpaceLevel;
+use wire::ErrorCode;
+
+use super::fixture::*;
+use crate::cluster::{BROKERS, Cluster};
+use crate::txn_client::{create, replica};
+
+const FLOOR: u64 = 4_000_000;
+const SMALL_DISKS: [(&str, &str); 2] =
+    [("ringlog.disk.floor.bytes", "4000000"), ("ringlog.disk.ballast.bytes", "0")];
+const TWO_COPIES: (&str, &str) = ("min.insync.replicas", "2");
+const PRODUCER: i64 = 7;
+const SECOND: Duration = Duration::from_secs(1);
+
+fn leave_free(cluster: &Cluster, machine: usize, bytes: u64) {
+    let disk = cluster.universe.machine(machine);
+    disk.capacity(Some(disk.used() + bytes));
+}
+
+/// Sends a record without waiting long for the followers.
+fn send_large(cluster: &Cluster) -> Option<ErrorCode> {
+    cluster.send(TOPIC, 0, &" ".repeat(60_000), 10).map(|(error, _)| error)
+}
+
+/// Produces until the leader refuses. The followers' disks differ in size, and the leader's is unlimited.
+fn fill_followers(cluster: &Cluster) {
+    leave_free(cluster, 1, FLOOR + 1_000_000);
+    leave_free(cluster, 2, FLOOR + 3_000_000);
+    cluster.universe.pass(SECOND);
+    let mut refusals = 0;
+    wait_for(cluster, "the leader to refuse producers", || {
+        refusals = if send_large(cluster) == Some(ErrorCode::KafkaStorageError) { refusals + 1 } else { 0 };
+        refusals == 80
+    });
+}
+
+#[track_caller]
+fn assert_recovers(cluster: &Cluster) {
+    wait_for(cluster, "a full ISR that accepts records", || {
+        cluster.in_sync(TOPIC) == BROKERS && cluster.produce(TOPIC, "resumed").is_some()
+    });
+}
+
+fn with_open_transaction() -> Cluster {
+    let (cluster, _) = start(1, (BROKERS, BROKERS), &SMALL_DISKS);
+    create_tiered(&cluster, TOPIC, &[0, 1, 2], &[TWO_COPIES, ("segment.bytes", "1048576")]);
+    produce_one(&cluster, TOPIC, (wall_ms(&cluster), RECORD_BYTES), Some((PRODUCER, 0)));
+    cluster
+}
+
+#[test]
+fn ending_a_transaction_frees_the_disks_of_full_followers() {
+    for restarts in [false, true] {
+        let mut cluster = with_open_transaction();
+        fill_followers(&cluster);
+        if restarts {
+            restart_all(&mut cluster);
+        }
+        end_transaction(&cluster, TOPIC, PRODUCER, false);
+        assert_recovers(&cluster);
+        assert_eq!(read_all(&cluster, TOPIC).len() as i64, log_end(&cluster, TOPIC) - 1);
+    }
+}
+
+#[test]
+fn a_marker_is_replicated_when_offset_commits_are_refused() {
+    let cluster = with_open_transaction();
+    (0..BROKERS).for_each(|machine| leave_free(&cluster, machine, FLOOR * 3 / 8));
+    cluster.universe.pass(2 * SECOND);
+    assert_eq!(replica(&cluster, 1, TOPIC).0.space().space_level(), SpaceLevel::Out);
+    end_transaction(&cluster, TOPIC, PRODUCER, true);
+    assert!(cluster.ends(TOPIC).iter().all(|ends| ends.log_end.0 == 2));
+}
+
+#[test]
+fn lowering_min_insync_replicas_releases_records_that_fit_on_no_follower() {
+    let (cluster, _) = start(1, (BROKERS, BROKERS), &SMALL_DISKS);
+    create_tiered(&cluster, TOPIC, &[0, 1, 2], &[TWO_COPIES, ("max.message.bytes", "4000000")]);
+    (1..BROKERS).for_each(|machine| leave_free(&cluster, machine, FLOOR + 1_000_000));
+    cluster.universe.pass(SECOND);
+    let _ = cluster.send(TOPIC, 0, &" ".repeat(2_600_000), 10);
+    wait_for(&cluster, "the followers to leave the ISR", || cluster.in_sync(TOPIC) == 1);
+    assert_eq!(set_configs(&cluster, TOPIC, &[("min.insync.replicas", "1")]), ErrorCode::None);
+    assert_recovers(&cluster);
+}
+
+#[test]
+fn each_documented_remedy_frees_full_followers() {
+    for remedy in ["delete records", "delete the topic", "retention.ms", "local.retention.ms", "enlarge"] {
+        println!("remedy: {remedy}");
+        let (cluster, _) = start(1, (BROKERS, BROKERS), &SMALL_DISKS);
+        let create_untiered = || create(&cluster, TOPIC, &[0, 1, 2], &[TWO_COPIES, ("retention.ms", "-1")]);
+        match remedy {
+            "local.retention.ms" => create_tiered(&cluster, TOPIC, &[0, 1, 2], &[TWO_COPIES, (remedy, "-1")]),
+            _ => create_untiered(),
+        }
+        fill_followers(&cluster);
+        match remedy {
+            "delete records" => {
+                wait_for(&cluster, "the smaller follower to leave the ISR", || cluster.in_sync(TOPIC) == 2);
+                assert_eq!(delete_records(&cluster, TOPIC, -1).0, ErrorCode::None);
+            }
+            "delete the topic" => {
+                cluster.delete(0, TOPIC);
+                create_untiered();
+            }
+            "enlarge" => (1..BROKERS).for_each(|machine| cluster.universe.machine(machine).capacity(None)),
+            setting => assert_eq!(set_configs(&cluster, TOPIC, &[(setting, "1000")]), ErrorCode::None),
+        }
+        assert_recovers(&cluster);
+    }
+}

@@ -1,0 +1,71 @@
+//! Keeps the high watermark moving when too few replicas have free disk space.
+//!
+//! Retention and uploads stop at the high watermark, and a transaction ends only once its marker is below it. If full
+//! followers held it back, they would never get space again. Two rules therefore apply while fewer than
+//! `min.insync.replicas` members of the ISR have space:
+//!
+//! - Followers use their reserved space for the records that the leader has already accepted.
+//! - The leader rejects producers, even if its own disk has space, so that those records fit in that reserve.
+//!
+//! A follower that the high watermark does not need keeps its reserve, and leaves the ISR.
+
+use base::io::Runtime;
+use base::{Instant, NodeId, PartitionKey};
+use metadata::Partition;
+use storage::shard::AppendPurpose;
+use uuid::Uuid;
+
+use super::state::ReplicaManager;
+use crate::node::catalog::internal_append_purpose;
+
+impl<R: Runtime> ReplicaManager<R> {
+    /// Marks a broker's log directory as full until the given time.
+    pub(in crate::node) fn note_full(&self, node: NodeId, directory: Uuid, until: Instant) {
+        self.full_directories.borrow_mut().insert((node, directory), until);
+    }
+
+    /// Whether a broker's log directory is currently marked as full.
+    pub(in crate::node) fn is_full(&self, node: NodeId, directory: Uuid) -> bool {
+        let until = self.full_directories.borrow().get(&(node, directory)).copied();
+        until.is_some_and(|until| self.context.monotonic() < until)
+    }
+
+    /// Whether this core leads the partition, and must reject producers because of its followers' full disks.
+    pub(super) fn followers_lack_space(&self, key: PartitionKey, now: Instant) -> bool {
+        if self.full_directories.borrow().values().all(|until| *until <= now) || !self.leads_followers(key) {
+            return false;
+        }
+        let catalog = self.context.catalog();
+        catalog.topic_by_id(key.topic).zip(catalog.image().partition(key)).is_some_and(|(entry, state)| {
+            let mut followers = state.replicas.iter().filter(|node| **node != self.context.node.id);
+            // The shard checks the leader's own space.
+            self.others_with_space(state) + 1 < entry.min_isr(state)
+                && followers.any(|node| self.is_replica_full(*node, state))
+        })
+    }
+
+    /// Returns which reserve of disk space this follower may use for the partition's records.
+    pub(in crate::node) fn follower_append_purpose(&self, key: PartitionKey) -> AppendPurpose {
+        let catalog = self.context.catalog();
+        let Some((entry, state)) = catalog.topic_by_id(key.topic).zip(catalog.image().partition(key)) else {
+            return AppendPurpose::Produce;
+        };
+        if entry.internal {
+            return internal_append_purpose(&entry.topic.name);
+        }
+        // A follower outside the ISR may be far behind, so the ISR's members use their reserves first.
+        let is_in_sync = state.isr.contains(&self.context.node.id);
+        let others = if is_in_sync { self.others_with_space(state) } else { state.isr.len() };
+        if others < entry.min_isr(state) { AppendPurpose::RequiredReplica } else { AppendPurpose::Produce }
+    }
+
+    /// The number of other brokers in the ISR that have space for the partition.
+    fn others_with_space(&self, state: &Partition) -> usize {
+        let others = state.isr.iter().filter(|node| **node != self.context.node.id);
+        others.filter(|node| !self.is_replica_full(**node, state)).count()
+    }
+
+    fn is_replica_full(&self, node: NodeId, state: &Partition) -> bool {
+        self.is_full(node, state.directory_on(node, &[]))
+    }
+}
