@@ -145,17 +145,19 @@ fn partition_that_cannot_be_backfilled_does_not_make_the_others_fill_the_disk() 
 
 #[test]
 fn blocked_backfill_is_reported_until_it_resumes() {
-    World::new(1).run(async |w| {
-        let (shard, _) = with_large_backlog(&w).await;
-        assert_eq!(shard.stats().backfill_blocked, 0);
-        w.faults(|faults| faults.eio_writes_of = Some("/1/00000000000000000000.log"));
-        decide(None);
-        w.sleep(Duration::from_secs(5)).await;
-        assert_eq!(shard.stats().backfill_blocked, 1);
-        w.faults(|faults| faults.eio_writes_of = None);
-        w.sleep(Duration::from_secs(30)).await;
-        assert_eq!(shard.stats().backfill_blocked, 0);
-    });
+    for adds_space in [false, true] {
+        World::new(1).run(async move |w| {
+            let (shard, _) = with_large_backlog(&w).await;
+            assert_eq!(shard.stats().backfill_blocked, 0);
+            w.faults(|faults| faults.eio_writes_of = Some("/1/00000000000000000000.log"));
+            decide(None);
+            w.sleep(Duration::from_secs(5)).await;
+            assert_eq!(shard.stats().backfill_blocked, 1);
+            w.faults(|faults| if adds_space { faults.capacity = None } else { faults.eio_writes_of = None });
+            w.sleep(Duration::from_secs(30)).await;
+            assert_eq!(shard.stats().backfill_blocked, 0);
+        });
+    }
 }
 
 #[test]

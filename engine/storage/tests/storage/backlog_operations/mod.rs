@@ -2,6 +2,7 @@
 
 mod cached;
 mod fixture;
+mod full_disk;
 mod large;
 mod limit;
 mod local_retention;

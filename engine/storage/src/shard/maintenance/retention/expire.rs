@@ -5,7 +5,7 @@ use base::{Bug, Now, Offset, PartitionKey, WallMs, planted};
 
 use super::state::Retention;
 use crate::log::names::{CLEANED_SUFFIX, COPIED_SUFFIX, DELETED_SUFFIX, SegmentFile};
-use crate::log::retention::{self, RetentionLimits};
+use crate::log::retention::{self, RetentionLimits, RetentionPlan};
 use crate::shard::write::buffer::write_guard::WriteGuard;
 
 impl<D: Disk> Retention<D> {
@@ -64,6 +64,10 @@ impl<D: Disk> Retention<D> {
             if planted(Bug::RetainTooLittle) {
                 limits.bytes = limits.bytes.map(|bytes| bytes / 4);
             }
+            // As in Kafka, DeleteRecords leaves the active segment until appends roll it. A full disk gets no appends.
+            if start == partition.log_end() && self.space.is_low_on_space() {
+                limits.bytes = Some(0);
+            }
             let plan_for = |segments| retention::plan(segments, start, high_watermark, time, limits);
             match plan_for(partition.written()) {
                 Some(plan) => (slot, plan),
@@ -75,13 +79,30 @@ impl<D: Disk> Retention<D> {
                 }
             }
         };
-        if plan.roll && !self.roll_expired_segment(slot, now).await? {
+        self.apply_plan(slot, key, &plan, now).await
+    }
+
+    /// Rolls and deletes segments as planned. Closed segments are deleted even if the roll fails or must wait for
+    /// pending writes, because both may need their space.
+    pub(super) async fn apply_plan(
+        &self,
+        slot: u32,
+        key: PartitionKey,
+        plan: &RetentionPlan,
+        now: Now,
+    ) -> DiskResult<()> {
+        let Some(active_base) = self.table.borrow().by_key(key).map(|p| p.written().active().base) else {
             return Ok(());
+        };
+        let rolled = if plan.roll { self.roll_expired_segment(slot, now).await } else { Ok(false) };
+        let is_rolled = rolled == Ok(true);
+        let drops_active = plan.drop.last() == Some(&active_base);
+        let log_start = if drops_active && !is_rolled { active_base } else { plan.log_start };
+        let drops_any = plan.drop.first().is_some_and(|&first| is_rolled || first < active_base);
+        if drops_any && self.journal.raise_log_start(slot, log_start).await {
+            self.drop_segments(slot, key, log_start).await?;
         }
-        if !self.journal.raise_log_start(slot, plan.log_start).await {
-            return Ok(());
-        }
-        self.drop_segments(slot, key, plan.log_start).await
+        rolled.map(drop)
     }
 
     /// Removes a partition's orphaned files, unless that has already been done. These are segments that a crash left

@@ -101,23 +101,15 @@ impl<D: Disk> Retention<D> {
         now: Now,
     ) -> DiskResult<()> {
         let Some(_guard) = self.table.try_lock_closed_segments(key) else { return Ok(()) };
-        let (slot, plan, active_base) = {
+        let (slot, plan) = {
             let table = self.table.borrow();
             let Some((slot, partition)) = table.slot(key).zip(table.by_key(key)) else { return Ok(()) };
             let Some(plan) = self.plan_local(partition, partition.written(), uploaded_end, now) else {
                 return Ok(());
             };
-            (slot, plan, partition.written().active().base)
+            (slot, plan)
         };
-        // A partition with pending writes cannot roll, but its closed segments must still be deleted.
-        let is_rolled = plan.roll && self.roll_expired_segment(slot, now).await?;
-        let drops_active = plan.drop.last() == Some(&active_base);
-        let log_start = if drops_active && !is_rolled { active_base } else { plan.log_start };
-        let drops_any = plan.drop.first().is_some_and(|&first| is_rolled || first < active_base);
-        if drops_any && self.journal.raise_log_start(slot, log_start).await {
-            self.drop_segments(slot, key, log_start).await?;
-        }
-        Ok(())
+        self.apply_plan(slot, key, &plan, now).await
     }
 
     fn plan_local(
