@@ -11,9 +11,9 @@ use std::sync::atomic::Ordering;
 
 use base::io::{Disk, FileName};
 use base::{Bug, planted};
-use cluster::controller::{is_quorum_recovery, spans_quorum_recovery};
+use cluster::controller::{is_quorum_recovery, spans_quorum_recovery, with_core_number};
 use metadata::{Image, UNCOMMITTED_DIRECTORY};
-use storage::shard::checkpointed_epochs;
+use storage::shard::{checkpointed_backlog_cores, checkpointed_epochs};
 
 use super::process::Node;
 
@@ -68,6 +68,22 @@ pub(super) async fn keep_stored_replicas<D: Disk>(node: &Node, image: &mut Image
             if dirs.iter().all(|dir| dir.name != FileName::partition_dir(key)) {
                 let mut state = state.clone();
                 state.set_directory(node.id, directory, UNCOMMITTED_DIRECTORY);
+                image.override_partition(key, &state);
+            }
+        }
+    }
+}
+
+/// Corrects `image` so that each replica with a journal backlog belongs to the core that stores it, unless that core
+/// no longer exists or the replica is assigned to another log directory.
+pub(super) async fn keep_backlogs_on_their_cores<D: Disk>(node: &Node, image: &mut Image, disks: &[D]) {
+    for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
+        // Ignore unreadable checkpoints here, because journal recovery reports them.
+        for (key, core) in checkpointed_backlog_cores(disk).await.unwrap_or_default() {
+            let Some(state) = image.partition(key) else { continue };
+            let is_elsewhere = state.replicas.contains(&node.id) && node.directory_of(state) != dir.id;
+            if !is_elsewhere && core.0 < dir.cores && state.core_number(node.id).0 % dir.cores != core.0 {
+                let state = with_core_number(image, state, node.id, core);
                 image.override_partition(key, &state);
             }
         }

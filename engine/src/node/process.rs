@@ -73,6 +73,8 @@ pub struct Node {
     pub ownership: CoreOwnership,
     /// The replicas whose files were missing or too short at startup.
     pub incomplete_at_start: OnceLock<BTreeSet<PartitionKey>>,
+    /// The stray replicas that recovery had no space to set aside, each with the core that hosts it.
+    pub strays_at_start: OnceLock<Vec<(PartitionKey, CoreId)>>,
     /// The open share sessions.
     pub share_sessions: ShareSessions,
     /// The memory budget of all group coordinators.

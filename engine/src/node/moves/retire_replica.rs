@@ -26,6 +26,17 @@ impl<R: Runtime> PartitionMover<R> {
         }
     }
 
+    /// Starts setting aside the stray replicas that recovery left on this core. Call it before any metadata is applied.
+    pub(in crate::node) fn retire_recovered_strays(self: &Rc<Self>) {
+        for &(key, core) in self.context.node.strays_at_start.get().into_iter().flatten() {
+            if core == self.context.id && self.replicas.begin_retirement(key) {
+                let is_known = self.context.catalog().image().partition(key).is_some();
+                let reason = if is_known { SetAsideReason::Reassigned } else { SetAsideReason::Orphaned };
+                self.context.runtime.spawn(self.clone().set_aside_and_remove(key, reason));
+            }
+        }
+    }
+
     fn reason_to_keep(&self, key: PartitionKey, old: &Image, new: &Image) -> Option<SetAsideReason> {
         let (before, log) = (old.partition(key)?, self.shard.replica_log().replica_offsets(key)?);
         let Some(after) = new.partition(key) else { return Some(SetAsideReason::Orphaned) };
@@ -91,6 +102,10 @@ impl<R: Runtime> PartitionMover<R> {
     /// an interrupted move. The files are set aside instead if the replica was reassigned to another broker and the
     /// partition may ever have lost records.
     pub(super) fn retire_leftovers(self: &Rc<Self>, key: PartitionKey) {
+        // These files are in use, possibly on another core.
+        if self.context.node.strays_at_start.get().into_iter().flatten().any(|(stray, _)| *stray == key) {
+            return;
+        }
         let is_at_risk = self.context.catalog().image().partition(key).is_some_and(|state| {
             !state.replicas.contains(&self.context.node.id) && leader_may_lack(state, UNKNOWN_EPOCH)
         });

@@ -27,7 +27,7 @@ use super::setup::Setup;
 use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
 use crate::node::connection::slots::ConnectionSlots;
-use crate::node::keep_replicas::keep_stored_replicas;
+use crate::node::keep_replicas::{keep_backlogs_on_their_cores, keep_stored_replicas};
 use crate::node::log_dirs::LogDirFailure;
 use crate::node::process::Node;
 
@@ -115,6 +115,7 @@ pub(super) async fn boot<D: Disk>(
         ownership: Default::default(),
         telemetry: Arc::default(),
         incomplete_at_start: Default::default(),
+        strays_at_start: Default::default(),
         share_sessions: Default::default(),
         group_budget: state_budget(setup.sizes.group_bytes_max),
         transaction_budget: state_budget(setup.sizes.transaction_bytes_max),
@@ -125,7 +126,19 @@ pub(super) async fn boot<D: Disk>(
         image.apply(record).map_err(AppendError::Unfit)?;
     }
     keep_stored_replicas(&node, &mut image, disks).await;
+    if setup.read_only && moves.is_empty() {
+        // `ringlog log seal` is the remedy for a move between cores that lacks space, so it must not attempt that move.
+        keep_backlogs_on_their_cores(&node, &mut image, disks).await;
+    }
     let journals = prepare_directories(&node, &image, &deleted, disks, now).await?;
+    let strays = journals
+        .iter()
+        .zip(0..)
+        .flat_map(|(journal, core)| journal.kept_strays().iter().map(move |key| (*key, CoreId(core))));
+    if !node.strays_at_start.get_or_init(|| strays.collect()).is_empty() {
+        // If a stray replica is assigned here again, the core that creates it must wait for the old one's removal.
+        keep_backlogs_on_their_cores(&node, &mut image, disks).await;
+    }
     if let (QuorumMember::Voter(voter), false) = (&mut member, moves.is_empty()) {
         append_all(voter, &moves).await?;
         image = member.durable_image().clone();

@@ -100,6 +100,7 @@ pub async fn start_cores<R: Runtime, N: Network>(
     users: &BootstrapUsers,
     stopped: impl Future,
 ) -> Result<Vec<Vec<R::Job>>, StartupError> {
+    cores.iter().filter(|_| !setup.read_only).for_each(|core| core.mover.retire_recovered_strays());
     let mut tasks: Vec<_> = cores.iter().map(|core| core.start_tasks(setup)).collect();
     let first = cores.iter().find(|core| core.id == CoreId(0));
     if let Some(core) = first.cloned() {

@@ -121,7 +121,7 @@ pub use startup::recovery::recover::{CoreJournal, prepare_recovery, recover};
 pub use startup::recovery::replay::ReplayEnd;
 pub use startup::recovery::report::RecoveryReport;
 pub use startup::recovery::stray_filter::StrayFilter;
-pub use startup::recovery::stray_filter::checkpointed_epochs;
+pub use startup::recovery::stray_filter::{checkpointed_backlog_cores, checkpointed_epochs};
 pub use startup::salvage::directory::{SalvageReplica, salvage_directory};
 pub use startup::salvage::partition::SalvagedPartition;
 pub use write::append::batch::{AppendError, Appended};

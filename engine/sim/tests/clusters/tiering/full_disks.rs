@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use base::{Site, decide};
 use storage::shard::SpaceLevel;
 use wire::ErrorCode;
 
 use super::fixture::*;
-use crate::cluster::{BROKERS, Cluster};
+use crate::cluster::{BROKERS, Cluster, SETTLED};
+use crate::set_aside::{lose_metadata, set_aside};
 use crate::txn_client::{create, replica};
 
 const FLOOR: u64 = 4_000_000;
@@ -113,4 +115,36 @@ fn each_documented_remedy_frees_full_followers() {
         }
         assert_recovers(&cluster);
     }
+}
+
+#[test]
+fn a_broker_starts_without_space_for_the_backlog_of_a_stray_replica() {
+    const RECORDS: usize = 60;
+    let (mut cluster, _) = start(1, (BROKERS, BROKERS), &SMALL_DISKS);
+    decide(Some(Box::new(|site| matches!(site, Site::DeferCopy | Site::HoldBackfill | Site::NoExtent))));
+    create(&cluster, TOPIC, &[0, 2], &[("min.insync.replicas", "1"), ("retention.ms", "-1")]);
+    (0..RECORDS).for_each(|_| drop(produce_one(&cluster, TOPIC, (0, 60_000), None)));
+    let (shard, key) = replica(&cluster, 2, TOPIC);
+    let backlog_bytes = cluster.universe.run_until(2, async move {
+        assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
+        shard.stats().backlog_bytes
+    });
+    cluster.crash(2);
+    decide(None);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0])), ErrorCode::None);
+    cluster.universe.pass(SETTLED);
+    lose_metadata(&cluster, 2);
+    leave_free(&cluster, 2, backlog_bytes / 2);
+    cluster.start_all();
+    cluster.crash(2);
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+
+    cluster.universe.machine(2).capacity(None);
+    let cores = &cluster.nodes[2].as_ref().expect("the broker runs").cores;
+    wait_for(&cluster, "the removal", || {
+        cores.iter().all(|core| core.shard.table().leader_epoch(key).is_none())
+    });
+    assert_eq!(set_aside(&cluster, 2).len(), RECORDS);
 }

@@ -10,10 +10,25 @@ use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
 use crate::shard::components::Shard;
 use crate::shard::context::settings::CoreState;
-use crate::shard::disk::space::admission::CRITICAL_FREE_BYTES;
+use crate::shard::disk::space::admission::{CRITICAL_FREE_BYTES, SpaceLimits};
 use crate::shard::write::backlog::read::Unreadable;
 
 impl<D: Disk> Recovery<D> {
+    /// Whether copying the backlog of the partitions that leave their cores would fill the disk.
+    pub(super) async fn would_backlog_fill_disk(&self) -> DiskResult<bool> {
+        let mut bytes = 0;
+        for (core, shard) in &self.shards {
+            let table = shard.inner.table.borrow();
+            let leaving = table.iter().filter(|p| self.old_owner.get(&p.key()) != Some(core));
+            bytes += leaving.map(|p| p.deferred().bytes()).sum::<u64>();
+        }
+        if bytes == 0 {
+            return Ok(false);
+        }
+        let disk = self.disk.space().await?;
+        Ok(disk.free < bytes + SpaceLimits::default().floor_of(disk.total).max(CRITICAL_FREE_BYTES))
+    }
+
     /// Retains the journal files that the partitions' deferred ranges refer to. Call it after the replay, because
     /// replayed truncations and deletions can remove ranges, and before the new checkpoints are written.
     pub(super) async fn restore_backlog(&self) -> Result<(), RecoveryError> {

@@ -48,7 +48,7 @@ pub enum RecoveryError {
     /// the disk has too little space for that.
     #[error(
         "moving partitions between cores needs {} MiB of free space for their journal backlog, but only {} MiB are \
-         free: free more space, or run `ringlog log seal` before changing the number of cores",
+         free: free more space, or run `ringlog log seal DIR` first",
         .needed.div_ceil(1 << 20), .free >> 20
     )]
     NoSpaceForBacklog {

@@ -47,10 +47,18 @@ pub struct CoreJournal {
     had_corrupt_frames: bool,
     policy: LossPolicy,
     strays: StrayFilter,
+    kept_strays: Vec<PartitionKey>,
     incomplete: Arc<IncompleteReplicas>,
 }
 
 impl CoreJournal {
+    /// The stray replicas that this core's shard will host, because their backlog does not fit on the disk. The caller
+    /// must set them aside once the shard runs.
+    #[must_use]
+    pub fn kept_strays(&self) -> &[PartitionKey] {
+        &self.kept_strays
+    }
+
     /// The replicas in this core's log directory whose files are missing or too short.
     pub fn incomplete_replicas(&self) -> impl Iterator<Item = PartitionKey> {
         self.incomplete.keys().copied()
@@ -75,7 +83,7 @@ pub async fn recover<D: Disk>(
     journal: CoreJournal,
     now: Now,
 ) -> Result<(Shard<D>, RecoveryReport), RecoveryError> {
-    let CoreJournal { core, newest: read, policy, strays, incomplete, .. } = journal;
+    let CoreJournal { core, newest: read, policy, strays, kept_strays, incomplete, .. } = journal;
     let mut read = match read {
         Some(read) => read,
         None => newest(disk, core, policy).await?,
@@ -84,6 +92,7 @@ pub async fn recover<D: Disk>(
     let own = hosted.filter(|partition| partition.core == core);
     let mut recovery =
         Recovery::assemble(disk, own, strays, [(core, read)].into(), [core], policy, now).await?;
+    recovery.kept_strays = kept_strays.into_iter().map(|key| (key, core)).collect();
     recovery.run(policy, &incomplete).await?;
     let shard = recovery.shards.remove(&core).expect("recovery creates a shard for this core");
     assert!(recovery.shards.is_empty(), "core {} recovered another core's shard", core.0);
@@ -131,6 +140,7 @@ pub async fn prepare_recovery<D: Disk>(
             had_corrupt_frames: false,
             policy,
             strays: strays.clone(),
+            kept_strays: Vec::new(),
             incomplete: incomplete.clone(),
         };
         return Ok((all.map(own).collect(), None));
@@ -139,6 +149,7 @@ pub async fn prepare_recovery<D: Disk>(
         Recovery::assemble(disk, hosted.iter().cloned(), strays.clone(), found, all.clone(), policy, now)
             .await?;
     recovery.run(policy, &incomplete).await?;
+    let kept = &recovery.kept_strays;
     let is_damaged = recovery.report.frames_corrupt > 0;
     Ok((
         all.map(|core| CoreJournal {
@@ -146,7 +157,8 @@ pub async fn prepare_recovery<D: Disk>(
             newest: None,
             had_corrupt_frames: is_damaged,
             policy,
-            strays: StrayFilter::default(),
+            strays: if kept.is_empty() { StrayFilter::default() } else { strays.clone() },
+            kept_strays: kept.iter().filter(|(_, on)| **on == core).map(|(key, _)| *key).collect(),
             incomplete: incomplete.clone(),
         })
         .collect(),
@@ -185,6 +197,9 @@ impl<D: Disk> Recovery<D> {
         self.quarantine_after_loss();
         self.roll_emptied_logs();
         self.remove_truncated_segments().await?;
+        if !self.kept_strays.is_empty() || self.would_backlog_fill_disk().await? {
+            self.keep_strays_with_backlog().await?;
+        }
         self.restore_backlog().await?;
         self.set_aside_strays().await?;
         self.checkpoint().await?;

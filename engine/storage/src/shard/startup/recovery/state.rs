@@ -64,6 +64,8 @@ pub(super) struct Recovery<D: Disk> {
     /// files.
     pub(super) has_missing_files: bool,
     pub(super) strays: StrayFilter,
+    /// The stray replicas that stay on their cores because their backlog does not fit on the disk.
+    pub(super) kept_strays: BTreeMap<PartitionKey, CoreId>,
     /// The length of each segment file that a replayed extent refers to, if it exists.
     pub(super) extent_files: FxHashMap<FileName, Option<u64>>,
     /// A summary of the journals that were read before the replay, to check whether a missing file was deleted
@@ -193,6 +195,7 @@ impl<D: Disk> Recovery<D> {
             has_missing_files: losses.values().any(|loss| matches!(loss, RecoveryError::Incomplete(_))),
             losses,
             strays,
+            kept_strays: BTreeMap::new(),
             extent_files: FxHashMap::default(),
             journaled: JournaledChanges::default(),
             report: RecoveryReport { unreadable_skipped: passed_over, ..RecoveryReport::default() },

@@ -61,3 +61,21 @@ pub async fn checkpointed_epochs<D: Disk>(
     let checkpoints = read_checkpoints(disk, LossPolicy::Refuse).await?;
     Ok(states(&checkpoints).map(|state| (state.key, state.epochs.latest().unwrap_or_default())).collect())
 }
+
+/// The partitions that have deferred ranges in a log directory's checkpoints, each with the core that stores them.
+pub async fn checkpointed_backlog_cores<D: Disk>(
+    disk: &D,
+) -> Result<BTreeMap<PartitionKey, CoreId>, RecoveryError> {
+    let mut found = Vec::new();
+    for (core, newest) in read_checkpoints(disk, LossPolicy::Refuse).await? {
+        let states = newest.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
+        found.extend(
+            states
+                .filter(|state| !state.deferred.is_empty())
+                .map(|state| (state.generation, state.key, core)),
+        );
+    }
+    // After a move, two cores may list a partition. The later generation replaces the earlier one.
+    found.sort_unstable();
+    Ok(found.into_iter().map(|(_, key, core)| (key, core)).collect())
+}

@@ -3,6 +3,9 @@
 //! The new checkpoints omit stray replicas, which would lose their partial last blocks, journal entries and deferred
 //! ranges. They are therefore first replayed into an extra shard, like partitions that change cores. That shard
 //! writes no checkpoint.
+//!
+//! Recovery releases no journal file, so the copy of a large backlog may not fit. Such a replica stays on its core
+//! instead, and the running broker sets it aside, backfilling one journal file at a time.
 
 use std::collections::BTreeSet;
 
@@ -74,13 +77,38 @@ impl<D: Disk> Recovery<D> {
         if state.generation == place.generation { self.adopt_stray(core, &state).await } else { Ok(()) }
     }
 
-    /// Sets aside the stray replicas. Call this once the segments are complete, and before the new checkpoints are
-    /// written.
+    /// Returns the stray replicas that have deferred ranges to the cores whose journals hold those ranges.
+    pub(super) async fn keep_strays_with_backlog(&mut self) -> DiskResult<()> {
+        let Some(strays) = self.shards.get(&STRAY_SHARD) else { return Ok(()) };
+        strays.inner.files.flush_written().await?;
+        for stray in strays.inner.table.borrow_mut().iter_mut().filter(|p| !p.deferred().is_empty()) {
+            let (key, core) = (stray.key(), self.old_owner[&stray.key()]);
+            let Some(shard) = self.shards.get(&core) else { continue };
+            let hosted = HostedPartition {
+                key,
+                topic_name: strays.inner.env.topic_name(key).to_string(),
+                core,
+                leader_epoch: stray.leader_epoch(),
+                settings: TopicSettings { retention_ms: None, ..TopicSettings::default() },
+            };
+            shard.inner.env.retain_topic_name(&hosted);
+            let mut table = shard.inner.table.borrow_mut();
+            let partition = Partition::from_state(hosted, stray.to_state(), table.shared_settings());
+            table.insert(partition);
+            stray.give_up_deferred_ranges();
+            self.owner.insert(key, core);
+            self.kept_strays.insert(key, core);
+        }
+        Ok(())
+    }
+
+    /// Sets aside the stray replicas that are not kept.
+    /// Call this once the segments are complete, and before the new checkpoints are written.
     pub(super) async fn set_aside_strays(&mut self) -> DiskResult<()> {
         let Some(shard) = self.shards.remove(&STRAY_SHARD) else { return Ok(()) };
         let keys: BTreeSet<_> = shard.inner.table.borrow().iter().map(|partition| partition.key()).collect();
         self.report.partitions_quarantined.retain(|key| !keys.contains(key));
-        for key in keys {
+        for key in keys.into_iter().filter(|key| !self.kept_strays.contains_key(key)) {
             self.owner.remove(&key);
             let is_known =
                 self.strays.image_if_stray(key).is_some_and(|image| image.partition(key).is_some());
