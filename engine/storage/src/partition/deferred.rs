@@ -124,12 +124,21 @@ impl DeferredRanges {
     /// batch.
     pub(crate) fn extend(&mut self, end: u64, last: JournalAddress) {
         let range = self.0.last_mut().expect("only an existing range is extended");
+        assert!(
+            range.end <= end && end.is_multiple_of(BLOCK_BYTES) && range.first <= last,
+            "cannot extend {range:?} to {end} at {last:?}"
+        );
         (range.end, range.last) = (end, last);
     }
 
     /// Records that the oldest range has been copied to its segment up to position `start`. `first` is the journal
     /// location at which the rest of the range begins.
     pub(crate) fn advance(&mut self, start: u64, first: JournalAddress) {
+        let range = self.0[0];
+        assert!(
+            range.start <= start && start.is_multiple_of(BLOCK_BYTES),
+            "cannot advance {range:?} to {start}"
+        );
         (self.0[0].start, self.0[0].first) = (start, first);
         if start >= self.0[0].end {
             self.0.remove(0);

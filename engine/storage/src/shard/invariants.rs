@@ -15,10 +15,12 @@ impl<D: Disk> Shard<D> {
         // The reader's check scans every partition that a coordinator is loading, so it is too expensive to run from
         // `tick`.
         self.inner.reader.check();
+        self.inner.backlog.check();
         let table = self.inner.table.borrow();
         if let Some(Some(partition)) = table.slots().get(turn % table.slots().len().max(1)) {
             self.inner.table.check_partition(partition);
             self.inner.writer.check_partition(partition);
+            self.inner.backlog.check_partition(partition);
             self.inner.quiescer.check_partition(partition);
         }
     }

@@ -157,11 +157,26 @@ impl<D: Disk> Backlog<D> {
         }
         let released = self.release_unlisted();
         self.refresh();
+        self.check_released(&released);
         self.release_spare_files().await;
         for incarnation in released {
             self.remove_map(incarnation).await;
         }
         self.save_maps().await;
+    }
+
+    /// Asserts that no deferred range begins or ends in a released file. A range may grow past such a file, if the file
+    /// has none of its batches.
+    fn check_released(&self, released: &[u64]) {
+        if released.is_empty() || planted(Bug::ReleaseRetainedEarly) {
+            return;
+        }
+        for file in self.spans().into_iter().flat_map(<[u64; 2]>::from) {
+            assert!(
+                released.binary_search(&file).is_err(),
+                "released journal incarnation {file}, which the backlog needs"
+            );
+        }
     }
 
     /// Releases the retained journal files that neither checkpoint lists, and returns their incarnations.

@@ -170,6 +170,29 @@ impl<D: Disk> Backlog<D> {
         self.env.stats().backlog_bytes_deferred += bytes;
     }
 
+    /// Asserts the invariants of the retained files, which hold at every await point.
+    pub(in crate::shard) fn check(&self) {
+        let state = self.state.borrow();
+        assert!(
+            state.obsolete_files <= state.files.len(),
+            "a released journal file still counts as obsolete"
+        );
+        for BacklogFile { number, listed, listing_slots, .. } in state.files.values() {
+            let slots_min = if *listed { CHECKPOINT_SLOTS } else { 1 };
+            assert!(
+                *listing_slots >= slots_min,
+                "journal file {number} would be released while a checkpoint lists it"
+            );
+            assert!(!state.spare.contains(number), "retained journal file {number} is offered for reuse");
+        }
+    }
+
+    /// Asserts that the backlog's size includes the partition's deferred ranges.
+    pub(in crate::shard) fn check_partition(&self, partition: &Partition<D>) {
+        let (own, total) = (partition.deferred().bytes(), self.state.borrow().bytes);
+        assert!(own <= total, "{} defers {own} bytes of a backlog of {total}", partition.key());
+    }
+
     /// Fills in the backlog's gauges.
     pub(in crate::shard) fn fill_stats(&self, stats: &mut ShardStats) {
         if self.is_empty() {
