@@ -9,6 +9,7 @@
 //! | `format` | the layout of an object, and its builder |
 //! | `upload` | stores an object and verifies it |
 //! | `reader` | fetches, timestamp lookups and retention planning |
+//! | `replay` | reads the newest producer snapshot and the batches after it |
 //!
 //! Invariants:
 //! - An object never changes, and the objects of one remote log never overlap.
@@ -22,6 +23,7 @@ mod bucket;
 mod error;
 mod format;
 mod reader;
+mod replay;
 mod sizes;
 #[cfg(test)]
 mod tests;
@@ -31,5 +33,6 @@ pub use bucket::{Bucket, BucketStats};
 pub use error::RemoteError;
 pub use format::{BuiltObject, InvalidBatches, ObjectBuilder, RemoteAborted, RemoteBatches, Spine};
 pub use reader::{LocalTask, ReaderHooks, RemoteReader};
+pub use replay::{ProducerReplay, ReplayStep};
 pub use sizes::TieringSizes;
 pub use upload::ObjectUpload;

@@ -43,7 +43,7 @@ impl ObjectUpload {
         ObjectUpload { store, name, built, retries: 0, state: UploadState::Unsent }
     }
 
-    /// Uploads the object and reads its index back. The index is at the end, so that also proves the object's size.
+    /// Uploads the object and reads it back from its index to its end, which also proves the object's size.
     /// The batches are read back too, unless the store is known to verify checksums.
     ///
     /// # Errors
@@ -86,7 +86,12 @@ impl ObjectUpload {
         let (name, object) = (self.name.as_str(), &self.built.object);
         let failed = |error| RemoteError::from_store(name, error);
         let index = ObjectIndex::range(object);
-        let stored = bucket.get(name, index.clone()).await.map_err(failed)?;
+        let size = self.built.parts.iter().map(|part| part.len() as u64).sum();
+        let mut stored = bucket.get(name, index.start..size).await.map_err(failed)?;
+        let snapshot = stored.split_off(stored.len().min(object.index_bytes as usize));
+        if size > index.end && self.built.parts.last() != Some(&snapshot) {
+            return Err(RemoteError::corrupt(name, "its producer snapshot differs from the uploaded bytes"));
+        }
         // Decoding proves that readers will accept the index, which a comparison of the bytes would not.
         ObjectIndex::decode(object, &stored).map_err(|reason| RemoteError::corrupt(name, reason))?;
         if matches!(self.state, UploadState::Stored { is_checked: true }) {

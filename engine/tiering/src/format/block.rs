@@ -89,7 +89,13 @@ impl BlockRef {
 
     /// Checks the downloaded bytes. The error describes the corruption.
     pub(crate) fn verify(self, bytes: Bytes) -> Result<Block, &'static str> {
-        if crc32c::crc32c(&bytes) != self.info.crc && !planted(Bug::RemoteReadUnchecked) {
+        let crc = crc32c::crc32c(&bytes);
+        if crc == !self.info.crc {
+            return Err(
+                "the requested offsets were corrupt before their upload, so restoring the object does not help",
+            );
+        }
+        if crc != self.info.crc && !planted(Bug::RemoteReadUnchecked) {
             return Err("a block does not match its checksum");
         }
         // A last batch that ends where the block does guarantees that every read in the block makes progress.

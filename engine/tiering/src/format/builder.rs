@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use base::record::MAGIC;
+use base::record::{MAGIC, gap_batch};
 use base::{LeaderEpoch, Offset, WallMs};
 use bytes::Bytes;
 use metadata::RemoteObject;
@@ -30,7 +30,7 @@ pub struct BuiltObject {
     pub object: RemoteObject,
     /// The leader epoch of the last batch.
     pub last_epoch: LeaderEpoch,
-    /// The contents. The last part is the index.
+    /// The contents: the batches, the index, and any producer snapshot.
     pub parts: Vec<Bytes>,
 }
 
@@ -45,6 +45,9 @@ pub struct ObjectBuilder {
     /// Keyed by marker offset and producer, because every read that overlaps a transaction reports it again.
     aborted: BTreeMap<(Offset, i64), RemoteAborted>,
     last_epoch: LeaderEpoch,
+    /// Whether the next batch must start a new block.
+    is_block_closed: bool,
+    producers: Option<Vec<u8>>,
 }
 
 impl ObjectBuilder {
@@ -59,6 +62,8 @@ impl ObjectBuilder {
             blocks: Vec::new(),
             aborted: BTreeMap::new(),
             last_epoch: LeaderEpoch::default(),
+            is_block_closed: false,
+            producers: None,
         }
     }
 
@@ -80,6 +85,27 @@ impl ObjectBuilder {
             self.parts.push(bytes);
         }
         Ok(())
+    }
+
+    /// Appends a block that stands for the lost records up to `end`, and fails every read. `epoch` is the leader epoch of
+    /// the last one, and `max_timestamp` is an upper bound on their timestamps.
+    ///
+    /// # Panics
+    /// If `end` is not above the end of the object.
+    pub fn push_lost(&mut self, end: Offset, epoch: LeaderEpoch, max_timestamp: i64) {
+        assert!(self.end() < end, "the lost range ends at {end}, inside the object");
+        let placeholder = gap_batch(end.plus(-1), end, epoch);
+        self.is_block_closed = true;
+        self.add_to_blocks(&placeholder);
+        self.is_block_closed = true;
+        self.parts.push(placeholder.into());
+        let block = self.blocks.last_mut().expect("the placeholder has a block");
+        (block.crc, block.max_timestamp) = (!block.crc, max_timestamp.max(-1));
+    }
+
+    /// Adds the encoded producer state at the base offset. Only brokers with metadata version 11 can read the object.
+    pub fn set_producers(&mut self, snapshot: Vec<u8>) {
+        self.producers = Some(snapshot);
     }
 
     fn validate(&self, bytes: &[u8]) -> Result<(), InvalidBatches> {
@@ -106,7 +132,9 @@ impl ObjectBuilder {
         let mut summed = 0;
         for (range, header) in batches(bytes) {
             let limit = self.sizes.block_bytes;
-            if self.blocks.last().is_none_or(|block| block.bytes as usize + range.len() > limit) {
+            if std::mem::take(&mut self.is_block_closed)
+                || self.blocks.last().is_none_or(|block| block.bytes as usize + range.len() > limit)
+            {
                 self.extend_checksum(&bytes[summed..range.start]);
                 summed = range.start;
                 let (base, start) = (self.end(), self.bytes() as u32);
@@ -161,7 +189,7 @@ impl ObjectBuilder {
     /// fails, the caller must discard that spine. `now` is the retention time if no batch has a timestamp.
     ///
     /// # Panics
-    /// If the object is empty.
+    /// If the object is empty, or overlaps an object of the spine.
     #[must_use]
     pub fn finish(self, id: Uuid, now: WallMs, spine: &mut Spine) -> BuiltObject {
         assert!(!self.is_empty(), "an object has at least one batch");
@@ -182,12 +210,24 @@ impl ObjectBuilder {
             blocks: self.blocks.into(),
             aborted: self.aborted.into_values().filter(|txn| txn.overlaps(base, end)).collect(),
             spine: spine.entries().into(),
+            producers: self.producers.as_ref().map(|bytes| (bytes.len() as u32, crc32c::crc32c(bytes))),
         };
+        assert!(index.is_consistent(&object), "readers would reject the index of offsets {base} to {end}");
+        assert_eq!(
+            self.parts.iter().map(Bytes::len).sum::<usize>(),
+            object.data_bytes as usize,
+            "the blocks do not cover the batches"
+        );
         let encoded = index.encode(&object);
         (object.index_bytes, object.index_crc) = (encoded.len() as u32, crc32c::crc32c(&encoded));
         spine.push(SpineEntry::single(object), self.sizes.fanout);
         let mut parts = self.parts;
         parts.push(encoded.into());
+        if let Some(mut snapshot) = self.producers {
+            let from_index = object.index_bytes + (snapshot.len() + size_of::<u32>()) as u32;
+            snapshot.extend_from_slice(&from_index.to_be_bytes());
+            parts.push(snapshot.into());
+        }
         BuiltObject { object, last_epoch: self.last_epoch, parts }
     }
 }

@@ -11,6 +11,7 @@ use super::spine::SpineEntry;
 
 const MAGIC: &[u8; 4] = b"RLTI";
 const VERSION: u16 = 1;
+const VERSION_WITH_PRODUCERS: u16 = 2;
 const BLOCK_BYTES: usize = 8 + 4 + 8 + 4;
 const ABORTED_BYTES: usize = 8 + 8 + 8;
 
@@ -27,6 +28,8 @@ pub(crate) struct ObjectIndex {
     pub(super) aborted: Box<[RemoteAborted]>,
     /// The earlier objects, oldest first.
     pub(crate) spine: Box<[SpineEntry]>,
+    /// The size and CRC-32C of the producer snapshot that follows the index.
+    pub(crate) producers: Option<(u32, u32)>,
 }
 
 impl ObjectIndex {
@@ -51,7 +54,8 @@ impl ObjectIndex {
     /// Encodes the index. It ignores the fields of `object` that describe the index itself.
     pub(super) fn encode(&self, object: &RemoteObject) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
-        out.extend_from_slice(&VERSION.to_be_bytes());
+        let version = if self.producers.is_some() { VERSION_WITH_PRODUCERS } else { VERSION };
+        out.extend_from_slice(&version.to_be_bytes());
         out.extend_from_slice(object.id.as_bytes());
         out.extend_from_slice(&object.base.0.to_be_bytes());
         out.extend_from_slice(&object.position.to_be_bytes());
@@ -67,6 +71,10 @@ impl ObjectIndex {
             out.extend_from_slice(&txn.last.0.to_be_bytes());
         });
         put_list(&mut out, &self.spine, |out, entry| entry.encode(out));
+        if let Some((bytes, crc)) = self.producers {
+            out.extend_from_slice(&bytes.to_be_bytes());
+            out.extend_from_slice(&crc.to_be_bytes());
+        }
         let size = (out.len() + size_of::<u32>()) as u32;
         out.extend_from_slice(&size.to_be_bytes());
         out
@@ -78,14 +86,19 @@ impl ObjectIndex {
             return Err("the index does not match its checksum");
         }
         let mut r = Reader(bytes);
-        if r.bytes(MAGIC.len()) != Ok(&MAGIC[..]) || r.u16() != Ok(VERSION) {
+        let has_magic = r.bytes(MAGIC.len()) == Ok(&MAGIC[..]);
+        let (true, Ok(version @ (VERSION | VERSION_WITH_PRODUCERS))) = (has_magic, r.u16()) else {
             return Err("the index has an unknown format, which a newer release may have written");
-        }
-        let index = ObjectIndex::decode_fields(object, r).map_err(|_| "the index is malformed")?;
+        };
+        let index = ObjectIndex::decode_fields(object, version, r).map_err(|_| "the index is malformed")?;
         if index.is_consistent(object) { Ok(index) } else { Err("the index contradicts the metadata") }
     }
 
-    fn decode_fields(object: &RemoteObject, mut r: Reader<'_>) -> Result<ObjectIndex, Malformed> {
+    fn decode_fields(
+        object: &RemoteObject,
+        version: u16,
+        mut r: Reader<'_>,
+    ) -> Result<ObjectIndex, Malformed> {
         if (r.uuid()?, Offset(r.i64()?), r.u64()?) != (object.id, object.base, object.position) {
             return Err(Malformed::Range);
         }
@@ -100,15 +113,16 @@ impl ObjectIndex {
             Ok(RemoteAborted { producer: r.i64()?, first: Offset(r.i64()?), last: Offset(r.i64()?) })
         })?;
         let spine = r.list(SpineEntry::ENCODED_BYTES_MIN, SpineEntry::decode)?;
+        let producers = if version == VERSION_WITH_PRODUCERS { Some((r.u32()?, r.u32()?)) } else { None };
         if r.u32()? != object.index_bytes {
             return Err(Malformed::Range);
         }
         r.end()?;
-        Ok(ObjectIndex { blocks: blocks.into(), aborted: aborted.into(), spine: spine.into() })
+        Ok(ObjectIndex { blocks: blocks.into(), aborted: aborted.into(), spine: spine.into(), producers })
     }
 
     /// The spine must name only earlier objects, or else a lookup might never end.
-    fn is_consistent(&self, object: &RemoteObject) -> bool {
+    pub(super) fn is_consistent(&self, object: &RemoteObject) -> bool {
         let last = self.blocks.last().map(|block| (block.end, block.range().end));
         last == Some((object.end, object.data_bytes.into()))
             && self.blocks.iter().all(|block| block.base < block.end && block.bytes > 0)
