@@ -77,6 +77,18 @@ fn log_records(catalog: &Catalog, changes: &[(LogFence, LogChange)]) -> (Vec<Met
     let apply = |(fence, change): &(LogFence, LogChange)| {
         let current = logs.get(&fence.key).or(remote.log(fence.key)).copied();
         let Some(log) = change.apply(catalog, fence, current) else { return false };
+        assert!(
+            log.expired_below <= log.start && log.start <= log.end(),
+            "{}: the offsets of {log:?} are out of order",
+            fence.key
+        );
+        assert!(
+            current.is_none_or(|old| old.start <= log.start
+                && old.end() <= log.end()
+                && old.expired_below <= log.expired_below),
+            "{}: the remote log moves back from {current:?} to {log:?}",
+            fence.key
+        );
         logs.insert(fence.key, log);
         true
     };
