@@ -165,9 +165,10 @@ impl<R: Runtime> Core<R> {
         let bucket = store.map(Bucket::new);
         let remote_reads = RemoteReads::new(&context, &shard, &purgatory, bucket.clone(), sizes.tiering);
         let reader = remote_reads.reader().cloned();
-        let tiering = RemoteLogManager::new(&context, &shard, &metadata, bucket, reader, sizes.tiering);
-        let replicas = ReplicaManager::new(&context, &shard, &peers, &metadata, &purgatory);
         let repair = ReplicaRepair::new(&context, &shard, &peers, &metadata, &large_requests);
+        let tiering =
+            RemoteLogManager::new(&context, &shard, &metadata, &repair, bucket, reader, sizes.tiering);
+        let replicas = ReplicaManager::new(&context, &shard, &peers, &metadata, &purgatory, &tiering);
         let follower = Follower::new(&context, &shard, &peers, &replicas, &repair, &tiering);
         let mover = PartitionMover::new(&context, &shard, &metadata, &replicas);
         let fetch = FetchPlanner::new(

@@ -17,9 +17,9 @@
 //! | `quorum` | `MetadataQuorum`*, `QuorumClient` | Raft voter or observer; metadata changes |
 //! | `purgatory` | `Purgatory` | delayed produce and fetch requests |
 //! | `remote_reads` | `RemoteReads` | reading offsets below the local log start from the bucket |
+//! | `repair` | `ReplicaRepair` | repairing and rebuilding replicas |
 //! | `tiering` | `RemoteLogManager` | uploads, retention in both tiers, and deleting objects |
 //! | `replicas` | `ReplicaManager` | replica roles, leader appends, replication streams and the ISR |
-//! | `repair` | `ReplicaRepair` | repairing and rebuilding replicas |
 //! | `follower` | `Follower` | appending batches from leaders |
 //! | `moves` | `PartitionMover` | moves between cores; removal of reassigned replicas |
 //! | `fetch` | `FetchPlanner` | the byte budget and the reads of a fetch |

@@ -68,8 +68,19 @@ impl<R: Runtime> ReplicaRepair<R> {
             self.request_range(peers[attempt % peers.len()], key, range);
         }
         if self.repairs.borrow().has_stalled(key) {
-            self.find_rebuild_source(key, range.map_or(Offset::ZERO, |range| range.first), &peers);
+            self.find_rebuild_source(
+                key,
+                range.map_or(Offset::ZERO, |range| self.offset_to_check(key, range)),
+                &peers,
+            );
         }
+    }
+
+    /// Returns the offset of a corrupt range that the peers are asked about. See [`Self::is_lost_on_peers`].
+    fn offset_to_check(&self, key: PartitionKey, range: &CorruptRange) -> Offset {
+        let checks_end =
+            self.is_tiered(key) && !self.expects_repair(key, range) && !self.is_lost_on_peers(key, range);
+        if checks_end { range.end.plus(-1) } else { range.first }
     }
 
     fn request_range(&self, peer: PeerCore, key: PartitionKey, range: &CorruptRange) {
@@ -82,9 +93,19 @@ impl<R: Runtime> ReplicaRepair<R> {
     /// Returns whether another replica may still have an intact copy of a corrupt range, in which case readers should
     /// wait for the repair. A replica that is down is assumed to have a copy.
     pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &CorruptRange) -> bool {
+        self.peer_may_have(key, range.first)
+    }
+
+    /// Returns whether all other replicas of a tiered partition lack both ends of a corrupt range. A replica that lacks
+    /// only the first batch cannot repair the range, but has the only copy of the others.
+    pub(in crate::node) fn is_lost_on_peers(&self, key: PartitionKey, range: &CorruptRange) -> bool {
+        !self.peer_may_have(key, range.first) && !self.peer_may_have(key, range.end.plus(-1))
+    }
+
+    fn peer_may_have(&self, key: PartitionKey, offset: Offset) -> bool {
         let (catalog, repairs) = (self.context.catalog(), self.repairs.borrow());
         let may_have =
-            |&node: &NodeId| node != self.context.node.id && !repairs.is_missing_on(key, range.first, node);
+            |&node: &NodeId| node != self.context.node.id && !repairs.is_missing_on(key, offset, node);
         !self.context.node.read_only
             && catalog.image().partition(key).is_some_and(|state| state.replicas.iter().any(may_have))
     }

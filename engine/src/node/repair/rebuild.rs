@@ -96,7 +96,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         truncator.restart_with_producers(*key, base, *epoch, &producers).await
     }
 
-    fn is_tiered(&self, key: PartitionKey) -> bool {
+    pub(super) fn is_tiered(&self, key: PartitionKey) -> bool {
         self.context.catalog().image().remote().generation(key.topic).is_some()
     }
 
@@ -216,6 +216,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
         match self.shard.replica_log().read_for_replica(key, from, 0).await {
             Ok(_) => Some(LogCondition::HasRange),
+            // The read may succeed later, but not once an upload has passed the range and this copy is deleted.
+            Err(FetchError::Quarantined(range)) if !range.cause.is_lasting() && self.is_tiered(key) => None,
             Err(FetchError::Quarantined(_)) => Some(LogCondition::LacksRange),
             Err(_) => None,
         }

@@ -6,7 +6,7 @@
 //!
 //! 1. It starts a doubtful leader epoch, unless it has just won a doubtful or unclean election.
 //! 2. It sets its records aside, unless they are known to be uploaded.
-//! 3. It restarts its log at the remote end.
+//! 3. It restarts its log at the remote end, with the producer state that it reads from the bucket.
 //!
 //! After a crash, the unchanged log leads to the same steps. A follower that has committed records beyond the remote
 //! end makes this leader resign, as `data_loss` describes.
@@ -139,7 +139,14 @@ impl<R: Runtime> ReplicaManager<R> {
             let records = SetAsideManifest { first, ..log };
             self.shard.set_aside().copy_records(&records).await.map_err(|error| error.to_string())?;
         }
-        self.shard.truncator().reset_log(key, remote_end, epoch).await.map_err(|error| error.to_string())?;
+        let is_needed = || {
+            let catalog = self.context.catalog();
+            let state = catalog.image().partition(key).filter(|state| state.leader_epoch == epoch);
+            state.and_then(|state| self.unreached_remote_end(catalog.image(), key, state)) == Some(remote_end)
+        };
+        let Some(producers) = self.tiering.uploaded_producers(key, &is_needed).await else { return Ok(()) };
+        let restart = self.shard.truncator().restart_with_producers(key, remote_end, epoch, &producers);
+        restart.await.map_err(|error| error.to_string())?;
         tracing::error!(
             topic = self.context.topic_name(key),
             partition = %key,

@@ -19,6 +19,7 @@ use crate::node::mailbox::message::CrossCoreAppend;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::purgatory::state::Purgatory;
 use crate::node::quorum::client::QuorumClient;
+use crate::node::tiering::state::RemoteLogManager;
 
 /// How often the leader also checks its idle (quiesced) partitions. Retention may have advanced a log start offset,
 /// or a broker's disk may have become slow, and neither event reactivates a partition.
@@ -43,6 +44,7 @@ pub struct ReplicaManager<R: Runtime> {
     pub(super) peers: Rc<PeerRpc<R>>,
     pub(super) metadata: Rc<QuorumClient<R>>,
     pub(super) purgatory: Rc<Purgatory<R>>,
+    pub(super) tiering: Rc<RemoteLogManager<R>>,
     /// The state of each partition that this core leads and that has followers.
     pub(super) leaders: RefCell<FxHashMap<PartitionKey, LeaderState>>,
     /// The partitions in `leaders` that are checked on every tick. The others are idle (quiesced).
@@ -79,6 +81,7 @@ impl<R: Runtime> ReplicaManager<R> {
         peers: &Rc<PeerRpc<R>>,
         metadata: &Rc<QuorumClient<R>>,
         purgatory: &Rc<Purgatory<R>>,
+        tiering: &Rc<RemoteLogManager<R>>,
     ) -> Rc<Self> {
         context.register(ReplicaManager {
             context: context.clone(),
@@ -86,6 +89,7 @@ impl<R: Runtime> ReplicaManager<R> {
             peers: peers.clone(),
             metadata: metadata.clone(),
             purgatory: purgatory.clone(),
+            tiering: tiering.clone(),
             leaders: RefCell::default(),
             active: RefCell::default(),
             next_full_scan: Cell::default(),

@@ -7,6 +7,8 @@
 //! | `tick` | the periodic check that starts all other work, and the status |
 //! | `status` | the types that report upload lag and faults |
 //! | `identity` | creating the cluster's area in the bucket, and checking its marker |
+//! | `lost_range` | when an upload continues past corrupt records |
+//! | `producers` | the producer state at the end of a remote log |
 //! | `upload` | reading closed segments, and uploading them as objects |
 //! | `initial_gap` | a failover during the first uploads to a replica whose log starts after them |
 //! | `log_change` | the changes that a leader makes to a remote log, and when they are valid |
@@ -37,6 +39,8 @@ mod initial_gap;
 mod janitor_state;
 mod job;
 mod log_change;
+mod lost_range;
+mod producers;
 mod retention;
 pub(crate) mod state;
 pub(crate) mod status;

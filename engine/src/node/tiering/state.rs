@@ -20,6 +20,7 @@ use super::status::UploadLag;
 use crate::node::context::CoreContext;
 use crate::node::quorum::client::QuorumClient;
 use crate::node::quorum::error::ControlError;
+use crate::node::repair::state::ReplicaRepair;
 use crate::node::sync::local_lock::LocalLock;
 use crate::node::sync::permits::Permits;
 
@@ -29,11 +30,15 @@ const LOCAL_RETENTION_TASKS: usize = 4;
 /// How many partitions read indexes from the bucket at a time to plan their total retention.
 const TOTAL_RETENTION_TASKS: usize = 8;
 
+/// How many partitions read their producer state from the bucket at a time. Each holds one block.
+const REPLAY_TASKS: usize = 8;
+
 /// Uploads the closed segments of tiered topics, applies their retention, and deletes released objects.
 pub struct RemoteLogManager<R: Runtime> {
     pub(super) context: Rc<CoreContext<R>>,
     pub(super) shard: Shard<R::Disk>,
     pub(super) metadata: Rc<QuorumClient<R>>,
+    pub(super) repair: Rc<ReplicaRepair<R>>,
     pub(super) bucket: Option<Rc<Bucket>>,
     pub(super) reader: Option<Rc<RemoteReader>>,
     pub(super) sizes: TieringSizes,
@@ -45,6 +50,7 @@ pub struct RemoteLogManager<R: Runtime> {
     /// The total lag at the last tick.
     pub(super) lag: Cell<UploadLag>,
     pub(super) upload_memory: Rc<Permits>,
+    pub(super) replay_tasks: Rc<Permits>,
     pub(super) local_retention_tasks: Rc<Permits>,
     pub(super) total_retention_tasks: Rc<Permits>,
     pub(super) identity: StoreIdentity,
@@ -125,6 +131,7 @@ impl<R: Runtime> RemoteLogManager<R> {
         context: &Rc<CoreContext<R>>,
         shard: &Shard<R::Disk>,
         metadata: &Rc<QuorumClient<R>>,
+        repair: &Rc<ReplicaRepair<R>>,
         bucket: Option<Rc<Bucket>>,
         reader: Option<Rc<RemoteReader>>,
         sizes: TieringSizes,
@@ -133,6 +140,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             context: context.clone(),
             shard: shard.clone(),
             metadata: metadata.clone(),
+            repair: repair.clone(),
             bucket,
             reader,
             sizes,
@@ -141,6 +149,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             partitions: RefCell::default(),
             lag: Cell::default(),
             upload_memory: Permits::new(sizes.upload_bytes),
+            replay_tasks: Permits::new(REPLAY_TASKS),
             local_retention_tasks: Permits::new(LOCAL_RETENTION_TASKS),
             total_retention_tasks: Permits::new(TOTAL_RETENTION_TASKS),
             identity: StoreIdentity::default(),

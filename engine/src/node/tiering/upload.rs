@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::record::BatchHeader;
-use base::{Bug, Offset, Signal, planted};
+use base::{Bug, Offset, Signal, WallMs, planted};
 use cluster::controller::has_upload_summaries;
 use futures_util::future::join;
 use metadata::RemotePartition;
@@ -20,6 +20,7 @@ use tiering::{BuiltObject, ObjectBuilder, ObjectUpload, RemoteAborted, RemoteErr
 use uuid::Uuid;
 
 use super::log_change::{LogChange, LogFence, UploadedObject};
+use super::lost_range::RepairWait;
 use super::state::{PartitionJobs, RemoteLogManager, VerifiedStore};
 use crate::node::sync::permits::Permit;
 
@@ -54,6 +55,8 @@ enum UploadError {
     Read(Offset, FetchError),
     #[error("the local log returned no valid batch at offset {0}")]
     NoBatch(Offset),
+    #[error(transparent)]
+    Corrupt(#[from] RepairWait),
     #[error(transparent)]
     Remote(#[from] RemoteError),
 }
@@ -115,6 +118,9 @@ impl<R: Runtime> RemoteLogManager<R> {
             let mut permit = self.upload_memory.acquire(reserved).await;
             if let Some(remote) = retained.take() {
                 spine = run.store.reader.spine(&remote).await?;
+                spine.limit_retention_time(
+                    self.upload_time().max(WallMs(remote.log.max_timestamp.unwrap_or(i64::MAX))),
+                );
             }
             let Some(current) = self.stable_backlog(run, end) else { return Ok(()) };
             self.report_gap(run, end..current.start);
@@ -130,12 +136,20 @@ impl<R: Runtime> RemoteLogManager<R> {
                 *start = log.start.max(*start);
                 spine.prune(log.start);
             }
-            // An upload time that is too early would expire records without timestamps too soon.
-            let now = self.context.now().wall.max(self.trusted_time());
-            let built = builder.finish(self.context.runtime.random_id(), now, &mut spine);
+            let has_summaries = has_upload_summaries(self.context.catalog().image());
+            let positions = position..position + builder.bytes() as u64;
+            if has_summaries
+                && let Some(snapshot) =
+                    self.shard.retention().producers_for_upload(run.fence.key, current.start, positions)
+            {
+                permit.grow_to(builder.bytes() + snapshot.len());
+                builder.set_producers(snapshot);
+            }
+            let built = builder.finish(self.context.runtime.random_id(), self.upload_time(), &mut spine);
+            assert!(end <= built.object.base, "{}: an object overlaps the one before it", run.fence.key);
+            assert!(run.uncommitted.borrow().len() < UNCOMMITTED_MAX, "too many objects await their commit");
             (end, position) = (built.object.end, built.object.end_position());
-            let max_timestamp =
-                has_upload_summaries(self.context.catalog().image()).then(|| spine.max_timestamp(*start));
+            let max_timestamp = has_summaries.then(|| spine.max_timestamp(*start));
             let uploaded =
                 UploadedObject { object: built.object, last_epoch: built.last_epoch, max_timestamp };
             run.uncommitted.borrow_mut().push_back((uploaded, None));
@@ -143,6 +157,11 @@ impl<R: Runtime> RemoteLogManager<R> {
             self.context.end_work(work).await;
             filled?;
         }
+    }
+
+    /// An upload time that is too early would expire records without timestamps too soon.
+    fn upload_time(&self) -> WallMs {
+        self.context.now().wall.max(self.trusted_time())
     }
 
     /// Returns the log from `from` on, if it has stable closed segments and the run may continue.
@@ -204,12 +223,27 @@ impl<R: Runtime> RemoteLogManager<R> {
                 true => self.shard.read(key, from, bytes_max, true).await,
                 false => self.shard.read_committed(key, from, bytes_max, true).await,
             };
+            // The error may instead be about a later range, which hides the outcome of a transaction.
+            let batch_error = match &read {
+                Err(FetchError::Quarantined(_)) => self.shard.read(key, from, 0, true).await.err(),
+                _ => None,
+            };
             // A later start means that DeleteRecords has overtaken the upload.
             let ends = self.shard.replica_log().replica_offsets(key);
             if !self.may_continue(run) || ends.is_none_or(|ends| ends.log_start > from) {
                 return Ok(());
             }
+            if let Some(FetchError::Quarantined(range)) = batch_error
+                && from < range.end
+            {
+                self.pass_lost_range(key, &range, end, builder)?;
+                continue;
+            }
             let fetched = read.map_err(|error| UploadError::Read(from, error))?;
+            assert!(
+                fetched.bytes == 0 || fetched.next <= fetched.bounds.last_stable || is_unstable,
+                "{key}: uploading records above the last stable offset"
+            );
             let work = self.context.begin_work();
             // The copy frees the pool's buffers before the upload waits for the bucket.
             let mut batches = Vec::with_capacity(fetched.bytes);
@@ -281,7 +315,14 @@ impl<R: Runtime> RemoteLogManager<R> {
             match committed {
                 Ok(true) => {
                     previous = Some(last);
-                    run.uncommitted.borrow_mut().drain(..count);
+                    let newest = run.uncommitted.borrow_mut().drain(..count).next_back();
+                    assert!(
+                        newest.is_some_and(
+                            |(uploaded, outcome)| uploaded.object.id == last && outcome == Some(true)
+                        ),
+                        "{}: the committed objects are not the oldest verified ones",
+                        run.fence.key
+                    );
                     run.changed.notify();
                 }
                 Ok(false) => {

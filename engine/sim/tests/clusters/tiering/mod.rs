@@ -6,6 +6,8 @@
 //! | `reads` | consumers, share groups and ListOffsets |
 //! | `uploads` | which records are uploaded, and when |
 //! | `upload_faults` | corrupt and failed PUTs, and archived objects |
+//! | `corrupt_batches` | batches that are corrupt before their upload |
+//! | `producers` | the producers of a leader that lacks uploaded records |
 //! | `retention` | local retention, total retention and DeleteRecords |
 //! | `lifecycle` | enabling and disabling tiering, and deleting topics |
 //! | `bucket_faults` | unreachable, hung and wrong buckets, and lost or corrupt objects |
@@ -13,10 +15,12 @@
 //! | `fencing` | old leaders, restored backups and other clusters on the same bucket |
 
 mod bucket_faults;
+mod corrupt_batches;
 mod fencing;
 pub(crate) mod fixture;
 mod full_disks;
 mod lifecycle;
+mod producers;
 mod reads;
 mod retention;
 mod upload_faults;

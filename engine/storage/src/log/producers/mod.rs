@@ -18,6 +18,7 @@
 //! | `transactions` | open transactions and the last stable offset |
 //! | `encoding` | the checkpoint encoding |
 //! | `snapshot` | Kafka's `.snapshot` file |
+//! | `uploaded` | the state with which a log continues after its uploaded records |
 //!
 //! Invariants:
 //! - Evicting a producer changes only how its entry is held in memory.
@@ -39,6 +40,7 @@ mod table;
 mod tests;
 mod transactions;
 mod txn_boundaries;
+mod uploaded;
 
 pub(crate) use capacity::{EVICTION_STEP, ProducerTally, STORED_BYTES_MAX};
 pub use entries::PRODUCER_BYTES;

@@ -1,0 +1,165 @@
+//! An upload waits for the repair of a corrupt batch while an intact copy may exist, and otherwise passes it.
+
+use std::time::Duration;
+
+use base::io::{BLOCK, FileName};
+use wire::ErrorCode;
+use wire::list_offsets::EARLIEST;
+
+use super::fixture::Isolation::Committed;
+use super::fixture::*;
+use crate::cluster::{BROKERS, Cluster, WHOLE};
+
+const RECORDS: usize = 12;
+
+/// Writes records that are not uploaded yet, and stops all brokers. Two more records close their segment.
+fn stopped_with_records(replicas: &[usize]) -> (Cluster, Vec<Record>) {
+    let brokers = if replicas.len() == 1 { 1 } else { BROKERS };
+    let (mut cluster, _) = start(1, (brokers, brokers), &[]);
+    let configs = [
+        ("remote.log.copy.disable", "true"),
+        ("local.retention.ms", "-2"),
+        ("segment.ms", "5000"),
+        ("index.interval.bytes", "1"),
+        ("min.insync.replicas", "1"),
+    ];
+    create_tiered(&cluster, TOPIC, replicas, &configs);
+    let mut records = produce(&cluster, TOPIC, RECORDS);
+    cluster.universe.pass(Duration::from_secs(6));
+    records.extend(produce(&cluster, TOPIC, 2));
+    (0..brokers).rev().for_each(|machine| stop(&mut cluster, machine));
+    (cluster, records)
+}
+
+fn stop(cluster: &mut Cluster, machine: usize) {
+    let node = cluster.nodes[machine].take().expect("the broker runs");
+    cluster.universe.run_until(machine, async move { node.stop().await }).expect("a clean shutdown");
+    cluster.crash(machine);
+}
+
+/// Returns the segment file that holds a record, and the position of its value.
+fn locate(cluster: &Cluster, machine: usize, (_, text): &Record) -> (String, usize) {
+    let find = |bytes: &[u8]| bytes.windows(text.len()).position(|window| window == text.as_bytes());
+    let segments =
+        cluster.universe.machine(machine).files(|name| name.starts_with("topics/") && name.ends_with(".log"));
+    segments
+        .into_iter()
+        .find_map(|(name, bytes)| Some((name, find(&bytes)?)))
+        .expect("the record is in a segment")
+}
+
+fn flip_bit(cluster: &Cluster, machine: usize, record: &Record) {
+    let (name, position) = locate(cluster, machine, record);
+    cluster.universe.machine(machine).edit_file(&name, |bytes| bytes[position] ^= 4);
+}
+
+fn start_uploads(cluster: &mut Cluster, machines: &[usize]) {
+    cluster.start_some(machines.to_vec());
+    cluster.universe.pass(WHOLE);
+    let configs = [("remote.log.copy.disable", "false"), ("local.retention.ms", "1000")];
+    assert_eq!(set_configs(cluster, TOPIC, &configs), ErrorCode::None);
+}
+
+/// Checks that the whole log is tiered, and that a consumer stops at offset `lost` and can continue after it.
+#[track_caller]
+fn assert_only_lost(cluster: &Cluster, records: &[Record], lost: usize) {
+    wait_until_tiered(cluster, TOPIC);
+    assert_eq!(offset_of(cluster, TOPIC, EARLIEST), 0);
+    let read = |from| read_until_error(cluster, leader(cluster, TOPIC), TOPIC, from, Committed);
+    assert_eq!(read(0), (records[..lost].to_vec(), ErrorCode::KafkaStorageError));
+    assert_eq!(read(lost as i64 + 1), (records[lost + 1..].to_vec(), ErrorCode::None));
+}
+
+#[track_caller]
+fn assert_all_expire(cluster: &Cluster) {
+    assert_eq!(set_configs(cluster, TOPIC, &[("retention.ms", "1000")]), ErrorCode::None);
+    wait_for(cluster, "total retention", || offset_of(cluster, TOPIC, EARLIEST) == log_end(cluster, TOPIC));
+}
+
+#[test]
+fn a_batch_without_an_intact_copy_fails_only_its_own_reads_and_expires() {
+    for (replicas, lost) in [(&[0][..], 0), (&[0], RECORDS - 1), (&[0, 1, 2], 5)] {
+        let (mut cluster, records) = stopped_with_records(replicas);
+        replicas.iter().for_each(|&machine| flip_bit(&cluster, machine, &records[lost]));
+        start_uploads(&mut cluster, replicas);
+        assert_only_lost(&cluster, &records, lost);
+        if lost == 0 {
+            assert_eq!(list_offset(&cluster, TOPIC, 0).error_code, ErrorCode::KafkaStorageError);
+        }
+        assert_all_expire(&cluster);
+    }
+}
+
+/// Returns a cluster whose uploads wait at offset 5, of which only the stopped machine 2 has an intact copy.
+fn waiting_for_a_replica() -> (Cluster, Vec<Record>) {
+    let (mut cluster, records) = stopped_with_records(&[0, 2]);
+    flip_bit(&cluster, 0, &records[5]);
+    start_uploads(&mut cluster, &[0, 1]);
+    cluster.universe.pass(QUIET);
+    assert_eq!(remote_end(&cluster, TOPIC), 5);
+    (cluster, records)
+}
+
+#[test]
+fn a_batch_is_repaired_from_a_replica_that_was_down_before_it_is_uploaded() {
+    let (mut cluster, records) = waiting_for_a_replica();
+    cluster.start_all();
+    wait_until_tiered(&cluster, TOPIC);
+    assert_eq!(read_all(&cluster, TOPIC), records);
+}
+
+#[test]
+fn the_wait_for_a_replica_ends_with_its_removal_or_the_expiry_of_the_batch() {
+    let (cluster, records) = waiting_for_a_replica();
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0])), ErrorCode::None);
+    assert_only_lost(&cluster, &records, 5);
+    assert_all_expire(&waiting_for_a_replica().0);
+}
+
+#[test]
+fn an_upload_waits_while_a_replica_has_the_end_of_the_corrupt_range() {
+    let (mut cluster, records) = stopped_with_records(&[0, 2]);
+    [(0, 5), (0, 6), (2, 5)].into_iter().for_each(|(machine, at)| flip_bit(&cluster, machine, &records[at]));
+    start_uploads(&mut cluster, &[0, 1, 2]);
+    cluster.universe.pass(2 * QUIET);
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[2])), ErrorCode::None);
+    cluster.universe.pass(WHOLE);
+    assert_only_lost(&cluster, &records, 5);
+}
+
+#[test]
+fn an_upload_waits_at_a_read_error_until_the_block_is_readable_or_replaced() {
+    for is_replaced in [false, true] {
+        let (mut cluster, records) = stopped_with_records(&[0]);
+        let (world, (name, position)) =
+            (cluster.universe.machine(0).clone(), locate(&cluster, 0, &records[5]));
+        let block = position / BLOCK;
+        world.faults(|faults| {
+            faults.bad_blocks = [(FileName::new(name.clone()), [block as u64].into())].into()
+        });
+        start_uploads(&mut cluster, &[0]);
+        cluster.universe.pass(QUIET);
+        assert!(remote_end(&cluster, TOPIC) <= 5);
+        if is_replaced {
+            stop(&mut cluster, 0);
+            world.edit_file(&name, |bytes| bytes[block * BLOCK..][..BLOCK].fill(0));
+        }
+        world.faults(|faults| faults.bad_blocks.clear());
+        cluster.start_all();
+        cluster.universe.pass(WHOLE);
+        wait_until_tiered(&cluster, TOPIC);
+        assert_eq!(read_from(&cluster, 0, TOPIC, 0, Committed).is_err(), is_replaced);
+        assert_eq!(read_from(&cluster, 0, TOPIC, 8, Committed).as_deref(), Ok(&records[8..]));
+    }
+}
+
+#[test]
+fn uploads_and_retention_continue_after_all_objects_are_lost() {
+    let (mut cluster, bucket) = start_with_topic(1, &[]);
+    produce_tiered(&cluster, TOPIC, 50);
+    bucket.segments().iter().for_each(|name| drop(bucket.remove(name)));
+    restart_all(&mut cluster);
+    let later = produce_tiered(&cluster, TOPIC, 2);
+    assert_eq!(read_from(&cluster, 0, TOPIC, 50, Committed), Ok(later));
+    assert_all_expire(&cluster);
+}

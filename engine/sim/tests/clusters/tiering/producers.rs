@@ -1,0 +1,120 @@
+//! A leader that continues after the uploaded records knows their producers.
+
+use std::time::Duration;
+
+use base::record::{BatchBuilder, Codec};
+use base::{ProducerEpoch, ProducerId};
+use sim::bucket::SimBucket;
+use wire::ErrorCode;
+
+use super::fixture::Isolation::Committed;
+use super::fixture::*;
+use crate::cluster::{BROKERS, Cluster, SETTLED};
+use crate::txn_client::send;
+
+const ORDERS: &str = "orders";
+
+/// Starts a cluster in which the replica on machine 1 is down and empty.
+fn start_without_follower(configs: &[(&'static str, &'static str)]) -> (Cluster, SimBucket) {
+    let (mut cluster, bucket) = start(1, (BROKERS, BROKERS), &[]);
+    create_tiered(&cluster, ORDERS, &[0, 1], &[&[("min.insync.replicas", "1")], configs].concat());
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    (cluster, bucket)
+}
+
+fn elect_follower(cluster: &mut Cluster) {
+    cluster.kill(0);
+    cluster.start_some(vec![1]);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.elect(2), ErrorCode::None);
+    cluster.universe.pass(SETTLED);
+}
+
+fn wait_for_restart(cluster: &Cluster) {
+    wait_for(cluster, "the restart of the log", || log_end(cluster, ORDERS) == remote_end(cluster, ORDERS));
+    cluster.universe.pass(SETTLED);
+}
+
+/// Sends a batch of an idempotent producer, and returns whether it was appended.
+#[track_caller]
+fn appends(cluster: &Cluster, producer: i64, sequence: i32) -> bool {
+    let mut builder = BatchBuilder::new(Codec::None);
+    builder.set_producer(ProducerId(producer), ProducerEpoch(0), sequence);
+    builder.push(wall_ms(cluster), None, Some(b"idempotent"), &[]);
+    let end = log_end(cluster, ORDERS);
+    assert_eq!(send(cluster, ORDERS, 9, vec![builder.finish()]), [ErrorCode::None]);
+    log_end(cluster, ORDERS) > end
+}
+
+#[test]
+fn retries_of_uploaded_batches_are_recognized_after_an_outage_and_by_a_new_follower() {
+    let (mut cluster, bucket) = start_without_follower(&[]);
+    assert!((0..5).all(|sequence| appends(&cluster, 1, sequence)));
+    produce(&cluster, ORDERS, 50);
+    assert!((0..5).all(|sequence| appends(&cluster, 2, sequence)));
+    wait_until_tiered(&cluster, ORDERS);
+    // Now only a snapshot has the first producer.
+    bucket.remove(&bucket.segments()[0]);
+    bucket.faults(|faults| faults.is_down = true);
+    elect_follower(&mut cluster);
+    assert_eq!(log_end(&cluster, ORDERS), 0, "the leader must wait for the bucket");
+    bucket.heal();
+    wait_for_restart(&cluster);
+    for machine in [1, 2] {
+        assert_eq!(cluster.reassign(2, ORDERS, Some(&[machine])), ErrorCode::None);
+        wait_for(&cluster, "the reassignment", || cluster.leader(ORDERS) == Some(machine));
+        cluster.universe.pass(SETTLED);
+        assert!(!(0..5).any(|sequence| appends(&cluster, 1, sequence) || appends(&cluster, 2, sequence)));
+    }
+    assert!(appends(&cluster, 1, 5) && appends(&cluster, 2, 5));
+}
+
+#[test]
+fn many_producers_are_replayed_from_objects_without_snapshots_and_past_a_lost_one() {
+    let (mut cluster, bucket) = start_without_follower(&[]);
+    assert!((0..40).all(|producer| appends(&cluster, producer, 0)));
+    produce_tiered(&cluster, ORDERS, 50);
+    produce_tiered(&cluster, ORDERS, 1);
+    let last = remote_log(&cluster, ORDERS).expect("records are uploaded").last;
+    let removed = bucket.remove(bucket.segments().last().expect("an object"));
+    assert_eq!(
+        removed.len() as u32,
+        last.data_bytes + last.index_bytes,
+        "a small object has a large snapshot"
+    );
+    elect_follower(&mut cluster);
+    wait_for_restart(&cluster);
+    assert!(!(0..40).any(|producer| appends(&cluster, producer, 0)));
+}
+
+#[test]
+fn transactions_whose_markers_were_not_uploaded_keep_their_outcome() {
+    // After 300 more markers, the leader can no longer roll its state back to the uploaded offsets.
+    for later_markers in [0, 300] {
+        let (mut cluster, _) =
+            start_without_follower(&[("segment.ms", "5000"), ("local.retention.ms", "-1")]);
+        let write = |cluster: &Cluster, producer, sequence| {
+            produce_one(cluster, ORDERS, (wall_ms(cluster), RECORD_BYTES), Some((producer, sequence)))
+        };
+        write(&cluster, 1, 0);
+        // This transaction delays the upload until all markers are written.
+        write(&cluster, 4, 0);
+        let mut committed = [vec![write(&cluster, 2, 0)], produce(&cluster, ORDERS, 40)].concat();
+        cluster.universe.pass(Duration::from_secs(6));
+        produce(&cluster, ORDERS, 3);
+        end_transaction(&cluster, ORDERS, 1, false);
+        end_transaction(&cluster, ORDERS, 2, true);
+        (0..later_markers).for_each(|_| end_transaction(&cluster, ORDERS, 3, true));
+        end_transaction(&cluster, ORDERS, 4, false);
+        wait_for(&cluster, "the upload", || remote_end(&cluster, ORDERS) == 43);
+        elect_follower(&mut cluster);
+        wait_for_restart(&cluster);
+
+        committed.push(write(&cluster, 1, 1));
+        write(&cluster, 2, 1);
+        end_transaction(&cluster, ORDERS, 1, true);
+        end_transaction(&cluster, ORDERS, 2, false);
+        assert_eq!(read_from(&cluster, 1, ORDERS, 0, Committed), Ok(committed));
+    }
+}
