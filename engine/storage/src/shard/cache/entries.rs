@@ -5,7 +5,7 @@ use std::ops::{Deref, RangeBounds};
 
 use rustc_hash::FxHashMap;
 
-use super::key::{CacheOwner, EntryKey};
+use super::key::{CacheOwner, EntryKey, EntryKind, PAGE_BYTES};
 
 /// An eviction queue. See the [module](super) for their roles.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -98,10 +98,19 @@ impl<C: Deref<Target = [u8]>> Entries<C> {
         queue: Queue,
         is_awaited: bool,
     ) {
+        // Fetches skip the CRCs of written entries, so bytes from the disk must never count as written.
+        assert_eq!(
+            queue == Queue::Written,
+            key.kind != EntryKind::Page,
+            "{key:?} does not belong in {queue:?}"
+        );
+        let is_whole_page = key.position.is_multiple_of(PAGE_BYTES) && chunk.len() as u64 == PAGE_BYTES;
+        assert!(key.kind != EntryKind::Page || is_whole_page, "{key:?} is not a whole page");
         self.remove(owner, key);
         let rank = Rank { is_awaited, serial: self.serial + 1 };
         self.owner_mut(owner).entries.insert(key, Entry { chunk, queue, rank });
-        self.queues[queue as usize].insert(rank, (owner, key));
+        let previous = self.queues[queue as usize].insert(rank, (owner, key));
+        assert!(previous.is_none(), "two cache entries have {rank:?}");
         self.awaited += usize::from(is_awaited);
     }
 
@@ -112,15 +121,17 @@ impl<C: Deref<Target = [u8]>> Entries<C> {
             // An emptied map keeps its last node, which adds up over many idle partitions.
             *entries = BTreeMap::new();
         }
-        self.queues[entry.queue as usize].remove(&entry.rank);
+        let queued = self.queues[entry.queue as usize].remove(&entry.rank);
+        assert_eq!(queued, Some((owner, key)), "a cache entry is missing from its queue");
         self.awaited -= usize::from(entry.rank.is_awaited);
+        assert!(self.awaited <= self.count() - self.count_in(Queue::Written), "only pages are awaited");
         Some(entry.chunk)
     }
 
     /// Removes the first entry of `queue` and returns its size, or `None` if the queue is empty.
     pub(super) fn evict(&mut self, queue: Queue) -> Option<usize> {
         let (owner, key) = *self.queues[queue as usize].first_key_value()?.1;
-        self.remove(owner, key).map(|chunk| chunk.len())
+        Some(self.remove(owner, key).expect("a queued cache entry is in the index").len())
     }
 
     /// Removes the owner's entries in `keys`, and changes its version.
@@ -146,7 +157,7 @@ impl<C: Deref<Target = [u8]>> Entries<C> {
         let entry = self.owners.get_mut(&owner).and_then(|owner| owner.entries.get_mut(&key));
         let Some(entry) = entry.filter(|entry| entry.rank.is_awaited) else { return };
         let queue = &mut self.queues[entry.queue as usize];
-        queue.remove(&entry.rank);
+        assert_eq!(queue.remove(&entry.rank), Some((owner, key)), "a cache entry is missing from its queue");
         entry.rank.is_awaited = false;
         queue.insert(entry.rank, (owner, key));
         self.awaited -= 1;

@@ -117,7 +117,8 @@ impl<D: Disk> PageLoad<'_, D> {
 
 impl<D: Disk> Drop for PageLoad<'_, D> {
     fn drop(&mut self) {
-        self.cache.state.borrow_mut().loading.remove(&self.id);
+        let was_loading = self.cache.state.borrow_mut().loading.remove(&self.id);
+        assert!(was_loading, "{:?} had two loads", self.id);
         self.cache.loaded.notify();
     }
 }

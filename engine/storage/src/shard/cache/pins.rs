@@ -22,7 +22,7 @@ pub struct CachePin {
 
 impl Drop for CachePin {
     fn drop(&mut self) {
-        self.pinned.update(|pinned| pinned - self.bytes);
+        self.pinned.update(|pinned| pinned.checked_sub(self.bytes).expect("the pin was charged"));
     }
 }
 

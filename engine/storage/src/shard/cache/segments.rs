@@ -47,6 +47,8 @@ impl<D: Disk> RecordCache<D> {
         position: u64,
         chunk: D::Chunk,
     ) {
+        // Reads wait for pool buffers, and evict only pages to get them.
+        assert!(D::is_cache_memory(&chunk), "a written entry must not hold a pool buffer");
         let (owner, key) = (CacheOwner::Partition(key), EntryKey { base, kind, position });
         self.state.borrow_mut().entries.insert(owner, key, chunk, Queue::Written, false);
     }
