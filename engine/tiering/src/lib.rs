@@ -32,7 +32,7 @@ mod upload;
 pub use bucket::{Bucket, BucketStats};
 pub use error::RemoteError;
 pub use format::{BuiltObject, InvalidBatches, ObjectBuilder, RemoteAborted, RemoteBatches, Spine};
-pub use reader::{LocalTask, ReaderHooks, RemoteReader};
+pub use reader::{ConsumerId, LocalTask, ReaderHooks, RemotePosition, RemoteReader};
 pub use replay::{ProducerReplay, ReplayStep};
 pub use sizes::TieringSizes;
 pub use upload::ObjectUpload;

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::io::Runtime;
+use base::io::{Runtime, Slice};
 use base::record::{TimestampType, stamp_append_time};
 use base::{Offset, PartitionKey};
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use coordinator::group::partition_of;
 use coordinator::share::{DeadLetterBatch, DeadLetterContext, DeadLetterRange};
 use metadata::config::BATCH_BYTES_MAX;
 use storage::shard::{AppendError, FetchError, Isolation, Shard};
+use tiering::ConsumerId;
 use wire::ErrorCode;
 
 use super::topic::{DeadLetterError, find_or_create};
@@ -170,6 +171,19 @@ impl<R: Runtime> DeadLetterWriter<R> {
         }
     }
 
+    /// Reads the batches for which the local log has returned `error`, if the bucket has them.
+    fn read_from_bucket(
+        &self,
+        at: (PartitionKey, Offset),
+        error: FetchError,
+    ) -> Result<Slice<Bytes>, FetchError> {
+        let isolation = Isolation::ReadUncommitted;
+        let span = self.remote_reads.span_after(&error, at, isolation).ok_or(error)?;
+        let read =
+            self.remote_reads.try_read(ConsumerId::default(), at, span, isolation, (READ_BYTES, true))?;
+        read.and_then(|mut fetched| fetched.slices.pop()).ok_or(FetchError::RemoteTimeout)
+    }
+
     async fn build_with_copies(
         &self,
         context: DeadLetterContext,
@@ -183,25 +197,18 @@ impl<R: Runtime> DeadLetterWriter<R> {
             // Compaction has removed these offsets.
             Ok(fetched) if fetched.bytes == 0 => keep_below(&mut pending, fetched.next),
             Ok(fetched) => fetched.slices.iter().for_each(|slice| originals.extend_from_slice(slice)),
-            Err(FetchError::OutOfRange(bounds)) if first < bounds.log_start => {
-                match self.remote_reads.try_read(
-                    (source, first),
-                    bounds,
-                    Isolation::ReadUncommitted,
-                    (READ_BYTES, true),
-                ) {
-                    Ok(Some(fetched)) if fetched.bytes > 0 => originals.extend_from_slice(&fetched.slices[0]),
-                    Ok(_) => return Err(FetchError::RemoteTimeout),
-                    Err(FetchError::OutOfRange(both_tiers)) => keep_below(&mut pending, both_tiers.log_start),
-                    Err(error) => return Err(error),
+            Err(error) => match self.read_from_bucket((source, first), error) {
+                Ok(batches) => originals.extend_from_slice(&batches),
+                Err(FetchError::OutOfRange(both_tiers)) if first < both_tiers.log_start => {
+                    keep_below(&mut pending, both_tiers.log_start)
                 }
-            }
-            Err(FetchError::Quarantined(range))
-                if first < range.end && !self.repair.expects_repair(source, &range) =>
-            {
-                keep_below(&mut pending, range.end)
-            }
-            Err(error) => return Err(error),
+                Err(FetchError::Quarantined(range))
+                    if first < range.end && !self.repair.expects_repair(source, &range) =>
+                {
+                    keep_below(&mut pending, range.end)
+                }
+                Err(error) => return Err(error),
+            },
         }
         let batch = self
             .context

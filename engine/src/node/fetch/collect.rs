@@ -25,6 +25,7 @@ use storage::shard::{CachePin, FetchError, Isolation, LogBounds, MemoryRead};
 use super::state::FetchPlanner;
 use super::types::PartitionReadRequest;
 use crate::node::connection::leases::LeaseGuard;
+use crate::node::remote_reads::read::RemoteSpan;
 
 /// The number of partitions that one fetch reads from disk concurrently on one core.
 const CONCURRENT_READS_MAX: usize = 16;
@@ -108,31 +109,33 @@ impl<R: Runtime> FetchPlanner<R> {
             results.into_iter().map(|read| read.expect("every partition was read")).collect();
         for (index, (request, result)) in requests.iter().zip(&mut results).enumerate() {
             // This includes a read that local retention has overtaken.
-            if let Err(FetchError::OutOfRange(bounds)) = *result
-                && request.from < bounds.log_start
+            if let Err(error) = result
+                && let Some(span) =
+                    self.remote_reads.span_after(error, (request.key, request.from), request.isolation)
             {
                 let at_least_one = options.at_least_one && index == 0;
-                *result = Box::pin(self.collect_from_bucket(request, bounds, at_least_one)).await;
+                *result = Box::pin(self.collect_from_bucket(request, span, at_least_one)).await;
             }
         }
         results
     }
 
-    /// Reads a partition below its local log start, up to its size limit or the first block that is not in memory.
+    /// Reads a partition within `span`, up to its size limit or the first block that is not in memory.
     async fn collect_from_bucket(
         &self,
         request: &PartitionReadRequest,
-        bounds: LogBounds,
+        span: RemoteSpan,
         at_least_one: bool,
     ) -> Result<CollectedPartition<R>, FetchError> {
         let (mut next, mut remaining) = (request.from, request.bytes_max);
         let (mut copies, mut aborted) = (Vec::new(), Vec::new());
         let block_fits = |slice: &Slice<Bytes>| slice.chunk().len() <= request.bytes_max;
-        while next < bounds.log_start {
+        while next < span.end {
             let is_first = copies.is_empty();
             let limits = (remaining, at_least_one && is_first);
+            let at = (request.key, next);
             let fetched =
-                match self.remote_reads.try_read((request.key, next), bounds, request.isolation, limits) {
+                match self.remote_reads.try_read(request.consumer, at, span, request.isolation, limits) {
                     // End the response between two blocks, so that the next fetch can take whole ones.
                     Ok(Some(fetched))
                         if !is_first && fetched.full && fetched.slices.iter().all(block_fits) =>
@@ -140,7 +143,7 @@ impl<R: Runtime> FetchPlanner<R> {
                         break;
                     }
                     Ok(Some(fetched)) if fetched.next > next => fetched,
-                    Err(error) if is_first => return Err(error),
+                    Err(error) if is_first => return Err(self.consumer_error(request, error)),
                     // Return the records read so far. The next fetch starts at a failing offset and gets the error.
                     _ => break,
                 };
@@ -160,7 +163,7 @@ impl<R: Runtime> FetchPlanner<R> {
                 break;
             }
         }
-        Ok(CollectedPartition { bounds, records: CollectedRecords::Copied(copies), aborted })
+        Ok(CollectedPartition { bounds: span.bounds, records: CollectedRecords::Copied(copies), aborted })
     }
 
     /// Converts a read error into a retriable one if another replica may have the records. The original error would

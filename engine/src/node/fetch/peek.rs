@@ -7,6 +7,7 @@ use std::sync::Arc;
 use base::CoreId;
 use base::io::Runtime;
 use storage::shard::{FetchError, PeekPosition};
+use tiering::ConsumerId;
 
 use super::feed::Subscription;
 use super::log_ends::LogEnd;
@@ -14,8 +15,8 @@ use super::state::FetchPlanner;
 use super::target::FetchTarget;
 use crate::node::remote_reads::read::TieredPeek;
 
-/// The index of a target, its position, and the subscription to start.
-type RemotePeek = (usize, PeekPosition, Option<Arc<Subscription>>);
+/// The index of a target, its consumer and position, and the subscription to start.
+type RemotePeek = (usize, ConsumerId, PeekPosition, Option<Arc<Subscription>>);
 
 impl<R: Runtime> FetchPlanner<R> {
     /// Fills in a new target from what this core knows. If that is not enough, leaves it to [`Self::peek_remote`].
@@ -30,7 +31,7 @@ impl<R: Runtime> FetchPlanner<R> {
             (target.available, target.is_at_end) = (bytes as u64, bytes == 0);
             target.pushed = end.records();
         } else if target.core == self.context.id {
-            target.apply_peek(self.peek_partition(position));
+            target.apply_peek(self.peek_partition(target.consumer, position));
         } else {
             target.unpeeked = Some(end);
         }
@@ -43,6 +44,7 @@ impl<R: Runtime> FetchPlanner<R> {
             if let Some(end) = target.unpeeked.take() {
                 remote.entry(target.core).or_default().push((
                     index,
+                    target.consumer,
                     target.position(),
                     end.pending_subscription(),
                 ));
@@ -52,11 +54,11 @@ impl<R: Runtime> FetchPlanner<R> {
             return;
         }
         let peek = |planner: Rc<Self>, positions: Vec<RemotePeek>| async move {
-            let peek = |(index, position, subscription): RemotePeek| {
+            let peek = |(index, consumer, position, subscription): RemotePeek| {
                 if let Some(subscription) = subscription {
                     subscription.start(&planner.context, &planner.shard);
                 }
-                (index, planner.peek_partition(position))
+                (index, planner.peek_partition(consumer, position))
             };
             positions.into_iter().map(peek).collect::<Vec<_>>()
         };
@@ -66,7 +68,7 @@ impl<R: Runtime> FetchPlanner<R> {
         self.log_ends.apply_updates();
     }
 
-    fn peek_partition(&self, position: PeekPosition) -> Result<TieredPeek, FetchError> {
-        self.remote_reads.peek(position, |position| self.replicas.peek_for_consumer(position))
+    fn peek_partition(&self, consumer: ConsumerId, position: PeekPosition) -> Result<TieredPeek, FetchError> {
+        self.remote_reads.peek(consumer, position, |position| self.replicas.peek_for_consumer(position))
     }
 }

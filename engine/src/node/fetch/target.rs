@@ -9,6 +9,7 @@ use bytes::Bytes;
 use storage::log::EpochEnd;
 use storage::log::index::AbortedTxn;
 use storage::shard::{FetchError, Isolation, LogBounds, PeekPosition, PeekResult};
+use tiering::ConsumerId;
 use wire::{ErrorCode, LeaderIdAndEpoch};
 
 use super::log_ends::LogEnd;
@@ -19,6 +20,7 @@ use crate::node::remote_reads::read::TieredPeek;
 
 /// One active partition of a fetch: the requested position, the partition's state and the result of the read.
 pub(crate) struct FetchTarget {
+    pub(crate) consumer: ConsumerId,
     pub(crate) core: CoreId,
     pub(crate) key: PartitionKey,
     pub(crate) from: Offset,
@@ -161,6 +163,7 @@ impl FetchTarget {
 
     pub(crate) fn read_request(&self, limit: usize) -> PartitionReadRequest {
         PartitionReadRequest {
+            consumer: self.consumer,
             key: self.key,
             from: self.from,
             bytes_max: self.bytes_max.min(limit),

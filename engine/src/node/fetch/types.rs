@@ -6,6 +6,7 @@ use base::io::{Chunk, Runtime, Slice};
 use base::{Offset, PartitionKey};
 use storage::log::index::AbortedTxn;
 use storage::shard::{Isolation, LogBounds};
+use tiering::ConsumerId;
 
 use crate::node::connection::leases::LeaseGuard;
 use crate::node::connection::piece::RecordBytes;
@@ -13,6 +14,7 @@ use crate::node::connection::piece::RecordBytes;
 /// A request to read one partition for a fetch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PartitionReadRequest {
+    pub(crate) consumer: ConsumerId,
     pub(crate) key: PartitionKey,
     /// The fetch offset.
     pub(crate) from: Offset,

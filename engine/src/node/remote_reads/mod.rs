@@ -1,6 +1,7 @@
 //! [`RemoteReads`](state::RemoteReads) shows clients one log that spans the bucket and the local disk.
 //!
-//! The shard's log start offset is only the *local* start. Offsets below it are read from the bucket.
+//! The shard's log start offset is only the *local* start. Offsets below it are read from the bucket, and so are
+//! uploaded offsets whose local copy is corrupt.
 //!
 //! | file | responsibility |
 //! |---|---|

@@ -1,15 +1,17 @@
-//! Reads below the local log start without waiting. A block that is not in memory is loaded in the background, and the
-//! purgatory then wakes the partition's fetches.
+//! Reads from the bucket without waiting: below the local log start, and where the local copy is corrupt. A block that is
+//! not in memory is loaded in the background, and the purgatory then wakes the partition's fetches.
 
+use std::hash::{BuildHasher, Hash};
 use std::time::Duration;
 
 use base::io::{Runtime, Slice};
 use base::{LeaderEpoch, Offset, PartitionKey};
 use bytes::Bytes;
 use metadata::RemotePartition;
-use storage::log::AbortedTxn;
+use rustc_hash::FxBuildHasher;
+use storage::log::{AbortedTxn, CorruptRange};
 use storage::shard::{FetchError, FetchedBatches, Isolation, LogBounds, PeekPosition, PeekResult};
-use tiering::{RemoteAborted, RemoteBatches};
+use tiering::{ConsumerId, RemoteAborted, RemoteBatches, RemotePosition};
 
 use super::batches;
 use super::state::{RemoteReads, read_error};
@@ -26,10 +28,33 @@ pub(crate) struct TieredPeek {
     pub(crate) is_loading: bool,
 }
 
+/// Consecutive offsets that the local log cannot serve.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RemoteSpan {
+    /// The bounds of the local log.
+    pub(crate) bounds: LogBounds,
+    /// The offset at which reads from the bucket end. Later uploads may be above this replica's high watermark.
+    pub(crate) end: Offset,
+    /// The local corruption, or `None` below the local start.
+    corrupt: Option<CorruptRange>,
+}
+
+impl RemoteSpan {
+    fn below_local_start(bounds: LogBounds) -> RemoteSpan {
+        RemoteSpan { bounds, end: bounds.log_start, corrupt: None }
+    }
+}
+
+/// Identifies a consumer by its address, or a share group by its name. A collision only merges two shares of memory.
+pub(crate) fn consumer_id(name: impl Hash) -> ConsumerId {
+    ConsumerId(FxBuildHasher.hash_one(name) as u32)
+}
+
 impl<R: Runtime> RemoteReads<R> {
     /// Extends the result of peeking at the local log to both tiers.
     pub(in crate::node) fn peek(
         &self,
+        consumer: ConsumerId,
         position: PeekPosition,
         peek_local: impl FnOnce(PeekPosition) -> Result<PeekResult, FetchError>,
     ) -> Result<TieredPeek, FetchError> {
@@ -49,10 +74,17 @@ impl<R: Runtime> RemoteReads<R> {
         let tiers = self.tiers(key, bounds.log_start);
         let log_start = Some(tiers.reported_log_start());
         if from >= bounds.log_start {
-            return peek_local(position).map(|result| local(result, log_start));
+            let result = peek_local(position)?;
+            // A failure is left to the read, which tries the disk first.
+            let is_loading = self.corrupt_span(key, from, position.isolation).is_some_and(|span| {
+                matches!(self.try_read_block(consumer, (key, from), span, (0, false)), Ok(None))
+            });
+            let bytes = if is_loading { 0 } else { result.bytes };
+            return Ok(TieredPeek { result: PeekResult { bytes, ..result }, log_start, is_loading });
         }
         // The consumer's last epoch is not checked, because the local log has dropped the epochs of these offsets.
-        let is_loading = self.try_read_block(key, from, bounds, (0, false))?.is_none();
+        let span = RemoteSpan::below_local_start(bounds);
+        let is_loading = self.try_read_block(consumer, (key, from), span, (0, false))?.is_none();
         let bytes = tiers.remote.filter(|_| !is_loading).map_or(0, |remote| {
             let at_local_start =
                 PeekPosition { from: bounds.log_start, last_epoch: LeaderEpoch(-1), ..position };
@@ -63,34 +95,65 @@ impl<R: Runtime> RemoteReads<R> {
         Ok(TieredPeek { result, log_start, is_loading })
     }
 
-    /// Reads batches of one block, starting with the batch that contains `from`, which must be below the local start in
-    /// `bounds`. The limits are a size in bytes, and whether the first batch may exceed it. Returns `None` while the
-    /// block is loading or the bucket is unreachable.
+    /// Returns the offsets to read from the bucket after a local read at `from` has failed with `error`, if any.
+    pub(in crate::node) fn span_after(
+        &self,
+        error: &FetchError,
+        (key, from): (PartitionKey, Offset),
+        isolation: Isolation,
+    ) -> Option<RemoteSpan> {
+        match error {
+            FetchError::OutOfRange(bounds) if from < bounds.log_start => {
+                Some(RemoteSpan::below_local_start(*bounds))
+            }
+            FetchError::Quarantined(_) | FetchError::Repairing(_) => self.corrupt_span(key, from, isolation),
+            _ => None,
+        }
+    }
+
+    fn corrupt_span(&self, key: PartitionKey, from: Offset, isolation: Isolation) -> Option<RemoteSpan> {
+        let ranges = self.shard.scrubber().corrupt_ranges(key);
+        let range = ranges.into_iter().find(|range| (range.first..range.end).contains(&from))?;
+        let (uploaded, bounds) = (self.uploaded(key)?.offsets(), self.shard.bounds(key).ok()?);
+        let end = range.end.min(uploaded.end).min(bounds.end_for(isolation));
+        (uploaded.start..end).contains(&from).then_some(RemoteSpan { bounds, end, corrupt: Some(range) })
+    }
+
+    /// Reads batches of one block, starting with the batch that contains `from`, which must be in `span`. The limits are
+    /// a size in bytes, and whether the first batch may exceed it. Returns `None` while the block is loading, and below
+    /// the local start also while the bucket is unreachable.
     ///
     /// # Errors
     /// [`FetchError::OutOfRange`], with the log start offset of both tiers, only if the offset has been deleted.
+    /// [`FetchError::Quarantined`] if the local copy is corrupt, and the bucket has no intact one either.
     pub(in crate::node) fn try_read(
         &self,
-        (key, from): (PartitionKey, Offset),
-        bounds: LogBounds,
+        consumer: ConsumerId,
+        at: (PartitionKey, Offset),
+        span: RemoteSpan,
         isolation: Isolation,
         limits: (usize, bool),
     ) -> Result<Option<FetchedBatches<Bytes>>, FetchError> {
-        let block = self.try_read_block(key, from, bounds, limits)?;
-        Ok(block.map(|block| to_fetched(block, bounds, isolation)))
+        let block = self.try_read_block(consumer, at, span, limits)?;
+        Ok(block.map(|block| to_fetched(block, span, isolation)))
     }
 
     fn try_read_block(
         &self,
-        key: PartitionKey,
-        from: Offset,
-        bounds: LogBounds,
+        consumer: ConsumerId,
+        (key, from): (PartitionKey, Offset),
+        span: RemoteSpan,
         (bytes_max, at_least_one): (usize, bool),
     ) -> Result<Option<RemoteBatches>, FetchError> {
-        let remote = self.find_remote(key, from, bounds)?;
-        match self.require_reader(key)?.try_read(&remote, from, bytes_max, at_least_one) {
-            Err(error) if error.is_transient() => Ok(None),
-            result => result.map_err(read_error),
+        let remote = match span.corrupt {
+            Some(range) => self.uploaded(key).ok_or(FetchError::Quarantined(range))?,
+            None => self.find_remote(key, from, span.bounds)?,
+        };
+        let position = RemotePosition { consumer, from, end: span.end };
+        match (self.require_reader(key)?.try_read(&remote, position, bytes_max, at_least_one), span.corrupt) {
+            (Err(error), None) if error.is_transient() => Ok(None),
+            (Err(error), Some(range)) if !error.is_transient() => Err(FetchError::Quarantined(range)),
+            (result, _) => result.map_err(read_error),
         }
     }
 
@@ -125,22 +188,23 @@ impl<R: Runtime> RemoteReads<R> {
     /// that follows.
     pub(in crate::node) async fn prefetch(&self, key: PartitionKey, from: Offset, limit: Duration) {
         let Ok(bounds) = self.shard.bounds(key) else { return };
-        if let OffsetLocation::Remote(remote) = self.tiers(key, bounds.log_start).locate(from) {
+        let needs_bucket =
+            from < bounds.log_start || self.corrupt_span(key, from, Isolation::ReadUncommitted).is_some();
+        if let Some(remote) =
+            self.uploaded(key).filter(|remote| needs_bucket && remote.offsets().contains(&from))
+        {
             let _ =
-                self.run_until(self.context.monotonic().after(limit), self.read_block(remote, from)).await;
+                self.run_until(self.context.monotonic().after(limit), self.read_block(&remote, from)).await;
         }
     }
 }
 
-/// Converts batches from the bucket into the result of a read. It ends at the local start, because later uploads may
-/// be above this replica's high watermark.
-fn to_fetched(block: RemoteBatches, bounds: LogBounds, isolation: Isolation) -> FetchedBatches<Bytes> {
+/// Converts batches from the bucket into the result of a read that ends with `span`.
+fn to_fetched(block: RemoteBatches, span: RemoteSpan, isolation: Isolation) -> FetchedBatches<Bytes> {
+    let RemoteSpan { bounds, end, .. } = span;
     let whole = (block.range.len(), block.next);
-    let (bytes, next) = if block.next > bounds.log_start {
-        batches::prefix_below(&block.bytes(), bounds.log_start).unwrap_or(whole)
-    } else {
-        whole
-    };
+    let (bytes, next) =
+        if block.next > end { batches::prefix_below(&block.bytes(), end).unwrap_or(whole) } else { whole };
     let is_listed =
         |txn: &&RemoteAborted| isolation == Isolation::ReadCommitted && bytes > 0 && txn.first < next;
     let aborted = block.aborted.iter().filter(is_listed).map(|txn| AbortedTxn {
@@ -176,7 +240,7 @@ mod tests {
             last_stable: start,
             leader_epoch: LeaderEpoch(0),
         };
-        to_fetched(block, bounds, isolation)
+        to_fetched(block, RemoteSpan::below_local_start(bounds), isolation)
     }
 
     fn summary(fetched: &FetchedBatches<Bytes>) -> (usize, i64, bool, Vec<i64>) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{Instant, Offset, PartitionKey};
+use metadata::RemotePartition;
 use storage::shard::{FetchError, Shard};
 use tiering::{Bucket, ReaderHooks, RemoteError, RemoteReader, TieringSizes};
 
@@ -50,6 +51,11 @@ impl<R: Runtime> RemoteReads<R> {
     /// The reader of this core, or `None` if the broker has no bucket.
     pub(in crate::node) fn reader(&self) -> Option<&Rc<RemoteReader>> {
         self.reader.as_ref()
+    }
+
+    /// The uploaded part of a log, if there is one and this broker has a bucket.
+    pub(super) fn uploaded(&self, key: PartitionKey) -> Option<RemotePartition> {
+        self.context.catalog().image().remote_partition(key).filter(|_| self.reader.is_some())
     }
 
     /// Describes the tiers of a partition of this core whose local log starts at `local_start`.

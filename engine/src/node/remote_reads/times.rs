@@ -1,11 +1,12 @@
 //! Timestamp searches across both tiers. Timestamps need not be monotonic, so the bucket is searched first.
 
+use std::ops::Range;
+
 use base::io::Runtime;
 use base::{Instant, Offset, PartitionKey};
 use metadata::RemotePartition;
-use storage::log::timestamp_lookup;
+use storage::log::{CorruptRange, timestamp_lookup};
 use storage::shard::{FetchError, TimedOffset};
-use tiering::RemoteError;
 
 use super::batches;
 use super::state::{RemoteReads, read_error};
@@ -50,9 +51,49 @@ impl<R: Runtime> RemoteReads<R> {
             // Local retention may have deleted records before the search reached them.
             let (tiers, log_start) = self.known_tiers(key)?;
             if tiers.local_start <= searched.max(log_start) {
-                return found;
+                return self.search_corrupt_ranges(key, timestamp, found?, deadline).await;
             }
         }
+    }
+
+    /// Corrects the result of a local search, which skips corrupt ranges, with their copies in the bucket.
+    async fn search_corrupt_ranges(
+        &self,
+        key: PartitionKey,
+        timestamp: i64,
+        local: Option<TimedOffset>,
+        deadline: Instant,
+    ) -> Result<Option<TimedOffset>, FetchError> {
+        for (remote, offsets) in self.corrupt_range_copies(key) {
+            if local.is_some_and(|local| local.offset < offsets.start) {
+                break;
+            }
+            let search = self.search_bucket(&remote, timestamp, offsets.start, offsets.end);
+            if let RemoteSearch::Found(found) = self.run_until(deadline, Box::pin(search)).await? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(local)
+    }
+
+    fn corrupt_range_copies(&self, key: PartitionKey) -> Vec<(RemotePartition, Range<Offset>)> {
+        self.shard
+            .scrubber()
+            .corrupt_ranges(key)
+            .iter()
+            .filter_map(|range| self.copy_of(key, range))
+            .collect()
+    }
+
+    /// Returns the retained offsets of a corrupt local range, if all of them are uploaded. Searches include these.
+    pub(in crate::node) fn copy_of(
+        &self,
+        key: PartitionKey,
+        range: &CorruptRange,
+    ) -> Option<(RemotePartition, Range<Offset>)> {
+        let (remote, first) = (self.uploaded(key)?, range.first.max(self.shard.bounds(key).ok()?.log_start));
+        (remote.offsets().start <= first && range.end <= remote.log.end())
+            .then_some((remote, first..range.end))
     }
 
     /// Returns the first record of either tier that has the largest timestamp (KIP-734).
@@ -67,14 +108,23 @@ impl<R: Runtime> RemoteReads<R> {
         // Search the disk first, so that records which leave it meanwhile are found in the bucket.
         let local = self.shard.reader().max_timestamp(key).await?;
         let (tiers, log_start) = self.known_tiers(key)?;
-        let Some(remote) = tiers.remote.filter(|_| log_start < tiers.local_start) else { return Ok(local) };
+        let needs_bucket = log_start < tiers.local_start || !self.corrupt_range_copies(key).is_empty();
+        let Some(remote) = tiers.remote.filter(|_| needs_bucket) else { return Ok(local) };
         if remote.log.end() < tiers.local_start {
             return Err(self.gap_error(key, remote.log.end(), tiers.local_start));
         }
+        let low = local.map_or(0, |local| local.timestamp);
+        if remote.log.max_timestamp.is_some_and(|max| max < low) {
+            return Ok(local);
+        }
         let search = async {
-            let bound = self.require_reader(key)?.max_timestamp(&remote).await.map_err(read_error)?;
+            // Any upper bound will do. The searches fail only if they need an object that is unreadable.
+            let bound = match self.require_reader(key)?.max_timestamp(&remote).await {
+                Err(error) if !error.is_transient() => remote.log.max_timestamp.unwrap_or(i64::MAX),
+                bound => bound.map_err(read_error)?.unwrap_or(-1),
+            };
             let first_since = async |timestamp| self.offset_for_time(key, timestamp, deadline).await;
-            find_largest(local.map_or(0, |local| local.timestamp), bound.unwrap_or(-1), first_since).await
+            find_largest(low, bound, first_since).await
         };
         Ok(self.run_until(deadline, Box::pin(search)).await?.or(local))
     }
@@ -85,7 +135,7 @@ impl<R: Runtime> RemoteReads<R> {
         Ok((tiers, tiers.log_start().ok_or(FetchError::Moved)?))
     }
 
-    /// Searches the uploaded records from offset `from` on, at least up to `end` or the end of the remote log.
+    /// Searches the uploaded records from offset `from` on, up to `end` or the end of the remote log.
     async fn search_bucket(
         &self,
         remote: &RemotePartition,
@@ -94,16 +144,11 @@ impl<R: Runtime> RemoteReads<R> {
         end: Offset,
     ) -> Result<RemoteSearch, FetchError> {
         let reader = self.require_reader(remote.key)?;
-        while from < end.min(remote.log.end()) {
-            let located = match reader.locate_timestamp(remote, timestamp, from).await {
-                // This replica has the offsets of the gap on its disk.
-                Err(RemoteError::Gap { from: gap, .. }) if gap >= end => Some(gap),
-                located => located.map_err(read_error)?,
-            };
-            from = located.unwrap_or(remote.log.end()).max(from);
-            if from >= end.min(remote.log.end()) {
-                break;
-            }
+        let end = end.min(remote.log.end());
+        while from < end {
+            let located = reader.locate_timestamp(remote, timestamp, from..end).await.map_err(read_error)?;
+            let Some(located) = located else { break };
+            from = located;
             let block = self.read_block(remote, from).await?;
             for (_, batch) in
                 batches::split(&block.block[block.range]).take_while(|(header, _)| header.base_offset() < end)
@@ -118,7 +163,7 @@ impl<R: Runtime> RemoteReads<R> {
             }
             from = block.next.min(end).max(from.plus(1));
         }
-        Ok(RemoteSearch::NoneBelow(from))
+        Ok(RemoteSearch::NoneBelow(end))
     }
 }
 

@@ -14,6 +14,7 @@ use super::state::{ShareLeader, isolation};
 use crate::node::errors;
 use crate::node::fetch::selective::{BatchSource, SelectedRecords};
 use crate::node::fetch::types::PartitionReadRequest;
+use crate::node::remote_reads::read::consumer_id;
 use crate::node::share_sessions::ShareSession;
 
 /// The maximum number of consecutive reads of one partition that find only aborted or compacted records, after which
@@ -171,8 +172,13 @@ impl<R: Runtime> ShareLeader<R> {
             let in_memory =
                 self.shard.reader().bytes_in_memory(partition.key, from, from.plus(offsets as i64));
             let bytes_max = in_memory.unwrap_or(offsets * partition.bytes_per_offset.get()).min(budget.bytes);
-            let request =
-                PartitionReadRequest { key: partition.key, from, bytes_max, isolation: isolation(config) };
+            let request = PartitionReadRequest {
+                consumer: consumer_id(&partition.group),
+                key: partition.key,
+                from,
+                bytes_max,
+                isolation: isolation(config),
+            };
             let fetched = match self.read(request, budget.is_first).await {
                 Err(FetchError::OutOfRange(bounds)) if from < bounds.log_start => continue,
                 // The offset is beyond the log end, so the log was truncated. Only followers truncate, so this broker
@@ -238,7 +244,7 @@ impl<R: Runtime> ShareLeader<R> {
         request: PartitionReadRequest,
         at_least_one: bool,
     ) -> Result<Option<ReadBatches<Chunk<R>>>, FetchError> {
-        let PartitionReadRequest { key, from, bytes_max, isolation } = request;
+        let PartitionReadRequest { consumer, key, from, bytes_max, isolation } = request;
         // Box the read futures. They are large, and would otherwise be copied with the state of every request.
         let read = match isolation {
             Isolation::ReadUncommitted => Box::pin(self.shard.read(key, from, bytes_max, at_least_one)).await,
@@ -246,15 +252,17 @@ impl<R: Runtime> ShareLeader<R> {
                 Box::pin(self.shard.read_committed(key, from, bytes_max, at_least_one)).await
             }
         };
-        match read {
-            Ok(fetched) => Ok(Some(ReadBatches::Local(fetched))),
-            Err(FetchError::OutOfRange(bounds)) if from < bounds.log_start => {
-                let read =
-                    self.remote_reads.try_read((key, from), bounds, isolation, (bytes_max, at_least_one));
-                Ok(read?.map(ReadBatches::Remote))
+        let error = match read {
+            Ok(fetched) => return Ok(Some(ReadBatches::Local(fetched))),
+            Err(error) => error,
+        };
+        let read = match self.remote_reads.span_after(&error, (key, from), isolation) {
+            Some(span) => {
+                self.remote_reads.try_read(consumer, (key, from), span, isolation, (bytes_max, at_least_one))
             }
-            Err(error) => Err(self.planner.consumer_error(&request, error)),
-        }
+            None => Err(error),
+        };
+        Ok(read.map_err(|error| self.planner.consumer_error(&request, error))?.map(ReadBatches::Remote))
     }
 }
 

@@ -18,6 +18,7 @@ use crate::node::context::CoreContext;
 use crate::node::dead_letters::writer::DeadLetterWriter;
 use crate::node::fetch::state::FetchPlanner;
 use crate::node::purgatory::state::Purgatory;
+use crate::node::remote_reads::read::consumer_id;
 use crate::node::remote_reads::state::RemoteReads;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::share_state::client::ShareStateClient;
@@ -151,9 +152,11 @@ impl<R: Runtime> ShareLeader<R> {
             last_epoch: LeaderEpoch(-1),
             isolation: isolation(config),
         };
+        let consumer = consumer_id(&partition.group);
         // Report at least one byte, so that the fetch attempts a read. That read reports any error, and skips offsets
         // that have no batches. A load from the bucket wakes the share partition's task when it ends.
-        let peeked = self.remote_reads.peek(position, |position| self.shard.reader().peek(position));
+        let peeked =
+            self.remote_reads.peek(consumer, position, |position| self.shard.reader().peek(position));
         peeked.map_or(1, |peeked| if peeked.is_loading { 0 } else { peeked.result.bytes.max(1) })
     }
 

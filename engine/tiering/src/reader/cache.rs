@@ -1,18 +1,18 @@
 //! The memory budget of the reader: which indexes and blocks are loaded, kept and evicted.
 //!
 //! A slot is charged from the start of its load. While it is loading or has users, it is *held* and cannot be evicted.
-//! Loads that a reader waits for are admitted in arrival order, and may evict everything that is not held. Read-ahead
-//! never queues, and never evicts other read-ahead.
+//! Loads that a reader waits for are admitted in arrival order. They evict a reserved block only if no held slot is
+//! left to wait for. Read-ahead never queues, and never evicts other read-ahead.
 
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::rc::Rc;
 
-use base::{Offset, PartitionKey, Signal};
-use metadata::RemotePartition;
-use uuid::Uuid;
+use base::{Instant, Offset, Signal};
 
+use super::keys::{ConsumerId, LogId, RemotePosition, SlotKey};
+use super::shares::{BlockDemand, Shares};
 use crate::error::RemoteError;
 use crate::format::{Block, ObjectIndex};
 
@@ -23,30 +23,8 @@ const SLOT_BYTES: usize = 512;
 /// blocks. A sequential reader would otherwise flush the indexes that lead to its next object.
 const INDEX_SHARE: usize = 8;
 
-/// Identifies a remote log. Within it, an offset always belongs to the same block.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct LogId {
-    pub(super) key: PartitionKey,
-    pub(super) generation: u64,
-    pub(super) store: Uuid,
-}
-
-impl LogId {
-    pub(super) fn of(partition: &RemotePartition) -> LogId {
-        LogId { key: partition.key, generation: partition.generation, store: partition.store }
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum SlotKey {
-    /// The index of the object with this ID.
-    Index(Uuid),
-    Block {
-        log: LogId,
-        end: Offset,
-        base: Offset,
-    },
-}
+/// The sixteenths of the budget that consumers may reserve. The rest is for indexes and lookups.
+const RESERVABLE_SIXTEENTHS: usize = 13;
 
 #[derive(Debug)]
 pub(super) enum SlotContent {
@@ -59,7 +37,8 @@ pub(super) enum SlotContent {
 enum IdleKind {
     Index,
     Block,
-    ReadAhead,
+    IndexAhead,
+    Reserved,
 }
 
 /// A slot's place in the budget. The numbers are keys of the lists.
@@ -79,10 +58,12 @@ pub(super) struct Slot {
     bytes: usize,
     residence: Cell<Residence>,
     users: Cell<usize>,
-    /// Whether a stream has loaded the slot, and has yet to use it.
+    /// Whether a stream has loaded the index, and has yet to use it.
     is_ahead: Cell<bool>,
     /// Whether a consumer has read the block to its end.
     is_finished: Cell<bool>,
+    /// The highest offset that a read of the block has reached.
+    read_to: Cell<Offset>,
     result: OnceCell<Result<SlotContent, RemoteError>>,
     /// Notified when the slot leaves the queue, gets its result or is finished.
     pub(super) changed: Signal,
@@ -112,6 +93,10 @@ impl Slot {
         self.users.get() > 0
     }
 
+    pub(super) fn read_to(&self) -> Offset {
+        self.read_to.get()
+    }
+
     pub(super) fn is_finished(&self) -> bool {
         self.is_finished.get()
     }
@@ -129,7 +114,8 @@ pub(super) struct Cache {
     budget: usize,
     slots: BTreeMap<SlotKey, Rc<Slot>>,
     queue: BTreeMap<u64, Rc<Slot>>,
-    idle: [IdleList; 3],
+    idle: [IdleList; 4],
+    shares: Shares,
     held_bytes: usize,
     sequence: u64,
 }
@@ -137,7 +123,8 @@ pub(super) struct Cache {
 impl Cache {
     pub(super) fn new(budget: usize) -> Cache {
         let (slots, queue) = (BTreeMap::new(), BTreeMap::new());
-        Cache { budget, slots, queue, idle: Default::default(), held_bytes: 0, sequence: 0 }
+        let shares = Shares::new(budget / 16 * RESERVABLE_SIXTEENTHS);
+        Cache { budget, slots, queue, shares, idle: Default::default(), held_bytes: 0, sequence: 0 }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -166,16 +153,18 @@ impl Cache {
         slot
     }
 
-    /// Creates a slot for read-ahead, if there is memory to spare. Its load may start at once.
-    pub(super) fn reserve_ahead(&mut self, key: SlotKey, bytes: usize) -> Option<Rc<Slot>> {
-        let needed = self.held_bytes + self.idle_bytes(IdleKind::ReadAhead) + SLOT_BYTES + bytes;
+    /// Creates a slot for read-ahead, whose load may start at once. Without memory to spare, it ends the reservation.
+    pub(super) fn admit_ahead(&mut self, key: SlotKey, bytes: usize) -> Option<Rc<Slot>> {
+        let is_index = matches!(key, SlotKey::Index(_));
+        let needed = self.committed_bytes() + self.idle_bytes(IdleKind::IndexAhead) + SLOT_BYTES + bytes;
         // Indexes may use more, because a stream whose blocks had taken all memory would load its indexes one by one.
-        let reserved = self.budget / INDEX_SHARE / if matches!(key, SlotKey::Index(_)) { 2 } else { 1 };
-        if !self.queue.is_empty() || needed > self.budget - reserved {
+        let spare = self.budget / INDEX_SHARE / if is_index { 2 } else { 1 };
+        if !self.queue.is_empty() || needed > self.budget - spare {
+            self.shares.release(&key);
             return None;
         }
         let slot = self.insert(key, bytes, Residence::Uncharged);
-        slot.is_ahead.set(true);
+        slot.is_ahead.set(is_index);
         self.charge(&slot);
         Some(slot)
     }
@@ -187,42 +176,101 @@ impl Cache {
 
     /// Removes a user. A load that is still queued is cancelled with its last user.
     pub(super) fn remove_user(&mut self, slot: &Rc<Slot>) {
-        slot.users.set(slot.users.get() - 1);
+        slot.users.set(slot.users.get().checked_sub(1).expect("the slot has a user"));
         self.settle(slot);
     }
 
     /// Stores the result of a load. A failed slot costs no memory, and stays until [`Cache::forget`].
     pub(super) fn complete(&mut self, slot: &Rc<Slot>, result: Result<SlotContent, RemoteError>) {
-        slot.result.get_or_init(|| result);
+        assert!(slot.is_held(), "{:?} was loaded without memory", slot.key);
+        if result.is_err() {
+            self.shares.release(&slot.key);
+        }
+        assert!(slot.result.set(result).is_ok(), "{:?} was loaded twice", slot.key);
         self.settle(slot);
         slot.changed.notify();
     }
 
-    /// Protects a slot from eviction by read-ahead, or ends that protection. Returns whether the slot exists.
-    pub(super) fn set_ahead(&mut self, key: &SlotKey, is_ahead: bool) -> bool {
-        let Some(slot) = self.get(key) else { return false };
-        if slot.is_ahead.replace(is_ahead) != is_ahead {
+    /// Protects an index from eviction by read-ahead, or ends that protection.
+    pub(super) fn set_ahead(&mut self, key: &SlotKey, is_ahead: bool) {
+        if let Some(slot) = self.get(key)
+            && slot.is_ahead.replace(is_ahead) != is_ahead
+        {
             self.settle(&slot);
         }
+    }
+
+    /// Reserves a block for a download that the caller starts at once, unless the block has a slot. Returns false if the
+    /// consumer's share is full.
+    pub(super) fn reserve(
+        &mut self,
+        demand: (ConsumerId, BlockDemand),
+        key: SlotKey,
+        bytes: usize,
+        now: Instant,
+    ) -> bool {
+        let expired = self.shares.expire(now);
+        self.settle_all(expired);
+        self.renew_or_reserve(demand, key, bytes + SLOT_BYTES, now)
+    }
+
+    /// Records that a fetch has asked for a block, so that the block stays until it has been read.
+    pub(super) fn keep(&mut self, consumer: ConsumerId, slot: &Slot, now: Instant) {
+        self.renew_or_reserve((consumer, BlockDemand::Cached), slot.key, slot.bytes, now);
+    }
+
+    fn renew_or_reserve(
+        &mut self,
+        demand: (ConsumerId, BlockDemand),
+        key: SlotKey,
+        bytes: usize,
+        now: Instant,
+    ) -> bool {
+        let has_failed = |slot: &Rc<Slot>| matches!(slot.result(), Some(Err(_)));
+        if self.shares.renew(&key, now) || self.slots.get(&key).is_some_and(has_failed) {
+            return true;
+        }
+        let Some(ended) = self.shares.reserve(demand, key, bytes, now) else { return false };
+        self.settle_all([key].into_iter().chain(ended));
         true
     }
 
-    /// Records that a consumer has read from a block.
-    pub(super) fn touch(&mut self, slot: &Rc<Slot>, reached_end: bool) {
-        if reached_end {
-            slot.is_ahead.set(false);
+    /// Returns whether a fetch of the consumer waits for space in its share.
+    pub(super) fn is_waiting(&self, consumer: ConsumerId) -> bool {
+        self.shares.is_waiting(consumer)
+    }
+
+    /// Ends a consumer's reservations of the blocks of `log` that end at or below `end`.
+    pub(super) fn release_below(&mut self, consumer: ConsumerId, log: LogId, end: Offset) {
+        let ended = self.shares.release_below(consumer, log, end);
+        self.settle_all(ended);
+    }
+
+    /// Records that a consumer has read a block up to `next`. Returns whether it has finished with the block.
+    pub(super) fn record_read(&mut self, slot: &Rc<Slot>, position: RemotePosition, next: Offset) -> bool {
+        let SlotKey::Block { log, end, .. } = slot.key else { unreachable!("consumers read only blocks") };
+        slot.read_to.set(slot.read_to().max(next));
+        let is_finished = next >= end.min(position.end);
+        if is_finished {
             slot.is_finished.set(true);
             slot.changed.notify();
+            self.shares.release(&slot.key);
+            self.release_below(position.consumer, log, end);
         }
-        if !slot.is_ahead.get() {
-            self.settle(slot);
+        if next >= position.end {
+            self.shares.leave(position.consumer);
         }
+        self.settle(slot);
+        is_finished
     }
 
     /// Removes a slot, so that the next request for its key starts a new load.
     pub(super) fn forget(&mut self, slot: &Slot) {
+        assert!(!slot.is_held(), "{:?} was evicted while in use", slot.key);
         self.detach(slot);
-        self.slots.remove(&slot.key);
+        self.shares.release(&slot.key);
+        let removed = self.slots.remove(&slot.key);
+        assert!(removed.is_some_and(|removed| std::ptr::eq(&*removed, slot)), "{:?} is stale", slot.key);
     }
 
     fn insert(&mut self, key: SlotKey, bytes: usize, residence: Residence) -> Rc<Slot> {
@@ -233,11 +281,20 @@ impl Cache {
             users: Cell::new(0),
             is_ahead: Cell::new(false),
             is_finished: Cell::new(false),
+            read_to: Cell::new(Offset::ZERO),
             result: OnceCell::new(),
             changed: Signal::new(),
         });
-        self.slots.insert(key, slot.clone());
+        assert!(self.slots.insert(key, slot.clone()).is_none(), "{key:?} has two slots");
         slot
+    }
+
+    fn settle_all(&mut self, keys: impl IntoIterator<Item = SlotKey>) {
+        for key in keys {
+            if let Some(slot) = self.get(&key) {
+                self.settle(&slot);
+            }
+        }
     }
 
     /// Moves a slot to the place that its state calls for, as the most recently used there.
@@ -256,7 +313,8 @@ impl Cache {
             }
             (_, Some(Ok(content))) => {
                 let kind = match content {
-                    _ if slot.is_ahead.get() => IdleKind::ReadAhead,
+                    _ if self.shares.is_reserved(&slot.key) => IdleKind::Reserved,
+                    _ if slot.is_ahead.get() => IdleKind::IndexAhead,
                     SlotContent::Index(_) => IdleKind::Index,
                     SlotContent::Block(_) => IdleKind::Block,
                 };
@@ -277,8 +335,9 @@ impl Cache {
             Residence::Held => self.held_bytes -= slot.bytes,
             Residence::Idle(kind, rank) => {
                 let list = &mut self.idle[kind as usize];
-                list.slots.remove(&rank);
+                assert!(list.slots.remove(&rank).is_some(), "{:?} is missing from its list", slot.key);
                 list.bytes -= slot.bytes;
+                assert_eq!(list.bytes == 0, list.slots.is_empty(), "a list's size disagrees with its slots");
             }
             Residence::Uncharged => {}
         }
@@ -286,13 +345,13 @@ impl Cache {
 
     fn hold(&mut self, slot: &Slot) {
         self.held_bytes += slot.bytes;
-        slot.residence.set(Residence::Held);
+        assert_eq!(slot.residence.replace(Residence::Held), Residence::Uncharged, "a slot is charged once");
     }
 
     /// Admits queued loads in order. A load that exceeds the whole budget runs alone.
     fn admit(&mut self) {
         while let Some(slot) = self.queue.values().next().cloned() {
-            if self.held_bytes > 0 && self.held_bytes + slot.bytes > self.budget {
+            if self.held_bytes > 0 && self.committed_bytes() + slot.bytes > self.budget {
                 break;
             }
             self.detach(&slot);
@@ -308,6 +367,7 @@ impl Cache {
         {
             self.forget(&victim);
         }
+        assert!(self.bytes() <= self.budget.max(slot.bytes), "the cache exceeds its budget");
     }
 
     fn victim(&self) -> Option<Rc<Slot>> {
@@ -315,7 +375,13 @@ impl Cache {
         let has_surplus_indexes = self.idle_bytes(IdleKind::Index) > self.budget / INDEX_SHARE;
         let block = slots(IdleKind::Block).next().filter(|_| !has_surplus_indexes);
         // The newest read-ahead is the furthest from being read.
-        block.or(slots(IdleKind::Index).next()).or(slots(IdleKind::ReadAhead).next_back()).cloned()
+        let index = slots(IdleKind::Index).next().or(slots(IdleKind::IndexAhead).next_back());
+        block.or(index).or(slots(IdleKind::Reserved).next()).cloned()
+    }
+
+    /// The memory that a load must not take.
+    fn committed_bytes(&self) -> usize {
+        self.held_bytes + self.idle_bytes(IdleKind::Reserved)
     }
 
     fn idle_bytes(&self, kind: IdleKind) -> usize {

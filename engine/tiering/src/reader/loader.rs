@@ -8,8 +8,10 @@ use base::{LogRateLimiter, Offset};
 use metadata::RemoteObject;
 use tracing::{error, warn};
 
-use super::cache::{Cache, LogId, Slot, SlotContent, SlotKey};
+use super::cache::{Cache, Slot, SlotContent};
 use super::hooks::{ReaderHooks, until};
+use super::keys::{ConsumerId, LogId, SlotKey};
+use super::shares::BlockDemand;
 use crate::bucket::Bucket;
 use crate::error::RemoteError;
 use crate::format::{Block, BlockRef, ObjectIndex};
@@ -40,6 +42,11 @@ impl ObjectPart {
             Some(block) => SlotKey::Block { log: self.log, end: block.info.end, base: block.info.base },
             None => SlotKey::Index(self.object.id),
         }
+    }
+
+    /// The heap memory of this description.
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.block.as_ref().map_or(0, |block| size_of_val(&*block.aborted))
     }
 
     fn memory_bytes(&self) -> usize {
@@ -145,12 +152,32 @@ impl Loader {
         SlotPin { loader: self.clone(), slot }
     }
 
-    /// Loads a part ahead of its use. Returns false if there is no memory to spare.
-    pub(super) fn prefetch(self: &Rc<Self>, part: ObjectPart) -> bool {
-        if self.cache().set_ahead(&part.key(), true) {
+    /// Reserves a block that a fetch has missed, and that the caller pins at once. Returns false if the share is full.
+    pub(super) fn reserve(&self, consumer: ConsumerId, turn: u64, part: &ObjectPart) -> bool {
+        let (mut cache, demand) = (self.cache(), (consumer, BlockDemand::Fetch { turn }));
+        // Any blocks that the consumer has in this log are from before a seek.
+        cache.release_below(consumer, part.log, Offset(i64::MAX));
+        cache.reserve(demand, part.key(), part.memory_bytes(), (self.hooks.now)())
+    }
+
+    /// Loads an index ahead of its use. Returns false if there is no memory to spare.
+    pub(super) fn prefetch_index(self: &Rc<Self>, part: ObjectPart) -> bool {
+        self.cache().set_ahead(&part.key(), true);
+        self.prefetch(part)
+    }
+
+    /// Loads a block ahead of its use. Returns false if the consumer has no memory to spare.
+    pub(super) fn prefetch_block(self: &Rc<Self>, consumer: ConsumerId, part: ObjectPart) -> bool {
+        let demand = (consumer, BlockDemand::ReadAhead);
+        let is_reserved = self.cache().reserve(demand, part.key(), part.memory_bytes(), (self.hooks.now)());
+        is_reserved && self.prefetch(part)
+    }
+
+    fn prefetch(self: &Rc<Self>, part: ObjectPart) -> bool {
+        if self.cache().get(&part.key()).is_some() {
             return true;
         }
-        let Some(slot) = self.cache().reserve_ahead(part.key(), part.memory_bytes()) else { return false };
+        let Some(slot) = self.cache().admit_ahead(part.key(), part.memory_bytes()) else { return false };
         self.spawn_load(slot, part);
         true
     }

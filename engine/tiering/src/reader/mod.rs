@@ -3,6 +3,8 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `hooks` | tasks and timers of the core |
+//! | `keys` | the identities of logs, cached parts and consumers |
+//! | `shares` | divides the memory for unread blocks among consumers |
 //! | `cache` | the memory budget: admission and eviction |
 //! | `loader` | downloads and checks indexes and blocks, and remembers failures |
 //! | `search` | finds objects by offset or time |
@@ -15,27 +17,31 @@
 
 mod cache;
 mod hooks;
+mod keys;
 mod loader;
 mod pending;
 mod read_ahead;
 mod retention;
 mod search;
+mod shares;
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use base::{Offset, WallMs};
 use bytes::Bytes;
 use metadata::{RemoteLog, RemotePartition};
 
-use self::cache::{LogId, Slot};
 pub use self::hooks::{LocalTask, ReaderHooks};
+use self::keys::LogId;
+pub use self::keys::{ConsumerId, RemotePosition};
 use self::loader::Loader;
 use self::pending::PendingReads;
 use self::read_ahead::ReadAhead;
 use self::retention::RetentionPlanner;
 use crate::bucket::Bucket;
 use crate::error::RemoteError;
-use crate::format::{Block, RemoteBatches, Spine};
+use crate::format::{RemoteBatches, Spine};
 use crate::sizes::TieringSizes;
 
 /// Reads remote logs for one core. It logs and counts its own failures, and has no task while it is not in use.
@@ -66,55 +72,39 @@ impl RemoteReader {
         })
     }
 
-    /// Returns the batches from `from` to the end of their block, up to `bytes_max`. With `at_least_one`, the first
+    /// Returns the batches from `position` to the end of their block, up to `bytes_max`. With `at_least_one`, the first
     /// batch may exceed that limit. The result is empty at or above the end of the remote log. The caller must check
     /// the log start offset.
     ///
-    /// Returns `None` if the block is not in memory. It is then loaded, and [`ReaderHooks::on_loaded`] is called.
+    /// Returns `None` if the block is not in memory. The caller must try again after each [`ReaderHooks::on_loaded`].
     ///
     /// # Errors
-    /// If the block failed to load, or no object covers `from`.
+    /// If the block failed to load, or no object covers the position.
     pub fn try_read(
         &self,
         partition: &RemotePartition,
-        from: Offset,
+        mut position: RemotePosition,
         bytes_max: usize,
         at_least_one: bool,
     ) -> Result<Option<RemoteBatches>, RemoteError> {
-        if from >= partition.log.end() {
+        position.end = position.end.min(partition.log.end());
+        let (log, from) = (LogId::of(partition), position.from);
+        if from >= position.end {
             return Ok(Some(RemoteBatches::empty(from, false)));
         }
-        let log = LogId::of(partition);
         let slot = self.loader.cache().block_at(log, from);
+        if let Some(slot) = &slot {
+            self.loader.cache().keep(position.consumer, slot, (self.loader.hooks.now)());
+        }
         let Some((slot, block)) = slot.as_ref().and_then(|slot| Some((slot, slot.block()?))) else {
-            return self.pending.request(partition, from).map(|()| None);
+            return self.pending.request(partition, position).map(|()| None);
         };
+        self.pending.forget(log, from);
         let batches = block.read(from, bytes_max, at_least_one);
-        if batches.next > from {
-            self.pending.collect(log, from);
+        if self.loader.cache().record_read(slot, position, batches.next) {
+            self.read_ahead.advance(partition, position, block);
         }
-        self.record_read(partition, slot, block, batches.next);
         Ok(Some(batches))
-    }
-
-    /// Like [`RemoteReader::try_read`], but waits for the block.
-    ///
-    /// # Errors
-    /// If the block fails to load, or no object covers `from`.
-    pub async fn read(
-        &self,
-        partition: &RemotePartition,
-        from: Offset,
-        bytes_max: usize,
-        at_least_one: bool,
-    ) -> Result<RemoteBatches, RemoteError> {
-        if from >= partition.log.end() {
-            return Ok(RemoteBatches::empty(from, false));
-        }
-        let pin = search::load_block(&self.loader, partition, from).await?;
-        let batches = pin.block().read(from, bytes_max, at_least_one);
-        self.record_read(partition, &pin.slot, pin.block(), batches.next);
-        Ok(batches)
     }
 
     /// Returns the batches from `from` to the end of their block, for a lookup. It starts no read-ahead.
@@ -139,15 +129,7 @@ impl RemoteReader {
         Some(slot.block()?.read(from, usize::MAX, true).bytes())
     }
 
-    fn record_read(&self, partition: &RemotePartition, slot: &Rc<Slot>, block: &Block, next: Offset) {
-        let reached_end = next >= block.info.end;
-        self.loader.cache().touch(slot, reached_end);
-        if reached_end {
-            self.read_ahead.advance(partition, block);
-        }
-    }
-
-    /// Finds the first block with offsets at or above `from` and the log start that may hold a record with at least
+    /// Finds the first block with retained offsets in `offsets` that may hold a record with at least
     /// this timestamp. Returns the first such offset of the block.
     ///
     /// # Errors
@@ -156,9 +138,9 @@ impl RemoteReader {
         &self,
         partition: &RemotePartition,
         timestamp: i64,
-        from: Offset,
+        offsets: Range<Offset>,
     ) -> Result<Option<Offset>, RemoteError> {
-        search::locate_timestamp(&self.loader, partition, timestamp, from).await
+        search::locate_timestamp(&self.loader, partition, timestamp, offsets).await
     }
 
     /// Returns the largest timestamp of the batches that end above the log start, or `None` if none has one. After a

@@ -14,8 +14,8 @@ use base::{Offset, Signal};
 use futures_util::future::{join, select};
 use metadata::{RemoteObject, RemotePartition};
 
-use super::cache::{LogId, SlotKey};
 use super::hooks::until;
+use super::keys::{ConsumerId, LogId, RemotePosition, SlotKey};
 use super::loader::{Loader, ObjectPart};
 use super::search::Search;
 use crate::format::{Block, ObjectIndex};
@@ -28,13 +28,16 @@ const DEPTH_MAX: usize = 64;
 /// How many windows ahead objects are located. Entering a group takes up to three requests before the first block.
 const INDEX_WINDOWS: u64 = 4;
 
-/// A stream ends, and its blocks become evictable, if its consumer finishes no block for this long.
+/// A stream ends if its consumer finishes no block for this long. Its blocks stay reserved.
 const IDLE_TIME: Duration = Duration::from_secs(2);
 
 /// The progress of one consumer.
 #[derive(Debug)]
 struct Stream {
     partition: Cell<RemotePartition>,
+    consumer: Cell<ConsumerId>,
+    /// The offset at which the consumer leaves the remote log.
+    end: Cell<Offset>,
     /// The end of the last block that the consumer has finished.
     offset: Cell<Offset>,
     /// The position in the remote log that corresponds to `offset`.
@@ -43,8 +46,8 @@ struct Stream {
     wanted_bytes: Cell<u64>,
     /// The located objects whose blocks have not all been requested.
     objects: RefCell<VecDeque<RemoteObject>>,
-    /// The requested blocks that the consumer has not finished, with their end offsets.
-    blocks: RefCell<VecDeque<(Offset, SlotKey)>>,
+    /// The end offsets of the requested blocks that the consumer has not finished.
+    blocks: RefCell<VecDeque<Offset>>,
     /// Notified when the consumer advances, or `objects` changes.
     changed: Signal,
 }
@@ -96,29 +99,33 @@ impl ReadAhead {
     }
 
     /// Records that a consumer has read `block` to its end.
-    pub(super) fn advance(self: &Rc<Self>, partition: &RemotePartition, block: &Block) {
+    pub(super) fn advance(self: &Rc<Self>, partition: &RemotePartition, read: RemotePosition, block: &Block) {
         let (log, end) = (LogId::of(partition), block.info.end);
         let known = self.streams.borrow_mut().remove(&(log, block.info.base));
-        let Some(stream) = known else { return self.start(partition, block) };
+        let Some(stream) = known else { return self.start(partition, read, block) };
         stream.partition.set(*partition);
+        stream.consumer.set(read.consumer);
+        stream.end.set(read.end);
         stream.offset.set(end);
         stream.position.set(block.end_position);
         let wanted = stream.wanted_bytes.get() + 2 * u64::from(block.info.bytes);
         self.set_wanted(&stream, wanted.min(DEPTH_MAX as u64 * self.block_bytes));
-        // Finishing a block has already made it evictable.
-        stream.blocks.borrow_mut().retain(|(block_end, _)| *block_end > end);
+        stream.blocks.borrow_mut().retain(|block_end| *block_end > end);
         stream.changed.notify();
         self.streams.borrow_mut().insert((log, end), stream);
     }
 
-    fn start(self: &Rc<Self>, partition: &RemotePartition, block: &Block) {
+    fn start(self: &Rc<Self>, partition: &RemotePartition, read: RemotePosition, block: &Block) {
         let key = (LogId::of(partition), block.info.end);
-        let has_room = self.running.get() < self.budget / self.block_bytes;
-        if !has_room || block.info.end >= partition.log.end() || self.streams.borrow().contains_key(&key) {
+        let has_room = self.running.get() < self.budget / self.block_bytes
+            && !self.loader.cache().is_waiting(read.consumer);
+        if !has_room || block.info.end >= read.end || self.streams.borrow().contains_key(&key) {
             return;
         }
         let stream = Rc::new(Stream {
             partition: Cell::new(*partition),
+            consumer: Cell::new(read.consumer),
+            end: Cell::new(read.end),
             offset: Cell::new(block.info.end),
             position: Cell::new(block.end_position),
             wanted_bytes: Cell::new(0),
@@ -160,9 +167,8 @@ impl ReadAhead {
             streams.remove(&key);
         }
         let mut cache = self.loader.cache();
-        let indexes = stream.objects.take().into_iter().map(|object| SlotKey::Index(object.id));
-        for key in indexes.chain(stream.blocks.take().into_iter().map(|(_, key)| key)) {
-            cache.set_ahead(&key, false);
+        for object in stream.objects.take() {
+            cache.set_ahead(&SlotKey::Index(object.id), false);
         }
     }
 
@@ -170,7 +176,7 @@ impl ReadAhead {
         let (mut offset, mut position) = (stream.offset.get(), stream.position.get());
         loop {
             until(&stream.changed, || {
-                offset.max(stream.offset.get()) < stream.partition.get().log.end()
+                offset.max(stream.offset.get()) < stream.end.get()
                     && stream.lead(position) < INDEX_WINDOWS * self.window(stream)
                     && stream.may_load_index(self.window(stream))
             })
@@ -181,7 +187,7 @@ impl ReadAhead {
                 stream.consumer_advanced().await;
                 continue;
             };
-            if !self.loader.prefetch(ObjectPart::index(log, object)) {
+            if !self.loader.prefetch_index(ObjectPart::index(log, object)) {
                 stream.consumer_advanced().await;
                 continue;
             }
@@ -196,6 +202,7 @@ impl ReadAhead {
         loop {
             until(&stream.changed, || {
                 !stream.objects.borrow().is_empty()
+                    && offset.max(stream.offset.get()) < stream.end.get()
                     && stream.lead(position) < self.window(stream)
                     && stream.blocks.borrow().len() < DEPTH_MAX
             })
@@ -218,11 +225,9 @@ impl ReadAhead {
                 continue;
             };
             let after = (block.info.end, block.end_position);
-            let part = ObjectPart::block(log, object, block);
-            let key = part.key();
-            if self.loader.prefetch(part) {
+            if self.loader.prefetch_block(stream.consumer.get(), ObjectPart::block(log, object, block)) {
                 (offset, position) = after;
-                stream.blocks.borrow_mut().push_back((offset, key));
+                stream.blocks.borrow_mut().push_back(offset);
             } else {
                 stream.consumer_advanced().await;
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use base::{Instant, Offset, WallMs};
 use metadata::{RemoteLog, RemoteObject, RemotePartition};
 
-use super::cache::LogId;
+use super::keys::LogId;
 use super::loader::Loader;
 use super::search::Search;
 use crate::error::RemoteError;

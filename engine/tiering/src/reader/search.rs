@@ -6,7 +6,7 @@ use std::rc::Rc;
 use base::Offset;
 use metadata::{RemoteObject, RemotePartition};
 
-use super::cache::LogId;
+use super::keys::LogId;
 use super::loader::{Loader, ObjectPart, SlotPin};
 use crate::error::RemoteError;
 use crate::format::{ObjectIndex, Spine, SpineEntry};
@@ -109,15 +109,24 @@ pub(super) async fn load_block(
     partition: &RemotePartition,
     from: Offset,
 ) -> Result<SlotPin, RemoteError> {
-    let log = LogId::of(partition);
-    if let Some(pin) = loader.pin_known_block(log, from) {
+    if let Some(pin) = loader.pin_known_block(LogId::of(partition), from) {
         return pin.loaded().await;
     }
+    loader.pin(locate_block(loader, partition, from).await?).loaded().await
+}
+
+/// Finds the block that covers `from`, which must be below the end of the remote log.
+pub(super) async fn locate_block(
+    loader: &Rc<Loader>,
+    partition: &RemotePartition,
+    from: Offset,
+) -> Result<ObjectPart, RemoteError> {
+    let log = LogId::of(partition);
     let object = Search::new(loader, partition, from).next(|_| true).await?;
     if let Some(object) = object.filter(|object| object.base <= from)
         && let Some(block) = loader.with_index(log, object, |index| index.block(&object, from)).await?
     {
-        return loader.pin(ObjectPart::block(log, object, block)).loaded().await;
+        return Ok(ObjectPart::block(log, object, block));
     }
     let to = object.map_or(partition.log.end(), |object| object.base);
     Err(report_gap(loader, partition, from..to))
@@ -127,23 +136,27 @@ pub(super) async fn locate_timestamp(
     loader: &Rc<Loader>,
     partition: &RemotePartition,
     timestamp: i64,
-    from: Offset,
+    offsets: Range<Offset>,
 ) -> Result<Option<Offset>, RemoteError> {
-    let from = from.max(partition.offsets().start);
+    if partition.log.max_timestamp.is_some_and(|max| max < timestamp) {
+        return Ok(None);
+    }
+    let from = offsets.start.max(partition.offsets().start);
     let first_match = |index: &ObjectIndex| {
         let block = index.blocks.iter().find(|block| block.end > from && block.max_timestamp >= timestamp)?;
         Some(block.base.max(from))
     };
     let mut search = Search::new(loader, partition, from);
     loop {
-        let object = search.next(|entry| entry.max_timestamp >= timestamp).await?;
+        let object =
+            search.next(|entry| entry.base < offsets.end && entry.max_timestamp >= timestamp).await?;
         // Timestamps need not be monotonic, so any earlier gap may hold the first match.
-        if let Some(gap) = search.gap.take() {
+        if let Some(gap) = search.gap.take().filter(|gap| gap.start < offsets.end) {
             return Err(report_gap(loader, partition, gap));
         }
         let Some(object) = object else { return Ok(None) };
         if let Some(offset) = loader.with_index(LogId::of(partition), object, first_match).await? {
-            return Ok(Some(offset));
+            return Ok((offset < offsets.end).then_some(offset));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use base::{Offset, PartitionKey};
 
-use super::fixture::{Fixture, SMALL};
+use super::fixture::{Fixture, SMALL, onwards, position};
 use crate::{RemoteError, TieringSizes};
 
 #[test]
@@ -27,7 +27,7 @@ fn a_lost_object_or_corrupt_index_hides_no_other_object() {
                 }
             }
             fixture.restart();
-            let found = fixture.run(fixture.reader.locate_timestamp(&fixture.partition(), lost, Offset(0)));
+            let found = fixture.run(fixture.reader.locate_timestamp(&fixture.partition(), lost, onwards(0)));
             assert!(found.is_err(), "a lookup must not skip the object");
         }
     }
@@ -90,7 +90,7 @@ fn a_timestamp_lookup_does_not_pass_a_gap() {
         fixture.append_uniform(base, 2);
         let mut partition = fixture.partition();
         let locate =
-            |time, from| fixture.run(fixture.reader.locate_timestamp(&partition, time, Offset(from)));
+            |time, from| fixture.run(fixture.reader.locate_timestamp(&partition, time, onwards(from)));
         assert_eq!((locate(7, 0), locate(base, 20)), (Ok(Some(Offset(7))), Ok(Some(Offset(base)))));
         for time in [10, base, 1000] {
             assert_eq!(locate(time, 0), Err(gap.clone()));
@@ -98,7 +98,7 @@ fn a_timestamp_lookup_does_not_pass_a_gap() {
         assert_eq!(fixture.run(fixture.reader.max_timestamp(&partition)), Err(gap.clone()));
 
         partition.deleted_below = Offset(20);
-        assert_eq!(fixture.run(fixture.reader.locate_timestamp(&partition, 1000, Offset(0))), Ok(None));
+        assert_eq!(fixture.run(fixture.reader.locate_timestamp(&partition, 1000, onwards(0))), Ok(None));
         assert_eq!(fixture.run(fixture.reader.max_timestamp(&partition)), Ok(Some(base + 1)));
     }
 }
@@ -118,7 +118,7 @@ fn polling_sends_one_request_per_second_until_the_failure_ends() {
         fixture.store.is_down.set(is_outage);
         let mut errors = 0;
         for poll in 0..1000 {
-            let result = fixture.reader.try_read(&fixture.partition(), Offset(poll % 4), 1000, true);
+            let result = fixture.reader.try_read(&fixture.partition(), position(0, poll % 4), 1000, true);
             assert!(result.as_ref().map_or_else(|error| error.is_transient() == is_outage, Option::is_none));
             errors += u32::from(result.is_err());
             fixture.run(fixture.sleep(10));

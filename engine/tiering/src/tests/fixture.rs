@@ -1,5 +1,6 @@
 //! A remote log under construction, and a reader for it.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use uuid::Uuid;
 
 use super::store::MemoryStore;
 use crate::{
-    Bucket, ObjectBuilder, ReaderHooks, RemoteAborted, RemoteBatches, RemoteError, RemoteReader, Spine,
-    TieringSizes, names,
+    Bucket, ConsumerId, ObjectBuilder, ReaderHooks, RemoteAborted, RemoteBatches, RemoteError,
+    RemotePosition, RemoteReader, Spine, TieringSizes, names,
 };
 
 pub(super) const SMALL: TieringSizes =
@@ -45,6 +46,15 @@ pub(super) fn batch(base: i64, records: i64, timestamp: i64, value_bytes: usize)
 
 pub(super) fn header(batch: &[u8]) -> &BatchHeader {
     BatchHeader::peek(batch).unwrap()
+}
+
+/// A position in a log that has no local part.
+pub(super) fn position(consumer: u32, from: i64) -> RemotePosition {
+    RemotePosition { consumer: ConsumerId(consumer), from: Offset(from), end: Offset(i64::MAX) }
+}
+
+pub(super) fn onwards(from: i64) -> Range<Offset> {
+    Offset(from)..Offset(i64::MAX)
 }
 
 pub(super) struct Fixture {
@@ -139,8 +149,16 @@ impl Fixture {
 
     /// Reads like a fetch, which tries again only when it is woken.
     pub(super) async fn fetch(&self, from: i64, bytes_max: usize) -> Result<RemoteBatches, RemoteError> {
+        self.fetch_at(position(0, from), bytes_max).await
+    }
+
+    pub(super) async fn fetch_at(
+        &self,
+        at: RemotePosition,
+        bytes_max: usize,
+    ) -> Result<RemoteBatches, RemoteError> {
         loop {
-            if let Some(batches) = self.reader.try_read(&self.partition(), Offset(from), bytes_max, true)? {
+            if let Some(batches) = self.reader.try_read(&self.partition(), at, bytes_max, true)? {
                 return Ok(batches);
             }
             self.loaded.wait().await;

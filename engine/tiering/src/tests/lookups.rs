@@ -3,7 +3,7 @@
 use base::record::gap_batch;
 use base::{LeaderEpoch, Offset};
 
-use super::fixture::{Fixture, Random, SMALL, batch, header};
+use super::fixture::{Fixture, Random, SMALL, batch, header, onwards, position};
 use crate::{RemoteAborted, TieringSizes};
 
 /// Creates a formerly compacted log with unordered timestamps. Returns its batches and aborted transactions.
@@ -54,7 +54,7 @@ fn every_read_returns_the_next_batches_and_their_aborted_transactions() {
             assert_eq!(read.aborted, overlapping.copied().collect::<Vec<_>>(), "seed {seed}");
 
             let none =
-                fixture.run(fixture.reader.read(&fixture.partition(), Offset(from), 60, false)).unwrap();
+                fixture.reader.try_read(&fixture.partition(), position(0, from), 60, false).unwrap().unwrap();
             assert_eq!((none.range.len(), none.next.0, none.full), (0, from, true));
         }
         assert_eq!(fixture.run(fixture.fetch(end, 1000)).unwrap().next.0, end);
@@ -79,7 +79,8 @@ fn timestamp_lookups_skip_no_match_and_ignore_deleted_batches() {
             let expected = retained().find(|header| header.max_timestamp() >= time);
             // The first block may match only because of a deleted batch.
             for _ in 0..2 {
-                let found = fixture.run(fixture.reader.locate_timestamp(&partition, time, from)).unwrap();
+                let found =
+                    fixture.run(fixture.reader.locate_timestamp(&partition, time, onwards(from.0))).unwrap();
                 let Some(found) = found else { break };
                 assert!(found >= start && expected.is_none_or(|header| found < header.next_offset()));
                 from = Offset(fixture.peek(found.0).unwrap());
@@ -108,7 +109,7 @@ fn a_lookup_among_100_000_objects_reads_at_most_four_indexes() {
     for &target in &targets {
         fixture.restart();
         let before = fixture.gets();
-        let found = fixture.run(fixture.reader.locate_timestamp(&fixture.partition(), target, Offset(0)));
+        let found = fixture.run(fixture.reader.locate_timestamp(&fixture.partition(), target, onwards(0)));
         assert_eq!(found, Ok(Some(Offset(target))));
         assert_eq!(fixture.peek(target), Ok(target + 1));
         assert!(fixture.gets() - before <= 4 + 1);

@@ -4,7 +4,7 @@ use base::Offset;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use super::fixture::{Fixture, SMALL, batch};
+use super::fixture::{Fixture, SMALL, batch, position};
 use crate::TieringSizes;
 
 const BLOCK: usize = 8 << 10;
@@ -22,9 +22,12 @@ fn many_readers_progress_within_the_budget_without_thrashing() {
             for from in reader * 4..reader * 4 + 4 {
                 let read = loop {
                     if reader % 4 == 0 {
-                        break fixture.reader.read(partition, Offset(from), BLOCK, true).await.unwrap();
+                        break fixture.reader.read_block(partition, Offset(from)).await.unwrap();
                     }
-                    if let Some(read) = fixture.reader.try_read(partition, Offset(from), BLOCK, true).unwrap()
+                    if let Some(read) = fixture
+                        .reader
+                        .try_read(partition, position(reader as u32, from), BLOCK, true)
+                        .unwrap()
                     {
                         break read;
                     }
@@ -48,11 +51,8 @@ fn many_readers_progress_within_the_budget_without_thrashing() {
 fn abandoned_reads_do_not_starve_others() {
     let fixture = Fixture::uniform(sizes(4), 20, 4);
     for from in 0..40 {
-        assert_eq!(fixture.reader.try_read(&fixture.partition(), Offset(from), BLOCK, true), Ok(None));
-        assert_eq!(
-            fixture.reader.read(&fixture.partition(), Offset(from + 40), 1, true).now_or_never(),
-            None
-        );
+        assert_eq!(fixture.reader.try_read(&fixture.partition(), position(0, from), BLOCK, true), Ok(None));
+        assert_eq!(fixture.reader.read_block(&fixture.partition(), Offset(from + 40)).now_or_never(), None);
     }
     assert_eq!(fixture.run(fixture.fetch(79, BLOCK)).unwrap().next, Offset(80));
     fixture.run(fixture.sleep(60_000));
@@ -75,7 +75,7 @@ fn fetches_at_many_offsets_start_a_bounded_number_of_tasks() {
     let mut fixture = Fixture::new(SMALL);
     fixture.append(0, &[batch(50_000, 1, 0, 1)], &[]);
     for from in 0..50_000 {
-        assert_eq!(fixture.reader.try_read(&fixture.partition(), Offset(from), 1, true), Ok(None));
+        assert_eq!(fixture.reader.try_read(&fixture.partition(), position(0, from), 1, true), Ok(None));
     }
     assert_eq!(fixture.store.executor.task_count(), 4096);
     assert_eq!(fixture.run(fixture.fetch(49_999, 1)).unwrap().next, Offset(50_001));

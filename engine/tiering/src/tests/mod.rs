@@ -1,5 +1,6 @@
 //! Tests with an in-memory store and virtual time.
 
+mod catching_up;
 mod executor;
 mod failures;
 mod fixture;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `fixture` | clusters with a bucket, and a client that reads across the tiers |
 //! | `reads` | consumers, share groups and ListOffsets |
+//! | `other_tier` | reads that one tier cannot serve |
 //! | `uploads` | which records are uploaded, and when |
 //! | `upload_faults` | corrupt and failed PUTs, and archived objects |
 //! | `corrupt_batches` | batches that are corrupt before their upload |
@@ -20,6 +21,7 @@ mod fencing;
 pub(crate) mod fixture;
 mod full_disks;
 mod lifecycle;
+mod other_tier;
 mod producers;
 mod reads;
 mod retention;

@@ -7,6 +7,7 @@ use base::{LeaderEpoch, Offset, PartitionKey, TopicId};
 use metadata::Image;
 use metadata::security::ClientIdentity;
 use storage::shard::Isolation;
+use tiering::ConsumerId;
 use wire::fetch::{Partition, Request};
 use wire::{ErrorCode, LeaderIdAndEpoch};
 
@@ -16,6 +17,7 @@ use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::core::Core;
 use crate::node::fetch::plan::FetchView;
 use crate::node::fetch::target::FetchTarget;
+use crate::node::remote_reads::read::consumer_id;
 use crate::node::requests::common::call::ApiCall;
 
 /// Extracts the fetch parameters of one requested partition.
@@ -40,6 +42,7 @@ pub(super) struct FetchResolver<'a, R: Runtime> {
     caller: Rc<ClientIdentity>,
     reader: FetchReader<'a>,
     isolation: Isolation,
+    consumer: ConsumerId,
 }
 
 impl<'a, R: Runtime> FetchResolver<'a, R> {
@@ -51,12 +54,13 @@ impl<'a, R: Runtime> FetchResolver<'a, R> {
             caller: call.session.caller.clone(),
             reader: FetchReader::new(core, call.session.listener, call.version(), request, call.permit()),
             isolation: Isolation::from_level(request.isolation_level),
+            consumer: consumer_id(call.session.peer),
         }
     }
 
     /// Updates the connection's view, and returns its ID.
     fn view_id(&self, view: &mut Option<FetchView>) -> u64 {
-        let FetchResolver { core, catalog, caller, reader, isolation } = self;
+        let FetchResolver { core, catalog, caller, reader, isolation, .. } = self;
         view.take_if(|view| {
             view.catalog.as_ptr() != Rc::as_ptr(catalog)
                 || !Rc::ptr_eq(&view.caller, caller)
@@ -125,6 +129,7 @@ impl<'a, R: Runtime> FetchResolver<'a, R> {
         let mut target =
             resolve_partition(scope, entry.filter(|_| authorized), session.is_by_id(), &requested);
         (target.slot, target.topic, target.rank, target.isolation) = (slot, topic, rank, self.isolation);
+        target.consumer = self.consumer;
         // Watch before peeking, so that no change falls between the two.
         let end = target.error.is_none().then(|| self.core.fetch.log_ends.get(target.core, target.key));
         session.watch(slot, target.core, end.as_ref().map(|end| &end.watchers));
@@ -142,6 +147,7 @@ fn resolve_partition<R: Runtime>(
     requested: &PartitionFetchParams,
 ) -> FetchTarget {
     let mut target = FetchTarget {
+        consumer: ConsumerId::default(),
         core: core.id,
         key: PartitionKey { topic: entry.map_or(TopicId::ZERO, |e| e.topic.id), index: requested.partition },
         from: Offset(requested.offset),

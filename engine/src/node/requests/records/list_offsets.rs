@@ -213,7 +213,8 @@ async fn look_up<R: Runtime>(
             // consumer that seeks to the result would miss their records.
             for range in core.shard.scrubber().corrupt_ranges(key) {
                 let may_match = time == MAX_TIMESTAMP || found.is_none_or(|found| range.first < found.offset);
-                if may_match && core.repair.expects_repair(key, &range) {
+                let was_skipped = core.remote_reads.copy_of(key, &range).is_none();
+                if may_match && was_skipped && core.repair.expects_repair(key, &range) {
                     return Err(FetchError::Repairing(range));
                 }
             }
