@@ -17,6 +17,7 @@ use super::change_log::ChangeCause;
 use super::error::ControlError;
 use super::propose::ProposalError;
 use super::state::MetadataQuorum;
+use super::turns::is_background;
 use crate::node::catalog::Catalog;
 
 /// The pause between attempts while the quorum elects a leader.
@@ -65,7 +66,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         decide: impl Fn(&Catalog) -> (Vec<MetadataRecord>, T),
     ) -> Result<T, ControlError> {
         let deadline = self.change_deadline(CHANGE_TIMEOUT);
-        let _guard = self.change_lock.lock().await;
+        let mut guard = self.change_lock.lock().await;
         let connect_deadline = self.context.monotonic().after(PEER_CONNECT_WAIT);
         loop {
             let catalog = self.context.catalog();
@@ -125,6 +126,13 @@ impl<R: Runtime> MetadataQuorum<R> {
                     return Ok(value);
                 }
                 Err(ProposalError::NotYetApplied) => return Err(ControlError::InDoubt),
+                // The wait for this broker's turn must not delay its ISR changes.
+                Err(ProposalError::Stale(newest)) if can_retry && is_background(&records) => {
+                    drop(guard);
+                    self.context.runtime.sleep(RETRY_BACKOFF).await;
+                    self.wait_for_metadata_index(newest, deadline).await;
+                    guard = self.change_lock.lock().await;
+                }
                 Err(ProposalError::Stale(newest)) if can_retry => {
                     self.wait_for_metadata_index(newest, deadline).await;
                 }

@@ -14,6 +14,7 @@
 //! | `replica_progress` | the fetch and catch-up times of one voter or observer |
 //! | `health` | whether the quorum can afford to lose another node |
 //! | `propose` | proposing a metadata change to the active controller |
+//! | `turns` | keeping uploads from starving other changes |
 //! | `change_log` | logging leader and ISR changes with their cause |
 //! | `isr_batches` | combining the ISR changes of all cores |
 //! | `client` | metadata changes from any core |
@@ -47,4 +48,5 @@ pub(crate) mod restored_controller;
 mod rollback;
 pub(crate) mod rollback_evidence;
 pub(crate) mod state;
+mod turns;
 mod voter_set;

@@ -15,6 +15,7 @@ use metadata::{AppendError, MetadataRecord, Position};
 
 use super::error::ControlError;
 use super::state::MetadataQuorum;
+use super::turns::is_background;
 use crate::node::peers::rpc_message::{ProposalResult, RpcMessage};
 
 /// How long a proposal waits for its commit or response. A controller election takes one or two seconds.
@@ -23,6 +24,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the active controller delays its own metadata changes so that another broker can retry a stale proposal.
 /// A retry takes one round trip and one flush.
 const PRIORITY_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// How long a proposal waits for its turn before it is rejected, which lets its broker make other changes.
+const TURN_WAIT: Duration = Duration::from_millis(100);
 
 /// The commit timeout of a quorum with a single voter. It is practically unlimited, because no other broker can
 /// commit a conflicting change while the voter waits for its disk.
@@ -56,7 +60,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         let index = match self.leader() {
             None => return Err(ProposalError::NoLeader),
             Some(leader) if leader == self.context.node.id => {
-                self.propose_locally(base, &records).await?.index
+                self.propose_locally(leader, base, &records).await?.index
             }
             Some(leader) => self.forward_proposal(leader, base, records).await?,
         };
@@ -81,14 +85,19 @@ impl<R: Runtime> MetadataQuorum<R> {
 
     async fn propose_locally(
         self: &Rc<Self>,
+        from: NodeId,
         base: Position,
         records: &[MetadataRecord],
     ) -> Result<Position, ProposalError> {
+        let may_proceed =
+            || self.turns.borrow_mut().join(from, self.context.monotonic()) || !is_background(records);
+        self.wait_until(self.context.monotonic().after(TURN_WAIT), &may_proceed).await;
         let proposed = self
             .with_voter(|voter| {
-                if voter.last() != base && !planted(Bug::AcceptStaleProposal) {
+                if !may_proceed() || voter.last() != base && !planted(Bug::AcceptStaleProposal) {
                     return Err(ProposalError::Stale(voter.last().index));
                 }
+                self.turns.borrow_mut().leave(from, self.context.monotonic());
                 if records.is_empty() {
                     return Ok(None);
                 }
@@ -183,7 +192,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         // unreachable must not register again, or evict its followers from the ISR.
         let is_reachable = self.peers.connection((from, CoreId(0))) > 0;
         let proposed = if is_reachable && self.is_confirmed() {
-            self.propose_locally(base, &records).await
+            self.propose_locally(from, base, &records).await
         } else {
             Err(ProposalError::NoLeader)
         };
@@ -194,7 +203,9 @@ impl<R: Runtime> MetadataQuorum<R> {
                 ProposalResult::Committed(position.index)
             }
             Err(ProposalError::Stale(newest)) => {
-                self.prioritize_proposer(from);
+                if !is_background(&records) {
+                    self.prioritize_proposer(from);
+                }
                 ProposalResult::Stale(newest)
             }
             Err(ProposalError::NoLeader) => ProposalResult::NotLeader,

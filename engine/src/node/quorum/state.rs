@@ -16,6 +16,7 @@ use super::publisher::MetadataPublisher;
 use super::raft_inbox::RaftInbox;
 use super::replica_progress::ReplicaProgress;
 use super::rollback_evidence::RollbackEvidence;
+use super::turns::ProposalTurns;
 use crate::node::context::CoreContext;
 use crate::node::peers::metadata_response::SharedSnapshot;
 use crate::node::peers::queues::PeerRpc;
@@ -79,6 +80,8 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     /// Another broker whose proposal was rejected as stale. This broker delays its own next change so that the other
     /// broker can retry first.
     pub(super) priority_proposer: Cell<Option<NodeId>>,
+    /// On the active controller: the order in which changes of tiered storage are accepted.
+    pub(super) turns: RefCell<ProposalTurns>,
     /// Since when this broker has been unable to persist, and therefore to apply, committed metadata.
     pub(super) stalled_since: Cell<Option<Instant>>,
 }
@@ -119,6 +122,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             unconfirmed: RefCell::new(unconfirmed_image(&context.node, &member)),
             raft_inbox: RaftInbox::default(),
             priority_proposer: Cell::new(None),
+            turns: RefCell::default(),
             stalled_since: Cell::new(None),
         };
         quorum.put_member(member);

@@ -17,6 +17,11 @@
 
 mod bucket_faults;
 mod corrupt_batches;
+//! | `contention` | metadata changes that compete with uploads |
+//! | `fencing` | old leaders, restored backups and other clusters on the same bucket |
+
+mod bucket_faults;
+mod contention;
 mod fencing;
 pub(crate) mod fixture;
 mod full_disks;
