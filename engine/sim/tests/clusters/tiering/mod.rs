@@ -14,14 +14,11 @@
 //! | `bucket_faults` | unreachable, hung and wrong buckets, and lost or corrupt objects |
 //! | `full_disks` | transactions, deletions and restarts on full disks |
 //! | `fencing` | old leaders, restored backups and other clusters on the same bucket |
-
-mod bucket_faults;
-mod corrupt_batches;
 //! | `contention` | metadata changes that compete with uploads |
-//! | `fencing` | old leaders, restored backups and other clusters on the same bucket |
 
 mod bucket_faults;
 mod contention;
+mod corrupt_batches;
 mod fencing;
 pub(crate) mod fixture;
 mod full_disks;
