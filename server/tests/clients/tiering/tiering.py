@@ -14,6 +14,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 import jvm
@@ -29,6 +30,7 @@ from workload import PARTITIONS, TOPIC
 MIB = 1 << 20
 CAPACITIES = 5
 NEW_NODE = 4
+METADATA_VERSION = 11
 WAIT_SECONDS_MAX = 120
 EARLIEST, LATEST, EARLIEST_LOCAL, LATEST_TIERED = "earliest", "latest", "earliest-local", "latest-tiered"
 
@@ -57,7 +59,7 @@ class Scenario:
             "tiering.delete_delay_ms=2000",
             *store.settings(),
         ]
-        self.cluster = Cluster(options.binary, str(directory), self.settings)
+        self.cluster = Cluster(options.upgrade_from or options.binary, str(directory), self.settings)
         for broker in self.cluster.brokers.values():
             self.give_disk(broker)
 
@@ -104,8 +106,9 @@ class Scenario:
         wait_for("another leader", lambda: self.cluster.brokers.get(self.leaders()[partition], broker) is not broker)
         broker.start()
 
-    def write_during_faults(self):
-        """Every broker has a replica of every partition, so each one receives five times its disk's capacity."""
+    @contextmanager
+    def writing(self):
+        """Writes in the background. Yields a function that waits until a multiple of a disk's capacity has been written."""
         is_finished, errors = threading.Event(), []
 
         def write():
@@ -124,21 +127,49 @@ class Scenario:
 
         thread = threading.Thread(target=write, daemon=True)
         thread.start()
-        wait_until_written(1)
-        self.kill_leader(0)
-        wait_until_written(2)
-        with self.store.outage():
-            self.kill_leader(1)
-            time.sleep(self.options.outage_seconds)
-        wait_until_written(4)
-        self.kill_leader(2)
-        wait_until_written(CAPACITIES)
+        yield wait_until_written
         is_finished.set()
         thread.join()
         if errors:
             raise errors[0]
         writer = self.writer
         print(f"  {writer.produced_bytes // MIB} MiB in {writer.transactions} transactions, of which {writer.aborts} were aborted")
+
+    def write_during_faults(self):
+        """Every broker has a replica of every partition, so each one receives five times its disk's capacity."""
+        with self.writing() as wait_until_written:
+            wait_until_written(1)
+            self.kill_leader(0)
+            wait_until_written(2)
+            with self.store.outage():
+                self.kill_leader(1)
+                time.sleep(self.options.outage_seconds)
+            wait_until_written(4)
+            self.kill_leader(2)
+            wait_until_written(CAPACITIES)
+
+    def write_during_upgrade(self):
+        """Upgrades each broker, rolls the first one back on the way, and then raises the metadata version."""
+        older, newer = self.options.upgrade_from, self.options.binary
+        with self.writing() as wait_until_written:
+
+            def wait_for_uploads():
+                objects = len(self.store.record_objects())
+                wait_until_written(self.writer.produced_bytes / self.disk_bytes + 0.25)
+                wait_for("more uploads", lambda: len(self.store.record_objects()) > objects)
+
+            wait_for_uploads()
+            for node, binary in ((1, newer), (2, newer), (1, older), (3, newer), (1, newer)):
+                broker = self.cluster.brokers[node]
+                broker.stop()
+                broker.binary = binary
+                broker.start()
+                wait_for("a full ISR", self.cluster.is_well)
+                self.ringlog("partition", "elect", TOPIC)
+                wait_for_uploads()
+            feature = f"ringlog.metadata.version={METADATA_VERSION}"
+            jvm.tool(self.options.built, "FeatureCommand", self.cluster.address, "upgrade", "--feature", feature)
+            wait_for_uploads()
 
     def write_some(self):
         while self.writer.produced_bytes < self.disk_bytes // 4:
@@ -216,7 +247,9 @@ class Scenario:
             ]
         return [
             ("start", self.start),
-            ("write five times the disks' capacity during faults", self.write_during_faults),
+            ("write during a rolling upgrade", self.write_during_upgrade)
+            if self.options.upgrade_from
+            else ("write five times the disks' capacity during faults", self.write_during_faults),
             ("read every committed record", self.read_all),
             ("read every committed record from a new broker", self.read_from_new_broker),
             ("kafka-get-offsets reports the tier boundaries", self.check_boundaries),
@@ -233,6 +266,7 @@ def main():
     parser.add_argument("--outage-seconds", type=int, default=3, help="how long the bucket stays down after a leader's restart")
     parser.add_argument("--seed", type=int, default=int(os.environ.get("CLIENTS_SEED", "0")), help="the seed of the record values")
     parser.add_argument("--smoke", action="store_true", help="write few records and inject no faults")
+    parser.add_argument("--upgrade-from", metavar="BINARY", help="start with this older binary, and upgrade instead of injecting faults")
     options = parser.parse_args()
     if os.geteuid() != 0:
         return "the test needs root to mount its disks"
