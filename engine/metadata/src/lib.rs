@@ -25,6 +25,7 @@
 //! | `paths` | the directory that holds the metadata files |
 //! | `log` | reads and writes the metadata files |
 //! | `offline` | verifies and replaces these files before a broker starts |
+//! | `history` | the records of unclean shutdowns and finished Raft terms |
 //! | `starts` | the broker incarnations that ran on this data directory |
 //! | `progress` | how much metadata the other brokers have reported as durable |
 //! | `unflushed` | the topics that may have unflushed records in this data directory |
@@ -51,6 +52,7 @@ mod delegation;
 mod deleted_topics;
 mod directories;
 mod entry;
+mod history;
 mod image;
 mod log;
 mod move_intent;
@@ -86,6 +88,7 @@ pub use directories::{
     BrokerDirectory, DirectoryHealth, METADATA_DIRECTORY, ReplicaDirectory, UNCOMMITTED_DIRECTORY,
 };
 pub use entry::{EncodedEntry, Entry, encode_records};
+pub use history::HistoryRecord;
 pub use image::{ApplyError, Image, NamedConfigs, Position, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
 pub use log::{AppendError, LOG_BYTES_MAX, MetadataLog, OpenError, RecoveredMetadataLog, SNAPSHOT_BYTES_MAX};
 pub use log::{ballot_name, deleted_topics};

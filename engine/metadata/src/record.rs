@@ -31,6 +31,7 @@
 //! | 27 | client metrics config removed | subscription string, name string |
 //! | 28 | earlier topic deletion, only in snapshots | topic uuid |
 //! | 29 to 33, and from 50 | tiered storage | see `remote_storage` |
+//! | 57, 58 | unclean shutdowns and Raft terms | see `history` |
 //!
 //! | Structure | Encoding |
 //! |---|---|
@@ -75,6 +76,7 @@ use super::directories::{
     BrokerDirectory, put_broker_directories, put_replica_directories, take_broker_directories,
     take_replica_directories,
 };
+use super::history::HistoryRecord;
 use super::partition_state::{PartitionState, Reassignment};
 use super::remote_storage::RemoteRecord;
 use super::versions::{
@@ -163,6 +165,7 @@ pub enum MetadataRecord {
     ClientMetricsRemoved { subscription: String, name: String },
     EarlierDeletion { id: TopicId },
     Remote(RemoteRecord),
+    History(HistoryRecord),
 }
 
 impl MetadataRecord {
@@ -174,6 +177,7 @@ impl MetadataRecord {
                 u8::try_from(*level).unwrap_or(u8::MAX)
             }
             MetadataRecord::BrokerDirectories { .. } => DIRECTORIES_LEVEL,
+            MetadataRecord::History(_) => REPLICA_CORES_LEVEL,
             MetadataRecord::EarlierDeletion { .. } => DELETIONS_LEVEL,
             MetadataRecord::Remote(record) if record.kind() >= 50 => REPLICA_CORES_LEVEL,
             MetadataRecord::Remote(_) => TIERING_LEVEL,
@@ -286,6 +290,7 @@ impl MetadataRecord {
                 put_broker_directories(out, directories);
             }
             MetadataRecord::Remote(record) => record.encode(out),
+            MetadataRecord::History(record) => record.encode(out),
             MetadataRecord::TokenSet { token } => put_token(out, token),
             MetadataRecord::TokenRemoved { id } => put_string(out, id),
             MetadataRecord::QuotaRemoved { entity, name } => {
@@ -370,6 +375,7 @@ impl MetadataRecord {
             },
             27 => MetadataRecord::ClientMetricsRemoved { subscription: r.string()?, name: r.string()? },
             28 => MetadataRecord::EarlierDeletion { id: TopicId(r.uuid()?) },
+            57 | 58 => MetadataRecord::History(HistoryRecord::decode(kind, &mut r)?),
             _ => MetadataRecord::Remote(
                 RemoteRecord::decode(kind, &mut r)?.ok_or(Malformed::UnknownRecord { kind, version })?,
             ),
@@ -431,6 +437,7 @@ impl MetadataRecord {
             MetadataRecord::ClientMetricsRemoved { .. } => 27,
             MetadataRecord::EarlierDeletion { .. } => 28,
             MetadataRecord::Remote(record) => record.kind(),
+            MetadataRecord::History(record) => record.kind(),
         }
     }
 }

@@ -79,7 +79,7 @@ impl<R: Runtime> Core<R> {
 
     /// Returns whether an entry's batches are consistent with the leader's log, or `None` if the check must be
     /// repeated. A batch that the leader no longer stores counts as consistent, so that a broker frees its space
-    /// after a long downtime too.
+    /// after a long downtime too. After a quorum recovery, only an identical batch counts.
     async fn agrees_with_leader(
         &self,
         image: &Image,
@@ -87,6 +87,12 @@ impl<R: Runtime> Core<R> {
         manifest: &SetAsideManifest,
     ) -> Option<bool> {
         let (key, offset) = (manifest.key, manifest.end.plus(-1));
+        if spans_quorum_recovery(manifest.last_epoch, image.partition(key)?.leader_epoch) {
+            let sample = self.repair.sample_leader(key, offset..manifest.end).await?;
+            let batches = self.shard.set_aside().last_batches(entry, manifest.end).await.ok()?;
+            let identity = |batch: &BatchHeader| (batch.leader_epoch(), batch.last_offset(), batch.crc());
+            return Some(batches.is_some_and(|(_, last)| identity(&last) == identity(&sample)));
+        }
         let readable = self.groups.offsets_after(&[(key, offset)]).await.pop().flatten();
         if readable.is_some_and(|readable| readable.start > offset) {
             return Some(true);

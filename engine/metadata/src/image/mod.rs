@@ -1,5 +1,6 @@
 //! The metadata image: the cluster's state as of one position in the metadata log.
 
+mod history;
 mod to_records;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +65,7 @@ struct State {
     remote: Arc<RemoteStorage>,
     brokers: BTreeMap<NodeId, Broker>,
     sessions: BTreeMap<NodeId, BrokerSession>,
+    unchecked: BTreeSet<NodeId>,
     addresses: BTreeMap<NodeId, Address>,
     directories: BTreeMap<NodeId, Arc<[BrokerDirectory]>>,
     node_configs: BTreeMap<NodeId, BTreeMap<String, String>>,
@@ -85,6 +87,8 @@ struct History {
     deleted_topics: Arc<DeletedTopics>,
     /// The index of the snapshot that the image was loaded from.
     snapshot_index: u64,
+    /// The last position of each recent Raft term before the current one, oldest first.
+    term_ends: Arc<Vec<Position>>,
 }
 
 /// The history takes no part in comparing images, because two nodes at the same position may know different parts.
@@ -364,6 +368,7 @@ impl Image {
             MetadataRecord::BrokerUnregistered { node } => {
                 state.brokers.remove(node);
                 state.sessions.remove(node);
+                state.unchecked.remove(node);
                 state.addresses.remove(node);
                 state.directories.remove(node);
             }
@@ -387,6 +392,7 @@ impl Image {
                 Arc::make_mut(&mut state.history.deleted_topics).insert(*id);
             }
             MetadataRecord::Remote(record) => state.apply_remote(record),
+            MetadataRecord::History(record) => state.apply_history(*record),
             MetadataRecord::EarlierDeletion { id } => {
                 Arc::make_mut(&mut state.history.deleted_topics).insert(*id)
             }
@@ -461,7 +467,7 @@ impl Image {
 
     /// Records that all entries up to `position` have been applied.
     pub fn advance(&mut self, position: Position) {
-        Arc::make_mut(&mut self.0).position = position;
+        Arc::make_mut(&mut self.0).advance(position);
     }
 
     /// Like [`Image::advance`], for an image that was loaded from a snapshot.

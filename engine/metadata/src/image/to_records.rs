@@ -3,6 +3,7 @@
 use base::{NodeId, ProducerId};
 
 use super::Image;
+use crate::history::HistoryRecord;
 use crate::record::{ConfigResource, MetadataRecord};
 use crate::versions::{DELETIONS_LEVEL, METADATA_VERSION};
 
@@ -19,6 +20,9 @@ impl Image {
         }
         let sessions = state.sessions.iter();
         out.extend(sessions.map(|(&node, &session)| MetadataRecord::BrokerSession { node, session }));
+        for &node in &state.unchecked {
+            out.push(MetadataRecord::History(HistoryRecord::UncheckedLogs { node, is_unchecked: true }));
+        }
         for (&node, address) in &state.addresses {
             out.push(MetadataRecord::BrokerAddress { node, address: address.clone() });
         }

@@ -263,3 +263,51 @@ fn new_records_do_not_expire_a_replica_whose_reassignment_a_restore_has_undone()
     assert_eq!(set_aside(&cluster, 1), ["first", "second"], "the only copy has expired");
     assert!(cluster.universe.machine(1).has_file(|name| name.contains("-orphaned-")));
 }
+
+#[test]
+fn a_broker_with_replicas_refuses_a_snapshot_of_another_history() {
+    let mut cluster = Cluster::found(1, 0, BROKERS + 3);
+    start_isolated(&mut cluster);
+    create_on(&cluster, "orders", &[0]);
+    let back_up = |machine| {
+        cluster.kill(machine);
+        (machine, cluster.universe.machine(machine).snapshot_disk())
+    };
+    let backups: Vec<_> = (BROKERS..BROKERS + 3).map(back_up).collect();
+    start_isolated(&mut cluster);
+    assert_eq!(cluster.reassign(0, "orders", Some(&[1])), ErrorCode::None);
+    cluster.universe.pass(WHOLE);
+    assert_eq!(cluster.produce("orders", "second"), Some(1));
+    let lost = image(&cluster, 1).position();
+    kill_all(&mut cluster);
+    backups.iter().for_each(|(machine, backup)| cluster.universe.machine(*machine).restore_disk(backup));
+    start_role(&mut cluster, "controller");
+    while image(&cluster, BROKERS).position().index <= lost.index {
+        kill_all(&mut cluster);
+        start_role(&mut cluster, "controller");
+    }
+    // Replace the controllers' logs with snapshots, so that none has an entry to compare.
+    kill_all(&mut cluster);
+    for machine in BROKERS..BROKERS + 3 {
+        let disk = cluster.universe.machine(machine).disk(sim::node::POOL_BYTES);
+        cluster.universe.run_until(machine, async move {
+            let stored = metadata::StoredMetadata::read(&disk).await.expect("intact metadata");
+            let (ballot, voters) = stored.ballot.expect("a ballot");
+            metadata::replace_metadata(&disk, &stored.newest, &ballot, &voters)
+                .await
+                .expect("a working disk");
+        });
+    }
+    start_role(&mut cluster, "controller");
+    assert!(image(&cluster, BROKERS).contradicts(lost));
+
+    let (_starting, status) = start(&mut cluster, 1, "broker", &[3, 4, 5]);
+    cluster.universe.pass(WHOLE + SETTLED);
+    let reason = status.reason().expect("the broker stays out of the other history");
+    assert!(reason.contains("--lost 4,5,6 --yes"), "{reason}");
+    kill_all(&mut cluster);
+    recover(&cluster, 1, CONTROLLERS);
+    start_role(&mut cluster, "controller");
+    start_role(&mut cluster, "broker");
+    assert_eq!(values(&cluster, "orders"), ["first", "second"]);
+}

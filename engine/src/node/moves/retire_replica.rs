@@ -7,7 +7,9 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::{LeaderEpoch, Offset, PartitionKey};
-use cluster::controller::{is_quorum_recovery, leader_may_lack, may_truncate_acknowledged};
+use cluster::controller::{
+    is_quorum_recovery, leader_may_lack, may_truncate_acknowledged, spans_quorum_recovery,
+};
 use metadata::Image;
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 use storage::shard::{QuiesceError, QuiescedPartition, SetAsideError};
@@ -44,6 +46,10 @@ impl<R: Runtime> PartitionMover<R> {
         // Removing a replica raises the partition epoch, so this metadata comes from a history that never had the
         // replica. Its leader epochs say nothing about the local records.
         if after.partition_epoch <= before.partition_epoch && !is_recovery {
+            return Some(SetAsideReason::Orphaned);
+        }
+        // A sole voter has adopted another history, and the leader epochs will not show that when the entry is checked.
+        if is_recovery && !spans_quorum_recovery(before.leader_epoch, after.leader_epoch) {
             return Some(SetAsideReason::Orphaned);
         }
         // A replica that was following the leader is safe to delete however old its last record is, because its log

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{CoreId, NodeId};
-use cluster::controller::{dropped_topics, is_quorum_recovery};
+use cluster::controller::{dropped_topics, has_replicas, is_quorum_recovery};
 use cluster::peer::ProtocolVersions;
 use metadata::{Image, MetadataProgress};
 
@@ -188,6 +188,12 @@ impl<R: Runtime> MetadataQuorum<R> {
         }
         let mut topics = dropped_topics(local, snapshot);
         topics.truncate(LOGGED_TOPICS_MAX);
+        // Another history reuses leader epochs and offsets, so this broker could not tell which of its records the
+        // leaders have.
+        if snapshot.contradicts(local.position()) && has_replicas(local, self.context.node.id) {
+            self.report_other_history(from, index, &topics);
+            return false;
+        }
         match (self.undoes_registration(local, snapshot), topics.is_empty()) {
             (true, true) => {
                 tracing::warn!(
@@ -221,8 +227,7 @@ impl<R: Runtime> MetadataQuorum<R> {
     }
 
     /// Returns whether `snapshot`, which is ahead of `local`, replaces this directory's registration with one from an
-    /// earlier start. That proves another history. Positions cannot, because the sender of a snapshot no longer knows
-    /// the terms of the earlier entries.
+    /// earlier start. That proves another history even if the snapshot does not list its earlier terms.
     fn undoes_registration(&self, local: &Image, snapshot: &Image) -> bool {
         let node = &self.context.node;
         let (Some(own), Some(other)) = (local.session(node.id), snapshot.session(node.id)) else {
@@ -246,8 +251,8 @@ impl<R: Runtime> MetadataQuorum<R> {
                 broker = from.0,
                 index,
                 ?topics,
-                "refused a broker's metadata, because it lacks topics and conflicts with the changes made since voters were \
-                 restored from a copy. To continue with that metadata and set these topics aside, stop all nodes and run \
+                "refused a broker's metadata, because it conflicts with the changes made since voters were \
+                 restored from a copy. To continue with that metadata and set the topics that it lacks aside, stop all nodes and run \
                  `ringlog cluster recover` on that broker, with the restored voters as --lost"
             );
         }
