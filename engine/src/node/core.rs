@@ -169,7 +169,7 @@ impl<R: Runtime> Core<R> {
         let tiering =
             RemoteLogManager::new(&context, &shard, &metadata, &repair, bucket, reader, sizes.tiering);
         let replicas = ReplicaManager::new(&context, &shard, &peers, &metadata, &purgatory, &tiering);
-        let follower = Follower::new(&context, &shard, &peers, &replicas, &repair, &tiering);
+        let follower = Follower::new(&context, &shard, &peers, &replicas, &repair, &tiering, &remote_reads);
         let mover = PartitionMover::new(&context, &shard, &metadata, &replicas);
         let fetch = FetchPlanner::new(
             &context,

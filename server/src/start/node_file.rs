@@ -114,14 +114,7 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartEr
             file.node_id, node.0
         )));
     }
-    let clean = match fs::remove_file(data.join(CLEAN_FILE)) {
-        Ok(()) => true,
-        Err(e) if e.kind() == ErrorKind::NotFound => false,
-        Err(e) => return Err(failed(e)),
-    };
-    if clean {
-        sync_dir(data).map_err(failed)?;
-    }
+    let clean = take_clean_marker(data).map_err(failed)?;
     Ok(DataDirIdentity { cluster: file.cluster_id, directory: file.directory_id, unclean: !clean && !first })
 }
 
@@ -228,6 +221,15 @@ fn reject_foreign_data(data: &Path) -> Result<(), StartError> {
         )));
     }
     Ok(())
+}
+
+/// Durably removes the clean shutdown marker, and returns whether it existed.
+pub(super) fn take_clean_marker(data: &Path) -> io::Result<bool> {
+    match fs::remove_file(data.join(CLEAN_FILE)) {
+        Ok(()) => sync_dir(data).map(|()| true),
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(false),
+        Err(e) => Err(e),
+    }
 }
 
 /// Writes the clean shutdown marker.

@@ -92,6 +92,10 @@ async fn salvage_locked(dirs: &StoredDirs, own: ReplicaKey) -> Result<SalvageRep
     let counters = StartCounters::read(&disks).await;
     report.accepted_stale =
         counters.stale_directories().next().or(counters.stale_metadata(image.position().index)).is_some();
+    if report.accepted_stale || !report.directories.is_empty() {
+        // Elections must not rely on these logs being complete.
+        node_file::take_clean_marker(&dirs.metadata)?;
+    }
     for (_, disk) in disks.iter().filter(|_| report.accepted_stale) {
         StartCounters::accept(disk).await?;
     }

@@ -1,11 +1,11 @@
 //! Decides whether a log may be the last copy of acknowledged records.
 //!
 //! An ordinary failover elects a running ISR member, which has every acknowledged record. An unclean election may
-//! lose some. An election is *doubtful* if the ISR and ELR members that took part are not a majority of the replicas.
-//! Its winner may have lost records without noticing.
+//! lose some. An election is *doubtful* if the ISR and ELR members that took part are not a majority of the replicas,
+//! and each of them is recovering from an unclean shutdown. Its winner may have lost records without noticing.
 
-use base::LeaderEpoch;
-use metadata::{Image, PartitionState};
+use base::{LeaderEpoch, NodeId};
+use metadata::{HistoryRecord, Image, MetadataRecord, PartitionState};
 
 use super::lost_quorum::spans_quorum_recovery;
 use super::version::has_recovery_records;
@@ -16,6 +16,26 @@ pub(super) fn mark_doubtful(image: &Image, state: &mut PartitionState) {
     if has_recovery_records(image) {
         state.doubtful_epoch = Some(state.leader_epoch);
     }
+}
+
+/// Returns the record that marks a broker's logs as unchecked, which it commits when it registers after an unclean
+/// shutdown. The mark outlasts later clean restarts.
+#[must_use]
+pub fn unchecked_logs_record(image: &Image, node: NodeId) -> Option<MetadataRecord> {
+    (!image.has_unchecked_logs(node) && image.share(node).is_some())
+        .then_some(MetadataRecord::History(HistoryRecord::UncheckedLogs { node, is_unchecked: true }))
+}
+
+/// Returns the record that removes the mark from a registered broker, once each of its eligible replicas has been
+/// elected or has rejoined a leader.
+#[must_use]
+pub fn checked_logs_record(image: &Image, node: NodeId) -> Option<MetadataRecord> {
+    let is_checked = |state: &PartitionState| {
+        !state.is_eligible(node) || state.leader.is_some() && state.isr.contains(&node)
+    };
+    let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+    (image.records_history() && image.has_unchecked_logs(node) && partitions.all(is_checked))
+        .then_some(MetadataRecord::History(HistoryRecord::UncheckedLogs { node, is_unchecked: false }))
 }
 
 /// Returns whether the leader may lack acknowledged records that another replica has. `last_epoch` is the leader

@@ -184,7 +184,11 @@ pub fn elect_longest_log(
         *node == leader || known.isr.contains(node) && other.is_writable && other.position() == log.position()
     });
     let mut state = next_state(&known, in_sync.map(|(node, _)| *node).collect(), Some(leader));
-    if !is_certain {
+    // Only a crash shortens a log unnoticed. After a clean shutdown, the checkpoint and the inventory reveal a loss.
+    let has_intact = complete
+        .iter()
+        .any(|(node, log)| known.is_eligible(*node) && log.is_writable && !image.has_unchecked_logs(*node));
+    if !is_certain && !has_intact {
         mark_doubtful(image, &mut state);
     }
     Some(MetadataRecord::PartitionChanged { key, state })

@@ -19,6 +19,7 @@ mod health;
 mod identity;
 mod join;
 mod lanes;
+mod late_replicas;
 mod marker_only_producer;
 mod metadata_faults;
 mod metadata_version;

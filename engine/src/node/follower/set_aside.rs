@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{Bug, planted};
+use base::{Bug, Offset, planted};
 use cluster::controller::may_truncate_acknowledged;
 use cluster::replica::{ReplicateMode, ReplicatePartition};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
@@ -58,14 +58,23 @@ impl<R: Runtime> Follower<R> {
         let is_unclean = state.unclean_epoch > Some(log.last_epoch);
         let redundant_end = match (is_tiered, is_unclean) {
             // Local retention moves the leader's log start offset, so only the uploaded records are redundant.
-            (true, _) => state.log_start.max(self.replicas.known_uploaded_end(catalog.image(), key)),
+            (true, _) => {
+                let remote = catalog.image().remote().log(key).filter(|_| !is_unclean);
+                let expired_end = remote.map_or(Offset::ZERO, |remote| remote.expired_below);
+                state.log_start.max(expired_end).max(self.replicas.known_uploaded_end(catalog.image(), key))
+            }
             (false, true) => state.log_start,
             (false, false) => request.log_start,
         };
         let first = kept_end.max(redundant_end);
         let has_unrecovered = is_unclean && self.shard.replica_log().is_quarantined(key);
         let records = SetAsideManifest { first, ..log };
-        (first < records.end || has_unrecovered).then_some(TailAtRisk { records, has_unrecovered })
+        let may_be_uploaded = is_tiered && first < request.log_start;
+        (first < records.end || has_unrecovered).then_some(TailAtRisk {
+            records,
+            has_unrecovered,
+            may_be_uploaded,
+        })
     }
 
     async fn run_tail_copy(self: Rc<Self>, tail: TailAtRisk) {
@@ -94,8 +103,13 @@ impl<R: Runtime> Follower<R> {
         if tail.has_unrecovered {
             self.shard.set_aside().keep_unrecovered(tail.records.key).await?;
         }
-        if tail.records.first < tail.records.end {
-            self.shard.set_aside().copy_records(&tail.records).await?;
+        let mut records = tail.records.clone();
+        if tail.may_be_uploaded {
+            records.first =
+                self.remote_reads.first_not_uploaded(records.key, records.first..records.end).await?;
+        }
+        if records.first < records.end {
+            self.shard.set_aside().copy_records(&records).await?;
         }
         Ok(())
     }

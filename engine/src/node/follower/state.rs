@@ -13,6 +13,7 @@ use storage::shard::{Shard, Ticket};
 
 use crate::node::context::CoreContext;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
+use crate::node::remote_reads::state::RemoteReads;
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::sync::ticket_queue::TicketQueue;
@@ -26,6 +27,7 @@ pub(in crate::node) struct Follower<R: Runtime> {
     pub(super) replicas: Rc<ReplicaManager<R>>,
     pub(super) repair: Rc<ReplicaRepair<R>>,
     pub(super) tiering: Rc<RemoteLogManager<R>>,
+    pub(super) remote_reads: Rc<RemoteReads<R>>,
     pub(super) inboxes: RefCell<BTreeMap<PeerCore, Rc<FollowerInbox>>>,
     /// Responses that wait for a journal commit.
     pub(super) pending_responses: RefCell<TicketQueue<(PeerCore, PendingReplicateResponse)>>,
@@ -45,6 +47,7 @@ impl<R: Runtime> Follower<R> {
         replicas: &Rc<ReplicaManager<R>>,
         repair: &Rc<ReplicaRepair<R>>,
         tiering: &Rc<RemoteLogManager<R>>,
+        remote_reads: &Rc<RemoteReads<R>>,
     ) -> Rc<Self> {
         context.register(Follower {
             context: context.clone(),
@@ -53,6 +56,7 @@ impl<R: Runtime> Follower<R> {
             replicas: replicas.clone(),
             repair: repair.clone(),
             tiering: tiering.clone(),
+            remote_reads: remote_reads.clone(),
             inboxes: RefCell::default(),
             pending_responses: RefCell::default(),
             lagging: RefCell::default(),
@@ -126,4 +130,6 @@ pub(super) struct TailAtRisk {
     /// Whether the log is quarantined as corrupt, so that its segments may hold further records that the leader
     /// lacks.
     pub(super) has_unrecovered: bool,
+    /// Whether the records begin below the leader's local log, so that only the bucket can show whether they differ.
+    pub(super) may_be_uploaded: bool,
 }

@@ -20,9 +20,9 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
 use cluster::controller::{
-    BrokerRegistration, absent_replica_records, completes_fencing, controller_default_records, fence_records,
-    preferred_leader_records, quarantine_records, register_records, returned_replica_records,
-    withhold_leadership,
+    BrokerRegistration, absent_replica_records, checked_logs_record, completes_fencing,
+    controller_default_records, fence_records, preferred_leader_records, quarantine_records,
+    register_records, returned_replica_records, unchecked_logs_record, withhold_leadership,
 };
 use metadata::{AbsentReplica, Image, read_unflushed};
 use uuid::Uuid;
@@ -116,7 +116,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         loop {
             let metadata_applied = self.context.metadata_applied.wait();
             let next = |catalog: &Catalog| {
-                let mut directories = Vec::new();
+                let (mut directories, mut unchecked) = (Vec::new(), None);
                 let start = self.starting_directory(catalog.image());
                 if catalog.image().incarnation(registration.node) != Some(registration.session.incarnation) {
                     let absent =
@@ -128,6 +128,8 @@ impl<R: Runtime> BrokerLiveness<R> {
                     if !offline.is_empty() {
                         return offline;
                     }
+                    unchecked = unchecked_logs_record(catalog.image(), registration.node)
+                        .filter(|_| registration.unclean);
                     directories = self.startup_directory_records(catalog.image());
                     // A known broker commits its log directory changes first. A new broker commits them together with
                     // its registration.
@@ -151,13 +153,20 @@ impl<R: Runtime> BrokerLiveness<R> {
                 withhold_leadership(&mut records, &registration, |key| self.context.node.was_incomplete(key));
                 records.extend(metadata::cluster_name::initial_record(catalog.image(), catalog.broker()));
                 records.extend(directories);
+                records.extend(unchecked);
                 records.extend(cordon.records(catalog.image()));
                 records.extend(controller_default_records(catalog.image(), &self.context.node.settings));
                 if records.is_empty() {
                     let has_returned = |key, replica: &AbsentReplica| {
                         replica.is_in(start.own, &self.context.node.starts) && !quarantined.contains(&key)
                     };
-                    return returned_replica_records(catalog.image(), has_returned, may_be_incomplete);
+                    records = returned_replica_records(catalog.image(), has_returned, may_be_incomplete);
+                }
+                if records.is_empty()
+                    && catalog.image().incarnation(registration.node)
+                        == Some(registration.session.incarnation)
+                {
+                    records.extend(checked_logs_record(catalog.image(), registration.node));
                 }
                 records
             };

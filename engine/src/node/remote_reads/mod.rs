@@ -11,6 +11,7 @@
 //! | `read` | reads that never wait, for fetches, share fetches and dead letters |
 //! | `headers`, `header_lookups` | background lookups of the epoch and timestamp at an offset |
 //! | `times` | timestamp searches across both tiers |
+//! | `compare` | which local records are known to be uploaded |
 //! | `epochs` | the end offsets of leader epochs that the local log has dropped |
 //!
 //! Invariants:
@@ -21,6 +22,7 @@
 //! - A fetch never waits for the bucket outside the purgatory, and every other wait has a deadline.
 
 mod batches;
+mod compare;
 mod epochs;
 mod header_lookups;
 mod headers;

@@ -1,0 +1,81 @@
+//! A replica that returns after an election sets aside only records that may have been lost, and rejoins the ISR.
+
+use sim::SimNode;
+use sim::node::setup;
+use wire::ErrorCode;
+
+use crate::cluster::{Cluster, SETTLED, WHOLE, id};
+use crate::metadata_faults::image;
+use crate::set_aside::set_aside;
+use crate::tiering::fixture::{create_tiered, produce, produce_tiered, set_configs, start};
+use crate::txn_client::create;
+
+const TOPIC: &str = "orders";
+const MIN_ISR_1: (&str, &str) = ("min.insync.replicas", "1");
+
+fn restart_cleanly(cluster: &mut Cluster, machine: usize) {
+    let node = cluster.nodes[machine].take().expect("the broker runs");
+    cluster.universe.run_until(machine, async move { node.stop().await }).expect("a clean shutdown");
+    cluster.crash(machine);
+    let mut setup = setup(2, &[("node.id", id(machine).to_string().as_str())]);
+    setup.directory = cluster.directories[machine].expect("a directory");
+    setup.advertised[0].host = format!("machine-{machine}");
+    let (world, net, peers) = (
+        cluster.universe.machine(machine).clone(),
+        cluster.universe.net().clone(),
+        cluster.peers_of(machine),
+    );
+    let launch = async move { SimNode::launch(&world, setup, Some((&net, machine, &peers)), None).await };
+    cluster.nodes[machine] = Some(cluster.universe.run_until(machine, launch).expect("the broker starts"));
+}
+
+fn crash_and_start(cluster: &mut Cluster, machine: usize) {
+    cluster.crash(machine);
+    cluster.start_some(vec![machine]);
+}
+
+#[test]
+fn an_uncommitted_tail_is_set_aside_only_if_the_elected_replica_had_crashed() {
+    for has_crashed in [false, true] {
+        let mut cluster = Cluster::start(3);
+        create(&cluster, TOPIC, &[0, 1], &[("min.insync.replicas", "2")]);
+        assert_eq!(cluster.produce(TOPIC, "first"), Some(0));
+        // A crash no longer counts once the replica has rejoined the ISR.
+        crash_and_start(&mut cluster, 1);
+        cluster.universe.pass(WHOLE);
+        cluster.universe.net().block(0, 1, true);
+        cluster.send(TOPIC, 0, "never committed", 100);
+        cluster.crash(0);
+        cluster.universe.pass(SETTLED);
+        cluster.universe.net().heal();
+        cluster.universe.pass(WHOLE);
+        if has_crashed {
+            // The election waits for machine 0, so it follows the clean restart.
+            crash_and_start(&mut cluster, 1);
+        }
+        restart_cleanly(&mut cluster, 1);
+        cluster.universe.pass(WHOLE);
+        cluster.start_all();
+        cluster.universe.pass(WHOLE);
+        assert_eq!((cluster.in_sync(TOPIC), set_aside(&cluster, 0).len()), (2, usize::from(has_crashed)));
+    }
+}
+
+#[test]
+fn uploaded_records_are_not_set_aside_after_a_doubtful_election() {
+    let (mut cluster, _) = start(1, (3, 3), &[]);
+    create_tiered(&cluster, TOPIC, &[0, 1], &[MIN_ISR_1, ("local.retention.ms", "-1")]);
+    produce(&cluster, TOPIC, 3);
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    crash_and_start(&mut cluster, 0);
+    cluster.universe.pass(WHOLE);
+    assert!(
+        image(&cluster, 0).topic(TOPIC).expect("the topic exists").partitions[0].doubtful_epoch.is_some()
+    );
+    assert_eq!(set_configs(&cluster, TOPIC, &[("local.retention.ms", "1000")]), ErrorCode::None);
+    produce_tiered(&cluster, TOPIC, 3);
+    cluster.start_all();
+    cluster.universe.pass(WHOLE);
+    assert_eq!((cluster.in_sync(TOPIC), set_aside(&cluster, 1).len()), (2, 0));
+}

@@ -1,0 +1,50 @@
+//! Finds the local records that are known to be in the bucket.
+//!
+//! Two logs are equal up to any record that has the same leader epoch in both.
+
+use std::ops::Range;
+
+use base::io::Runtime;
+use base::{Offset, PartitionKey};
+use storage::shard::FetchError;
+
+use super::batches;
+use super::state::{RemoteReads, read_error};
+
+impl<R: Runtime> RemoteReads<R> {
+    /// Returns the first of the local `offsets` that is not known to be uploaded. If the logs do not diverge, this takes
+    /// one read.
+    ///
+    /// # Errors
+    /// If the bucket is unavailable. A lost or corrupt object only counts as a difference.
+    pub(in crate::node) async fn first_not_uploaded(
+        &self,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+    ) -> Result<Offset, FetchError> {
+        let remote = self.context.catalog().image().remote_partition(key);
+        let Some((remote, reader)) = remote.zip(self.reader()) else { return Ok(offsets.start) };
+        let mut first = offsets.start;
+        let mut unknown = first.max(remote.offsets().start)..offsets.end.min(remote.log.end());
+        let mut probe = unknown.end.plus(-1);
+        while !unknown.is_empty() {
+            let uploaded = match reader.read_block(&remote, probe).await {
+                Ok(block) => {
+                    let bytes = block.bytes();
+                    let header = batches::split(&bytes).next().map(|(header, _)| *header);
+                    header.map(|header| header.leader_epoch())
+                }
+                Err(error) if error.is_transient() => return Err(read_error(error)),
+                Err(_) => None,
+            };
+            if uploaded == Some(self.shard.replica_log().epoch_before(key, probe.plus(1))) {
+                first = probe.plus(1);
+                unknown.start = first;
+            } else {
+                unknown.end = probe;
+            }
+            probe = unknown.start.plus((unknown.end.0 - unknown.start.0) / 2);
+        }
+        Ok(first)
+    }
+}
