@@ -79,3 +79,34 @@ fn uploaded_records_are_not_set_aside_after_a_doubtful_election() {
     cluster.universe.pass(WHOLE);
     assert_eq!((cluster.in_sync(TOPIC), set_aside(&cluster, 1).len()), (2, 0));
 }
+
+#[test]
+fn a_tail_that_exceeds_the_free_space_is_set_aside_in_steps() {
+    let mut cluster = Cluster::start(1);
+    create(&cluster, TOPIC, &[0, 1], &[MIN_ISR_1]);
+    assert_eq!(cluster.produce(TOPIC, "first"), Some(0));
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    let lost: Vec<_> = (10..50).map(|number| number.to_string()).collect();
+    for value in &lost {
+        cluster.produce(TOPIC, &format!("{value:50000}")).expect("an acknowledgement");
+    }
+    restart_cleanly(&mut cluster, 0);
+    cluster.universe.pass(WHOLE);
+    cluster.kill(0);
+    cluster.start_some(vec![1]);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.elect(2), ErrorCode::None);
+    let world = cluster.universe.machine(0).clone();
+    world.capacity(Some(world.used() + 1_500_000));
+    // The second start continues after an interrupted step.
+    for time in [SETTLED / 4, 3 * WHOLE] {
+        crash_and_start(&mut cluster, 0);
+        cluster.universe.pass(time);
+    }
+    let mut saved = set_aside(&cluster, 0);
+    saved.sort();
+    assert_eq!((cluster.in_sync(TOPIC), saved), (2, lost));
+    assert!(world.file_names(|name| name.ends_with("/manifest")).len() > 1, "the tail fitted");
+    assert_eq!(cluster.produce(TOPIC, "second"), Some(1));
+}

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{Bug, Offset, planted};
+use base::{Bug, LeaderEpoch, Offset, planted};
 use cluster::controller::may_truncate_acknowledged;
 use cluster::replica::{ReplicateMode, ReplicatePartition};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
@@ -27,7 +27,7 @@ impl<R: Runtime> Follower<R> {
             return true;
         }
         self.tail_copies.borrow_mut().insert(request.key, TailCopy::Running);
-        self.context.runtime.spawn(self.clone().run_tail_copy(tail));
+        self.context.runtime.spawn(self.clone().run_tail_copy(tail, request.epoch));
         false
     }
 
@@ -77,9 +77,9 @@ impl<R: Runtime> Follower<R> {
         })
     }
 
-    async fn run_tail_copy(self: Rc<Self>, tail: TailAtRisk) {
+    async fn run_tail_copy(self: Rc<Self>, tail: TailAtRisk, epoch: LeaderEpoch) {
         let key = tail.records.key;
-        let Err(error) = self.copy_tail(&tail).await else {
+        let Err(error) = self.copy_tail(&tail, epoch).await else {
             self.tail_copies.borrow_mut().insert(key, TailCopy::Complete(tail));
             return;
         };
@@ -95,7 +95,7 @@ impl<R: Runtime> Follower<R> {
         self.tail_copies.borrow_mut().remove(&key);
     }
 
-    async fn copy_tail(&self, tail: &TailAtRisk) -> Result<(), SetAsideError> {
+    async fn copy_tail(&self, tail: &TailAtRisk, epoch: LeaderEpoch) -> Result<(), SetAsideError> {
         self.shard
             .until_durable(self.shard.journal().last_ticket())
             .await
@@ -109,7 +109,7 @@ impl<R: Runtime> Follower<R> {
                 self.remote_reads.first_not_uploaded(records.key, records.first..records.end).await?;
         }
         if records.first < records.end {
-            self.shard.set_aside().copy_records(&records).await?;
+            self.shard.set_aside().save_tail(&records, epoch).await?;
         }
         Ok(())
     }

@@ -137,7 +137,7 @@ impl<R: Runtime> ReplicaManager<R> {
         let first = log.first.max(state.log_start).max(self.known_uploaded_end(image, key));
         if first < log_end {
             let records = SetAsideManifest { first, ..log };
-            self.shard.set_aside().copy_records(&records).await.map_err(|error| error.to_string())?;
+            self.shard.set_aside().save_tail(&records, epoch).await.map_err(|error| error.to_string())?;
         }
         let is_needed = || {
             let catalog = self.context.catalog();

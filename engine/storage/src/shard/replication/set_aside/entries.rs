@@ -41,6 +41,11 @@ impl<D: Disk> SetAside<D> {
         SetAsideManifest::decode(&bytes).filter(|manifest| manifest.directory().as_str() == name)
     }
 
+    /// Returns whether an entry is complete.
+    pub(super) async fn has_manifest(&self, entry: &FileName) -> DiskResult<bool> {
+        Ok(self.env.disk.list(entry).await?.iter().any(|file| file.name.base() == MANIFEST_FILE))
+    }
+
     /// Returns whether an entry has a segment. An interrupted deletion can leave it without one.
     pub async fn has_segments(&self, entry: &FileName) -> DiskResult<bool> {
         let files = self.env.disk.list(entry).await?;

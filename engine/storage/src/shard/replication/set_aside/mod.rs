@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `state` | The `SetAside` type and its dependencies |
 //! | `tail` | Saves the end of a log before it is truncated |
+//! | `steps` | Keeps that copy within the free space |
 //! | `replica` | Moves a whole replica |
 //! | `entries` | Lists, counts and removes the entries |
 //! | `last_batches` | Reads the headers that are compared with the leader's log |
@@ -12,4 +13,5 @@ mod entries;
 mod last_batches;
 mod replica;
 pub(in crate::shard) mod state;
+mod steps;
 mod tail;

@@ -1,11 +1,11 @@
 //! The [`SetAside`] type and its dependencies.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use base::io::{Disk, DiskError, FileName};
-use base::{LeaderEpoch, PartitionKey};
+use base::{LeaderEpoch, PartitionKey, Signal};
 
 use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
 use crate::shard::context::env::ShardEnv;
@@ -15,7 +15,10 @@ use crate::shard::disk::recycler::state::FileRecycler;
 use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::read::fetched::FetchError;
 use crate::shard::read::reader::state::LogReader;
+use crate::shard::replication::quiesce::state::Quiescer;
 use crate::shard::replication::quiesce_error::QuiesceError;
+use crate::shard::replication::truncation::state::Truncator;
+use crate::shard::replication::truncation::truncate::TruncateError;
 use crate::shard::write::buffer::state::WriteBuffer;
 use crate::shard::write::writer::state::SegmentWriter;
 
@@ -34,6 +37,9 @@ pub enum SetAsideError {
     /// The records could not be read.
     #[error(transparent)]
     Read(#[from] FetchError),
+    /// The records that were already copied could not be truncated.
+    #[error(transparent)]
+    Truncate(#[from] TruncateError),
     /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -49,6 +55,10 @@ pub struct SetAside<D: Disk> {
     pub(super) files: Rc<SegmentFiles<D>>,
     pub(super) reader: Rc<LogReader<D>>,
     pub(super) writer: Rc<SegmentWriter<D>>,
+    pub(super) quiescer: Rc<Quiescer<D>>,
+    pub(super) truncator: Rc<Truncator<D>>,
+    pub(super) is_copying: Cell<bool>,
+    pub(super) copied: Signal,
     /// The manifest and size of each complete entry in `set-aside/`. Complete entries never change, so each is read
     /// only once.
     pub(super) known: RefCell<BTreeMap<FileName, (SetAsideManifest, u64)>>,
@@ -65,6 +75,8 @@ impl<D: Disk> SetAside<D> {
         files: &Rc<SegmentFiles<D>>,
         reader: &Rc<LogReader<D>>,
         writer: &Rc<SegmentWriter<D>>,
+        quiescer: &Rc<Quiescer<D>>,
+        truncator: &Rc<Truncator<D>>,
     ) -> Rc<Self> {
         Rc::new(SetAside {
             env: Rc::clone(env),
@@ -75,6 +87,10 @@ impl<D: Disk> SetAside<D> {
             files: Rc::clone(files),
             reader: Rc::clone(reader),
             writer: Rc::clone(writer),
+            quiescer: Rc::clone(quiescer),
+            truncator: Rc::clone(truncator),
+            is_copying: Cell::new(false),
+            copied: Signal::new(),
             known: RefCell::default(),
         })
     }

@@ -7,6 +7,7 @@ use base::{Offset, PartitionKey};
 use super::state::{SetAside, SetAsideError, log_entry};
 use crate::log::names::{DELETED_SUFFIX, SegmentFile};
 use crate::log::set_aside::{MANIFEST_FILE, SetAsideManifest, SetAsideReason};
+use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::read::fetched::{FetchError, ReaderKind};
 
 /// The size at which copied records continue in a new file, because positions in a segment have 32 bits.
@@ -15,12 +16,8 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 impl<D: Disk> SetAside<D> {
     /// Copies the records that `manifest` describes to `set-aside/`. The records must be durable. They are read as
     /// for a fetch, so it does not matter whether they are in memory, in the journal or in a segment.
-    pub async fn copy_records(&self, manifest: &SetAsideManifest) -> Result<(), SetAsideError> {
+    pub(super) async fn write_entry(&self, manifest: &SetAsideManifest) -> Result<(), SetAsideError> {
         let (disk, dir) = (&self.env.disk, manifest.directory());
-        // If the manifest exists, an earlier truncation finished this copy before it was interrupted.
-        if disk.list(&dir).await?.iter().any(|file| file.name.base() == MANIFEST_FILE) {
-            return Ok(disk.sync_dir(&dir).await?);
-        }
         disk.make_dir(&dir).await?;
         let mut next = manifest.first;
         while next < manifest.end {
@@ -51,7 +48,7 @@ impl<D: Disk> SetAside<D> {
     }
 
     /// Appends some batches to `out`, and returns the offset at which to continue.
-    async fn read_batches(
+    pub(super) async fn read_batches(
         &self,
         manifest: &SetAsideManifest,
         from: Offset,
@@ -121,6 +118,9 @@ impl<D: Disk> SetAside<D> {
     }
 
     async fn copy_bytes(&self, from: &FileName, to: &FileName, len: u64) -> Result<(), SetAsideError> {
+        if !self.fits(len) {
+            return Err(SetAsideError::NoSpace);
+        }
         let disk = &self.env.disk;
         let (source, target) = (disk.open(from, Open::Existing).await?, disk.open(to, Open::OrCreate).await?);
         for position in (0..len).step_by(IO_BYTES_MAX) {
@@ -132,7 +132,7 @@ impl<D: Disk> SetAside<D> {
     }
 
     async fn write(&self, file: &D::File, position: u64, bytes: &[u8]) -> Result<(), SetAsideError> {
-        if !self.space.has_space_for(bytes.len() as u64) {
+        if !self.space.admits(AppendPurpose::Commit, bytes.len() as u64) {
             return Err(SetAsideError::NoSpace);
         }
         self.space.record_admitted(bytes.len() as u64);
