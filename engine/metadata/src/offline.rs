@@ -74,6 +74,15 @@ pub async fn has_journals<D: Disk>(disk: &D) -> Result<bool, DiskError> {
     Ok(!disk.list(&FileName::new("cores")).await?.is_empty())
 }
 
+/// Whether `meta/` has any file. Opening the metadata creates that directory, and the original could then no longer be
+/// moved back in its place.
+///
+/// # Errors
+/// Returns any disk error.
+pub async fn has_metadata_files<D: Disk>(disk: &D) -> Result<bool, DiskError> {
+    Ok(!disk.list(&dir()).await?.is_empty())
+}
+
 /// Replaces corrupt metadata by a copy from another broker.
 ///
 /// # Errors
@@ -84,6 +93,7 @@ pub async fn replace_metadata<D: Disk>(
     ballot: &Ballot,
     voters: &[ReplicaKey],
 ) -> Result<(), DiskError> {
+    disk.make_dir(&dir()).await?;
     // First store a commit index that no log can reach, so that a half-finished replacement fails verification.
     let unfinished = Ballot { committed: u64::MAX, ..*ballot };
     disk.replace(&ballot_name(), encode_ballot(&unfinished, voters)).await?;

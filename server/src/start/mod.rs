@@ -209,7 +209,7 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
     first_users::seed(&data, &config.initial_users)?;
     let origin = dirs.open_metadata(config.broker.node_id)?;
     if peers.is_some() {
-        node_file::keep_copy(&data)?;
+        node_file::keep_copy_with_metadata(&data)?;
     }
     let (mut extra_dirs, extras_unclean) = dirs.open_extras(&shards, config.read_only)?;
     let scheduler = DiskScheduler::default();
@@ -290,6 +290,10 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
     let cores = start_cores(&shared, &cpus, per_core, stop)?;
     if !shared.first_users.is_empty() {
         first_users::remove(&data).map_err(of_users)?;
+    }
+    if shared.peers.is_some() {
+        // The broker may have replaced a lost `meta/` with a copy from the active controller.
+        node_file::keep_copy(&data)?;
     }
     dirs.adopt_extras(origin.directory);
     let monitors = DataDirMonitor::start_all(&log_dirs, shared.config.disk_limit)?;

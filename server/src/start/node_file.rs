@@ -121,7 +121,7 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartEr
 /// Opens an additional log directory, and formats it if it is empty. The metadata directory must already be open.
 pub(super) fn open_extra(data: &Path, metadata_dir: &Path) -> Result<DataDirIdentity, StartError> {
     let owner = upgrade(metadata_dir).map_err(|e| unusable(metadata_dir, e))?;
-    keep_copy(metadata_dir)?;
+    keep_copy_with_metadata(metadata_dir)?;
     if matches!(inspect(data), DirContents::Empty) {
         let metadata_directory_id = Some(owner.directory_id);
         write(data, &NodeFile { directory_id: Uuid::new_v4(), metadata_directory_id, ..owner })
@@ -258,6 +258,12 @@ pub(super) fn keep_copy(data: &Path) -> Result<(), StartError> {
         replace(&path, &[&crc32c::crc32c(&bytes).to_be_bytes()[..], &bytes].concat())
     };
     copy().map_err(|e| StartError::precondition(format!("{} cannot be written: {e}", path.display())))
+}
+
+/// Like [`keep_copy`] for the metadata directory, but does not recreate a lost `meta/`, which the operator may move back.
+pub(super) fn keep_copy_with_metadata(data: &Path) -> Result<(), StartError> {
+    let is_lost = data.join("cores").exists() && !data.join("meta").exists();
+    if is_lost { Ok(()) } else { keep_copy(data) }
 }
 
 fn read_copy(data: &Path) -> Option<Vec<u8>> {

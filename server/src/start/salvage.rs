@@ -69,7 +69,10 @@ async fn salvage_locked(dirs: &StoredDirs, own: ReplicaKey) -> Result<SalvageRep
     for (path, id) in &dirs.all {
         disks.push((id.unwrap_or_default(), RingDisk::open(path.clone(), DiskSettings::default()).await?));
     }
-    let image = StoredMetadata::read(&disks[0].1).await?.newest;
+    let image = match metadata::has_metadata_files(&disks[0].1).await? {
+        true => StoredMetadata::read(&disks[0].1).await?.newest,
+        false => metadata::Image::default(),
+    };
     if image.cluster().is_none() {
         return Err("meta/ is missing, and only it names the topics: restore it from a backup first".into());
     }

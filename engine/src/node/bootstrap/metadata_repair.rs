@@ -17,7 +17,10 @@ use cluster::peer::{
 };
 use cluster::quorum::QuorumMember;
 use futures_util::future::{Either, select};
-use metadata::{OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind, replace_metadata};
+use metadata::{
+    OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind, has_metadata_files,
+    replace_metadata,
+};
 
 use crate::node::peers::dial::HANDSHAKE_TIMEOUT;
 use crate::node::peers::handshake::{accept_handshake, initiate_handshake};
@@ -44,6 +47,13 @@ pub(in crate::node) struct RequiredMetadata {
     /// The metadata log index that the broker has already applied. The stored metadata must reach at least this
     /// index.
     pub(in crate::node) index: u64,
+}
+
+impl RequiredMetadata {
+    /// Fails if the metadata must exist but has no files. Creates nothing.
+    pub(in crate::node) async fn check_files<D: Disk>(self, disk: &D) -> Result<(), OpenError> {
+        if self.must_exist && !has_metadata_files(disk).await? { Err(OpenError::Missing) } else { Ok(()) }
+    }
 }
 
 /// Returns once the metadata files are intact. A broker with corrupt files waits here for the active controller.
@@ -84,6 +94,7 @@ async fn verify<D: Disk>(
     required: RequiredMetadata,
 ) -> Result<(), OpenError> {
     let own = ReplicaKey { node: setup.settings.node_id, directory: setup.directory };
+    required.check_files(disk).await?;
     let StoredMetadata { newest, ballot, .. } = StoredMetadata::read(disk).await?;
     let last = newest.position();
     let no_ballot = Err(OpenError::NoBallot { file: ballot_name() });

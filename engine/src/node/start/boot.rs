@@ -60,6 +60,7 @@ pub(super) async fn boot<D: Disk>(
     now: Now,
 ) -> Result<Booted<D>, BootError> {
     let disk = &disks[0];
+    directories.required_metadata().check_files(disk).await?;
     let own = ReplicaKey { node: setup.settings.node_id, directory: setup.directory };
     let read_only = if setup.read_only { Some(read_quorum_membership(disk).await?) } else { None };
     let mut member = match read_only {

@@ -201,3 +201,17 @@ fn a_replica_that_lost_its_deferred_records_is_copied_before_it_rejoins() {
     await_isr(&cluster, BROKERS);
     assert_eq!(read_replica(&cluster, victim, 0..=3), Some(vec![0, 1, 2, 3]));
 }
+
+#[test]
+fn a_start_without_metadata_does_not_create_it() {
+    let mut cluster = Cluster::found(1, 0, BROKERS);
+    let start = |cluster: &Cluster| {
+        let (world, setup) = (cluster.universe.machine(0).clone(), sim::node::setup(2, &[("node.id", "1")]));
+        cluster.universe.run_until(0, async move { SimNode::start(&world, setup).await }).ok()
+    };
+    cluster.nodes[0] = start(&cluster);
+    stop(&mut cluster, 0);
+    rename(&cluster, 0, "meta", "moved");
+    assert!(start(&cluster).is_none());
+    assert!(!cluster.universe.machine(0).has_file(|name| name.starts_with("meta")));
+}
