@@ -183,7 +183,7 @@ impl<R: Runtime> Core<R> {
 impl<R: Runtime> DirectConnectionHandler for Core<R> {
     async fn serve_direct(&self, peer: &ConnectingBroker, link: &impl Link) {
         if let Some(control) = &self.control {
-            control.quorum.serve_metadata_copy(peer, link).await;
+            control.quorum.serve_metadata_copy(peer, link, self.controller().intact_replicas()).await;
         }
     }
 }

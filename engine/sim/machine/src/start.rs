@@ -58,6 +58,7 @@ pub async fn recover_each<D: Disk>(
         cores,
         |_| false,
         |_| false,
+        false,
         storage::shard::LossPolicy::Refuse,
         now,
     )

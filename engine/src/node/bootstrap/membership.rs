@@ -196,7 +196,7 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
     Ok(Membership { cluster, voters, incarnation: peers.incarnation })
 }
 
-fn handshake_identity(setup: &Setup, peers: &PeerSetup) -> LocalBroker {
+pub(in crate::node) fn handshake_identity(setup: &Setup, peers: &PeerSetup) -> LocalBroker {
     let ReplicaKey { node, directory } = own_replica_key(setup);
     let (incarnation, cores) = (peers.incarnation, setup.cores);
     LocalBroker { cluster: None, node, directory, epoch: None, incarnation, cores }

@@ -5,7 +5,9 @@
 //! | `membership` | creating or joining a cluster at startup |
 //! | `sole_voter` | checking that no broker has later metadata than the only voter |
 //! | `metadata_repair` | replacing corrupt metadata files with a copy from the active controller |
+//! | `confirm_copies` | waiting until other brokers confirm the replicas whose files are missing |
 
+pub(crate) mod confirm_copies;
 pub(crate) mod membership;
 pub(crate) mod metadata_repair;
 pub(crate) mod sole_voter;

@@ -61,6 +61,20 @@ impl<R: Runtime> ClusterController<R> {
         let _ = self.peers.send(to, response.encode());
     }
 
+    /// Returns this broker's replicas that are neither incomplete nor quarantined.
+    pub(in crate::node) async fn intact_replicas(self: &Rc<Self>) -> Vec<PartitionKey> {
+        let keys = self
+            .context
+            .catalog()
+            .image()
+            .topics()
+            .flat_map(|topic| topic.keyed())
+            .map(|(key, _)| key)
+            .collect();
+        let reports = self.report_logs(keys).await;
+        reports.into_iter().filter(|(_, log)| log.is_writable).map(|(key, _)| key).collect()
+    }
+
     async fn report_logs(self: &Rc<Self>, keys: Vec<PartitionKey>) -> LogReports {
         let (catalog, mut by_core): (_, BTreeMap<_, Vec<PartitionKey>>) =
             (self.context.catalog(), BTreeMap::new());

@@ -17,6 +17,7 @@
 //! | `rpc_codec` | encoding and decoding messages |
 //! | `quorum_description` | the state of the quorum and its encoding |
 //! | `log_report` | encoding log reports |
+//! | `intact_replicas` | listing the intact replicas for a broker that has lost files |
 //! | `lag_query` | consumer lag queries and their encoding |
 //!
 //! Each connection carries messages in one direction: the connecting broker sends, and the accepting broker
@@ -28,6 +29,7 @@ pub(crate) mod dial;
 mod discovery;
 pub(crate) mod handshake;
 pub(crate) mod identity;
+pub(crate) mod intact_replicas;
 pub(crate) mod lag_query;
 pub(crate) mod log_report;
 pub(crate) mod metadata_response;

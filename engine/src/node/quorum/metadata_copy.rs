@@ -15,6 +15,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::PartitionKey;
 use base::io::{Address, BLOCK, Link, Runtime};
 use cluster::peer::{ConnectingBroker, PART_BYTES_MAX};
 use cluster::quorum::QuorumMember;
@@ -23,6 +24,7 @@ use metadata::storage::{decode_snapshot, encode_snapshot};
 use metadata::{Ballot, Image, ReplicaKey, SNAPSHOT_BYTES_MAX, decode_ballot, encode_ballot};
 
 use super::state::MetadataQuorum;
+use crate::node::peers::intact_replicas::{REQUEST_INTACT, send_intact};
 
 const REQUEST: u8 = 28;
 const REDIRECT: u8 = 29;
@@ -92,12 +94,13 @@ async fn exchange(runtime: &impl Runtime, link: &impl Link, request: &[&[u8]]) -
 }
 
 impl<R: Runtime> MetadataQuorum<R> {
-    /// Serves a starting broker's request for a copy of the metadata. Most probe connections send no request, and
-    /// close right after the handshake.
+    /// Serves a starting broker's request for a copy of the metadata, or for the `intact` replicas. Most probe
+    /// connections send no request, and close right after the handshake.
     pub(in crate::node) async fn serve_metadata_copy(
         self: &Rc<Self>,
         peer: &ConnectingBroker,
         link: &impl Link,
+        intact: impl Future<Output = Vec<PartitionKey>>,
     ) -> Option<()> {
         let request =
             self.context.runtime.run_with_timeout(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
@@ -110,6 +113,14 @@ impl<R: Runtime> MetadataQuorum<R> {
                     return None;
                 }
                 Some(MetadataCopy { image, ballot: Ballot::default(), voters: Vec::new() })
+            }
+            REQUEST_INTACT => {
+                let keys = intact.await;
+                return self
+                    .context
+                    .runtime
+                    .run_with_timeout(FRAME_TIMEOUT, send_intact(link, &keys))
+                    .await?;
             }
             _ => return None,
         };

@@ -1,7 +1,7 @@
 //! The startup steps that core 0 runs before the other cores: it opens the metadata and recovers the partitions whose
 //! core has changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::io::Disk;
@@ -17,18 +17,22 @@ use metadata::{
     AppendError, Broker, ConfigResource, Image, METADATA_DIRECTORY, MetadataRecord, MoveIntent, OpenError,
     ProgressFile, QuorumMembership, ReplicaKey, StartHistory, read_quorum_membership, read_unflushed,
 };
-use storage::shard::{CoreJournal, LossPolicy, StrayFilter, prepare_recovery};
+use storage::shard::{
+    CoreJournal, LossPolicy, RecoveryError, ReplicaSurvey, StrayFilter, prepare_recovery, record_only_copies,
+    survey_replicas,
+};
 
 use super::boot_error::BootError;
 use super::core_args::CoreSeed;
 use super::directories::CheckedDirectories;
 use super::recovery_log::log_recovery;
 use super::setup::Setup;
+use crate::node::bootstrap::confirm_copies::LostFiles;
 use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::keep_replicas::{keep_backlogs_on_their_cores, keep_stored_replicas};
-use crate::node::log_dirs::LogDirFailure;
+use crate::node::log_dirs::{LogDir, LogDirFailure};
 use crate::node::process::Node;
 
 /// The most startup records in one append to the metadata log. Each takes about 60 bytes.
@@ -47,7 +51,8 @@ pub struct Booted<D: Disk> {
 }
 
 /// Opens the metadata, records this start and transfers every partition to the core that owns it. Each core then
-/// recovers its own journal in [`open_core`](super::lifecycle::open_core).
+/// recovers its own journal in [`open_core`](super::lifecycle::open_core). If files are missing, `confirm` waits
+/// for the other brokers, and returns whether they have the affected replicas.
 ///
 /// # Errors
 /// See [`BootError`]. A failed boot does not lose acknowledged records.
@@ -58,6 +63,7 @@ pub(super) async fn boot<D: Disk>(
     disks: &[D],
     directories: &CheckedDirectories,
     now: Now,
+    confirm: impl AsyncFnMut(LostFiles<D>) -> bool,
 ) -> Result<Booted<D>, BootError> {
     let disk = &disks[0];
     directories.required_metadata().check_files(disk).await?;
@@ -131,7 +137,7 @@ pub(super) async fn boot<D: Disk>(
         // `ringlog log seal` is the remedy for a move between cores that lacks space, so it must not attempt that move.
         keep_backlogs_on_their_cores(&node, &mut image, disks).await;
     }
-    let journals = prepare_directories(&node, &image, &deleted, disks, now).await?;
+    let journals = prepare_directories(&node, &image, &deleted, disks, now, confirm).await?;
     let strays = journals
         .iter()
         .zip(0..)
@@ -171,6 +177,7 @@ async fn prepare_directories<D: Disk>(
     deleted: &[TopicId],
     disks: &[D],
     now: Now,
+    mut confirm: impl AsyncFnMut(LostFiles<D>) -> bool,
 ) -> Result<Vec<CoreJournal>, BootError> {
     let (catalog, policy) = (Catalog::new(image.clone(), node), loss_policy(node, image));
     // Every change to a partition raises its epoch, so a partition at epoch 0 has never changed cores.
@@ -180,18 +187,42 @@ async fn prepare_directories<D: Disk>(
     let mut all = Vec::new();
     for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
         let hosted: Vec<_> = catalog.hosted(node, dir.id).collect();
-        let (journals, report) = match prepare_recovery(
-            disk,
-            &hosted,
-            &StrayFilter::new(image, &hosted, deleted),
-            dir.cores,
-            never_moved,
-            has_other_copy,
-            policy,
-            now,
-        )
-        .await
-        {
+        let strays = StrayFilter::new(image, &hosted, deleted);
+        let prepare = |is_confirmed| {
+            Box::pin(prepare_recovery(
+                disk,
+                &hosted,
+                &strays,
+                dir.cores,
+                never_moved,
+                has_other_copy,
+                is_confirmed,
+                policy,
+                now,
+            ))
+        };
+        let prepared = async {
+            // Brokers of earlier releases cannot confirm a copy.
+            if policy == LossPolicy::Refuse || !image.records_history() {
+                return prepare(true).await;
+            }
+            let mut prepared = prepare(false).await;
+            if let Err(RecoveryError::Incomplete(file)) = &prepared {
+                let survey = Box::pin(survey_directories(node, &catalog, disks, dir)).await?;
+                let may_recover = survey.at_risk.iter().copied().all(has_other_copy);
+                let cause = format!("{}: {file}", dir.path);
+                if may_recover
+                    && confirm(LostFiles { disk: disk.clone(), image: image.clone(), cause, survey }).await
+                {
+                    prepared = prepare(true).await;
+                }
+            }
+            if prepared.is_ok() {
+                record_only_copies(disk, &BTreeSet::new()).await?;
+            }
+            prepared
+        };
+        let (journals, report) = match prepared.await {
             Err(error) if dir.id != METADATA_DIRECTORY => {
                 return Err(LogDirFailure::new(dir, &error).into());
             }
@@ -202,6 +233,25 @@ async fn prepare_directories<D: Disk>(
     }
     assert_eq!(all.len(), usize::from(node.cores), "each open log directory needs a disk");
     node.incomplete_at_start.get_or_init(|| all.iter().flat_map(CoreJournal::incomplete_replicas).collect());
+    Ok(all)
+}
+
+/// Returns the replicas at risk in `incomplete`, and the intact replicas of all directories.
+async fn survey_directories<D: Disk>(
+    node: &Node,
+    catalog: &Catalog,
+    disks: &[D],
+    incomplete: &LogDir,
+) -> Result<ReplicaSurvey, RecoveryError> {
+    let mut all = ReplicaSurvey::default();
+    for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
+        let hosted: Vec<_> = catalog.hosted(node, dir.id).map(|partition| partition.key).collect();
+        let survey = survey_replicas(disk, &hosted).await;
+        all.intact.extend(survey.iter().flat_map(|survey| &survey.intact));
+        if dir.id == incomplete.id {
+            all.at_risk = survey?.at_risk;
+        }
+    }
     Ok(all)
 }
 

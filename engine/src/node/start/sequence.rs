@@ -22,7 +22,8 @@ use super::boot::{Booted, boot};
 use super::boot_error::BootError;
 use super::directories::CheckedDirectories;
 use super::setup::Setup;
-use crate::node::bootstrap::membership::{Membership, MembershipError, find_cluster};
+use crate::node::bootstrap::confirm_copies::{LostFiles, confirm_copies};
+use crate::node::bootstrap::membership::{Membership, MembershipError, find_cluster, handshake_identity};
 use crate::node::core::Core;
 use crate::node::peers::queues::PeerSetup;
 use crate::node::quorum::error::ControlError;
@@ -66,6 +67,7 @@ pub async fn boot_broker<R: Runtime, N: Network>(
     cluster: Option<(&N, &PeerSetup)>,
     stopped: impl Future,
 ) -> Result<Booted<R::Disk>, StartupError> {
+    let mut stopped = pin!(stopped);
     let directories = CheckedDirectories::check(setup, disks).await?;
     let membership = match cluster {
         Some((network, peers)) => {
@@ -77,12 +79,21 @@ pub async fn boot_broker<R: Runtime, N: Network>(
                 peers,
                 directories.required_metadata(),
             ));
-            unless(stopped, peers.status.report_during(runtime, find)).await??
+            unless(stopped.as_mut(), peers.status.report_during(runtime, find)).await??
         }
         None => Membership::standalone(setup),
     };
     let registration = cluster.map(|(_, peers)| membership.registration(setup, peers));
-    Ok(boot(setup, &membership, registration, disks, &directories, runtime.now()).await?)
+    let mut is_stopped = false;
+    let confirm = async |lost: LostFiles<R::Disk>| {
+        let Some((network, peers)) = cluster else { return false };
+        let confirmed =
+            Box::pin(confirm_copies(runtime, (network, peers), handshake_identity(setup, peers), lost));
+        is_stopped = unless(stopped.as_mut(), peers.status.report_during(runtime, confirmed)).await.is_err();
+        !is_stopped
+    };
+    let booted = boot(setup, &membership, registration, disks, &directories, runtime.now(), confirm).await;
+    if is_stopped { Err(StartupError::Stopped) } else { Ok(booted?) }
 }
 
 /// Starts the cores of the calling thread: one in the server, all of them in the simulator. When it returns, they can

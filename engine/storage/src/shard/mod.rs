@@ -113,6 +113,7 @@ pub use scheduler::shared::DiskScheduler;
 pub use startup::inventory::check::{check_directory, reset_inventory};
 pub use startup::inventory::discrepancy::{DISCREPANCY_REMEDY, Discrepancy, DiscrepancyKind};
 pub use startup::inventory::start_counter::{StaleStorage, StartCounter, StartCounters};
+pub use startup::inventory::survey::{ReplicaSurvey, record_only_copies, survey_replicas};
 pub use startup::recovery::coverage::CheckpointCoverage;
 pub use startup::recovery::error::{LossPolicy, RecoveryError};
 pub use startup::recovery::merge::JournalReader;

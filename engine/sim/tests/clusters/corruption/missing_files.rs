@@ -2,10 +2,11 @@
 //! stays offline until the files are restored.
 
 use base::io::{Disk, FileName};
-use base::{Site, decide};
+use base::{NodeId, Site, decide};
+use metadata::{METADATA_DIRECTORY, StoredMetadata};
 use sim::SimNode;
 use storage::journal::file_name;
-use storage::shard::Checkpoint;
+use storage::shard::{Checkpoint, SalvageReplica, salvage_directory};
 use wire::create_topics::{Topic, TopicConfig};
 use wire::{ErrorCode, Message, Reader, elect_leaders, list_offsets};
 
@@ -69,8 +70,9 @@ fn a_partition_without_a_complete_replica_waits_for_its_files() {
     }
 }
 
-#[test]
-fn no_leader_is_elected_if_every_replica_skipped_journaled_records_in_recovery() {
+/// Kills all brokers while offset 3 is only in their journals, and renames `dir` to `moved` on each. The brokers are
+/// then started, seen to wait, and killed again.
+fn with_files_lost_everywhere(dir: &str) -> Cluster {
     let mut cluster = with_records(3);
     for machine in 0..BROKERS {
         let core = replica(&cluster, machine, TOPIC).0;
@@ -79,16 +81,42 @@ fn no_leader_is_elected_if_every_replica_skipped_journaled_records_in_recovery()
             .run_until(machine, async move { core.shard.checkpointer().checkpoint_both().await.unwrap() });
     }
     assert_eq!(cluster.produce(TOPIC, "only in the journals"), Some(3));
-    for (from, to) in [("topics", "moved"), ("moved", "topics")] {
-        (0..BROKERS).for_each(|machine| cluster.kill(machine));
-        for machine in 0..BROKERS {
-            cluster.universe.machine(machine).remove_file(to);
-            rename(&cluster, machine, from, to);
-        }
+    (0..BROKERS).for_each(|machine| cluster.kill(machine));
+    (0..BROKERS).for_each(|machine| rename(&cluster, machine, dir, "moved"));
+    let starts = [0, 1, 2].map(|machine| cluster.starts_as(machine, id(machine)));
+    cluster.universe.pass(WHOLE);
+    assert!(starts.iter().all(|start| !start.is_ready()), "a broker started without {dir}");
+    (0..BROKERS).for_each(|machine| cluster.kill(machine));
+    cluster
+}
+
+#[test]
+fn restoring_the_files_of_one_replica_is_enough_if_every_replica_lost_files() {
+    for dir in ["topics", "cores"] {
+        let mut cluster = with_files_lost_everywhere(dir);
+        rename(&cluster, 1, "moved", dir);
         cluster.start_all();
         cluster.universe.pass(WHOLE);
-        assert_eq!(cluster.leader(TOPIC), None, "after the move to {to}");
+        await_isr(&cluster, BROKERS);
+        let last = cluster.consume(TOPIC).pop().map(|(_, value)| value);
+        assert_eq!((cluster.consume(TOPIC).len(), last.as_deref()), (4, Some("only in the journals")));
     }
+}
+
+#[test]
+fn salvaging_one_replica_is_enough_if_every_replica_lost_files() {
+    let mut cluster = with_files_lost_everywhere("topics");
+    let world = cluster.universe.machine(1).clone();
+    cluster.universe.run_until(1, async move {
+        let disk = world.disk(sim::node::POOL_BYTES);
+        let image = StoredMetadata::read(&disk).await.unwrap().newest;
+        let hosted = SalvageReplica::in_directory(&image, NodeId(id(1)), METADATA_DIRECTORY, &[]);
+        salvage_directory(&disk, &hosted, world.now()).await.unwrap();
+    });
+    cluster.start_all();
+    cluster.universe.pass(WHOLE);
+    await_isr(&cluster, BROKERS);
+    assert_eq!(write(&cluster, "key", None), 4);
 }
 
 #[test]

@@ -69,6 +69,12 @@ impl DirectoryCheck {
         ReplicaCheck::new(disk, checkpoints, &self.shards).await?.run(hosted, policy).await
     }
 
+    /// Returns whether recovery would drop records of a replica that restoring the files would bring back.
+    pub(crate) fn is_at_risk(&self, incomplete: &IncompleteReplicas, key: PartitionKey) -> bool {
+        self.lost_files().next().is_some()
+            || incomplete.get(&key).is_some_and(|replica| replica.blocks_recovery)
+    }
+
     /// Deletes the inventories of removed shards. Otherwise recovery would expect those shards again once shard 0 has
     /// updated its own inventory.
     pub(crate) async fn forget_removed_shards<D: Disk>(&self, disk: &D) -> DiskResult<()> {

@@ -18,6 +18,7 @@
 //! | `shards` | Checks each shard's checkpoints and journal files |
 //! | `replicas` | Checks each replica's segments and backlog |
 //! | `journaled` | Reads the changes since the checkpoints, which can explain a missing segment |
+//! | `survey` | Lists the intact replicas, and those that need a copy on another broker |
 //! | `discrepancy` | Describes a file that differs from the evidence |
 //! | `start_counter` | Finds a directory that is older than the broker's other directories |
 
@@ -28,4 +29,5 @@ pub(in crate::shard) mod journaled;
 pub(in crate::shard) mod replicas;
 mod shards;
 pub(in crate::shard) mod start_counter;
+pub(in crate::shard) mod survey;
 pub(in crate::shard) mod writer;

@@ -31,6 +31,7 @@ pub(super) async fn check_files<D: Disk>(
     checkpoints: &mut BTreeMap<CoreId, NewestCheckpoint>,
     hosted: &[HostedPartition],
     has_other_copy: impl Fn(PartitionKey) -> bool,
+    are_copies_confirmed: bool,
     policy: LossPolicy,
 ) -> Result<(IncompleteReplicas, BTreeSet<PartitionKey>), RecoveryError> {
     let is_only_copy = |key| policy == LossPolicy::Refuse || !has_other_copy(key);
@@ -51,6 +52,11 @@ pub(super) async fn check_files<D: Disk>(
         if needs_backfill || needs_journal && is_only_copy(partition.key) {
             return Err(RecoveryError::Incomplete(replica.discrepancies[0].clone()));
         }
+    }
+    if !are_copies_confirmed && let Some(key) = keys.iter().find(|key| check.is_at_risk(&incomplete, **key)) {
+        let lost =
+            check.lost_files().next().map_or_else(|| &incomplete[key].discrepancies[0], |(_, lost)| lost);
+        return Err(RecoveryError::Incomplete(lost.clone()));
     }
     let (offline, replicated): (Vec<_>, Vec<_>) =
         affected.partition(|(partition, _)| is_only_copy(partition.key));

@@ -107,6 +107,7 @@ pub async fn recover<D: Disk>(
 ///
 /// `never_moved` returns whether a partition is certain to be on the core where it was created. It is called for
 /// partitions that are in no checkpoint. `has_other_copy` returns whether another broker has every committed record.
+/// That broker may have lost files too, so recovery drops no restorable records unless `are_copies_confirmed`.
 ///
 /// # Errors
 /// See [`RecoveryError`]. No data is lost, because the journals are kept until the new checkpoints are durable.
@@ -118,12 +119,13 @@ pub async fn prepare_recovery<D: Disk>(
     cores: u16,
     never_moved: impl Fn(PartitionKey) -> bool,
     has_other_copy: impl Fn(PartitionKey) -> bool,
+    are_copies_confirmed: bool,
     policy: LossPolicy,
     now: Now,
 ) -> Result<(Vec<CoreJournal>, Option<RecoveryReport>), RecoveryError> {
     let mut found = read_checkpoints(disk, policy).await?;
     let (incomplete, with_states) =
-        Box::pin(check_files(disk, &mut found, hosted, has_other_copy, policy)).await?;
+        Box::pin(check_files(disk, &mut found, hosted, has_other_copy, are_copies_confirmed, policy)).await?;
     let incomplete = Arc::new(incomplete);
     // Replay all journals together if there is a stray replica, which the metadata does not assign to this directory.
     // If it moved between cores before any checkpoint listed it, its records are in two journals.

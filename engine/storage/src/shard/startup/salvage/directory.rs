@@ -13,6 +13,7 @@ use super::partition::{SalvageInput, SalvagedPartition, salvage_partition};
 use crate::partition::stored::PartitionState;
 use crate::shard::startup::inventory::check::{check_directory, reset_inventory};
 use crate::shard::startup::inventory::discrepancy::DiscrepancyKind;
+use crate::shard::startup::inventory::survey::stored_only_copies;
 use crate::shard::startup::recovery::error::RecoveryError;
 use crate::shard::write::checkpoint::format;
 use crate::shard::write::checkpoint::format::CheckpointHeader;
@@ -67,6 +68,10 @@ pub async fn salvage_directory<D: Disk>(
     hosted: &BTreeMap<PartitionKey, SalvageReplica>,
     now: Now,
 ) -> Result<Option<Vec<SalvagedPartition>>, RecoveryError> {
+    let mut hosted = hosted.clone();
+    for key in stored_only_copies(disk).await? {
+        hosted.entry(key).and_modify(|replica| replica.has_other_copy = false);
+    }
     let discrepancies = check_directory(disk, &hosted.keys().copied().collect()).await?;
     let mut evidence = Evidence::collect(disk).await?;
     let is_journal_incomplete = evidence.has_corrupt_shard
