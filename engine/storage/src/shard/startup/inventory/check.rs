@@ -79,6 +79,11 @@ impl DirectoryCheck {
     /// updated its own inventory.
     pub(crate) async fn forget_removed_shards<D: Disk>(&self, disk: &D) -> DiskResult<()> {
         for &core in &self.removed {
+            assert!(
+                self.shards.get(&core).is_none_or(|shard| !shard.is_current),
+                "deleting the current inventory of shard {}",
+                core.0
+            );
             ShardInventory::remove(disk, core).await?;
         }
         Ok(())

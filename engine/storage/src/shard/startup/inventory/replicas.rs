@@ -98,6 +98,13 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
                 incomplete = self.compare(&incomplete.into_keys().collect::<Vec<_>>()).await?;
             }
         }
+        for (key, replica) in &incomplete {
+            assert!(!replica.discrepancies.is_empty(), "{key}: an incomplete replica names no file");
+            assert!(
+                replica.backlog_core.is_none_or(|core| self.shards.contains_key(&core)),
+                "{key}: the backlog is in a shard that was not checked"
+            );
+        }
         Ok((incomplete, self.journaled.states.into_keys().collect()))
     }
 

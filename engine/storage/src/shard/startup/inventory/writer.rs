@@ -35,7 +35,22 @@ impl InventoryWriter {
 
     /// Changes the inventory in memory.
     pub(crate) fn update(&self, change: impl FnOnce(&mut ShardInventory)) {
-        change(&mut self.inventory.borrow_mut());
+        let mut inventory = self.inventory.borrow_mut();
+        let generation = inventory.checkpoint.generation;
+        change(&mut inventory);
+        assert!(
+            inventory.checkpoint.generation >= generation,
+            "{} would name an older checkpoint",
+            self.name
+        );
+        // Files are added at the end, so checking the last one is enough.
+        if let Some((added, others)) = inventory.journals.split_last() {
+            assert!(
+                others.iter().all(|file| file.number != added.number),
+                "{} lists a file twice",
+                self.name
+            );
+        }
     }
 
     /// Writes the inventory file. Errors are not returned, because a failure only weakens the check for lost files at
@@ -58,6 +73,7 @@ impl InventoryWriter {
     /// A commit waits for this write at every change of journal file, and a large backlog makes the list long. New
     /// files are added at its end, so the blocks between the header and the first change are skipped.
     async fn write<D: Disk>(&self, disk: &D) -> DiskResult<()> {
+        assert!(self.is_writing.get(), "{} is written without its lock", self.name);
         if !self.is_name_durable.get() {
             disk.make_dir(&inventory_dir()).await?;
         }

@@ -81,6 +81,10 @@ pub(super) async fn check_files<D: Disk>(
             .loss
             .get_or_insert_with(|| RecoveryError::Incomplete(lost.clone()));
     }
+    assert!(
+        !keys.iter().any(|&key| check.is_at_risk(&incomplete, key) && is_only_copy(key)),
+        "recovery would drop restorable records of an only copy"
+    );
     check.forget_removed_shards(disk).await?;
     Ok((incomplete, with_states))
 }
