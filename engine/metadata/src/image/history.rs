@@ -9,7 +9,8 @@ use base::NodeId;
 
 use super::{Image, Position, State};
 use crate::history::HistoryRecord;
-use crate::record::{METADATA_VERSION, MetadataRecord, REPLICA_CORES_LEVEL};
+use crate::record::MetadataRecord;
+use crate::versions::{METADATA_VERSION, REPLICA_CORES_LEVEL};
 
 /// The number of finished terms that are remembered.
 const TERMS_MAX: usize = 1024;
