@@ -18,6 +18,7 @@
 //! | `delegation` | delegation tokens |
 //! | `voters` | the quorum's voter set after membership changes |
 //! | `record` | metadata records and their encoding |
+//! | `versions` | the metadata versions |
 //! | `bytes` | the encoding of numbers, strings and lists |
 //! | `entry` | a log entry, whose records apply atomically |
 //! | `storage` | the log and snapshot file formats |
