@@ -73,7 +73,12 @@ fn pages_show_a_standalone_broker_and_escape_names() {
 fn pages_and_metrics_cover_both_tiers() {
     let bucket = harness::directory();
     let url = format!("tiering.url=file://{}", bucket.path().display());
-    let settings = ["admin.listen=127.0.0.1:0", "remote.log.manager.task.interval.ms=20", &url];
+    let settings = [
+        "admin.listen=127.0.0.1:0",
+        "remote.log.manager.task.interval.ms=20",
+        "log.retention.check.interval.ms=20",
+        &url,
+    ];
     let (broker, mut client) = Broker::with_topic(&settings, "plain", 1);
     let page = |path: &str| ask(&broker, &[&format!("GET {path} HTTP/1.1\r\n\r\n")]);
     assert!(!page("/topics").contains("Size in bucket"));

@@ -225,7 +225,11 @@ fn salvage_leaves_uploaded_records_to_the_bucket_and_keeps_their_producers() {
 
 #[test]
 fn a_replaced_replica_joins_the_isr_while_the_local_start_keeps_moving() {
-    let (mut cluster, _) = start(1, (3, 3), &[("remote.log.manager.task.interval.ms", "10")]);
+    let (mut cluster, _) = start(
+        1,
+        (3, 3),
+        &[("remote.log.manager.task.interval.ms", "10"), ("log.retention.check.interval.ms", "10")],
+    );
     create_tiered(&cluster, TOPIC, &[0, 1, 2], &[("local.retention.ms", "1")]);
     let mut records = produce(&cluster, TOPIC, 5);
     kill_and_settle(&mut cluster, 2);

@@ -19,6 +19,7 @@ pub mod epochs;
 mod fixture;
 pub mod index;
 pub mod integrity;
+pub(crate) mod local_retention;
 pub mod names;
 pub mod producers;
 pub mod repair;

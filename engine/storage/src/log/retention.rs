@@ -96,29 +96,6 @@ pub fn plan(
     (!drop.is_empty()).then_some(RetentionPlan { log_start: new_start, drop, roll })
 }
 
-/// Plans the local retention of a tiered topic: like [`plan`], but deletes no record at or above `uploaded_end`.
-///
-/// As in Kafka, an active segment that breaches the limits is rolled so that it can be uploaded, but only once all
-/// earlier segments can be deleted. An outage of the bucket therefore does not produce many small segments. A plan
-/// that only rolls has no segments to drop.
-#[must_use]
-pub fn plan_local(
-    segments: &Segments,
-    (log_start, high_watermark): (Offset, Offset),
-    now: WallMs,
-    limits: RetentionLimits,
-    uploaded_end: Offset,
-) -> Option<RetentionPlan> {
-    let deletable_end = high_watermark.min(uploaded_end.max(log_start));
-    let deletion = plan(segments, log_start, deletable_end, now, limits);
-    let roll = segments.active().base <= deletable_end
-        && plan(segments, log_start, high_watermark, now, limits).is_some_and(|unbounded| unbounded.roll);
-    match deletion {
-        Some(deletion) => Some(RetentionPlan { roll, ..deletion }),
-        None => roll.then_some(RetentionPlan { log_start, drop: Vec::new(), roll }),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use base::Now;
@@ -197,22 +174,6 @@ mod tests {
         check(&log(3), (0, 19, 100_000), all, Some((10, 1, false)));
         check(&log(3), (0, 20, 100_000), all, Some((20, 2, false)));
         check(&log(3), (0, 29, 100_000), all, Some((20, 2, false)));
-    }
-
-    #[test]
-    fn local_retention_stops_at_the_uploaded_end_and_rolls_only_when_uploads_have_caught_up() {
-        let local = |log_start, now, uploaded_end| {
-            let (offsets, limits) =
-                ((Offset(log_start), Offset(30)), RetentionLimits { ms: Some(500), ..NEVER });
-            let planned = plan_local(&log(3), offsets, WallMs(now), limits, Offset(uploaded_end));
-            planned.map(|p| (p.log_start.0, p.drop.len(), p.roll))
-        };
-        assert_eq!(local(0, 9_000, 9), None);
-        assert_eq!(local(0, 9_000, 19), Some((10, 1, false)));
-        assert_eq!(local(0, 9_000, 20), Some((20, 2, true)));
-        assert_eq!(local(0, 9_000, 30), Some((30, 3, true)));
-        assert_eq!(local(0, 3_000, 20), Some((20, 2, false)), "the active segment has not expired");
-        assert_eq!(local(15, 9_000, 0), Some((15, 1, false)), "deleted records need no upload");
     }
 
     #[test]

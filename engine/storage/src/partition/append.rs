@@ -44,7 +44,12 @@ impl<D: Disk> Partition<D> {
         header: &BatchHeader,
         now: Now,
     ) -> Result<AppendPlan, BatchPlacementError> {
-        self.head.plan(header, bytes, now, &self.roll_limits())
+        let plan = self.head.plan(header, bytes, now, &self.roll_limits())?;
+        if plan.place.position > 0 && self.schedule.is_roll_requested(plan.place.segment) {
+            let place = BatchLocation { segment: plan.base_offset, position: 0 };
+            return Ok(AppendPlan { place, roll: true, ..plan });
+        }
+        Ok(plan)
     }
 
     /// Whether appending `records` more records requires a flush before the acknowledgement.

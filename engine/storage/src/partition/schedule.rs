@@ -9,6 +9,8 @@ pub(crate) struct MaintenanceSchedule {
     /// A crash or a failed deletion may have left files that belong to no segment.
     may_have_orphans: bool,
     checkpointed: CheckpointedSegments,
+    /// The base offset of a segment that must take no further batch.
+    segment_to_close: Option<Offset>,
 }
 
 impl MaintenanceSchedule {
@@ -18,6 +20,7 @@ impl MaintenanceSchedule {
             compaction_retry_at: None,
             may_have_orphans: true,
             checkpointed: CheckpointedSegments::NONE,
+            segment_to_close: None,
         }
     }
 
@@ -39,6 +42,15 @@ impl MaintenanceSchedule {
 
     pub(crate) fn end_compaction_backoff(&mut self) {
         self.compaction_retry_at = None;
+    }
+
+    /// Makes the next batch start a new segment, if the one at `base` is still active then.
+    pub(crate) fn request_roll(&mut self, base: Offset) {
+        self.segment_to_close = Some(base);
+    }
+
+    pub(super) fn is_roll_requested(&self, base: Offset) -> bool {
+        self.segment_to_close == Some(base)
     }
 
     pub(crate) fn request_orphan_cleanup(&mut self) {

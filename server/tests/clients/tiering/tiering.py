@@ -56,6 +56,7 @@ class Scenario:
             "offsets.topic.num.partitions=1",
             "transaction.state.log.num.partitions=1",
             "remote.log.manager.task.interval.ms=100",
+            "log.retention.check.interval.ms=1000",
             "tiering.delete_delay_ms=2000",
             *store.settings(),
         ]

@@ -26,7 +26,10 @@ fn topic_settings_are_altered_and_described() {
 fn only_a_tiered_topic_is_described_with_its_tiers() {
     let bucket = directory();
     let url = format!("tiering.url=file://{}", bucket.path().display());
-    let world = World::with("0", &[&url, "remote.log.manager.task.interval.ms=20"]);
+    let world = World::with(
+        "0",
+        &[&url, "remote.log.manager.task.interval.ms=20", "log.retention.check.interval.ms=20"],
+    );
     world.topic("orders", &[5]);
     let partition = || world.json(&["topic", "describe", "orders"])["topics"][0]["partitions"][0].take();
     assert_eq!(partition().get("upload_lag"), None);

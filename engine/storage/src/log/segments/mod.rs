@@ -191,6 +191,11 @@ impl Segments {
         self.active_created
     }
 
+    /// Returns the maximum timestamp of the active segment's first batch, or [`NO_TIMESTAMP`] if it is unknown.
+    pub(crate) fn active_first_timestamp(&self) -> i64 {
+        self.active_first_timestamp
+    }
+
     /// Returns all segments, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Segment> + ExactSizeIterator {
         self.list.iter()

@@ -51,6 +51,9 @@ fn only_uploaded_segments_are_deleted_and_an_expired_active_segment_is_rolled() 
             "no roll while closed segments await their upload"
         );
         assert_eq!(expire(&w, &shard, 24).await, 24);
+        assert_eq!(backlog(&shard, 24).stable_end, Offset(24), "no roll before the minimum age");
+        shard.retention().set_retention_check_interval(100);
+        assert_eq!(expire(&w, &shard, 24).await, 24);
         assert_eq!(backlog(&shard, 24).stable_end, Offset(END));
         assert_eq!(verify(&shard, 0, |_| 1).await, Vec::from_iter(24..END));
         assert_eq!(expire(&w, &shard, END).await, END);
@@ -62,6 +65,18 @@ fn only_uploaded_segments_are_deleted_and_an_expired_active_segment_is_rolled() 
             Offset(END + 1),
             "a buffered batch is written and rolled"
         );
+    });
+}
+
+#[test]
+fn a_partition_with_pending_writes_is_rolled_by_its_next_append() {
+    with_backlog(0, 1).run(async |w| {
+        let shard = open_tiered(&w).await;
+        w.sleep(Duration::from_secs(10)).await;
+        assert!(shard.retention().poll_local_retention(key(0), Offset(24), w.now()));
+        write(&w, &shard, 0, END..END + 1, 1).await;
+        assert_eq!(expire(&w, &shard, 24).await, 24);
+        assert_eq!(backlog(&shard, 24).stable_end, Offset(END));
     });
 }
 

@@ -7,6 +7,7 @@ use base::{Bug, LeaderEpoch, Now, Offset, PartitionKey, WallMs, planted};
 
 use super::state::Retention;
 use crate::log::Segments;
+use crate::log::local_retention::LocalRetention;
 use crate::log::retention::{self, RetentionLimits, RetentionPlan};
 use crate::partition::assignment::Role;
 use crate::partition::hosted::Partition;
@@ -57,6 +58,39 @@ impl<D: Disk> Retention<D> {
         Some(backlog)
     }
 
+    /// Returns the log start offset that the total `limits` give the local log, if that skips records of `backlog`.
+    /// Unless space is short, their upload gets as much time as a retention check may take to come.
+    #[must_use]
+    pub fn expired_backlog_end(
+        &self,
+        key: PartitionKey,
+        backlog: &UploadBacklog,
+        limits: RetentionLimits,
+        now: Now,
+    ) -> Option<Offset> {
+        let waited_ms = now.wall.0.abs_diff(backlog.waiting_since?.0);
+        if waited_ms < self.retention_check_interval_ms() && !self.space.is_low_on_space() {
+            return None;
+        }
+        let table = self.table.borrow();
+        let partition = table.by_key(key)?;
+        let (offsets, time) = (partition.offsets(), self.clock.trusted_time(now));
+        let plan = retention::plan(
+            partition.written(),
+            offsets.log_start(),
+            offsets.high_watermark(),
+            time,
+            limits,
+        )?;
+        (plan.log_start > backlog.start).then_some(plan.log_start)
+    }
+
+    /// Whether no retention pass is about to advance the partition's log start offset.
+    #[must_use]
+    pub fn is_log_start_settled(&self, key: PartitionKey) -> bool {
+        self.table.try_lock_closed_segments(key).is_some()
+    }
+
     /// Returns whether [`Retention::apply_local_retention`] has anything to do. Call it regularly for each partition of
     /// a tiered topic, because it also schedules the writes that an idle partition needs before its segments can be
     /// uploaded or deleted.
@@ -67,9 +101,14 @@ impl<D: Disk> Retention<D> {
         let Some(partition) = table.partition(slot) else { return false };
         let (head, written) = (partition.head(), partition.written());
         let is_due = self.plan_local(partition, written, uploaded_end, now).is_some();
-        let needs_write = head.end() != written.end()
-            && (head.active().base != written.active().base
-                || self.plan_local(partition, head, uploaded_end, now).is_some_and(|plan| plan.roll));
+        let (has_unwritten, active_base) = (head.end() != written.end(), head.active().base);
+        let must_roll = (has_unwritten || is_due)
+            && self.plan_local(partition, head, uploaded_end, now).is_some_and(|plan| plan.roll);
+        let needs_write = has_unwritten && (must_roll || active_base != written.active().base);
+        if must_roll {
+            // A busy partition always has pending writes, so only an append can roll it.
+            partition.schedule_mut().request_roll(active_base);
+        }
         if needs_write {
             self.buffer.schedule_segment_write(&mut table, slot);
         }
@@ -125,7 +164,30 @@ impl<D: Disk> Retention<D> {
         let limits = RetentionLimits { ms: tiered.local_retention_ms, bytes: tiered.local_retention_bytes };
         let offsets = (partition.offsets().log_start(), partition.offsets().high_watermark());
         let uploaded_end = if planted(Bug::ExpireBeforeUpload) { offsets.1 } else { uploaded_end };
-        retention::plan_local(segments, offsets, self.clock.trusted_time(now), limits, uploaded_end)
+        let (log_start, trusted) = (offsets.0, self.clock.trusted_time(now));
+        let deletable_end = offsets.1.min(uploaded_end.max(log_start));
+        let plan = match tiered.copy_disabled {
+            // The disk may hold the only copy, so the rules are those of a topic without tiering.
+            true => retention::plan(segments, log_start, deletable_end, trusted, limits),
+            false => {
+                let local = LocalRetention {
+                    limits,
+                    log_start,
+                    deletable_end,
+                    wall: now.wall,
+                    trusted,
+                    check_interval_ms: self.retention_check_interval_ms(),
+                    is_space_short: self.space.is_low_on_space(),
+                };
+                local.plan(segments)
+            }
+        }?;
+        assert!(
+            plan.log_start <= uploaded_end.max(log_start),
+            "{}: {plan:?} deletes records above the uploaded end {uploaded_end}",
+            partition.key()
+        );
+        Some(plan)
     }
 }
 
