@@ -189,13 +189,16 @@ impl ObjectStore for BucketClient {
         })
     }
 
-    fn list(&self, directory: &str, limit: usize) -> StoreFuture<Vec<String>> {
+    fn list_after(&self, directory: &str, after: &str, limit: usize) -> StoreFuture<Vec<String>> {
         let (store, slots, name) = (self.read_store.clone(), self.read_pool.slots(), directory.to_owned());
+        let after = after.to_owned();
         self.read_pool.spawn(async move {
             check_name(&name)?;
             match store {
-                Store::S3(s3) => slots.run(0, s3.list(&name, limit)).await,
-                Store::Directory(files) => slots.run_blocking(0, move || files.list(&name, limit)).await,
+                Store::S3(s3) => slots.run(0, s3.list(&name, &after, limit)).await,
+                Store::Directory(files) => {
+                    slots.run_blocking(0, move || files.list(&name, &after, limit)).await
+                }
             }
         })
     }

@@ -96,18 +96,19 @@ impl DirectoryStore {
     }
 
     /// Returns the first `limit` names below `directory`, and removes the abandoned temporary files there.
-    pub(crate) fn list(&self, directory: &str, limit: usize) -> Result<Vec<String>, StoreError> {
+    pub(crate) fn list(&self, directory: &str, after: &str, limit: usize) -> Result<Vec<String>, StoreError> {
         let (mut names, mut pending) = (BTreeSet::new(), vec![directory.to_owned()]);
         while let Some(directory) = pending.pop() {
             let path = self.root.join(&directory);
             let mut visit = |entry: io::Result<DirEntry>| {
                 let entry = entry?;
                 let Ok(file_name) = entry.file_name().into_string() else { return Ok(()) };
+                let name = format!("{directory}/{file_name}");
                 if file_name.starts_with(TEMPORARY_PREFIX) {
                     remove_if_abandoned(&entry);
                 } else if entry.file_type()?.is_dir() {
-                    pending.push(format!("{directory}/{file_name}"));
-                } else if names.insert(format!("{directory}/{file_name}")) && names.len() > limit {
+                    pending.push(name);
+                } else if name.as_str() > after && names.insert(name) && names.len() > limit {
                     names.pop_last();
                 }
                 Ok(())

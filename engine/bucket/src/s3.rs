@@ -169,13 +169,20 @@ impl S3Store {
         Ok(bytes)
     }
 
-    pub(crate) async fn list(&self, directory: &str, limit: usize) -> Result<Vec<String>, StoreError> {
+    pub(crate) async fn list(
+        &self,
+        directory: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<String>, StoreError> {
         self.check_credentials().await?;
         let start = format!("{}{directory}/", self.prefix);
-        let (mut names, mut page_token) = (Vec::new(), None);
+        let (mut names, mut page_token) = (Vec::new(), None::<String>);
         while names.len() < limit {
             let max_keys = Some(PAGE_KEYS_MAX.min(limit - names.len()));
-            let options = PaginatedListOptions { max_keys, page_token, ..Default::default() };
+            let offset =
+                (!after.is_empty() && page_token.is_none()).then(|| format!("{}{after}", self.prefix));
+            let options = PaginatedListOptions { offset, max_keys, page_token, ..Default::default() };
             let page = self.s3.list_paginated(Some(&start), options).await.map_err(|e| unavailable(&e))?;
             let keys =
                 page.result.objects.iter().filter_map(|object| object.location.as_ref().strip_prefix(&start));

@@ -95,8 +95,21 @@ impl Bucket {
     /// # Errors
     /// If the request fails.
     pub async fn list(&self, directory: &str, limit: usize) -> Result<Vec<String>, StoreError> {
+        self.list_after(directory, "", limit).await
+    }
+
+    /// Calls [`ObjectStore::list_after`].
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn list_after(
+        &self,
+        directory: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<String>, StoreError> {
         self.count(|stats| stats.list_requests += 1);
-        self.store.list(directory, limit).await.inspect_err(|error| self.count_failure(error))
+        self.store.list_after(directory, after, limit).await.inspect_err(|error| self.count_failure(error))
     }
 
     /// Calls [`ObjectStore::delete`].

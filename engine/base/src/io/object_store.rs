@@ -50,7 +50,12 @@ pub trait ObjectStore: fmt::Debug {
 
     /// Returns the full names of the first `limit` objects below `directory`, at any depth, in ascending order.
     /// `directory` does not end with a slash.
-    fn list(&self, directory: &str, limit: usize) -> StoreFuture<Vec<String>>;
+    fn list(&self, directory: &str, limit: usize) -> StoreFuture<Vec<String>> {
+        self.list_after(directory, "", limit)
+    }
+
+    /// Like [`ObjectStore::list`], but skips the full names up to and including `after`.
+    fn list_after(&self, directory: &str, after: &str, limit: usize) -> StoreFuture<Vec<String>>;
 
     /// Deletes objects, in any order. An object that does not exist is not an error.
     fn delete(&self, names: Vec<String>) -> StoreFuture<()>;

@@ -43,6 +43,7 @@ fn a_listing_has_the_first_names_in_byte_order() {
     }
     assert_eq!(wait(store.list("t", 9)).unwrap(), ["t/1-x", "t/1/z", "t/10/a", "t/10/b", "t/2/a"]);
     assert_eq!(wait(store.list("t", 2)).unwrap(), ["t/1-x", "t/1/z"]);
+    assert_eq!(wait(store.list_after("t", "t/1/z", 2)).unwrap(), ["t/10/a", "t/10/b"]);
     assert_eq!(wait(store.list("none", 9)).unwrap(), [""; 0]);
 }
 

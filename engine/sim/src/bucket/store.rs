@@ -156,12 +156,15 @@ impl ObjectStore for SimStore {
         })
     }
 
-    fn list(&self, directory: &str, limit: usize) -> StoreFuture<Vec<String>> {
+    fn list_after(&self, directory: &str, after: &str, limit: usize) -> StoreFuture<Vec<String>> {
         assert!(!directory.ends_with('/'), "LIST of {directory}, which ends with a slash");
         self.world.note(&[limit as u64], || format!("LIST {directory}"));
         self.bucket.state().contents.counters.lists += 1;
         let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
-        self.read(move |state| Ok(state.contents.names_below(&prefix).take(limit).collect()))
+        let after = after.to_owned();
+        self.read(move |state| {
+            Ok(state.contents.names_below(&prefix).filter(|name| *name > after).take(limit).collect())
+        })
     }
 
     fn delete(&self, names: Vec<String>) -> StoreFuture<()> {

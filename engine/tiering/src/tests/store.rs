@@ -70,9 +70,14 @@ impl ObjectStore for MemoryStore {
         })
     }
 
-    fn list(&self, directory: &str, limit: usize) -> StoreFuture<Vec<String>> {
+    fn list_after(&self, directory: &str, after: &str, limit: usize) -> StoreFuture<Vec<String>> {
         let (objects, prefix) = (self.objects.borrow(), format!("{directory}/"));
-        let names = objects.keys().filter(|name| name.starts_with(&prefix)).take(limit).cloned().collect();
+        let names = objects
+            .keys()
+            .filter(|name| name.starts_with(&prefix) && name.as_str() > after)
+            .take(limit)
+            .cloned()
+            .collect();
         Box::pin(ready(self.check().map(|()| names)))
     }
 
