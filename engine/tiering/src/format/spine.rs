@@ -53,6 +53,13 @@ impl SpineEntry {
         }
     }
 
+    /// Like [`SpineEntry::whole_log`], for a log whose indexes are lost. It expires with its largest timestamp, because
+    /// it would otherwise stop time retention forever.
+    pub(crate) fn unreadable_log(log: &RemoteLog) -> SpineEntry {
+        let retention_time = WallMs(log.max_timestamp.unwrap_or(i64::MAX)).max(log.last.retention_time);
+        SpineEntry { retention_time, ..SpineEntry::whole_log(log) }
+    }
+
     pub(crate) fn end(&self) -> Offset {
         self.last.end
     }

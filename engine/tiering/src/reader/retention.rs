@@ -81,6 +81,10 @@ impl RetentionPlanner {
                 self.state.borrow_mut().objects.insert(id, oldest);
             }
             Ok(None) => log.start_position = log.last.end_position(),
+            Err(error) if !error.is_transient() && !is_retained(&SpineEntry::unreadable_log(&old)) => {
+                (log.start, log.expired_below) = (old.end(), old.end());
+                log.start_position = old.last.end_position();
+            }
             Err(error) if log == old => return Err(error),
             Err(_) => {}
         }

@@ -213,7 +213,7 @@ pub(super) async fn spine(
         Err(error) if error.is_transient() => return Err(error),
         // Both of the newest objects are lost. Uploads must go on, or the local disk would fill. Reads of the older
         // offsets keep failing, until either object is restored.
-        Err(_) => spine.push(whole_log, fanout),
+        Err(_) => spine.push(SpineEntry::unreadable_log(&partition.log), fanout),
     }
     Ok(spine)
 }
