@@ -8,6 +8,7 @@
 //! | `topics` | the image's topics, with structural sharing and indexes of pending work |
 //! | `deleted_topics` | the IDs of recently deleted topics |
 //! | `remote_storage`, `remote_log` | the tiered topics, and the uploaded part of each partition |
+//! | `remote_release` | the objects that await their deletion from the bucket |
 //! | `broker` | broker registrations |
 //! | `partition_state` | a partition's replicas, leader and epochs |
 //! | `directories`, `replica_location` | the log directories of brokers and replicas |
@@ -63,6 +64,7 @@ mod paths;
 mod progress;
 mod record;
 mod remote_log;
+mod remote_release;
 mod remote_storage;
 mod replica_location;
 mod starts;
@@ -99,7 +101,8 @@ pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};
 pub use record::{ConfigResource, MetadataRecord};
 pub use remote_log::{RemoteLog, RemoteObject};
-pub use remote_storage::{RemotePartition, RemoteRecord, RemoteStorage, RemoteStore, TopicGeneration};
+pub use remote_release::{AbandonedUploads, DelayChange, DeletionDelay, Release, TopicGeneration};
+pub use remote_storage::{InitialStart, RemotePartition, RemoteRecord, RemoteStorage, RemoteStore};
 pub use starts::StartHistory;
 pub use topics::{BrokerPartitionCounts, Partition, Topic, folded};
 pub use unflushed::{read_unflushed, write_unflushed};

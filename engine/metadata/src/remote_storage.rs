@@ -8,16 +8,23 @@
 //! | 32 | topic purged | topic uuid, u64 generation |
 //! | 33 | log set | topic uuid, i32 index, i64 start, u64 start position, i64 expired below, i32 last epoch, object, u8 has second object, object if so |
 //! | 50 | log set | as 33, then i64 max timestamp |
+//! | 53 | delay changed | u8 variant, then the fields of [`DelayChange`] in order |
+//! | 54 | uploads abandoned | topic uuid, i32 index, u64 generation, u64 uploader, i64 from, i64 to |
+//! | 55 | orphans purged | as 54 |
+//! | 56 | initial start set | topic uuid, i32 index, i64 offset, i32 leader epoch, list of i32 unreported replicas |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use base::{Offset, PartitionKey, SharedMap, TopicId};
+use base::{LeaderEpoch, NodeId, Offset, PartitionKey, SharedMap, TopicId};
 use uuid::Uuid;
 
 use super::bytes::{Malformed, Reader, put_list};
 use super::remote_log::RemoteLog;
+use super::remote_release::{
+    AbandonedUploads, DelayChange, DeletionDelay, Release, TopicGeneration, put_key, read_key,
+};
 
 /// The cluster's area in the object store.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,14 +35,15 @@ pub struct RemoteStore {
     pub claims: Vec<Uuid>,
 }
 
-/// One period during which a topic is tiered. Enabling tiering again starts a new generation, whose objects are
-/// separate from those that await deletion.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct TopicGeneration {
-    /// The topic.
-    pub topic: TopicId,
-    /// The metadata index at which tiering was enabled.
-    pub generation: u64,
+/// How far retention had advanced on a partition's replicas when tiering was enabled.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct InitialStart {
+    /// The records below this offset had expired.
+    pub offset: Offset,
+    /// The latest leader epoch whose log is known to have had those records at those offsets.
+    pub leader_epoch: LeaderEpoch,
+    /// The replicas whose log start offsets are not included yet.
+    pub unreported: Vec<NodeId>,
 }
 
 /// A change to the state of tiered storage.
@@ -51,6 +59,14 @@ pub enum RemoteRecord {
     TopicPurged(TopicGeneration),
     /// Replaces a partition's remote log in the topic's current generation.
     LogSet(PartitionKey, Box<RemoteLog>),
+    /// Changes the progress of the deletion delay.
+    DelayChanged(DelayChange),
+    /// Releases the orphans among some uploads.
+    UploadsAbandoned(AbandonedUploads),
+    /// Forgets abandoned uploads whose orphans have been deleted.
+    OrphansPurged(AbandonedUploads),
+    /// Replaces a partition's initial start in the topic's current generation.
+    InitialStartSet(PartitionKey, InitialStart),
 }
 
 impl RemoteRecord {
@@ -62,6 +78,10 @@ impl RemoteRecord {
             RemoteRecord::TopicPurged(_) => 32,
             RemoteRecord::LogSet(_, log) if log.max_timestamp.is_some() => 50,
             RemoteRecord::LogSet(..) => 33,
+            RemoteRecord::DelayChanged(_) => 53,
+            RemoteRecord::UploadsAbandoned(_) => 54,
+            RemoteRecord::OrphansPurged(_) => 55,
+            RemoteRecord::InitialStartSet(..) => 56,
         }
     }
 
@@ -82,6 +102,16 @@ impl RemoteRecord {
                 out.extend_from_slice(&key.index.to_be_bytes());
                 log.encode(out);
             }
+            RemoteRecord::DelayChanged(change) => change.encode(out),
+            RemoteRecord::UploadsAbandoned(uploads) | RemoteRecord::OrphansPurged(uploads) => {
+                uploads.encode(out)
+            }
+            RemoteRecord::InitialStartSet(key, initial) => {
+                put_key(out, *key);
+                out.extend_from_slice(&initial.offset.0.to_be_bytes());
+                out.extend_from_slice(&initial.leader_epoch.0.to_be_bytes());
+                put_list(out, &initial.unreported, |out, node| out.extend_from_slice(&node.0.to_be_bytes()));
+            }
         }
     }
 
@@ -98,6 +128,14 @@ impl RemoteRecord {
             33 | 50 => {
                 let key = PartitionKey { topic: TopicId(r.uuid()?), index: r.i32()? };
                 RemoteRecord::LogSet(key, Box::new(RemoteLog::decode(r, kind == 50)?))
+            }
+            53 => RemoteRecord::DelayChanged(DelayChange::decode(r)?),
+            54 => RemoteRecord::UploadsAbandoned(AbandonedUploads::decode(r)?),
+            55 => RemoteRecord::OrphansPurged(AbandonedUploads::decode(r)?),
+            56 => {
+                let (key, offset, leader_epoch) = (read_key(r)?, Offset(r.i64()?), LeaderEpoch(r.i32()?));
+                let unreported = r.list(4, |r| r.i32().map(NodeId))?;
+                RemoteRecord::InitialStartSet(key, InitialStart { offset, leader_epoch, unreported })
             }
             _ => return Ok(None),
         }))
@@ -141,6 +179,9 @@ pub struct RemoteStorage {
     generations: Arc<BTreeMap<TopicId, u64>>,
     retired: Arc<BTreeSet<TopicGeneration>>,
     logs: SharedMap<PartitionKey, (PartitionKey, RemoteLog)>,
+    initial_starts: Arc<BTreeMap<PartitionKey, InitialStart>>,
+    abandoned: Arc<BTreeSet<AbandonedUploads>>,
+    delay: DeletionDelay,
 }
 
 impl RemoteStorage {
@@ -187,6 +228,55 @@ impl RemoteStorage {
         self.logs.values().map(|(key, log)| (*key, log))
     }
 
+    /// A partition's initial start, unless it is known to be irrelevant or the metadata version could not store it.
+    #[must_use]
+    pub fn initial_start(&self, key: PartitionKey) -> Option<&InitialStart> {
+        self.initial_starts.get(&key)
+    }
+
+    /// The uploads whose orphans await deletion.
+    #[must_use]
+    pub fn abandoned(&self) -> &BTreeSet<AbandonedUploads> {
+        &self.abandoned
+    }
+
+    /// The progress of the deletion delay.
+    #[must_use]
+    pub fn delay(&self) -> &DeletionDelay {
+        &self.delay
+    }
+
+    /// All that this state releases, sorted.
+    #[must_use]
+    pub fn releases(&self) -> Vec<Release> {
+        let expired =
+            self.logs().filter(|(_, log)| log.expired_below > Offset::ZERO).filter_map(|(key, log)| {
+                Some(Release::Expired {
+                    key,
+                    generation: self.generation(key.topic)?,
+                    below: log.expired_below,
+                })
+            });
+        let mut releases: Vec<_> = expired.collect();
+        releases.sort_unstable();
+        releases.extend(self.retired().map(Release::Retired));
+        releases.extend(self.abandoned.iter().copied().map(Release::Abandoned));
+        releases
+    }
+
+    /// Whether this state includes a release of an earlier one. It does not after a purge or a rollback.
+    #[must_use]
+    pub fn includes(&self, release: &Release) -> bool {
+        match release {
+            Release::Expired { key, generation, below } => {
+                self.generation(key.topic) == Some(*generation)
+                    && self.log(*key).is_some_and(|log| *below <= log.expired_below)
+            }
+            Release::Retired(id) => self.retired.contains(id),
+            Release::Abandoned(uploads) => self.abandoned.contains(uploads),
+        }
+    }
+
     /// Returns whether `record` is consistent with this state.
     pub(super) fn accepts(&self, record: &RemoteRecord) -> bool {
         match record {
@@ -197,6 +287,11 @@ impl RemoteStorage {
                 self.generation(id.topic).is_none() && !self.retired.contains(id)
             }
             RemoteRecord::TopicRetired(_) | RemoteRecord::TopicPurged(_) => true,
+            RemoteRecord::DelayChanged(_) | RemoteRecord::OrphansPurged(_) => true,
+            RemoteRecord::UploadsAbandoned(uploads) => {
+                self.generation(uploads.key.topic) == Some(uploads.generation)
+            }
+            RemoteRecord::InitialStartSet(key, _) => self.generation(key.topic).is_some(),
             RemoteRecord::LogSet(key, log) => {
                 let advances = self.log(*key).is_none_or(|old| {
                     old.end() <= log.end() && old.start <= log.start && old.expired_below <= log.expired_below
@@ -217,6 +312,8 @@ impl RemoteStorage {
             RemoteRecord::TopicRetired(id) => {
                 if self.generation(id.topic) == Some(id.generation) {
                     Arc::make_mut(&mut self.generations).remove(&id.topic);
+                    Arc::make_mut(&mut self.initial_starts).retain(|key, _| key.topic != id.topic);
+                    Arc::make_mut(&mut self.abandoned).retain(|uploads| uploads.key.topic != id.topic);
                     for index in 0..partitions(id.topic) as i32 {
                         self.logs.remove(&PartitionKey { topic: id.topic, index });
                     }
@@ -225,6 +322,25 @@ impl RemoteStorage {
             }
             RemoteRecord::TopicPurged(id) => {
                 Arc::make_mut(&mut self.retired).remove(id);
+            }
+            RemoteRecord::DelayChanged(change) => {
+                let mut delay = std::mem::take(&mut self.delay);
+                delay.apply(change, || self.releases());
+                self.delay = delay;
+            }
+            RemoteRecord::UploadsAbandoned(uploads) => {
+                Arc::make_mut(&mut self.abandoned).insert(*uploads);
+            }
+            RemoteRecord::OrphansPurged(uploads) => {
+                Arc::make_mut(&mut self.abandoned).remove(uploads);
+            }
+            RemoteRecord::InitialStartSet(key, initial) => {
+                let starts = Arc::make_mut(&mut self.initial_starts);
+                if initial.unreported.is_empty() && initial.offset == Offset::ZERO {
+                    starts.remove(key);
+                } else {
+                    starts.insert(*key, initial.clone());
+                }
             }
             RemoteRecord::LogSet(key, log) => self.logs.insert(*key, (*key, **log)),
         }
@@ -237,6 +353,10 @@ impl RemoteStorage {
         out.extend(self.topics().map(RemoteRecord::TopicEnabled));
         let logs: BTreeMap<_, _> = self.logs().collect();
         out.extend(logs.into_iter().map(|(key, log)| RemoteRecord::LogSet(key, Box::new(*log))));
+        let starts = self.initial_starts.iter();
+        out.extend(starts.map(|(key, initial)| RemoteRecord::InitialStartSet(*key, initial.clone())));
+        out.extend(self.abandoned.iter().copied().map(RemoteRecord::UploadsAbandoned));
+        out.extend(self.delay.to_changes().into_iter().map(RemoteRecord::DelayChanged));
         out
     }
 }

@@ -166,8 +166,16 @@ impl<R: Runtime> Core<R> {
         let remote_reads = RemoteReads::new(&context, &shard, &purgatory, bucket.clone(), sizes.tiering);
         let reader = remote_reads.reader().cloned();
         let repair = ReplicaRepair::new(&context, &shard, &peers, &metadata, &large_requests);
-        let tiering =
-            RemoteLogManager::new(&context, &shard, &metadata, &repair, bucket, reader, sizes.tiering);
+        let tiering = RemoteLogManager::new(
+            &context,
+            &shard,
+            &peers,
+            &metadata,
+            &repair,
+            bucket,
+            reader,
+            sizes.tiering,
+        );
         let replicas = ReplicaManager::new(&context, &shard, &peers, &metadata, &purgatory, &tiering);
         let follower = Follower::new(&context, &shard, &peers, &replicas, &repair, &tiering, &remote_reads);
         let mover = PartitionMover::new(&context, &shard, &metadata, &replicas);

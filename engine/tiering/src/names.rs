@@ -10,6 +10,8 @@
 //! Offsets are padded to 20 digits, and the end offset comes first, so a listing returns a partition's objects in the
 //! order in which they expire.
 
+use std::ops::Range;
+
 use base::{Offset, PartitionKey};
 use metadata::{RemoteObject, TopicGeneration};
 use uuid::Uuid;
@@ -70,11 +72,23 @@ pub fn object(store: Uuid, generation: u64, key: PartitionKey, object: &RemoteOb
 /// so that a foreign file is never mistaken for an expired object.
 #[must_use]
 pub fn parse_object_end(name: &str) -> Option<Offset> {
+    parse_object(name).map(|(offsets, _)| offsets.end)
+}
+
+/// A name in a partition's `directory` that sorts just before the objects that end at or above `end`.
+#[must_use]
+pub fn before_objects(directory: &str, Offset(end): Offset) -> String {
+    format!("{directory}/{end:0OFFSET_DIGITS$}")
+}
+
+/// Like [`parse_object_end`], but returns all the object's offsets and its ID.
+#[must_use]
+pub fn parse_object(name: &str) -> Option<(Range<Offset>, Uuid)> {
     let file = name.rsplit('/').next()?.strip_suffix(".seg")?;
     let (end, rest) = file.split_once('-')?;
     let (base, id) = rest.split_once('-')?;
     let (end, base) = (parse_offset(end)?, parse_offset(base)?);
-    (base < end && parse_id(id).is_some()).then_some(end)
+    (base < end).then_some((base..end, parse_id(id)?))
 }
 
 fn parse_offset(text: &str) -> Option<Offset> {

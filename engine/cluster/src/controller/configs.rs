@@ -9,7 +9,7 @@ use metadata::{ConfigResource, Image, MetadataRecord};
 use super::cordon::CORDONED;
 use super::maintenance::is_in_maintenance;
 use super::membership::{PARTITIONS_AT_ONCE, preferred_leader_changes};
-use super::tiering::{check_tiering, tiering_record};
+use super::tiering::{check_tiering, initial_start_records, tiering_record};
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 
 /// The resource whose configuration a client alters.
@@ -221,6 +221,7 @@ fn alter_one(
     if let ConfigResource::Topic(id) = resource {
         check_tiering(cx, id, &new)?;
         records.extend(tiering_record(cx, id, &new));
+        records.extend(initial_start_records(cx, id, &new));
     }
     Ok(records)
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use base::TopicId;
+use base::{Offset, TopicId};
 use metadata::config::topic;
-use metadata::{MetadataRecord, RemoteRecord, TopicGeneration};
+use metadata::{InitialStart, MetadataRecord, RemoteRecord, TopicGeneration};
 
+use super::version::has_deletion_records;
 use super::{ControllerContext, ControllerError};
 
 /// Validates the tiering settings among a topic's new overrides, which must be valid individually.
@@ -32,4 +33,26 @@ pub(super) fn tiering_record(
         _ => return None,
     };
     Some(MetadataRecord::Remote(record))
+}
+
+/// The records that ask an existing topic's replicas where their logs start, if its new overrides enable tiering.
+pub(super) fn initial_start_records(
+    cx: ControllerContext<'_>,
+    id: TopicId,
+    overrides: &BTreeMap<String, String>,
+) -> Vec<MetadataRecord> {
+    let is_enabled = cx.image.remote().generation(id).is_none() && topic::is_tiered(overrides);
+    let Some(topic) = cx.image.topic_by_id(id).filter(|_| is_enabled && has_deletion_records(cx.image))
+    else {
+        return Vec::new();
+    };
+    let records = topic.keyed().filter(|(_, state)| state.replicas.len() > 1).map(|(key, state)| {
+        let initial = InitialStart {
+            offset: Offset::ZERO,
+            leader_epoch: state.leader_epoch,
+            unreported: state.replicas.clone(),
+        };
+        MetadataRecord::Remote(RemoteRecord::InitialStartSet(key, initial))
+    });
+    records.collect()
 }

@@ -36,6 +36,12 @@ pub fn has_upload_summaries(image: &Image) -> bool {
     metadata_version(image) >= REPLICA_CORES_LEVEL.into()
 }
 
+/// Whether the metadata may store the deletion delay, abandoned uploads and the initial starts of tiered partitions.
+#[must_use]
+pub fn has_deletion_records(image: &Image) -> bool {
+    metadata_version(image) >= REPLICA_CORES_LEVEL.into()
+}
+
 pub(super) fn has_elr(image: &Image) -> bool {
     metadata_version(image) >= ELR_LEVEL.into()
 }

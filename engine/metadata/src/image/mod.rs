@@ -16,7 +16,8 @@ use super::delegation::DelegationTokens;
 use super::deleted_topics::DeletedTopics;
 use super::directories::BrokerDirectory;
 use super::record::{ConfigResource, MetadataRecord};
-use super::remote_storage::{RemotePartition, RemoteRecord, RemoteStorage, TopicGeneration};
+use super::remote_release::TopicGeneration;
+use super::remote_storage::{RemotePartition, RemoteRecord, RemoteStorage};
 use super::topics::{BrokerPartitionCounts, Partition, Topic, Topics};
 use super::voters::VoterSet;
 
@@ -530,7 +531,7 @@ impl Image {
             MetadataRecord::VotersChanged { set } if !set.follows(self.voters()) => Err(ApplyError::Voters),
             MetadataRecord::Remote(record) if !self.remote().accepts(record) => Err(ApplyError::Remote),
             MetadataRecord::Remote(RemoteRecord::TopicEnabled(id)) => topic(id.topic).map(|_| ()),
-            MetadataRecord::Remote(RemoteRecord::LogSet(key, _)) => {
+            MetadataRecord::Remote(RemoteRecord::LogSet(key, _) | RemoteRecord::InitialStartSet(key, _)) => {
                 self.partition(*key).map(|_| ()).ok_or(ApplyError::NoPartition { key: *key })
             }
             _ => Ok(()),

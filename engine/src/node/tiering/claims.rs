@@ -10,8 +10,9 @@ use std::time::Duration;
 use base::io::{Runtime, StoreError};
 use base::{Bug, CoreId, Instant, NodeId, planted};
 use bytes::Bytes;
-use metadata::{Image, MetadataRecord, RemoteRecord, RemoteStore};
-use tiering::names;
+use cluster::controller::has_deletion_records;
+use metadata::{DelayChange, DeletionDelay, Image, MetadataRecord, RemoteRecord, RemoteStore};
+use tiering::{RemoteError, names};
 use uuid::Uuid;
 
 use super::state::{RemoteLogManager, VerifiedStore};
@@ -27,6 +28,9 @@ const CLAIMS_LISTED_MAX: usize = 1000;
 
 /// How many claims are written within `tiering.delete_delay_ms`.
 const ROUNDS_PER_DELAY: u32 = 4;
+
+/// The longest time between two claims, which is the most that a restart takes from the progress of a long delay.
+const ROUND_INTERVAL_MAX: Duration = Duration::from_secs(75);
 
 /// The claims in one listing.
 #[derive(Default, PartialEq, Eq, Debug)]
@@ -44,6 +48,8 @@ pub(super) enum JanitorError {
     Bucket(String, StoreError),
     #[error("the listing of {0} does not show the latest changes")]
     StaleListing(String),
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
     #[error(transparent)]
     Metadata(#[from] ControlError),
     #[error("this broker is no longer the one that deletes objects")]
@@ -80,11 +86,14 @@ impl<R: Runtime> RemoteLogManager<R> {
             let result = manager.run_claim_round(&store).await;
             manager.end_job(&manager.claims.job, result.is_ok());
             match result {
-                Ok(()) => manager.claims.next_round.set(now.after(manager.delete_delay() / ROUNDS_PER_DELAY)),
+                Ok(()) => {
+                    let interval = (manager.delete_delay() / ROUNDS_PER_DELAY).min(ROUND_INTERVAL_MAX);
+                    manager.claims.next_round.set(manager.context.monotonic().after(interval));
+                }
                 Err(JanitorError::Superseded) => manager.claims.reset(),
                 Err(error) => {
-                    // The same outage may have kept a copy from writing its claim, so the delay starts again.
-                    manager.claims.releases.take();
+                    // The same outage may have kept a copy from writing its claim, so this time does not count.
+                    manager.claims.pause();
                     if let Some(suppressed) = manager.admit_log_line() {
                         tracing::warn!(%error, suppressed, "failed to renew the cluster's claim in the bucket; no objects are deleted until a retry succeeds");
                     }
@@ -111,7 +120,6 @@ impl<R: Runtime> RemoteLogManager<R> {
         let claim = claims.unfinished.get().unwrap_or_else(|| self.context.runtime.random_id());
         claims.unfinished.set(Some(claim));
         self.confirm_claims(store.id, Some(claim)).await?;
-        let remote = Rc::new(self.context.catalog().image().remote().clone());
         let (listed_at, listing) = self.publish_claim(store, claim).await?;
         if !listing.has_current {
             return Err(JanitorError::StaleListing(names::claims(store.id)));
@@ -121,9 +129,60 @@ impl<R: Runtime> RemoteLogManager<R> {
         }
         claims.unfinished.set(None);
         if listing.foreign.is_empty() {
-            claims.releases.borrow_mut().on_clean_listing(listed_at, remote, self.delete_delay());
+            self.advance_delay(store.id, claim, listed_at).await?;
         }
         Ok(())
+    }
+
+    /// Counts the time between the previous round and a listing without foreign claims towards the deletion delay.
+    async fn advance_delay(&self, store: Uuid, claim: Uuid, listed_at: Instant) -> Result<(), JanitorError> {
+        let (claims, delay_ms) = (&self.claims, self.delete_delay().as_millis() as u64);
+        let catalog = self.context.catalog();
+        let remote = catalog.image().remote();
+        // A janitor whose claim came in between may have counted the same time.
+        let previous = (claims.clean_round.get()).filter(|(previous, _)| {
+            remote.store().is_some_and(|store| store.claims.ends_with(&[*previous, claim]))
+        });
+        let watched_ms = previous.map_or(0, |(_, ended)| listed_at.since(ended).as_millis() as u64);
+        let delay = self.deletion_delay();
+        let is_settled = delay.due(delay_ms).map_or(&[][..], |due| due.as_slice()) == remote.releases();
+        if !is_settled {
+            let clock_ms = delay.clock_ms().saturating_add(watched_ms);
+            self.change_delay(claim, DelayChange::Advanced { clock_ms, delay_ms }).await?;
+        }
+        if claims.store.get() != Some(store) {
+            return Err(JanitorError::Superseded);
+        }
+        claims.clean_round.set(Some((claim, self.context.monotonic())));
+        // After a restart or an outage, a copy of the cluster gets the time of one round to write its claim.
+        claims.released.replace(previous.and(self.deletion_delay().due(delay_ms).cloned()));
+        Ok(())
+    }
+
+    fn deletion_delay(&self) -> DeletionDelay {
+        let catalog = self.context.catalog();
+        match has_deletion_records(catalog.image()) {
+            true => catalog.image().remote().delay().clone(),
+            false => self.claims.unstored_delay.borrow().clone(),
+        }
+    }
+
+    /// Applies a change to the delay, unless another janitor has committed a claim after `claim`.
+    async fn change_delay(&self, claim: Uuid, change: DelayChange) -> Result<(), JanitorError> {
+        let catalog = self.context.catalog();
+        if !has_deletion_records(catalog.image()) {
+            self.claims.unstored_delay.borrow_mut().apply(&change, || catalog.image().remote().releases());
+            return Ok(());
+        }
+        let decide = move |catalog: &Catalog| {
+            let is_latest =
+                catalog.image().remote().store().and_then(|store| store.claims.last()) == Some(&claim);
+            let record =
+                is_latest.then(|| MetadataRecord::Remote(RemoteRecord::DelayChanged(change.clone())));
+            (Vec::from_iter(record), is_latest)
+        };
+        let is_applied = self.metadata.change_metadata_confirmed(ChangeCause::Requested, decide).await?;
+        if is_applied { Ok(()) } else { Err(JanitorError::Superseded) }
     }
 
     /// Commits `added` unless it is known already, and returns the claims that the active controller has confirmed.
@@ -168,10 +227,14 @@ impl<R: Runtime> RemoteLogManager<R> {
         let known = self.confirm_claims(store.id, None).await?;
         let listing = classify(listed.iter().filter_map(|name| names::parse_claim(name)), &known, claim);
         self.set_foreign_claim(listing.foreign.first().map(|&foreign| names::claim(store.id, foreign)));
+        if !listing.foreign.is_empty() && !self.deletion_delay().is_empty() {
+            self.change_delay(claim, DelayChange::Restarted).await?;
+        }
         if listed.len() >= CLAIMS_LISTED_MAX {
             return Err(JanitorError::StaleListing(directory));
         }
         if !listing.older.is_empty() {
+            assert!(!listing.older.contains(&claim), "the current claim {claim} must stay in the bucket");
             let older = listing.older.iter().map(|&older| names::claim(store.id, older)).collect();
             store.bucket.delete(older).await.map_err(failed)?;
         }
@@ -181,7 +244,7 @@ impl<R: Runtime> RemoteLogManager<R> {
     fn set_foreign_claim(&self, object: Option<String>) {
         let was_blocked = self.claims.is_blocked.replace(object.is_some());
         if let Some(object) = object {
-            self.claims.releases.take();
+            self.claims.pause();
             if self.admit_log_line().is_some() {
                 tracing::error!(
                     object,

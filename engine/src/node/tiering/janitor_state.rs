@@ -1,12 +1,11 @@
-//! The state of the janitor, and the delay between the release of an object and its deletion.
+//! The state of the janitor.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
-use std::rc::Rc;
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use base::{Instant, Offset, PartitionKey};
-use metadata::RemoteStorage;
+use metadata::{DeletionDelay, Release};
 use uuid::Uuid;
 
 use super::job::RepeatedJob;
@@ -22,21 +21,20 @@ pub(super) struct ClaimState {
     /// the bucket out of the metadata.
     pub(super) unfinished: Cell<Option<Uuid>>,
     pub(super) is_blocked: Cell<bool>,
-    pub(super) releases: RefCell<ReleaseDelay<Rc<RemoteStorage>>>,
-}
-
-/// Holds back states of the metadata until the bucket has shown no foreign claim for the whole delay.
-pub(super) struct ReleaseDelay<T> {
-    waiting: VecDeque<(Instant, T)>,
-    released: Option<T>,
+    /// The claim and the end of the previous round, if it succeeded and found no foreign claim.
+    pub(super) clean_round: Cell<Option<(Uuid, Instant)>>,
+    /// The releases whose objects may be deleted now.
+    pub(super) released: RefCell<Option<Arc<Vec<Release>>>>,
+    /// The progress of the delay while the metadata version cannot store it.
+    pub(super) unstored_delay: RefCell<DeletionDelay>,
 }
 
 /// The janitor's progress in deleting objects.
 #[derive(Default)]
 pub(super) struct SweepState {
     pub(super) job: RepeatedJob,
-    /// The last state of the metadata whose released objects were all deleted.
-    pub(super) completed: RefCell<Option<Rc<RemoteStorage>>>,
+    /// The last releases whose objects were all deleted.
+    pub(super) completed: RefCell<Option<Arc<Vec<Release>>>>,
     /// For each remote log, its generation and the offset up to which its objects were deleted.
     pub(super) swept: RefCell<BTreeMap<PartitionKey, (u64, Offset)>>,
 }
@@ -46,48 +44,18 @@ impl ClaimState {
         self.is_blocked.get()
     }
 
-    /// A state of the metadata whose released objects may be deleted now.
-    pub(super) fn released(&self) -> Option<Rc<RemoteStorage>> {
-        self.releases.borrow().released.clone()
+    /// Stops deletion, and the delay's clock, until two consecutive rounds have found no foreign claim.
+    pub(super) fn pause(&self) {
+        self.clean_round.set(None);
+        self.released.take();
     }
 
-    /// Forgets all progress, because other brokers may act as the janitor for a while.
+    /// Forgets this janitor's state, because other brokers may act as the janitor for a while.
     pub(super) fn reset(&self) {
         self.store.set(None);
         self.unfinished.set(None);
         self.is_blocked.set(false);
-        self.releases.take();
-    }
-}
-
-impl<T> Default for ReleaseDelay<T> {
-    fn default() -> Self {
-        ReleaseDelay { waiting: VecDeque::new(), released: None }
-    }
-}
-
-impl<T> ReleaseDelay<T> {
-    /// Records a listing without foreign claims. `state` is from before the listing, and the janitor's own claim was
-    /// written before it too.
-    pub(super) fn on_clean_listing(&mut self, listed_at: Instant, state: T, delay: Duration) {
-        self.waiting.push_back((listed_at, state));
-        while self.waiting.front().is_some_and(|(since, _)| listed_at.since(*since) >= delay) {
-            self.released = self.waiting.pop_front().map(|(_, state)| state);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_state_is_released_by_the_first_listing_after_the_whole_delay() {
-        let mut releases = ReleaseDelay::default();
-        let released = [100, 104, 109, 110, 113, 130].map(|time| {
-            releases.on_clean_listing(Instant(time), time, Duration::from_nanos(10));
-            releases.released
-        });
-        assert_eq!(released, [None, None, None, Some(100), Some(100), Some(113)]);
+        self.unstored_delay.take();
+        self.pause();
     }
 }

@@ -17,6 +17,7 @@ pub(super) struct RepeatedJob {
     is_running: Cell<bool>,
     failures: Cell<u32>,
     retry_at: Cell<Instant>,
+    has_new_failure: Cell<bool>,
 }
 
 impl RepeatedJob {
@@ -31,9 +32,15 @@ impl RepeatedJob {
         if is_success {
             return self.forget_failures();
         }
+        self.has_new_failure.set(true);
         let earlier = self.failures.replace(self.failures.get().saturating_add(1));
         self.retry_at
             .set(now.after(interval.saturating_mul(1 << earlier.min(DOUBLINGS_MAX)).min(BACKOFF_MAX)));
+    }
+
+    /// Whether a run has failed since the last call.
+    pub(super) fn take_failure(&self) -> bool {
+        self.has_new_failure.take()
     }
 
     pub(super) fn forget_failures(&self) {

@@ -14,6 +14,9 @@
 //! | `log_change` | the changes that a leader makes to a remote log, and when they are valid |
 //! | `commit` | combining the changes of all cores into few metadata changes |
 //! | `retention` | local retention on every replica, and total retention on the leader |
+//! | `orphans` | the proof that an upload was never committed |
+//! | `report` | the facts that brokers report to the metadata, and when they are valid |
+//! | `reporter` | committing those reports |
 //! | `janitor_state` | the state of the janitor, the one core in the cluster that deletes objects |
 //! | `claims` | the janitor's claims, which reveal copies of the cluster |
 //! | `sweep` | the janitor's deletion of released objects |
@@ -28,8 +31,8 @@
 //! - A broker uploads and deletes nothing until it has read the cluster's marker from its own bucket.
 //! - An object is committed only after it and all objects before it were verified, and only in the leader epoch in
 //!   which its records were read.
-//! - A local segment is deleted only below the committed end of the remote log, unless uploads are disabled and the
-//!   remote log is empty.
+//! - A local segment is deleted only below the committed end of the remote log or a committed log start offset, unless
+//!   uploads are disabled and the remote log is empty.
 //! - An object is deleted only after a metadata record has released it, and no copy of the cluster has appeared since.
 
 mod claims;
@@ -40,7 +43,10 @@ mod janitor_state;
 mod job;
 mod log_change;
 mod lost_range;
+mod orphans;
 mod producers;
+mod report;
+mod reporter;
 mod retention;
 pub(crate) mod state;
 pub(crate) mod status;

@@ -1,7 +1,8 @@
 //! Local retention on every replica, and total retention on the leader.
 //!
-//! Total retention only raises the start of the remote log. The janitor deletes the objects later. Local segments need
-//! no such step, because the local limits are never above the total ones.
+//! Total retention raises the start of the remote log, and the janitor deletes the objects later. Uploaded segments need
+//! no such step, because the local limits are never above the total ones. Records that expire before their upload are
+//! deleted as by a DeleteRecords request, so that all replicas and the uploads in flight agree on the log start.
 
 use std::rc::Rc;
 
@@ -15,6 +16,7 @@ use storage::shard::UploadBacklog;
 use tiering::RemoteError;
 
 use super::log_change::{LogChange, LogFence};
+use super::report::PartitionReport;
 use super::state::{PartitionJobs, RemoteLogManager, VerifiedStore};
 use crate::node::catalog::Catalog;
 use crate::node::quorum::error::ControlError;
@@ -137,6 +139,17 @@ impl<R: Runtime> RemoteLogManager<R> {
         });
     }
 
+    /// Applies total retention to records whose upload is stalled, once all objects before them have expired.
+    pub(super) fn expire_backlog(&self, catalog: &Catalog, fence: LogFence, backlog: &UploadBacklog) {
+        let Some(entry) = catalog.topic_by_id(fence.key.topic) else { return };
+        let (limits, now) = (RetentionLimits::from(&*entry.settings), self.context.runtime.now());
+        if catalog.image().remote_partition(fence.key).is_none_or(|remote| remote.offsets().is_empty())
+            && let Some(below) = self.shard.retention().expired_backlog_end(fence.key, backlog, limits, now)
+        {
+            self.reports.push(PartitionReport::Expired { fence, limits, below });
+        }
+    }
+
     fn expiry_inputs(
         &self,
         catalog: &Catalog,
@@ -165,6 +178,12 @@ impl<R: Runtime> RemoteLogManager<R> {
         let planned = store.reader.plan_retention(&remote, bounds.older_than, bounds.excess_bytes).await?;
         drop(permit);
         if let Some(planned) = planned {
+            assert!(
+                remote.log.start <= planned.start && planned.expired_below <= planned.start,
+                "{}: retention moves the start of {:?} back, or releases retained objects: {planned:?}",
+                fence.key,
+                remote.log
+            );
             self.commit(fence, LogChange::Expire { planned: Box::new(planned), limits }).await?;
         }
         Ok(())

@@ -16,8 +16,10 @@ use uuid::Uuid;
 use super::janitor_state::{ClaimState, SweepState};
 use super::job::RepeatedJob;
 use super::log_change::{LogChange, LogFence, is_registered};
+use super::report::{ReplicaStart, ReportQueue};
 use super::status::UploadLag;
 use crate::node::context::CoreContext;
+use crate::node::peers::queues::PeerRpc;
 use crate::node::quorum::client::QuorumClient;
 use crate::node::quorum::error::ControlError;
 use crate::node::repair::state::ReplicaRepair;
@@ -37,6 +39,7 @@ const REPLAY_TASKS: usize = 8;
 pub struct RemoteLogManager<R: Runtime> {
     pub(super) context: Rc<CoreContext<R>>,
     pub(super) shard: Shard<R::Disk>,
+    pub(super) peers: Rc<PeerRpc<R>>,
     pub(super) metadata: Rc<QuorumClient<R>>,
     pub(super) repair: Rc<ReplicaRepair<R>>,
     pub(super) bucket: Option<Rc<Bucket>>,
@@ -57,6 +60,9 @@ pub struct RemoteLogManager<R: Runtime> {
     pub(super) commits: CommitQueue,
     pub(super) claims: ClaimState,
     pub(super) sweeps: SweepState,
+    pub(super) reports: ReportQueue,
+    /// Takes the place of the incarnation in the object IDs of a standalone broker, which has none.
+    pub(super) standalone_id: OnceCell<Uuid>,
 }
 
 /// The work on one partition.
@@ -67,17 +73,23 @@ pub(super) struct PartitionJobs {
     pub(super) total_retention: RepeatedJob,
     /// Whether the reader has probably found the oldest object, so that the next plan needs no request.
     pub(super) has_planned_retention: Cell<bool>,
-    pub(super) initial_start: Cell<Option<InitialStart>>,
+    pub(super) initial_start: Cell<Option<ReplicaStart>>,
+    pub(super) uploader: Cell<Option<WitnessedUploader>>,
     /// The epoch of a leader whose log is known to continue this follower's.
     pub(super) matched_epoch: Cell<Option<LeaderEpoch>>,
 }
 
-/// A replica's log start offset when its topic's tiering was enabled.
+/// A partition's leader, which this process has seen running in its own cluster.
 #[derive(Clone, Copy)]
-pub(super) struct InitialStart {
+pub(super) struct WitnessedUploader {
     pub(super) generation: u64,
     pub(super) leader_epoch: LeaderEpoch,
-    pub(super) offset: Offset,
+    /// See [`metadata::AbandonedUploads::uploader`].
+    pub(super) id: u64,
+    /// The end of the remote log at the last tick.
+    pub(super) remote_end: Offset,
+    /// The range of offsets that this core's failed uploads may cover.
+    pub(super) failed: Option<(Offset, Offset)>,
 }
 
 /// A store whose marker this core has read, and the means to access it.
@@ -130,6 +142,7 @@ impl<R: Runtime> RemoteLogManager<R> {
     pub(in crate::node) fn new(
         context: &Rc<CoreContext<R>>,
         shard: &Shard<R::Disk>,
+        peers: &Rc<PeerRpc<R>>,
         metadata: &Rc<QuorumClient<R>>,
         repair: &Rc<ReplicaRepair<R>>,
         bucket: Option<Rc<Bucket>>,
@@ -139,6 +152,7 @@ impl<R: Runtime> RemoteLogManager<R> {
         context.register(RemoteLogManager {
             context: context.clone(),
             shard: shard.clone(),
+            peers: peers.clone(),
             metadata: metadata.clone(),
             repair: repair.clone(),
             bucket,
@@ -156,6 +170,8 @@ impl<R: Runtime> RemoteLogManager<R> {
             commits: CommitQueue::default(),
             claims: ClaimState::default(),
             sweeps: SweepState::default(),
+            reports: ReportQueue::default(),
+            standalone_id: OnceCell::new(),
         })
     }
 

@@ -93,6 +93,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             self.context.end_work(work).await;
         }
         self.lag.set(total);
+        self.poll_reports();
     }
 
     /// Lists this core's tiered partitions in order, and forgets the jobs of all others.
@@ -109,8 +110,12 @@ impl<R: Runtime> RemoteLogManager<R> {
         let image = catalog.image();
         let tiered = catalog.topic_by_id(key.topic)?.settings.tiered?;
         let backlog = self.backlog(image, key);
+        let jobs: Rc<PartitionJobs> = self.partitions.borrow_mut().entry(key).or_default().clone();
+        if self.may_act(image) {
+            self.report_initial_start(image, key);
+            self.poll_orphans(image, key, backlog.as_ref(), &jobs);
+        }
         if let Some(store) = self.usable_store(image).filter(|_| !self.shard.is_offline()) {
-            let jobs: Rc<PartitionJobs> = self.partitions.borrow_mut().entry(key).or_default().clone();
             self.poll_local_retention(catalog, key, &jobs);
             if let Some(backlog) = &backlog
                 && let Some(fence) = LogFence::new(image, &self.context.node, key)
@@ -118,6 +123,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             {
                 self.poll_total_retention(catalog, &store, fence, backlog, &jobs);
                 if !tiered.copy_disabled {
+                    self.expire_backlog(catalog, fence, backlog);
                     self.poll_upload(&store, fence, backlog, &jobs);
                 }
             }

@@ -145,7 +145,7 @@ impl<R: Runtime> RemoteLogManager<R> {
                 permit.grow_to(builder.bytes() + snapshot.len());
                 builder.set_producers(snapshot);
             }
-            let built = builder.finish(self.context.runtime.random_id(), self.upload_time(), &mut spine);
+            let built = builder.finish(self.new_object_id(&run.fence), self.upload_time(), &mut spine);
             assert!(end <= built.object.base, "{}: an object overlaps the one before it", run.fence.key);
             assert!(run.uncommitted.borrow().len() < UNCOMMITTED_MAX, "too many objects await their commit");
             (end, position) = (built.object.end, built.object.end_position());

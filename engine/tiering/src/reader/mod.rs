@@ -30,7 +30,7 @@ use std::rc::Rc;
 
 use base::{Offset, WallMs};
 use bytes::Bytes;
-use metadata::{RemoteLog, RemotePartition};
+use metadata::{RemoteLog, RemoteObject, RemotePartition};
 
 pub use self::hooks::{LocalTask, ReaderHooks};
 use self::keys::LogId;
@@ -150,6 +150,18 @@ impl RemoteReader {
     /// If an index or the first block fails to load, or the retained objects have a gap.
     pub async fn max_timestamp(&self, partition: &RemotePartition) -> Result<Option<i64>, RemoteError> {
         search::max_timestamp(&self.loader, partition).await
+    }
+
+    /// Returns the first retained object that ends above `from`.
+    ///
+    /// # Errors
+    /// If an index fails to load.
+    pub async fn find_object(
+        &self,
+        partition: &RemotePartition,
+        from: Offset,
+    ) -> Result<Option<RemoteObject>, RemoteError> {
+        search::Search::new(&self.loader, partition, from).next(|_| true).await
     }
 
     /// Returns the spine for the partition's next object. It is empty if no offsets are retained.

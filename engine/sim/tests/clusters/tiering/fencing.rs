@@ -64,7 +64,8 @@ fn an_isolated_leader_cannot_commit_its_upload_or_delete_its_segments() {
     cluster.universe.net().heal();
     cluster.universe.pass(WHOLE + QUIET);
     assert_eq!(remote_log(&cluster, TOPIC), log);
-    assert_eq!(bucket.counters().segments_deleted, 0);
+    let offsets: usize = bucket.segments().iter().map(|name| offsets_of(name).count()).sum();
+    assert_eq!(offsets, records.len(), "exactly the old leader's orphans must be deleted");
     restart_all(&mut cluster);
     assert_eq!(read_all(&cluster, TOPIC), records);
 }

@@ -39,6 +39,17 @@ fn the_bucket_is_unused_until_a_topic_enables_tiering_and_then_gets_the_existing
     assert_eq!(read_all(&cluster, TOPIC), records[5..]);
 }
 
+fn advance_follower_start(cluster: &Cluster, first: i64) {
+    let topic = image(cluster).topic(TOPIC).expect("the topic exists").id;
+    let deletion = [DeleteRecords { key: PartitionKey { topic, index: 0 }, before: Some(Offset(first)) }];
+    let cores = cluster.nodes[1].as_ref().expect("the broker runs").cores.clone();
+    cluster.universe.run_until(1, async move {
+        for core in cores.iter() {
+            let _ = core.shard.retention().delete_records(&deletion).await;
+        }
+    });
+}
+
 /// Enables tiering while the follower's log starts after the first uploads. Returns the records that the follower has.
 fn enable_with_a_later_start_on_the_follower() -> (Cluster, Vec<Record>) {
     let (cluster, _) = start(1, (BROKERS, BROKERS), &[]);
@@ -47,14 +58,8 @@ fn enable_with_a_later_start_on_the_follower() -> (Cluster, Vec<Record>) {
     let records = produce(&cluster, TOPIC, 10);
     cluster.universe.pass(QUIET);
     // Retention has advanced further on the follower, into the leader's active segment.
-    let (first, topic) = (records[5].0, image(&cluster).topic(TOPIC).expect("the topic exists").id);
-    let deletion = [DeleteRecords { key: PartitionKey { topic, index: 0 }, before: Some(Offset(first)) }];
-    let cores = cluster.nodes[1].as_ref().expect("the broker runs").cores.clone();
-    cluster.universe.run_until(1, async move {
-        for core in cores.iter() {
-            let _ = core.shard.retention().delete_records(&deletion).await;
-        }
-    });
+    let first = records[5].0;
+    advance_follower_start(&cluster, first);
     assert_eq!([0, 1].map(|machine| local_start(&cluster, machine, TOPIC)), [0, first]);
 
     configure(&cluster, &[ENABLE]);
@@ -72,10 +77,29 @@ fn a_failover_to_a_replica_whose_log_starts_after_the_first_uploads_leaves_no_ga
 }
 
 #[test]
-fn an_unclean_leader_whose_log_starts_after_the_first_uploads_does_not_hide_them() {
-    let (mut cluster, _) = enable_with_a_later_start_on_the_follower();
+fn a_restart_before_that_failover_leaves_no_gap_either() {
+    let (mut cluster, records) = enable_with_a_later_start_on_the_follower();
+    restart_all(&mut cluster);
+    cluster.kill(0);
+    cluster.universe.pass(QUIET);
+    assert_eq!(read_all(&cluster, TOPIC), records);
+}
+
+#[test]
+fn a_gap_that_opens_after_the_replica_has_reported_its_start_hides_no_uploads() {
+    let (mut cluster, records) = enable_with_a_later_start_on_the_follower();
+    cluster.universe.pass(SETTLED);
+    advance_follower_start(&cluster, records[1].0);
+    cluster.kill(0);
+    cluster.universe.pass(QUIET);
+    let (uploaded, error) = read_until_error(&cluster, 1, TOPIC, 0, Isolation::Uncommitted);
+    assert_eq!((uploaded.len() as i64, error), (remote_end(&cluster, TOPIC), ErrorCode::KafkaStorageError));
+}
+
+#[test]
+fn an_unclean_leader_skips_the_first_uploads_if_it_had_expired_the_same_records() {
+    let (mut cluster, records) = enable_with_a_later_start_on_the_follower();
     configure(&cluster, &[("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")]);
-    // A restart would make the follower forget where its log started, so it is only isolated.
     for other in [0, 2] {
         cluster.universe.net().block(1, other, true);
         cluster.universe.net().block(other, 1, true);
@@ -86,8 +110,7 @@ fn an_unclean_leader_whose_log_starts_after_the_first_uploads_does_not_hide_them
     cluster.universe.net().heal();
     wait_for(&cluster, "the unclean election", || cluster.leader(TOPIC) == Some(1));
     cluster.universe.pass(QUIET);
-    let (uploaded, error) = read_until_error(&cluster, 1, TOPIC, 0, Isolation::Uncommitted);
-    assert_eq!((uploaded.len() as i64, error), (remote_end(&cluster, TOPIC), ErrorCode::KafkaStorageError));
+    assert_eq!(read_all(&cluster, TOPIC), records);
 }
 
 #[test]

@@ -10,6 +10,7 @@
 //! | `corrupt_batches` | batches that are corrupt before their upload |
 //! | `producers` | the producers of a leader that lacks uploaded records |
 //! | `retention` | local retention, total retention and DeleteRecords |
+//! | `deletion` | retention and the deletion delay during faults, and objects that only look like orphans |
 //! | `lifecycle` | enabling and disabling tiering, and deleting topics |
 //! | `bucket_faults` | unreachable, hung and wrong buckets, and lost or corrupt objects |
 //! | `full_disks` | transactions, deletions and restarts on full disks |
@@ -19,6 +20,7 @@
 mod bucket_faults;
 mod contention;
 mod corrupt_batches;
+mod deletion;
 mod fencing;
 pub(crate) mod fixture;
 mod full_disks;

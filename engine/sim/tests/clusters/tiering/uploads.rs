@@ -79,7 +79,7 @@ fn an_acknowledged_put_that_stored_nothing_releases_no_segment() {
 }
 
 #[test]
-fn a_put_that_times_out_but_succeeds_leaves_an_orphan_until_retention_passes_it() {
+fn a_put_that_times_out_but_succeeds_leaves_no_orphan() {
     let (cluster, bucket) = start_with_topic(BROKERS, &[]);
     // With a store that verifies checksums, the retry would reuse the object.
     bucket.ignore_checksums();
@@ -88,7 +88,6 @@ fn a_put_that_times_out_but_succeeds_leaves_an_orphan_until_retention_passes_it(
     bucket.faults(|faults| faults.late_ppm = ALWAYS);
     records.extend(produce(&cluster, TOPIC, 20));
     wait_for(&cluster, "a late PUT to take effect", || bucket.segments().len() > committed.len());
-    let doubtful = bucket.segments();
     cluster.universe.pass(QUIET);
     wait_until_tiered_below(&cluster, TOPIC, 20);
 
@@ -96,8 +95,7 @@ fn a_put_that_times_out_but_succeeds_leaves_an_orphan_until_retention_passes_it(
     wait_until_tiered(&cluster, TOPIC);
     cluster.universe.pass(QUIET);
     assert_eq!(read_all(&cluster, TOPIC), records);
-    let deleted: Vec<_> = doubtful.iter().filter(|name| bucket.object(name).is_none()).collect();
-    assert!(deleted.is_empty(), "no record released {deleted:?}");
+    assert_covers(&bucket, 0..40);
 
     assert_eq!(delete_records(&cluster, TOPIC, 40), (ErrorCode::None, 40));
     wait_for(&cluster, "the deletion of all objects", || bucket.segments().is_empty());
