@@ -29,7 +29,7 @@ impl<R: Runtime> RemoteLogManager<R> {
     /// Adds a placeholder for `range` to an object that may extend to `stable_end`.
     ///
     /// # Errors
-    /// If the records are still retained, and may become readable.
+    /// If the records may become readable. Total retention also ends that wait.
     pub(super) fn pass_lost_range(
         &self,
         key: PartitionKey,
@@ -37,14 +37,11 @@ impl<R: Runtime> RemoteLogManager<R> {
         stable_end: Offset,
         builder: &mut ObjectBuilder,
     ) -> Result<(), RepairWait> {
-        let retention = self.shard.retention();
-        if !retention.has_range_expired(key, range, self.context.runtime.now()) {
-            if !self.repair.is_lost_on_peers(key, range) {
-                return Err(RepairWait::Replica(range.first, range.end.plus(-1)));
-            }
-            if !range.cause.is_lasting() {
-                return Err(RepairWait::Disk(range.first, range.end.plus(-1)));
-            }
+        if !self.repair.is_lost_on_peers(key, range) {
+            return Err(RepairWait::Replica(range.first, range.end.plus(-1)));
+        }
+        if !range.cause.is_lasting() {
+            return Err(RepairWait::Disk(range.first, range.end.plus(-1)));
         }
         let end = range.end.min(stable_end);
         tracing::error!(
@@ -56,7 +53,7 @@ impl<R: Runtime> RemoteLogManager<R> {
              expire, so move consumers to next_offset"
         );
         let epoch = self.shard.replica_log().epoch_before(key, end);
-        builder.push_lost(end, epoch, retention.max_timestamp_of(key, range).unwrap_or(-1));
+        builder.push_lost(end, epoch, self.shard.retention().max_timestamp_of(key, range).unwrap_or(-1));
         Ok(())
     }
 }

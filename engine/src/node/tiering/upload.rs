@@ -118,9 +118,6 @@ impl<R: Runtime> RemoteLogManager<R> {
             let mut permit = self.upload_memory.acquire(reserved).await;
             if let Some(remote) = retained.take() {
                 spine = run.store.reader.spine(&remote).await?;
-                spine.limit_retention_time(
-                    self.upload_time().max(WallMs(remote.log.max_timestamp.unwrap_or(i64::MAX))),
-                );
             }
             let Some(current) = self.stable_backlog(run, end) else { return Ok(()) };
             self.report_gap(run, end..current.start);

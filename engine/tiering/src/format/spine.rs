@@ -119,14 +119,6 @@ impl Spine {
         self.entries.retain(|entry| entry.end() > start);
     }
 
-    /// Gives a group whose members are unknown a retention time, so that it can expire without being read. `time` must
-    /// not be before any timestamp or upload of the log.
-    pub fn limit_retention_time(&mut self, time: WallMs) {
-        for entry in self.entries.iter_mut().filter(|entry| entry.level == UNKNOWN_LEVEL) {
-            entry.retention_time = entry.retention_time.min(time);
-        }
-    }
-
     /// An upper bound on the timestamps from offset `start` on. The records of a gap may have any timestamp.
     #[must_use]
     pub fn max_timestamp(&self, start: Offset) -> i64 {

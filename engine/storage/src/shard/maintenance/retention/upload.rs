@@ -8,7 +8,6 @@ use base::{Now, Offset, PartitionKey, WallMs};
 use super::state::Retention;
 use crate::log::CorruptRange;
 use crate::log::producers::ProducerTally;
-use crate::log::retention::{self, RetentionLimits};
 
 /// The least ratio of uploaded batches to producer snapshots, in bytes. A higher one makes a replay longer.
 const BATCH_BYTES_PER_SNAPSHOT_BYTE: u64 = 32;
@@ -40,16 +39,5 @@ impl<D: Disk> Retention<D> {
     #[must_use]
     pub fn max_timestamp_of(&self, key: PartitionKey, range: &CorruptRange) -> Option<i64> {
         Some(self.table.borrow().by_key(key)?.written().find(range.segment)?.max.timestamp)
-    }
-
-    /// Returns whether `retention.ms` or `retention.bytes` would delete a corrupt range if the topic were not tiered.
-    #[must_use]
-    pub fn has_range_expired(&self, key: PartitionKey, range: &CorruptRange, now: Now) -> bool {
-        self.table.borrow().by_key(key).is_some_and(|partition| {
-            let (offsets, limits) = (partition.offsets(), RetentionLimits::from(partition.settings()));
-            let time = self.clock.trusted_time(now);
-            retention::plan(partition.written(), offsets.log_start(), offsets.high_watermark(), time, limits)
-                .is_some_and(|plan| range.end <= plan.log_start)
-        })
     }
 }
