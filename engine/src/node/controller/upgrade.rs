@@ -11,13 +11,10 @@ use base::{Instant, NodeId};
 use cluster::controller::{METADATA_VERSION_MAX, metadata_version, upgrade_record};
 
 use super::state::ClusterController;
+use crate::node::limits::ROLLBACK_WINDOW;
 use crate::node::quorum::change_log::ChangeCause;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How long the controller waits before raising the metadata version. During this time, an upgraded cluster can still
-/// return to the previous release.
-const ROLLBACK_WINDOW: Duration = Duration::from_mins(10);
 
 /// Decides when to raise the version.
 #[derive(Default)]
