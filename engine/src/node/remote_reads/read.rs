@@ -11,7 +11,7 @@ use metadata::RemotePartition;
 use rustc_hash::FxBuildHasher;
 use storage::log::{AbortedTxn, CorruptRange};
 use storage::shard::{FetchError, FetchedBatches, Isolation, LogBounds, PeekPosition, PeekResult};
-use tiering::{ConsumerId, RemoteAborted, RemoteBatches, RemotePosition};
+use tiering::{ConsumerId, RemoteAborted, RemoteBatches, RemoteError, RemotePosition};
 
 use super::batches;
 use super::state::{RemoteReads, read_error};
@@ -152,6 +152,8 @@ impl<R: Runtime> RemoteReads<R> {
         let position = RemotePosition { consumer, from, end: span.end };
         match (self.require_reader(key)?.try_read(&remote, position, bytes_max, at_least_one), span.corrupt) {
             (Err(error), None) if error.is_transient() => Ok(None),
+            // A withheld object may be intact, so the reader must retry instead of giving the records up.
+            (Err(error @ RemoteError::Unreadable { .. }), _) => Err(read_error(error)),
             (Err(error), Some(range)) if !error.is_transient() => Err(FetchError::Quarantined(range)),
             (result, _) => result.map_err(read_error),
         }

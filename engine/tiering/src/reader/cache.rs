@@ -227,7 +227,7 @@ impl Cache {
         now: Instant,
     ) -> bool {
         let has_failed = |slot: &Rc<Slot>| matches!(slot.result(), Some(Err(_)));
-        if self.shares.renew(&key, now) || self.slots.get(&key).is_some_and(has_failed) {
+        if self.shares.renew(demand.0, &key, now) || self.slots.get(&key).is_some_and(has_failed) {
             return true;
         }
         let Some(ended) = self.shares.reserve(demand, key, bytes, now) else { return false };

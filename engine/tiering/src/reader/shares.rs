@@ -50,7 +50,7 @@ struct Share {
     used_at: Instant,
     /// The turn of a block that waits for space in this share.
     refused_turn: Option<u64>,
-    /// The first refusal since a fetch last asked for one of `blocks`.
+    /// The first refusal since the consumer last asked for one of `blocks`.
     stalled_since: Option<Instant>,
 }
 
@@ -78,10 +78,13 @@ impl Shares {
     }
 
     /// Records that a fetch has asked for a block. Returns whether the block is reserved.
-    pub(super) fn renew(&mut self, key: &SlotKey, now: Instant) -> bool {
+    pub(super) fn renew(&mut self, consumer: ConsumerId, key: &SlotKey, now: Instant) -> bool {
         let Some(reservation) = self.reservations.get_mut(key) else { return false };
         let share = self.shares.get_mut(&reservation.consumer).expect("a reservation is part of a share");
-        (reservation.used_at, share.used_at, share.stalled_since) = (now, now, None);
+        (reservation.used_at, share.used_at) = (now, now);
+        if reservation.consumer == consumer {
+            share.stalled_since = None;
+        }
         true
     }
 

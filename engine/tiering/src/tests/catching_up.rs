@@ -2,9 +2,10 @@
 
 use std::cell::Cell;
 use std::ops::Range;
+use std::pin::pin;
 
 use base::Offset;
-use futures_util::future::{join, join_all};
+use futures_util::future::{Either, join, join_all, select};
 use metadata::RemotePartition;
 
 use super::fixture::{Fixture, SMALL, STORE, batch, position};
@@ -173,12 +174,18 @@ fn read_ahead_stops_at_the_local_log() {
 
 #[test]
 fn paused_partitions_do_not_block_the_others() {
-    let topic = Topic::new(100, 1);
+    let mut topic = Topic::new(100, 1);
+    topic.fixture.log = Some(topic.partitions[0].log);
     topic.fixture.run(topic.abandon(0, 1..100));
     assert!(topic.downloaded() < MEMORY_BLOCKS * BLOCK);
-    let start = topic.fixture.store.executor.now();
-    assert_eq!(topic.fixture.run(topic.fixture.fetch(0, BLOCK)).unwrap().next.0, BATCHES_PER_BLOCK);
-    assert!(topic.fixture.store.executor.now().since(start).as_secs() < 10);
+    // Another consumer's interest in a paused partition must not hide the stall.
+    let other = pin!(async {
+        for _ in 0..2 {
+            topic.abandon(1, 1..2).await;
+        }
+    });
+    let fetch = pin!(topic.fixture.fetch(0, BLOCK));
+    assert!(matches!(topic.fixture.run(select(fetch, other)), Either::Left((Ok(_), _))));
 }
 
 #[test]
