@@ -410,11 +410,15 @@ impl Storage {
 
     /// Returns the disk space used by all files that have a directory entry.
     pub(crate) fn used(&self) -> u64 {
+        self.used_by(|_| true)
+    }
+
+    pub(crate) fn used_by(&self, pick: impl Fn(&str) -> bool) -> u64 {
         let len = |node: &Node| match node {
             Node::Dir(_) => 0,
             Node::File(inode) => inode.borrow().allocated_bytes(0..usize::MAX) as u64,
         };
-        self.seen.values().map(len).sum()
+        self.seen.iter().filter(|(name, _)| pick(name.as_str())).map(|(_, node)| len(node)).sum()
     }
 
     /// Simulates a power loss. `under_way` holds the writes that were in flight.

@@ -196,6 +196,12 @@ impl World {
         self.volume.storage.borrow().used()
     }
 
+    /// Returns the bytes allocated to the files whose names `pick` accepts.
+    #[must_use]
+    pub fn used_by(&self, pick: fn(&str) -> bool) -> u64 {
+        self.volume.storage.borrow().used_by(pick)
+    }
+
     /// Returns whether `pick` accepts the name of any file.
     #[must_use]
     pub fn has_file(&self, pick: impl Fn(&str) -> bool) -> bool {

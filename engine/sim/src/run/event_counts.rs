@@ -164,6 +164,12 @@ story! {
     core_moves,
     /// Disks that were filled up.
     disks_filled,
+    /// Starts of cluster members on a disk that was filled up.
+    full_disk_starts,
+    /// Stalled transactions that ended while a disk was full.
+    stalls_on_full_disks,
+    /// Clean restarts of a whole cluster that set nothing aside.
+    clean_restarts,
     /// Shards that deferred a segment write between their start and stop.
     deferrals,
     /// Shards that read deferred records from journal files between their start and stop.
@@ -263,7 +269,7 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// The events that occur only in `--cluster` runs.
-const BY_CLUSTER: [&str; 30] = [
+const BY_CLUSTER: [&str; 33] = [
     "failovers",
     "joined",
     "isolated",
@@ -275,6 +281,9 @@ const BY_CLUSTER: [&str; 30] = [
     "directory_moves",
     "core_moves",
     "disks_filled",
+    "full_disk_starts",
+    "stalls_on_full_disks",
+    "clean_restarts",
     "share_acks",
     "redeliveries",
     "dead_letters",
@@ -492,6 +501,7 @@ impl EventCounts {
                 .contains(&name)
         };
         let least = |name: &str| match name {
+            "full_disk_starts" | "stalls_on_full_disks" | "clean_restarts" => minimum(runs, 32),
             name if is_rare(name) || BY_OPTIONAL_CLIENTS.contains(&name) => minimum(runs, 8),
             _ => minimum(runs, 2),
         };

@@ -49,6 +49,8 @@ pub(super) struct Brokers {
     pub(super) tampered: Cell<Option<usize>>,
     /// Set once all actions of the plan have run. Group members then stop leaving, so that assignments can converge.
     pub(super) is_healed: Cell<bool>,
+    /// While set, idempotent producers of the topic with unclean elections keep retrying their last batches.
+    pub(super) loses_last_responses: Cell<bool>,
     /// Administrators' requests that have not completed.
     pub(super) requests_in_flight: Cell<usize>,
     /// Notified when EndTxn has succeeded. The coordinator is writing the markers at that moment.
@@ -76,6 +78,7 @@ impl Brokers {
             story: RefCell::default(),
             tampered: Cell::new(None),
             is_healed: Cell::new(false),
+            loses_last_responses: Cell::new(false),
             requests_in_flight: Cell::new(0),
             transaction_ended: Signal::new(),
             client_link: ClientLink::new(FAST),
@@ -104,6 +107,12 @@ impl Brokers {
 
     pub(super) fn serves(&self, broker: usize) -> bool {
         self.nodes.borrow()[broker].is_some()
+    }
+
+    /// Whether a running broker reports that it refuses writes for lack of space.
+    pub(super) fn has_full_disk(&self) -> bool {
+        let nodes = self.nodes.borrow();
+        nodes.iter().flatten().flat_map(|node| &node.cores).any(|core| core.shard.stats().disk_level > 0)
     }
 
     /// Returns the number of closed segments that the running brokers have copied from leaders since they started.

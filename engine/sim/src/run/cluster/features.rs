@@ -90,6 +90,8 @@ pub enum Feature {
     CoreMoves,
     /// Brokers start with up to 16 shards per log directory, instead of up to three
     ManyShards,
+    /// Disks stay small, and a stalled transaction fills them. Implies tiering and transactions
+    SmallDisks,
 }
 
 impl Feature {
@@ -157,6 +159,7 @@ impl FeatureOverrides {
                 | Feature::RecordCache
                 | Feature::MemoryLimits
                 | Feature::Tiering => feature.random(seed).index(4) == 0,
+                Feature::SmallDisks => feature.random(seed).coin(),
                 // Every shard adds its own journal, timers and connections to the cost of a run.
                 Feature::ManyShards => feature.random(seed).index(32) == 0,
                 Feature::ShareGroups | Feature::StreamsGroups | Feature::GroupOperations => {
@@ -166,6 +169,14 @@ impl FeatureOverrides {
             };
             self.on.contains(feature) || is_drawn && !self.off.contains(feature)
         };
-        Feature::value_variants().iter().copied().filter(is_enabled).collect()
+        let mut features: BTreeSet<_> =
+            Feature::value_variants().iter().copied().filter(is_enabled).collect();
+        let is_possible = features.contains(&Feature::Tiering)
+            && !features.contains(&Feature::ManyShards)
+            && !self.off.contains(&Feature::Transactions);
+        if features.remove(&Feature::SmallDisks) && (is_possible || self.on.contains(&Feature::SmallDisks)) {
+            features.extend([Feature::SmallDisks, Feature::Tiering, Feature::Transactions]);
+        }
+        features
     }
 }

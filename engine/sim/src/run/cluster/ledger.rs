@@ -40,6 +40,8 @@ pub(super) struct Batch {
     pub(super) epoch: i32,
     /// A hash of the batch's bytes, excluding its offset and leader epoch.
     pub(super) content: u64,
+    /// Whether the batch is a transaction marker, which no client has sent.
+    is_marker: bool,
 }
 
 /// The producer of a batch, and the batch's number within that producer.
@@ -75,6 +77,11 @@ pub(super) struct Ledger {
     pub(super) gone: i64,
     /// The total size of the batches sent, without retries.
     pub(super) sent_bytes: u64,
+    /// The highest offset below which retention has removed the records from both tiers. As in Kafka, a new replica
+    /// knows nothing about those batches.
+    pub(super) expired: i64,
+    /// Whether a transactional producer writes to the partition.
+    pub(super) has_markers: bool,
     /// The batches in the committed objects of the topic's current generation, by base offset.
     pub(super) uploaded: BTreeMap<i64, Batch>,
 }
@@ -97,6 +104,7 @@ pub(super) fn batches(mut bytes: &[u8]) -> Vec<Batch> {
             next: header.next_offset().0,
             epoch: header.leader_epoch().0,
             content: content(batch),
+            is_marker: header.attributes().is_control(),
         });
         bytes = rest;
     }
@@ -112,6 +120,18 @@ impl Ledger {
     /// Returns whether retention may delete any offset.
     pub(super) fn expires(&self) -> bool {
         self.deleted == i64::MAX
+    }
+
+    /// Returns whether a client has asked to delete records.
+    pub(super) fn has_delete_records(&self) -> bool {
+        self.deleted > 0 && !self.expires()
+    }
+
+    /// Returns whether retention has removed all acknowledged batches that precede this one.
+    pub(super) fn has_expired_before(&self, batch: &[u8]) -> bool {
+        let origin = self.sent[&content(batch)];
+        let mut retained = self.acknowledged.range((self.expired, UncleanEpoch::MIN)..);
+        self.expired > 0 && retained.all(|(_, (other, _))| self.sent[other] >= origin)
     }
 
     /// Records an `acks=all` acknowledgement of a batch at offset `first`. Returns whether it was acknowledged
@@ -130,7 +150,7 @@ impl Ledger {
             return Err(format!("two batches are acknowledged at {first}"));
         }
         let elsewhere = |(at, (other, _)): (&(i64, UncleanEpoch), &(u64, i32))| {
-            *other == content && at.0 != first && at.1 == since
+            *other == content && at.0 != first && at.1 == since && at.0.min(first) >= self.expired
         };
         match self.acknowledged.iter().find(|known| elsewhere(*known)) {
             Some(((at, _), _)) => Err(format!("a batch is acknowledged at {at} and at {first}")),
@@ -222,7 +242,7 @@ impl Ledger {
     }
 
     fn check_sent(&self, batch: &Batch) -> CheckResult {
-        let known = self.sent.contains_key(&batch.content);
+        let known = self.sent.contains_key(&batch.content) || batch.is_marker && self.has_markers;
         if known { Ok(()) } else { Err(format!("{batch:?} was never sent")) }
     }
 
@@ -241,7 +261,7 @@ impl Ledger {
             }
             (next, epoch) = (batch.next, batch.epoch);
             places.insert(batch.first, *batch);
-            let sent = self.sent[&batch.content];
+            let Some(sent) = self.sent.get(&batch.content) else { continue };
             let last = newest.insert(sent.producer, sent.number);
             if sent.is_idempotent && last.is_some_and(|last| last >= sent.number) {
                 return Err(format!("{batch:?}, {sent:?}, stands behind number {last:?}"));

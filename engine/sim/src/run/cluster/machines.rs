@@ -1,5 +1,6 @@
 //! The brokers' machines: starts, stops, and faults of their disks and links.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::memory_limits;
 use super::plan::{Plan, Shutdown};
+use super::small_disks::{SmallDisks, uncounted_bytes};
 use crate::node::{SimNode, setup, with_log_dirs};
 use crate::run::backlog::has_left_backlog;
 use crate::run::io_limits::IoLimitPlan;
@@ -27,6 +29,14 @@ const DISKS_MAX: usize = 3;
 
 /// The time within which a broker completes the retry of a failed disk operation. The retry starts after one second.
 const RETRIED_WITHIN: Duration = Duration::from_secs(2);
+
+/// The pause before a broker that could not start is started again, as a service manager would do.
+const RESTART_MS: u64 = 1_000;
+
+const BALLAST: &str = "ballast";
+
+/// The free space below which the server deletes the ballast file, with the default floor.
+const RELEASE_BALLAST_BELOW: u64 = 16 << 20;
 
 #[derive(Default)]
 struct Machine {
@@ -38,6 +48,12 @@ struct Machine {
     /// it.
     unclean: bool,
     disks_replaced: u128,
+    /// Whether other files fill one of the machine's disks.
+    is_filled: bool,
+    /// Whether other files have also taken the space that the broker reserves for its next or current start.
+    lacks_reserve: Rc<Cell<bool>>,
+    /// Set when the start has failed because of that.
+    has_exited: Rc<Cell<bool>>,
     /// The time at which the machine's disk last stopped being full.
     full_until: Option<Duration>,
     /// The numbers of the machine's disks, starting with the metadata disk.
@@ -119,6 +135,15 @@ impl<'a> Machines<'a> {
     /// Advances time and starts the brokers that are due.
     pub(super) fn pass(&mut self, time: Duration) {
         let end = self.universe.now() + time;
+        for broker in 0..BROKERS {
+            if !self.machines[broker].is_filled {
+                self.reset_capacity(broker);
+            }
+            if self.machines[broker].has_exited.get() {
+                self.stop_exactly(broker, Shutdown::Kill);
+                self.start_after(broker, RESTART_MS);
+            }
+        }
         loop {
             let due =
                 (0..BROKERS).filter_map(|broker| Some((self.machines[broker].starts_at?, broker))).min();
@@ -130,9 +155,13 @@ impl<'a> Machines<'a> {
     }
 
     fn start(&mut self, broker: usize) {
+        self.release_ballast(broker);
+        self.machines[broker].lacks_reserve.set(self.lacks_reserve(broker));
+        self.brokers.story.borrow_mut().full_disk_starts += u64::from(self.machines[broker].is_filled);
         let (plan, machine) = (self.plan, &mut self.machines[broker]);
         (machine.starts_at, machine.is_running) = (None, true);
-        let cores = self.universe.random(|r| r.within(1..plan.cores_max + 1)) as u16;
+        let cores = self.universe.random(|r| r.within(1..plan.cores_max + 1));
+        let cores = plan.small_disks.map_or(cores, |disks| disks.cores) as u16;
         self.brokers.trace(|| format!("machine {broker} starts broker {} on {cores} cores", id(broker).0));
         let mut settings = plan.broker_settings();
         settings.push(("node.id", id(broker).0.to_string()));
@@ -152,6 +181,9 @@ impl<'a> Machines<'a> {
         }
         if let Some(tiering) = &plan.tiering {
             setup.sizes.tiering = tiering.sizes;
+        }
+        if plan.small_disks.is_some() {
+            SmallDisks::shrink_journals(&mut setup.sizes);
         }
         for &number in &machine.disks {
             let disk = self.universe.machine(broker).log_dir(number);
@@ -194,10 +226,18 @@ impl<'a> Machines<'a> {
         };
         let (brokers, net) = (self.brokers.clone(), self.universe.net().clone());
         let world = self.universe.machine(broker).clone();
+        let (lacks_reserve, has_exited) = (machine.lacks_reserve.clone(), machine.has_exited.clone());
         self.universe.machine(broker).spawn(async move {
             match SimNode::launch(&world, setup, Some((&net, broker, &peers)), brokers.bucket.as_ref()).await
             {
                 Ok(node) => brokers.put(broker, node),
+                Err(error)
+                    if lacks_reserve.get()
+                        && (error.to_lowercase().contains("space") || error.contains("full")) =>
+                {
+                    brokers.trace(|| format!("broker {} exits: {error}", id(broker).0));
+                    has_exited.set(true);
+                }
                 Err(error) => brokers.fail(format!("broker {} does not start: {error}", id(broker).0)),
             }
         });
@@ -216,8 +256,9 @@ impl<'a> Machines<'a> {
 
     /// Stops a broker exactly as `how` says. Unlike `stop`, it never turns a power loss into a kill.
     pub(super) fn stop_exactly(&mut self, broker: usize, how: Shutdown) {
-        // End the disk faults, because the single-machine simulations already test starting on a failing disk.
-        self.heal_disk(broker);
+        // End the disk errors, because the single-machine simulations already test starting on a failing disk.
+        self.end_disk_errors(broker);
+        self.machines[broker].has_exited.set(false);
         (self.machines[broker].starts_at, self.machines[broker].is_running) = (None, false);
         self.brokers.story.borrow_mut().crashes += u64::from(how != Shutdown::Clean);
         self.brokers.count_journal(broker, how != Shutdown::Clean);
@@ -238,7 +279,8 @@ impl<'a> Machines<'a> {
             disk.counters().last_fault.is_some_and(|at| disk.now().mono.since(at) < RETRIED_WITHIN)
         });
         let machine = &mut self.machines[broker];
-        let was_full = machine.full_until.is_some_and(|at| self.universe.now() < at + RETRIED_WITHIN);
+        let was_full = machine.is_filled
+            || machine.full_until.is_some_and(|at| self.universe.now() < at + RETRIED_WITHIN);
         self.brokers.story.borrow_mut().closes += 1;
         let (result, backlogs_left) = self.universe.run_until(broker, async move {
             node.cores[0].controlled_shutdown().await;
@@ -272,7 +314,11 @@ impl<'a> Machines<'a> {
         for from in 0..BROKERS {
             (0..BROKERS).filter(|to| *to != from).for_each(|to| self.universe.net().block(from, to, false));
             self.universe.net().close_port(from, false);
-            self.heal_disk(from);
+            self.end_disk_errors(from);
+            if std::mem::take(&mut self.machines[from].is_filled) {
+                self.machines[from].full_until = Some(self.universe.now());
+                self.reset_capacity(from);
+            }
             // Restart the broker, because it does not otherwise reopen a log directory that failed at startup.
             if self.machines[from].missing_disk.take().is_some() {
                 self.stop(from, Shutdown::Kill);
@@ -281,11 +327,57 @@ impl<'a> Machines<'a> {
         }
     }
 
-    fn heal_disk(&mut self, broker: usize) {
+    fn end_disk_errors(&self, broker: usize) {
         for world in self.disks(broker) {
             world.faults(|faults| (faults.eio_ppm, faults.flushes_late) = (0, Duration::ZERO));
-            if world.capacity(None).is_some() {
-                self.machines[broker].full_until = Some(self.universe.now());
+        }
+    }
+
+    /// Lets other files take all but `free_bytes` of one of a broker's disks, until the faults end.
+    pub(super) fn fill(&mut self, broker: usize, free_bytes: u64) {
+        let disk = self.draw_disk(broker);
+        disk.capacity(Some(disk.used() + free_bytes.min(free_bytes_of(&disk))));
+        let machine = &mut self.machines[broker];
+        machine.is_filled = true;
+        // A start that is in progress may have released its reserve already.
+        machine.lacks_reserve.set(true);
+        self.brokers.story.borrow_mut().disks_filled += 1;
+    }
+
+    /// Does what the server does before it starts the engine.
+    fn release_ballast(&self, broker: usize) {
+        let floor = self.plan.small_disks.map_or(RELEASE_BALLAST_BELOW, |disks| disks.floor_bytes());
+        for disk in self.disks(broker) {
+            if free_bytes_of(&disk) < floor && disk.has_file(|name| name == BALLAST) {
+                disk.remove_file(BALLAST);
+            }
+        }
+    }
+
+    /// Only runs with small disks have a ballast file that is in proportion to their journal files.
+    fn lacks_reserve(&self, broker: usize) -> bool {
+        let needed = self.plan.small_disks.map_or(u64::MAX, |disks| disks.ballast_bytes());
+        let is_short = |disk: &World| free_bytes_of(disk) < needed;
+        self.machines[broker].is_filled && self.disks(broker).iter().any(is_short)
+    }
+
+    /// Gives a broker's disks their own capacity.
+    fn reset_capacity(&self, broker: usize) {
+        for disk in self.disks(broker) {
+            disk.capacity(self.plan.small_disks.map(|disks| disks.capacity(broker) + uncounted_bytes(&disk)));
+        }
+    }
+
+    /// Traces what takes the space of small disks.
+    pub(super) fn trace_small_disks(&self) {
+        for broker in (0..self.brokers.count).filter(|_| self.plan.small_disks.is_some()) {
+            for disk in self.disks(broker) {
+                self.brokers.trace(|| {
+                    let files =
+                        disk.visible_files(|_| true).into_iter().map(|(name, bytes)| (name, bytes.len()));
+                    let large: Vec<_> = files.filter(|(_, bytes)| *bytes >= 32 << 10).collect();
+                    format!("machine {broker} has {} bytes free, and {large:?}", free_bytes_of(&disk))
+                });
             }
         }
     }
@@ -360,4 +452,10 @@ impl<'a> Machines<'a> {
             }
         }
     }
+}
+
+fn free_bytes_of(disk: &World) -> u64 {
+    let mut capacity = None;
+    disk.faults(|faults| capacity = faults.capacity);
+    capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(disk.used()))
 }

@@ -6,6 +6,9 @@
 //! | [`plan`] | the actions generated from a seed |
 //! | `aim` | plans that cause a given event |
 //! | `run` | executes the plan, then clears all faults and waits for convergence |
+//! | `recovery` | recovery without help, clean restarts, and a replica that moves while its broker is down |
+//! | `closing` | scripted faults in a cluster at rest |
+//! | `small_disks` | the sizes of disks that stay small |
 //! | `machines` | broker starts, stops and faults |
 //! | `workload` | the partitions and their clients |
 //! | `brokers` | the running brokers and client connections to them |
@@ -38,11 +41,14 @@
 //! - Replicas hold the same bytes at the same offset.
 //! - Within [`REST`] after faults stop, all replicas are in the ISR and on their assigned brokers, and each high
 //!   watermark has reached the log end.
+//! - A clean restart sets nothing aside.
+//! - A broker starts on a full disk, unless other files have taken its reserve.
 
 mod admin;
 mod aim;
 mod auditor;
 mod brokers;
+mod closing;
 mod committer;
 mod consumer;
 pub mod features;
@@ -62,9 +68,11 @@ mod producer;
 mod queue;
 mod read_back;
 mod reassigner;
+mod recovery;
 mod run;
 mod shared_budgets;
 mod slow_links;
+mod small_disks;
 mod streams;
 mod streams_commit;
 mod telemetry;
@@ -99,7 +107,10 @@ impl SimulationPlan for plan::Plan {
         // Without these sites, reads would find most batches before they reach the cache.
         let cache = [Site::WriteAtOnce, Site::EvictTails].map(|site| (site, ALWAYS / 4));
         let cache = if self.has(features::Feature::RecordCache) { &cache[..] } else { &[] };
-        [&self.backlog.site_rates[..], cache, &[(Site::HighProducerEpoch, overflow)]].concat()
+        let snapshots =
+            self.small_disks.filter(|disks| disks.forces_snapshots).map(|_| (Site::ForgetEntries, ALWAYS));
+        [&self.backlog.site_rates[..], cache, snapshots.as_slice(), &[(Site::HighProducerEpoch, overflow)]]
+            .concat()
     }
 
     fn aim_at(&mut self, event: &str) {

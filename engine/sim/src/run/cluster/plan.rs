@@ -13,7 +13,8 @@ use super::features::{Feature, FeatureOverrides};
 use super::group_operations::{HEARTBEAT_MS, SESSION_MS};
 use super::members::MEMBERS;
 use super::slow_links::SlowLinksPlan;
-use super::tiering::{TieringAct, TieringPlan};
+use super::small_disks::SmallDisks;
+use super::tiering::{StallEnd, TieringAct, TieringPlan};
 use super::transactor;
 use crate::bucket::BUCKET_SETTINGS;
 use crate::run::Op;
@@ -119,8 +120,11 @@ pub enum Act {
     /// A broker's wall clock jumps by some minutes. The jump is kept small, because records with timestamps an hour
     /// ahead would be rejected.
     Jump { broker: usize, ms: i64 },
-    /// The broker's disk has only `free_bytes` left, until the broker stops or the faults are healed.
+    /// The broker's disk has only `free_bytes` left, until the faults are healed.
     Fill { broker: usize, free_bytes: u64 },
+    /// A replica moves away while its broker is down, and the broker is killed as it learns of that. With `fills`, the
+    /// broker then starts on a full disk.
+    StrandReplica { broker: usize, fills: bool },
     /// Takes a snapshot of the broker's disk, either while the broker runs or after a clean shutdown.
     BackUp { broker: usize, stops: bool },
     /// A partition's file is corrupted without stopping the broker.
@@ -177,6 +181,17 @@ pub enum LastReplicaLoss {
     Unheard,
 }
 
+/// A clean restart of every broker.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CleanRestart {
+    /// The broker that stops first.
+    pub(super) first: usize,
+    /// The time for which clients write before each stop.
+    pub(super) pause: Duration,
+    /// If set, all brokers stop before any starts, and this one starts late. Otherwise the restart is rolling.
+    pub(super) late: Option<usize>,
+}
+
 /// The setup and actions of a run, generated from a seed before the run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -199,6 +214,9 @@ pub struct Plan {
     pub(super) faults: NetFaults,
     pub(super) slow_links: Option<SlowLinksPlan>,
     pub(super) tiering: Option<TieringPlan>,
+    pub(super) small_disks: Option<SmallDisks>,
+    /// A restart of the cluster after it has recovered.
+    pub(super) clean_restart: Option<CleanRestart>,
     /// The number of initial brokers.
     pub(super) first: usize,
     /// The number of initial voters: 1, 3 or 5. The other initial brokers join immediately.
@@ -264,6 +282,8 @@ impl Plan {
             faults: if has(Feature::FlakyNetwork) { FLAKY_NETWORK } else { NetFaults::default() },
             slow_links: has(Feature::SlowLinks).then(|| SlowLinksPlan::draw(seed, first)),
             tiering: None,
+            small_disks: None,
+            clean_restart: None,
             first,
             founders: if random.coin() { 1 } else { (first - 1) / 2 * 2 + 1 },
             absent: (has_quorum && random.coin()).then(|| random.index(brokers)),
@@ -288,7 +308,38 @@ impl Plan {
         // Never pick the first broker, because it may be the only voter.
         plan.unmounted = (first > 1 && random.index(4) == 0).then(|| 1 + random.index(first - 1));
         plan.tiering = plan.has(Feature::Tiering).then(|| TieringPlan::draw(seed, &mut plan.ops));
+        if plan.has(Feature::SmallDisks) {
+            plan.shrink_disks(random);
+        }
+        if plan.has(Feature::Restarts) && (plan.tiering.is_some() || random.index(8) == 0) {
+            let (first, pause) = (random.index(brokers), Duration::from_millis(1 << random.within(0..9)));
+            let late = (random.index(4) > 0).then(|| random.index(brokers));
+            plan.clean_restart = Some(CleanRestart { first, pause, late });
+        }
+        // These runs spend the time on their own scenarios.
+        if plan.small_disks.is_some() || plan.clean_restart.is_some() {
+            (plan.absent, plan.unmounted) = (None, None);
+        }
         plan
+    }
+
+    /// Draws the size of the disks, and adds the actions that fill them.
+    fn shrink_disks(&mut self, random: &mut Random) {
+        self.small_disks = Some(SmallDisks::draw(self.has(Feature::Durability), random));
+        // Fewer random actions pay for the large records.
+        self.ops.truncate(self.ops.len() * 2 / 3);
+        self.joins_at = self.joins_at.map(|at| at % self.ops.len());
+        // A clock that jumps back postpones a timeout.
+        let ends = [StallEnd::Commit, StallEnd::Abort, StallEnd::Fence, StallEnd::Timeout];
+        let end = ends[random.index(ends.len() - usize::from(self.has(Feature::ClockJumps)))];
+        let stall = Act::Tiering(TieringAct::Stall { ms: random.within(3_000..8_000), end });
+        let strand = (self.has(Feature::Reassignment) && self.first >= 3).then(|| Act::StrandReplica {
+            broker: random.index(self.first),
+            fills: self.has(Feature::FullDisks),
+        });
+        for act in strand.into_iter().chain([stall]) {
+            self.ops.insert(random.index(self.ops.len()), Op { after: Duration::ZERO, act });
+        }
     }
 
     pub(super) fn has(&self, feature: Feature) -> bool {
@@ -323,7 +374,11 @@ impl Plan {
             ("group.streams.min.heartbeat.interval.ms", HEARTBEAT_MS),
             // Keep the ballast (disk space reserved for emergencies) small. Releasing the default amount would free
             // more space than a run can fill.
-            ("ringlog.disk.ballast.bytes", 16 << 10),
+            (
+                "ringlog.disk.ballast.bytes",
+                self.small_disks.map_or(16 << 10, |disks| disks.ballast_bytes() as i32),
+            ),
+            ("ringlog.disk.floor.bytes", self.small_disks.map_or(-1, |disks| disks.floor_bytes() as i32)),
         ];
         // These are broker-wide defaults, so they also apply to the compaction of the internal topics.
         let compaction = [

@@ -43,6 +43,8 @@ pub(super) struct Producer {
     acks: i16,
     is_idempotent: bool,
     first_sequence: i32,
+    /// The exclusive upper bound on the size of ordinary values.
+    value_bytes: u64,
     /// The number of batches still to be created.
     wanted: Cell<u64>,
     changed: Signal,
@@ -83,6 +85,7 @@ impl Producer {
             acks,
             is_idempotent,
             first_sequence,
+            value_bytes: VALUE_BYTES,
             wanted,
             changed,
             unanswered,
@@ -90,6 +93,10 @@ impl Producer {
             begins_anew,
             taken,
         }
+    }
+
+    pub(super) fn with_value_bytes(self, value_bytes: u64) -> Producer {
+        Producer { value_bytes, ..self }
     }
 
     /// Makes the producer send more batches.
@@ -143,6 +150,11 @@ impl Producer {
                 continue;
             }
             if self.is_idempotent && random.index(LOSES_ANSWERS) == 0 {
+                continue;
+            }
+            let is_last = self.is_idempotent && !goes_on && most == unanswered.len();
+            if is_last && self.partition.may_lose && brokers.loses_last_responses.get() {
+                self.rest(brokers, random).await;
                 continue;
             }
             let answered = done.iter().filter(|is_done| **is_done).count();
@@ -272,17 +284,23 @@ impl Producer {
             ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().is_acknowledged(batch) => {
                 Ok(SendResult::Never)
             }
+            // A replica that has no state for the producer has accepted a later batch first.
+            ErrorCode::OutOfOrderSequenceNumber
+                if self.partition.ledger.borrow().has_expired_before(batch) =>
+            {
+                Ok(SendResult::Never)
+            }
             // The batch was never acknowledged, but five later batches prove that it is in the log. The leader no
             // longer recognizes the retry if it has lost the producer's history, for example by truncating five of
             // the producer's batches.
             ErrorCode::OutOfOrderSequenceNumber
-                if is_old() && self.partition.ledger.borrow().deleted == 0 =>
+                if is_old() && !self.partition.ledger.borrow().has_delete_records() =>
             {
                 Ok(SendResult::There)
             }
             // A replica that was added after the producer's records were deleted has no state for that producer. It
             // accepts whichever batch arrives first, so an earlier batch can never succeed.
-            ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().deleted > 0 => {
+            ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().has_delete_records() => {
                 Ok(SendResult::Never)
             }
             error => Err(format!("producer {} is refused: {error:?}", self.number)),
@@ -303,7 +321,7 @@ impl Producer {
             builder.set_producer(id, epoch, self.first_sequence.wrapping_add(*sequence) & i32::MAX);
             *sequence += records;
         }
-        let most = if random.index(10) == 0 { LONG_BYTES } else { VALUE_BYTES };
+        let most = if random.index(10) == 0 { LONG_BYTES } else { self.value_bytes };
         let number = *next;
         for record in 0..records as u64 {
             let mut value = [self.number as u64, number, record].map(u64::to_be_bytes).concat();

@@ -123,6 +123,17 @@ async fn read_to(
     Ok(ErrorCode::None)
 }
 
+/// Reads every replica, and compares it with the ledger and the other replicas.
+pub(super) async fn check_replicas(
+    brokers: &Brokers,
+    partition: &Partition,
+    random: &mut Random,
+) -> CheckResult {
+    let logs = read_replicas(brokers, partition, random).await;
+    logs.and_then(|logs| check_ledger(partition, &logs).and_then(|()| check_identical(&logs)))
+        .map_err(|error| partition.told(&error))
+}
+
 /// Checks each log against the partition's ledger of sent, acknowledged and consumed batches.
 pub(super) fn check_ledger(partition: &Partition, logs: &[ReplicaLog]) -> CheckResult {
     let ledger = partition.ledger.borrow();

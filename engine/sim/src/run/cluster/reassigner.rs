@@ -160,7 +160,7 @@ async fn elect_next(
 }
 
 /// Starts a reassignment, or cancels the current one if `replicas` is `None`.
-async fn assign(
+pub(super) async fn assign(
     brokers: &Brokers,
     via: usize,
     partition: &Partition,

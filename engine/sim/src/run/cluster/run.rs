@@ -1,7 +1,7 @@
 //! Executes a cluster plan: bootstraps the cluster, performs the actions, ends all faults, and checks liveness and
 //! safety.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,16 +9,14 @@ use metadata::{Image, PartitionState};
 use sim_machine::random::Random;
 use sim_machine::universe::Universe;
 
-use super::admin::{
-    LOSSY, check_creation_without, create_first, create_internal, create_late, set_flush_messages,
-};
+use super::admin::{check_creation_without, create_first, create_internal, create_late, set_flush_messages};
 use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::invariants::{check_high_watermarks, check_stabilized, note_losses};
 use super::ledger::{Partition, batches};
 use super::log_dirs::{check_directories_online, check_single_copy, images_agree, move_replicas};
 use super::machines::Machines;
-use super::plan::{Act, DiskReplacement, LastReplicaLoss, Plan, Shutdown, Tampering};
+use super::plan::{Act, Plan, Shutdown, Tampering};
 use super::read_back::check_last_copies;
 use super::reassigner::{diverge, maintain_leader, move_to_cores, reassign, rotate_leader};
 use super::slow_links::FAST;
@@ -32,13 +30,10 @@ use crate::run::topic::CheckResult;
 pub const REST: Duration = Duration::from_secs(30);
 
 /// How often a condition is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The number of batches that each producer sends after all faults end.
-const LAST_BATCHES: u64 = 30;
-
-/// The time after which a follower that is cut off from its leader has left the ISR.
-const OUT_OF_SYNC: Duration = Duration::from_secs(7);
+pub(super) const LAST_BATCHES: u64 = 30;
 
 /// The index of the clients' machine.
 const CLIENTS: usize = BROKERS;
@@ -64,6 +59,7 @@ pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Ou
         brokers: brokers.clone(),
         images: BTreeMap::new(),
         states: BTreeMap::new(),
+        known_set_aside: None,
     };
     let result = run.bootstrap().and_then(|()| run.inject(keep)).and_then(|()| run.finish());
     (0..count).for_each(|broker| brokers.count_journal(broker, false));
@@ -78,17 +74,19 @@ pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Ou
     Outcome { failure: brokers.failure().or(result.err()), story, hash }
 }
 
-struct Run<'a> {
-    plan: &'a Plan,
-    universe: &'a Universe,
-    brokers: Rc<Brokers>,
-    machines: Machines<'a>,
-    workload: Rc<Workload>,
+pub(super) struct Run<'a> {
+    pub(super) plan: &'a Plan,
+    pub(super) universe: &'a Universe,
+    pub(super) brokers: Rc<Brokers>,
+    pub(super) machines: Machines<'a>,
+    pub(super) workload: Rc<Workload>,
     /// The metadata images seen so far, keyed by the index of their last log entry. All brokers must have the same
     /// image at the same index.
     images: BTreeMap<u64, Image>,
     /// The last observed state of each of the workload's partitions.
     states: BTreeMap<usize, PartitionState>,
+    /// During a clean restart, the entries that each broker had set aside before it.
+    pub(super) known_set_aside: Option<BTreeSet<(usize, String)>>,
 }
 
 impl Run<'_> {
@@ -159,9 +157,8 @@ impl Run<'_> {
                 .try_for_each(|partition| check_directories_online(&run.brokers, partition))?;
             run.check_voters()
         })?;
+        self.recover_unaided()?;
         if let Some(tiering) = self.workload.tiering.clone() {
-            // `call` starts no machines, and the checks above can pass while most brokers are still down.
-            self.until("the cluster did not recover", |run| run.check_serving(0..run.brokers.count))?;
             self.call(async move |_, _| tiering.finish().await)?;
         }
         if let Some(absent) = plan.absent {
@@ -174,6 +171,9 @@ impl Run<'_> {
         self.brokers.trace(|| "all is healed".to_owned());
         self.come_to_rest(None)?;
         self.brokers.tampered.set(None);
+        if let Some(restart) = plan.clean_restart {
+            self.restart_cleanly(restart)?;
+        }
         if let Some(ruin) = plan.ruin {
             self.force_unclean_election(ruin)?;
             self.come_to_rest(None)?;
@@ -203,7 +203,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn verify(&self) -> CheckResult {
+    pub(super) fn verify(&self) -> CheckResult {
         self.brokers.trace(|| "reading every replica".to_owned());
         let workload = self.workload.clone();
         self.call(async move |_, random| workload.verify(random).await)
@@ -224,92 +224,6 @@ impl Run<'_> {
             })?;
         }
         Ok(())
-    }
-
-    /// Forces an unclean election. The follower is cut off and falls behind, and the leader then fails. After the
-    /// follower takes over, the old leader returns.
-    fn force_unclean_election(&mut self, how: LastReplicaLoss) -> CheckResult {
-        let newest = self.brokers.newest().ok_or("nobody serves")?;
-        let state = &newest.topic(LOSSY).ok_or("a topic is gone")?.partitions[0];
-        let leader = state.leader.ok_or("nobody leads")?.0 as usize - 1;
-        let follower = state.replicas.iter().map(|node| node.0 as usize - 1).find(|node| *node != leader);
-        let follower = follower.ok_or("it has one replica")?;
-        self.brokers
-            .trace(|| format!("machine {follower} is cut off from {leader}, which then fails: {how:?}"));
-        self.machines.cut_link(leader, follower);
-        self.pass(OUT_OF_SYNC)?;
-        self.workload.send_everywhere(LAST_BATCHES);
-        self.pass(OUT_OF_SYNC)?;
-        match how {
-            LastReplicaLoss::Dead => {
-                self.machines.stop(leader, Shutdown::PowerLoss);
-                self.machines.heal();
-            }
-            LastReplicaLoss::Unheard => self.machines.isolate(leader),
-        }
-        self.until("no unclean election took place", |run| {
-            let state =
-                run.brokers.newest().and_then(|image| Some(image.topic(LOSSY)?.partitions[0].clone()));
-            let is_led = state.as_ref().is_some_and(|state| state.leader == Some(id(follower)));
-            if is_led { Ok(()) } else { Err(format!("{state:?}")) }
-        })?;
-        self.workload.send_everywhere(LAST_BATCHES);
-        self.pass(Duration::from_secs(1))?;
-        self.heal();
-        Ok(())
-    }
-
-    /// Makes relaxed topics durable, then cuts the power of all brokers. A partition must survive that once it has
-    /// acknowledged a durable write.
-    fn make_durable_and_cut_power(&mut self) -> CheckResult {
-        let workload = self.workload.clone();
-        self.call(async move |brokers, random| {
-            for partition in workload.user_partitions().filter(|partition| partition.index == 0) {
-                let deadline = brokers.world.now().mono.after(REST);
-                while !set_flush_messages(brokers, partition, 1, random).await? {
-                    if brokers.world.now().mono >= deadline {
-                        return Err(partition.told("flush.messages cannot be changed"));
-                    }
-                    brokers.world.sleep(POLL_INTERVAL).await;
-                }
-            }
-            Ok(())
-        })?;
-        self.until_metadata_is_replicated()?;
-        self.come_to_rest(None)?;
-        self.brokers.trace(|| "all topics are durable, and all machines lose power".to_owned());
-        (0..self.brokers.count).for_each(|broker| self.machines.stop_exactly(broker, Shutdown::PowerLoss));
-        self.heal();
-        Ok(())
-    }
-
-    /// A broker runs on empty mount points while clients write, and then restarts with its disks.
-    fn start_unmounted(&mut self, broker: usize) -> CheckResult {
-        self.brokers.trace(|| format!("machine {broker} starts without its disks"));
-        self.machines.stop(broker, Shutdown::Clean);
-        self.machines.unmount(broker);
-        self.heal();
-        self.until("the broker did not start on an empty disk", |run| run.check_serving(broker..broker + 1))?;
-        self.workload.send_everywhere(LAST_BATCHES);
-        self.pass(Duration::from_secs(1))?;
-        self.brokers.trace(|| format!("machine {broker} restarts with its disks"));
-        self.machines.stop(broker, Shutdown::Kill);
-        self.machines.mount(broker);
-        self.heal();
-        self.until("the broker did not start on its own disk", |run| {
-            run.check_serving(broker..broker + 1)?;
-            run.check_voters()
-        })
-    }
-
-    /// Replaces the disk of the broker that joined with an empty one.
-    fn exchange(&mut self, how: DiskReplacement) {
-        let joiner = self.plan.first;
-        self.brokers.trace(|| format!("machine {joiner} gets an empty disk: {how:?}"));
-        let first = if how == DiskReplacement::Alone { joiner } else { 0 };
-        (first..self.brokers.count).for_each(|broker| self.machines.stop(broker, Shutdown::PowerLoss));
-        self.machines.replace_disk(joiner);
-        self.heal();
     }
 
     fn act(&mut self, act: Act, plain: bool) -> CheckResult {
@@ -372,17 +286,14 @@ impl Run<'_> {
             Act::Tiering(act) => workload.tiering.iter().for_each(|tiering| tiering.act(act)),
             Act::Heal => self.machines.heal(),
             Act::Freeze { broker, ms } => self.universe.freeze(broker, Duration::from_millis(ms)),
-            // Ignore disk faults on a stopped broker, because the single-machine simulations already test starting on
+            // Ignore disk errors on a stopped broker, because the single-machine simulations already test starting on
             // a failing disk.
-            Act::Ail { broker, .. } | Act::Fill { broker, .. } if !self.brokers.serves(broker) => {}
+            Act::Ail { broker, .. } if !self.brokers.serves(broker) => {}
             Act::Ail { broker, eio_ppm, late_ms } => self.machines.draw_disk(broker).faults(|faults| {
                 (faults.eio_ppm, faults.flushes_late) = (eio_ppm, Duration::from_millis(late_ms));
             }),
-            Act::Fill { broker, free_bytes } => {
-                let world = self.machines.draw_disk(broker);
-                world.capacity(Some(world.used() + free_bytes));
-                self.brokers.story.borrow_mut().disks_filled += 1;
-            }
+            Act::Fill { broker, free_bytes } => self.machines.fill(broker, free_bytes),
+            Act::StrandReplica { broker, fills } => self.strand_replica(broker, fills)?,
             Act::Jump { broker, ms } => self.universe.machine(broker).jump(ms),
             Act::Stop { broker, how, down_ms } => {
                 self.machines.stop(broker, if plain { Shutdown::Kill } else { how });
@@ -432,7 +343,10 @@ impl Run<'_> {
     }
 
     /// Runs a client to completion.
-    fn call(&self, client: impl AsyncFnOnce(&Brokers, &mut Random) -> CheckResult + 'static) -> CheckResult {
+    pub(super) fn call(
+        &self,
+        client: impl AsyncFnOnce(&Brokers, &mut Random) -> CheckResult + 'static,
+    ) -> CheckResult {
         let (brokers, mut random) = (self.brokers.clone(), self.universe.random(Random::split));
         self.universe.run_until(CLIENTS, async move { client(&brokers, &mut random).await })
     }
@@ -466,7 +380,7 @@ impl Run<'_> {
         self.plan.slow_links.iter().for_each(|links| links.start(self.universe.net(), &self.brokers));
     }
 
-    fn heal(&mut self) {
+    pub(super) fn heal(&mut self) {
         self.brokers.client_link.bytes_per_second.set(FAST);
         self.machines.heal();
         self.universe.net().heal();
@@ -475,7 +389,7 @@ impl Run<'_> {
     }
 
     /// Advances time, then checks the invariants that always hold.
-    fn pass(&mut self, time: Duration) -> CheckResult {
+    pub(super) fn pass(&mut self, time: Duration) -> CheckResult {
         self.machines.pass(time);
         if let Some(failure) = self.brokers.failure() {
             return Err(failure);
@@ -491,6 +405,7 @@ impl Run<'_> {
                 return Err(format!("broker {} knows other metadata than others did", id(broker).0));
             }
         }
+        self.check_nothing_set_aside()?;
         self.workload.tiering.iter().try_for_each(|tiering| tiering.check())?;
         for (number, partition) in self.workload.partitions().enumerate() {
             let Some((key, state)) = self.brokers.partition(partition) else { continue };
@@ -511,10 +426,11 @@ impl Run<'_> {
     }
 
     /// Polls until `check` passes, for at most [`REST`].
-    fn until(&mut self, failure: &str, check: impl Fn(&Self) -> CheckResult) -> CheckResult {
+    pub(super) fn until(&mut self, failure: &str, check: impl Fn(&Self) -> CheckResult) -> CheckResult {
         let deadline = self.universe.now() + REST;
         while let Err(reason) = check(self) {
             if self.universe.now() >= deadline {
+                self.machines.trace_small_disks();
                 return Err(format!("{failure}: {reason}"));
             }
             self.pass(POLL_INTERVAL)?;
@@ -522,7 +438,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn until_metadata_is_replicated(&mut self) -> CheckResult {
+    pub(super) fn until_metadata_is_replicated(&mut self) -> CheckResult {
         self.until("the cluster did not recover", |run| {
             run.check_requests_completed()?;
             run.check_serving(0..run.brokers.count)?;
@@ -536,8 +452,12 @@ impl Run<'_> {
 
     /// Checks liveness: with all brokers but `absent` running, replicas must rejoin the ISRs and partitions must
     /// accept writes.
-    fn come_to_rest(&mut self, absent: Option<usize>) -> CheckResult {
+    pub(super) fn come_to_rest(&mut self, absent: Option<usize>) -> CheckResult {
         self.workload.send_everywhere(LAST_BATCHES);
+        self.until_at_rest(absent)
+    }
+
+    pub(super) fn until_at_rest(&mut self, absent: Option<usize>) -> CheckResult {
         self.pass(POLL_INTERVAL)?;
         self.until("not at rest", |run| {
             run.check_serving((0..run.brokers.count).filter(|broker| Some(*broker) != absent))?;
@@ -554,7 +474,7 @@ impl Run<'_> {
         })
     }
 
-    fn check_serving(&self, mut brokers: impl Iterator<Item = usize>) -> CheckResult {
+    pub(super) fn check_serving(&self, mut brokers: impl Iterator<Item = usize>) -> CheckResult {
         let down = brokers.find(|broker| !self.brokers.serves(*broker));
         down.map_or(Ok(()), |broker| Err(format!("broker {} does not serve", id(broker).0)))
     }
@@ -573,7 +493,7 @@ impl Run<'_> {
 
     /// Checks that the quorum has as many voters as it started with, and at least three if the cluster has that many
     /// brokers.
-    fn check_voters(&self) -> CheckResult {
+    pub(super) fn check_voters(&self) -> CheckResult {
         let voters = self.plan.founders.max(if self.plan.first >= 3 { 3 } else { 1 });
         let is_complete = self.brokers.newest().is_some_and(|image| match image.voters() {
             Some(set) => !set.is_joint() && set.voters.len() == voters,

@@ -20,7 +20,7 @@ use super::memory_limits::MemoryLoad;
 use super::plan::{INTERNAL_PARTITIONS, PRODUCERS, Plan};
 use super::producer::Producer;
 use super::queue::ShareGroup;
-use super::read_back::{check_identical, check_ledger, read_replicas};
+use super::read_back::{check_replicas, read_replicas};
 use super::streams::StreamsGroup;
 use super::telemetry::TelemetryWorkload;
 use super::tiering::TieringWorkload;
@@ -181,6 +181,12 @@ impl Workload {
             .chain(&self.internal)
             .chain(self.share_group.iter().flat_map(ShareGroup::own_partitions))
             .chain(self.archive())
+            .chain(self.bulk())
+    }
+
+    /// The tiered partition that fills small disks.
+    fn bulk(&self) -> Option<&Rc<Partition>> {
+        self.tiering.as_ref()?.bulk_partition()
     }
 
     /// The tiered partition whose records expire.
@@ -210,6 +216,9 @@ impl Workload {
 
     /// Picks a random partition of any topic, including the internal topics.
     pub(super) fn draw_partition(&self, random: &mut Random) -> Rc<Partition> {
+        if let Some(bulk) = self.bulk().filter(|_| random.index(4) == 0) {
+            return bulk.clone();
+        }
         if let Some(archive) = self.archive().filter(|_| random.index(6) == 0) {
             return archive.clone();
         }
@@ -283,9 +292,7 @@ impl Workload {
     pub(super) async fn verify(&self, random: &mut Random) -> CheckResult {
         let brokers = &*self.brokers;
         for partition in self.plain.iter().chain(self.archive()) {
-            let logs = read_replicas(brokers, partition, random).await;
-            logs.and_then(|logs| check_ledger(partition, &logs).and_then(|()| check_identical(&logs)))
-                .map_err(|error| partition.told(&error))?;
+            check_replicas(brokers, partition, random).await?;
         }
         if let Some(auditor) = &self.auditor {
             auditor.check(brokers, random).await?;

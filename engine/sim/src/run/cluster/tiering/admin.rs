@@ -22,6 +22,9 @@ pub(super) enum TieringMode {
 /// The `local.retention.ms` of every topic once the faults have ended.
 pub(super) const FINAL_LOCAL_MS: &str = "400";
 
+/// The value of a local limit that follows the total one.
+pub(super) const SAME_AS_TOTAL: &str = "-2";
+
 impl TieringMode {
     /// Draws a mode that uploads.
     pub(super) fn draw_uploading(random: &mut Random) -> TieringMode {
@@ -30,7 +33,6 @@ impl TieringMode {
     }
 
     pub(super) fn configs(self) -> Vec<(&'static str, &'static str)> {
-        const SAME_AS_TOTAL: &str = "-2";
         let enabled = |copy_disabled, ms, bytes| {
             vec![
                 ("remote.storage.enable", "true"),

@@ -6,6 +6,7 @@
 //! | `plan` | object sizes, bucket faults and the actions that change settings |
 //! | `admin` | topic settings and topic deletion |
 //! | `workload` | a topic whose records expire, and a topic that is deleted |
+//! | `bulk` | a topic that fills small disks while a transaction stalls |
 //! | `reader` | a consumer that reads at random offsets in the bucket |
 //! | `objects` | finds the committed objects without the broker's reader |
 //! | `monitor` | compares the bucket with the metadata, the replicas and the models |
@@ -18,9 +19,11 @@
 //! - Objects are released only by DeleteRecords, retention, topic deletion or disabling. An acknowledged DeleteRecords
 //!   applies to the bucket too.
 //! - A fetch of a retained offset never skips records, and never fails with `OFFSET_OUT_OF_RANGE`.
-//! - After the faults end, all records leave the disks, and all released objects are deleted.
+//! - After the faults end, uploads and retention catch up under the settings that each topic has.
+//! - With a short local retention, all records leave the disks, and all released objects are deleted.
 
 mod admin;
+mod bulk;
 mod monitor;
 mod objects;
 mod plan;
@@ -28,5 +31,5 @@ mod reader;
 mod workload;
 
 pub(super) use plan::TieringPlan;
-pub use plan::{BucketFault, TieringAct};
+pub use plan::{BucketFault, StallEnd, TieringAct};
 pub(super) use workload::TieringWorkload;

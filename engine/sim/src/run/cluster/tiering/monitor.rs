@@ -11,7 +11,7 @@ use super::objects::{CommittedObject, CommittedObjects, newly_committed};
 use super::plan::Retention;
 use crate::bucket::SimBucket;
 use crate::run::cluster::brokers::{Brokers, id};
-use crate::run::cluster::fetch::{IsolationLevel, decode};
+use crate::run::cluster::fetch::{IsolationLevel, decode, split_batches};
 use crate::run::cluster::history::History;
 use crate::run::cluster::ledger::{Partition, batches};
 use crate::run::topic::CheckResult;
@@ -28,7 +28,9 @@ pub(super) struct WatchedPartition {
     retention: Option<Retention>,
     generation: Option<u64>,
     objects: CommittedObjects,
+    /// The size and the end offset of the released batches. A later generation may upload and release some again.
     released_bytes: u64,
+    released_end: Offset,
 }
 
 impl WatchedPartition {
@@ -38,12 +40,25 @@ impl WatchedPartition {
         retention: Option<Retention>,
     ) -> WatchedPartition {
         let objects = CommittedObjects::new();
-        WatchedPartition { partition, history, retention, generation: None, objects, released_bytes: 0 }
+        WatchedPartition {
+            partition,
+            history,
+            retention,
+            generation: None,
+            objects,
+            released_bytes: 0,
+            released_end: Offset::ZERO,
+        }
     }
 
     fn check(&mut self, brokers: &Brokers, bucket: &SimBucket, image: &Image) -> CheckResult {
         let Some((key, state)) = brokers.partition(&self.partition) else { return Ok(()) };
         let remote = image.remote_partition(key);
+        if self.partition.ledger.borrow().expires() {
+            let mut ledger = self.partition.ledger.borrow_mut();
+            let starts = (0..brokers.count).filter_map(|broker| brokers.log_start(broker, key, &state));
+            ledger.expired = starts.fold(ledger.expired, i64::max);
+        }
         if self.generation != remote.map(|remote| remote.generation) {
             self.generation = remote.map(|remote| remote.generation);
             self.objects.clear();
@@ -75,7 +90,10 @@ impl WatchedPartition {
         }
         while let Some(first) = self.objects.first_entry().filter(|first| *first.key() <= offsets.start.0) {
             let object = first.remove();
-            self.released_bytes += object.batches.len() as u64;
+            let new =
+                split_batches(&object.batches).filter(|(header, _)| header.next_offset() > self.released_end);
+            self.released_bytes += new.filter_map(|(header, _)| header.total_bytes()).sum::<usize>() as u64;
+            self.released_end = self.released_end.max(Offset(object.end));
             let is_due = match self.retention {
                 None => continue,
                 Some(Retention::Ms(ms)) => {
@@ -157,6 +175,17 @@ impl Monitor {
         let Some(image) = brokers.newest() else { return Ok(()) };
         for watched in &mut self.partitions {
             watched.check(brokers, &self.bucket, &image).map_err(|error| watched.partition.told(&error))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that no remote log could lose its oldest object and still hold `retention.bytes`.
+    pub(super) fn check_size_limits(&self) -> CheckResult {
+        for watched in &self.partitions {
+            let bytes: usize = watched.objects.values().skip(1).map(|object| object.batches.len()).sum();
+            if matches!(watched.retention, Some(Retention::Bytes(limit)) if bytes as u64 > limit) {
+                return Err(watched.partition.told(&format!("{bytes} bytes follow the oldest object")));
+            }
         }
         Ok(())
     }

@@ -23,6 +23,21 @@ pub enum TieringAct {
     Alter { draw: u64 },
     /// A tiered topic is deleted.
     DeleteTopic,
+    /// A transaction stays open for a while, and the records after it fill the small disks.
+    Stall { ms: u64, end: StallEnd },
+}
+
+/// How a stalled transaction ends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StallEnd {
+    /// The producer commits it.
+    Commit,
+    /// The producer aborts it.
+    Abort,
+    /// The producer restarts.
+    Fence,
+    /// The producer never returns.
+    Timeout,
 }
 
 /// A way in which the bucket misbehaves.

@@ -8,7 +8,8 @@ use std::time::Duration;
 use sim_machine::random::Random;
 use wire::create_topics;
 
-use super::admin::{FINAL_LOCAL_MS, TieringMode, delete_topic, set_mode};
+use super::admin::{FINAL_LOCAL_MS, SAME_AS_TOTAL, TieringMode, delete_topic, set_mode};
+use super::bulk::{BULK, BulkLoad};
 use super::monitor::{Monitor, WatchedPartition};
 use super::plan::{Retention, TieringAct, TieringPlan};
 use super::reader::RemoteConsumer;
@@ -27,8 +28,8 @@ use crate::run::topic::CheckResult;
 const ARCHIVE: &str = "archive";
 const DOOMED: &str = "doomed";
 
-/// The producer number that selects `acks=all` without idempotence, so that each batch is sent once.
-const PRODUCER: usize = 1;
+/// The producer number that selects idempotence.
+const PRODUCER: usize = 0;
 
 /// The interval of the monitor's checks. It is shorter than most transactions and than the brokers' task interval.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -49,6 +50,7 @@ pub(in crate::run::cluster) struct TieringWorkload {
     keyed_history: Option<Rc<History>>,
     archive: Rc<Producer>,
     doomed: Rc<Producer>,
+    pub(in crate::run::cluster) bulk: Option<Rc<BulkLoad>>,
     monitor: RefCell<Monitor>,
     random: RefCell<Random>,
 }
@@ -62,11 +64,12 @@ impl TieringWorkload {
     ) -> TieringWorkload {
         let bucket = brokers.bucket.clone().expect("a run with tiering has a bucket");
         shared.retain(|partition| partition.topic != transactor::TOPIC || !plan.has(Feature::Compaction));
-        let [archive, doomed] = [ARCHIVE, DOOMED].map(|topic| {
+        let [archive, doomed, bulk] = [ARCHIVE, DOOMED, BULK].map(|topic| {
             let (topic, in_sync_min) = (topic.to_owned(), plan.internal_in_sync_min.into());
             Rc::new(Partition { topic, index: 0, in_sync_min, may_lose: false, ledger: Default::default() })
         });
         archive.ledger.borrow_mut().deleted = i64::MAX;
+        bulk.ledger.borrow_mut().has_markers = true;
         let has_clock_jumps = plan.has(Feature::ClockJumps);
         let watch = |partition: &Rc<Partition>| {
             let history = keyed_history.clone().filter(|_| partition.topic == transactor::TOPIC);
@@ -74,9 +77,11 @@ impl TieringWorkload {
             let retention = (partition.topic == ARCHIVE && is_verifiable).then_some(tiering.retention);
             WatchedPartition::new(partition.clone(), history, retention)
         };
-        let watched = shared.iter().chain([&archive, &doomed]).map(watch).collect();
+        let watched = shared.iter().chain([&archive, &doomed, &bulk]).map(watch).collect();
         let monitor = Monitor::new(bucket.clone(), watched);
+        let disk_bytes = plan.small_disks.map(|disks| disks.capacity(brokers.count) - disks.floor_bytes());
         TieringWorkload {
+            bulk: disk_bytes.map(|bytes| Rc::new(BulkLoad::new(brokers.clone(), bulk, bytes))),
             brokers,
             bucket,
             retention: tiering.retention,
@@ -91,7 +96,7 @@ impl TieringWorkload {
         }
     }
 
-    /// Creates the two own topics, and tiers most of the existing ones. An action may tier the others later.
+    /// Creates the own topics, and tiers most of the existing ones. An action may tier the others later.
     pub(in crate::run::cluster) async fn configure(&self) -> CheckResult {
         let (brokers, random) = (&*self.brokers, &mut self.split());
         let (limit, value) = match self.retention {
@@ -110,7 +115,8 @@ impl TieringWorkload {
         });
         topics[0].configs.push(config(limit, &value));
         let mut connection = brokers.connect(0, random).ok_or("broker 1 is down")?;
-        create(brokers, &mut connection, topics.into()).await?;
+        let bulk = self.bulk.as_ref().map(|_| BulkLoad::topic(self.replicas));
+        create(brokers, &mut connection, topics.into_iter().chain(bulk).collect()).await?;
         for partition in self.shared.iter().filter(|partition| partition.index == 0) {
             if brokers.partition(partition).is_some() && random.index(5) > 0 {
                 self.insist(&partition.topic, TieringMode::draw_uploading(random), random).await?;
@@ -121,7 +127,9 @@ impl TieringWorkload {
 
     pub(in crate::run::cluster) fn start(self: &Rc<Self>) {
         let (brokers, world) = (&self.brokers, &self.brokers.world);
-        for producer in [&self.archive, &self.doomed] {
+        for producer in
+            [&self.archive, &self.doomed].into_iter().chain(self.bulk.iter().map(|bulk| &bulk.producer))
+        {
             world.spawn(producer.clone().run(brokers.clone(), self.split()));
         }
         // After an unclean election, a follower may still serve records that the election discarded.
@@ -153,6 +161,10 @@ impl TieringWorkload {
         &self.archive.partition
     }
 
+    pub(in crate::run::cluster) fn bulk_partition(&self) -> Option<&Rc<Partition>> {
+        self.bulk.as_ref().map(|bulk| &bulk.producer.partition)
+    }
+
     pub(in crate::run::cluster) fn send(&self, batches: u64) {
         self.archive.ask(batches);
         if self.brokers.partition(&self.doomed.partition).is_some() {
@@ -162,7 +174,7 @@ impl TieringWorkload {
 
     /// Describes the remaining work, if there is any.
     pub(in crate::run::cluster) fn is_behind(&self) -> Option<String> {
-        self.archive.is_behind()
+        self.archive.is_behind().or_else(|| self.bulk.as_ref()?.is_behind())
     }
 
     /// Starts an action in the background.
@@ -200,6 +212,12 @@ impl TieringWorkload {
                 let is_altered = set_mode(&self.brokers, &partition.topic, mode, random).await?;
                 self.brokers.story.borrow_mut().tiering_changes += u64::from(is_altered);
             }
+            TieringAct::Stall { ms, end } => {
+                let (bulk, mut random) = (self.bulk.clone().ok_or("the disks are not small")?, self.split());
+                self.brokers
+                    .world
+                    .spawn(async move { bulk.stall(Duration::from_millis(ms), end, &mut random).await });
+            }
             TieringAct::DeleteTopic => delete_topic(&self.brokers, DOOMED, &mut self.split()).await,
         }
         Ok(())
@@ -222,31 +240,49 @@ impl TieringWorkload {
         Ok(())
     }
 
-    /// Checks that local retention, total retention and deletion have caught up with an idle cluster.
+    /// Checks that uploads, retention and deletion have caught up with an idle cluster.
     pub(in crate::run::cluster) fn check_settled(&self) -> CheckResult {
+        self.check_caught_up()?;
+        self.monitor.borrow().check_deleted(&self.brokers.newest().ok_or("no broker is running")?)
+    }
+
+    /// Checks that uploads and retention have caught up with an idle cluster, under each topic's current settings.
+    pub(in crate::run::cluster) fn check_caught_up(&self) -> CheckResult {
+        self.monitor.borrow().check_size_limits()?;
+        self.partitions()
+            .try_for_each(|partition| self.check_retention(partition).map_err(|error| partition.told(&error)))
+    }
+
+    fn check_retention(&self, partition: &Partition) -> CheckResult {
         let image = self.brokers.newest().ok_or("no broker is running")?;
-        // A clock that has jumped back delays retention by minutes.
-        for partition in self.partitions().filter(|_| !self.has_clock_jumps) {
-            let (key, state) = self.brokers.partition(partition).ok_or("the topic is gone")?;
-            // A change that timed out for its client may have taken effect after the final one.
-            let configs = &image.topic_by_id(key.topic).ok_or("the topic is gone")?.configs;
-            if image.remote().generation(key.topic).is_none()
-                || configs.get("local.retention.ms").is_none_or(|ms| ms != FINAL_LOCAL_MS)
-            {
-                continue;
-            }
-            for broker in 0..self.brokers.count {
-                let ends = self.brokers.ends(broker, key, &state);
-                if let Some(ends) = ends.filter(|ends| ends.log_start < ends.log_end) {
-                    return Err(partition.told(&format!("broker {} keeps {ends:?}", id(broker).0)));
-                }
-            }
-            let expires = partition.topic == ARCHIVE && matches!(self.retention, Retention::Ms(_));
-            if expires && image.remote_partition(key).is_some_and(|remote| !remote.offsets().is_empty()) {
-                return Err(partition.told("the uploaded records do not expire"));
+        let (key, state) = self.brokers.partition(partition).ok_or("the topic is gone")?;
+        let configs = &image.topic_by_id(key.topic).ok_or("the topic is gone")?.configs;
+        if image.remote().generation(key.topic).is_none() {
+            return Ok(());
+        }
+        if configs.get("remote.log.copy.disable").is_none_or(|disabled| disabled != "true") {
+            let uploaded_end = image.remote().log(key).map_or(base::Offset::ZERO, |log| log.end());
+            let leader = state.leader.and_then(|leader| self.brokers.shard(leader.0 as usize - 1, &state));
+            let backlog = leader.and_then(|shard| shard.retention().upload_backlog(key, uploaded_end));
+            if backlog.is_none_or(|backlog| backlog.waiting_since.is_some()) {
+                return Err(format!("the uploads stay at offset {uploaded_end}"));
             }
         }
-        self.monitor.borrow().check_deleted(&image)
+        // A clock that has jumped back delays retention by minutes.
+        let has_time_limit =
+            !self.has_clock_jumps && configs.get("local.retention.ms").is_some_and(|ms| ms != SAME_AS_TOTAL);
+        for broker in (0..self.brokers.count).filter(|_| has_time_limit) {
+            let ends = self.brokers.ends(broker, key, &state);
+            if let Some(ends) = ends.filter(|ends| ends.log_start < ends.log_end) {
+                return Err(format!("broker {} keeps {ends:?}", id(broker).0));
+            }
+        }
+        let expires =
+            !self.has_clock_jumps && partition.topic == ARCHIVE && matches!(self.retention, Retention::Ms(_));
+        if expires && image.remote_partition(key).is_some_and(|remote| !remote.offsets().is_empty()) {
+            return Err("the uploaded records do not expire".to_owned());
+        }
+        Ok(())
     }
 
     /// Repeats a change until it is acknowledged.
@@ -264,7 +300,7 @@ impl TieringWorkload {
 
     /// The partitions that can be tiered and exist until the end of the run.
     fn partitions(&self) -> impl Iterator<Item = &Rc<Partition>> {
-        self.shared.iter().chain([self.archive()])
+        self.shared.iter().chain([self.archive()]).chain(self.bulk_partition())
     }
 
     fn split(&self) -> Random {

@@ -1,0 +1,139 @@
+//! Checks that a cluster recovers by itself, and scripts the faults whose timing random actions rarely hit.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use storage::log::set_aside::SET_ASIDE_DIR;
+
+use super::brokers::id;
+use super::plan::{CleanRestart, Shutdown};
+use super::read_back::check_replicas;
+use super::reassigner::assign;
+use super::run::Run;
+use super::small_disks::KILL_WITHIN;
+use crate::run::topic::CheckResult;
+
+/// The number of batches that each producer sends between two steps of a script.
+const BATCHES: u64 = 3;
+
+/// The number of large batches that make a replica's journal backlog a large part of a small disk.
+const BACKLOG_BATCHES: u64 = 32;
+
+/// The time in which a stopped broker is fenced and its partitions have new leaders.
+const FAILOVER: Duration = Duration::from_secs(2);
+
+/// The delay of a late broker, in multiples of [`FAILOVER`]. The first election waits several seconds for it.
+const LATE_FAILOVERS: u32 = 6;
+
+impl Run<'_> {
+    /// Requires recovery before anything restarts a broker or changes a setting. Uploads must catch up before the
+    /// replicas are read, because a read could start the repair that an upload needs.
+    pub(super) fn recover_unaided(&mut self) -> CheckResult {
+        let Some(tiering) = self.workload.tiering.clone() else { return Ok(()) };
+        self.brokers.trace(|| "all is healed, and the cluster must recover unaided".to_owned());
+        self.workload.send_everywhere(1);
+        tiering.bulk.iter().for_each(|bulk| bulk.producer.ask(1));
+        self.until_at_rest(None)?;
+        self.until("tiered storage did not recover", |_| tiering.check_caught_up())?;
+        let Some(bulk) = tiering.bulk_partition().cloned() else { return Ok(()) };
+        self.verify()?;
+        self.call(async move |brokers, random| check_replicas(brokers, &bulk, random).await)
+    }
+
+    /// Restarts a cluster at rest while clients write. No replica moves meanwhile, so nothing may be set aside.
+    pub(super) fn restart_cleanly(&mut self, restart: CleanRestart) -> CheckResult {
+        self.brokers.trace(|| format!("{restart:?}"));
+        self.known_set_aside = Some(self.set_aside_entries());
+        let count = self.brokers.count;
+        for broker in (0..count).map(|turn| (restart.first + turn) % count) {
+            self.workload.send_everywhere(BATCHES);
+            self.pass(restart.pause)?;
+            self.machines.stop(broker, Shutdown::Clean);
+            if restart.late.is_none() {
+                self.machines.start_after(broker, 0);
+                self.until("the broker did not restart", |run| run.check_serving(broker..broker + 1))?;
+            }
+        }
+        if let Some(late) = restart.late {
+            (0..count)
+                .filter(|broker| *broker != late)
+                .for_each(|broker| self.machines.start_after(broker, 0));
+            // Local retention passes the late broker's log end meanwhile.
+            for _ in 0..LATE_FAILOVERS {
+                self.workload.send_everywhere(BATCHES);
+                self.pass(FAILOVER)?;
+            }
+            self.machines.start_after(late, 0);
+        }
+        self.until_at_rest(None)?;
+        self.known_set_aside = None;
+        self.brokers.story.borrow_mut().clean_restarts += 1;
+        Ok(())
+    }
+
+    /// During a clean restart, checks that no broker has begun to set records aside.
+    pub(super) fn check_nothing_set_aside(&self) -> CheckResult {
+        let Some(known) = &self.known_set_aside else { return Ok(()) };
+        match self.set_aside_entries().difference(known).next() {
+            Some((broker, entry)) => {
+                Err(format!("a clean restart made broker {} set aside {entry}", id(*broker).0))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn set_aside_entries(&self) -> BTreeSet<(usize, String)> {
+        let mut entries = BTreeSet::new();
+        for broker in 0..self.brokers.count {
+            for disk in self.machines.disks(broker) {
+                let files = disk.file_names(|name| name.starts_with(SET_ASIDE_DIR));
+                entries.extend(
+                    files.iter().filter_map(|name| Some((broker, name.split('/').nth(1)?.to_owned()))),
+                );
+            }
+        }
+        // A broker can be late enough for an unclean election, if a topic allows them.
+        let lossy = self.workload.partitions().filter(|partition| self.brokers.has_lost(partition));
+        for (key, _) in lossy.filter_map(|partition| self.brokers.partition(partition)) {
+            entries.retain(|(_, entry)| !entry.starts_with(&key.topic.to_string()));
+        }
+        entries
+    }
+
+    /// Moves the bulk partition away from a broker that is down, and kills that broker again just after it has stored
+    /// the news. Its next start finds a replica that it no longer owns. With `fills`, that start has a full disk too.
+    pub(super) fn strand_replica(&mut self, broker: usize, fills: bool) -> CheckResult {
+        const STEP: Duration = Duration::from_millis(1);
+        let Some(bulk) = self.workload.tiering.as_ref().and_then(|tiering| tiering.bulk.clone()) else {
+            return Ok(());
+        };
+        bulk.producer.ask(BACKLOG_BATCHES);
+        let deadline = self.universe.now() + FAILOVER;
+        while bulk.producer.is_behind().is_some() && self.universe.now() < deadline {
+            self.machines.pass(STEP);
+        }
+        self.machines.stop(broker, Shutdown::Kill);
+        self.pass(FAILOVER)?;
+        let via = (broker + 1) % self.plan.first;
+        let others =
+            (0..self.plan.first).filter(|other| *other != broker).take(3).map(|other| id(other).0).collect();
+        self.call(async move |brokers, random| {
+            assign(brokers, via, &bulk.producer.partition, Some(others), random).await
+        })?;
+        self.pass(FAILOVER / 4)?;
+        let disk = self.universe.machine(broker);
+        let snapshots = || disk.visible_files(|name| name == "meta/snapshot");
+        let (before, deadline) = (snapshots(), self.universe.now() + FAILOVER);
+        self.machines.start_after(broker, 0);
+        while !self.brokers.serves(broker) && snapshots() == before && self.universe.now() < deadline {
+            self.machines.pass(STEP);
+        }
+        self.pass(KILL_WITHIN * self.universe.random(|random| random.within(0..100)) as u32 / 100)?;
+        self.machines.stop(broker, Shutdown::Kill);
+        if fills {
+            self.machines.fill(broker, 0);
+        }
+        self.machines.start_after(broker, 0);
+        self.pass(FAILOVER / 4)
+    }
+}
