@@ -123,9 +123,21 @@ impl<D: Disk> SetAside<D> {
 
     /// Whether a copy leaves half of the space for producers, or three quarters of the space for commits. It may use the
     /// latter, because a full disk may be unable to free space until this replica is back in the ISR.
-    pub(super) fn fits(&self, bytes: u64) -> bool {
+    fn fits(&self, bytes: u64) -> bool {
         bytes <= self.space.spare_space() / 2
             && (self.space.has_space_for(2 * bytes) || self.space.admits(AppendPurpose::Commit, 4 * bytes))
+    }
+
+    /// Returns which space a copy may use if it cannot be divided into steps. It may exceed this shard's share, but then
+    /// fails rather than go below the floor.
+    pub(super) async fn admit_whole(&self, bytes: u64) -> Result<AppendPurpose, SetAsideError> {
+        if self.fits(bytes) {
+            Ok(AppendPurpose::Commit)
+        } else if self.space.has_space_for(0) && !self.space.would_cross_floor(bytes).await? {
+            Ok(AppendPurpose::Produce)
+        } else {
+            Err(SetAsideError::NoSpace)
+        }
     }
 
     /// Copies as many of the last `runs` as fit, and returns the first copied offset.
@@ -148,8 +160,12 @@ impl<D: Disk> SetAside<D> {
                 first = Some(run.first);
             }
         }
-        let step = SetAsideManifest { first: first.ok_or(SetAsideError::NoSpace)?, ..tail.clone() };
-        let copied = self.write_entry(&step).await;
+        let (first, purpose) = match first {
+            Some(first) => (first, AppendPurpose::Commit),
+            None => (tail.first, self.admit_whole(bytes).await?),
+        };
+        let step = SetAsideManifest { first, ..tail.clone() };
+        let copied = self.write_entry(&step, purpose).await;
         if copied.is_err() && !self.has_manifest(&step.directory()).await? {
             self.remove(&step.directory()).await?;
         }

@@ -16,12 +16,16 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 impl<D: Disk> SetAside<D> {
     /// Copies the records that `manifest` describes to `set-aside/`. The records must be durable. They are read as
     /// for a fetch, so it does not matter whether they are in memory, in the journal or in a segment.
-    pub(super) async fn write_entry(&self, manifest: &SetAsideManifest) -> Result<(), SetAsideError> {
+    pub(super) async fn write_entry(
+        &self,
+        manifest: &SetAsideManifest,
+        purpose: AppendPurpose,
+    ) -> Result<(), SetAsideError> {
         let (disk, dir) = (&self.env.disk, manifest.directory());
         disk.make_dir(&dir).await?;
         let mut next = manifest.first;
         while next < manifest.end {
-            self.copy_file(manifest, &mut next).await?;
+            self.copy_file(manifest, purpose, &mut next).await?;
         }
         if disk.list(&dir).await?.is_empty() {
             return Ok(disk.remove(&dir).await?);
@@ -30,19 +34,24 @@ impl<D: Disk> SetAside<D> {
     }
 
     /// Writes one segment file, and advances `next` past its records.
-    async fn copy_file(&self, manifest: &SetAsideManifest, next: &mut Offset) -> Result<(), SetAsideError> {
+    async fn copy_file(
+        &self,
+        manifest: &SetAsideManifest,
+        purpose: AppendPurpose,
+        next: &mut Offset,
+    ) -> Result<(), SetAsideError> {
         let (disk, mut pending, mut position) = (&self.env.disk, Vec::new(), 0);
         *next = self.read_batches(manifest, *next, &mut pending).await?;
         let Some(base) = BatchHeader::peek(&pending).map(BatchHeader::base_offset) else { return Ok(()) };
         let file = disk.open(&manifest.directory().join(SegmentFile::Log.name(base)), Open::OrCreate).await?;
         while *next < manifest.end && position < FILE_BYTES_MAX {
             let aligned = pending.len() / BLOCK * BLOCK;
-            self.write(&file, position, &pending[..aligned]).await?;
+            self.write(purpose, &file, position, &pending[..aligned]).await?;
             pending.drain(..aligned);
             position += aligned as u64;
             *next = self.read_batches(manifest, *next, &mut pending).await?;
         }
-        self.write(&file, position, &pending).await?;
+        self.write(purpose, &file, position, &pending).await?;
         disk.truncate(&file, position + pending.len() as u64).await?;
         Ok(disk.flush(&file).await?)
     }
@@ -118,21 +127,25 @@ impl<D: Disk> SetAside<D> {
     }
 
     async fn copy_bytes(&self, from: &FileName, to: &FileName, len: u64) -> Result<(), SetAsideError> {
-        if !self.fits(len) {
-            return Err(SetAsideError::NoSpace);
-        }
+        let purpose = self.admit_whole(len).await?;
         let disk = &self.env.disk;
         let (source, target) = (disk.open(from, Open::Existing).await?, disk.open(to, Open::OrCreate).await?);
         for position in (0..len).step_by(IO_BYTES_MAX) {
             let bytes = disk.read(&source, position, IO_BYTES_MAX).await?.to_vec();
-            self.write(&target, position, &bytes).await?;
+            self.write(purpose, &target, position, &bytes).await?;
         }
         disk.truncate(&target, len).await?;
         Ok(disk.flush(&target).await?)
     }
 
-    async fn write(&self, file: &D::File, position: u64, bytes: &[u8]) -> Result<(), SetAsideError> {
-        if !self.space.admits(AppendPurpose::Commit, bytes.len() as u64) {
+    async fn write(
+        &self,
+        purpose: AppendPurpose,
+        file: &D::File,
+        position: u64,
+        bytes: &[u8],
+    ) -> Result<(), SetAsideError> {
+        if !self.space.admits(purpose, bytes.len() as u64) {
             return Err(SetAsideError::NoSpace);
         }
         self.space.record_admitted(bytes.len() as u64);
