@@ -103,16 +103,39 @@ fn restoring_the_files_of_one_replica_is_enough_if_every_replica_lost_files() {
     }
 }
 
+fn salvage(cluster: &Cluster, machine: usize) {
+    let world = cluster.universe.machine(machine).clone();
+    cluster.universe.run_until(machine, async move {
+        let disk = world.disk(sim::node::POOL_BYTES);
+        let image = StoredMetadata::read(&disk).await.unwrap().newest;
+        let hosted = SalvageReplica::in_directory(&image, NodeId(id(machine)), METADATA_DIRECTORY, &[]);
+        salvage_directory(&disk, &hosted, world.now()).await.unwrap();
+    });
+}
+
+#[test]
+fn salvage_ends_the_wait_for_a_broker_that_does_not_return() {
+    let mut cluster = Cluster::start(1);
+    crate::metadata_faults::create_on(&cluster, TOPIC, &[0, 1]);
+    (0..2).for_each(|machine| cluster.kill(machine));
+    cluster.universe.machine(0).remove_file("cores");
+    for is_salvaged in [false, true] {
+        let start = cluster.starts_as(0, id(0));
+        cluster.universe.pass(WHOLE);
+        assert_eq!(start.is_ready(), is_salvaged);
+        if is_salvaged {
+            cluster.nodes[0] = Some(cluster.universe.run_until(0, start.join()).unwrap());
+        } else {
+            cluster.kill(0);
+            salvage(&cluster, 0);
+        }
+    }
+}
+
 #[test]
 fn salvaging_one_replica_is_enough_if_every_replica_lost_files() {
     let mut cluster = with_files_lost_everywhere("topics");
-    let world = cluster.universe.machine(1).clone();
-    cluster.universe.run_until(1, async move {
-        let disk = world.disk(sim::node::POOL_BYTES);
-        let image = StoredMetadata::read(&disk).await.unwrap().newest;
-        let hosted = SalvageReplica::in_directory(&image, NodeId(id(1)), METADATA_DIRECTORY, &[]);
-        salvage_directory(&disk, &hosted, world.now()).await.unwrap();
-    });
+    salvage(&cluster, 1);
     cluster.start_all();
     cluster.universe.pass(WHOLE);
     await_isr(&cluster, BROKERS);
