@@ -110,7 +110,9 @@ fn each_documented_remedy_frees_full_followers() {
                 cluster.delete(0, TOPIC);
                 create_untiered();
             }
-            "enlarge" => (1..BROKERS).for_each(|machine| cluster.universe.machine(machine).capacity(None)),
+            "enlarge" => {
+                (1..BROKERS).for_each(|machine| _ = cluster.universe.machine(machine).capacity(None))
+            }
             setting => assert_eq!(set_configs(&cluster, TOPIC, &[(setting, "1000")]), ErrorCode::None),
         }
         assert_recovers(&cluster);
