@@ -139,6 +139,7 @@ pub(super) struct CommitOutcome {
 }
 
 impl<R: Runtime> RemoteLogManager<R> {
+    #[expect(clippy::too_many_arguments, reason = "each dependency is passed explicitly")]
     pub(in crate::node) fn new(
         context: &Rc<CoreContext<R>>,
         shard: &Shard<R::Disk>,
