@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use base::io::StoreError;
 use base::{Offset, WallMs};
 use bytes::Bytes;
 use metadata::{RemoteObject, RemotePartition};
@@ -140,7 +141,13 @@ impl ProducerReplay {
         check: impl Fn(Bytes) -> Result<T, &'static str>,
     ) -> Result<T, RemoteError> {
         let name = names::object(self.partition.store, self.partition.generation, self.partition.key, object);
-        let failed = |error| RemoteError::from_store(&name, error);
+        let failed = |error| match error {
+            // Denied access usually affects all objects, and ends when the policy is corrected.
+            StoreError::Unreadable { reason, exists: false } => {
+                RemoteError::Unavailable { name: name.clone(), reason }
+            }
+            error => RemoteError::from_store(&name, error),
+        };
         let first = bucket.get(&name, range.clone()).await.map_err(failed)?;
         let reason = match check(first.clone()) {
             Ok(checked) => return Ok(checked),
