@@ -154,7 +154,7 @@ impl S3Store {
         let found = found.map_err(|e| match refusal(&e) {
             Some((StatusCode::RANGE_NOT_SATISFIABLE, ..)) => StoreError::TooShort,
             Some((_, code, _)) if UNREADABLE_CODES.contains(&code) => {
-                StoreError::Unreadable { reason: describe(&e), exists: code != "AccessDenied" }
+                StoreError::Unreadable { reason: describe(&e), exists: code == "InvalidObjectState" }
             }
             _ if is_missing_key(&e) => StoreError::NotFound,
             _ => unavailable(&e),

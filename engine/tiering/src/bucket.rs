@@ -81,8 +81,20 @@ impl Bucket {
     /// Calls [`ObjectStore::get`].
     ///
     /// # Errors
-    /// If the request fails, or the object is missing or too short.
+    /// If the request fails, or the object is missing or too short. A denial that also applies to the store's marker is
+    /// reported as an outage, because callers wait for an outage to end but continue without an unreadable object.
     pub async fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        let result = self.counted_get(name, range.clone()).await;
+        let Err(StoreError::Unreadable { reason, exists: false }) = &result else { return result };
+        let Some(store) = names::parse_store(name) else { return result };
+        match self.counted_get(&names::marker(store), 0..1).await {
+            // Access to the whole bucket may have returned in the meantime.
+            Ok(_) | Err(StoreError::Unreadable { exists: true, .. }) => self.counted_get(name, range).await,
+            Err(_) => Err(StoreError::Unavailable(reason.clone())),
+        }
+    }
+
+    async fn counted_get(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         self.count(|stats| stats.get_requests += 1);
         let bytes = self.store.get(name, range).await.inspect_err(|error| self.count_failure(error))?;
         self.count(|stats| stats.downloaded_bytes += bytes.len() as u64);

@@ -24,6 +24,11 @@ pub fn marker(store: Uuid) -> String {
     format!("{store}/marker")
 }
 
+/// Returns the store to which a full name belongs.
+pub(crate) fn parse_store(name: &str) -> Option<Uuid> {
+    parse_id(name.split_once('/')?.0)
+}
+
 /// The name that is uploaded with a wrong checksum, to test the store.
 #[must_use]
 pub fn checksum_probe(store: Uuid) -> String {

@@ -117,3 +117,14 @@ fn an_upload_succeeds_only_if_it_is_verified() {
     // One request tested whether the store verifies checksums.
     assert_eq!((fixture.bucket.stats().put_requests, fixture.bucket.stats().failed_requests), (4, 1));
 }
+
+#[test]
+fn a_denial_is_an_outage_if_it_covers_the_whole_bucket() {
+    let (fixture, name) = (Fixture::new(SMALL), format!("{STORE}/topics/a"));
+    fixture.store.objects.borrow_mut().insert(names::marker(STORE), vec![0]);
+    for (denied, is_outage) in [("/topics/", false), ("/", true)] {
+        fixture.store.denied.set(Some(denied));
+        let error = fixture.run(fixture.bucket.get(&name, 0..1)).unwrap_err();
+        assert_eq!(RemoteError::from_store(&name, error).is_transient(), is_outage);
+    }
+}

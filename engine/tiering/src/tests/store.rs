@@ -21,6 +21,8 @@ pub(super) struct MemoryStore {
     pub(super) objects: RefCell<BTreeMap<String, Vec<u8>>>,
     /// While set, every request fails. An upload takes effect nevertheless.
     pub(super) is_down: Cell<bool>,
+    /// Reads are denied for the names that contain this text.
+    pub(super) denied: Cell<Option<&'static str>>,
     /// The number of bytes that an upload silently loses at its end.
     pub(super) lost_bytes: Cell<usize>,
     in_flight: Rc<Cell<u64>>,
@@ -54,6 +56,9 @@ impl ObjectStore for MemoryStore {
 
     fn get(&self, name: &str, range: Range<u64>) -> StoreFuture<Bytes> {
         let result = self.check().and_then(|()| {
+            if self.denied.get().is_some_and(|text| name.contains(text)) {
+                return Err(StoreError::Unreadable { reason: "denied".to_owned(), exists: false });
+            }
             let objects = self.objects.borrow();
             let object = objects.get(name).ok_or(StoreError::NotFound)?;
             let bytes = object.get(range.start as usize..range.end as usize).ok_or(StoreError::TooShort)?;
