@@ -7,7 +7,7 @@ use wire::ErrorCode;
 use crate::cluster::{Cluster, SETTLED, WHOLE, id};
 use crate::metadata_faults::image;
 use crate::set_aside::set_aside;
-use crate::tiering::fixture::{create_tiered, produce, produce_tiered, set_configs, start};
+use crate::tiering::fixture::{create_tiered, produce, produce_tiered, set_configs, start, wait_for};
 use crate::txn_client::create;
 
 const TOPIC: &str = "orders";
@@ -81,32 +81,38 @@ fn uploaded_records_are_not_set_aside_after_a_doubtful_election() {
 }
 
 #[test]
-fn a_tail_that_exceeds_the_free_space_is_set_aside_in_steps() {
-    let mut cluster = Cluster::start(1);
+fn a_full_disk_sets_a_tail_aside_in_steps() {
+    let settings = [("ringlog.disk.floor.bytes", "2000000"), ("ringlog.disk.ballast.bytes", "0")];
+    let mut cluster = Cluster::bootstrap_with_settings(1, (3, 3), &settings);
     create(&cluster, TOPIC, &[0, 1], &[MIN_ISR_1]);
     assert_eq!(cluster.produce(TOPIC, "first"), Some(0));
     cluster.kill(1);
     cluster.universe.pass(SETTLED);
-    let lost: Vec<_> = (10..50).map(|number| number.to_string()).collect();
+    let lost: Vec<_> = (10..30).map(|number| number.to_string()).collect();
     for value in &lost {
         cluster.produce(TOPIC, &format!("{value:50000}")).expect("an acknowledgement");
     }
-    restart_cleanly(&mut cluster, 0);
-    cluster.universe.pass(WHOLE);
     cluster.kill(0);
     cluster.start_some(vec![1]);
     cluster.universe.pass(SETTLED);
     assert_eq!(cluster.elect(2), ErrorCode::None);
+    cluster.kill(1);
+    cluster.start_some(vec![0]);
     let world = cluster.universe.machine(0).clone();
-    world.capacity(Some(world.used() + 1_500_000));
-    // The second start continues after an interrupted step.
-    for time in [SETTLED / 4, 3 * WHOLE] {
-        crash_and_start(&mut cluster, 0);
-        cluster.universe.pass(time);
+    // The broker deletes its spare files when the disk is first full.
+    for _ in 0..2 {
+        world.capacity(Some(world.used() + 1_900_000));
+        cluster.universe.pass(SETTLED / 2);
     }
+    cluster.start_all();
+    let entries = || world.file_names(|name| name.ends_with("/manifest")).len();
+    wait_for(&cluster, "the third step", || entries() >= 3);
+    crash_and_start(&mut cluster, 0);
+    wait_for(&cluster, "a full ISR", || cluster.in_sync(TOPIC) == 2);
     let mut saved = set_aside(&cluster, 0);
     saved.sort();
-    assert_eq!((cluster.in_sync(TOPIC), saved), (2, lost));
-    assert!(world.file_names(|name| name.ends_with("/manifest")).len() > 1, "the tail fitted");
-    assert_eq!(cluster.produce(TOPIC, "second"), Some(1));
+    assert_eq!(saved, lost);
+    world.capacity(None);
+    cluster.universe.pass(WHOLE);
+    assert_eq!((cluster.produce(TOPIC, "second"), cluster.in_sync(TOPIC)), (Some(1), 2));
 }
