@@ -315,6 +315,10 @@ impl Segments {
         self.active_pace.on_batch(header, bytes, index_interval_bytes);
         if place.position == 0 {
             self.active_first_timestamp = header.max_timestamp();
+            // A new partition's first segment has no creation time, and would seem old enough for any roll.
+            if self.active_created == Now::default().wall {
+                self.active_created = now.wall;
+            }
         }
         self.end = header.next_offset();
         let max = self.active_pace.max();
