@@ -53,11 +53,11 @@ fn an_isolated_leader_cannot_commit_its_upload_or_delete_its_segments() {
     }
     bucket.heal();
     let mut isolated = cluster.nodes[OLD].take();
+    let at_old_end = || bucket.segments().iter().filter(|name| offsets_of(name).start == 20).count();
+    wait_for(&cluster, "both leaders to upload the same offsets", || at_old_end() > 1);
     cluster.universe.pass(WHOLE);
     records.extend(produce_tiered(&cluster, TOPIC, 20));
     let log = remote_log(&cluster, TOPIC);
-    let at_old_end = bucket.segments().into_iter().filter(|name| offsets_of(name).start == 20);
-    assert!(at_old_end.count() > 1, "both leaders must have uploaded the same offsets");
 
     swap(&mut cluster.nodes[OLD], &mut isolated);
     assert_eq!(local_start(&cluster, OLD, TOPIC), 20);
