@@ -62,8 +62,16 @@ fn followers_with_full_disks_rejoin_the_isr_after_an_outage() {
             let checkpoint = async move { shard.checkpointer().checkpoint_both().await };
             assert_eq!(cluster.universe.run_until(machine, checkpoint), Ok(true));
         }
+    }
+    for machine in [1, 2] {
         let follower = cluster.universe.machine(machine);
         follower.capacity(Some(follower.used() + 1_000_000));
+        // The followers notice at once, so they refuse a batch that the leader accepts before it gets their reports.
+        for core in &cluster.nodes[machine].as_ref().expect("the follower runs").cores {
+            let (shard, now) = (core.shard.clone(), follower.now());
+            let refresh = async move { shard.refresh_disk_space(now).await };
+            assert!(cluster.universe.run_until(machine, refresh).is_ok());
+        }
     }
     let large = " ".repeat(LARGE_RECORD_BYTES);
     wait_for(&cluster, "the followers to leave the ISR", || {
