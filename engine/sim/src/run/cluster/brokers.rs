@@ -109,6 +109,12 @@ impl Brokers {
         self.nodes.borrow()[broker].is_some()
     }
 
+    /// The size of a running broker's journal backlog.
+    pub(super) fn backlog_bytes(&self, broker: usize) -> u64 {
+        let nodes = self.nodes.borrow();
+        nodes[broker].iter().flat_map(|node| &node.cores).map(|core| core.shard.stats().backlog_bytes).sum()
+    }
+
     /// Whether a running broker reports that it refuses writes for lack of space.
     pub(super) fn has_full_disk(&self) -> bool {
         let nodes = self.nodes.borrow();

@@ -337,9 +337,9 @@ impl Plan {
             broker: random.index(self.first),
             fills: self.has(Feature::FullDisks),
         });
-        for act in strand.into_iter().chain([stall]) {
-            self.ops.insert(random.index(self.ops.len()), Op { after: Duration::ZERO, act });
-        }
+        self.ops.insert(random.index(self.ops.len()), Op { after: Duration::ZERO, act: stall });
+        // It comes first, because the reassignment rarely completes once other faults have begun.
+        self.ops.splice(..0, strand.map(|act| Op { after: Duration::from_secs(1), act }));
     }
 
     pub(super) fn has(&self, feature: Feature) -> bool {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use metadata::storage::decode_snapshot;
 use storage::log::set_aside::SET_ASIDE_DIR;
 
 use super::brokers::id;
@@ -109,9 +110,15 @@ impl Run<'_> {
         };
         bulk.producer.ask(BACKLOG_BATCHES);
         let deadline = self.universe.now() + FAILOVER;
-        while bulk.producer.is_behind().is_some() && self.universe.now() < deadline {
+        let reserve = self.plan.small_disks.map_or(0, |disks| disks.ballast_bytes());
+        // Stop before a lack of space makes the broker copy its backlog.
+        while self.brokers.backlog_bytes(broker) < reserve * 3 / 4
+            && bulk.producer.is_behind().is_some()
+            && self.universe.now() < deadline
+        {
             self.machines.pass(STEP);
         }
+        self.brokers.trace(|| format!("the backlog has {} bytes", self.brokers.backlog_bytes(broker)));
         self.machines.stop(broker, Shutdown::Kill);
         self.pass(FAILOVER)?;
         let via = (broker + 1) % self.plan.first;
@@ -122,10 +129,16 @@ impl Run<'_> {
         })?;
         self.pass(FAILOVER / 4)?;
         let disk = self.universe.machine(broker);
-        let snapshots = || disk.visible_files(|name| name == "meta/snapshot");
-        let (before, deadline) = (snapshots(), self.universe.now() + FAILOVER);
+        let moved_at = self.brokers.newest().map_or(0, |image| image.position().index);
+        let has_snapshot = || {
+            let files = disk.visible_files(|name| name == "meta/snapshot");
+            files.iter().any(|(_, bytes)| {
+                decode_snapshot(bytes).is_ok_and(|image| image.position().index >= moved_at)
+            })
+        };
+        let deadline = self.universe.now() + FAILOVER;
         self.machines.start_after(broker, 0);
-        while !self.brokers.serves(broker) && snapshots() == before && self.universe.now() < deadline {
+        while !self.brokers.serves(broker) && !has_snapshot() && self.universe.now() < deadline {
             self.machines.pass(STEP);
         }
         self.pass(KILL_WITHIN * self.universe.random(|random| random.within(0..100)) as u32 / 100)?;
