@@ -205,6 +205,8 @@ impl Run<'_> {
 
     pub(super) fn verify(&self) -> CheckResult {
         self.brokers.trace(|| "reading every replica".to_owned());
+        // Thousands of small blocks are read one at a time, and all other clients keep running meanwhile.
+        self.brokers.bucket.iter().for_each(|bucket| bucket.faults(|faults| faults.latency_us = 1..100));
         let workload = self.workload.clone();
         self.call(async move |_, random| workload.verify(random).await)
     }
