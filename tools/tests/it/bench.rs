@@ -74,6 +74,7 @@ fn open_loop_on_a_local_broker_is_verified_and_reported() {
 fn the_remote_workload_needs_no_server_and_removes_its_bucket() {
     let dir = directory();
     let args = ["--workload", "fetch-remote", "--preload", "4MiB", "--warmup", "0s", "--duration", "1s"];
+    let args = [&args[..], &["--set", "log.retention.check.interval.ms=200"]].concat();
     let (_, report) = bench_with(dir.path(), &args);
     let check = &report["check"];
     assert!(check["read"].as_u64() > Some(0) && check["lost"] == 0 && check["corrupt"] == 0, "{check}");
