@@ -164,7 +164,11 @@ fn a_corrupt_batch_fails_only_the_reads_of_its_own_object() {
 
 #[test]
 fn a_corrupt_index_fails_only_the_reads_of_its_own_object() {
-    check_each_object(|bucket, name, bytes| bucket.corrupt(name, bytes - 1));
+    check_each_object(|bucket, name, bytes| {
+        let object = bucket.object(name).expect("the object exists");
+        let from_index = u32::from_be_bytes(*object.last_chunk().expect("the trailer"));
+        bucket.corrupt(name, bytes - from_index as usize);
+    });
 }
 
 #[test]
