@@ -82,7 +82,7 @@ fn followers_with_full_disks_rejoin_the_isr_after_an_outage() {
     // The leader keeps the followers' last records, so only their own local retention can free their disks.
     bucket.heal();
     wait_for(&cluster, "a full ISR", || cluster.in_sync(TOPIC) == BROKERS);
-    produce(&cluster, TOPIC, 1);
+    wait_for(&cluster, "the full disk reports to expire", || cluster.produce(TOPIC, "resumed").is_some());
     assert!(read_all(&cluster, TOPIC).starts_with(&records));
 }
 
