@@ -9,7 +9,7 @@
 //! | response | u64 request ID · list of {topic uuid, i32 partition, u32 attempt, u8 result, i32 epoch, i64 offset} |
 //!
 //! From protocol version 4 on, the top two bits of the mode byte hold [`Tombstones`]. From version 10 on, the next
-//! bit flags the producer state.
+//! bit flags [`LeaderProducers::TieredStart`], and from version 11 on, the one after it [`LeaderProducers::LastBatches`].
 
 use base::Tombstones;
 use base::{LeaderEpoch, Offset, PartitionKey, TopicId};
@@ -33,8 +33,18 @@ pub enum ReplicateMode {
 /// The bit position of [`Tombstones`] in the mode byte.
 const TOMBSTONES_SHIFT: u32 = 6;
 
-/// The bit of the mode byte that is set if the entry has producer state. The mode is in the bits below it.
-const HAS_PRODUCERS: u8 = 1 << 5;
+/// The bits of the mode byte that flag each kind of [`LeaderProducers`]. The mode is in the bits below them.
+const HAS_TIERED_START: u8 = 1 << 5;
+const HAS_LAST_BATCHES: u8 = 1 << 4;
+
+/// The leader's encoded producer state at a request's start offset.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LeaderProducers {
+    /// The whole state at the local log start offset of a tiered partition. The follower restarts its log there.
+    TieredStart(Bytes),
+    /// Each producer's last batches, without transaction state. The mode alone decides which records the follower keeps.
+    LastBatches(Bytes),
+}
 
 /// One partition's entry in a [`ReplicateRequest`]. An entry without batches either probes where the follower's log
 /// ends, or only updates its high watermark and log start offset.
@@ -59,10 +69,9 @@ pub struct ReplicatePartition<Records = Bytes> {
     pub log_start: Offset,
     /// Whether compaction may have removed tombstones or transaction markers from the replicated range.
     pub tombstones: Tombstones,
-    /// The encoded producer state at `from`, which is the local log start offset of a tiered partition. The follower
-    /// restarts its log there with this state, because it never receives the earlier batches. Present only in the
+    /// The producer state at `from`, for a follower that cannot derive it from its own log. Present only in the
     /// modes `Truncate` and `Reset`.
-    pub producers: Option<Bytes>,
+    pub producers: Option<LeaderProducers>,
     /// Complete record batches, in offset order.
     pub records: Records,
 }
@@ -141,7 +150,11 @@ impl<Records> ReplicatePartition<Records> {
         let length_bytes =
             |length| u32::try_from(length).expect("a message is far below 4 GiB").to_be_bytes();
         if let Some(producers) = &self.producers {
-            out[mode_at] |= HAS_PRODUCERS;
+            let (flag, producers) = match producers {
+                LeaderProducers::TieredStart(bytes) => (HAS_TIERED_START, bytes),
+                LeaderProducers::LastBatches(bytes) => (HAS_LAST_BATCHES, bytes),
+            };
+            out[mode_at] |= flag;
             out.extend_from_slice(&length_bytes(producers.len()));
             out.extend_from_slice(producers);
         }
@@ -177,7 +190,7 @@ impl ReplicateRequest {
                     1 => Tombstones::MayBeMissing,
                     _ => return Err(Malformed::Range),
                 },
-                mode: match mode & (HAS_PRODUCERS - 1) {
+                mode: match mode & (HAS_LAST_BATCHES - 1) {
                     0 => ReplicateMode::Append,
                     1 => ReplicateMode::Truncate,
                     2 => ReplicateMode::Reset,
@@ -188,7 +201,12 @@ impl ReplicateRequest {
                 previous_epoch: LeaderEpoch(r.i32()?),
                 high_watermark: take_offset(r)?,
                 log_start: take_offset(r)?,
-                producers: if mode & HAS_PRODUCERS == 0 { None } else { Some(take_bytes(r, bytes)?) },
+                producers: match mode & (HAS_TIERED_START | HAS_LAST_BATCHES) {
+                    0 => None,
+                    HAS_TIERED_START => Some(LeaderProducers::TieredStart(take_bytes(r, bytes)?)),
+                    HAS_LAST_BATCHES => Some(LeaderProducers::LastBatches(take_bytes(r, bytes)?)),
+                    _ => return Err(Malformed::Range),
+                },
                 records: take_bytes(r, bytes)?,
             })
         })?;
@@ -285,7 +303,11 @@ mod tests {
                 ReplicateMode::Append | ReplicateMode::ClosedSegment(_) => Tombstones::MayBeMissing,
                 _ => Tombstones::Complete,
             },
-            producers: (mode == ReplicateMode::Reset).then(|| Bytes::from_static(b"producers")),
+            producers: match mode {
+                ReplicateMode::Reset => Some(LeaderProducers::TieredStart(Bytes::from_static(b"producers"))),
+                ReplicateMode::Truncate => Some(LeaderProducers::LastBatches(Bytes::from_static(b"last"))),
+                _ => None,
+            },
             records: Bytes::from_static(b"batches"),
         };
         let modes = [

@@ -29,8 +29,8 @@ mod verification;
 pub use continuity::Continuity;
 pub use leader_state::{LeaderState, MissingRecords, ReplicatePlan};
 pub use messages::{
-    ENTRY_HEADER_BYTES_MAX, ReplicateMode, ReplicatePartition, ReplicatePartitionResponse, ReplicateRequest,
-    ReplicateResponse, ReplicateResult,
+    ENTRY_HEADER_BYTES_MAX, LeaderProducers, ReplicateMode, ReplicatePartition, ReplicatePartitionResponse,
+    ReplicateRequest, ReplicateResponse, ReplicateResult,
 };
 pub use messages::{put_key, take_key, take_offset};
 pub use repair_messages::{RepairRequest, RepairResponse};

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::record::{BatchHeader, crc_matches};
-use base::{Bug, LeaderEpoch, PartitionKey, planted};
+use base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
 use cluster::replica::{
-    ReplicateMode, ReplicatePartition, ReplicatePartitionResponse, ReplicateRequest, ReplicateResponse,
-    ReplicateResult,
+    LeaderProducers, ReplicateMode, ReplicatePartition, ReplicatePartitionResponse, ReplicateRequest,
+    ReplicateResponse, ReplicateResult,
 };
 use storage::shard::{AppendError, AppendPurpose, SegmentCopyError, Ticket, TruncateError};
 
@@ -322,7 +322,7 @@ impl<R: Runtime> Follower<R> {
     /// Truncates or resets the local log as the request's mode demands.
     async fn align_with_leader(&self, request: &ReplicatePartition) -> Result<(), TruncateError> {
         let ReplicatePartition { key, epoch, previous_epoch, .. } = *request;
-        if let Some(producers) = &request.producers {
+        if let Some(LeaderProducers::TieredStart(producers)) = &request.producers {
             return self.shard.truncator().restart_with_producers(key, request.from, epoch, producers).await;
         }
         let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return Ok(()) };
@@ -332,6 +332,16 @@ impl<R: Runtime> Follower<R> {
             }
             _ => request.from,
         };
+        let last_batches = match &request.producers {
+            Some(LeaderProducers::LastBatches(bytes)) => Some(&bytes[..]),
+            _ => None,
+        };
+        if let Some(producers) = last_batches
+            && request.mode == ReplicateMode::Reset
+            && ends.log_end != to
+        {
+            return self.shard.truncator().restart_with_producers(key, to, epoch, producers).await;
+        }
         match request.mode {
             ReplicateMode::Truncate | ReplicateMode::Reset
                 if to == ends.log_end && self.shard.replica_log().is_quarantined(key) =>
@@ -339,14 +349,12 @@ impl<R: Runtime> Follower<R> {
                 self.shard.truncate(key, to, epoch).await
             }
             ReplicateMode::Truncate if planted(Bug::NeverCut) => Ok(()),
-            // After an unclean election, the leader's log may end before the local log starts.
+            // After an unclean election, the leader's log may end before the local log starts. Restarting at 0 makes
+            // the leader send the producer state at its log start offset.
             ReplicateMode::Truncate | ReplicateMode::Reset
                 if request.from < ends.log_start && self.had_unclean_election(key) =>
             {
-                self.shard
-                    .truncator()
-                    .truncate_fully_and_start_at(key, request.log_start.min(request.from), epoch)
-                    .await
+                self.shard.truncator().truncate_fully_and_start_at(key, Offset::ZERO, epoch).await
             }
             ReplicateMode::Truncate if to < ends.log_end => {
                 self.shard.replica_log().truncate_to_batch_boundary(key, to, epoch).await

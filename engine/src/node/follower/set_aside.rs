@@ -8,7 +8,7 @@ use std::rc::Rc;
 use base::io::Runtime;
 use base::{Bug, LeaderEpoch, Offset, planted};
 use cluster::controller::may_truncate_acknowledged;
-use cluster::replica::{ReplicateMode, ReplicatePartition};
+use cluster::replica::{LeaderProducers, ReplicateMode, ReplicatePartition};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 use storage::shard::{QuiesceError, SetAsideError};
 
@@ -41,14 +41,14 @@ impl<R: Runtime> Follower<R> {
         {
             return None;
         }
-        let is_tiered =
-            catalog.image().remote().generation(key.topic).is_some() || request.producers.is_some();
+        let is_tiered_start = matches!(request.producers, Some(LeaderProducers::TieredStart(_)));
+        let is_tiered = catalog.image().remote().generation(key.topic).is_some() || is_tiered_start;
         // A follower that is catching up starts again whenever local retention overtakes it.
         if is_tiered && self.shard.replica_log().is_copied_from(key, request.epoch) {
             return None;
         }
         let kept_end = match request.mode {
-            _ if request.producers.is_some() => log.first,
+            _ if is_tiered_start => log.first,
             ReplicateMode::Reset if from == log.end => log.end,
             ReplicateMode::Reset => log.first,
             _ => self.shard.replica_log().follower_truncation_offset(key, previous_epoch, from),

@@ -15,12 +15,12 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
-use cluster::controller::{ReplicaRebuild, may_truncate_acknowledged};
+use cluster::controller::{ReplicaRebuild, may_truncate_acknowledged, metadata_version};
 use cluster::peer::ProtocolVersions;
 use cluster::replica::{
     Continuity, LogCondition, ReplicatePartition, ReplicateResult, VerifyLogRequest, VerifyLogResponse,
 };
-use metadata::MetadataRecord;
+use metadata::{MetadataRecord, REPLICA_CORES_LEVEL};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 use storage::shard::{FetchError, ReplicaOffsets, TruncateError};
 
@@ -34,8 +34,8 @@ use crate::node::quorum::change_log::ChangeCause;
 #[derive(Clone, Copy)]
 enum RebuildCause {
     Corrupt(ReplicaRebuild),
-    Stale { leader_log_start: Offset },
-    Incomplete { leader_log_start: Offset },
+    Stale,
+    Incomplete,
 }
 
 impl<R: Runtime> ReplicaRepair<R> {
@@ -70,29 +70,32 @@ impl<R: Runtime> ReplicaRepair<R> {
             }
             Continuity::Rebuild => {
                 if is_empty || self.ensure_leader_intact(request) {
-                    self.start_rebuild(
-                        key,
-                        epoch,
-                        RebuildCause::Stale { leader_log_start: request.log_start },
-                    );
+                    self.start_rebuild(key, epoch, RebuildCause::Stale);
                 }
                 Err(ReplicateResult::Refused)
             }
         }
     }
 
-    /// Restarts a follower's log at `base`, where the batch that holds the leader's log start offset begins. A tiered
-    /// partition keeps the producer state that the leader sent.
+    /// Restarts a follower's log at `base`, where the batch that holds the leader's log start offset begins. The
+    /// follower keeps the producer state that the leader sent.
     async fn restart_at_batch(
         &self,
         request: &ReplicatePartition,
         base: Offset,
     ) -> Result<(), TruncateError> {
         let (ReplicatePartition { key, epoch, from, .. }, truncator) = (request, self.shard.truncator());
-        if !self.is_tiered(*key) {
-            return truncator.reset_log(*key, base, *epoch).await;
-        }
-        let producers = truncator.encode_producers_at(*key, *from).await?;
+        let producers = if self.is_tiered(*key) {
+            truncator.encode_producers_at(*key, *from).await?
+        } else {
+            let (known, mut bytes) = (truncator.last_batches_below(*key, base), Vec::new());
+            let version = metadata_version(self.context.catalog().image());
+            if known.is_empty() || version < REPLICA_CORES_LEVEL.into() {
+                return truncator.reset_log(*key, base, *epoch).await;
+            }
+            known.encode(&mut bytes);
+            bytes
+        };
         truncator.restart_with_producers(*key, base, *epoch, &producers).await
     }
 
@@ -103,12 +106,12 @@ impl<R: Runtime> ReplicaRepair<R> {
     /// Starts rebuilding a replica that lacks files, once the replica can no longer be elected leader and the
     /// leader's log is known to be intact.
     pub(in crate::node) fn rebuild_incomplete(self: &Rc<Self>, request: &ReplicatePartition) {
-        let ReplicatePartition { key, epoch, log_start, .. } = *request;
+        let ReplicatePartition { key, epoch, .. } = *request;
         let catalog = self.context.catalog();
         let has_left =
             catalog.image().partition(key).is_some_and(|state| !state.is_eligible(self.context.node.id));
         if has_left && self.ensure_leader_intact(request) {
-            self.start_rebuild(key, epoch, RebuildCause::Incomplete { leader_log_start: log_start });
+            self.start_rebuild(key, epoch, RebuildCause::Incomplete);
         }
     }
 
@@ -290,18 +293,12 @@ impl<R: Runtime> ReplicaRepair<R> {
     ) -> Result<(), String> {
         // A stale replica has no records to set aside, because the leader has already compared that replica's log
         // with its own.
-        if let Some(records) =
-            self.records_at_risk(key).filter(|_| !matches!(cause, RebuildCause::Stale { .. }))
-        {
+        if let Some(records) = self.records_at_risk(key).filter(|_| !matches!(cause, RebuildCause::Stale)) {
             self.shard.set_aside().copy_records(&records).await.map_err(|error| error.to_string())?;
         }
-        let (start, reason) = match cause {
-            RebuildCause::Stale { leader_log_start } => {
-                (leader_log_start, "it may have missed tombstones or transaction markers")
-            }
-            RebuildCause::Incomplete { leader_log_start } => {
-                (leader_log_start, "some of its files are missing")
-            }
+        let reason = match cause {
+            RebuildCause::Stale => "it may have missed tombstones or transaction markers",
+            RebuildCause::Incomplete => "some of its files are missing",
             RebuildCause::Corrupt(rebuild) => {
                 let has_left = self.metadata.change_metadata_confirmed(
                     ChangeCause::Corrupt(rebuild.corrupt),
@@ -314,12 +311,15 @@ impl<R: Runtime> ReplicaRepair<R> {
                 if !has_left.await.map_err(|error| error.to_string())? {
                     return Ok(());
                 }
-                (Offset::ZERO, "it is corrupt and could not be repaired in place")
+                "it is corrupt and could not be repaired in place"
             }
         };
         // The leader sends its producer state only to a follower whose log does not reach its own.
-        let start = if self.is_tiered(key) { Offset::ZERO } else { start };
-        self.shard.truncator().discard_log(key, start, epoch).await.map_err(|error| error.to_string())?;
+        self.shard
+            .truncator()
+            .discard_log(key, Offset::ZERO, epoch)
+            .await
+            .map_err(|error| error.to_string())?;
         tracing::warn!(
             topic = self.context.topic_name(key),
             partition = %key,

@@ -2,12 +2,16 @@
 //!
 //! The leader cannot compare the follower's records below that offset with its own, and never sends them. The follower
 //! therefore replaces its whole log with an empty one that has the leader's producer state at that offset.
+//!
+//! Other followers get only the producers' last batches, which is enough to detect retries.
 
 use base::io::Runtime;
 use base::{Offset, PartitionKey};
 use bytes::Bytes;
+use cluster::controller::metadata_version;
 use cluster::peer::ProtocolVersions;
-use cluster::replica::{ReplicateMode, ReplicatePlan};
+use cluster::replica::{LeaderProducers, ReplicateMode, ReplicatePlan};
+use metadata::REPLICA_CORES_LEVEL;
 
 use super::state::ReplicaManager;
 use crate::node::peers::queues::PeerCore;
@@ -31,7 +35,7 @@ impl<R: Runtime> ReplicaManager<R> {
         peer: PeerCore,
         key: PartitionKey,
         at: Offset,
-    ) -> Option<Bytes> {
+    ) -> Option<LeaderProducers> {
         // A cluster has tiered topics only if all its brokers support this version, so the connection is down.
         if self.peers.protocol_to(peer) < ProtocolVersions::TIERED_STORAGE {
             return None;
@@ -52,6 +56,25 @@ impl<R: Runtime> ReplicaManager<R> {
                 "failed to read the producer state for a follower; it cannot catch up until the leader's log is readable"
             );
         }
-        producers.ok().map(Bytes::from)
+        producers.ok().map(Bytes::from).map(LeaderProducers::TieredStart)
+    }
+
+    /// Returns the producers' last batches before `plan`, if the follower will never receive those batches.
+    pub(super) fn last_batches_for_follower(
+        &self,
+        key: PartitionKey,
+        plan: &ReplicatePlan,
+    ) -> Option<LeaderProducers> {
+        if plan.mode != ReplicateMode::Reset {
+            return None;
+        }
+        let catalog = self.context.catalog();
+        if metadata_version(catalog.image()) < REPLICA_CORES_LEVEL.into() {
+            return None;
+        }
+        let producers = self.shard.truncator().last_batches_below(key, plan.from);
+        let mut bytes = Vec::new();
+        producers.encode(&mut bytes);
+        (!producers.is_empty()).then(|| LeaderProducers::LastBatches(bytes.into()))
     }
 }

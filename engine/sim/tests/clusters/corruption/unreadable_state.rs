@@ -84,3 +84,22 @@ fn coordinator_loads_once_its_reads_stop_hanging() {
     cluster.universe.machine(0).faults(|faults| faults.stall_reads_of = None);
     commit(&cluster);
 }
+
+#[test]
+fn retry_is_detected_by_a_replica_that_never_received_the_deleted_batch() {
+    let mut cluster = Cluster::bootstrap_with_settings(1, (BROKERS, BROKERS), &[]);
+    create(&cluster, TOPIC, &[0, 1, 2], &[]);
+    stop(&mut cluster, 0);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(write(&cluster, "plain", None), 0);
+    assert_eq!(send(&cluster, TOPIC, 9, vec![idempotent(&cluster, 0)]), [ErrorCode::None]);
+    assert_eq!(write(&cluster, "plain", None), 2);
+    assert_eq!(delete_records(&cluster, TOPIC, 2), (ErrorCode::None, 2));
+
+    cluster.start_all();
+    await_isr(&cluster, BROKERS);
+    elect_preferred(&cluster, TOPIC, 0);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(send(&cluster, TOPIC, 9, vec![idempotent(&cluster, 0)]), [ErrorCode::None]);
+    assert_eq!(write(&cluster, "plain", None), 3);
+}

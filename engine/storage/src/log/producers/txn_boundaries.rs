@@ -139,6 +139,23 @@ impl ProducerTable {
         self.transactions.clone_from(&known.transactions);
     }
 
+    /// Returns each producer's last batches below `offset`, without any transaction state. A producer is missing if its
+    /// later batches have displaced them, and those batches then restore its state.
+    pub(crate) fn last_batches_below(&self, offset: Offset) -> ProducerTable {
+        let (below, mut table) = (self.snapshot_below(offset), ProducerTable::new());
+        for (producer, entry) in below.sorted() {
+            let Some(last) = entry.batches.last().filter(|_| !entry.is_forgotten) else { continue };
+            let kept = ProducerEntry {
+                batches: entry.batches.clone(),
+                is_whole: entry.is_whole && entry.epoch == last.epoch,
+                last_timestamp: entry.last_timestamp,
+                ..ProducerEntry::new(last.epoch)
+            };
+            table.restore(producer, kept);
+        }
+        table
+    }
+
     /// Adds the producers of `later` that this table lacks, if they have written nothing from `offset` on and have no
     /// open transaction. Their state at `offset` is then the same as in `later`.
     pub(crate) fn keep_idle(&mut self, later: &ProducerTable, offset: Offset) {

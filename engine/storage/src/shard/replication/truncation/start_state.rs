@@ -1,4 +1,4 @@
-//! The producer state with which a replica of a tiered partition starts.
+//! The producer state with which a replica starts above offset 0.
 //!
 //! Such a replica copies only the leader's local log. Without the state at the start of that log, it would append the
 //! retries of earlier batches again, accept fenced producers, and misplace the start of an open transaction.
@@ -52,6 +52,14 @@ impl<D: Disk> Truncator<D> {
         let mut bytes = Vec::new();
         without_history(producers, at).encode(&mut bytes);
         Ok(bytes)
+    }
+
+    /// Returns each producer's last batches below `at`, without transaction state. It reads only memory, so a missing
+    /// `.snapshot` or a corrupt range cannot make it fail.
+    #[must_use]
+    pub fn last_batches_below(&self, key: PartitionKey, at: Offset) -> ProducerTable {
+        let table = self.table.borrow();
+        table.by_key(key).map(|partition| partition.producers().last_batches_below(at)).unwrap_or_default()
     }
 
     /// Like [`Truncator::reset_log`], but the empty log starts with the state from [`Truncator::encode_producers_at`].
