@@ -357,7 +357,7 @@ impl<R: Runtime> Follower<R> {
                 self.shard.truncator().truncate_fully_and_start_at(key, Offset::ZERO, epoch).await
             }
             ReplicateMode::Truncate if to < ends.log_end => {
-                self.shard.replica_log().truncate_to_batch_boundary(key, to, epoch).await
+                self.shard.replica_log().truncate_to_batch_boundary(key, to, epoch, last_batches).await
             }
             ReplicateMode::Reset if ends.log_end > to => {
                 self.shard.truncate(key, ends.log_start, epoch).await

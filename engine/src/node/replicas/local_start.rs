@@ -59,22 +59,29 @@ impl<R: Runtime> ReplicaManager<R> {
         producers.ok().map(Bytes::from).map(LeaderProducers::TieredStart)
     }
 
-    /// Returns the producers' last batches before `plan`, if the follower will never receive those batches.
+    /// Returns the producers' last batches before `plan`, if the follower will never receive those batches, or may be
+    /// unable to read them.
     pub(super) fn last_batches_for_follower(
         &self,
+        peer: PeerCore,
         key: PartitionKey,
         plan: &ReplicatePlan,
     ) -> Option<LeaderProducers> {
-        if plan.mode != ReplicateMode::Reset {
+        if !matches!(plan.mode, ReplicateMode::Truncate | ReplicateMode::Reset) {
             return None;
         }
         let catalog = self.context.catalog();
-        if metadata_version(catalog.image()) < REPLICA_CORES_LEVEL.into() {
+        // A follower that cannot replay its log for a truncation is rebuilt, but not from a corrupt leader. It must be
+        // out of the ISR, because its state is complete only once it has caught up.
+        let may_be_blocked = !catalog.image().partition(key)?.isr.contains(&peer.0)
+            && !self.shard.scrubber().corrupt_ranges(key).is_empty();
+        let is_needed = may_be_blocked || plan.mode == ReplicateMode::Reset;
+        if !is_needed || metadata_version(catalog.image()) < REPLICA_CORES_LEVEL.into() {
             return None;
         }
         let producers = self.shard.truncator().last_batches_below(key, plan.from);
         let mut bytes = Vec::new();
         producers.encode(&mut bytes);
-        (!producers.is_empty()).then(|| LeaderProducers::LastBatches(bytes.into()))
+        (may_be_blocked || !producers.is_empty()).then(|| LeaderProducers::LastBatches(bytes.into()))
     }
 }

@@ -214,7 +214,7 @@ impl<R: Runtime> ReplicaManager<R> {
     ) -> Option<PooledEntry<R>> {
         let (plan, producers) = match self.start_of_follower(key, &plan) {
             Some(start) => (start, Some(Box::pin(self.producers_for_follower(peer, key, start.from)).await?)),
-            None => (plan, self.last_batches_for_follower(key, &plan)),
+            None => (plan, self.last_batches_for_follower(peer, key, &plan)),
         };
         let (mut next, mut records) = (plan.from, SmallVec::new());
         let mut mode = plan.mode;

@@ -418,7 +418,7 @@ fn divergence_point_is_found_when_logs_have_disjoint_epochs() {
             let end = shard.replica_log().follower_truncation_offset(follower, before, to);
             shard
                 .replica_log()
-                .truncate_to_batch_boundary(follower, end, LeaderEpoch(2))
+                .truncate_to_batch_boundary(follower, end, LeaderEpoch(2), None)
                 .await
                 .expect("it is cut");
             rounds += 1;

@@ -21,8 +21,8 @@ fn idempotent(cluster: &Cluster, sequence: i32) -> Vec<u8> {
 }
 
 /// Makes machine 0 truncate its log to offset 6 and lead again. The producer's only remaining batch is at offset 0, and
-/// is unreadable on that machine.
-fn truncate_unreadable_log(log_start: i64) -> Cluster {
+/// is unreadable on the first `corrupt_machines` machines.
+fn truncate_unreadable_log(log_start: i64, corrupt_machines: usize) -> Cluster {
     let settings = [("log.scrub.io.max.bytes.per.second", "0")];
     let mut cluster = Cluster::bootstrap_with_settings(1, (BROKERS, BROKERS), &settings);
     create(&cluster, TOPIC, &[0, 1, 2], &[]);
@@ -44,8 +44,14 @@ fn truncate_unreadable_log(log_start: i64) -> Cluster {
     cluster.start_some(vec![1, 2]);
     assert_eq!(write(&cluster, "plain", None), 6);
 
-    let segment = FileName::partition_dir(key).join("00000000000000000000.log");
-    cluster.universe.machine(0).faults(|faults| drop(faults.bad_blocks.insert(segment, [0].into())));
+    (1..corrupt_machines).for_each(|machine| stop(&mut cluster, machine));
+    for machine in 0..corrupt_machines {
+        let segment = FileName::partition_dir(key).join("00000000000000000000.log");
+        cluster
+            .universe
+            .machine(machine)
+            .faults(|faults| drop(faults.bad_blocks.insert(segment, [0].into())));
+    }
     cluster.start_all();
     await_isr(&cluster, BROKERS);
     elect_preferred(&cluster, TOPIC, 0);
@@ -55,14 +61,14 @@ fn truncate_unreadable_log(log_start: i64) -> Cluster {
 
 #[test]
 fn retry_is_detected_after_the_truncation_of_an_unreadable_log() {
-    let cluster = truncate_unreadable_log(0);
+    let cluster = truncate_unreadable_log(0, 1);
     assert_eq!(send(&cluster, TOPIC, 9, vec![idempotent(&cluster, 0)]), [ErrorCode::None]);
     assert_eq!(write(&cluster, "plain", None), 7);
 }
 
 #[test]
 fn follower_rejoins_if_its_truncation_needs_an_unreadable_range_below_the_log_start() {
-    assert_eq!(write(&truncate_unreadable_log(4), "plain", None), 7);
+    assert_eq!(write(&truncate_unreadable_log(4, 1), "plain", None), 7);
 }
 
 #[test]
@@ -102,4 +108,11 @@ fn retry_is_detected_by_a_replica_that_never_received_the_deleted_batch() {
     cluster.universe.pass(SETTLED);
     assert_eq!(send(&cluster, TOPIC, 9, vec![idempotent(&cluster, 0)]), [ErrorCode::None]);
     assert_eq!(write(&cluster, "plain", None), 3);
+}
+
+#[test]
+fn follower_rejoins_and_detects_a_retry_if_no_replica_can_read_the_range() {
+    let cluster = truncate_unreadable_log(0, BROKERS);
+    assert_eq!(send(&cluster, TOPIC, 9, vec![idempotent(&cluster, 0)]), [ErrorCode::None]);
+    assert_eq!(write(&cluster, "plain", None), 7);
 }

@@ -320,7 +320,8 @@ impl<D: Disk> ReplicaLog<D> {
         }
     }
 
-    /// Like `Truncator::truncate`, but rounds `to` down to a batch boundary.
+    /// Like `Truncator::truncate`, but rounds `to` down to a batch boundary. `leader_producers` is the leader's encoded
+    /// producer state at or after `to`, which is used if the log cannot be replayed.
     ///
     /// # Errors
     /// See `Truncator::truncate`.
@@ -329,8 +330,9 @@ impl<D: Disk> ReplicaLog<D> {
         key: PartitionKey,
         to: Offset,
         epoch: LeaderEpoch,
+        leader_producers: Option<&[u8]>,
     ) -> Result<(), TruncateError> {
-        match self.truncator.truncate(key, to, epoch).await {
+        match self.truncator.truncate_with(key, to, epoch, leader_producers).await {
             Err(TruncateError::NotBatchBoundary(_)) => {}
             result => return result,
         }
@@ -340,10 +342,11 @@ impl<D: Disk> ReplicaLog<D> {
             spanning.slices.iter().flat_map(|s| s.iter().copied()).take(base::record::HEADER_BYTES).collect();
         let first = BatchHeader::peek(&header).map(BatchHeader::base_offset);
         self.truncator
-            .truncate(
+            .truncate_with(
                 key,
                 first.filter(|first| *first < to).ok_or(TruncateError::NotBatchBoundary(to))?,
                 epoch,
+                leader_producers,
             )
             .await
     }

@@ -138,9 +138,20 @@ impl<D: Disk> Truncator<D> {
         to: Offset,
         epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
+        self.truncate_with(key, to, epoch, None).await
+    }
+
+    /// Like [`Truncator::truncate`], but falls back on the leader's encoded producer state if the log is unreadable.
+    pub(in crate::shard) async fn truncate_with(
+        &self,
+        key: PartitionKey,
+        to: Offset,
+        epoch: LeaderEpoch,
+        leader_producers: Option<&[u8]>,
+    ) -> Result<(), TruncateError> {
         let quiesced = self.quiescer.quiesce(key).await?;
         let slot = quiesced.slot();
-        let result = self.truncate_quiesced(slot, key, to, epoch).await;
+        let result = self.truncate_quiesced(slot, key, to, epoch, leader_producers).await;
         quiesced.end();
         result
     }
@@ -151,6 +162,7 @@ impl<D: Disk> Truncator<D> {
         key: PartitionKey,
         to: Offset,
         epoch: LeaderEpoch,
+        leader_producers: Option<&[u8]>,
     ) -> Result<(), TruncateError> {
         let mut state = {
             let mut table = self.table.borrow_mut();
@@ -171,7 +183,7 @@ impl<D: Disk> Truncator<D> {
         };
         let retained = if to == state.log_start { None } else { self.retained_segment(key, to).await? };
         if !planted(Bug::ProducersNotCut) {
-            state.producers = self.producers_below(&state, to).await?;
+            state.producers = self.producers_below(&state, to, leader_producers).await?;
         }
         self.truncate_state(&mut state, to, retained);
         assert_eq!(state.segments.end(), to, "{key}: truncated to the wrong offset");
@@ -314,11 +326,12 @@ impl<D: Disk> Truncator<D> {
     }
 
     /// Rebuilds the producer state as of `to`. If the in-memory history is too short, replays the log from the last
-    /// snapshot. Fails if that replay fails, because a forgotten producer's retry would be appended again.
+    /// snapshot. If that fails, it needs `leader_producers`, because a forgotten producer's retry is appended again.
     async fn producers_below(
         &self,
         state: &PartitionState,
         to: Offset,
+        leader_producers: Option<&[u8]>,
     ) -> Result<ProducerTable, TruncateError> {
         let current = &state.producers;
         let mut producers = current.snapshot_below(to);
@@ -335,7 +348,14 @@ impl<D: Disk> Truncator<D> {
             Err(_) if to == state.log_start && (lost.is_empty() || to == Offset::ZERO) => {
                 return Ok(producers);
             }
-            Err(error) => return Err(map_read_error(error, to)),
+            Err(error) => {
+                // The leader's state has no transactions, so it cannot replace their history.
+                let usable = leader_producers.filter(|_| !lacks_txn_history || to == state.log_start);
+                let bytes = usable.ok_or_else(|| map_read_error(error, to))?;
+                let (known, _) =
+                    ProducerTable::decode(bytes).map_err(|_| TruncateError::MalformedProducers)?;
+                known.snapshot_below(to)
+            }
         };
         if lacks_txn_history {
             producers.adopt_transactions(&read);
