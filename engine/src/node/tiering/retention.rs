@@ -121,7 +121,8 @@ impl<R: Runtime> RemoteLogManager<R> {
             return;
         }
         // The reader remembers the oldest object, so an idle partition needs neither a request nor a task.
-        let plan = store.reader.plan_retention(&remote, bounds.older_than, bounds.excess_bytes);
+        let plan =
+            store.reader.plan_retention(&remote, bounds.older_than, bounds.excess_bytes, self.upload_time());
         if jobs.has_planned_retention.get() && matches!(plan.now_or_never(), Some(Ok(None))) {
             return self.end_job(&jobs.total_retention, true);
         }
@@ -175,7 +176,10 @@ impl<R: Runtime> RemoteLogManager<R> {
             backlog.and_then(|backlog| self.expiry_inputs(&catalog, fence.key, &backlog))
         };
         let Some((remote, limits, bounds)) = inputs else { return Ok(()) };
-        let planned = store.reader.plan_retention(&remote, bounds.older_than, bounds.excess_bytes).await?;
+        let planned = store
+            .reader
+            .plan_retention(&remote, bounds.older_than, bounds.excess_bytes, self.upload_time())
+            .await?;
         drop(permit);
         if let Some(planned) = planned {
             assert!(

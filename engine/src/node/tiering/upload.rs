@@ -117,7 +117,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             let reserved = object_bytes.max(self.sizes.upload_bytes / REQUESTS_MAX);
             let mut permit = self.upload_memory.acquire(reserved).await;
             if let Some(remote) = retained.take() {
-                spine = run.store.reader.spine(&remote).await?;
+                spine = run.store.reader.spine(&remote, self.upload_time()).await?;
             }
             let Some(current) = self.stable_backlog(run, end) else { return Ok(()) };
             self.report_gap(run, end..current.start);
@@ -157,7 +157,7 @@ impl<R: Runtime> RemoteLogManager<R> {
     }
 
     /// An upload time that is too early would expire records without timestamps too soon.
-    fn upload_time(&self) -> WallMs {
+    pub(super) fn upload_time(&self) -> WallMs {
         self.context.now().wall.max(self.trusted_time())
     }
 

@@ -53,10 +53,11 @@ impl SpineEntry {
         }
     }
 
-    /// Like [`SpineEntry::whole_log`], for a log whose indexes are lost. It expires with its largest timestamp, because
-    /// it would otherwise stop time retention forever.
-    pub(crate) fn unreadable_log(log: &RemoteLog) -> SpineEntry {
-        let retention_time = WallMs(log.max_timestamp.unwrap_or(i64::MAX)).max(log.last.retention_time);
+    /// Like [`SpineEntry::whole_log`], for a log whose indexes are lost. It must expire, or it would stop time retention
+    /// forever. Objects without timestamps expire by their upload times, which are unknown but at most `uploaded_by`.
+    pub(crate) fn unreadable_log(log: &RemoteLog, uploaded_by: WallMs) -> SpineEntry {
+        let retention_time =
+            WallMs(log.max_timestamp.unwrap_or(i64::MAX)).max(log.last.retention_time).max(uploaded_by);
         SpineEntry { retention_time, ..SpineEntry::whole_log(log) }
     }
 

@@ -168,8 +168,8 @@ impl RemoteReader {
     ///
     /// # Errors
     /// Only if the bucket is unavailable. Lost objects do not prevent uploads.
-    pub async fn spine(&self, partition: &RemotePartition) -> Result<Spine, RemoteError> {
-        search::spine(&self.loader, partition, self.fanout).await
+    pub async fn spine(&self, partition: &RemotePartition, now: WallMs) -> Result<Spine, RemoteError> {
+        search::spine(&self.loader, partition, self.fanout, now).await
     }
 
     /// Returns the remote log after retention, or `None` if it is unchanged. As in Kafka, objects expire oldest first,
@@ -180,7 +180,8 @@ impl RemoteReader {
     /// 3. The object's retention time is before `older_than`.
     ///
     /// A group that has expired as a whole is not read, so its objects may be missing. While the oldest object of the
-    /// previous plan is retained, the future is ready at once.
+    /// previous plan is retained, the future is ready at once. Objects that lost indexes hide count as uploaded at the
+    /// `now` of the first plan that missed them.
     ///
     /// # Errors
     /// If an index fails to load before anything is found to have expired.
@@ -189,8 +190,9 @@ impl RemoteReader {
         partition: &RemotePartition,
         older_than: Option<WallMs>,
         excess_bytes: u64,
+        now: WallMs,
     ) -> Result<Option<RemoteLog>, RemoteError> {
-        self.retention.plan(&self.loader, partition, older_than, excess_bytes).await
+        self.retention.plan(&self.loader, partition, older_than, excess_bytes, now).await
     }
 
     /// The memory of the cache and the loads in flight, plus about 140 bytes for each partition whose retention is

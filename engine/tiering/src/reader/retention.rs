@@ -30,6 +30,8 @@ struct OldestObject {
 #[derive(Debug, Default)]
 pub(super) struct RetentionPlanner {
     state: RefCell<OldestObjects>,
+    /// The end of each log with lost indexes, and the time at which it was first seen with that end.
+    unreadable: RefCell<BTreeMap<LogId, (Offset, WallMs)>>,
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +47,7 @@ impl RetentionPlanner {
         partition: &RemotePartition,
         older_than: Option<WallMs>,
         excess_bytes: u64,
+        wall: WallMs,
     ) -> Result<Option<RemoteLog>, RemoteError> {
         let (id, old, now) = (LogId::of(partition), partition.log, (loader.hooks.now)());
         // The excess includes the objects below a DeleteRecords, so it counts from the old start.
@@ -69,6 +72,9 @@ impl RetentionPlanner {
             (log.start, log.expired_below) = (expired.end, expired.end);
             log.start_position = expired.end_position();
         }
+        if oldest.is_ok() {
+            self.unreadable.borrow_mut().remove(&id);
+        }
         match oldest {
             Ok(Some(object)) => {
                 // A gap goes with the object before it. Its offsets are not released yet, because they may be in
@@ -81,7 +87,8 @@ impl RetentionPlanner {
                 self.state.borrow_mut().objects.insert(id, oldest);
             }
             Ok(None) => log.start_position = log.last.end_position(),
-            Err(error) if !error.is_transient() && !is_retained(&SpineEntry::unreadable_log(&old)) => {
+            Err(error) if !error.is_transient() && !is_retained(&self.note_unreadable(id, &old, wall)) => {
+                self.unreadable.borrow_mut().remove(&id);
                 (log.start, log.expired_below) = (old.end(), old.end());
                 log.start_position = old.last.end_position();
             }
@@ -93,6 +100,14 @@ impl RetentionPlanner {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.state.borrow().objects.len() * size_of::<(LogId, OldestObject)>()
+    }
+
+    /// Returns the group of all objects of `log`. Its retention time stays the same until the next upload.
+    fn note_unreadable(&self, id: LogId, log: &RemoteLog, now: WallMs) -> SpineEntry {
+        let mut unreadable = self.unreadable.borrow_mut();
+        let since = unreadable.get(&id).filter(|(end, _)| *end == log.end()).map_or(now, |&(_, since)| since);
+        unreadable.insert(id, (log.end(), since));
+        SpineEntry::unreadable_log(log, since)
     }
 
     fn recall(&self, id: LogId, start: Offset, now: Instant) -> Option<RemoteObject> {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use base::Offset;
+use base::{Offset, WallMs};
 use metadata::{RemoteObject, RemotePartition};
 
 use super::keys::LogId;
@@ -202,6 +202,7 @@ pub(super) async fn spine(
     loader: &Rc<Loader>,
     partition: &RemotePartition,
     fanout: usize,
+    now: WallMs,
 ) -> Result<Spine, RemoteError> {
     let mut spine = Spine::default();
     if partition.offsets().is_empty() {
@@ -213,7 +214,7 @@ pub(super) async fn spine(
         Err(error) if error.is_transient() => return Err(error),
         // Both of the newest objects are lost. Uploads must go on, or the local disk would fill. Reads of the older
         // offsets keep failing, until either object is restored.
-        Err(_) => spine.push(SpineEntry::unreadable_log(&partition.log), fanout),
+        Err(_) => spine.push(SpineEntry::unreadable_log(&partition.log, now), fanout),
     }
     Ok(spine)
 }

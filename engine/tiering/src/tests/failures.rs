@@ -1,8 +1,8 @@
 //! Missing and corrupt objects, gaps and outages.
 
-use base::{Offset, PartitionKey};
+use base::{Offset, PartitionKey, WallMs};
 
-use super::fixture::{Fixture, SMALL, onwards, position};
+use super::fixture::{Fixture, SMALL, UPLOAD_TIME, batch, onwards, position};
 use crate::{RemoteError, TieringSizes};
 
 #[test]
@@ -15,7 +15,7 @@ fn a_lost_object_or_corrupt_index_hides_no_other_object() {
             } else {
                 fixture.flip(lost as usize, fixture.objects[lost as usize].data_bytes as usize + 40);
             }
-            let spine = fixture.run(fixture.reader.spine(&fixture.partition())).unwrap();
+            let spine = fixture.run(fixture.reader.spine(&fixture.partition(), UPLOAD_TIME)).unwrap();
             assert_eq!(spine, fixture.spine);
             for offset in 0..count {
                 match fixture.peek(offset) {
@@ -37,7 +37,7 @@ fn a_lost_object_or_corrupt_index_hides_no_other_object() {
 fn uploads_continue_after_the_two_newest_objects_are_lost() {
     let mut fixture = Fixture::uniform(SMALL, 8, 1);
     let (saved, _) = (fixture.lose(6).unwrap(), fixture.lose(7));
-    fixture.spine = fixture.run(fixture.reader.spine(&fixture.partition())).unwrap();
+    fixture.spine = fixture.run(fixture.reader.spine(&fixture.partition(), UPLOAD_TIME)).unwrap();
     (8..30).for_each(|n| fixture.append_uniform(n, 1));
     (0..30).for_each(|n| assert_eq!(fixture.peek(n).is_ok(), n >= 8));
 
@@ -45,6 +45,31 @@ fn uploads_continue_after_the_two_newest_objects_are_lost() {
     fixture.run(fixture.sleep(2000));
     (0..30).for_each(|n| assert_eq!(fixture.peek(n).is_ok(), n != 7));
     assert_eq!(fixture.run(fixture.reader.max_timestamp(&fixture.partition())), Ok(Some(29)));
+}
+
+#[test]
+fn lost_indexes_do_not_expire_objects_without_timestamps_early() {
+    for has_later_upload in [false, true] {
+        let mut fixture = Fixture::new(SMALL);
+        fixture.append(0, &[batch(0, 1, -1, 10)], &[]);
+        for n in 1..3 {
+            fixture.append_uniform(n, 1);
+            fixture.lose(n as usize);
+        }
+        fixture.log.as_mut().unwrap().max_timestamp = Some(2);
+        if has_later_upload {
+            fixture.spine = fixture.run(fixture.reader.spine(&fixture.partition(), UPLOAD_TIME)).unwrap();
+            fixture.append_uniform(3, 1);
+            fixture.log.as_mut().unwrap().max_timestamp = Some(fixture.spine.max_timestamp(Offset(0)));
+        }
+        let partition = fixture.partition();
+        let start_after = |millis: i64| {
+            let now = WallMs(UPLOAD_TIME.0 + millis);
+            let plan = fixture.reader.plan_retention(&partition, Some(WallMs(now.0 - 100)), 0, now);
+            fixture.run(plan).ok().flatten().map(|log| log.start)
+        };
+        assert_eq!([0, 100, 101].map(start_after), [None, None, Some(partition.log.end())]);
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use base::record::gap_batch;
 use base::{LeaderEpoch, Offset};
 
-use super::fixture::{Fixture, Random, SMALL, batch, header, onwards, position};
+use super::fixture::{Fixture, Random, SMALL, UPLOAD_TIME, batch, header, onwards, position};
 use crate::{RemoteAborted, TieringSizes};
 
 /// Creates a formerly compacted log with unordered timestamps. Returns its batches and aborted transactions.
@@ -27,7 +27,7 @@ fn random_log(random: &mut Random) -> (Fixture, Vec<Vec<u8>>, Vec<RemoteAborted>
         fixture.append(base, &all[first..], &aborted);
         // A new leader takes the spine from the bucket.
         if random.below(4) == 0 {
-            let spine = fixture.run(fixture.reader.spine(&fixture.partition())).unwrap();
+            let spine = fixture.run(fixture.reader.spine(&fixture.partition(), UPLOAD_TIME)).unwrap();
             assert_eq!(spine, fixture.spine);
         }
     }
@@ -122,7 +122,8 @@ fn a_lookup_among_100_000_objects_reads_at_most_four_indexes() {
     fixture.restart();
     let (partition, before) = (fixture.partition(), fixture.gets());
     assert_eq!(fixture.run(fixture.reader.max_timestamp(&partition)), Ok(Some(99_999)));
-    let plan = fixture.run(fixture.reader.plan_retention(&partition, Some(base::WallMs(70_000)), 0));
+    let plan =
+        fixture.run(fixture.reader.plan_retention(&partition, Some(base::WallMs(70_000)), 0, UPLOAD_TIME));
     assert_eq!(plan.unwrap().unwrap().start, Offset(70_000));
     assert!(fixture.gets() - before <= 3);
 }

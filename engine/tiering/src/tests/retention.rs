@@ -3,11 +3,16 @@
 use base::{Offset, WallMs};
 use metadata::RemoteLog;
 
-use super::fixture::{Fixture, Random, SMALL, batch};
+use super::fixture::{Fixture, Random, SMALL, UPLOAD_TIME, batch};
 use crate::{RemoteError, TieringSizes};
 
 fn plan(fixture: &Fixture, older_than: i64, excess: u64) -> Result<Option<RemoteLog>, RemoteError> {
-    fixture.run(fixture.reader.plan_retention(&fixture.partition(), Some(WallMs(older_than)), excess))
+    fixture.run(fixture.reader.plan_retention(
+        &fixture.partition(),
+        Some(WallMs(older_than)),
+        excess,
+        UPLOAD_TIME,
+    ))
 }
 
 /// Applies retention, and returns the start offset and the offset below which objects are released.
@@ -53,7 +58,7 @@ fn plans_follow_kafkas_rules_while_the_log_grows_and_objects_are_deleted() {
             fixture.log = Some(expected);
             (0..first).for_each(|object| drop(fixture.lose(object)));
             fixture.restart();
-            fixture.spine = fixture.run(fixture.reader.spine(&fixture.partition())).unwrap();
+            fixture.spine = fixture.run(fixture.reader.spine(&fixture.partition(), UPLOAD_TIME)).unwrap();
             assert!(fixture.spine.entries().iter().all(|entry| entry.end() > start));
             (start.0..end).step_by(2).for_each(|from| assert_eq!(fixture.peek(from), Ok(from / 3 * 3 + 3)));
             assert_eq!(fixture.bucket.stats().unreadable_objects, 0, "seed {seed}");
