@@ -23,6 +23,12 @@ pub(super) enum RepairWait {
          that has zeros in place of its unreadable blocks"
     )]
     Disk(Offset, Offset),
+    #[error(
+        "a transaction index is unreadable, and the corrupt offsets {0} to {1} prevent rebuilding it; if no replica \
+         repairs them, restore their segment or its .txnindex from a backup, or save the records with \
+         read_uncommitted and delete all records up to the end of that segment"
+    )]
+    TxnIndex(Offset, Offset),
 }
 
 impl<R: Runtime> RemoteLogManager<R> {

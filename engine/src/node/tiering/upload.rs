@@ -236,7 +236,12 @@ impl<R: Runtime> RemoteLogManager<R> {
                 self.pass_lost_range(key, &range, end, builder)?;
                 continue;
             }
-            let fetched = read.map_err(|error| UploadError::Read(from, error))?;
+            let fetched = read.map_err(|error| match error {
+                FetchError::Quarantined(range) => {
+                    UploadError::Corrupt(RepairWait::TxnIndex(range.first, range.end.plus(-1)))
+                }
+                error => UploadError::Read(from, error),
+            })?;
             assert!(
                 fetched.bytes == 0 || fetched.next <= fetched.bounds.last_stable || is_unstable,
                 "{key}: uploading records above the last stable offset"
