@@ -131,10 +131,11 @@ impl LeaderState {
         }
     }
 
-    /// Records that this leader won an unclean election. Its existing records are committed as soon as they are durable
-    /// locally, even below `min.insync.replicas`, because no other replica's log is authoritative any more.
-    pub fn mark_unclean_election(&mut self) {
-        self.unclean_end = self.epoch_start;
+    /// Records that this leader won an unclean election. The records of earlier epochs, which end at `elected_end`, are
+    /// committed as soon as they are durable locally, even below `min.insync.replicas`, because no other replica's log
+    /// is authoritative any more.
+    pub fn mark_unclean_election(&mut self, elected_end: Offset) {
+        self.unclean_end = elected_end;
     }
 
     /// Returns the leader epoch.

@@ -393,7 +393,7 @@ fn an_unclean_leader_commits_its_existing_records_below_min_isr() {
         LeaderState::new((LEADER, EPOCH), followers.into_iter(), (Offset(8), Offset(4)), Offset(10), at(0));
     leader.set_isr(&[LEADER], 2, at(0));
     assert_eq!(leader.advance_high_watermark(), None);
-    leader.mark_unclean_election();
+    leader.mark_unclean_election(Offset(10));
     assert_eq!(leader.advance_high_watermark(), Some(Offset(8)), "later records are not durable yet");
     leader.advance_log_end(Offset(20), Offset(20));
     assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));

@@ -130,7 +130,10 @@ impl<R: Runtime> ReplicaManager<R> {
                 let mut leader =
                     LeaderState::new((self.context.node.id, epoch), followers, known, ends.log_end, now);
                 if state.unclean_epoch == Some(epoch) {
-                    leader.mark_unclean_election();
+                    // A leader that resumes within its epoch may have appended records that still need replication.
+                    let previous = LeaderEpoch(epoch.0 - 1);
+                    let elected_end = self.shard.replica_log().common_end(key, previous, ends.log_end);
+                    leader.mark_unclean_election(elected_end.unwrap_or(ends.log_start));
                 }
                 leaders.insert(key, leader);
             }
