@@ -4,11 +4,13 @@
 //! lose some. An election is *doubtful* if the ISR and ELR members that took part are not a majority of the replicas,
 //! and each of them is recovering from an unclean shutdown. Its winner may have lost records without noticing.
 
+use std::collections::BTreeSet;
+
 use base::{LeaderEpoch, NodeId};
-use metadata::{HistoryRecord, Image, MetadataRecord, PartitionState};
+use metadata::{HistoryRecord, Image, MetadataRecord, PartitionState, REPLICA_CORES_LEVEL};
 
 use super::lost_quorum::spans_quorum_recovery;
-use super::version::has_recovery_records;
+use super::version::{has_recovery_records, upgrade_record};
 
 /// Records that the current leader won a doubtful election: too few replicas took part to prove that it has every
 /// acknowledged record.
@@ -30,12 +32,29 @@ pub fn unchecked_logs_record(image: &Image, node: NodeId) -> Option<MetadataReco
 /// elected or has rejoined a leader.
 #[must_use]
 pub fn checked_logs_record(image: &Image, node: NodeId) -> Option<MetadataRecord> {
-    let is_checked = |state: &PartitionState| {
-        !state.is_eligible(node) || state.leader.is_some() && state.isr.contains(&node)
-    };
+    let is_checked = |state: &PartitionState| !awaits_check(state, node);
     let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
     (image.records_history() && image.has_unchecked_logs(node) && partitions.all(is_checked))
         .then_some(MetadataRecord::History(HistoryRecord::UncheckedLogs { node, is_unchecked: false }))
+}
+
+/// Returns the records that raise a cluster's metadata version to `level`. Older versions do not record unclean
+/// shutdowns, so every broker with a replica that still awaits its check is marked.
+#[must_use]
+pub fn cluster_upgrade_records(image: &Image, level: u8) -> Vec<MetadataRecord> {
+    let mut unchecked = BTreeSet::new();
+    if !image.records_history() && level >= REPLICA_CORES_LEVEL {
+        for state in image.topics().flat_map(|topic| &topic.partitions) {
+            unchecked.extend(state.eligible().filter(|&node| awaits_check(state, node)));
+        }
+    }
+    let mark = |node| MetadataRecord::History(HistoryRecord::UncheckedLogs { node, is_unchecked: true });
+    upgrade_record(image, level).into_iter().chain(unchecked.into_iter().map(mark)).collect()
+}
+
+/// Whether a replica can be elected although it is not in sync with a leader.
+fn awaits_check(state: &PartitionState, node: NodeId) -> bool {
+    state.is_eligible(node) && (state.leader.is_none() || !state.isr.contains(&node))
 }
 
 /// Returns whether the leader may lack acknowledged records that another replica has. `last_epoch` is the leader

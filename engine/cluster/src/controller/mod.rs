@@ -88,7 +88,10 @@ pub use directory_placer::assign_directories;
 pub use elect::elect_preferred;
 pub use eligible::prune_elr;
 pub use isr::{IsrChange, isr_records};
-pub use last_copy::{checked_logs_record, leader_may_lack, may_truncate_acknowledged, unchecked_logs_record};
+pub use last_copy::{
+    checked_logs_record, cluster_upgrade_records, leader_may_lack, may_truncate_acknowledged,
+    unchecked_logs_record,
+};
 pub use longest_log::{ElectionInput, LogReport, elect_longest_log, pending_elections};
 pub use lost_quorum::{
     QuorumRecovery, RecoveryRefused, dropped_topics, is_quorum_recovery, plan_quorum_recovery,

@@ -70,7 +70,7 @@ pub fn required_upgrade(
     level_of: impl Fn(NodeId) -> Option<u8>,
 ) -> Result<Option<MetadataRecord>, NodeId> {
     let needed = records.iter().map(MetadataRecord::level).max().unwrap_or(1);
-    // A single broker never raises its version later, so its first tiered topic gets all records of tiered storage.
+    // A single broker's first tiered topic gets all records of tiered storage at once.
     let begins_tiering = needed == TIERING_LEVEL
         && metadata_version(image) < needed.into()
         && records.iter().any(|record| matches!(record, MetadataRecord::Remote(_)));

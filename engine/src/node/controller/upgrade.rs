@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{Instant, NodeId};
-use cluster::controller::{METADATA_VERSION_MAX, metadata_version, upgrade_record};
+use cluster::controller::{METADATA_VERSION_MAX, cluster_upgrade_records, metadata_version};
 
 use super::state::ClusterController;
 use crate::node::limits::ROLLBACK_WINDOW;
@@ -58,7 +58,7 @@ impl<R: Runtime> ClusterController<R> {
             let is_due = timer.is_due(self.context.monotonic(), is_forming, &versions);
             if is_due && self.quorum.is_leader() && image.sessions().len() > 1 {
                 let raised = self.quorum.commit_change(ChangeCause::Requested, |catalog| {
-                    (upgrade_record(catalog.image(), METADATA_VERSION_MAX).into_iter().collect(), ())
+                    (cluster_upgrade_records(catalog.image(), METADATA_VERSION_MAX), ())
                 });
                 match raised.await {
                     Ok(()) => tracing::info!(

@@ -175,3 +175,14 @@ fn a_follower_is_rebuilt_only_from_the_leader_and_only_in_the_verified_leader_ep
     assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1, 3]));
     assert_eq!(rebuild(&cluster, key, 3, 1), None);
 }
+
+#[test]
+fn an_upgrade_does_not_make_a_restarted_replica_trusted() {
+    let (mut cluster, key) = Cluster::with_three_brokers();
+    cluster.min_isr = 2;
+    cluster.apply(upgrade_record(&cluster.image, metadata::TIERING_LEVEL).as_slice());
+    cluster.register(&registration(1, 2), false);
+    cluster.apply(&cluster_upgrade_records(&cluster.image, METADATA_VERSION_MAX));
+    assert_eq!(elect(&mut cluster, key, &[(1, 0, 5, 5)], true), Some(1));
+    assert!(cluster.state(key).doubtful_epoch.is_some());
+}

@@ -2,7 +2,7 @@
 //! other feature is rejected with the error that Kafka uses for an unknown feature.
 
 use base::io::Runtime;
-use cluster::controller::{METADATA_VERSION_MAX, metadata_version, upgrade_record};
+use cluster::controller::{METADATA_VERSION_MAX, cluster_upgrade_records, metadata_version};
 use metadata::{
     Image, METADATA_VERSION, MetadataRecord, Operation, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX,
 };
@@ -76,7 +76,8 @@ async fn update<R: Runtime>(
                 transactions.filter(|level| *level != catalog.image().transaction_version()).map(|level| {
                     MetadataRecord::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: level as u16 }
                 });
-            let metadata = metadata.and_then(|level| upgrade_record(catalog.image(), level as u8));
+            let metadata =
+                metadata.map_or_else(Vec::new, |level| cluster_upgrade_records(catalog.image(), level as u8));
             (transactions.into_iter().chain(metadata).collect(), ())
         },
     );
