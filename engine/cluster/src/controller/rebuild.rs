@@ -1,10 +1,12 @@
 //! Takes a corrupt replica out of service so that it can be rebuilt from an intact one.
 
 use base::{LeaderEpoch, NodeId, PartitionKey};
-use metadata::{Image, MetadataRecord};
+use metadata::{Image, MetadataRecord, REPLICA_CORES_LEVEL};
 
 use super::eligible::exclude;
+use super::last_copy::mark_doubtful;
 use super::membership::next_state;
+use super::version::metadata_version;
 
 /// A corrupt replica and the intact replica that is the source of its rebuild.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,6 +46,23 @@ impl ReplicaRebuild {
         let mut state = next_state(old, isr, Some(self.source));
         exclude(&mut state, self.corrupt);
         state.leader_epoch = self.next_epoch();
+        Some(MetadataRecord::PartitionChanged { key: self.key, state })
+    }
+
+    /// Returns the record with which a corrupt leader that is alone in the ISR hands over to a source in the ELR, or
+    /// `None` in any other state. The old leader keeps its log, so it enters the ELR.
+    #[must_use]
+    pub fn elr_handover_record(&self, image: &Image) -> Option<MetadataRecord> {
+        let old = image.partition(self.key).filter(|old| old.leader_epoch == self.epoch)?;
+        let leads_alone = old.leader == Some(self.corrupt) && old.isr == [self.corrupt];
+        let may_lead = old.elr.contains(&self.source) && image.is_replica_online(self.source, old);
+        if !leads_alone || !may_lead || metadata_version(image) < u16::from(REPLICA_CORES_LEVEL) {
+            return None;
+        }
+        let mut state = next_state(old, vec![self.source], Some(self.source));
+        state.leader_epoch = self.next_epoch();
+        // The shorter log wins, so the other replicas must set aside the records that they truncate.
+        mark_doubtful(image, &mut state);
         Some(MetadataRecord::PartitionChanged { key: self.key, state })
     }
 }

@@ -26,7 +26,7 @@ pub struct VerifyLogRequest {
 /// Whether a peer's replica can be the source for repairing or rebuilding a corrupt replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogCondition {
-    /// The peer is in the ISR, and every batch on its disk passed its checks.
+    /// The peer is in the ISR or may take over from the ELR, and every batch on its disk passed its checks.
     Intact = 0,
     /// The peer can read the corrupt offset, but is outside the ISR or corrupt elsewhere.
     HasRange = 1,

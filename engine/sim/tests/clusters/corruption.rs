@@ -7,6 +7,8 @@ mod fixture;
 mod missing_files;
 #[path = "corruption/only_copy.rs"]
 mod only_copy;
+#[path = "corruption/uncommitted.rs"]
+mod uncommitted;
 #[path = "corruption/unreadable_state.rs"]
 mod unreadable_state;
 

@@ -5,8 +5,10 @@
 //! | `state` | the state of `ReplicaRepair` |
 //! | `ranges` | repair of corrupt ranges from other replicas |
 //! | `rebuild` | when a corrupt or stale replica is discarded and replicated again |
+//! | `handover` | replacing a corrupt leader whose followers cannot catch up |
 //! | `sample` | reading one batch header from a partition's leader |
 
+mod handover;
 mod ranges;
 pub(crate) mod rebuild;
 mod sample;

@@ -191,7 +191,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             return;
         }
         self.peers.connect_to_peer(peer);
-        let condition = self.log_condition(&request).await;
+        let condition = self.log_condition(peer.0, &request).await;
         self.repairs.borrow_mut().end_verification(request.key, peer.0);
         if let Some(condition) = condition {
             self.send_verification_message(
@@ -203,11 +203,12 @@ impl<R: Runtime> ReplicaRepair<R> {
 
     /// Checks whether the local log is intact or, failing that, still has the range that the requester lost. Returns
     /// `None` if that cannot be determined now.
-    async fn log_condition(&self, request: &VerifyLogRequest) -> Option<LogCondition> {
+    async fn log_condition(&self, requester: NodeId, request: &VerifyLogRequest) -> Option<LogCondition> {
         let VerifyLogRequest { key, epoch, corrupt_offset, high_watermark } = *request;
         let is_in_sync = self.context.catalog().image().partition(key)?.isr.contains(&self.context.node.id);
         let ends = self.shard.replica_log().replica_offsets(key)?;
-        if is_in_sync
+        let rebuild = ReplicaRebuild { key, epoch, corrupt: requester, source: self.context.node.id };
+        if (is_in_sync || self.allows_handover(&rebuild))
             && ends.durable >= high_watermark
             && self.shard.scrubber().verify_log(key, epoch).await.ok()?
         {
@@ -245,7 +246,11 @@ impl<R: Runtime> ReplicaRepair<R> {
         if repairs.has_stalled(key) {
             drop(repairs);
             let rebuild = ReplicaRebuild { key, epoch, corrupt: self.context.node.id, source };
-            self.start_rebuild(key, rebuild.next_epoch(), RebuildCause::Corrupt(rebuild));
+            if self.allows_handover(&rebuild) {
+                self.start_handover(rebuild);
+            } else {
+                self.start_rebuild(key, rebuild.next_epoch(), RebuildCause::Corrupt(rebuild));
+            }
         }
     }
 
