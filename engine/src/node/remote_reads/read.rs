@@ -126,6 +126,7 @@ impl<R: Runtime> RemoteReads<R> {
     /// # Errors
     /// [`FetchError::OutOfRange`], with the log start offset of both tiers, only if the offset has been deleted.
     /// [`FetchError::Quarantined`] if the local copy is corrupt, and the bucket has no intact one either.
+    /// [`FetchError::Remote`] for `read_committed` if the transaction outcomes were lost before the upload.
     pub(in crate::node) fn try_read(
         &self,
         consumer: ConsumerId,
@@ -135,6 +136,11 @@ impl<R: Runtime> RemoteReads<R> {
         limits: (usize, bool),
     ) -> Result<Option<FetchedBatches<Bytes>>, FetchError> {
         let block = self.try_read_block(consumer, at, span, limits)?;
+        if isolation == Isolation::ReadCommitted
+            && block.as_ref().is_some_and(|block| block.has_unknown_outcomes)
+        {
+            return Err(self.unknown_outcomes_error(at));
+        }
         Ok(block.map(|block| to_fetched(block, span, isolation)))
     }
 
@@ -234,6 +240,7 @@ mod tests {
             next: Offset(8),
             full: true,
             aborted: vec![aborted(1, 2), aborted(2, 7)],
+            has_unknown_outcomes: false,
         };
         let start = Offset(local_start);
         let bounds = LogBounds {

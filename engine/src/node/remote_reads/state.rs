@@ -120,6 +120,22 @@ impl<R: Runtime> RemoteReads<R> {
         read_error(RemoteError::Gap { key, from, to: local_start })
     }
 
+    /// Logs that a `read_committed` read has reached batches with unknown transaction outcomes, and returns its error.
+    pub(super) fn unknown_outcomes_error(&self, (key, from): (PartitionKey, Offset)) -> FetchError {
+        let reason = "the outcomes of transactions were lost before the upload";
+        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+            tracing::error!(
+                topic = self.context.topic_name(key),
+                partition = key.index,
+                offset = from.0,
+                suppressed,
+                "failed to read tiered records with read_committed: {reason}; use read_uncommitted, or move the \
+                 consumer past them"
+            );
+        }
+        FetchError::Remote(reason.to_owned())
+    }
+
     /// Runs `work`, but gives up at `deadline` or when the broker shuts down.
     pub(super) async fn run_until<T>(
         &self,

@@ -43,6 +43,8 @@ struct UploadRun {
     jobs: Rc<PartitionJobs>,
     /// The objects that are built but not committed, in order. Each has the outcome of its upload once that is known.
     uncommitted: RefCell<VecDeque<(UploadedObject, Option<bool>)>>,
+    /// The end of the latest offsets whose transaction outcomes were found to be lost.
+    unknown_outcomes_end: Cell<Offset>,
     is_building: Cell<bool>,
     /// Set once no further object can be committed.
     is_broken: Cell<bool>,
@@ -79,6 +81,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             log_generation: backlog.log_generation,
             jobs: jobs.clone(),
             uncommitted: RefCell::default(),
+            unknown_outcomes_end: Cell::new(Offset::ZERO),
             is_building: Cell::new(true),
             is_broken: Cell::new(false),
             changed: Signal::new(),
@@ -216,7 +219,9 @@ impl<R: Runtime> RemoteLogManager<R> {
             let (from, bytes_max) = (builder.end(), builder.remaining_bytes().min(READ_BYTES));
             let is_unstable = planted(Bug::UploadUnstable)
                 && self.shard.bounds(key).is_ok_and(|log| log.last_stable <= from);
-            let read = match is_unstable {
+            let unknown_end = Some(run.unknown_outcomes_end.get()).filter(|&offset| from < offset);
+            let is_uncommitted = is_unstable || unknown_end.is_some();
+            let read = match is_uncommitted {
                 true => self.shard.read(key, from, bytes_max, true).await,
                 false => self.shard.read_committed(key, from, bytes_max, true).await,
             };
@@ -236,21 +241,24 @@ impl<R: Runtime> RemoteLogManager<R> {
                 self.pass_lost_range(key, &range, end, builder)?;
                 continue;
             }
-            let fetched = read.map_err(|error| match error {
-                FetchError::Quarantined(range) => {
-                    UploadError::Corrupt(RepairWait::TxnIndex(range.first, range.end.plus(-1)))
+            let fetched = match read {
+                Ok(fetched) => fetched,
+                Err(FetchError::Quarantined(range)) if !is_uncommitted => {
+                    let passed = Box::pin(self.pass_unknown_outcomes(key, range, from..end, bytes_max));
+                    run.unknown_outcomes_end.set(passed.await?);
+                    continue;
                 }
-                error => UploadError::Read(from, error),
-            })?;
+                Err(error) => return Err(UploadError::Read(from, error)),
+            };
             assert!(
-                fetched.bytes == 0 || fetched.next <= fetched.bounds.last_stable || is_unstable,
+                fetched.bytes == 0 || fetched.next <= fetched.bounds.last_stable || is_uncommitted,
                 "{key}: uploading records above the last stable offset"
             );
             let work = self.context.begin_work();
             // The copy frees the pool's buffers before the upload waits for the bucket.
             let mut batches = Vec::with_capacity(fetched.bytes);
             fetched.slices.into_iter().for_each(|slice| batches.extend_from_slice(&slice));
-            let next = truncate_batches(&mut batches, end);
+            let next = truncate_batches(&mut batches, unknown_end.unwrap_or(end).min(end));
             let aborted = (fetched.aborted.iter())
                 .filter(|aborted| Some(aborted.first) < next && !planted(Bug::UploadWithoutAborted))
                 .map(|aborted| RemoteAborted {
@@ -258,7 +266,11 @@ impl<R: Runtime> RemoteLogManager<R> {
                     first: aborted.first,
                     last: aborted.last,
                 });
-            let is_added = next.is_some() && builder.push(batches, aborted).is_ok();
+            let is_added = next.is_some()
+                && match unknown_end {
+                    Some(_) => builder.push_with_unknown_outcomes(batches).is_ok(),
+                    None => builder.push(batches, aborted).is_ok(),
+                };
             permit.grow_to(builder.bytes());
             self.context.end_work(work).await;
             if !is_added {

@@ -37,11 +37,20 @@ pub struct RemoteBatches {
     pub full: bool,
     /// The aborted transactions that overlap these batches, in marker order.
     pub aborted: Vec<RemoteAborted>,
+    /// Whether `aborted` may be incomplete, so that `read_committed` consumers must not get these batches.
+    pub has_unknown_outcomes: bool,
 }
 
 impl RemoteBatches {
     pub(crate) fn empty(next: Offset, full: bool) -> RemoteBatches {
-        RemoteBatches { block: Bytes::new(), range: 0..0, next, full, aborted: Vec::new() }
+        RemoteBatches {
+            block: Bytes::new(),
+            range: 0..0,
+            next,
+            full,
+            aborted: Vec::new(),
+            has_unknown_outcomes: false,
+        }
     }
 
     /// Returns the batches, without copying them.
@@ -63,6 +72,8 @@ pub(crate) struct BlockInfo {
     pub(crate) bytes: u32,
     pub(crate) max_timestamp: i64,
     pub(crate) crc: u32,
+    /// See [`RemoteBatches::has_unknown_outcomes`].
+    pub(crate) has_unknown_outcomes: bool,
 }
 
 impl BlockInfo {
@@ -131,7 +142,8 @@ impl Block {
         }
         let Some(taken) = taken else { return RemoteBatches::empty(from, full) };
         let aborted = self.aborted.iter().filter(|txn| txn.overlaps(from, next)).copied().collect();
-        RemoteBatches { block: self.bytes.clone(), range: taken, next, full, aborted }
+        let has_unknown_outcomes = self.info.has_unknown_outcomes;
+        RemoteBatches { block: self.bytes.clone(), range: taken, next, full, aborted, has_unknown_outcomes }
     }
 
     /// The largest timestamp of the batches that end above `from`, or −1.

@@ -77,11 +77,24 @@ impl ObjectBuilder {
         batches: impl Into<Bytes>,
         aborted: impl IntoIterator<Item = RemoteAborted>,
     ) -> Result<(), InvalidBatches> {
-        let bytes = batches.into();
-        self.validate(&bytes)?;
+        self.append(batches.into(), false)?;
         self.aborted.extend(aborted.into_iter().map(|txn| ((txn.last, txn.producer), txn)));
+        Ok(())
+    }
+
+    /// Like [`Self::push`], for batches whose aborted transactions are unknown. They share no block with other batches.
+    /// Only brokers with metadata version 11 can read the object.
+    ///
+    /// # Errors
+    /// See [`Self::push`].
+    pub fn push_with_unknown_outcomes(&mut self, batches: Vec<u8>) -> Result<(), InvalidBatches> {
+        self.append(batches.into(), true)
+    }
+
+    fn append(&mut self, bytes: Bytes, has_unknown_outcomes: bool) -> Result<(), InvalidBatches> {
+        self.validate(&bytes)?;
         if !bytes.is_empty() {
-            self.add_to_blocks(&bytes);
+            self.add_to_blocks(&bytes, has_unknown_outcomes);
             self.parts.push(bytes);
         }
         Ok(())
@@ -96,7 +109,7 @@ impl ObjectBuilder {
         assert!(self.end() < end, "the lost range ends at {end}, inside the object");
         let placeholder = gap_batch(end.plus(-1), end, epoch);
         self.is_block_closed = true;
-        self.add_to_blocks(&placeholder);
+        self.add_to_blocks(&placeholder, false);
         self.is_block_closed = true;
         self.parts.push(placeholder.into());
         let block = self.blocks.last_mut().expect("the placeholder has a block");
@@ -127,18 +140,29 @@ impl ObjectBuilder {
         Ok(())
     }
 
-    fn add_to_blocks(&mut self, bytes: &[u8]) {
+    fn add_to_blocks(&mut self, bytes: &[u8], has_unknown_outcomes: bool) {
         // Checksums are computed over whole runs of batches, which is much faster if the batches are small.
         let mut summed = 0;
         for (range, header) in batches(bytes) {
             let limit = self.sizes.block_bytes;
             if std::mem::take(&mut self.is_block_closed)
-                || self.blocks.last().is_none_or(|block| block.bytes as usize + range.len() > limit)
+                || self.blocks.last().is_none_or(|block| {
+                    block.bytes as usize + range.len() > limit
+                        || block.has_unknown_outcomes != has_unknown_outcomes
+                })
             {
                 self.extend_checksum(&bytes[summed..range.start]);
                 summed = range.start;
                 let (base, start) = (self.end(), self.bytes() as u32);
-                self.blocks.push(BlockInfo { base, end: base, start, bytes: 0, max_timestamp: -1, crc: 0 });
+                self.blocks.push(BlockInfo {
+                    base,
+                    end: base,
+                    start,
+                    bytes: 0,
+                    max_timestamp: -1,
+                    crc: 0,
+                    has_unknown_outcomes,
+                });
             }
             let block = self.blocks.last_mut().expect("a block is open");
             block.end = header.next_offset();

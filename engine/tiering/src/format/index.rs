@@ -11,7 +11,8 @@ use super::spine::SpineEntry;
 
 const MAGIC: &[u8; 4] = b"RLTI";
 const VERSION: u16 = 1;
-const VERSION_WITH_PRODUCERS: u16 = 2;
+/// Adds the producer snapshot, and the blocks with unknown transaction outcomes.
+const VERSION_EXTENDED: u16 = 2;
 const BLOCK_BYTES: usize = 8 + 4 + 8 + 4;
 const ABORTED_BYTES: usize = 8 + 8 + 8;
 
@@ -54,7 +55,10 @@ impl ObjectIndex {
     /// Encodes the index. It ignores the fields of `object` that describe the index itself.
     pub(super) fn encode(&self, object: &RemoteObject) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
-        let version = if self.producers.is_some() { VERSION_WITH_PRODUCERS } else { VERSION };
+        let unknown: Vec<usize> =
+            (0..self.blocks.len()).filter(|&at| self.blocks[at].has_unknown_outcomes).collect();
+        let version =
+            if self.producers.is_some() || !unknown.is_empty() { VERSION_EXTENDED } else { VERSION };
         out.extend_from_slice(&version.to_be_bytes());
         out.extend_from_slice(object.id.as_bytes());
         out.extend_from_slice(&object.base.0.to_be_bytes());
@@ -71,6 +75,10 @@ impl ObjectIndex {
             out.extend_from_slice(&txn.last.0.to_be_bytes());
         });
         put_list(&mut out, &self.spine, |out, entry| entry.encode(out));
+        if version == VERSION_EXTENDED {
+            put_list(&mut out, &unknown, |out, at| out.extend_from_slice(&(*at as u32).to_be_bytes()));
+            out.push(u8::from(self.producers.is_some()));
+        }
         if let Some((bytes, crc)) = self.producers {
             out.extend_from_slice(&bytes.to_be_bytes());
             out.extend_from_slice(&crc.to_be_bytes());
@@ -87,7 +95,7 @@ impl ObjectIndex {
         }
         let mut r = Reader(bytes);
         let has_magic = r.bytes(MAGIC.len()) == Ok(&MAGIC[..]);
-        let (true, Ok(version @ (VERSION | VERSION_WITH_PRODUCERS))) = (has_magic, r.u16()) else {
+        let (true, Ok(version @ (VERSION | VERSION_EXTENDED))) = (has_magic, r.u16()) else {
             return Err("the index has an unknown format, which a newer release may have written");
         };
         let index = ObjectIndex::decode_fields(object, version, r).map_err(|_| "the index is malformed")?;
@@ -103,9 +111,11 @@ impl ObjectIndex {
             return Err(Malformed::Range);
         }
         let (mut base, mut start) = (object.base, 0_u32);
-        let blocks = r.list(BLOCK_BYTES, |r| {
+        let mut blocks = r.list(BLOCK_BYTES, |r| {
             let (end, bytes) = (Offset(r.i64()?), r.u32()?);
-            let block = BlockInfo { base, end, start, bytes, max_timestamp: r.i64()?, crc: r.u32()? };
+            let (max_timestamp, crc) = (r.i64()?, r.u32()?);
+            let block =
+                BlockInfo { base, end, start, bytes, max_timestamp, crc, has_unknown_outcomes: false };
             (base, start) = (end, start.checked_add(bytes).ok_or(Malformed::Range)?);
             Ok(block)
         })?;
@@ -113,7 +123,13 @@ impl ObjectIndex {
             Ok(RemoteAborted { producer: r.i64()?, first: Offset(r.i64()?), last: Offset(r.i64()?) })
         })?;
         let spine = r.list(SpineEntry::ENCODED_BYTES_MIN, SpineEntry::decode)?;
-        let producers = if version == VERSION_WITH_PRODUCERS { Some((r.u32()?, r.u32()?)) } else { None };
+        if version == VERSION_EXTENDED {
+            for at in r.list(size_of::<u32>(), |r| Ok(r.u32()? as usize))? {
+                blocks.get_mut(at).ok_or(Malformed::Range)?.has_unknown_outcomes = true;
+            }
+        }
+        let producers =
+            if version == VERSION_EXTENDED && r.u8()? != 0 { Some((r.u32()?, r.u32()?)) } else { None };
         if r.u32()? != object.index_bytes {
             return Err(Malformed::Range);
         }

@@ -5,13 +5,14 @@
 //!
 //! | Field of the index | Encoding |
 //! |---|---|
-//! | Magic and version | `RLTI`, u16 2 if the object has a producer snapshot, and otherwise 1 |
+//! | Magic and version | `RLTI`, u16 2 if the object has a producer snapshot or unknown outcomes, and otherwise 1 |
 //! | Identity | uuid ID, i64 base offset, u64 position |
 //! | Blocks | list of i64 end offset, u32 size, i64 max timestamp, u32 CRC-32C |
 //! | Aborted transactions, in marker order | list of i64 producer, i64 first offset, i64 marker offset |
 //! | Spine, oldest first | list of u8 level, last object, and the following fields if the level is above 0 |
 //! | | i64 base offset, i64 max timestamp, i64 retention time, u8 has second object, object if so |
-//! | Producer snapshot, in version 2 | u32 size, u32 CRC-32C |
+//! | Blocks with unknown transaction outcomes, in version 2 | list of u32 block number |
+//! | Producer snapshot, in version 2 | u8 has snapshot, and if so u32 size, u32 CRC-32C |
 //! | Size of the whole index | u32 |
 //!
 //! The producer snapshot is the producer state at the object's base offset. It follows the index, so that consumers do

@@ -6,16 +6,15 @@ use base::io::{BLOCK, FileName};
 use wire::ErrorCode;
 use wire::list_offsets::EARLIEST;
 
-use super::fixture::Isolation::Committed;
+use super::fixture::Isolation::{Committed, Uncommitted};
 use super::fixture::*;
 use crate::cluster::{BROKERS, Cluster, WHOLE};
 
 const RECORDS: usize = 12;
 
-/// Writes records that are not uploaded yet, and stops all brokers. Two more records close their segment.
-fn stopped_with_records(replicas: &[usize]) -> (Cluster, Vec<Record>) {
+fn start_without_uploads(replicas: &[usize]) -> Cluster {
     let brokers = if replicas.len() == 1 { 1 } else { BROKERS };
-    let (mut cluster, _) = start(1, (brokers, brokers), &[]);
+    let (cluster, _) = start(1, (brokers, brokers), &[]);
     let configs = [
         ("remote.log.copy.disable", "true"),
         ("local.retention.ms", "-2"),
@@ -24,10 +23,16 @@ fn stopped_with_records(replicas: &[usize]) -> (Cluster, Vec<Record>) {
         ("min.insync.replicas", "1"),
     ];
     create_tiered(&cluster, TOPIC, replicas, &configs);
+    cluster
+}
+
+/// Writes records that are not uploaded yet, and stops all brokers. Two more records close their segment.
+fn stopped_with_records(replicas: &[usize]) -> (Cluster, Vec<Record>) {
+    let mut cluster = start_without_uploads(replicas);
     let mut records = produce(&cluster, TOPIC, RECORDS);
     cluster.universe.pass(Duration::from_secs(6));
     records.extend(produce(&cluster, TOPIC, 2));
-    (0..brokers).rev().for_each(|machine| stop(&mut cluster, machine));
+    (0..cluster.nodes.len()).rev().for_each(|machine| stop(&mut cluster, machine));
     (cluster, records)
 }
 
@@ -88,6 +93,44 @@ fn a_batch_without_an_intact_copy_fails_only_its_own_reads_and_expires() {
         }
         assert_all_expire(&cluster);
     }
+}
+
+#[test]
+fn lost_transaction_outcomes_fail_only_their_read_committed_fetches() {
+    let mut cluster = start_without_uploads(&[0, 2]);
+    let write = |producer: i64, sequence: i32| {
+        produce_one(&cluster, TOPIC, (wall_ms(&cluster), RECORD_BYTES), Some((producer, sequence)))
+    };
+    let mut aborted = vec![write(7, 0)];
+    cluster.universe.pass(Duration::from_secs(6));
+    aborted.extend((1..8).map(|sequence| write(7, sequence)));
+    end_transaction(&cluster, TOPIC, 7, false);
+    cluster.universe.pass(Duration::from_secs(6));
+    let mut committed = Vec::new();
+    for sequence in 0..2 {
+        committed.push(write(8, sequence));
+        end_transaction(&cluster, TOPIC, 8, true);
+    }
+    (0..BROKERS).rev().for_each(|machine| stop(&mut cluster, machine));
+    for machine in [0, 2] {
+        let index = locate(&cluster, machine, &aborted[3]).0.replace(".log", ".txnindex");
+        cluster.universe.machine(machine).edit_file(&index, |bytes| bytes[9] ^= 4);
+        flip_bit(&cluster, machine, &aborted[3]);
+    }
+    start_uploads(&mut cluster, &[0, 1]);
+    cluster.universe.pass(QUIET);
+    assert_eq!(remote_end(&cluster, TOPIC), 0, "the stopped replica may be intact");
+
+    cluster.start_all();
+    wait_until_tiered(&cluster, TOPIC);
+    let read =
+        |from: i64, isolation| read_until_error(&cluster, leader(&cluster, TOPIC), TOPIC, from, isolation);
+    for (offset, _) in &aborted {
+        assert_eq!(read(*offset, Committed), (vec![], ErrorCode::KafkaStorageError), "offset {offset}");
+    }
+    assert_eq!(read(0, Uncommitted), (aborted[..3].to_vec(), ErrorCode::KafkaStorageError));
+    assert_eq!(read(4, Uncommitted), ([&aborted[4..], &committed[..]].concat(), ErrorCode::None));
+    assert_eq!(read(committed[0].0, Committed), (committed, ErrorCode::None));
 }
 
 /// Returns a cluster whose uploads wait at offset 5, of which only the stopped machine 2 has an intact copy.
