@@ -31,6 +31,8 @@ pub(in crate::node) enum ChangeCause {
     Corrupt(NodeId),
     #[error("a follower caught up or is lagging")]
     IsrUpdate,
+    #[error("records that fit on no follower have expired")]
+    ExpiredTail,
     #[error("the partition had no leader")]
     Leaderless,
     #[error("preferred leader election")]

@@ -1,10 +1,12 @@
-//! Makes a newly elected leader apply any DeleteRecords that it missed before it serves the partition.
+//! Makes a newly elected leader apply any DeleteRecords that it missed before it serves the partition. The deletions
+//! that `expired_tail` records are applied in the same way.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use base::PartitionKey;
 use base::io::Runtime;
+use cluster::controller::{has_deletion_records, leader_may_lack};
 use metadata::{Image, Partition};
 
 use super::state::ReplicaManager;
@@ -47,11 +49,11 @@ impl<R: Runtime> ReplicaManager<R> {
         match self.apply_missed_deletion(key, &state).await {
             Ok(()) if is_serving => {}
             Ok(()) => {
-                tracing::info!(topic, partition = %key, log_start, "applied a DeleteRecords that the new leader had missed")
+                tracing::info!(topic, partition = %key, log_start, "deleted the records below the log start offset in the metadata")
             }
             Err(error) => {
                 if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
-                    tracing::warn!(topic, partition = %key, error, suppressed, "failed to apply a missed DeleteRecords; the partition is unavailable until a retry succeeds");
+                    tracing::warn!(topic, partition = %key, error, suppressed, "failed to delete the records below the log start offset; the partition is unavailable until a retry succeeds");
                 }
                 self.context.runtime.sleep(RETRY_BACKOFF).await;
             }
@@ -62,11 +64,28 @@ impl<R: Runtime> ReplicaManager<R> {
 
     async fn apply_missed_deletion(&self, key: PartitionKey, state: &Partition) -> Result<(), String> {
         let start = state.log_start;
-        if self.shard.replica_log().replica_offsets(key).is_some_and(|ends| ends.log_end < start) {
-            let restart = self.shard.truncator().truncate_fully_and_start_at(key, start, state.leader_epoch);
-            restart.await.map_err(|error| error.to_string())
+        let Some(ends) = self.shard.replica_log().replica_offsets(key).filter(|ends| ends.log_end < start)
+        else {
+            return self
+                .shard
+                .retention()
+                .delete_confirmed(key, start)
+                .await
+                .map_err(|error| error.to_string());
+        };
+        let truncator = self.shard.truncator();
+        let producers = truncator.last_batches_below(key, ends.log_end);
+        // A cleanly elected log lacks only an expired tail, so it can still detect the retries of committed batches.
+        let keeps_producers = !producers.is_empty()
+            && !leader_may_lack(state, ends.last_epoch)
+            && has_deletion_records(self.context.catalog().image());
+        let restarted = if keeps_producers {
+            let mut bytes = Vec::new();
+            producers.encode(&mut bytes);
+            truncator.restart_with_producers(key, start, state.leader_epoch, &bytes).await
         } else {
-            self.shard.retention().delete_confirmed(key, start).await.map_err(|error| error.to_string())
-        }
+            truncator.truncate_fully_and_start_at(key, start, state.leader_epoch).await
+        };
+        restarted.map_err(|error| error.to_string())
     }
 }

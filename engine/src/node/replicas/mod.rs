@@ -13,6 +13,7 @@
 //! | `data_loss` | what the leader does when it lacks committed records |
 //! | `stale_leader` | which client errors become retriable while the leader may have been replaced |
 //! | `full_disks` | what leaders and followers do when too few replicas have free disk space |
+//! | `expired_tail` | retention of uncommitted records that fit on no follower |
 //! | `delete` | DeleteRecords across the ISR |
 //! | `tiered_delete` | DeleteRecords on a tiered partition |
 //! | `counts` | the counts of under-replicated and offline partitions |
@@ -26,6 +27,7 @@
 pub(crate) mod counts;
 pub(crate) mod data_loss;
 mod delete;
+mod expired_tail;
 mod full_disks;
 mod local_start;
 mod missed_deletion;

@@ -211,6 +211,7 @@ impl<R: Runtime> ReplicaManager<R> {
     /// Periodically checks follower lag, proposes ISR changes and times out produce requests. Runs until
     /// its task is cancelled.
     pub(in crate::node) async fn run_isr_maintenance(self: Rc<Self>) {
+        let mut next_tail_check = self.context.monotonic();
         loop {
             self.context.runtime.sleep_until_tick(TICK_INTERVAL).await;
             if !self.has_followers() {
@@ -218,6 +219,7 @@ impl<R: Runtime> ReplicaManager<R> {
             }
             self.purgatory.expire_produces();
             let (now, mut proposals, mut short_logs) = (self.context.monotonic(), Vec::new(), Vec::new());
+            self.poll_tail_expiry(now, &mut next_tail_check);
             let keys = self.take_due_partitions(now);
             for keys in keys.chunks(PARTITIONS_PER_YIELD) {
                 let work = self.context.begin_work();

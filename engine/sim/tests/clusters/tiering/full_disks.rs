@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use base::{Site, decide};
+use base::record::{BatchBuilder, Codec};
+use base::{ProducerEpoch, ProducerId, Site, decide};
 use storage::shard::SpaceLevel;
-use wire::ErrorCode;
+use wire::{ErrorCode, List, Records};
 
 use super::fixture::*;
 use crate::cluster::{BROKERS, Cluster, SETTLED};
 use crate::set_aside::{lose_metadata, set_aside};
+use crate::share_client::{call, decode};
 use crate::txn_client::{create, replica};
 
 const FLOOR: u64 = 4_000_000;
@@ -88,6 +90,68 @@ fn lowering_min_insync_replicas_releases_records_that_fit_on_no_follower() {
     wait_for(&cluster, "the followers to leave the ISR", || cluster.in_sync(TOPIC) == 1);
     assert_eq!(set_configs(&cluster, TOPIC, &[("min.insync.replicas", "1")]), ErrorCode::None);
     assert_recovers(&cluster);
+}
+
+/// Sends a large record of an idempotent producer with `acks=1`, and returns its offset.
+fn send_to_leader_only(cluster: &Cluster, sequence: i32) -> i64 {
+    use wire::produce::{PartitionData, Request, Response, TopicData};
+    let mut builder = BatchBuilder::new(Codec::None);
+    builder.set_producer(ProducerId(PRODUCER + 1), ProducerEpoch(0), sequence);
+    builder.push(wall_ms(cluster), None, Some(" ".repeat(100_000).as_bytes()), &[]);
+    let batch = builder.finish();
+    let partitions = [PartitionData { index: 0, records: Records::copied(&batch) }];
+    let topics = [TopicData { name: TOPIC, partition_data: List::of(&partitions), ..Default::default() }];
+    let request =
+        Request { transactional_id: None, acks: 1, timeout_ms: 1_000, topic_data: List::of(&topics) };
+    let body = call(cluster, leader(cluster, TOPIC), 9, &request);
+    let response: Response = decode(9, &body);
+    let topic = response.responses.iter().next().expect("the topic");
+    let partition = topic.partition_responses.iter().next().expect("the partition");
+    assert_eq!(partition.error_code, ErrorCode::None, "sequence {sequence}");
+    partition.base_offset
+}
+
+#[test]
+fn records_that_fit_on_no_follower_are_deleted_once_they_expire() {
+    const TAIL: i32 = 35;
+    const ONE_HOUR: (&str, &str) = ("retention.ms", "3600000");
+    for is_tiered in [false, true] {
+        println!("tiered: {is_tiered}");
+        let (mut cluster, _) = start(1, (BROKERS, BROKERS), &SMALL_DISKS);
+        let create_topic = if is_tiered { create_tiered } else { create };
+        create_topic(&cluster, TOPIC, &[0, 2], &[TWO_COPIES, ONE_HOUR]);
+        produce_one(&cluster, TOPIC, (wall_ms(&cluster), RECORD_BYTES), Some((PRODUCER, 0)));
+        leave_free(&cluster, 2, FLOOR + 1_000_000);
+        cluster.kill(2);
+        wait_for(&cluster, "the follower to leave the ISR", || cluster.in_sync(TOPIC) == 1);
+        (0..TAIL).for_each(|sequence| _ = send_to_leader_only(&cluster, sequence));
+        let end = log_end(&cluster, TOPIC);
+        cluster.start_all();
+        cluster.universe.pass(12 * SECOND);
+        let held = cluster.ends_on(0, TOPIC).expect("the leader has a replica");
+        assert_eq!((cluster.in_sync(TOPIC), held.log_start.0, held.high_watermark.0), (1, 0, 1));
+
+        assert_eq!(set_configs(&cluster, TOPIC, &[("retention.ms", "1000")]), ErrorCode::None);
+        wait_for(&cluster, "the follower to rejoin the ISR", || cluster.in_sync(TOPIC) == 2);
+        assert_eq!([0, 2].map(|machine| local_start(&cluster, machine, TOPIC)), [end; 2]);
+        assert_eq!(set_configs(&cluster, TOPIC, &[ONE_HOUR]), ErrorCode::None);
+        wait_for(&cluster, "the leader to accept records", || cluster.produce(TOPIC, "resumed").is_some());
+        let (open, _) = produce_one(&cluster, TOPIC, (wall_ms(&cluster), RECORD_BYTES), Some((PRODUCER, 1)));
+        assert!(fetch(&cluster, 0, TOPIC, open, Isolation::Committed).last_stable <= open);
+
+        // The follower must know both producers, although it has restarted its log.
+        cluster.universe.machine(2).capacity(None);
+        cluster.kill(0);
+        wait_for(&cluster, "the follower to lead", || cluster.leader(TOPIC) == Some(2));
+        cluster.start_all();
+        wait_for(&cluster, "the old leader to rejoin the ISR", || cluster.in_sync(TOPIC) == 2);
+        cluster.universe.pass(SECOND);
+        assert_eq!(send_to_leader_only(&cluster, TAIL - 1), end - 1);
+        assert_eq!(send_to_leader_only(&cluster, TAIL), open + 1);
+        end_transaction(&cluster, TOPIC, PRODUCER, false);
+        let committed = read_from(&cluster, 2, TOPIC, open, Isolation::Committed);
+        assert_eq!(committed, Ok(vec![(open + 1, String::new())]));
+    }
 }
 
 #[test]

@@ -28,6 +28,16 @@ impl<D: Disk> Retention<D> {
         }
     }
 
+    /// Returns the log start offset that `limits` give the whole durable log, if that is above the high watermark.
+    #[must_use]
+    pub fn expired_tail_end(&self, key: PartitionKey, limits: RetentionLimits, now: Now) -> Option<Offset> {
+        let table = self.table.borrow();
+        let partition = table.by_key(key).filter(|p| !p.lacks_records())?;
+        let (offsets, time) = (partition.offsets(), self.clock.trusted_time(now));
+        let plan = retention::plan(partition.head(), offsets.log_start(), offsets.durable(), time, limits)?;
+        (plan.log_start > offsets.high_watermark()).then_some(plan.log_start)
+    }
+
     async fn apply_partition_retention(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
         if self
             .table
