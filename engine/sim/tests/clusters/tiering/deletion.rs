@@ -64,9 +64,15 @@ fn time_retention_passes_a_log_whose_indexes_are_lost() {
         bucket.segments().iter().for_each(|name| drop(bucket.remove(name)));
         restart_all(&mut cluster);
         assert_eq!(set_configs(&cluster, TOPIC, &[("retention.ms", "50000")]), ErrorCode::None);
+        // The lost objects count as uploaded when their loss is found, so they expire with this upload.
+        produce_tiered(&cluster, TOPIC, later_records);
+        let expired_end = log_end(&cluster, TOPIC);
+        cluster.universe.pass(QUIET);
         let later = produce_tiered(&cluster, TOPIC, later_records);
         assert_eq!(offset_of(&cluster, TOPIC, EARLIEST), 0);
-        wait_for(&cluster, "the lost records to expire", || offset_of(&cluster, TOPIC, EARLIEST) == 60);
+        wait_for(&cluster, "the lost records to expire", || {
+            offset_of(&cluster, TOPIC, EARLIEST) == expired_end
+        });
         assert_eq!(read_all(&cluster, TOPIC), later);
     }
 }
