@@ -113,7 +113,7 @@ fn send_to_leader_only(cluster: &Cluster, sequence: i32) -> i64 {
 
 #[test]
 fn records_that_fit_on_no_follower_are_deleted_once_they_expire() {
-    const TAIL: i32 = 35;
+    const TAIL: i32 = 60;
     const ONE_HOUR: (&str, &str) = ("retention.ms", "3600000");
     for is_tiered in [false, true] {
         println!("tiered: {is_tiered}");
@@ -121,7 +121,8 @@ fn records_that_fit_on_no_follower_are_deleted_once_they_expire() {
         let create_topic = if is_tiered { create_tiered } else { create };
         create_topic(&cluster, TOPIC, &[0, 2], &[TWO_COPIES, ONE_HOUR]);
         produce_one(&cluster, TOPIC, (wall_ms(&cluster), RECORD_BYTES), Some((PRODUCER, 0)));
-        leave_free(&cluster, 2, FLOOR + 1_000_000);
+        // The follower's first frame needs a larger journal file. One of the full size would not fit above the floor.
+        leave_free(&cluster, 2, FLOOR + 4_000_000);
         cluster.kill(2);
         wait_for(&cluster, "the follower to leave the ISR", || cluster.in_sync(TOPIC) == 1);
         (0..TAIL).for_each(|sequence| _ = send_to_leader_only(&cluster, sequence));

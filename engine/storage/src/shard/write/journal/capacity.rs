@@ -154,13 +154,13 @@ impl<D: Disk> JournalCapacity<D> {
         }
         let (settings, bytes_min) = (self.env.settings(), self.file_bytes_min(lane));
         let bytes = settings.journal_bytes.max(bytes_min);
-        if self.is_blocked_by_hold(lane) {
+        if self.is_blocked_by_hold(lane) || !self.frame_fits(lane) {
             return Some(if self.space.has_space_for(bytes) { bytes } else { bytes_min });
         }
         let half_used = ring.bytes_used() * 2 >= ring.bytes_total() || buggify(Site::JournalAhead);
         let should_grow =
             half_used && ring.files() < settings.journal_files && self.space.has_space_for(bytes);
-        (should_grow || !self.frame_fits(lane)).then_some(bytes)
+        should_grow.then_some(bytes)
     }
 
     pub(in crate::shard) fn checkpoint_due(&self) -> bool {
