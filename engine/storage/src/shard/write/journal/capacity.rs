@@ -154,8 +154,13 @@ impl<D: Disk> JournalCapacity<D> {
         }
         let (settings, bytes_min) = (self.env.settings(), self.file_bytes_min(lane));
         let bytes = settings.journal_bytes.max(bytes_min);
-        if self.is_blocked_by_hold(lane) || !self.frame_fits(lane) {
+        if self.is_blocked_by_hold(lane) {
             return Some(if self.space.has_space_for(bytes) { bytes } else { bytes_min });
+        }
+        if !self.frame_fits(lane) {
+            // With an exact fit, each slightly larger frame would add another file.
+            let doubled = (2 * ring.bytes_largest()).clamp(bytes_min, bytes);
+            return Some(if self.space.has_space_for(bytes) { bytes } else { doubled });
         }
         let half_used = ring.bytes_used() * 2 >= ring.bytes_total() || buggify(Site::JournalAhead);
         let should_grow =
