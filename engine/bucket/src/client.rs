@@ -12,7 +12,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use metadata::config::TieringSettings;
 use object_store::PutResult;
 
-use crate::connections::tls_config;
+use crate::connections::{ConnectionConfig, tls_config};
 use crate::directory::DirectoryStore;
 use crate::http::{StalledReads, Transport};
 use crate::location::{BucketLocation, is_valid_name};
@@ -98,12 +98,13 @@ impl BucketClient {
             }
             BucketLocation::S3 { bucket, prefix } => {
                 let tls = tls_config().map_err(|e| OpenError(e.to_string()))?;
-                let store = |connections| {
-                    let transport = Transport::new(&tls, env, connections, stalled_reads.clone());
+                let config = Arc::new(ConnectionConfig::new(tls, env));
+                let store = || {
+                    let transport = Transport::new(config.clone(), stalled_reads.clone());
                     let store = S3Store::new(bucket, prefix, settings, env, transport);
                     store.map(|store| Store::S3(Arc::new(store))).map_err(OpenError)
                 };
-                (store(limits.reads)?, store(limits.uploads)?)
+                (store()?, store()?)
             }
         };
         let pool = |name, requests, niceness| {
@@ -125,7 +126,7 @@ impl BucketClient {
     #[must_use]
     pub fn descriptors(cores: usize) -> usize {
         let limits = Limits::for_cores(cores);
-        // A request that finds no idle connection opens one, which is kept even if another becomes idle first.
+        // A request that finds no idle connection opens one, even if another is about to become idle.
         // A stalled read has a second connection too.
         FIXED_DESCRIPTORS + 2 * (limits.reads + limits.uploads)
     }

@@ -1,12 +1,12 @@
-//! A pool of HTTP connections, with TLS, a proxy and timeouts that measure progress.
+//! Configures `reqwest`, the transport of `object_store`, and limits the duration and size of its responses.
+//!
+//! The library's `ClientOptions` cannot supply a TLS configuration, turn off redirects, or keep credential lookups away
+//! from `HTTP_PROXY`. Its read timeout also ends an upload that is still making progress.
 
 use std::error::Error;
-use std::io;
-use std::net::SocketAddr;
-use std::pin::{Pin, pin};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use auth::rustls::{ClientConfig, RootCertStore};
@@ -14,20 +14,22 @@ use auth::tls::Ciphers;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use http_body_util::BodyExt;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{HeaderValue, RANGE, USER_AGENT};
+use hyper::body::Body;
+use hyper::header::RANGE;
 use hyper::{HeaderMap, Response, Uri};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::connect::dns::Name;
-use hyper_util::client::legacy::connect::proxy::Tunnel;
-use hyper_util::client::legacy::{Client, connect};
 use hyper_util::client::proxy::matcher::Matcher;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
-use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpRequestBody};
-use tokio::sync::Notify;
+use object_store::PutPayload;
+use object_store::client::{
+    HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
+};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::{Client, Proxy, redirect};
+use tokio::sync::{Notify, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Includes the name lookup, which takes 5 s if the first name server is down.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An attempt fails if it neither sends nor receives anything for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -41,212 +43,169 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The size limit of a response, unless the request asks for a longer range. It fits a page of 1,000 long keys.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
-/// The unit in which an upload reports progress, and the size of a connection's buffers.
+/// The unit in which a connection takes the body of an upload.
 const CHUNK_BYTES: usize = 128 << 10;
 
 /// A placeholder for the proxy matcher. It is never contacted.
 const ANY_URL: &str = "https://any.invalid";
 
 /// Returns a TLS configuration that trusts the system's CAs, or those of `SSL_CERT_FILE` and `SSL_CERT_DIR`.
-pub(crate) fn tls_config() -> Result<Arc<ClientConfig>, Box<dyn Error>> {
+pub(crate) fn tls_config() -> Result<ClientConfig, Box<dyn Error>> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     let builder = ClientConfig::builder_with_provider(Ciphers::default().provider()?);
-    Ok(Arc::new(
-        builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth(),
-    ))
+    Ok(builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth())
 }
 
-/// A pool of HTTP/1.1 connections.
-#[derive(Clone, Debug)]
-pub(crate) struct ConnectionPool {
-    direct: Client<DirectConnector, RequestBody>,
+/// The configuration that all connections share.
+#[derive(Debug)]
+pub(crate) struct ConnectionConfig {
+    tls: ClientConfig,
+    resolver: Arc<RotatingResolver>,
+    /// Selects the requests that must use `HTTPS_PROXY`.
+    proxied: Arc<Matcher>,
+    /// `None` if that variable is not the URL of an HTTP proxy.
     proxy: Option<Proxy>,
 }
 
-/// The connections through `HTTPS_PROXY`.
-#[derive(Clone, Debug)]
-struct Proxy {
-    /// Selects the requests that must use the proxy.
-    matcher: Arc<Matcher>,
-    /// `None` if the variable is not the URL of an HTTP proxy.
-    client: Option<Client<ProxyConnector, RequestBody>>,
-}
-
-type DirectConnector = HttpsConnector<connect::HttpConnector<RotatingResolver>>;
-type ProxyConnector = HttpsConnector<Tunnel<DirectConnector>>;
-
-impl ConnectionPool {
-    pub(crate) fn new(
-        tls: &Arc<ClientConfig>,
-        env: &[(String, String)],
-        resolver: RotatingResolver,
-        idle_max: usize,
-    ) -> ConnectionPool {
-        let mut tcp = connect::HttpConnector::new_with_resolver(resolver);
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        // Closes the socket of an abandoned upload whose peer has stopped reading.
-        tcp.set_tcp_user_timeout(Some(STALL_TIMEOUT));
-        let mut builder = Client::builder(TokioExecutor::new());
-        builder
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(idle_max);
-        builder.http1_max_buf_size(CHUNK_BYTES);
-
-        let variable = |wanted: &str| {
+impl ConnectionConfig {
+    pub(crate) fn new(tls: ClientConfig, env: &[(String, String)]) -> ConnectionConfig {
+        let [url, exceptions] = ["HTTPS_PROXY", "NO_PROXY"].map(|wanted| {
             let found =
                 env.iter().find(|(name, value)| name.eq_ignore_ascii_case(wanted) && !value.is_empty());
-            found.map(|(_, value)| value.clone()).unwrap_or_default()
-        };
-        let matcher = |url: &str| Matcher::builder().https(url);
-        let proxy = Some(variable("HTTPS_PROXY")).filter(|url| !url.is_empty()).map(|url| {
-            let proxy = matcher(&url).build_lossy().intercept(&Uri::from_static(ANY_URL));
-            let proxy = proxy.filter(|proxy| matches!(proxy.uri().scheme_str(), Some("http" | "https")));
-            let client = proxy.map(|proxy| {
-                // A proxy with an https URL must not be sent its password in plain text.
-                let to_proxy = HttpsConnector::from((tcp.clone(), tls.clone()));
-                let mut tunnel = Tunnel::new(proxy.uri().clone(), to_proxy);
-                if let Some(login) = proxy.basic_auth() {
-                    tunnel = tunnel.with_auth(login.clone());
-                }
-                builder.build(HttpsConnector::from((tunnel, tls.clone())))
-            });
-            // With a malformed URL, the matcher would let every request bypass the proxy.
-            Proxy { matcher: Arc::new(matcher(ANY_URL).no(variable("NO_PROXY")).build_lossy()), client }
+            found.map_or("", |(_, value)| value.as_str())
         });
-        ConnectionPool { direct: builder.build(HttpsConnector::from((tcp, tls.clone()))), proxy }
+        // With a malformed URL, the matcher would let every request bypass the proxy.
+        let placeholder = if url.is_empty() { "" } else { ANY_URL };
+        let proxied = Arc::new(Matcher::builder().https(placeholder).no(exceptions).build_lossy());
+        ConnectionConfig { tls, resolver: Arc::default(), proxy: parse_proxy(url, proxied.clone()), proxied }
+    }
+
+    /// Returns a client that keeps one connection to a server, which it opens on first use.
+    pub(crate) fn client(&self) -> Result<Client, HttpError> {
+        let builder = Client::builder()
+            .tls_backend_preconfigured(self.tls.clone())
+            .dns_resolver(self.resolver.clone())
+            .user_agent("ringlog")
+            .http1_only()
+            .redirect(redirect::Policy::none())
+            .connect_timeout(CONNECT_TIMEOUT)
+            // Ends an upload whose peer has stopped reading.
+            .tcp_user_timeout(STALL_TIMEOUT)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(1);
+        let builder = match &self.proxy {
+            Some(proxy) => builder.proxy(proxy.clone()),
+            None => builder.no_proxy(),
+        };
+        builder.build().map_err(|e| HttpError::new(HttpErrorKind::InvalidRequest, e))
     }
 
     /// Sends a request, and returns the whole response. Notifies `progress` whenever a part of it arrives.
     pub(crate) async fn exchange(
         &self,
-        mut request: HttpRequest,
+        client: &Client,
+        request: &HttpRequest,
         progress: &Notify,
     ) -> Result<Response<Vec<u8>>, HttpError> {
-        let bytes_max = range_length(request.headers()).unwrap_or(0).max(RESPONSE_BYTES_MAX);
         let server = server_of(request.uri());
-        let connection = connect::capture_connection(&mut request);
-        let (head, body) = self.send(request).await.map_err(|e| name_server(&server, &e))?.into_parts();
+        let failed = |kind, cause: &str| failure(kind, format!("the request to {server} failed: {cause}"));
+        if self.proxy.is_none() && self.proxied.intercept(request.uri()).is_some() {
+            // The variable may hold a password, so it is not quoted.
+            let cause = "HTTPS_PROXY must have the form http[s]://[USER:PASSWORD@]HOST[:PORT]";
+            return Err(failed(HttpErrorKind::InvalidRequest, cause));
+        }
+        let name_server = |e: HttpError| failed(e.kind(), &causes_of(&e));
+        let (head, body) = send(client, request.clone()).await.map_err(name_server)?.into_parts();
         progress.notify_one();
-        // A retry on this connection would reach the same faulty server.
-        if head.status.is_server_error()
-            && let Some(connected) = &*connection.connection_metadata()
-        {
-            connected.poison();
-        }
-        let body = receive(body, bytes_max, progress).await.map_err(|e| name_server(&server, &e))?;
-        Ok(Response::from_parts(head, body))
-    }
-
-    /// Sends a request, and returns the head of the response.
-    async fn send(&self, request: HttpRequest) -> Result<Response<Incoming>, HttpError> {
-        let limit = match request.body().content_length() > CHUNK_BYTES {
-            true => STALL_TIMEOUT + DRAIN_TIMEOUT,
-            false => STALL_TIMEOUT,
-        };
-        let progress = Arc::new(Notify::new());
-        let mut request =
-            request.map(|rest| RequestBody { part: Bytes::new(), rest, progress: progress.clone() });
-        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("ringlog"));
-        let mut response = match &self.proxy {
-            Some(proxy) if proxy.matcher.intercept(request.uri()).is_some() => {
-                // The variable may hold a password, so it is not quoted.
-                let text = "HTTPS_PROXY must have the form http[s]://[USER:PASSWORD@]HOST[:PORT]";
-                let malformed = || failure(HttpErrorKind::InvalidRequest, text.to_owned());
-                proxy.client.as_ref().ok_or_else(malformed)?.request(request)
-            }
-            _ => self.direct.request(request),
-        };
-        loop {
-            let progressed = pin!(progress.notified());
-            let event =
-                timeout(limit, select(&mut response, progressed)).await.map_err(|_| stalled(limit))?;
-            if let Either::Left((response, _)) = event {
-                return response.map_err(|e| {
-                    let kind = if e.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
-                    let causes = with_causes(&e);
-                    failure(kind, format!("{causes}{}", connection_remedy(&causes)))
-                });
-            }
-        }
+        let bytes_max = range_length(request.headers()).unwrap_or(0).max(RESPONSE_BYTES_MAX);
+        Ok(Response::from_parts(head, receive(body, bytes_max, progress).await.map_err(name_server)?))
     }
 }
 
+fn parse_proxy(url: &str, proxied: Arc<Matcher>) -> Option<Proxy> {
+    let parsed = Matcher::builder().https(url).build_lossy().intercept(&Uri::from_static(ANY_URL))?;
+    let url = reqwest::Url::parse(&parsed.uri().to_string()).ok();
+    let url = url.filter(|url| matches!(url.scheme(), "http" | "https"))?;
+    let proxy = Proxy::custom(move |to| proxied.intercept(&to.as_str().parse().ok()?).map(|_| url.clone()));
+    Some(parsed.basic_auth().cloned().into_iter().fold(proxy, Proxy::custom_http_auth))
+}
+
 /// Starts each connection with another of the server's addresses, so that a retry can avoid a faulty one.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct RotatingResolver(Arc<AtomicUsize>);
+#[derive(Debug, Default)]
+struct RotatingResolver(AtomicUsize);
 
-impl tower_service::Service<Name> for RotatingResolver {
-    type Response = std::vec::IntoIter<SocketAddr>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, name: Name) -> Self::Future {
+impl Resolve for RotatingResolver {
+    fn resolve(&self, name: Name) -> Resolving {
         let turn = self.0.fetch_add(1, Ordering::Relaxed);
-        // This lookup is cancelled with its request, so a hung name server does not build up a queue.
-        let lookup = tower_service::Service::call(&mut connect::dns::GaiResolver::new(), name);
+        // The set cancels the lookup with its request, so a hung name server does not build up a queue.
+        let mut lookup = JoinSet::new();
+        lookup.spawn_blocking(move || (name.as_str(), 0).to_socket_addrs());
         Box::pin(async move {
-            let mut addresses: Vec<SocketAddr> = lookup.await?.collect();
-            // The address family that the system prefers stays first.
-            let preferred =
-                addresses.iter().take_while(|next| next.is_ipv4() == addresses[0].is_ipv4()).count();
-            addresses[..preferred].rotate_left(turn % preferred.max(1));
-            Ok(addresses.into_iter())
+            let addresses = lookup.join_next().await.expect("the set has a task")??;
+            Ok(Box::new(rotate(addresses.collect(), turn).into_iter()) as Addrs)
         })
     }
 }
 
-/// A request body that reports when the connection takes more of it.
-#[derive(Debug)]
-struct RequestBody {
-    /// The unsent bytes of the current part.
-    part: Bytes,
-    rest: HttpRequestBody,
-    progress: Arc<Notify>,
+/// The address family that the system prefers stays first.
+fn rotate(mut addresses: Vec<SocketAddr>, turn: usize) -> Vec<SocketAddr> {
+    let preferred = addresses.iter().take_while(|next| next.is_ipv4() == addresses[0].is_ipv4()).count();
+    addresses[..preferred].rotate_left(turn % preferred.max(1));
+    addresses
 }
 
-impl Body for RequestBody {
-    type Data = Bytes;
-    type Error = HttpError;
+/// An empty last chunk of an upload. Its channel closes once the connection has taken the whole body.
+struct EndOfBody {
+    _sender: oneshot::Sender<()>,
+}
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
-        while self.part.is_empty() {
-            match ready!(Pin::new(&mut self.rest).poll_frame(cx)) {
-                Some(Ok(frame)) => self.part = frame.into_data().unwrap_or_default(),
-                end => return Poll::Ready(end),
-            }
+impl AsRef<[u8]> for EndOfBody {
+    fn as_ref(&self) -> &[u8] {
+        &[]
+    }
+}
+
+/// Sends a request, and returns the head of the response. The timeout starts once the body is sent.
+async fn send(client: &Client, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    let (sender, body_sent) = oneshot::channel();
+    let limit = if request.body().content_length() > CHUNK_BYTES {
+        let mut chunks = Vec::new();
+        while let Some(frame) = request.body_mut().frame().await {
+            let part = frame?.into_data().unwrap_or_default();
+            chunks.extend(part.chunks(CHUNK_BYTES).map(|chunk| part.slice_ref(chunk)));
         }
-        self.progress.notify_one();
-        let length = self.part.len().min(CHUNK_BYTES);
-        Poll::Ready(Some(Ok(Frame::data(self.part.split_to(length)))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.part.is_empty() && self.rest.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.part.len() as u64 + self.rest.size_hint().lower())
-    }
+        chunks.push(Bytes::from_owner(EndOfBody { _sender: sender }));
+        *request.body_mut() = PutPayload::from_iter(chunks).into();
+        STALL_TIMEOUT + DRAIN_TIMEOUT
+    } else {
+        drop(sender);
+        STALL_TIMEOUT
+    };
+    let response = match select(client.call(request), body_sent).await {
+        Either::Left((response, _)) => response,
+        Either::Right((_, response)) => timeout(limit, response).await.map_err(|_| stalled(limit))?,
+    };
+    response.map_err(|e| {
+        // The library's error kinds do not distinguish a timeout while connecting, when nothing has been sent.
+        let is_unsent = e.source().and_then(|e| e.downcast_ref()).is_some_and(reqwest::Error::is_connect);
+        let kind = if is_unsent { HttpErrorKind::Connect } else { HttpErrorKind::Request };
+        let causes = causes_of(&e);
+        failure(kind, format!("{causes}{}", connection_remedy(&causes)))
+    })
 }
 
 /// Reads a whole response body into one allocation.
-async fn receive(mut body: Incoming, bytes_max: usize, progress: &Notify) -> Result<Vec<u8>, HttpError> {
+async fn receive(
+    mut body: HttpResponseBody,
+    bytes_max: usize,
+    progress: &Notify,
+) -> Result<Vec<u8>, HttpError> {
     let too_long = || failure(HttpErrorKind::Decode, format!("the response exceeds {bytes_max} bytes"));
     let announced = usize::try_from(body.size_hint().lower()).ok().filter(|bytes| *bytes <= bytes_max);
     let mut bytes = Vec::with_capacity(announced.ok_or_else(too_long)?);
     while let Some(frame) = timeout(STALL_TIMEOUT, body.frame()).await.map_err(|_| stalled(STALL_TIMEOUT))? {
-        let frame = frame.map_err(|e| failure(HttpErrorKind::Interrupted, with_causes(&e)))?;
+        let frame = frame.map_err(|e| failure(HttpErrorKind::Interrupted, causes_of(&e)))?;
         let data = frame.into_data().unwrap_or_default();
         if bytes.len() + data.len() > bytes_max {
             return Err(too_long());
@@ -262,8 +221,8 @@ fn range_length(headers: &HeaderMap) -> Option<usize> {
     last.parse::<usize>().ok()?.checked_sub(first.parse().ok()?)?.checked_add(1)
 }
 
-fn with_causes(error: &(dyn Error + 'static)) -> String {
-    let chain = std::iter::successors(Some(error), |&error| error.source());
+pub(crate) fn causes_of(error: &HttpError) -> String {
+    let chain = std::iter::successors(error.source(), |&error| error.source());
     chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
@@ -290,9 +249,4 @@ fn stalled(limit: Duration) -> HttpError {
 pub(crate) fn server_of(uri: &Uri) -> String {
     let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
     format!("{}{port}", uri.host().unwrap_or_default())
-}
-
-fn name_server(server: &str, error: &HttpError) -> HttpError {
-    let cause = error.source().map(ToString::to_string).unwrap_or_default();
-    failure(error.kind(), format!("the request to {server} failed: {cause}"))
 }

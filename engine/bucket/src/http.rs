@@ -1,16 +1,13 @@
-//! The HTTP transport of `object_store`, for S3 and for credential lookups.
+//! Wraps the HTTP transport of `object_store`, for S3 and for credential lookups.
 //!
-//! Unlike the library's own transport, it sends `Content-MD5`, retries on new connections, times an upload by its
-//! progress, limits the size of responses, and keeps secrets out of errors.
+//! The wrapper sends `Content-MD5`, retries on new connections, follows a 307, and keeps secrets out of errors.
 
-use std::error::Error;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use auth::rustls::ClientConfig;
 use base::LogRateLimiter;
 use futures_util::future::{Either, select};
 use hyper::header::HOST;
@@ -23,7 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::checksum::UploadChecksum;
-use crate::connections::{ConnectionPool, RotatingResolver, failure, server_of};
+use crate::connections::{ConnectionConfig, causes_of, failure, server_of};
 use crate::response;
 
 /// A GET that receives nothing for this long is sent a second time, as Amazon S3's performance guide advises.
@@ -66,30 +63,38 @@ impl StalledReads {
 /// Performs one attempt of a request. The library retries it, depending on the kind of error.
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
-    pooled: ConnectionPool,
-    /// Keeps no idle connections, so each request looks up the server's name and connects.
-    fresh: ConnectionPool,
+    config: Arc<ConnectionConfig>,
+    /// Each request takes a client for itself, because `reqwest` cannot close one connection of a shared pool.
+    idle: Arc<Mutex<Vec<reqwest::Client>>>,
     stalled_reads: Arc<StalledReads>,
     allows_http: bool,
 }
 
 impl Transport {
-    pub(crate) fn new(
-        tls: &Arc<ClientConfig>,
-        env: &[(String, String)],
-        idle_max: usize,
-        stalled_reads: Arc<StalledReads>,
-    ) -> Transport {
-        let resolver = RotatingResolver::default();
-        let [pooled, fresh] = [idle_max, 0].map(|idle| ConnectionPool::new(tls, env, resolver.clone(), idle));
-        Transport { pooled, fresh, stalled_reads, allows_http: false }
+    pub(crate) fn new(config: Arc<ConnectionConfig>, stalled_reads: Arc<StalledReads>) -> Transport {
+        Transport { config, idle: Arc::default(), stalled_reads, allows_http: false }
+    }
+
+    async fn send_pooled(
+        &self,
+        request: &HttpRequest,
+        progress: &Notify,
+    ) -> Result<Response<Vec<u8>>, HttpError> {
+        let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let client = idle().pop().map_or_else(|| self.config.client(), Ok)?;
+        let response = self.config.exchange(&client, request, progress).await?;
+        // After a server error, a retry on this connection would reach the same faulty server.
+        if !response.status().is_server_error() {
+            idle().push(client);
+        }
+        Ok(response)
     }
 
     async fn exchange(&self, request: &HttpRequest) -> Result<Response<Vec<u8>>, HttpError> {
         if request.method() == Method::GET {
             return self.hedged_get(request).await;
         }
-        let result = self.pooled.exchange(request.clone(), &Notify::new()).await;
+        let result = self.send_pooled(request, &Notify::new()).await;
         if request.extensions().get::<UploadChecksum>().is_some() {
             check_upload_ended(result)
         } else {
@@ -100,10 +105,10 @@ impl Transport {
     /// Sends a second request if the first stalls. The first continues, so a store that is merely slow loses nothing.
     async fn hedged_get(&self, request: &HttpRequest) -> Result<Response<Vec<u8>>, HttpError> {
         let progress = Notify::new();
-        let first = pin!(self.pooled.exchange(request.clone(), &progress));
+        let first = pin!(self.send_pooled(request, &progress));
         let second = pin!(async {
             while timeout(HEDGE_AFTER, progress.notified()).await.is_ok() {}
-            self.fresh.exchange(request.clone(), &progress).await
+            self.config.exchange(&self.config.client()?, request, &progress).await
         });
         let first = match select(first, second).await {
             Either::Left((result, _)) => return result,
@@ -153,9 +158,7 @@ fn check_upload_ended(result: Result<Response<Vec<u8>>, HttpError>) -> Result<Re
         {
             format!("the server responded with {}", response.status())
         }
-        Err(error) if error.kind() != HttpErrorKind::Connect => {
-            error.source().map(ToString::to_string).unwrap_or_default()
-        }
+        Err(error) if error.kind() != HttpErrorKind::Connect => causes_of(error),
         _ => return result,
     };
     Err(failure(HttpErrorKind::Unknown, text))

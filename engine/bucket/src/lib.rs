@@ -6,10 +6,10 @@
 //! | `location` | Parses `tiering.url` |
 //! | `thread_pool` | The threads of one kind of request, with its concurrency limit and deadline |
 //! | `directory` | A directory that stands in for a bucket |
-//! | `connections` | HTTP connections: TLS, the proxy, timeouts and response size limits |
+//! | `connections` | Configures the transport of `object_store`: TLS, the proxy, timeouts and response size limits |
 //! | `checksum` | The `Content-MD5` header of an upload |
 //! | `response` | Checks responses, and removes secrets from errors |
-//! | `http` | The HTTP transport, which repeats stalled reads and follows redirects |
+//! | `http` | Wraps that transport, to repeat stalled reads and follow redirects |
 //! | `s3` | S3 requests, using `object_store` for signatures, credentials and retries |
 //! | `client` | Routes each request to a thread pool and a store |
 //! | `probe` | The blocking check of `ringlog doctor` |
