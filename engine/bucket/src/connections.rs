@@ -250,3 +250,17 @@ pub(crate) fn server_of(uri: &Uri) -> String {
     let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
     format!("{}{port}", uri.host().unwrap_or_default())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rotation_starts_with_each_address_of_the_preferred_family_in_turn() {
+        let [a, b, v6] = ["127.0.0.1:0", "127.0.0.2:0", "[::1]:0"].map(|text| text.parse().unwrap());
+        let turns = [0, 1, 2].map(|turn| rotate(vec![a, b, v6], turn));
+        assert_eq!(turns, [[a, b, v6], [b, a, v6], [a, b, v6]]);
+        assert_eq!(rotate(vec![v6, a, b], 1), [v6, a, b]);
+        assert!(rotate(Vec::new(), 1).is_empty());
+    }
+}

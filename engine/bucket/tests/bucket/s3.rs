@@ -144,24 +144,40 @@ fn retries_are_bounded() {
     assert_eq!(reason(wait(result)), "the server responded with 500 Internal Server Error (InternalError)");
 }
 
-#[test]
-fn a_listing_follows_pages_up_to_its_limit() {
-    let page = |keys: &[&str]| {
-        let entry = |key| {
-            format!(
-                "<Contents><Key>prefix/{key}</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
-            )
-        };
-        let entries: String = keys.iter().map(entry).collect();
+/// Returns a page of a listing that is not the last.
+fn page(keys: &[&str]) -> String {
+    let entry = |key| {
         format!(
-            "<ListBucketResult>{entries}<NextContinuationToken>more</NextContinuationToken></ListBucketResult>"
+            "<Contents><Key>prefix/{key}</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
         )
     };
+    let entries: String = keys.iter().map(entry).collect();
+    format!(
+        "<ListBucketResult>{entries}<NextContinuationToken>more</NextContinuationToken></ListBucketResult>"
+    )
+}
+
+#[test]
+fn a_listing_starts_after_a_name_even_if_the_store_ignores_that() {
+    let server = MockServer::start();
+    let client = server.client();
+    for keys in [&["t/c"][..], &["t/b", "t/c"]] {
+        let result = client.list_after("t", "t/b", 3);
+        let first = server.accept().respond("200 OK", &page(keys));
+        assert!(first.contains("start-after=prefix%2Ft%2Fb"), "{first}");
+        let second = server.accept().respond("200 OK", &page(&["t/d", "t/e"]));
+        assert!(second.contains("continuation-token=more") && !second.contains("start-after"), "{second}");
+        assert_eq!(wait(result).unwrap(), ["t/c", "t/d", "t/e"]);
+    }
+}
+
+#[test]
+fn a_listing_follows_pages_up_to_its_limit() {
     let server = MockServer::start();
     let client = server.client();
     let result = client.list("t", 3);
     let first = server.accept().respond("200 OK", &page(&["t/", "t/0/a"]));
-    assert!(first.contains("prefix=prefix%2Ft%2F&max-keys=3"), "{first}");
+    assert!(first.contains("prefix=prefix%2Ft%2F&max-keys=3") && !first.contains("start-after"), "{first}");
     let second = server.accept().respond("200 OK", &page(&["t/0/b", "t/1/a", "t/1/b"]));
     assert!(second.contains("continuation-token=more"), "{second}");
     assert_eq!(wait(result).unwrap(), ["t/0/a", "t/0/b", "t/1/a"]);
@@ -207,9 +223,25 @@ fn concurrent_deletions_leave_slots_for_reads() {
 #[test]
 fn https_requests_use_the_proxy() {
     let (server, proxy) = (MockServer::start(), MockServer::start());
-    let client = https_client(&server, &proxy.url(), "");
+    let client = https_client(&server, &proxy.url().replace("://", "://user:hunter2@"), "");
     let _result = client.get("a", 0..1);
-    assert!(proxy.accept().head.starts_with(&server.url().replace("http://", "CONNECT ")));
+    let head = proxy.accept().head;
+    assert!(head.starts_with(&server.url().replace("http://", "CONNECT ")), "{head}");
+    assert!(head.contains("Basic dXNlcjpodW50ZXIy"), "{head}");
+}
+
+#[test]
+fn plain_http_and_excepted_hosts_bypass_the_proxy() {
+    let (server, proxy) = (MockServer::start(), MockServer::start());
+    let proxy = proxy.url().replace("://", "://user:hunter2@");
+    let endpoint = Some(server.url().replace("127.0.0.1", "localhost"));
+    let plain = open_with(&TieringSettings { endpoint, ..server.settings() }, &[("HTTPS_PROXY", &proxy)]);
+    let result = plain.get("a", 2..6);
+    assert!(!server.accept().respond(PARTIAL, "2345").contains("proxy-authorization"));
+    wait(result).unwrap();
+    let excepted = https_client(&server, &proxy, "127.0.0.0/8");
+    let _result = excepted.get("a", 0..1);
+    assert_eq!(server.first_byte(), TLS_HANDSHAKE);
 }
 
 #[test]
