@@ -3,6 +3,8 @@
 
 #[path = "corruption/fixture.rs"]
 mod fixture;
+#[path = "corruption/lost_ranges.rs"]
+mod lost_ranges;
 #[path = "corruption/missing_files.rs"]
 mod missing_files;
 #[path = "corruption/only_copy.rs"]

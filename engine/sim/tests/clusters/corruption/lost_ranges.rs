@@ -1,0 +1,145 @@
+//! The ISR fills although no replica has an intact copy of a batch, and only the reads of that batch fail.
+
+use base::Offset;
+use base::record::{BatchBuilder, Codec};
+
+use super::fixture::{
+    STEP, TOPIC, await_isr, eventually, flip_bit, init_producer, read_replica, stop, transact, write,
+};
+use crate::cluster::{BROKERS, Cluster, SETTLED};
+use crate::txn_client::{create, replica};
+
+fn start(replicas: &[usize], cleanup_policy: &'static str) -> Cluster {
+    let settings =
+        [("log.scrub.io.max.bytes.per.second", "0"), ("transaction.state.log.num.partitions", "1")];
+    let cluster = Cluster::bootstrap_with_settings(1, (BROKERS, BROKERS), &settings);
+    let configs = [
+        ("min.insync.replicas", "1"),
+        ("index.interval.bytes", "1"),
+        ("segment.ms", "60000"),
+        ("cleanup.policy", cleanup_policy),
+    ];
+    create(&cluster, TOPIC, replicas, &configs);
+    init_producer(&cluster, "writer");
+    assert_eq!(write(&cluster, "replicated", None), 0);
+    cluster
+}
+
+/// Writes an aborted record at offset 1, its marker, and two plain records.
+fn write_records(cluster: &Cluster) {
+    assert_eq!(transact(cluster, "aborted", false), 1);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(["flipped", "intact"].map(|key| write(cluster, key, None)), [3, 4]);
+    cluster.universe.pass(STEP);
+}
+
+/// Appends offset 5 on machine 0, with a timestamp that starts a new segment.
+fn roll(cluster: &Cluster) {
+    let ((shard, key), now) = (replica(cluster, 0, TOPIC), cluster.universe.machine(0).now());
+    let mut builder = BatchBuilder::new(Codec::None);
+    builder.push(now.wall.0 + 120_000, Some(b"roll"), Some(&[7; 5_000]), &[]);
+    let batch = builder.finish();
+    cluster.universe.run_until(0, async move {
+        let appended = shard.append(now, key, &batch).expect("machine 0 leads");
+        shard.until_durable(appended.ticket).await.expect("the disk works");
+    });
+}
+
+fn corrupt_txn_index(cluster: &Cluster) {
+    let world = cluster.universe.machine(0);
+    let index = world.file_names(|name| name.ends_with(".txnindex")).remove(0);
+    world.edit_file(&index, |bytes| bytes[9] ^= 4);
+}
+
+/// Stops machine 0 and corrupts its batch at `offset`. Returns the intact batch.
+fn stop_and_corrupt(cluster: &mut Cluster, offset: i64) -> Vec<u8> {
+    let (shard, key) = replica(cluster, 0, TOPIC);
+    let batch: Vec<u8> = cluster.universe.run_until(0, async move {
+        let fetched = shard.read(key, Offset(offset), 0, true).await.expect("the batch is intact");
+        fetched.slices.iter().flat_map(|slice| slice.iter().copied()).collect()
+    });
+    stop(cluster, 0);
+    let world = cluster.universe.machine(0);
+    for (name, bytes) in world.files(|name| name.ends_with(".log")) {
+        if let Some(position) = bytes.windows(batch.len()).position(|window| window == &batch[..]) {
+            world.edit_file(&name, |bytes| bytes[position + batch.len() - 1] ^= 4);
+        }
+    }
+    batch
+}
+
+#[track_caller]
+fn assert_only_lost(cluster: &Cluster, machine: usize, lost: i64) {
+    let after = eventually(cluster, "read", || read_replica(cluster, machine, lost + 1..=4));
+    let before = read_replica(cluster, machine, 0..=lost - 1).expect("earlier records are readable");
+    let expected: Vec<i64> = [0, 3, 4].into_iter().filter(|&offset| offset != lost).collect();
+    assert_eq!([before, after].concat(), expected);
+    assert_eq!(read_replica(cluster, machine, lost..=lost), None);
+}
+
+#[test]
+fn a_follower_passes_a_lost_batch_and_an_intact_copy_still_repairs_it() {
+    for (lost, cleanup_policy) in [(1, "delete"), (2, "delete"), (3, "compact")] {
+        let mut cluster = start(&[0, 1], cleanup_policy);
+        stop(&mut cluster, 1);
+        write_records(&cluster);
+        let intact = stop_and_corrupt(&mut cluster, lost);
+        cluster.start_all();
+        await_isr(&cluster, 2);
+        assert_only_lost(&cluster, 1, lost);
+        cluster.crash(1);
+        cluster.start_all();
+        assert_only_lost(&cluster, 1, lost);
+
+        let (shard, key) = replica(&cluster, 0, TOPIC);
+        let rest = cluster.universe.run_until(0, async move { shard.scrubber().repair(key, &intact).await });
+        assert_eq!(rest, Ok(None));
+        assert_eq!(eventually(&cluster, "repair", || read_replica(&cluster, 1, 0..=4)), [0, 3, 4]);
+    }
+}
+
+#[test]
+fn a_follower_does_not_serve_records_whose_transaction_outcome_is_lost() {
+    let mut cluster = start(&[0, 1], "delete");
+    stop(&mut cluster, 1);
+    write_records(&cluster);
+    roll(&cluster);
+    stop_and_corrupt(&mut cluster, 2);
+    corrupt_txn_index(&cluster);
+    cluster.start_all();
+    await_isr(&cluster, 2);
+    assert_eq!(eventually(&cluster, "read", || read_replica(&cluster, 1, 3..=5)), [3, 4, 5]);
+    assert_eq!(read_replica(&cluster, 1, 1..=1), None);
+}
+
+#[test]
+fn a_follower_is_rebuilt_if_its_truncation_needs_a_batch_that_no_replica_has() {
+    let mut cluster = start(&[0, 1, 2], "delete");
+    write_records(&cluster);
+    (1..BROKERS).for_each(|machine| cluster.kill(machine));
+    roll(&cluster);
+    stop(&mut cluster, 0);
+    cluster.start_some(vec![1, 2]);
+    assert_eq!(write(&cluster, "diverging", None), 5);
+    (1..BROKERS).for_each(|machine| stop(&mut cluster, machine));
+    (0..BROKERS).for_each(|machine| flip_bit(&cluster, machine, "flipped"));
+    corrupt_txn_index(&cluster);
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+    await_isr(&cluster, BROKERS);
+    assert_only_lost(&cluster, 0, 3);
+}
+
+#[test]
+fn a_follower_that_lacks_files_is_rebuilt_from_a_leader_with_a_lost_batch() {
+    let mut cluster = start(&[0, 1], "delete");
+    write_records(&cluster);
+    let dir = base::io::FileName::partition_dir(replica(&cluster, 1, TOPIC).1).to_string();
+    stop(&mut cluster, 1);
+    cluster.universe.pass(SETTLED);
+    cluster.universe.machine(1).remove_file(&dir);
+    stop_and_corrupt(&mut cluster, 3);
+    cluster.start_all();
+    await_isr(&cluster, 2);
+    assert_only_lost(&cluster, 1, 3);
+}
