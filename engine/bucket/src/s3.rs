@@ -186,7 +186,8 @@ impl S3Store {
             let page = self.s3.list_paginated(Some(&start), options).await.map_err(|e| unavailable(&e))?;
             let keys =
                 page.result.objects.iter().filter_map(|object| object.location.as_ref().strip_prefix(&start));
-            names.extend(keys.map(|rest| format!("{directory}/{rest}")));
+            // A store that ignores `start-after` lists from the beginning.
+            names.extend(keys.map(|rest| format!("{directory}/{rest}")).filter(|name| name.as_str() > after));
             page_token = page.page_token.filter(|token| !token.is_empty());
             if page_token.is_none() {
                 break;
