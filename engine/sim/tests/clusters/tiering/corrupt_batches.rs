@@ -133,6 +133,57 @@ fn lost_transaction_outcomes_fail_only_their_read_committed_fetches() {
     assert_eq!(read(committed[0].0, Committed), (committed, ErrorCode::None));
 }
 
+/// Writes an aborted and a committed transaction, stops all brokers, and corrupts offset 0 on every replica. Returns
+/// the committed record and the name of the transaction index.
+fn stopped_with_transactions(replicas: &[usize]) -> (Cluster, Record, String) {
+    let mut cluster = start_without_uploads(replicas);
+    let lost = produce(&cluster, TOPIC, 1).remove(0);
+    let [_, committed] = [7, 8]
+        .map(|producer| produce_one(&cluster, TOPIC, (wall_ms(&cluster), RECORD_BYTES), Some((producer, 0))));
+    end_transaction(&cluster, TOPIC, 7, false);
+    end_transaction(&cluster, TOPIC, 8, true);
+    cluster.universe.pass(Duration::from_secs(6));
+    for sequence in 0..2 {
+        produce_one(&cluster, TOPIC, (wall_ms(&cluster), RECORD_BYTES), Some((9, sequence)));
+        end_transaction(&cluster, TOPIC, 9, false);
+    }
+    (0..cluster.nodes.len()).rev().for_each(|machine| stop(&mut cluster, machine));
+    let index = locate(&cluster, 0, &lost).0.replace(".log", ".txnindex");
+    replicas.iter().for_each(|&machine| flip_bit(&cluster, machine, &lost));
+    (cluster, committed, index)
+}
+
+#[test]
+fn an_upload_takes_transaction_outcomes_from_a_follower_with_an_intact_index() {
+    let (mut cluster, committed, index) = stopped_with_transactions(&[0, 2]);
+    cluster.universe.machine(0).edit_file(&index, |bytes| bytes[9] ^= 4);
+    start_uploads(&mut cluster, &[0, 1]);
+    cluster.start_all();
+    wait_until_tiered(&cluster, TOPIC);
+    assert_eq!(read_from(&cluster, 0, TOPIC, 1, Committed), Ok(vec![committed]));
+}
+
+#[test]
+fn an_upload_waits_for_a_transaction_index_until_it_is_readable_or_replaced() {
+    for is_replaced in [false, true] {
+        let (mut cluster, committed, index) = stopped_with_transactions(&[0]);
+        let world = cluster.universe.machine(0).clone();
+        world.faults(|faults| faults.bad_blocks = [(FileName::new(index.clone()), [0].into())].into());
+        start_uploads(&mut cluster, &[0]);
+        cluster.universe.pass(QUIET);
+        if is_replaced {
+            stop(&mut cluster, 0);
+            world.edit_file(&index, |bytes| bytes.fill(0));
+        }
+        world.faults(|faults| faults.bad_blocks.clear());
+        cluster.start_all();
+        cluster.universe.pass(WHOLE);
+        wait_until_tiered(&cluster, TOPIC);
+        let expected = if is_replaced { Err(ErrorCode::KafkaStorageError) } else { Ok(vec![committed]) };
+        assert_eq!(read_from(&cluster, 0, TOPIC, 1, Committed), expected);
+    }
+}
+
 /// Returns a cluster whose uploads wait at offset 5, of which only the stopped machine 2 has an intact copy.
 fn waiting_for_a_replica() -> (Cluster, Vec<Record>) {
     let (mut cluster, records) = stopped_with_records(&[0, 2]);

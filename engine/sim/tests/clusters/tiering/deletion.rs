@@ -106,3 +106,23 @@ fn objects_that_were_committed_after_a_backup_are_not_orphans_of_the_restored_cl
     assert!(image(&cluster).remote().abandoned().is_empty());
     assert_eq!((bucket.counters().segments_deleted, read_all(&cluster, TOPIC)), (0, records));
 }
+
+#[test]
+fn orphans_that_a_leader_did_not_report_are_deleted_after_its_epoch() {
+    for replicas in [&[0, 1, 2][..], &[0]] {
+        let (mut cluster, bucket) = start(1, (BROKERS, BROKERS), &[]);
+        create_tiered(&cluster, TOPIC, replicas, &[]);
+        let records = produce_tiered(&cluster, TOPIC, 20);
+        let committed = bucket.segments();
+        // A very late PUT leaves an object with the same uploader and offsets, but another random number.
+        let (prefix, _) = committed[0].rsplit_once('-').expect("the name has an ID");
+        let bytes = bucket.object(&committed[0]).expect("the object exists");
+        bucket.insert(&format!("{prefix}-000000000000.seg"), bytes);
+        match replicas.len() {
+            1 => assert_eq!(cluster.reassign(0, TOPIC, Some(&[1])), ErrorCode::None),
+            _ => cluster.kill(0),
+        }
+        wait_for(&cluster, "the deletion of the orphan", || bucket.segments() == committed);
+        assert_eq!(read_all(&cluster, TOPIC), records);
+    }
+}

@@ -94,16 +94,20 @@ fn lowering_min_insync_replicas_releases_records_that_fit_on_no_follower() {
 
 /// Sends a large record of an idempotent producer with `acks=1`, and returns its offset.
 fn send_to_leader_only(cluster: &Cluster, sequence: i32) -> i64 {
+    send_with_acks_1(cluster, TOPIC, sequence)
+}
+
+pub(super) fn send_with_acks_1(cluster: &Cluster, name: &'static str, sequence: i32) -> i64 {
     use wire::produce::{PartitionData, Request, Response, TopicData};
     let mut builder = BatchBuilder::new(Codec::None);
     builder.set_producer(ProducerId(PRODUCER + 1), ProducerEpoch(0), sequence);
     builder.push(wall_ms(cluster), None, Some(" ".repeat(100_000).as_bytes()), &[]);
     let batch = builder.finish();
     let partitions = [PartitionData { index: 0, records: Records::copied(&batch) }];
-    let topics = [TopicData { name: TOPIC, partition_data: List::of(&partitions), ..Default::default() }];
+    let topics = [TopicData { name, partition_data: List::of(&partitions), ..Default::default() }];
     let request =
         Request { transactional_id: None, acks: 1, timeout_ms: 1_000, topic_data: List::of(&topics) };
-    let body = call(cluster, leader(cluster, TOPIC), 9, &request);
+    let body = call(cluster, leader(cluster, name), 9, &request);
     let response: Response = decode(9, &body);
     let topic = response.responses.iter().next().expect("the topic");
     let partition = topic.partition_responses.iter().next().expect("the partition");
@@ -153,6 +157,34 @@ fn records_that_fit_on_no_follower_are_deleted_once_they_expire() {
         let committed = read_from(&cluster, 2, TOPIC, open, Isolation::Committed);
         assert_eq!(committed, Ok(vec![(open + 1, String::new())]));
     }
+}
+
+#[test]
+fn a_follower_that_is_elected_below_an_expired_tail_keeps_its_producers() {
+    let (mut cluster, _) = start(1, (BROKERS, BROKERS), &SMALL_DISKS);
+    create(&cluster, TOPIC, &[0, 2], &[TWO_COPIES, ("retention.ms", "3600000")]);
+    assert_eq!(send_to_leader_only(&cluster, 0), 0);
+    cluster.universe.pass(SECOND);
+    leave_free(&cluster, 2, FLOOR + 4_000_000);
+    cluster.kill(2);
+    wait_for(&cluster, "the follower to leave the ISR", || cluster.in_sync(TOPIC) == 1);
+    (1..60).for_each(|sequence| _ = send_to_leader_only(&cluster, sequence));
+    cluster.start_all();
+    cluster.universe.pass(12 * SECOND);
+    assert_eq!(set_configs(&cluster, TOPIC, &[("retention.ms", "1000")]), ErrorCode::None);
+    // The leader must fail before it restarts the follower's log.
+    assert!((0..50_000).any(|_| {
+        cluster.universe.pass(Duration::from_micros(200));
+        image(&cluster).topic(TOPIC).is_some_and(|topic| topic.partitions[0].log_start.0 == 60)
+    }));
+    cluster.kill(0);
+    cluster.universe.pass(SECOND / 10);
+    let last = cluster.ends_on(2, TOPIC).expect("the follower has a replica").log_end.0 - 1;
+    assert!(last < 59, "the follower has already restarted its log");
+    cluster.universe.machine(2).capacity(None);
+    wait_for(&cluster, "the new leader to restart its log", || local_start(&cluster, 2, TOPIC) == 60);
+    cluster.universe.pass(SETTLED);
+    assert_eq!((send_to_leader_only(&cluster, last as i32), log_end(&cluster, TOPIC)), (last, 60));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use wire::ErrorCode;
 
 use super::fixture::Isolation::Committed;
 use super::fixture::*;
+use super::full_disks::send_with_acks_1;
 use crate::cluster::{BROKERS, Cluster, SETTLED};
 use crate::txn_client::send;
 
@@ -68,6 +69,51 @@ fn retries_of_uploaded_batches_are_recognized_after_an_outage_and_by_a_new_follo
         assert!(!(0..5).any(|sequence| appends(&cluster, 1, sequence) || appends(&cluster, 2, sequence)));
     }
     assert!(appends(&cluster, 1, 5) && appends(&cluster, 2, 5));
+}
+
+#[test]
+fn a_leader_waits_for_an_archived_object_and_then_recognizes_its_retries() {
+    let (mut cluster, bucket) = start_without_follower(&[]);
+    assert!(appends(&cluster, 1, 0));
+    wait_until_tiered(&cluster, ORDERS);
+    let objects = bucket.segments();
+    bucket.faults(|faults| faults.archived = objects);
+    elect_follower(&mut cluster);
+    assert_eq!(cluster.produce(ORDERS, "refused"), None);
+    bucket.heal();
+    wait_for_restart(&cluster);
+    assert!(!appends(&cluster, 1, 0) && appends(&cluster, 1, 1));
+}
+
+#[test]
+fn a_resumed_unclean_leader_commits_only_its_earlier_records_below_min_insync_replicas() {
+    // The leader is suspended to restart its log at the remote end, or else to apply the deletion.
+    for (local_retention, end) in [("1000", 5), ("-1", 3)] {
+        let (mut cluster, _) = start(1, (BROKERS, BROKERS), &[]);
+        let configs = [("min.insync.replicas", "1"), ("local.retention.ms", local_retention)];
+        create_tiered(&cluster, ORDERS, &[0, 1], &configs);
+        let mut records = produce(&cluster, ORDERS, 3);
+        cluster.kill(1);
+        cluster.universe.pass(SETTLED);
+        records.extend(produce(&cluster, ORDERS, 2));
+        if end == 5 {
+            wait_until_tiered(&cluster, ORDERS);
+        }
+        assert_eq!(delete_records(&cluster, ORDERS, 1), (ErrorCode::None, 1));
+        assert_eq!(set_configs(&cluster, ORDERS, &[("min.insync.replicas", "2")]), ErrorCode::None);
+        elect_follower(&mut cluster);
+        assert_eq!(send_with_acks_1(&cluster, ORDERS, 0), end as i64);
+        cluster.universe.pass(SETTLED);
+        assert_eq!(read_all(&cluster, ORDERS), records[1..end]);
+
+        cluster.kill(1);
+        cluster.start_some(vec![1]);
+        cluster.universe.pass(SETTLED);
+        let committed = |cluster: &Cluster| cluster.ends_on(1, ORDERS).map(|ends| ends.high_watermark.0);
+        assert!(committed(&cluster) <= Some(end as i64));
+        cluster.start_all();
+        wait_for(&cluster, "the second copy", || committed(&cluster) == Some(end as i64 + 1));
+    }
 }
 
 #[test]

@@ -53,6 +53,22 @@ fn a_corrupt_put_that_arrives_late_replaces_no_committed_object() {
 }
 
 #[test]
+fn a_put_without_a_response_orphans_no_later_object_in_a_store_that_ignores_checksums() {
+    let (cluster, bucket) = start_with_topic(1, &[("local.retention.ms", "-1")]);
+    bucket.ignore_checksums();
+    let records = produce(&cluster, TOPIC, 100);
+    // These PUTs take effect only after the test, so any orphan is that of a successful PUT.
+    bucket.faults(|faults| (faults.late_ppm, faults.late_by_ms) = (ALWAYS / 2, 3_600_000..3_600_001));
+    assert_eq!(set_configs(&cluster, TOPIC, &[("local.retention.ms", "1000")]), ErrorCode::None);
+    cluster.universe.pass(QUIET);
+    bucket.heal();
+    wait_until_tiered(&cluster, TOPIC);
+    let stored: usize = bucket.segments().iter().map(|name| offsets_of(name).count()).sum();
+    assert_eq!((stored, bucket.counters().segments_deleted), (100, 0));
+    assert_eq!(read_all(&cluster, TOPIC), records);
+}
+
+#[test]
 fn uploads_continue_when_all_objects_and_the_marker_are_archived() {
     let (mut cluster, bucket) = start_with_topic(1, &[]);
     let old = produce_tiered(&cluster, TOPIC, 60);
