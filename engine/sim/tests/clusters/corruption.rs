@@ -216,6 +216,29 @@ fn a_group_coordinator_skips_an_offset_commit_that_no_replica_has() {
 }
 
 #[test]
+fn a_group_coordinator_waits_for_an_unreadable_offset_commit() {
+    for is_corrupt_on_leader in [false, true] {
+        let mut cluster = cluster_with_commits();
+        let segment =
+            FileName::partition_dir(replica(&cluster, 0, OFFSETS_TOPIC).1).join("00000000000000000000.log");
+        // Machine 0 stops first, so it is not the next leader.
+        for machine in 0..BROKERS {
+            stop(&mut cluster, machine);
+            if is_corrupt_on_leader && machine > 0 {
+                flip_bit(&cluster, machine, "billing");
+            } else {
+                let disk = cluster.universe.machine(machine);
+                disk.faults(|faults| faults.bad_blocks = [(segment.clone(), [0].into())].into());
+            }
+        }
+        cluster.start_all();
+        cluster.universe.pass(Duration::from_secs(60));
+        cluster.universe.machine(0).faults(|faults| faults.bad_blocks.clear());
+        assert_eq!(committed_offset(&cluster, "billing"), 900, "{is_corrupt_on_leader}");
+    }
+}
+
+#[test]
 fn a_transaction_coordinator_waits_for_the_repair_of_a_producer_epoch() {
     const STATE_TOPIC: &str = "__transaction_state";
     let mut cluster = cluster(3, "delete");

@@ -1,5 +1,7 @@
 //! Dead-letter topics of share groups (KIP-1191).
 
+use std::time::Duration;
+
 use base::Offset;
 use base::record::{BatchHeader, TimestampType, crc_matches};
 use sim::share_session::{ACCEPT, REJECT, RELEASE, ack};
@@ -65,6 +67,16 @@ fn dropped(cluster: &Cluster) -> u64 {
     cores.map(|core| core.counters.share_dead_letters_dropped.get()).sum()
 }
 
+/// Crashes machine 0 as soon as the first dead letter is committed, before its record is stored as finished.
+fn crash_source_after_append(cluster: &mut Cluster, target: usize) {
+    let deadline = cluster.universe.now() + SETTLED;
+    while cluster.ends_on(target, TARGET).is_none_or(|ends| ends.high_watermark == Offset::ZERO) {
+        assert!(cluster.universe.now() < deadline, "no dead letter was written");
+        cluster.universe.pass(Duration::from_micros(10));
+    }
+    cluster.crash(0);
+}
+
 fn settled_values(cluster: &Cluster, topic: &'static str) -> Vec<String> {
     cluster.universe.pass(SETTLED);
     cluster.consume(topic).into_iter().map(|(_, value)| value).collect()
@@ -89,6 +101,51 @@ fn dead_letters_survive_an_offline_topic_and_a_crash_of_the_source_leader() {
     let mut consumer = ShareConsumer::new(&cluster, "workers", "second", SOURCE);
     assert_eq!(consumer.fetch(&cluster, &[]).deliveries(), []);
     assert_eq!(settled_values(&cluster, TARGET), ["a", "c"]);
+}
+
+#[test]
+fn dead_letters_are_not_duplicated_by_a_crash_after_their_append() {
+    for brokers in [BROKERS, 1] {
+        let (mut cluster, target) = (start(brokers, &[]), brokers - 1);
+        create_on(&cluster, target, TARGET, ENABLED);
+        let mut consumer = acquire_all(&cluster, "workers", TARGET, "true");
+        assert_eq!(consumer.acknowledge(&cluster, &[ack(1..=2, REJECT)]), ErrorCode::None);
+        drop(consumer);
+        crash_source_after_append(&mut cluster, target);
+        cluster.start_all();
+        cluster.universe.pass(WHOLE);
+
+        let mut consumer = ShareConsumer::new(&cluster, "workers", "second", SOURCE);
+        eventually(&cluster, "the first record", || consumer.fetch(&cluster, &[]).deliveries().pop());
+        assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=0, REJECT)]), ErrorCode::None);
+        assert_eq!(settled_values(&cluster, TARGET), ["b", "c", "a"], "{brokers} brokers");
+    }
+}
+
+#[test]
+fn dead_letters_are_not_duplicated_by_a_retry_with_other_batch_boundaries() {
+    // A batch holds either one dead letter with a copy, or all three without.
+    for (copies, copies_later, expected) in [("true", "false", [700, 0, 0]), ("false", "true", [0, 0, 0])] {
+        let settings = [("offsets.topic.num.partitions", "1")];
+        let mut cluster = Cluster::bootstrap_with_settings(1191, (BROKERS, BROKERS), &settings);
+        create(&cluster, SOURCE, &[0], &[]);
+        create(&cluster, TARGET, &[1], &[ENABLED, ("max.message.bytes", "1200")]);
+        coordinator(&cluster, "workers");
+        for _ in 0..3 {
+            eventually(&cluster, "an append", || cluster.produce(SOURCE, &"x".repeat(700)));
+        }
+        let mut consumer = acquire_all(&cluster, "workers", TARGET, copies);
+        assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=2, REJECT)]), ErrorCode::None);
+        drop(consumer);
+        crash_source_after_append(&mut cluster, 1);
+        cluster.universe.pass(SETTLED);
+        let configs = [("errors.deadletterqueue.copy.record.enable", copies_later)];
+        assert_eq!(set_group_configs(&cluster, "workers", &configs), ErrorCode::None);
+        cluster.start_all();
+        cluster.universe.pass(WHOLE);
+        let sizes: Vec<_> = settled_values(&cluster, TARGET).iter().map(String::len).collect();
+        assert_eq!(sizes, expected);
+    }
 }
 
 #[test]

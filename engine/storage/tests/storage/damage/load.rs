@@ -1,12 +1,12 @@
-//! Tests loading a whole log, as a coordinator does with `__consumer_offsets`. An unreadable range is retried first,
-//! and then only its own records are skipped.
+//! Tests loading a whole log, as a coordinator does with `__consumer_offsets`. Corrupt ranges are skipped, but
+//! unreadable ones are not.
 
 use std::time::Duration;
 
 use base::io::BLOCK;
 use base::record::BatchHeader;
 use sim_machine::{SimDisk, World};
-use storage::shard::{LogLoader, Shard};
+use storage::shard::{FetchError, LogLoader, Shard};
 
 use crate::damage::log::{
     POOL, RECORDS, batches, bytes_of, closed, closed_sized, file, key, open, open_sized, put,
@@ -15,11 +15,12 @@ use crate::damage::log::{
 /// The number of records in the log, which fill about 900 KiB of one segment.
 const LOG: i64 = 300;
 
-/// The longest time that loading the log may take: half a minute of retries, plus the time for the reads.
-const ASKED_FOR: Duration = Duration::from_secs(40);
+async fn load(world: &World, shard: &Shard<SimDisk>) -> Vec<i64> {
+    try_load(world, shard).await.expect("the log is readable")
+}
 
 /// Loads the log and returns the offsets that were read, in order.
-async fn load(world: &World, shard: &Shard<SimDisk>) -> Vec<i64> {
+async fn try_load(world: &World, shard: &Shard<SimDisk>) -> Result<Vec<i64>, FetchError> {
     let (w, clock) = (world.clone(), shard.clone());
     world.spawn(async move {
         loop {
@@ -28,35 +29,36 @@ async fn load(world: &World, shard: &Shard<SimDisk>) -> Vec<i64> {
         }
     });
     let (mut offsets, mut log) = (Vec::new(), LogLoader::new(key()));
-    while let Some(bytes) = log.next(shard.reader()).await.expect("a partition") {
+    while let Some(bytes) = log.next(shard.reader()).await? {
         let mut rest = &bytes[..];
         while let Some(header) = BatchHeader::peek(rest) {
             offsets.push(header.base_offset().0);
             rest = &rest[header.total_bytes().expect("a length")..];
         }
     }
-    offsets
+    Ok(offsets)
 }
 
 #[test]
-fn load_skips_only_the_records_in_an_unreadable_block() {
+fn load_skips_an_unreadable_block_only_once_it_is_replaced_with_zeros() {
     let world = closed_sized(31, 4 << 20, LOG);
     world.run(|inner| async move {
-        let block = 100;
+        let block: u64 = 100;
         inner.faults(|f| f.bad_blocks = [(file(0, ".log"), [block].into())].into());
-        let begun = inner.now().mono;
         let shard = open_sized(&inner, 4 << 20, 0).await;
+        assert!(matches!(try_load(&inner, &shard).await, Err(FetchError::Quarantined(_))));
+        assert_eq!(shard.stats().load_ranges_skipped, 0);
+
+        inner.faults(|f| f.bad_blocks.clear());
+        let begins = batches(&bytes_of(&inner.disk(POOL), &file(0, ".log")).await);
+        inner.edit_file(&file(0, ".log").to_string(), |bytes| {
+            bytes[block as usize * BLOCK..][..BLOCK].fill(0)
+        });
         let offsets = load(&inner, &shard).await;
-        let took = inner.now().mono.since(begun);
-        assert!(took > Duration::from_secs(20) && took < ASKED_FOR, "it was asked again: {took:?}");
         let stats = shard.stats();
         assert_eq!(stats.load_ranges_skipped, 1);
         assert_eq!(offsets.len() as u64 + stats.load_offsets_skipped, LOG as u64);
         assert!((1..10).contains(&stats.load_offsets_skipped), "{stats:?}");
-        let begins = {
-            inner.faults(|f| f.bad_blocks.clear());
-            batches(&bytes_of(&inner.disk(POOL), &file(0, ".log")).await)
-        };
         let lost: Vec<i64> = (0..LOG).filter(|offset| !offsets.contains(offset)).collect();
         let touched = |at: usize| at / BLOCK <= block as usize;
         assert!(begins.iter().all(|(at, offset)| !lost.contains(offset) || touched(*at)));
