@@ -1,5 +1,6 @@
 //! A replica that returns after an election sets aside only records that may have been lost, and rejoins the ISR.
 
+use base::{Site, decide};
 use sim::SimNode;
 use sim::node::setup;
 use wire::ErrorCode;
@@ -8,7 +9,7 @@ use crate::cluster::{Cluster, SETTLED, WHOLE, id};
 use crate::metadata_faults::image;
 use crate::set_aside::set_aside;
 use crate::tiering::fixture::{create_tiered, produce, produce_tiered, set_configs, start, wait_for};
-use crate::txn_client::create;
+use crate::txn_client::{create, replica};
 
 const TOPIC: &str = "orders";
 const MIN_ISR_1: (&str, &str) = ("min.insync.replicas", "1");
@@ -115,4 +116,63 @@ fn a_full_disk_sets_a_tail_aside_in_steps() {
     world.capacity(None);
     cluster.universe.pass(WHOLE);
     assert_eq!((cluster.produce(TOPIC, "second"), cluster.in_sync(TOPIC)), (Some(1), 2));
+}
+
+/// Machine 0 returns with a full disk and 3 MB of records that the elected leader lacks.
+fn assert_full_replica_rejoins(lacks_first_segment: bool, has_backlog: bool) {
+    const IN_FIRST_SEGMENT: usize = 20;
+    let settings = [("ringlog.disk.floor.bytes", "16000000"), ("ringlog.disk.ballast.bytes", "0")];
+    let mut cluster = Cluster::bootstrap_with_settings(1, (3, 3), &settings);
+    create(&cluster, TOPIC, &[0, 1], &[MIN_ISR_1, ("segment.bytes", "1048576")]);
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    let lost: Vec<_> = (10..70).map(|number| number.to_string()).collect();
+    for (offset, value) in lost.iter().enumerate() {
+        if has_backlog && offset == 30 {
+            decide(Some(Box::new(|site| {
+                matches!(site, Site::DeferCopy | Site::HoldBackfill | Site::NoExtent)
+            })));
+        }
+        cluster.produce(TOPIC, &format!("{value:50000}")).expect("an acknowledgement");
+    }
+    let (shard, _) = replica(&cluster, 0, TOPIC);
+    cluster.universe.run_until(0, async move {
+        assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
+        assert_eq!(shard.stats().backlog_bytes > 0, has_backlog);
+    });
+    cluster.kill(0);
+    cluster.start_some(vec![1]);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.elect(2), ErrorCode::None);
+    let world = cluster.universe.machine(0).clone();
+    if lacks_first_segment {
+        let first = world.file_names(|name| name.starts_with("topics/") && name.ends_with("0000.log"));
+        world.remove_file(&first[0]);
+    }
+    world.capacity(Some(world.used() + 12_000_000));
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+    decide(None);
+    wait_for(&cluster, "a full ISR", || cluster.in_sync(TOPIC) == 2);
+    world.capacity(None);
+    crash_and_start(&mut cluster, 0);
+    let mut saved = set_aside(&cluster, 0);
+    saved.sort();
+    assert_eq!(saved, lost[if lacks_first_segment { IN_FIRST_SEGMENT } else { 0 }..]);
+    wait_for(&cluster, "a write", || cluster.in_sync(TOPIC) == 2 && cluster.produce(TOPIC, "new").is_some());
+}
+
+#[test]
+fn a_full_disk_sets_aside_a_tail_with_a_backlog() {
+    assert_full_replica_rejoins(false, true);
+}
+
+#[test]
+fn a_full_disk_sets_aside_an_incomplete_replica() {
+    assert_full_replica_rejoins(true, false);
+}
+
+#[test]
+fn a_full_disk_sets_aside_an_incomplete_replica_with_a_backlog() {
+    assert_full_replica_rejoins(true, true);
 }

@@ -101,7 +101,7 @@ pub(super) fn send_with_acks_1(cluster: &Cluster, name: &'static str, sequence: 
     use wire::produce::{PartitionData, Request, Response, TopicData};
     let mut builder = BatchBuilder::new(Codec::None);
     builder.set_producer(ProducerId(PRODUCER + 1), ProducerEpoch(0), sequence);
-    builder.push(wall_ms(cluster), None, Some(" ".repeat(100_000).as_bytes()), &[]);
+    builder.push(wall_ms(cluster), Some(&b"key"[..]), Some(" ".repeat(100_000).as_bytes()), &[]);
     let batch = builder.finish();
     let partitions = [PartitionData { index: 0, records: Records::copied(&batch) }];
     let topics = [TopicData { name, partition_data: List::of(&partitions), ..Default::default() }];
@@ -246,4 +246,83 @@ fn a_broker_starts_without_space_for_the_backlog_of_a_stray_replica() {
         cores.iter().all(|core| core.shard.table().leader_epoch(key).is_none())
     });
     assert_eq!(set_aside(&cluster, 2).len(), RECORDS);
+}
+
+#[test]
+fn each_remedy_commits_a_compacted_tail_that_fits_on_no_follower() {
+    const TAIL: i32 = 30;
+    for adds_space in [false, true] {
+        let (mut cluster, _) = start(1, (BROKERS, BROKERS), &SMALL_DISKS);
+        create(&cluster, TOPIC, &[0, 2], &[TWO_COPIES, ("cleanup.policy", "compact")]);
+        leave_free(&cluster, 2, FLOOR);
+        cluster.kill(2);
+        wait_for(&cluster, "the follower to leave the ISR", || cluster.in_sync(TOPIC) == 1);
+        (0..TAIL).for_each(|sequence| _ = send_to_leader_only(&cluster, sequence));
+        cluster.start_all();
+        cluster.universe.pass(6 * SECOND);
+        let committed = || cluster.ends_on(0, TOPIC).expect("the leader has a replica").high_watermark.0;
+        assert_eq!(committed(), 0);
+        if adds_space {
+            cluster.universe.machine(2).capacity(None);
+        } else {
+            assert_eq!(set_configs(&cluster, TOPIC, &[("min.insync.replicas", "1")]), ErrorCode::None);
+        }
+        wait_for(&cluster, "the commit", || committed() == i64::from(TAIL));
+    }
+}
+
+#[test]
+fn a_leader_rolls_a_small_segment_for_its_full_followers() {
+    let (cluster, _) = start(1, (BROKERS, BROKERS), &SMALL_DISKS);
+    create_tiered(&cluster, TOPIC, &[0, 1, 2], &[TWO_COPIES, ("local.retention.ms", "-1")]);
+    fill_followers(&cluster);
+    assert_eq!(set_configs(&cluster, TOPIC, &[("local.retention.bytes", "100000")]), ErrorCode::None);
+    assert_recovers(&cluster);
+}
+
+#[test]
+fn a_batch_is_refused_if_its_journal_file_would_take_reserved_space() {
+    // The first relaxed batch needs a file, and so does a batch that is larger than every file.
+    for (config, bytes) in [(("flush.messages", "1000"), 10), (("max.message.bytes", "4000000"), 1_100_000)] {
+        let (cluster, _) = start(1, (1, 1), &SMALL_DISKS);
+        decide(Some(Box::new(|site| matches!(site, Site::NoExtent))));
+        create(&cluster, TOPIC, &[0], &[config]);
+        leave_free(&cluster, 0, FLOOR + 600_000 + 2 * bytes as u64);
+        cluster.universe.pass(SECOND);
+        let send = || cluster.send(TOPIC, 0, &" ".repeat(bytes), 1_000).map(|(error, _)| error);
+        assert_eq!(send(), Some(ErrorCode::KafkaStorageError), "{config:?}");
+        cluster.universe.machine(0).capacity(None);
+        wait_for(&cluster, "the retry", || send() == Some(ErrorCode::None));
+        decide(None);
+    }
+}
+
+#[test]
+fn a_leader_refuses_producers_only_for_the_full_directory_of_its_follower() {
+    let cluster = Cluster::with_layout(1, BROKERS, vec![1; BROKERS], 2, &SMALL_DISKS);
+    for topic in ["on-metadata-disk", TOPIC] {
+        create(&cluster, topic, &[0, 1], &[TWO_COPIES]);
+    }
+    let disk = cluster.universe.machine(1).log_dir(1);
+    disk.capacity(Some(disk.used() + FLOOR * 7 / 8));
+    cluster.universe.pass(SETTLED);
+    assert_eq!(send_large(&cluster), Some(ErrorCode::KafkaStorageError));
+    assert_eq!(cluster.produce("on-metadata-disk", "accepted"), Some(0));
+    disk.capacity(None);
+    wait_for(&cluster, "the leader to accept records", || cluster.produce(TOPIC, "resumed").is_some());
+}
+
+#[test]
+fn shorter_retention_frees_a_disk_that_refuses_offset_commits() {
+    let (cluster, _) = start(1, (1, 1), &SMALL_DISKS);
+    create(&cluster, TOPIC, &[0], &[]);
+    (0..40).for_each(|sequence| _ = send_to_leader_only(&cluster, sequence));
+    // The broker first releases its preallocated space.
+    for _ in 0..2 {
+        leave_free(&cluster, 0, FLOOR * 3 / 8);
+        cluster.universe.pass(2 * SECOND);
+    }
+    assert_eq!(replica(&cluster, 0, TOPIC).0.space().space_level(), SpaceLevel::Out);
+    assert_eq!(set_configs(&cluster, TOPIC, &[("retention.ms", "1000")]), ErrorCode::None);
+    wait_for(&cluster, "the broker to accept records", || cluster.produce(TOPIC, "resumed").is_some());
 }
