@@ -14,10 +14,13 @@ use crate::txn_client::{create, replica};
 const TOPIC: &str = "orders";
 const MIN_ISR_1: (&str, &str) = ("min.insync.replicas", "1");
 
-fn restart_cleanly(cluster: &mut Cluster, machine: usize) {
+fn stop_cleanly(cluster: &mut Cluster, machine: usize) {
     let node = cluster.nodes[machine].take().expect("the broker runs");
     cluster.universe.run_until(machine, async move { node.stop().await }).expect("a clean shutdown");
     cluster.crash(machine);
+}
+
+fn start_cleanly(cluster: &mut Cluster, machine: usize) {
     let mut setup = setup(2, &[("node.id", id(machine).to_string().as_str())]);
     setup.directory = cluster.directories[machine].expect("a directory");
     setup.advertised[0].host = format!("machine-{machine}");
@@ -54,12 +57,36 @@ fn an_uncommitted_tail_is_set_aside_only_if_the_elected_replica_had_crashed() {
             // The election waits for machine 0, so it follows the clean restart.
             crash_and_start(&mut cluster, 1);
         }
-        restart_cleanly(&mut cluster, 1);
+        stop_cleanly(&mut cluster, 1);
+        start_cleanly(&mut cluster, 1);
         cluster.universe.pass(WHOLE);
         cluster.start_all();
         cluster.universe.pass(WHOLE);
         assert_eq!((cluster.in_sync(TOPIC), set_aside(&cluster, 0).len()), (2, usize::from(has_crashed)));
     }
+}
+
+#[test]
+fn a_clean_shutdown_does_not_vouch_for_logs_that_were_rolled_back() {
+    let mut cluster = Cluster::start(2);
+    create(&cluster, TOPIC, &[0, 1], &[]);
+    assert_eq!(cluster.produce(TOPIC, "old"), Some(0));
+    // The high watermark is stored at most once a second, so the next record stays above it.
+    cluster.universe.pass(SETTLED / 16);
+    let backup = cluster.universe.machine(0).snapshot_disk();
+    assert_eq!(cluster.produce(TOPIC, "new"), Some(1));
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    stop_cleanly(&mut cluster, 0);
+    for path in ["cores", "topics", "inventory"] {
+        cluster.universe.machine(0).restore_path(&backup, path);
+    }
+    start_cleanly(&mut cluster, 0);
+    cluster.universe.pass(WHOLE);
+    cluster.start_all();
+    cluster.universe.pass(WHOLE);
+    assert_eq!((cluster.in_sync(TOPIC), cluster.consume(TOPIC).len()), (2, 1));
+    assert_eq!(set_aside(&cluster, 1), ["new"]);
 }
 
 #[test]

@@ -159,6 +159,9 @@ fn a_topic_created_on_a_restored_controller_survives_the_return_of_a_longer_hist
     // A sole voter adopts the longer history when it starts, and the broker then sets the topic aside.
     start_role(&mut cluster, "controller");
     assert!(image(&cluster, 2).topic("a").is_some());
+    // The leader epochs show the adoption, even to a broker that crashes before it has set anything aside.
+    let epoch = image(&cluster, 2).topic("early").expect("the topic exists").partitions[0].leader_epoch;
+    assert!(::cluster::controller::spans_quorum_recovery(base::LeaderEpoch(0), epoch));
     let is_set_aside = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
     assert!(cluster.universe.machine(2).has_file(is_set_aside));
 }
@@ -229,8 +232,9 @@ fn a_topic_that_another_history_lacks_is_set_aside_instead_of_deleted() {
     assert!(cluster.universe.machine(2).has_file(is_set_aside));
 }
 
-#[test]
-fn new_records_do_not_expire_a_replica_whose_reassignment_a_restore_has_undone() {
+/// Returns a cluster whose brokers are down. Its controllers run on backups from before "orders" moved to machine 1
+/// and got the record "second". Their log is longer than the lost one.
+fn with_undone_reassignment() -> Cluster {
     let mut cluster = Cluster::found(1, 0, BROKERS + 3);
     start_isolated(&mut cluster);
     create_on(&cluster, "orders", &[0]);
@@ -247,14 +251,48 @@ fn new_records_do_not_expire_a_replica_whose_reassignment_a_restore_has_undone()
     let lost = image(&cluster, BROKERS).position().index;
     kill_all(&mut cluster);
     backups.iter().for_each(|(machine, backup)| cluster.universe.machine(*machine).restore_disk(backup));
-    (0..BROKERS).for_each(|machine| lose_metadata(&cluster, machine));
-    // The brokers ignore a metadata log that is shorter than the lost one. Each restart appends to it.
+    // Each restart appends to the log.
     let is_long_enough = (0..lost).any(|_| {
-        (BROKERS..BROKERS + 3).for_each(|machine| cluster.kill(machine));
+        kill_all(&mut cluster);
         start_role(&mut cluster, "controller");
-        image(&cluster, BROKERS).position().index >= lost
+        image(&cluster, BROKERS).position().index > lost
     });
     assert!(is_long_enough);
+    cluster
+}
+
+/// Replaces a stopped node's metadata log with a snapshot, which claims `position` if one is given.
+fn store_snapshot(cluster: &Cluster, machine: usize, position: Option<Position>) {
+    let disk = cluster.universe.machine(machine).disk(sim::node::POOL_BYTES);
+    cluster.universe.run_until(machine, async move {
+        let mut stored = metadata::StoredMetadata::read(&disk).await.expect("intact metadata");
+        if let Some(position) = position {
+            stored.newest.advance(position);
+        }
+        let (ballot, voters) = stored.ballot.expect("a ballot");
+        metadata::replace_metadata(&disk, &stored.newest, &ballot, &voters).await.expect("a working disk");
+    });
+}
+
+/// Checks that machine 1 refuses the controllers' metadata, and recovers the quorum on `survivor`.
+fn refuse_and_recover(cluster: &mut Cluster, remedy: &str, survivor: usize, lost: &'static [NodeId]) {
+    let (_starting, status) = start(cluster, 1, "broker", &[3, 4, 5]);
+    cluster.universe.pass(WHOLE + SETTLED);
+    let reason = status.reason().expect("the broker stays out of the other history");
+    assert!(reason.contains(remedy), "{reason}");
+    kill_all(cluster);
+    recover(cluster, survivor, lost);
+    start_role(cluster, "controller");
+    start_role(cluster, "broker");
+}
+
+#[test]
+fn new_records_do_not_expire_a_replica_whose_reassignment_a_restore_has_undone() {
+    let mut cluster = with_undone_reassignment();
+    for machine in 0..BROKERS {
+        lose_metadata(&cluster, machine);
+        cluster.universe.machine(machine).remove_file("start-counter");
+    }
     start_role(&mut cluster, "broker");
     assert_eq!(set_aside(&cluster, 1), ["first", "second"]);
 
@@ -266,48 +304,59 @@ fn new_records_do_not_expire_a_replica_whose_reassignment_a_restore_has_undone()
 
 #[test]
 fn a_broker_with_replicas_refuses_a_snapshot_of_another_history() {
-    let mut cluster = Cluster::found(1, 0, BROKERS + 3);
-    start_isolated(&mut cluster);
-    create_on(&cluster, "orders", &[0]);
-    let back_up = |machine| {
-        cluster.kill(machine);
-        (machine, cluster.universe.machine(machine).snapshot_disk())
-    };
-    let backups: Vec<_> = (BROKERS..BROKERS + 3).map(back_up).collect();
-    start_isolated(&mut cluster);
-    assert_eq!(cluster.reassign(0, "orders", Some(&[1])), ErrorCode::None);
-    cluster.universe.pass(WHOLE);
-    assert_eq!(cluster.produce("orders", "second"), Some(1));
-    let lost = image(&cluster, 1).position();
+    let mut cluster = with_undone_reassignment();
+    // Leave no controller with an entry to compare.
     kill_all(&mut cluster);
-    backups.iter().for_each(|(machine, backup)| cluster.universe.machine(*machine).restore_disk(backup));
+    (BROKERS..BROKERS + 3).for_each(|machine| store_snapshot(&cluster, machine, None));
     start_role(&mut cluster, "controller");
-    while image(&cluster, BROKERS).position().index <= lost.index {
-        kill_all(&mut cluster);
-        start_role(&mut cluster, "controller");
-    }
-    // Replace the controllers' logs with snapshots, so that none has an entry to compare.
-    kill_all(&mut cluster);
-    for machine in BROKERS..BROKERS + 3 {
-        let disk = cluster.universe.machine(machine).disk(sim::node::POOL_BYTES);
-        cluster.universe.run_until(machine, async move {
-            let stored = metadata::StoredMetadata::read(&disk).await.expect("intact metadata");
-            let (ballot, voters) = stored.ballot.expect("a ballot");
-            metadata::replace_metadata(&disk, &stored.newest, &ballot, &voters)
-                .await
-                .expect("a working disk");
-        });
-    }
-    start_role(&mut cluster, "controller");
-    assert!(image(&cluster, BROKERS).contradicts(lost));
+    refuse_and_recover(&mut cluster, "--lost 4,5,6 --yes", 1, CONTROLLERS);
+    assert_eq!(values(&cluster, "orders"), ["first", "second"]);
+}
 
-    let (_starting, status) = start(&mut cluster, 1, "broker", &[3, 4, 5]);
-    cluster.universe.pass(WHOLE + SETTLED);
-    let reason = status.reason().expect("the broker stays out of the other history");
-    assert!(reason.contains("--lost 4,5,6 --yes"), "{reason}");
+#[test]
+fn a_broker_refuses_another_history_with_the_same_term() {
+    let mut cluster = with_undone_reassignment();
+    store_snapshot(&cluster, 1, Some(image(&cluster, BROKERS).position()));
+    refuse_and_recover(&mut cluster, "--lost 4,5,6 --yes", 1, CONTROLLERS);
+    assert_eq!(values(&cluster, "orders"), ["first", "second"]);
+}
+
+#[test]
+fn a_broker_that_lost_its_metadata_refuses_a_copy_of_another_history() {
+    for (survivor, lost) in [(0, CONTROLLERS), (BROKERS, &CONTROLLERS[1..])] {
+        let mut cluster = with_undone_reassignment();
+        cluster.universe.machine(1).remove_file("meta");
+        refuse_and_recover(&mut cluster, "ringlog cluster recover", survivor, lost);
+        let kept = if survivor == 0 { values(&cluster, "orders") } else { set_aside(&cluster, 1) };
+        assert_eq!(kept, ["first", "second"]);
+    }
+}
+
+#[test]
+fn records_of_another_history_with_the_same_leader_epoch_are_set_aside() {
+    let mut cluster = Cluster::found(1, 0, BROKERS + 1);
+    start_isolated(&mut cluster);
+    crate::txn_client::create(&cluster, "orders", &[2, 0, 1], &[("min.insync.replicas", "1")]);
+    assert_eq!(cluster.produce("orders", "first"), Some(0));
     kill_all(&mut cluster);
-    recover(&cluster, 1, CONTROLLERS);
+    let backup = cluster.universe.machine(BROKERS).snapshot_disk();
+    let epochs = [(0, "kept"), (1, "replaced")].map(|(machine, value)| {
+        cluster.universe.machine(BROKERS).restore_disk(&backup);
+        start_role(&mut cluster, "controller");
+        let (starting, _) = start(&mut cluster, machine, "broker", &[BROKERS]);
+        cluster.universe.pass(WHOLE + SETTLED);
+        let node = cluster.universe.run_until(machine, starting.join());
+        cluster.nodes[machine] = Some(node.expect("the node starts"));
+        assert_eq!(cluster.produce("orders", value), Some(1));
+        let epoch = cluster.ends_on(machine, "orders").expect("a replica").last_epoch;
+        kill_all(&mut cluster);
+        epoch
+    });
+    assert_eq!(epochs[0], epochs[1]);
+    recover(&cluster, 0, &CONTROLLERS[..1]);
     start_role(&mut cluster, "controller");
     start_role(&mut cluster, "broker");
-    assert_eq!(values(&cluster, "orders"), ["first", "second"]);
+    assert_eq!(set_aside(&cluster, 1), ["first", "replaced"]);
+    assert_eq!((cluster.in_sync("orders"), set_aside(&cluster, 2).len()), (3, 0));
+    assert_eq!(values(&cluster, "orders"), ["first", "kept"]);
 }

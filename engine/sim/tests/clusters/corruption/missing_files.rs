@@ -103,6 +103,39 @@ fn restoring_the_files_of_one_replica_is_enough_if_every_replica_lost_files() {
     }
 }
 
+#[test]
+fn a_broker_that_waits_for_metadata_confirms_its_replicas() {
+    let mut cluster = Cluster::start(1);
+    crate::metadata_faults::create_on(&cluster, TOPIC, &[0, 1]);
+    for (machine, dir) in [(0, "cores"), (1, "meta")] {
+        cluster.kill(machine);
+        cluster.universe.machine(machine).remove_file(dir);
+    }
+    crate::metadata_faults::start(&mut cluster, &[0, 1]);
+    await_isr(&cluster, 2);
+    assert_eq!(crate::metadata_faults::values(&cluster, TOPIC), ["first"]);
+}
+
+#[test]
+fn a_partition_that_an_in_sync_replica_never_saw_needs_no_copy() {
+    let mut cluster = Cluster::start(1);
+    let leads = |node: &Option<SimNode>| node.as_ref().unwrap().cores[0].metadata.leads_quorum();
+    let controller = cluster.nodes.iter().position(leads).unwrap();
+    let (other, unaware) = ((controller + 1) % BROKERS, (controller + 2) % BROKERS);
+    cluster.universe.net().block(controller, unaware, true);
+    let topic = Topic { name: TOPIC, num_partitions: 1, replication_factor: 3, ..Default::default() };
+    assert_eq!(cluster.create_as(controller, topic), ErrorCode::None);
+    cluster.universe.pass(std::time::Duration::from_millis(100));
+    assert!(crate::metadata_faults::image(&cluster, unaware).topic(TOPIC).is_none());
+    (0..BROKERS).for_each(|machine| cluster.kill(machine));
+    cluster.universe.net().heal();
+    for machine in [controller, other] {
+        cluster.universe.machine(machine).remove_file("cores");
+    }
+    crate::metadata_faults::start(&mut cluster, &[0, 1, 2]);
+    await_isr(&cluster, BROKERS);
+}
+
 fn salvage(cluster: &Cluster, machine: usize) {
     let world = cluster.universe.machine(machine).clone();
     cluster.universe.run_until(machine, async move {
