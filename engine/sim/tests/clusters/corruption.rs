@@ -253,6 +253,34 @@ fn a_transaction_coordinator_waits_for_the_repair_of_a_producer_epoch() {
     assert_eq!(init_producer(&cluster, "payments"), (producer_id, epoch + 1));
 }
 
+fn first_offset_by_time(cluster: &Cluster, machine: usize) -> Option<i64> {
+    cluster.ask(machine, async |connection| {
+        let partitions = vec![list_offsets::Partition { timestamp: 1, ..Default::default() }];
+        let topics = vec![list_offsets::Topic { name: TOPIC, partitions }];
+        let request = list_offsets::Request { replica_id: -1, topics, ..Default::default() };
+        let body = connection.call(7, &request).await.unwrap();
+        let response = list_offsets::Response::decode(7, &mut Reader::new(&body)).unwrap();
+        let result = &response.topics[0].partitions[0];
+        (result.error_code == ErrorCode::None).then_some(result.offset)
+    })
+}
+
+#[test]
+fn a_timestamp_lookup_waits_for_an_unreadable_range_of_the_only_copy() {
+    let mut cluster = cluster(1, "delete");
+    let offsets = ["unreadable", "intact", "last"].map(|key| write(&cluster, key, None));
+    let victim = cluster.leader(TOPIC).unwrap();
+    let segment =
+        FileName::partition_dir(replica(&cluster, victim, TOPIC).1).join("00000000000000000000.log");
+    stop(&mut cluster, victim);
+    cluster.universe.machine(victim).faults(|faults| faults.bad_blocks = [(segment, [0].into())].into());
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+    assert_eq!(first_offset_by_time(&cluster, victim), None);
+    cluster.universe.machine(victim).faults(|faults| faults.bad_blocks.clear());
+    assert_eq!(eventually(&cluster, "a lookup", || first_offset_by_time(&cluster, victim)), offsets[0]);
+}
+
 #[test]
 fn consumers_retry_until_a_corrupt_range_is_repaired() {
     let mut cluster = cluster(3, "delete");
@@ -262,17 +290,8 @@ fn consumers_retry_until_a_corrupt_range_is_repaired() {
     elect_preferred(&cluster, TOPIC, victim);
     cluster.universe.pass(STEP);
     assert_eq!(cluster.fetch(victim, VERSION, victim, offsets[0]).error, ErrorCode::KafkaStorageError);
-    let first_by_time = eventually(&cluster, "lookup by timestamp", || {
-        cluster.ask(victim, async |connection| {
-            let partitions = vec![list_offsets::Partition { timestamp: 1, ..Default::default() }];
-            let topics = vec![list_offsets::Topic { name: TOPIC, partitions }];
-            let request = list_offsets::Request { replica_id: -1, topics, ..Default::default() };
-            let body = connection.call(7, &request).await.unwrap();
-            let response = list_offsets::Response::decode(7, &mut Reader::new(&body)).unwrap();
-            let result = &response.topics[0].partitions[0];
-            (result.error_code == ErrorCode::None).then_some(result.offset)
-        })
-    });
+    let first_by_time =
+        eventually(&cluster, "lookup by timestamp", || first_offset_by_time(&cluster, victim));
     assert_eq!(first_by_time, offsets[0]);
 }
 
