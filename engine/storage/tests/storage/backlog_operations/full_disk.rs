@@ -5,10 +5,11 @@ use base::io::DiskFault;
 use metadata::config::TopicSettings;
 use sim_machine::script::key;
 use sim_machine::{World, recover};
-use storage::shard::RecoveryError;
+use storage::shard::{RecoveryError, SpaceLimits};
 
 use super::fixture::{
-    END, POOL, assert_unchanged, close, open, placed, settings, start, topic, verify, with_backlog, write,
+    END, POOL, assert_unchanged, batch, checkpoint, close, open, placed, settings, start, topic, verify,
+    with_backlog, write,
 };
 
 fn leave_free(world: &World, bytes: u64) {
@@ -78,4 +79,39 @@ fn sealing_allows_a_change_of_cores_that_lacked_space() {
     });
     world.crash();
     world.run(async |w| assert_unchanged(&open(&w).await, 0).await);
+}
+
+#[test]
+fn only_the_unrecovered_part_of_a_segment_needs_space_to_be_set_aside() {
+    let world = World::new(1);
+    world.run(async |w| {
+        let shard = open(&w).await;
+        write(&w, &shard, 0, 0..5, 1).await;
+        checkpoint(&shard).await;
+        write(&w, &shard, 0, 5..6, 0xEE).await;
+        write(&w, &shard, 0, 6..8, 1).await;
+    });
+    world.crash();
+    for name in world.file_names(|name| name.contains("/journal-")) {
+        world.edit_file(&name, |bytes| {
+            if let Some(at) = bytes.windows(16).position(|window| window == [0xEE; 16]) {
+                bytes[at] = 0;
+            }
+        });
+    }
+    world.run(async |w| {
+        let mut recovered = recover(&w.disk(POOL), &placed(0), 1, w.now()).await.expect("recovery");
+        let shard = recovered.cores.remove(0).open(settings(), w.now()).await.expect("open");
+        w.run_shard(&shard);
+        w.edit_file(&w.file_names(|name| name.ends_with(".log"))[0], |bytes| {
+            bytes.resize((0..5).map(|offset| batch(offset, 1).len()).sum(), 0);
+            bytes.extend(batch(5, 2));
+        });
+        leave_free(&w, 60_000);
+        shard.space().set_space_limits(SpaceLimits { floor: Some(20_000), ballast: 0, shards: 1 });
+        shard.refresh_disk_space(w.now()).await.expect("the free space");
+        shard.set_aside().keep_unrecovered(key(0)).await.expect("the batch fits");
+        let saved = w.visible_files(|name| name.starts_with("set-aside/") && name.ends_with(".log"));
+        assert!(saved[0].1 == batch(5, 2));
+    });
 }

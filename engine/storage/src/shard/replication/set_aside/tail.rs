@@ -1,5 +1,7 @@
 //! Saves the end of a log before it is truncated. The manifest is written last, and the log is truncated only after that.
 
+use std::ops::Range;
+
 use base::io::{BLOCK, Disk, DiskError, DiskFault, FileName, IO_BYTES_MAX, Open};
 use base::record::BatchHeader;
 use base::{Offset, PartitionKey};
@@ -118,7 +120,9 @@ impl<D: Disk> SetAside<D> {
             is_needed = true;
             disk.make_dir(&dir).await?;
             if replaced.is_none() && base == active {
-                self.copy_bytes(&file.name, &dir.join(file.name.base()), file.len).await?;
+                // The recovered batches stay in the log, so they are left out if space is short.
+                let start = if self.admit_whole(file.len).await.is_ok() { 0 } else { active_bytes };
+                self.copy_bytes(&file.name, &dir.join(file.name.base()), start..file.len).await?;
             } else {
                 disk.rename(&file.name, &dir.join(file.name.base())).await?;
             }
@@ -126,12 +130,21 @@ impl<D: Disk> SetAside<D> {
         if is_needed { self.finish_entry(&manifest, &dir).await } else { Ok(()) }
     }
 
-    async fn copy_bytes(&self, from: &FileName, to: &FileName, len: u64) -> Result<(), SetAsideError> {
+    async fn copy_bytes(
+        &self,
+        from: &FileName,
+        to: &FileName,
+        range: Range<u64>,
+    ) -> Result<(), SetAsideError> {
+        let (len, skipped) = (range.end - range.start, range.start as usize % BLOCK);
         let purpose = self.admit_whole(len).await?;
         let disk = &self.env.disk;
         let (source, target) = (disk.open(from, Open::Existing).await?, disk.open(to, Open::OrCreate).await?);
-        for position in (0..len).step_by(IO_BYTES_MAX) {
-            let bytes = disk.read(&source, position, IO_BYTES_MAX).await?.to_vec();
+        for position in (0..len).step_by(IO_BYTES_MAX - BLOCK) {
+            let aligned = range.start + position - skipped as u64;
+            let mut bytes = disk.read(&source, aligned, IO_BYTES_MAX).await?.to_vec();
+            bytes.drain(..skipped.min(bytes.len()));
+            bytes.truncate(IO_BYTES_MAX - BLOCK);
             self.write(purpose, &target, position, &bytes).await?;
         }
         disk.truncate(&target, len).await?;
