@@ -298,8 +298,11 @@ impl<R: Runtime> ReplicaRepair<R> {
     ) -> Result<(), String> {
         // A stale replica has no records to set aside, because the leader has already compared that replica's log
         // with its own.
-        if let Some(records) = self.records_at_risk(key).filter(|_| !matches!(cause, RebuildCause::Stale)) {
-            self.shard.set_aside().copy_records(&records).await.map_err(|error| error.to_string())?;
+        let mut unsaved = self.records_at_risk(key).filter(|_| !matches!(cause, RebuildCause::Stale));
+        if let Some(records) = &unsaved
+            && self.shard.set_aside().copy_records(records).await.map_err(|error| error.to_string())?
+        {
+            unsaved = None;
         }
         let reason = match cause {
             RebuildCause::Stale => "it may have missed tombstones or transaction markers",
@@ -319,6 +322,10 @@ impl<R: Runtime> ReplicaRepair<R> {
                 "it is corrupt and could not be repaired in place"
             }
         };
+        // Unlike a copy, this destroys the log, so the replica must no longer be eligible.
+        if let Some(records) = &unsaved {
+            self.shard.set_aside().move_segments(records, epoch).await.map_err(|error| error.to_string())?;
+        }
         // The leader sends its producer state only to a follower whose log does not reach its own.
         self.shard
             .truncator()

@@ -6,7 +6,7 @@
 //! | needs a rewrite | a segment flush failed | when the unflushed data has been written again |
 //! | lost writes | that data was wrong when it was read back | at a restart, which replays the journal |
 //! | quarantined | recovery found records missing | when a truncation rebuilds the partition |
-//! | incomplete | files were missing or too short at startup | when the files return or the replica is replaced |
+//! | incomplete | files were missing or too short at startup, or were set aside | when the files return or the replica is replaced |
 //!
 //! Only the second and third are stages of one fault. The others occur in any combination.
 

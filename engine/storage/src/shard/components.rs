@@ -209,7 +209,18 @@ impl<D: Disk> Shard<D> {
         let replica_log =
             ReplicaLog::new(&env, &table, &buffer, &reader, &committer, &appender, &truncator, &copier);
         let set_aside = SetAside::new(
-            &env, &table, &space, &buffer, &recycler, &files, &reader, &writer, &quiescer, &truncator,
+            &env,
+            &table,
+            &space,
+            &buffer,
+            &recycler,
+            &files,
+            &reader,
+            &writer,
+            &checkpointer,
+            &backfiller,
+            &quiescer,
+            &truncator,
         );
         let host = PartitionHost::new(
             &env,

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use base::io::FileName;
-use base::{Site, decide};
+use base::{LeaderEpoch, Site, decide};
 use metadata::config::{BacklogLimit, TopicSettings};
 use sim_machine::script::{hosted, key};
 use sim_machine::{SimDisk, World};
 use storage::journal::file_name;
+use storage::log::set_aside::SetAsideReason;
 use storage::shard::{AppendError, Shard, ShardSettings, ShutdownBudget, SpaceLevel, SpaceLimits};
 
 use super::fixture::{
@@ -225,4 +226,24 @@ fn shards_share_the_shutdown_budget_and_an_explicit_limit_ignores_it() {
             }
         });
     }
+}
+
+#[test]
+fn an_interrupted_move_to_set_aside_saves_a_backlog_that_exceeds_the_free_space() {
+    World::new(1).run(async |w| {
+        let (shard, end) = with_large_backlog(&w).await;
+        let set_aside = shard.set_aside();
+        let log = set_aside.describe(key(0), SetAsideReason::Truncated).expect("hosted");
+        for failing in [Some(".moving/00000000000000000000.log"), None] {
+            w.faults(|faults| faults.eio_writes_of = failing);
+            assert!(!set_aside.copy_records(&log).await.expect("no disk error"));
+            let moved = set_aside.move_segments(&log, LeaderEpoch(1)).await;
+            assert_eq!(moved.is_ok(), failing.is_none(), "{moved:?}");
+        }
+        let mut files = w.visible_files(|name| name.starts_with("set-aside/") && name.ends_with(".log"));
+        files.sort();
+        let saved = files.into_iter().map(|(_, bytes)| bytes).collect::<Vec<_>>().concat();
+        assert!(saved == (0..end).map(|offset| batch(offset, 1)).collect::<Vec<_>>().concat());
+        assert_eq!(verify(&shard, 1, |_| 2).await, Vec::from_iter(0..end));
+    });
 }

@@ -5,6 +5,7 @@
 //! | `state` | The `SetAside` type and its dependencies |
 //! | `tail` | Saves the end of a log before it is truncated |
 //! | `steps` | Keeps that copy within the free space |
+//! | `segments` | Moves the segments of a replica that is rebuilt, if a copy does not fit |
 //! | `replica` | Moves a whole replica |
 //! | `entries` | Lists, counts and removes the entries |
 //! | `last_batches` | Reads the headers that are compared with the leader's log |
@@ -12,6 +13,7 @@
 mod entries;
 mod last_batches;
 mod replica;
+mod segments;
 pub(in crate::shard) mod state;
 mod steps;
 mod tail;

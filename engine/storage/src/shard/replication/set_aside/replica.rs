@@ -10,7 +10,7 @@ use super::state::{SetAside, log_entry};
 use crate::log::set_aside::{MANIFEST_FILE, SET_ASIDE_DIR, SetAsideManifest, SetAsideReason};
 
 /// The name of the file that holds the partial last block of a quarantined log that was set aside.
-const OPEN_BLOCK_FILE: &str = "open-block";
+pub(super) const OPEN_BLOCK_FILE: &str = "open-block";
 
 impl<D: Disk> SetAside<D> {
     /// Finishes writing a replica's files and moves them to `set-aside/`, unless the log is empty. The replica must
@@ -56,7 +56,11 @@ impl<D: Disk> SetAside<D> {
         self.move_directory(entry, &SetAsideManifest { reason: SetAsideReason::Orphaned, ..manifest }).await
     }
 
-    async fn move_directory(&self, source: &FileName, manifest: &SetAsideManifest) -> DiskResult<()> {
+    pub(super) async fn move_directory(
+        &self,
+        source: &FileName,
+        manifest: &SetAsideManifest,
+    ) -> DiskResult<()> {
         let (disk, root) = (&self.env.disk, FileName::new(SET_ASIDE_DIR));
         disk.make_dir(&root).await?;
         if !disk.list(source).await?.is_empty() {

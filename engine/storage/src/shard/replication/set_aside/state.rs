@@ -19,10 +19,12 @@ use crate::shard::replication::quiesce::state::Quiescer;
 use crate::shard::replication::quiesce_error::QuiesceError;
 use crate::shard::replication::truncation::state::Truncator;
 use crate::shard::replication::truncation::truncate::TruncateError;
+use crate::shard::write::backfill::state::Backfiller;
 use crate::shard::write::buffer::state::WriteBuffer;
+use crate::shard::write::checkpoint::state::Checkpointer;
 use crate::shard::write::writer::state::SegmentWriter;
 
-/// Why records could not be set aside. They are still in the log.
+/// Why records could not be set aside. None of them is lost.
 #[derive(Debug, thiserror::Error)]
 pub enum SetAsideError {
     /// The copy does not fit on the disk.
@@ -55,6 +57,8 @@ pub struct SetAside<D: Disk> {
     pub(super) files: Rc<SegmentFiles<D>>,
     pub(super) reader: Rc<LogReader<D>>,
     pub(super) writer: Rc<SegmentWriter<D>>,
+    pub(super) checkpointer: Rc<Checkpointer<D>>,
+    pub(super) backfiller: Rc<Backfiller<D>>,
     pub(super) quiescer: Rc<Quiescer<D>>,
     pub(super) truncator: Rc<Truncator<D>>,
     pub(super) is_copying: Cell<bool>,
@@ -75,6 +79,8 @@ impl<D: Disk> SetAside<D> {
         files: &Rc<SegmentFiles<D>>,
         reader: &Rc<LogReader<D>>,
         writer: &Rc<SegmentWriter<D>>,
+        checkpointer: &Rc<Checkpointer<D>>,
+        backfiller: &Rc<Backfiller<D>>,
         quiescer: &Rc<Quiescer<D>>,
         truncator: &Rc<Truncator<D>>,
     ) -> Rc<Self> {
@@ -87,6 +93,8 @@ impl<D: Disk> SetAside<D> {
             files: Rc::clone(files),
             reader: Rc::clone(reader),
             writer: Rc::clone(writer),
+            checkpointer: Rc::clone(checkpointer),
+            backfiller: Rc::clone(backfiller),
             quiescer: Rc::clone(quiescer),
             truncator: Rc::clone(truncator),
             is_copying: Cell::new(false),

@@ -2,7 +2,7 @@
 //!
 //! If the records do not fit twice, the last of them are copied and then truncated, which frees the space for the next
 //! step. Each step makes a complete entry, so after a crash every record is in the log or in an entry. Renaming the
-//! segments would need no space, but cannot split a segment or save the records of a backlog.
+//! segments would need no space, but cannot split a segment.
 
 use std::time::Duration;
 
@@ -27,9 +27,16 @@ struct BatchRun {
 }
 
 impl<D: Disk> SetAside<D> {
-    /// Copies the durable records that `manifest` describes to `set-aside/`, and leaves the log unchanged.
-    pub async fn copy_records(&self, manifest: &SetAsideManifest) -> Result<(), SetAsideError> {
-        self.save_in_steps(manifest.clone(), None).await
+    /// Copies the durable records that `manifest` describes to `set-aside/`, and leaves the log unchanged. Returns
+    /// false if space is so short that the caller must use [`SetAside::move_segments`].
+    pub async fn copy_records(&self, manifest: &SetAsideManifest) -> Result<bool, SetAsideError> {
+        if self.is_moving(manifest).await? {
+            return Ok(false);
+        }
+        match self.save_in_steps(manifest.clone(), None).await {
+            Err(SetAsideError::NoSpace) => Ok(false),
+            copied => copied.map(|()| true),
+        }
     }
 
     /// Like [`SetAside::copy_records`], for the end of a log that the leader of `epoch` replaces. If space is short,
@@ -154,7 +161,7 @@ impl<D: Disk> SetAside<D> {
             let is_minimal = bytes == 0 && self.space.admits(AppendPurpose::Commit, run.bytes);
             bytes += run.bytes;
             // Truncating a backlog frees no space until its journal files are released, so repeated steps would use up
-            // the space for commits.
+            // the space for commits. Backfill is urgent on such a disk, so a retry finds no backlog.
             let may_continue = may_truncate && (!has_backlog || self.space.has_space_for(2 * bytes));
             if (is_minimal || self.fits(bytes)) && (may_continue || run.first == tail.first) {
                 first = Some(run.first);

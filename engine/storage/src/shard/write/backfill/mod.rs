@@ -8,7 +8,9 @@
 //! | `schedule` | Decides when to backfill, and which partitions |
 //! | `space` | Keeps backfill from filling the disk with copies that release no journal file |
 //! | `step` | Copies the start of a partition's first deferred range |
+//! | `divert` | Copies a backlog to segment files that were set aside |
 
+mod divert;
 pub(in crate::shard) mod pass;
 pub(in crate::shard) mod schedule;
 pub(in crate::shard) mod space;
