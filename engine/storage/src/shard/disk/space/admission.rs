@@ -278,6 +278,17 @@ impl SpaceTracker {
         self.level <= worst && self.admitted + bytes <= share
     }
 
+    /// Whether there is space for an append of `bytes` that needs a new journal file of `file_bytes`.
+    pub(crate) fn has_space_for_journal(&self, purpose: AppendPurpose, bytes: u64, file_bytes: u64) -> bool {
+        // The reserve exists for the other appends, and a shard's share of it may be smaller than any journal file.
+        let shared = bytes + file_bytes / u64::from(self.limits.shards);
+        match purpose {
+            AppendPurpose::Produce => self.has_space_for(purpose, bytes + file_bytes),
+            AppendPurpose::RequiredReplica => self.has_space_for(AppendPurpose::Commit, shared),
+            AppendPurpose::Commit | AppendPurpose::Transaction => self.has_space_for(purpose, shared),
+        }
+    }
+
     /// Returns the bytes that a backfill must leave free, for metadata and for the appends that all shards have
     /// already accepted.
     pub(crate) fn backfill_reserve(&self) -> u64 {

@@ -71,6 +71,21 @@ impl<D: Disk> SpaceMonitor<D> {
         has
     }
 
+    /// Whether there is space for an append of `bytes` that needs a new journal file of `file_bytes`.
+    pub(in crate::shard) fn has_space_for_journal(
+        &self,
+        purpose: AppendPurpose,
+        bytes: u64,
+        file_bytes: u64,
+    ) -> bool {
+        self.state.borrow().space.has_space_for_journal(purpose, bytes, file_bytes)
+    }
+
+    /// Records that an append was rejected for lack of space.
+    pub(in crate::shard) fn record_rejection(&self, purpose: AppendPurpose) {
+        self.state.borrow_mut().space.record_rejection(purpose);
+    }
+
     /// Records bytes that will be written to disk and that no free-space check has included yet.
     pub(in crate::shard) fn record_admitted(&self, bytes: u64) {
         self.state.borrow_mut().space.record_admitted(bytes);

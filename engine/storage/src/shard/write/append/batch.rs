@@ -356,6 +356,19 @@ impl<D: Disk> Appender<D> {
         let records = header.record_count().unsigned_abs();
         let extent =
             partition.should_write_extent(plan.place, batch.len(), settings) && !buggify(Site::NoExtent);
+        // An extent leaves only its two partial blocks in the frame. One more block covers the entry's header.
+        let entry_bytes = BLOCK + if extent { 2 * BLOCK } else { batch.len() };
+        if let Some(file_bytes) = self.journal.capacity.growth_for(lane, entry_bytes)
+            && !self.space.has_space_for_journal(purpose, batch.len() as u64, file_bytes)
+        {
+            // In a frame of its own, the batch may need no new file.
+            if !open_is_empty {
+                return Err(AppendError::Backpressure);
+            }
+            self.space.record_rejection(purpose);
+            self.env.stats().appends_no_space += 1;
+            return Err(AppendError::NoSpace);
+        }
         let flush = partition.needs_flush(u64::from(records));
         let take = |bytes: usize| match large {
             true => Some(disk.take_outside_pool(bytes)),

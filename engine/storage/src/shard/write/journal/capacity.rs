@@ -158,14 +158,30 @@ impl<D: Disk> JournalCapacity<D> {
             return Some(if self.space.has_space_for(bytes) { bytes } else { bytes_min });
         }
         if !self.frame_fits(lane) {
-            // With an exact fit, each slightly larger frame would add another file.
-            let doubled = (2 * ring.bytes_largest()).clamp(bytes_min, bytes);
+            let doubled = self.doubled_file_bytes(lane, bytes_min);
             return Some(if self.space.has_space_for(bytes) { bytes } else { doubled });
         }
         let half_used = ring.bytes_used() * 2 >= ring.bytes_total() || buggify(Site::JournalAhead);
         let should_grow =
             half_used && ring.files() < settings.journal_files && self.space.has_space_for(bytes);
         should_grow.then_some(bytes)
+    }
+
+    /// The size of the file for an oversized frame when space is short. With an exact fit, each slightly larger frame
+    /// would add another file.
+    fn doubled_file_bytes(&self, lane: Lane, bytes_min: u64) -> u64 {
+        (2 * self.files.ring(lane).bytes_largest()).min(self.env.settings().journal_bytes).max(bytes_min)
+    }
+
+    /// Returns the size of the file that the journal must add if the open frame grows by `bytes`, if it must add one.
+    pub(in crate::shard) fn growth_for(&self, lane: Lane, bytes: usize) -> Option<u64> {
+        let (ring, frame) = (self.files.ring(lane), self.journal_bytes_for_frame(lane) + bytes as u64);
+        let bytes_min =
+            || frame.next_multiple_of(IO_BYTES_MAX as u64).max(self.env.settings().journal_bytes_first);
+        if frame > ring.bytes_largest() {
+            return Some(self.doubled_file_bytes(lane, bytes_min()));
+        }
+        (frame > ring.bytes_writable() && ring.is_blocked_by_hold()).then(bytes_min)
     }
 
     pub(in crate::shard) fn checkpoint_due(&self) -> bool {
