@@ -269,7 +269,12 @@ impl LeaderState {
     /// Returns the offset below which every follower, in the ISR or not, has all records.
     #[must_use]
     pub fn replicated_end(&self) -> Offset {
-        self.followers.iter().map(|f| f.durable_end.unwrap_or(Offset::ZERO)).min().unwrap_or(self.durable_end)
+        self.follower_ends().map(|(_, end)| end).min().unwrap_or(self.durable_end)
+    }
+
+    /// The durable log end offset that each follower has reported.
+    pub fn follower_ends(&self) -> impl Iterator<Item = (NodeId, Offset)> {
+        self.followers.iter().map(|f| (f.node, f.durable_end.unwrap_or(Offset::ZERO)))
     }
 
     /// The broker and core of each follower that has a request ready to be sent.
@@ -296,10 +301,7 @@ impl LeaderState {
     /// The next request to send to a follower, if any.
     #[must_use]
     pub fn next_request(&self, node: NodeId) -> Option<ReplicatePlan> {
-        self.followers
-            .iter()
-            .find(|follower| follower.node == node)
-            .and_then(|follower| self.plan_request(follower))
+        self.plan_request(self.followers.iter().find(|follower| follower.node == node)?)
     }
 
     /// Like [`Self::next_request`], but returns `None` if the follower has left that core. A request that is lost on

@@ -35,10 +35,12 @@ struct ExpiredTail {
 impl<R: Runtime> ReplicaManager<R> {
     /// Starts deleting the expired records that full followers cannot replicate, if `next_check` has come.
     pub(super) fn poll_tail_expiry(self: &Rc<Self>, now: Instant, next_check: &mut Instant) {
-        if now < *next_check || self.full_directories.borrow().values().all(|until| *until <= now) {
+        if now < *next_check || self.full_directories.borrow().is_empty() {
             return;
         }
         *next_check = now.after(CHECK_INTERVAL);
+        self.full_directories.borrow_mut().retain(|_, until| now < *until);
+        self.check_full_followers(now);
         let tails = self.expired_tails();
         if tails.is_empty() {
             return;

@@ -44,6 +44,33 @@ impl<R: Runtime> ReplicaManager<R> {
         })
     }
 
+    /// Passes the log ends of full followers to local retention, and reports a partition that waits for their space.
+    pub(super) fn check_full_followers(&self, now: Instant) {
+        let (catalog, leaders) = (self.context.catalog(), self.leaders.borrow());
+        let ends = leaders.iter().filter_map(|(&key, leader)| {
+            let state = catalog.image().partition(key)?;
+            let full = leader.follower_ends().filter(|(node, _)| self.is_replica_full(*node, state));
+            Some((key, full.map(|(_, end)| end).max()?))
+        });
+        self.shard.retention().set_full_follower_ends(ends.collect());
+        let mut held = leaders
+            .iter()
+            .filter(|(key, leader)| leader.is_under_min_isr() && self.followers_lack_space(**key, now));
+        if let Some((&key, _)) = held.next()
+            && let Some(suppressed) = self.context.log_limiter.admit(now)
+        {
+            let other_partitions = held.count();
+            tracing::warn!(
+                topic = self.context.topic_name(key),
+                partition = %key,
+                other_partitions,
+                suppressed,
+                "records cannot be committed because they do not fit on the followers' disks; free space on those \
+                 disks, reduce retention, or lower min.insync.replicas"
+            );
+        }
+    }
+
     /// Returns which reserve of disk space this follower may use for the partition's records.
     pub(in crate::node) fn follower_append_purpose(&self, key: PartitionKey) -> AppendPurpose {
         let catalog = self.context.catalog();

@@ -31,6 +31,8 @@ pub(crate) struct LocalRetention {
     /// `log.retention.check.interval.ms`. An idle segment does not wait longer than that for its roll.
     pub(crate) check_interval_ms: u64,
     pub(crate) is_space_short: bool,
+    /// Whether a follower with a full disk has records of the active segment, which it can delete only after their upload.
+    pub(crate) pins_full_follower: bool,
 }
 
 impl LocalRetention {
@@ -83,8 +85,8 @@ impl LocalRetention {
         let first_append = if (created..=active.last_append).contains(&first) { first } else { created };
         let is_beyond_size = self.limits.bytes.is_some_and(|limit| {
             // Replicas roll at different offsets, so a follower's large segment may end within this one.
-            let may_pin_follower =
-                idle_ms >= ROLL_AGE_MIN_MS && (self.log_start > Offset::ZERO || segments.bytes() > limit);
+            let may_pin_follower = (self.pins_full_follower || idle_ms >= ROLL_AGE_MIN_MS)
+                && (self.log_start > Offset::ZERO || segments.bytes() > limit);
             u64::from(active.bytes) > limit || may_pin_follower
         });
         let is_beyond_time = self.has_expired(active) || self.is_too_old(self.append_age(first_append));
@@ -93,7 +95,10 @@ impl LocalRetention {
             false => ROLL_AGE_MIN_MS,
         };
         (is_beyond_size || is_beyond_time)
-            && (self.is_space_short || active.bytes >= ROLL_BYTES_MIN || open_ms >= age_min_ms)
+            && (self.is_space_short
+                || self.pins_full_follower
+                || active.bytes >= ROLL_BYTES_MIN
+                || open_ms >= age_min_ms)
     }
 
     fn is_too_old(&self, age_ms: u64) -> bool {
@@ -149,6 +154,7 @@ mod tests {
             trusted: WallMs(START + now),
             check_interval_ms: 300_000,
             is_space_short: false,
+            pins_full_follower: false,
         }
     }
 

@@ -1,9 +1,11 @@
 //! The [`Retention`] type and its settings.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use base::io::Disk;
+use base::{Offset, PartitionKey};
 
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
@@ -32,6 +34,7 @@ pub struct Retention<D: Disk> {
     pub(super) copier: Rc<SegmentCopier<D>>,
     pub(super) producer_expiration_ms: Cell<u64>,
     pub(super) retention_check_interval_ms: Cell<u64>,
+    pub(super) full_follower_ends: RefCell<BTreeMap<PartitionKey, Offset>>,
 }
 
 impl<D: Disk> Retention<D> {
@@ -63,7 +66,13 @@ impl<D: Disk> Retention<D> {
             copier: Rc::clone(copier),
             producer_expiration_ms: Cell::new(env.settings().producer_expiration_ms),
             retention_check_interval_ms: Cell::new(env.settings().retention_check_interval_ms),
+            full_follower_ends: RefCell::default(),
         })
+    }
+
+    /// Sets the highest log end offset among the followers with full disks, for each led partition that has any.
+    pub fn set_full_follower_ends(&self, ends: BTreeMap<PartitionKey, Offset>) {
+        self.full_follower_ends.replace(ends);
     }
 
     /// Updates `producer.id.expiration.ms`.

@@ -178,6 +178,11 @@ impl<D: Disk> Retention<D> {
                     trusted,
                     check_interval_ms: self.retention_check_interval_ms(),
                     is_space_short: self.space.is_low_on_space(),
+                    pins_full_follower: self
+                        .full_follower_ends
+                        .borrow()
+                        .get(&partition.key())
+                        .is_some_and(|end| *end > segments.active().base),
                 };
                 local.plan(segments)
             }
