@@ -14,8 +14,8 @@ use engine::node::{
     BootError, Booted, ClusterArgs, CoreArgs, CoreError, CoreSeed, LogDir, LogDirFailure, LogDirs, PeerSetup,
     Setup, StartupError, boot_broker, open_core, start_cores,
 };
-use metadata::METADATA_DIRECTORY;
 use metadata::config::BrokerSettings;
+use metadata::{AppendError, METADATA_DIRECTORY, OpenError};
 use runtime::executor::{Task, sleep, spawn};
 use runtime::{CacheBudget, DiskSettings, RingDisk};
 use storage::shard::RecoveryError;
@@ -149,6 +149,13 @@ async fn report_and_serve(
 }
 
 fn startup_error(shared: &BrokerContext, error: StartupError) -> StartError {
+    if let StartupError::Boot(
+        BootError::Metadata(OpenError::Disk(cause)) | BootError::Append(AppendError::Disk(cause)),
+    ) = &error
+        && let Some(full) = disk_full_error(shared, &shared.log_dirs[0], cause)
+    {
+        return full;
+    }
     match error {
         StartupError::Cluster(error) => StartError::precondition(error.to_string()),
         StartupError::Boot(BootError::Recovery(refused)) => {

@@ -4,10 +4,10 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 use crate::harness::{Client, Want, batch, directory, until, values};
-use crate::process::{Process, as_root};
+use crate::process::{Process, as_root, serve};
 use wire::{ErrorCode, Message, Reader, delete_records};
 
 const MIB: u64 = 1 << 20;
@@ -39,9 +39,13 @@ fn must(program: &str, args: &[&str]) {
 
 impl SmallDisk {
     fn make() -> SmallDisk {
+        SmallDisk::sized(DISK)
+    }
+
+    fn sized(bytes: u64) -> SmallDisk {
         let dir = directory();
         let (image, at) = (dir.path().join("image"), dir.path().join("mnt"));
-        File::create(&image).and_then(|file| file.set_len(DISK)).expect("a file");
+        File::create(&image).and_then(|file| file.set_len(bytes)).expect("a file");
         fs::create_dir(&at).expect("a directory");
         let text = |path: &Path| path.to_str().expect("a plain path").to_owned();
         // `-m 0` reserves no blocks for root, so all users see the same free space.
@@ -93,6 +97,11 @@ impl Drop for SmallDisk {
 }
 
 fn start(disk: &SmallDisk) -> Process {
+    try_start(disk).expect("the broker starts")
+}
+
+/// Returns the broker's log if it fails to start.
+fn try_start(disk: &SmallDisk) -> Result<Process, String> {
     let (floor, ballast) =
         (format!("ringlog.disk.floor.bytes={FLOOR}"), format!("ringlog.disk.ballast.bytes={BALLAST}"));
     let set = [
@@ -104,7 +113,8 @@ fn start(disk: &SmallDisk) -> Process {
         &floor,
         &ballast,
     ];
-    Process::start(&disk.data(), "0,1", &set)
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    Process::run(command.args(serve(&disk.data(), "0,1", &set))).map_err(|ended| ended.said)
 }
 
 /// Runs `ringlog config` and asserts that it succeeds.
@@ -304,4 +314,58 @@ fn broker_starts_on_a_completely_full_disk() {
     fs::remove_file(disk.at.join("of-somebody-else")).expect("removed");
     until("service", || client.produce("t", 0, -1, &batch(&[b"x"])).0 == ErrorCode::None);
     broker.stop();
+}
+
+fn run_on(data: &Path, args: &[&str]) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_ringlog")).args(args).arg(data).output().expect("the binary runs")
+}
+
+#[test]
+fn a_start_or_seal_without_any_reserve_succeeds_with_the_space_that_the_error_names() {
+    for seals in [false, true] {
+        let disk = SmallDisk::make();
+        let broker = start(&disk);
+        let mut client = broker.client();
+        client.create_topic("t", 2, &[]);
+        until("the ballast", || disk.data().join("ballast").exists());
+        assert_eq!(client.produce("t", 0, -1, &batch(&[&[7; 65_000]])).0, ErrorCode::None);
+        broker.kill();
+        fs::remove_file(disk.data().join("ballast")).expect("removed");
+        let sync = || rustix::fs::syncfs(File::open(&disk.at).expect("mounted")).expect("synced");
+        sync();
+        let filler = File::options().write(true).open(disk.fill(0)).expect("the file exists");
+        let error = try_start(&disk).err().expect("recovery needs space");
+        assert!(error.contains("free up to 32 MiB"), "{error}");
+        let seal = || run_on(&disk.data(), &["log", "seal"]);
+        if seals {
+            let refused = seal();
+            assert!(String::from_utf8_lossy(&refused.stderr).contains("free up to"), "{refused:?}");
+        }
+        filler.set_len(filler.metadata().expect("its length").len() - 32 * MIB).expect("shortened");
+        sync();
+        if seals {
+            let sealed = seal();
+            assert!(sealed.status.success(), "{sealed:?}");
+        }
+        let broker = start(&disk);
+        ends_at(&mut broker.client(), 0, 1);
+        broker.stop();
+    }
+}
+
+#[test]
+fn doctor_accepts_a_disk_once_space_is_freed() {
+    // The image is sparse, and the file that fills it is never written.
+    let disk = SmallDisk::sized(5_000 * MIB);
+    let has_space = || {
+        let output = run_on(&disk.data(), &["doctor", "--json", "--data"]);
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("a JSON report");
+        let mut findings = report["findings"].as_array().expect("a list").iter();
+        findings.find(|finding| finding["condition"] == "free disk space").expect("the check")["passed"]
+            == true
+    };
+    let filler = disk.fill(3_500 * MIB);
+    assert!(!has_space());
+    fs::remove_file(filler).expect("removed");
+    until("the warning ends", has_space);
 }

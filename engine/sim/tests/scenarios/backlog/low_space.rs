@@ -1,6 +1,8 @@
 //! Tests a broker whose shards all have deferred segment writes on one nearly full disk.
 
 use base::Site;
+use engine::node::Setup;
+use metadata::config::BacklogLimit;
 use sim::SimNode;
 use sim::node::setup;
 use sim_machine::World;
@@ -14,11 +16,15 @@ const FILE_BYTES: u64 = 1 << 20;
 const FLOOR_BYTES: u64 = 2 << 20;
 const BATCHES: i64 = 120;
 
-async fn start(world: &World, cores: u16) -> Result<SimNode, String> {
+fn small_setup(cores: u16) -> Setup {
     let mut setup = setup(cores, &[]);
     (setup.sizes.journal_bytes, setup.sizes.journal_bytes_first) = (FILE_BYTES, FILE_BYTES);
     (setup.settings.disk_floor_bytes, setup.settings.disk_ballast_bytes) = (Some(FLOOR_BYTES), 0);
-    SimNode::start(world, setup).await
+    setup
+}
+
+async fn start(world: &World, cores: u16) -> Result<SimNode, String> {
+    SimNode::start(world, small_setup(cores)).await
 }
 
 /// Starts a broker with deferred segment writes on a nearly full disk. The free space exceeds the critical level,
@@ -110,4 +116,25 @@ fn failed_change_of_the_core_count_keeps_the_previous_partition_placement() {
         });
         world.crash();
     }
+}
+
+#[test]
+fn sealing_allows_a_change_of_the_core_count_that_lacked_space() {
+    let world = World::new(3);
+    world.run(async |w| drop(nearly_full(&w).await));
+    world.crash();
+    world.capacity(Some(world.used() + 6 * FILE_BYTES));
+    world.run(async |w| assert!(start(&w, 2).await.is_err_and(|error| error.contains("ringlog log seal"))));
+    world.crash();
+    world.run(async |w| {
+        // These are the settings of `ringlog log seal`.
+        let mut setup = small_setup(CORES);
+        (setup.read_only, setup.settings.backlog_limit) = (true, BacklogLimit::Bytes(0));
+        SimNode::start(&w, setup).await.unwrap().stop().await.unwrap();
+    });
+    world.crash();
+    world.run(async |w| {
+        let node = start(&w, 2).await.unwrap();
+        assert_eq!(read_all(&mut node.connect(0), "t").await.0, BATCHES);
+    });
 }
