@@ -176,7 +176,8 @@ impl<R: Runtime> Core<R> {
             reader,
             sizes.tiering,
         );
-        let replicas = ReplicaManager::new(&context, &shard, &peers, &metadata, &purgatory, &tiering);
+        let replicas =
+            ReplicaManager::new(&context, &shard, &peers, &metadata, &purgatory, &repair, &tiering);
         let follower = Follower::new(&context, &shard, &peers, &replicas, &repair, &tiering, &remote_reads);
         let mover = PartitionMover::new(&context, &shard, &metadata, &replicas);
         let fetch = FetchPlanner::new(

@@ -10,6 +10,7 @@
 //!
 //! From protocol version 4 on, the top two bits of the mode byte hold [`Tombstones`]. From version 10 on, the next
 //! bit flags [`LeaderProducers::TieredStart`], and from version 11 on, the one after it [`LeaderProducers::LastBatches`].
+//! Both bits together flag [`LeaderProducers::LostRange`].
 
 use base::Tombstones;
 use base::{LeaderEpoch, Offset, PartitionKey, TopicId};
@@ -36,14 +37,17 @@ const TOMBSTONES_SHIFT: u32 = 6;
 /// The bits of the mode byte that flag each kind of [`LeaderProducers`]. The mode is in the bits below them.
 const HAS_TIERED_START: u8 = 1 << 5;
 const HAS_LAST_BATCHES: u8 = 1 << 4;
+const HAS_LOST_RANGE: u8 = HAS_TIERED_START | HAS_LAST_BATCHES;
 
-/// The leader's encoded producer state at a request's start offset.
+/// The leader's encoded producer state, at a request's start offset unless stated otherwise.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LeaderProducers {
     /// The whole state at the local log start offset of a tiered partition. The follower restarts its log there.
     TieredStart(Bytes),
     /// Each producer's last batches, without transaction state. The mode alone decides which records the follower keeps.
     LastBatches(Bytes),
+    /// A description of lost batches at the start offset, with the state after them. The entry has no batches.
+    LostRange(Bytes),
 }
 
 /// One partition's entry in a [`ReplicateRequest`]. An entry without batches either probes where the follower's log
@@ -69,8 +73,8 @@ pub struct ReplicatePartition<Records = Bytes> {
     pub log_start: Offset,
     /// Whether compaction may have removed tombstones or transaction markers from the replicated range.
     pub tombstones: Tombstones,
-    /// The producer state at `from`, for a follower that cannot derive it from its own log. Present only in the
-    /// modes `Truncate` and `Reset`.
+    /// The producer state, for a follower that cannot derive it from its own log. A lost range has the mode `Append`,
+    /// and the other kinds have `Truncate` or `Reset`.
     pub producers: Option<LeaderProducers>,
     /// Complete record batches, in offset order.
     pub records: Records,
@@ -153,6 +157,7 @@ impl<Records> ReplicatePartition<Records> {
             let (flag, producers) = match producers {
                 LeaderProducers::TieredStart(bytes) => (HAS_TIERED_START, bytes),
                 LeaderProducers::LastBatches(bytes) => (HAS_LAST_BATCHES, bytes),
+                LeaderProducers::LostRange(bytes) => (HAS_LOST_RANGE, bytes),
             };
             out[mode_at] |= flag;
             out.extend_from_slice(&length_bytes(producers.len()));
@@ -205,7 +210,7 @@ impl ReplicateRequest {
                     0 => None,
                     HAS_TIERED_START => Some(LeaderProducers::TieredStart(take_bytes(r, bytes)?)),
                     HAS_LAST_BATCHES => Some(LeaderProducers::LastBatches(take_bytes(r, bytes)?)),
-                    _ => return Err(Malformed::Range),
+                    _ => Some(LeaderProducers::LostRange(take_bytes(r, bytes)?)),
                 },
                 records: take_bytes(r, bytes)?,
             })

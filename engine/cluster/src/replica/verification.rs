@@ -2,8 +2,8 @@
 //!
 //! | message | fields |
 //! |---|---|
-//! | request | topic uuid · i32 partition · i32 leader epoch · i64 first corrupt offset · i64 high watermark |
-//! | response | u8 condition (0 intact, 1 has the range, 2 lacks the range) · the request |
+//! | request | topic uuid · i32 partition · i32 leader epoch · i64 first corrupt offset · i64 high watermark · u8 1, only if lost ranges are accepted |
+//! | response | u8 condition (0 intact, 1 has the range, 2 lacks the range, 3 intact outside the two i64 offsets that follow) · the request |
 
 use base::{LeaderEpoch, Offset, PartitionKey};
 use metadata::bytes::{Malformed, Reader};
@@ -21,17 +21,21 @@ pub struct VerifyLogRequest {
     pub corrupt_offset: Offset,
     /// The sender's high watermark. A peer whose log ends below it cannot be the source of a rebuild.
     pub high_watermark: Offset,
+    /// Whether the sender accepts [`LogCondition::IntactOutside`]. Needs metadata version 11.
+    pub accepts_lost: bool,
 }
 
 /// Whether a peer's replica can be the source for repairing or rebuilding a corrupt replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogCondition {
     /// The peer is in the ISR or may take over from the ELR, and every batch on its disk passed its checks.
-    Intact = 0,
+    Intact,
     /// The peer can read the corrupt offset, but is outside the ISR or corrupt elsewhere.
-    HasRange = 1,
+    HasRange,
     /// The peer cannot read the corrupt offset either.
-    LacksRange = 2,
+    LacksRange,
+    /// The peer leads, and is intact except for ranges between these offsets that no replica can repair.
+    IntactOutside(Offset, Offset),
 }
 
 /// The result of a [`VerifyLogRequest`].
@@ -50,6 +54,9 @@ impl VerifyLogRequest {
         out.extend(self.epoch.0.to_be_bytes());
         out.extend(self.corrupt_offset.0.to_be_bytes());
         out.extend(self.high_watermark.0.to_be_bytes());
+        if self.accepts_lost {
+            out.push(1);
+        }
     }
 
     /// Decodes a request.
@@ -59,6 +66,7 @@ impl VerifyLogRequest {
             epoch: LeaderEpoch(reader.i32()?),
             corrupt_offset: take_offset(&mut reader)?,
             high_watermark: take_offset(&mut reader)?,
+            accepts_lost: matches!(reader.0, [1]) && reader.u8().is_ok(),
         };
         reader.end().map(|()| request)
     }
@@ -67,7 +75,16 @@ impl VerifyLogRequest {
 impl VerifyLogResponse {
     /// Appends the encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(self.condition as u8);
+        match self.condition {
+            LogCondition::Intact => out.push(0),
+            LogCondition::HasRange => out.push(1),
+            LogCondition::LacksRange => out.push(2),
+            LogCondition::IntactOutside(first, end) => {
+                out.push(3);
+                out.extend(first.0.to_be_bytes());
+                out.extend(end.0.to_be_bytes());
+            }
+        }
         self.request.encode(out);
     }
 
@@ -77,6 +94,7 @@ impl VerifyLogResponse {
             0 => LogCondition::Intact,
             1 => LogCondition::HasRange,
             2 => LogCondition::LacksRange,
+            3 => LogCondition::IntactOutside(take_offset(&mut reader)?, take_offset(&mut reader)?),
             _ => return Err(Malformed::Range),
         };
         Ok(VerifyLogResponse { condition, request: VerifyLogRequest::decode(reader)? })

@@ -56,6 +56,7 @@ impl<R: Runtime> Follower<R> {
             );
             for request in partitions {
                 let is_closed = matches!(request.mode, ReplicateMode::ClosedSegment(_))
+                    || matches!(request.producers, Some(LeaderProducers::LostRange(_)))
                     || self.shard.copier().is_copying(request.key);
                 if is_closed || inbox.deferred_counts.borrow().contains_key(&request.key) {
                     *inbox.deferred_counts.borrow_mut().entry(request.key).or_default() += 1;
@@ -232,6 +233,9 @@ impl<R: Runtime> Follower<R> {
         let purpose = self.replicas.follower_append_purpose(key);
         if let Err(response) = self.repair.prepare_append(request, &ends).await {
             return (response, None);
+        }
+        if let Some(LeaderProducers::LostRange(lost)) = &request.producers {
+            return (Box::pin(self.repair.append_lost_range(request, purpose, lost)).await, None);
         }
         let (mut rest, mut last, mut end) = (&request.records[..], None, from);
         while !rest.is_empty() {

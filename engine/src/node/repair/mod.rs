@@ -6,9 +6,11 @@
 //! | `ranges` | repair of corrupt ranges from other replicas |
 //! | `rebuild` | when a corrupt or stale replica is discarded and replicated again |
 //! | `handover` | replacing a corrupt leader whose followers cannot catch up |
+//! | `lost_ranges` | replication and rebuilds past ranges that no replica can repair |
 //! | `sample` | reading one batch header from a partition's leader |
 
 mod handover;
+mod lost_ranges;
 mod ranges;
 pub(crate) mod rebuild;
 mod sample;

@@ -1,7 +1,7 @@
 //! Rebuilds a replica that is corrupt beyond repair in place, lacks files, or is stale: it may have missed tombstones
 //! or transaction markers.
 //!
-//! 1. An in-sync peer reads its whole log from disk and reports that it is intact.
+//! 1. An in-sync peer reads its whole log from disk and reports that it is intact. `lost_ranges` has an exception.
 //! 2. For a corrupt replica, one metadata change makes that peer the leader and removes the replica from the ISR.
 //!    A stale replica skips this step: it already lags behind that leader, and a new epoch would restart the rebuilds
 //!    of other followers. A replica that lacks files left the ISR when its broker registered.
@@ -13,7 +13,7 @@
 
 use std::rc::Rc;
 
-use base::io::Runtime;
+use base::io::{DiskError, DiskFault, Runtime};
 use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use cluster::controller::{ReplicaRebuild, may_truncate_acknowledged, metadata_version};
 use cluster::peer::ProtocolVersions;
@@ -32,7 +32,7 @@ use crate::node::quorum::change_log::ChangeCause;
 
 /// Why a replica is rebuilt.
 #[derive(Clone, Copy)]
-enum RebuildCause {
+pub(super) enum RebuildCause {
     Corrupt(ReplicaRebuild),
     Stale,
     Incomplete,
@@ -168,7 +168,10 @@ impl<R: Runtime> ReplicaRepair<R> {
         corrupt_offset: Offset,
     ) {
         let high_watermark = self.shard.replica_log().required_end(key);
-        let request = VerifyLogRequest { key, epoch, corrupt_offset, high_watermark };
+        // A replica that is only corrupt keeps replicating, and a rebuild would give it the same lost ranges again.
+        let is_stuck = self.awaits_leader(key, epoch) || self.is_truncation_blocked(key, epoch);
+        let accepts_lost = is_stuck && self.accepts_lost_ranges(key);
+        let request = VerifyLogRequest { key, epoch, corrupt_offset, high_watermark, accepts_lost };
         self.send_verification_message(peer, &RpcMessage::VerifyLog(request));
     }
 
@@ -204,7 +207,7 @@ impl<R: Runtime> ReplicaRepair<R> {
     /// Checks whether the local log is intact or, failing that, still has the range that the requester lost. Returns
     /// `None` if that cannot be determined now.
     async fn log_condition(&self, requester: NodeId, request: &VerifyLogRequest) -> Option<LogCondition> {
-        let VerifyLogRequest { key, epoch, corrupt_offset, high_watermark } = *request;
+        let VerifyLogRequest { key, epoch, corrupt_offset, high_watermark, accepts_lost } = *request;
         let is_in_sync = self.context.catalog().image().partition(key)?.isr.contains(&self.context.node.id);
         let ends = self.shard.replica_log().replica_offsets(key)?;
         let rebuild = ReplicaRebuild { key, epoch, corrupt: requester, source: self.context.node.id };
@@ -213,6 +216,12 @@ impl<R: Runtime> ReplicaRepair<R> {
             && self.shard.scrubber().verify_log(key, epoch).await.ok()?
         {
             return Some(LogCondition::Intact);
+        }
+        if accepts_lost
+            && ends.durable >= high_watermark
+            && let Some(condition) = self.verify_around_lost_ranges(request).await
+        {
+            return Some(condition);
         }
         let from = corrupt_offset.max(ends.log_start);
         if from >= ends.durable {
@@ -223,6 +232,12 @@ impl<R: Runtime> ReplicaRepair<R> {
             // The read may succeed later, but not once an upload has passed the range and this copy is deleted.
             Err(FetchError::Quarantined(range)) if !range.cause.is_lasting() && self.is_tiered(key) => None,
             Err(FetchError::Quarantined(_)) => Some(LogCondition::LacksRange),
+            // A replica that lacks files quarantines nothing.
+            Err(FetchError::Corrupt(_) | FetchError::Disk(DiskError { fault: DiskFault::NotFound, .. }))
+                if self.shard.replica_log().is_incomplete(key) =>
+            {
+                Some(LogCondition::LacksRange)
+            }
             Err(_) => None,
         }
     }
@@ -235,6 +250,14 @@ impl<R: Runtime> ReplicaRepair<R> {
         response: &VerifyLogResponse,
     ) {
         let VerifyLogRequest { key, epoch, .. } = response.request;
+        if let LogCondition::IntactOutside(first, end) = response.condition {
+            self.context.runtime.spawn(self.clone().prepare_lossy_rebuild(
+                source,
+                response.request,
+                first..end,
+            ));
+            return;
+        }
         let mut repairs = self.repairs.borrow_mut();
         repairs.record_response(source, response);
         if response.condition != LogCondition::Intact {
@@ -256,7 +279,7 @@ impl<R: Runtime> ReplicaRepair<R> {
 
     /// Starts discarding the replica so that it is replicated again from the leader of `epoch` (steps 2 and 3 in the
     /// module documentation). This runs in its own task, so that other partitions keep replicating.
-    fn start_rebuild(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch, cause: RebuildCause) {
+    pub(super) fn start_rebuild(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch, cause: RebuildCause) {
         if !self.repairs.borrow_mut().begin_discard(key, epoch) {
             return;
         }

@@ -1,7 +1,7 @@
 //! The state of replica repair.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use base::io::{DiskFault, DiskOp, Runtime};
@@ -25,6 +25,8 @@ pub(in crate::node) struct ReplicaRepair<R: Runtime> {
     pub(super) repairs: RefCell<RepairTracker>,
     /// The followers that cannot read what they need to truncate their logs, with the epoch of the leader that asked.
     pub(super) blocked_truncations: RefCell<BTreeMap<PartitionKey, LeaderEpoch>>,
+    /// The followers that are setting aside their records within the leader's lost ranges.
+    pub(super) setting_aside: RefCell<BTreeSet<PartitionKey>>,
     /// The sender, partition and first batch header of the latest repair response.
     pub(super) sample: Cell<Option<(PeerCore, PartitionKey, BatchHeader)>>,
 }
@@ -45,6 +47,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             large_requests: large_requests.clone(),
             repairs: RefCell::default(),
             blocked_truncations: RefCell::default(),
+            setting_aside: RefCell::default(),
             sample: Cell::new(None),
         })
     }
@@ -70,6 +73,10 @@ impl<R: Runtime> ReplicaRepair<R> {
             }
             _ => blocked.remove(&key),
         };
+    }
+
+    pub(super) fn is_truncation_blocked(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
+        self.blocked_truncations.borrow().get(&key) == Some(&epoch)
     }
 
     /// Whether a rebuild requires the replica to refuse replication requests of this epoch.

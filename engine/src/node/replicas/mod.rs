@@ -10,6 +10,7 @@
 //! | `missed_deletion` | how a new leader applies a DeleteRecords that it missed |
 //! | `remote_end` | what a new leader does if its log lacks or contradicts uploaded records |
 //! | `local_start` | how a leader starts a follower at a tiered partition's local log start offset |
+//! | `lost_range` | what a leader sends in place of batches that no replica can read |
 //! | `data_loss` | what the leader does when it lacks committed records |
 //! | `stale_leader` | which client errors become retriable while the leader may have been replaced |
 //! | `full_disks` | what leaders and followers do when too few replicas have free disk space |
@@ -30,6 +31,7 @@ mod delete;
 mod expired_tail;
 mod full_disks;
 mod local_start;
+mod lost_range;
 mod missed_deletion;
 mod produce;
 mod remote_end;

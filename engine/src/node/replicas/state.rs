@@ -19,6 +19,7 @@ use crate::node::mailbox::message::CrossCoreAppend;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::purgatory::state::Purgatory;
 use crate::node::quorum::client::QuorumClient;
+use crate::node::repair::state::ReplicaRepair;
 use crate::node::tiering::state::RemoteLogManager;
 
 /// How often the leader also checks its idle (quiesced) partitions. Retention may have advanced a log start offset,
@@ -44,6 +45,7 @@ pub struct ReplicaManager<R: Runtime> {
     pub(super) peers: Rc<PeerRpc<R>>,
     pub(super) metadata: Rc<QuorumClient<R>>,
     pub(super) purgatory: Rc<Purgatory<R>>,
+    pub(super) repair: Rc<ReplicaRepair<R>>,
     pub(super) tiering: Rc<RemoteLogManager<R>>,
     /// The state of each partition that this core leads and that has followers.
     pub(super) leaders: RefCell<FxHashMap<PartitionKey, LeaderState>>,
@@ -81,6 +83,7 @@ impl<R: Runtime> ReplicaManager<R> {
         peers: &Rc<PeerRpc<R>>,
         metadata: &Rc<QuorumClient<R>>,
         purgatory: &Rc<Purgatory<R>>,
+        repair: &Rc<ReplicaRepair<R>>,
         tiering: &Rc<RemoteLogManager<R>>,
     ) -> Rc<Self> {
         context.register(ReplicaManager {
@@ -89,6 +92,7 @@ impl<R: Runtime> ReplicaManager<R> {
             peers: peers.clone(),
             metadata: metadata.clone(),
             purgatory: purgatory.clone(),
+            repair: repair.clone(),
             tiering: tiering.clone(),
             leaders: RefCell::default(),
             active: RefCell::default(),

@@ -212,7 +212,7 @@ impl<R: Runtime> ReplicaManager<R> {
         plan: ReplicatePlan,
         capacity: usize,
     ) -> Option<PooledEntry<R>> {
-        let (plan, producers) = match self.start_of_follower(key, &plan) {
+        let (plan, mut producers) = match self.start_of_follower(key, &plan) {
             Some(start) => (start, Some(Box::pin(self.producers_for_follower(peer, key, start.from)).await?)),
             None => (plan, self.last_batches_for_follower(peer, key, &plan)),
         };
@@ -249,16 +249,8 @@ impl<R: Runtime> ReplicaManager<R> {
                     return None;
                 }
                 Err(error) => {
-                    if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
-                        tracing::error!(
-                            suppressed,
-                            topic = self.context.topic_name(key),
-                            partition = %key,
-                            %error,
-                            "failed to read batches for a follower; it cannot catch up until the leader's log is readable"
-                        );
-                    }
-                    return None;
+                    let (end, lost) = Box::pin(self.lost_range_for_follower(key, plan.from, error)).await?;
+                    (next, mode, producers) = (end, ReplicateMode::Append, Some(lost));
                 }
             }
         }

@@ -20,6 +20,7 @@ mod fixture;
 pub mod index;
 pub mod integrity;
 pub(crate) mod local_retention;
+pub mod lost_range;
 pub mod names;
 pub mod producers;
 pub mod repair;

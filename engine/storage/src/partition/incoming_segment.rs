@@ -3,7 +3,7 @@
 use base::io::{BLOCK, Disk, FileName};
 use base::{LeaderEpoch, PartitionKey};
 
-use crate::log::{IndexTail, LeaderEpochs, ProducerTable, Segments};
+use crate::log::{CorruptRange, IndexTail, LeaderEpochs, ProducerTable, Segments};
 
 /// A partly received segment. It is not yet part of the partition's log.
 pub(crate) struct IncomingSegment<D: Disk> {
@@ -21,6 +21,8 @@ pub(crate) struct IncomingSegment<D: Disk> {
     /// The producer state after the last received batch.
     pub(crate) producers: ProducerTable,
     pub(crate) epochs: LeaderEpochs,
+    /// Set if the segment only holds the place of batches that the leader has lost.
+    pub(crate) lost: Option<CorruptRange>,
     pub(crate) batches: u64,
     pub(crate) records: u64,
 }

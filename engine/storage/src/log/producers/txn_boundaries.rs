@@ -156,6 +156,34 @@ impl ProducerTable {
         table
     }
 
+    /// Returns the state at `offset` for a replica that will apply all later batches, without replaying the log.
+    /// `aborted_later` lists the transactions that were open at `offset` and have been aborted since.
+    ///
+    /// The result may lack an open transaction whose commit marker is below the high watermark, which hides no record.
+    pub(crate) fn rolled_back(&self, offset: Offset, aborted_later: &[AbortedTxn]) -> ProducerTable {
+        let mut table = self.snapshot_below(offset);
+        let Some(transactions) = table.transactions.clone() else { return table };
+        table.forget_markers_from(offset);
+        for aborted in aborted_later {
+            let unknown = || ProducerEntry { is_forgotten: true, ..ProducerEntry::new(0) };
+            let entry = table.get(aborted.producer).map_or_else(unknown, Cow::into_owned);
+            table.restore(aborted.producer, ProducerEntry { txn_first_offset: Some(aborted.first), ..entry });
+        }
+        let (known_from, ended) = transactions.to_store();
+        table.restore_transactions(known_from, ended.copied().collect());
+        table
+    }
+
+    /// Drops the markers that the history was too short to roll back. They would hide new transactions below them.
+    pub(super) fn forget_markers_from(&mut self, offset: Offset) {
+        let later = self.entries.iter().filter(|(_, entry)| entry.last_marker() >= Some(offset));
+        let later: Vec<i64> = later.map(|(producer, _)| producer).collect();
+        for producer in later {
+            let Some(entry) = self.get(producer).map(Cow::into_owned) else { continue };
+            self.restore(producer, ProducerEntry { marker: None, ..entry });
+        }
+    }
+
     /// Adds the producers of `later` that this table lacks, if they have written nothing from `offset` on and have no
     /// open transaction. Their state at `offset` is then the same as in `later`.
     pub(crate) fn keep_idle(&mut self, later: &ProducerTable, offset: Offset) {

@@ -3,7 +3,6 @@
 use base::Offset;
 use base::record::{BatchHeader, EndMarker, HEADER_BYTES};
 
-use super::entry::ProducerEntry;
 use super::table::ProducerTable;
 
 impl ProducerTable {
@@ -16,13 +15,7 @@ impl ProducerTable {
     pub fn encode_uploaded(&self, at: Offset) -> Vec<u8> {
         let mut table = self.snapshot_below(at);
         if table.has_transactions() {
-            // The history may be too short to roll these markers back. They would hide new transactions below them.
-            let later = table.entries.iter().filter(|(_, entry)| entry.last_marker() >= Some(at));
-            for producer in later.map(|(producer, _)| producer).collect::<Vec<_>>() {
-                let Some(entry) = table.get(producer) else { continue };
-                let entry = ProducerEntry { marker: None, ..entry.into_owned() };
-                table.restore(producer, entry);
-            }
+            table.forget_markers_from(at);
             table.forget_open();
             table.know_ends_from(at);
         }

@@ -4,6 +4,7 @@ use base::io::Disk;
 use base::{LeaderEpoch, Offset, PartitionKey};
 
 use super::state::Scrubber;
+use crate::log::CorruptRange;
 use crate::shard::read::fetched::FetchError;
 use crate::shard::read::verifier::quarantine::RangeVerification;
 
@@ -14,6 +15,19 @@ impl<D: Disk> Scrubber<D> {
     /// # Errors
     /// The disk failed, or the partition is not in leader epoch `epoch`.
     pub async fn verify_log(&self, key: PartitionKey, epoch: LeaderEpoch) -> Result<bool, FetchError> {
+        self.verify_log_except(key, epoch, &[]).await
+    }
+
+    /// Like [`Scrubber::verify_log`], but accepts the quarantined ranges in `lost`.
+    ///
+    /// # Errors
+    /// As [`Scrubber::verify_log`].
+    pub async fn verify_log_except(
+        &self,
+        key: PartitionKey,
+        epoch: LeaderEpoch,
+        lost: &[CorruptRange],
+    ) -> Result<bool, FetchError> {
         let end = self.table.hosted(key)?.written().end();
         let mut from = Offset::ZERO;
         loop {
@@ -23,13 +37,17 @@ impl<D: Disk> Scrubber<D> {
                 if partition.leader_epoch() != epoch {
                     return Err(FetchError::Moved);
                 }
+                let corrupt = partition.corrupt_ranges();
                 if partition.lacks_records()
                     || partition.health().is_offline()
-                    || partition.corrupt_ranges().after(log_start).is_some()
+                    || corrupt.as_slice().iter().any(|range| range.end > log_start && !lost.contains(range))
                 {
                     return Ok(false);
                 }
                 from = from.max(log_start);
+                while let Some(range) = corrupt.holding(from) {
+                    from = range.end;
+                }
                 if from >= end.min(partition.written().end()) {
                     return Ok(true);
                 }
@@ -47,7 +65,8 @@ impl<D: Disk> Scrubber<D> {
         }
     }
 
-    /// Checks a segment from the batch that holds `from`. Returns its end offset, or `None` if it is corrupt.
+    /// Checks a segment from the batch that holds `from`. Returns the offset at which to continue, or `None` if it
+    /// finds new corruption.
     async fn verify_segment(&self, key: PartitionKey, from: Offset) -> Result<Option<Offset>, FetchError> {
         let base = self.table.hosted(key)?.written().find(from).map_or(from, |segment| segment.base);
         let source = self.verifier.open_source_or_quarantine(key, base).await?;
@@ -56,6 +75,10 @@ impl<D: Disk> Scrubber<D> {
             RangeVerification::Valid { .. } if self.health.is_stopping() => Err(FetchError::Moved),
             RangeVerification::Valid { .. } => Ok(Some(source.end_offset)),
             RangeVerification::Corrupt { position, next, cause } => {
+                let known = self.verifier.quarantined_range_at(&source, position);
+                if let Some(range) = known.filter(|range| range.end > from) {
+                    return Ok(Some(range.end));
+                }
                 let range = self.verifier.find_corrupt_range(&source, position, next, cause).await?;
                 self.verifier.quarantine_range(key, source.revision, range);
                 Ok(None)

@@ -17,9 +17,10 @@ use base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
 
 use super::state::SegmentCopier;
 use crate::log::index::{Entry, FileTail};
+use crate::log::lost_range::LostRange;
 use crate::log::names::{COPIED_SUFFIX, SegmentFile};
 use crate::log::producers::ProducerError;
-use crate::log::{IndexTail, Segments};
+use crate::log::{CorruptRange, CorruptionCause, IndexTail, Segments};
 use crate::partition::incoming_segment::IncomingSegment;
 use crate::partition::stored::PartitionState;
 use crate::shard::context::table::state::{Partitions, accepts_segment_copy};
@@ -128,6 +129,68 @@ impl<D: Disk> SegmentCopier<D> {
         self.release_copied(key, copying.await).map(|()| header.next_offset())
     }
 
+    /// Appends a quarantined segment of zeros in place of the batches that the leader of `epoch` has lost, and returns
+    /// the new log end offset. The result is durable on return. This method is not cancel-safe.
+    ///
+    /// # Errors
+    /// See [`SegmentCopyError`].
+    pub async fn copy_lost(
+        &self,
+        key: PartitionKey,
+        epoch: LeaderEpoch,
+        purpose: AppendPurpose,
+        lost: LostRange,
+    ) -> Result<Offset, SegmentCopyError> {
+        let end = lost.end;
+        self.claim_copied(key)?;
+        let adopted = self.adopt_lost(key, epoch, purpose, lost).await;
+        self.release_copied(key, adopted.map(|()| None)).map(|()| end)
+    }
+
+    async fn adopt_lost(
+        &self,
+        key: PartitionKey,
+        epoch: LeaderEpoch,
+        purpose: AppendPurpose,
+        lost: LostRange,
+    ) -> Result<(), SegmentCopyError> {
+        let (first, end, bytes) = (lost.first, lost.end, lost.bytes);
+        if !self.space.admits(purpose, u64::from(bytes)) {
+            return Err(AppendError::NoSpace.into());
+        }
+        self.space.record_admitted(u64::from(bytes));
+        let mut copied = self.begin_copied(key, epoch).await?;
+        self.add_copied(&mut copied, purpose, &lost.covering_header())?;
+        copied.pending = vec![0; IO_BYTES_MAX];
+        for part in 0..bytes as usize / IO_BYTES_MAX {
+            self.buffer
+                .write_padded(&copied.files[0].1, (part * IO_BYTES_MAX) as u64, &copied.pending)
+                .await?;
+        }
+        copied.pending.truncate(bytes as usize % IO_BYTES_MAX);
+        for entry in lost.epochs.as_slice().iter().filter(|entry| (first..end).contains(&entry.start)) {
+            copied.epochs.assign(entry.epoch, entry.start);
+        }
+        lost.aborted.iter().for_each(|&aborted| copied.index.on_aborted(aborted));
+        let had_transactions = copied.producers.has_transactions();
+        copied.producers = lost.producers;
+        // Reads use the earlier transaction indexes only if the producer state has transactions.
+        if had_transactions && !copied.producers.has_transactions() {
+            copied.producers.know_ends_from(end);
+        }
+        let (found_at, cause) = (self.clock.now().wall, CorruptionCause::NotABatch);
+        copied.lost = Some(CorruptRange {
+            segment: first,
+            position: 0,
+            end_position: bytes,
+            first,
+            end,
+            found_at,
+            cause,
+        });
+        self.adopt_segment(copied).await
+    }
+
     /// Adds a partially copied segment, if there is one, to the log. Call it when the leader stops sending before the
     /// segment's end. The result is durable on return. This method is not cancel-safe.
     ///
@@ -207,6 +270,7 @@ impl<D: Disk> SegmentCopier<D> {
                     index: IndexTail::new(base),
                     producers: partition.producers().snapshot_below(base),
                     epochs: partition.epochs().clone(),
+                    lost: None,
                     batches: 0,
                     records: 0,
                 }
@@ -341,7 +405,7 @@ impl<D: Disk> SegmentCopier<D> {
     }
 
     async fn adopt_quiesced(&self, slot: u32, copied: IncomingSegment<D>) -> Result<(), SegmentCopyError> {
-        let (key, end) = (copied.key, copied.log.end());
+        let (key, end, lost) = (copied.key, copied.log.end(), copied.lost);
         {
             let mut table = self.table.borrow_mut();
             table.segment_copy_target(&copied).ok_or(AppendError::NotLeader)?;
@@ -373,6 +437,10 @@ impl<D: Disk> SegmentCopier<D> {
         (state.index, state.epochs) = (index, epochs);
         if !planted(Bug::AdoptWithoutProducers) {
             state.producers = producers;
+        }
+        if let Some(range) = lost {
+            state.corrupt_ranges.add(range);
+            self.table.borrow_mut().note_unhealthy();
         }
         state.epochs.truncate_from_start(state.log_start);
         start_empty_segment(&mut state);
@@ -410,7 +478,8 @@ impl<D: Disk> SegmentCopier<D> {
                 return Err(error);
             }
         }
-        if !copied.producers.is_empty() {
+        // Without a snapshot, a replay would start in the lost range.
+        if !copied.producers.is_empty() || copied.lost.is_some() {
             let name = dir.join(SegmentFile::Snapshot.name(copied.log.end()));
             disk.replace(&name, copied.producers.encode_snapshot()).await?;
         }

@@ -4,8 +4,10 @@
 //! |---|---|
 //! | `state` | The `ReplicaLog` type and its dependencies |
 //! | `replicate` | The storage side of replication |
+//! | `lost_range` | Describes a leader's corrupt range to a follower |
 //! | `tombstones` | Connects replication to each partition's `TombstoneGuard`, whose module explains the rules |
 
+mod lost_range;
 pub(in crate::shard) mod replicate;
 pub(in crate::shard) mod state;
 pub(in crate::shard) mod tombstones;

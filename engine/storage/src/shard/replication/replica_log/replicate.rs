@@ -28,7 +28,7 @@ use crate::partition::assignment::Role;
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::read::fetched::{FetchError, FetchedBatches, LogBounds, ReaderKind};
 use crate::shard::replication::replicated_batch::{gap_before, replicated_batch_header};
-use crate::shard::replication::truncation::truncate::TruncateError;
+use crate::shard::replication::truncation::truncate::{TruncateError, map_read_error};
 use crate::shard::write::append::batch::{AppendError, Appended};
 
 /// The offsets that describe a replica's log.
@@ -336,8 +336,7 @@ impl<D: Disk> ReplicaLog<D> {
             Err(TruncateError::NotBatchBoundary(_)) => {}
             result => return result,
         }
-        let spanning =
-            self.read_for_replica(key, to, 0).await.map_err(|_| TruncateError::NotBatchBoundary(to))?;
+        let spanning = self.read_for_replica(key, to, 0).await.map_err(|error| map_read_error(error, to))?;
         let header: Vec<u8> =
             spanning.slices.iter().flat_map(|s| s.iter().copied()).take(base::record::HEADER_BYTES).collect();
         let first = BatchHeader::peek(&header).map(BatchHeader::base_offset);

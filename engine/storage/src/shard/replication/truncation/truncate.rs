@@ -85,7 +85,7 @@ impl From<QuiesceError> for TruncateError {
 }
 
 /// Converts an error from reading the log up to the truncation offset `to`.
-pub(super) fn map_read_error(error: FetchError, to: Offset) -> TruncateError {
+pub(in crate::shard) fn map_read_error(error: FetchError, to: Offset) -> TruncateError {
     match error {
         FetchError::Disk(error) => TruncateError::Disk(error),
         FetchError::UnknownPartition => TruncateError::UnknownPartition,

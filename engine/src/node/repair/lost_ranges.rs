@@ -1,0 +1,161 @@
+//! Keeps followers replicating when the leader has corrupt ranges that no replica can repair.
+//!
+//! A follower stores such a range as a quarantined segment of zeros, so its reads fail there as the leader's do. The
+//! leader can also be the source of a rebuild that a follower needs in order to catch up. That follower first sets
+//! aside whatever it can read of the ranges, because it may have the only copy of their later batches.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use base::io::Runtime;
+use base::{NodeId, Offset, PartitionKey};
+use cluster::controller::{ReplicaRebuild, metadata_version};
+use cluster::replica::{LogCondition, ReplicatePartition, ReplicateResult, VerifyLogRequest};
+use metadata::REPLICA_CORES_LEVEL;
+use storage::log::CorruptRange;
+use storage::log::lost_range::LostRange;
+use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
+use storage::shard::{AppendPurpose, SetAsideError};
+
+use super::rebuild::RebuildCause;
+use super::state::ReplicaRepair;
+
+impl<R: Runtime> ReplicaRepair<R> {
+    fn supports_lost_ranges(&self) -> bool {
+        metadata_version(self.context.catalog().image()) >= u16::from(REPLICA_CORES_LEVEL)
+    }
+
+    /// Whether followers may continue without a range. They wait while an intact copy may exist, because a reassignment
+    /// would otherwise finish and delete that copy.
+    pub(in crate::node) fn may_replicate_as_lost(&self, key: PartitionKey, range: &CorruptRange) -> bool {
+        let ends = self.shard.replica_log().replica_offsets(key);
+        let is_deleted = ends.is_some_and(|ends| range.end <= ends.log_start);
+        self.supports_lost_ranges()
+            && range.cause.is_lasting()
+            && (is_deleted || !self.expects_repair(key, range))
+    }
+
+    /// Durably appends the leader's encoded [`LostRange`] to a follower's log.
+    pub(in crate::node) async fn append_lost_range(
+        self: &Rc<Self>,
+        request: &ReplicatePartition,
+        purpose: AppendPurpose,
+        encoded: &[u8],
+    ) -> ReplicateResult {
+        let ReplicatePartition { key, epoch, from, .. } = *request;
+        let appended = match LostRange::decode(encoded) {
+            // The leader's state no longer lists the aborted transactions whose records it has removed.
+            Ok(lost) if lost.may_be_compacted && self.may_be_stale(request) => {
+                if self.ensure_leader_intact(request) {
+                    self.start_rebuild(key, epoch, RebuildCause::Stale);
+                }
+                return ReplicateResult::Refused;
+            }
+            Ok(_) if !self.shard.copier().may_copy_closed(key) => return ReplicateResult::Refused,
+            Ok(lost) => self
+                .shard
+                .copier()
+                .copy_lost(key, epoch, purpose, lost)
+                .await
+                .map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
+        match appended {
+            Ok(end) => {
+                tracing::error!(
+                    topic = self.context.topic_name(key),
+                    partition = %key,
+                    first_offset = from.0,
+                    next_offset = end.0,
+                    "replication continues after corrupt records that no replica could repair; reading them fails, \
+                     so move consumers to next_offset"
+                );
+                ReplicateResult::Appended(end)
+            }
+            Err(error) => {
+                self.warn_of_lost_range(key, &error);
+                ReplicateResult::Refused
+            }
+        }
+    }
+
+    /// Whether this follower may hold records whose tombstones or markers the leader has compacted. Compaction touches
+    /// only committed records, all of which a member of the ISR or the ELR has.
+    fn may_be_stale(&self, request: &ReplicatePartition) -> bool {
+        let (catalog, node) = (self.context.catalog(), self.context.node.id);
+        let state = catalog.image().partition(request.key);
+        let has_committed = request.from >= request.high_watermark
+            && state.is_some_and(|state| state.isr.contains(&node) || state.elr.contains(&node));
+        !has_committed && !self.shard.replica_log().is_copied_from(request.key, request.epoch)
+    }
+
+    /// Whether this follower may be rebuilt from a leader that has lost ranges. After a read error, it may still have
+    /// the only intact copy.
+    pub(super) fn accepts_lost_ranges(&self, key: PartitionKey) -> bool {
+        self.supports_lost_ranges()
+            && self.shard.scrubber().corrupt_ranges(key).iter().all(|range| range.cause.is_lasting())
+    }
+
+    /// Verifies a leader's log around its corrupt ranges, if it has some and all of them are lost.
+    pub(super) async fn verify_around_lost_ranges(&self, request: &VerifyLogRequest) -> Option<LogCondition> {
+        let VerifyLogRequest { key, epoch, .. } = *request;
+        let ranges = self.shard.scrubber().corrupt_ranges(key);
+        let (first, end) = (ranges.first()?.first, ranges.last()?.end);
+        let is_source = !self.shard.replica_log().follows(key, epoch)
+            && ranges.iter().all(|range| self.may_replicate_as_lost(key, range))
+            && self.shard.scrubber().verify_log_except(key, epoch, &ranges).await.ok()?;
+        is_source.then_some(LogCondition::IntactOutside(first, end))
+    }
+
+    /// Sets aside this follower's records at the offsets that the leader has `lost`, and then allows its rebuild.
+    pub(super) async fn prepare_lossy_rebuild(
+        self: Rc<Self>,
+        source: NodeId,
+        request: VerifyLogRequest,
+        lost: Range<Offset>,
+    ) {
+        let VerifyLogRequest { key, epoch, .. } = request;
+        let is_needed = self.awaits_leader(key, epoch) || self.is_truncation_blocked(key, epoch);
+        if !is_needed || !self.setting_aside.borrow_mut().insert(key) {
+            return;
+        }
+        let saved = self.set_aside_offsets(key, lost).await;
+        self.setting_aside.borrow_mut().remove(&key);
+        if let Err(error) = saved {
+            self.warn_of_lost_range(key, &error.to_string());
+        } else if self.accepts_lost_ranges(key) {
+            self.repairs.borrow_mut().record_leader_intact(key, epoch);
+            if self.is_truncation_blocked(key, epoch) {
+                let rebuild = ReplicaRebuild { key, epoch, corrupt: self.context.node.id, source };
+                self.start_rebuild(key, rebuild.next_epoch(), RebuildCause::Corrupt(rebuild));
+            }
+        }
+    }
+
+    async fn set_aside_offsets(
+        &self,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+    ) -> Result<(), SetAsideError> {
+        let Some(log) = self.shard.set_aside().describe(key, SetAsideReason::Truncated) else {
+            return Ok(());
+        };
+        let (first, end) = (offsets.start.max(log.first), offsets.end.min(log.end));
+        if first < end {
+            self.shard.set_aside().copy_records(&SetAsideManifest { first, end, ..log }).await?;
+        }
+        Ok(())
+    }
+
+    fn warn_of_lost_range(&self, key: PartitionKey, error: &str) {
+        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+            tracing::warn!(
+                suppressed,
+                topic = self.context.topic_name(key),
+                partition = %key,
+                error,
+                "failed to continue after the leader's corrupt records; retrying"
+            );
+        }
+    }
+}
