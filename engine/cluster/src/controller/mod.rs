@@ -116,8 +116,8 @@ pub use unclean::{
 };
 pub use unregister::unregister;
 pub use version::{
-    METADATA_VERSION_MAX, has_deletion_records, has_replica_cores, has_share_groups, has_upload_summaries,
-    metadata_version, required_upgrade, upgrade_record,
+    METADATA_VERSION_MAX, has_dead_letter_rounds, has_deletion_records, has_replica_cores, has_share_groups,
+    has_upload_summaries, metadata_version, required_upgrade, upgrade_record,
 };
 pub use voters::{VoterReadiness, next_voters};
 

@@ -42,6 +42,12 @@ pub fn has_deletion_records(image: &Image) -> bool {
     metadata_version(image) >= REPLICA_CORES_LEVEL.into()
 }
 
+/// Whether share state may store the sequence numbers of dead letters.
+#[must_use]
+pub fn has_dead_letter_rounds(image: &Image) -> bool {
+    metadata_version(image) >= REPLICA_CORES_LEVEL.into()
+}
+
 pub(super) fn has_elr(image: &Image) -> bool {
     metadata_version(image) >= ELR_LEVEL.into()
 }
@@ -74,7 +80,15 @@ pub fn required_upgrade(
     let begins_tiering = needed == TIERING_LEVEL
         && metadata_version(image) < needed.into()
         && records.iter().any(|record| matches!(record, MetadataRecord::Remote(_)));
-    let needed = if begins_tiering && image.brokers().len() <= 1 { REPLICA_CORES_LEVEL } else { needed };
+    let sets_dead_letter_topic = records.iter().any(|record| {
+        matches!(record, MetadataRecord::GroupConfigSet { name, value, .. }
+            if name == "errors.deadletterqueue.topic.name" && !value.is_empty())
+    });
+    let needed = if (begins_tiering || sets_dead_letter_topic) && image.brokers().len() <= 1 {
+        REPLICA_CORES_LEVEL
+    } else {
+        needed
+    };
     let Some(raised) = upgrade_record(image, needed) else { return Ok(None) };
     match image.brokers().find(|(node, _)| level_of(*node) < Some(needed)) {
         Some((node, _)) => Err(node),

@@ -2,8 +2,11 @@
 
 use std::ops::{ControlFlow, Range};
 
-use base::record::{BatchBuilder, BatchHeader, Codec, Record, Records, payload};
-use base::{Offset, WallMs};
+use base::record::{
+    BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Record, Records, TimestampType, payload,
+    stamp_append_time,
+};
+use base::{Offset, ProducerEpoch, ProducerId, WallMs};
 use metadata::config::INFLATED_BYTES_MAX;
 
 use super::snapshot::{DeadLetterCause, DeadLetterRange};
@@ -69,6 +72,27 @@ impl DeadLetterBatch {
         let Builder { mut batch, offsets, without_copy, .. } = builder;
         (batch.count() > 0).then(|| DeadLetterBatch { bytes: batch.finish(), offsets, without_copy })
     }
+}
+
+/// Rebuilds a batch of dead letters without those up to `last_sequence`, which the topic already has. Returns `None` if
+/// no others remain.
+///
+/// A retry can have other boundaries than the original batch, because they depend on settings and on read sizes.
+#[must_use]
+pub fn dead_letters_after(batch: &[u8], last_sequence: i32) -> Option<Vec<u8>> {
+    let header = BatchHeader::peek(batch)?;
+    let (mut rest, next) = (BatchBuilder::new(Codec::None), last_sequence.checked_add(1)?);
+    rest.set_producer(ProducerId(header.producer_id()), ProducerEpoch(header.producer_epoch()), next);
+    let written = next.abs_diff(header.base_sequence()) as usize;
+    for record in Records::of(header, &batch[HEADER_BYTES..]).map_while(Result::ok).skip(written) {
+        let headers: Vec<_> = record.headers.map(|header| (header.key, header.value)).collect();
+        rest.push(header.max_timestamp(), record.key, record.value, &headers);
+    }
+    let mut rest = (rest.count() > 0).then(|| rest.finish())?;
+    if header.attributes().timestamp_type() == TimestampType::LogAppendTime {
+        stamp_append_time(&mut rest, WallMs(header.max_timestamp()));
+    }
+    Some(rest)
 }
 
 struct Builder<'a> {

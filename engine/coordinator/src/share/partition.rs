@@ -16,7 +16,10 @@ use base::{Bug, Instant, LeaderEpoch, Offset, planted};
 use metadata::config::ShareGroupConfig;
 use wire::ErrorCode;
 
-use super::snapshot::{DeadLetterCause, ShareSnapshot, StoredRange, UNFINISHED_RECORDS_MAX, length};
+use super::round::{DeadLetterProducer, DeadLetterRound, ROUND_RANGES_MAX};
+use super::snapshot::{
+    DeadLetterCause, DeadLetterRange, ShareSnapshot, StoredRange, UNFINISHED_RECORDS_MAX, length,
+};
 use super::spans::{Delivery, LockOwner, RecordState, Spans};
 
 /// The outcome that a share group member reports for a record. The discriminants are the wire values.
@@ -185,6 +188,7 @@ pub struct SharePartition {
     version: u64,
     /// The earlier leader epochs of the loaded snapshot, which are copied into all later snapshots.
     earlier_epochs: Vec<(LeaderEpoch, Offset)>,
+    round: Option<Box<DeadLetterRound>>,
 }
 
 impl SharePartition {
@@ -197,7 +201,14 @@ impl SharePartition {
             unfinished.insert(range.offsets.clone(), Delivery { state, count: range.delivery_count });
         }
         let earlier_epochs = snapshot.earlier_epochs.clone();
-        SharePartition { unfinished, end: snapshot.end, log_start: Offset::ZERO, version: 0, earlier_epochs }
+        SharePartition {
+            unfinished,
+            end: snapshot.end,
+            log_start: Offset::ZERO,
+            version: 0,
+            earlier_epochs,
+            round: snapshot.round.clone(),
+        }
     }
 
     /// Returns a counter that increases with every change that has to be stored. Taking or renewing a lock is not
@@ -265,7 +276,12 @@ impl SharePartition {
         }
         let undelivered = unfinished.pop_if(|last| last.offsets.end == self.end && last.delivery_count == 0);
         let end = undelivered.map_or(self.end, |range| range.offsets.start);
-        ShareSnapshot { unfinished, end, earlier_epochs: self.earlier_epochs.clone() }
+        ShareSnapshot {
+            unfinished,
+            end,
+            earlier_epochs: self.earlier_epochs.clone(),
+            round: self.round.clone(),
+        }
     }
 
     /// Locks the available records in consecutive log batches, and marks offsets without a deliverable record as
@@ -428,8 +444,38 @@ impl SharePartition {
         }
     }
 
-    /// Marks the records in `offsets` as finished, after their dead letters have been written.
+    /// Assigns sequence numbers to the pending dead letters, replacing any earlier round. They may be written once a
+    /// snapshot with this change is durable.
+    pub fn begin_round(&mut self, producer: DeadLetterProducer) {
+        let pending = self.unfinished.iter().filter(|(_, delivery)| is_archiving(*delivery));
+        let offsets: Vec<_> = pending.map(|(offsets, _)| offsets).take(ROUND_RANGES_MAX).collect();
+        if !offsets.is_empty() {
+            self.round = Some(Box::new(DeadLetterRound { producer, offsets }));
+            self.version += 1;
+        }
+    }
+
+    /// Returns the current round's producer, its next sequence number and its unwritten dead letters, if it has any.
+    #[must_use]
+    pub fn rest_of_round(&self) -> Option<(DeadLetterProducer, i32, Vec<DeadLetterRange>)> {
+        let round = self.round.as_deref()?;
+        let spans = round.offsets.iter().flat_map(|offsets| self.unfinished.within(offsets.clone()));
+        let pending: Vec<_> = spans
+            .filter_map(|(offsets, Delivery { state, count })| match state {
+                RecordState::Archiving(cause) => {
+                    Some(DeadLetterRange { offsets, delivery_count: count, cause })
+                }
+                _ => None,
+            })
+            .collect();
+        let sequence = round.sequence_of(pending.first()?.offsets.start);
+        Some((round.producer, sequence, pending))
+    }
+
+    /// Marks the records in `offsets` as finished, after their dead letters have been written. The records of a round
+    /// must be archived in ascending order.
     pub fn archive(&mut self, offsets: Range<Offset>) {
+        self.round.take_if(|round| round.offsets.last().is_none_or(|last| last.end <= offsets.end));
         self.update(offsets, &|old| (!is_archiving(old)).then_some(old));
     }
 

@@ -3,17 +3,23 @@
 //! Every number in the encoding is a zigzag varint:
 //!
 //! ```text
-//! snapshot = range_count range* finished_after (leader_epoch end_offset)*
+//! snapshot = (-1 round)? range_count range* finished_after (leader_epoch end_offset)*
 //! range    = finished_before length delivery_count state
 //! state    = 0 available | 1 rejected | 2 delivery limit reached
 //! ```
 //!
-//! The first `finished_before` counts from offset 0, so it is the start offset.
+//! The first `finished_before` counts from offset 0, so it is the start offset. A round of dead letters is stored only
+//! from metadata version 11 on.
 
 use std::ops::Range;
 
 use base::record::varint;
 use base::{Bug, LeaderEpoch, Offset, planted};
+
+use super::round::DeadLetterRound;
+
+/// The varint −1, which precedes a round of dead letters and is not a valid range count.
+const ROUND_PREFIX: &[u8] = &[1];
 
 /// The maximum number of unfinished records of a group in a partition, which keeps a snapshot below 256 KiB. To
 /// acquire a whole batch, a fetch may exceed the group's lock limit (at most 10,000), but never this maximum.
@@ -68,12 +74,13 @@ pub struct ShareSnapshot {
     /// The earlier leader epochs in the log of the leader that wrote this snapshot, each with its end offset, newest
     /// first.
     pub(super) earlier_epochs: Vec<(LeaderEpoch, Offset)>,
+    pub(super) round: Option<Box<DeadLetterRound>>,
 }
 
 impl ShareSnapshot {
     /// The state of a group that has finished no record.
     pub const UNREAD: ShareSnapshot =
-        ShareSnapshot { unfinished: Vec::new(), end: Offset::ZERO, earlier_epochs: Vec::new() };
+        ShareSnapshot { unfinished: Vec::new(), end: Offset::ZERO, earlier_epochs: Vec::new(), round: None };
 
     /// The state of a group that has finished exactly the records below `start`. A negative offset counts as 0.
     #[must_use]
@@ -122,7 +129,11 @@ impl ShareSnapshot {
     /// The heap memory in use.
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
-        size_of_val(self.unfinished.as_slice()) + size_of_val(self.earlier_epochs.as_slice())
+        let round_bytes =
+            |round: &DeadLetterRound| size_of_val(round) + size_of_val(round.offsets.as_slice());
+        self.round.as_deref().map_or(0, round_bytes)
+            + size_of_val(self.unfinished.as_slice())
+            + size_of_val(self.earlier_epochs.as_slice())
     }
 
     /// Discards all state from `end` on, because the log has been truncated there.
@@ -131,6 +142,9 @@ impl ShareSnapshot {
             return;
         }
         self.end = self.end.min(end.max(Offset::ZERO));
+        if let Some(round) = &mut self.round {
+            round.truncate(end);
+        }
         self.unfinished.retain_mut(|range| {
             range.offsets.end = range.offsets.end.min(end);
             !range.offsets.is_empty()
@@ -164,6 +178,10 @@ impl ShareSnapshot {
 
     /// Appends the encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if let Some(round) = &self.round {
+            out.extend_from_slice(ROUND_PREFIX);
+            round.encode(out);
+        }
         varint::put(out, self.unfinished.len() as i64);
         let mut position = Offset::ZERO;
         for range in &self.unfinished {
@@ -188,6 +206,11 @@ impl ShareSnapshot {
     /// Decodes a snapshot. Returns `None` unless `bytes` is exactly one valid snapshot.
     #[must_use]
     pub fn decode(mut bytes: &[u8]) -> Option<ShareSnapshot> {
+        let mut round = None;
+        if let Some(rest) = bytes.strip_prefix(ROUND_PREFIX) {
+            bytes = rest;
+            round = Some(Box::new(DeadLetterRound::decode(&mut || take_number(&mut bytes))?));
+        }
         let mut next = || take_number(&mut bytes);
         let (mut unfinished, mut position, mut records) = (Vec::new(), 0i64, 0);
         for _ in 0..next()? {
@@ -216,7 +239,7 @@ impl ShareSnapshot {
             let epoch = LeaderEpoch(take_number(&mut bytes)?.try_into().ok()?);
             earlier_epochs.push((epoch, Offset(take_number(&mut bytes)?)));
         }
-        bytes.is_empty().then_some(ShareSnapshot { unfinished, end, earlier_epochs })
+        bytes.is_empty().then_some(ShareSnapshot { unfinished, end, earlier_epochs, round })
     }
 }
 

@@ -5,19 +5,26 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::{Runtime, Slice};
-use base::record::{TimestampType, stamp_append_time};
-use base::{Offset, PartitionKey};
+use base::record::{Stamp, TimestampType, restamp, stamp_append_time};
+use base::{Instant, Offset, PartitionKey, ProducerEpoch, ProducerId};
 use bytes::Bytes;
+use cluster::controller::{has_dead_letter_rounds, upgrade_record};
 use coordinator::group::partition_of;
-use coordinator::share::{DeadLetterBatch, DeadLetterContext, DeadLetterRange};
+use coordinator::share::{
+    DeadLetterBatch, DeadLetterContext, DeadLetterProducer, DeadLetterRange, dead_letters_after,
+};
+use metadata::REPLICA_CORES_LEVEL;
 use metadata::config::BATCH_BYTES_MAX;
+use storage::log::producers::ProducerError;
 use storage::shard::{AppendError, FetchError, Isolation, Shard};
 use tiering::ConsumerId;
 use wire::ErrorCode;
 
 use super::topic::{DeadLetterError, find_or_create};
+use crate::node::catalog::Catalog;
 use crate::node::context::CoreContext;
 use crate::node::errors;
+use crate::node::limits::ROLLBACK_WINDOW;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::client::QuorumClient;
@@ -26,8 +33,7 @@ use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::sync::local_lock::LocalLock;
 
-/// The timeout for appending dead letters. It is as long as a producer's request timeout, because a retry after the
-/// timeout may duplicate dead letters.
+/// The timeout for appending dead letters, which is a producer's default request timeout.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How much of the source partition one attempt reads.
@@ -38,6 +44,16 @@ const REMOTE_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most writes in flight per core, each of which holds one batch in memory.
 const WRITES_MAX: usize = 8;
+
+/// What a share partition must do after an attempt to write dead letters.
+pub(in crate::node) enum DeadLetterOutcome {
+    /// Finish these records, whose dead letters were written or dropped.
+    Archive(Vec<Range<Offset>>),
+    /// Store a new round with this producer, then try again.
+    BeginRound(DeadLetterProducer),
+    /// Try again after a delay.
+    Retry,
+}
 
 /// Writes dead letters for the share partitions of one core.
 pub(in crate::node) struct DeadLetterWriter<R: Runtime> {
@@ -54,6 +70,7 @@ pub(in crate::node) struct DeadLetterWriter<R: Runtime> {
     /// A lock that allows only one write at a time to hold original records in memory, because a batch can be very
     /// large once decompressed.
     copying: LocalLock,
+    started: Instant,
 }
 
 impl<R: Runtime> DeadLetterWriter<R> {
@@ -76,31 +93,35 @@ impl<R: Runtime> DeadLetterWriter<R> {
             remote_reads: remote_reads.clone(),
             writing: Default::default(),
             copying: LocalLock::default(),
+            started: context.monotonic(),
         })
     }
 
-    /// Writes one batch of dead letters for a partition on this core, and returns the offsets that can now be
-    /// archived. If there are none, the caller should retry after a delay.
+    /// Writes one batch of dead letters for a partition on this core. If they belong to a round, `position` holds its
+    /// producer and their first sequence number. A new round follows that of `last_producer`.
     pub(in crate::node) async fn write(
         self: &Rc<Self>,
         group: &str,
         source: PartitionKey,
         pending: &[DeadLetterRange],
-    ) -> Vec<Range<Offset>> {
+        position: Option<(DeadLetterProducer, i32)>,
+        last_producer: Option<DeadLetterProducer>,
+    ) -> DeadLetterOutcome {
         let all: Vec<_> = pending.iter().map(|range| range.offsets.clone()).collect();
         let dead_letter_topic = self.context.catalog().share_config(group).dead_letter_topic;
-        let Some(dead_letter_topic) = dead_letter_topic.filter(|_| !all.is_empty()) else { return all };
+        let Some(dead_letter_topic) = dead_letter_topic.filter(|_| !all.is_empty()) else {
+            return DeadLetterOutcome::Archive(all);
+        };
         // Wait for the bucket before taking the locks, which the dead letters of other partitions need too.
         if self.context.catalog().share_config(group).dead_letter_copies {
             Box::pin(self.remote_reads.prefetch(source, all[0].start, REMOTE_READ_TIMEOUT)).await;
         }
         let _writing =
             self.writing[partition_of(&dead_letter_topic, WRITES_MAX as i32) as usize].lock().await;
-        let error = match Box::pin(self.write_batch(group, source, pending, &dead_letter_topic)).await {
-            Ok(written) => {
-                self.context.counters.share_dead_letters.add(record_count(&written));
-                return written;
-            }
+        let write =
+            Box::pin(self.write_batch(group, source, pending, position, last_producer, &dead_letter_topic));
+        let error = match write.await {
+            Ok(outcome) => return outcome,
             Err(error) => error,
         };
         if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
@@ -126,10 +147,10 @@ impl<R: Runtime> DeadLetterWriter<R> {
             }
         }
         if matches!(error, DeadLetterError::Retriable(_)) {
-            return Vec::new();
+            return DeadLetterOutcome::Retry;
         }
         self.context.counters.share_dead_letters_dropped.add(record_count(&all));
-        all
+        DeadLetterOutcome::Archive(all)
     }
 
     async fn write_batch(
@@ -137,9 +158,16 @@ impl<R: Runtime> DeadLetterWriter<R> {
         group: &str,
         source: PartitionKey,
         pending: &[DeadLetterRange],
+        position: Option<(DeadLetterProducer, i32)>,
+        last_producer: Option<DeadLetterProducer>,
         dead_letter_topic: &str,
-    ) -> Result<Vec<Range<Offset>>, DeadLetterError> {
+    ) -> Result<DeadLetterOutcome, DeadLetterError> {
         let entry = find_or_create(&self.context, &self.metadata, dead_letter_topic).await?;
+        let index = position.map_or(source.index, |(producer, _)| producer.partition)
+            % entry.topic.partitions.len() as i32;
+        if position.is_none() && self.may_store_rounds().await? {
+            return self.next_round(last_producer, index).await;
+        }
         let retriable = |code: ErrorCode| DeadLetterError::Retriable(format!("{code:?}"));
         let context = DeadLetterContext {
             group: group.to_owned(),
@@ -160,15 +188,66 @@ impl<R: Runtime> DeadLetterWriter<R> {
         };
         let mut batch =
             batch.ok_or(DeadLetterError::Misconfigured("the topic's max.message.bytes is too small"))?;
+        if let Some((producer, sequence)) = position {
+            let producer = Some((producer.id, producer.epoch, sequence));
+            restamp(&mut batch.bytes, &Stamp { base_timestamp: self.context.now().wall.0, producer });
+        }
         if entry.settings.timestamp_type == TimestampType::LogAppendTime {
             stamp_append_time(&mut batch.bytes, self.context.now().wall);
         }
-        let target =
-            PartitionKey { topic: entry.topic.id, index: source.index % entry.topic.partitions.len() as i32 };
-        match self.append(target, batch.bytes.into()).await {
-            ErrorCode::None => Ok(batch.offsets),
+        match self.append(PartitionKey { topic: entry.topic.id, index }, batch.bytes.into()).await {
+            ErrorCode::None => {
+                self.context.counters.share_dead_letters.add(record_count(&batch.offsets));
+                Ok(DeadLetterOutcome::Archive(batch.offsets))
+            }
+            // The round cannot continue, because the topic or the share state was replaced or has lost records. A
+            // former leader also gets here, but cannot store a new round.
+            ErrorCode::OutOfOrderSequenceNumber | ErrorCode::InvalidProducerEpoch => {
+                self.next_round(last_producer, index).await
+            }
             code => Err(retriable(code)),
         }
+    }
+
+    /// Returns whether the metadata version allows rounds. The controller raises only a cluster's version, so this
+    /// raises a single broker's once the time for a rollback has passed.
+    async fn may_store_rounds(&self) -> Result<bool, DeadLetterError> {
+        let catalog = self.context.catalog();
+        if has_dead_letter_rounds(catalog.image()) {
+            return Ok(true);
+        }
+        if catalog.image().brokers().len() > 1
+            || self.context.monotonic().since(self.started) < ROLLBACK_WINDOW
+        {
+            return Ok(false);
+        }
+        let raise =
+            |catalog: &Catalog| (Vec::from_iter(upgrade_record(catalog.image(), REPLICA_CORES_LEVEL)), ());
+        self.metadata
+            .change_metadata(raise)
+            .await
+            .map_err(|error| DeadLetterError::Retriable(error.to_string()))?;
+        tracing::info!(
+            version = REPLICA_CORES_LEVEL,
+            "raised the metadata version; the broker can no longer be downgraded"
+        );
+        Ok(true)
+    }
+
+    /// Chooses an unused producer ID and epoch for a round.
+    async fn next_round(
+        &self,
+        last: Option<DeadLetterProducer>,
+        partition: i32,
+    ) -> Result<DeadLetterOutcome, DeadLetterError> {
+        let (id, epoch) = match last.filter(|last| last.epoch.0 < i16::MAX) {
+            Some(last) => (last.id, last.epoch.0 + 1),
+            None => {
+                let id = self.metadata.allocate_producer_id().await;
+                (ProducerId(id.map_err(|error| DeadLetterError::Retriable(error.to_string()))?), 0)
+            }
+        };
+        Ok(DeadLetterOutcome::BeginRound(DeadLetterProducer { id, epoch: ProducerEpoch(epoch), partition }))
     }
 
     /// Reads the batches for which the local log has returned `error`, if the bucket has them.
@@ -266,21 +345,29 @@ impl<R: Runtime> DeadLetterWriter<R> {
         let Some(core) = core else { return ErrorCode::NotLeaderOrFollower };
         let append = move |writer: Rc<Self>| async move {
             let committed =
-                writer.context.runtime.run_with_timeout(APPEND_TIMEOUT, writer.commit(key, &batch)).await;
+                writer.context.runtime.run_with_timeout(APPEND_TIMEOUT, writer.commit(key, batch)).await;
             committed.unwrap_or(ErrorCode::RequestTimedOut)
         };
         self.context.call(self, core, append).await
     }
 
-    /// Appends a batch with the guarantees of `acks=all`.
-    async fn commit(&self, key: PartitionKey, batch: &[u8]) -> ErrorCode {
+    /// Appends a batch with the guarantees of `acks=all`, except for the dead letters that the log already has.
+    async fn commit(&self, key: PartitionKey, mut batch: Bytes) -> ErrorCode {
         let appended = loop {
             if self.replicas.is_under_min_isr(key) {
                 return ErrorCode::NotEnoughReplicas;
             }
-            match self.replicas.append_produced(self.context.now(), key, batch, None) {
+            match self.replicas.append_produced(self.context.now(), key, &batch, None) {
                 Ok(appended) => break appended,
                 Err(AppendError::Backpressure) => self.shard.wait_for_capacity().await,
+                Err(AppendError::Producer(ProducerError::Old { .. })) => return ErrorCode::None,
+                Err(AppendError::Producer(ProducerError::OutOfOrder { last, got, .. })) if got <= last => {
+                    let Some(rest) = dead_letters_after(&batch, last) else {
+                        let is_committed = self.shard.replica_log().until_log_committed(key).await;
+                        return if is_committed { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower };
+                    };
+                    batch = rest.into();
+                }
                 Err(error) => return errors::from_append_error(&error),
             }
         };

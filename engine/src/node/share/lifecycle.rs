@@ -20,6 +20,7 @@ use wire::ErrorCode;
 
 use super::partition::LoadedPartition;
 use super::state::ShareLeader;
+use crate::node::dead_letters::writer::DeadLetterOutcome;
 use crate::node::errors;
 use crate::node::limits::SHARE_PARTITIONS_PER_CORE_MAX;
 
@@ -261,22 +262,44 @@ impl<R: Runtime> ShareLeader<R> {
     }
 
     /// Writes records to the dead-letter topic, but only after the stored share state lists them as pending dead
-    /// letters. A crash can therefore duplicate a dead letter, but never lose one.
+    /// letters with their sequence numbers. A crash therefore neither loses nor duplicates one.
     async fn write_dead_letters(self: Rc<Self>, partition: Rc<LoadedPartition>) {
         while self.is_current(&partition) && !partition.dead_letters.borrow().is_empty() {
-            let pending = partition.dead_letters.borrow().clone();
-            let written = self.dead_letters.write(&partition.group, partition.key, &pending).await;
-            if written.is_empty() {
+            if !Box::pin(self.advance_dead_letters(&partition)).await {
                 self.context.runtime.sleep(CHECK_INTERVAL).await;
             }
-            written.into_iter().for_each(|offsets| partition.records.borrow_mut().archive(offsets));
             self.publish_changes(&partition);
-            // Wait for the next snapshot before continuing, because the stored one still lists the dead letters that
-            // were just written.
+            // Wait for the next snapshot before continuing, because the stored one lacks the new round, or still lists
+            // the dead letters that were just written.
             let version = partition.records.borrow().version();
             partition.until_decided(version).await;
         }
         partition.is_archiving.set(false);
+    }
+
+    /// Writes a batch of dead letters or begins a round of them. Returns whether that changed the state.
+    async fn advance_dead_letters(&self, partition: &LoadedPartition) -> bool {
+        let round = partition.records.borrow().rest_of_round();
+        let (position, pending) = match round {
+            Some((producer, sequence, pending)) => (Some((producer, sequence)), pending),
+            None => (None, partition.dead_letters.borrow().clone()),
+        };
+        let last = partition.last_producer.get();
+        let outcome =
+            self.dead_letters.write(&partition.group, partition.key, &pending, position, last).await;
+        let mut records = partition.records.borrow_mut();
+        let version = records.version();
+        match outcome {
+            DeadLetterOutcome::Archive(ranges) => {
+                ranges.into_iter().for_each(|offsets| records.archive(offsets))
+            }
+            DeadLetterOutcome::BeginRound(producer) => {
+                partition.last_producer.set(Some(producer));
+                records.begin_round(producer);
+            }
+            DeadLetterOutcome::Retry => {}
+        }
+        records.version() > version
     }
 
     /// Wakes share fetches after appends, and expires record locks. An append wakes only this task, instead of every

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use base::{Bug, Instant, LeaderEpoch, PartitionKey, Signal, planted};
-use coordinator::share::{DeadLetterRange, SharePartition, ShareSnapshot};
+use coordinator::share::{DeadLetterProducer, DeadLetterRange, SharePartition, ShareSnapshot};
 use metadata::config::ShareGroupConfig;
 use rustc_hash::FxHashMap;
 use wire::ErrorCode;
@@ -57,6 +57,9 @@ pub(super) struct LoadedPartition {
     pub(super) stored: Signal,
     /// The records that the latest durable state lists as waiting to be written to the dead-letter topic.
     pub(super) dead_letters: RefCell<Vec<DeadLetterRange>>,
+    /// The producer of the last round of dead letters that this instance began. A loaded round's producer ID is not
+    /// used for further rounds, because state that was rolled back would repeat its epochs.
+    pub(super) last_producer: Cell<Option<DeadLetterProducer>>,
     /// Whether a task is writing the pending records to the dead-letter topic.
     pub(super) is_archiving: Cell<bool>,
     pub(super) is_unloaded: Cell<bool>,
@@ -89,6 +92,7 @@ impl LoadedPartition {
             changed: Signal::new(),
             stored: Signal::new(),
             dead_letters: RefCell::default(),
+            last_producer: Cell::new(None),
             is_archiving: Cell::new(false),
             is_unloaded: Cell::new(false),
             load_error: Cell::new(None),

@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use base::{Instant, LeaderEpoch, Offset};
+use base::{Instant, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use metadata::config::ShareGroupConfig;
 
 use crate::share::AcknowledgeType::{Accept, Reject, Release, Renew};
 use crate::share::{
-    AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireRequest, LockOwner, LogBatch, SharePartition,
-    ShareSnapshot, UNFINISHED_RECORDS_MAX,
+    AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireRequest, DeadLetterProducer, LockOwner,
+    LogBatch, SharePartition, ShareSnapshot, UNFINISHED_RECORDS_MAX,
 };
 
 const MEMBER: LockOwner = LockOwner(1);
@@ -191,4 +191,30 @@ fn state_is_kept_only_up_to_where_the_logs_diverge() {
     assert_eq!(kept(&[(1, 10), (3, 25)]), 20);
     assert_eq!(kept(&[(1, 15), (2, 60)]), 10);
     assert_eq!(kept(&[(0, 60)]), 0);
+}
+
+#[test]
+fn dead_letters_keep_their_sequence_numbers_unless_their_records_are_truncated() {
+    let mut queue = Queue::new(1, 10);
+    queue.config.dead_letter_topic = Some("dlq.jobs".into());
+    queue.fetch(10);
+    queue.ack(2..4, Reject).unwrap();
+    queue.ack(6..9, Reject).unwrap();
+    let producer = DeadLetterProducer { id: ProducerId(7), epoch: ProducerEpoch(3), partition: 1 };
+    queue.state.begin_round(producer);
+    queue.ack(4..6, Reject).unwrap();
+    queue.state.archive(Offset(2)..Offset(4));
+
+    let mut bytes = Vec::new();
+    queue.state.snapshot().encode(&mut bytes);
+    let mut snapshot = ShareSnapshot::decode(&bytes).unwrap();
+    snapshot.truncate(Offset(8));
+    queue.state = SharePartition::load(&snapshot);
+    queue.fetch(10);
+    queue.ack(8..10, Reject).unwrap();
+    let (stored, sequence, pending) = queue.state.rest_of_round().unwrap();
+    assert_eq!((stored, sequence, pending.len()), (producer, 2, 1));
+    assert_eq!(pending[0].offsets, Offset(6)..Offset(8));
+    queue.state.archive(Offset(6)..Offset(8));
+    assert_eq!(queue.state.snapshot().round, None);
 }
