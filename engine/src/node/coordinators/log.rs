@@ -27,6 +27,16 @@ pub(crate) enum CoordinatorAppendFailure {
     InDoubt(Ticket),
 }
 
+fn describe_read_error(error: &FetchError) -> String {
+    match error {
+        FetchError::Quarantined(_) => format!(
+            "{error}; if the disk does not recover, stop the broker and copy the log directory with zeros in place \
+             of the unreadable blocks, which gives up their records"
+        ),
+        _ => error.to_string(),
+    }
+}
+
 fn replay<M: CoordinatorMachine>(
     coordinator: &mut M,
     partition: PartitionKey,
@@ -183,7 +193,7 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
         }
         let mut coordinator = M::empty(&self.context.catalog(), M::budget(&self.context.node).clone());
         let mut log = LogLoader::new(key);
-        while let Some(bytes) = self.next_batches(key, &mut log).await.map_err(|e| e.to_string())? {
+        while let Some(bytes) = self.next_batches(key, &mut log).await.map_err(|e| describe_read_error(&e))? {
             let mut rest = &bytes[..];
             while let Some(header) = BatchHeader::peek(rest) {
                 let total = header

@@ -229,8 +229,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
         match self.shard.replica_log().read_for_replica(key, from, 0).await {
             Ok(_) => Some(LogCondition::HasRange),
-            // The read may succeed later, but not once an upload has passed the range and this copy is deleted.
-            Err(FetchError::Quarantined(range)) if !range.cause.is_lasting() && self.is_tiered(key) => None,
+            // The read may succeed later, so uploads and loading coordinators must not give up the range.
+            Err(FetchError::Quarantined(range)) if !range.cause.is_lasting() => None,
             Err(FetchError::Quarantined(_)) => Some(LogCondition::LacksRange),
             // A replica that lacks files quarantines nothing.
             Err(FetchError::Corrupt(_) | FetchError::Disk(DiskError { fault: DiskFault::NotFound, .. }))

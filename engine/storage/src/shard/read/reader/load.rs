@@ -1,14 +1,13 @@
 //! Reads a whole log once, so that a coordinator can rebuild its state from it.
 //!
 //! Corruption must not prevent the rest of the log from loading. But skipping records reverts the state that they
-//! changed, such as committed offsets, so read errors that may be transient are retried first.
+//! changed, such as committed offsets, so a range that may become readable again is never skipped.
 //!
 //! | Condition | Action |
 //! |---|---|
 //! | a corrupt range that another replica may have | stop before it until the caller retries |
 //! | any other corrupt range | skip it |
-//! | an unreadable range | retry [`RETRIES_MAX`] times, [`RETRY_DELAY`] apart, then skip it |
-//! | a timeout or another disk error | retry in the same way, then fail |
+//! | an unreadable range, a timeout or another disk error | retry [`RETRIES_MAX`] times, [`RETRY_DELAY`] apart, then fail |
 //! | the log start offset has advanced | continue from there |
 //!
 //! No compaction round starts on a log while it is being loaded. Otherwise one round could remove a record that the
@@ -98,9 +97,7 @@ impl LogLoader {
                 Err(FetchError::Quarantined(range)) if expects_repair(&range) => {
                     return Err(FetchError::Repairing(range));
                 }
-                Err(FetchError::Quarantined(range))
-                    if range.cause.is_lasting() || self.retries >= RETRIES_MAX =>
-                {
+                Err(FetchError::Quarantined(range)) if range.cause.is_lasting() => {
                     self.skip_range(reader, range);
                     continue;
                 }
