@@ -99,10 +99,9 @@ impl<R: Runtime> FetchPlanner<R> {
         );
     }
 
-    /// Returns whether a consumer should wait for the repair of a corrupt range, because another replica may have the
-    /// records.
-    pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &CorruptRange) -> bool {
-        self.repair.expects_repair(key, range)
+    /// Returns whether a consumer should wait for a range that a timestamp lookup has skipped.
+    pub(in crate::node) async fn may_become_readable(&self, key: PartitionKey, range: &CorruptRange) -> bool {
+        self.repair.may_become_readable(key, range).await
     }
 
     /// The component that reads offsets below the local log start.

@@ -96,6 +96,17 @@ impl<R: Runtime> ReplicaRepair<R> {
         self.peer_may_have(key, range.first)
     }
 
+    /// Returns whether a range that a timestamp lookup has skipped may become readable. Lookups never retry an
+    /// unreadable range, so this reads it, which lifts its quarantine once the disk has recovered.
+    pub(in crate::node) async fn may_become_readable(&self, key: PartitionKey, range: &CorruptRange) -> bool {
+        if range.cause.is_lasting() {
+            return self.expects_repair(key, range);
+        }
+        let first = self.shard.bounds(key).map_or(range.first, |bounds| bounds.log_start.max(range.first));
+        let _ = Box::pin(self.shard.replica_log().read_for_replica(key, first, 0)).await;
+        true
+    }
+
     /// Returns whether all other replicas of a tiered partition lack both ends of a corrupt range. A replica that lacks
     /// only the first batch cannot repair the range, but has the only copy of the others.
     pub(in crate::node) fn is_lost_on_peers(&self, key: PartitionKey, range: &CorruptRange) -> bool {

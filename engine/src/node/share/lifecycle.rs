@@ -208,13 +208,13 @@ impl<R: Runtime> ShareLeader<R> {
         let found = self.remote_reads.offset_for_time(key, since, deadline).await?;
         let offset = found.map_or(bounds.high_watermark, |found| found.offset);
         // The search skips corrupt ranges, which may hold matching records once they are repaired.
-        let repair = self
-            .shard
-            .scrubber()
-            .corrupt_ranges(key)
-            .into_iter()
-            .find(|range| range.first < offset && self.planner.expects_repair(key, range));
-        repair.map_or(Ok(offset), |range| Err(FetchError::Repairing(range)))
+        for range in self.shard.scrubber().corrupt_ranges(key) {
+            let was_skipped = range.first < offset && self.remote_reads.copy_of(key, &range).is_none();
+            if was_skipped && self.planner.may_become_readable(key, &range).await {
+                return Err(FetchError::Repairing(range));
+            }
+        }
+        Ok(offset)
     }
 
     /// Writes the share partition's state to the group coordinator, one snapshot at a time, each with all changes so

@@ -209,12 +209,12 @@ async fn look_up<R: Runtime>(
                     Box::pin(core.remote_reads.offset_for_time(key, time, options.search_deadline)).await?
                 }
             };
-            // Fail if a corrupt range that awaits repair may hold a better match. The search skips such ranges, so a
+            // Fail if a range that can become readable may hold a better match. The search skips such ranges, so a
             // consumer that seeks to the result would miss their records.
             for range in core.shard.scrubber().corrupt_ranges(key) {
                 let may_match = time == MAX_TIMESTAMP || found.is_none_or(|found| range.first < found.offset);
                 let was_skipped = core.remote_reads.copy_of(key, &range).is_none();
-                if may_match && was_skipped && core.repair.expects_repair(key, &range) {
+                if may_match && was_skipped && core.repair.may_become_readable(key, &range).await {
                     return Err(FetchError::Repairing(range));
                 }
             }
