@@ -238,8 +238,14 @@ impl ShareGroup {
                     header("offset")?.parse().ok()?,
                 ))
             };
-            let (partition, offset) = source().ok_or("a dead letter does not name its record")?;
-            letters.entry(partition).or_default().insert(offset);
+            let (partition, offset): ((String, i32), i64) =
+                source().ok_or("a dead letter does not name its record")?;
+            // After an unclean election, several records may have had the same offset.
+            let may_repeat =
+                self.consumed().any(|consumed| consumed.topic == partition.0 && consumed.may_lose);
+            if !letters.entry(partition.clone()).or_default().insert(offset) && !may_repeat {
+                return Err(format!("a dead letter is duplicated: {partition:?}, offset {offset}"));
+            }
         }
         Ok(letters)
     }
