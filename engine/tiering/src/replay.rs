@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use base::io::StoreError;
 use base::{Offset, WallMs};
 use bytes::Bytes;
 use metadata::{RemoteObject, RemotePartition};
@@ -29,7 +28,7 @@ pub enum ReplayStep {
     Snapshot(Bytes),
     /// The next whole batches.
     Batches(Bytes),
-    /// A part of an object is unreadable, and the replay continues without it.
+    /// A part of an object is missing or corrupt, and the replay continues without it.
     Skipped(RemoteError),
     /// The replay has reached the end of the log.
     Done,
@@ -61,7 +60,7 @@ impl ProducerReplay {
     /// Takes the next step.
     ///
     /// # Errors
-    /// If the bucket is unavailable. The next call repeats the step.
+    /// If the bucket is unavailable or withholds an object. The next call repeats the step.
     pub async fn step(&mut self, bucket: &Bucket) -> Result<ReplayStep, RemoteError> {
         match self.earlier.last_key_value() {
             Some((&end, &object)) if end > self.partition.log.start => self.search(bucket, object).await,
@@ -141,13 +140,7 @@ impl ProducerReplay {
         check: impl Fn(Bytes) -> Result<T, &'static str>,
     ) -> Result<T, RemoteError> {
         let name = names::object(self.partition.store, self.partition.generation, self.partition.key, object);
-        let failed = |error| match error {
-            // Denied access usually affects all objects, and ends when the policy is corrected.
-            StoreError::Unreadable { reason, exists: false } => {
-                RemoteError::Unavailable { name: name.clone(), reason }
-            }
-            error => RemoteError::from_store(&name, error),
-        };
+        let failed = |error| RemoteError::from_store(&name, error);
         let first = bucket.get(&name, range.clone()).await.map_err(failed)?;
         let reason = match check(first.clone()) {
             Ok(checked) => return Ok(checked),
@@ -160,6 +153,10 @@ impl ProducerReplay {
     }
 }
 
+/// Skips only destroyed records. An archived or denied object still has its batches, which a retry would duplicate.
 fn skip(error: RemoteError) -> Result<ReplayStep, RemoteError> {
-    if error.is_transient() { Err(error) } else { Ok(ReplayStep::Skipped(error)) }
+    match error {
+        RemoteError::Missing { .. } | RemoteError::Corrupt { .. } => Ok(ReplayStep::Skipped(error)),
+        _ => Err(error),
+    }
 }

@@ -15,7 +15,7 @@ impl<R: Runtime> RemoteLogManager<R> {
         key: PartitionKey,
         is_needed: &dyn Fn() -> bool,
     ) -> Option<Vec<u8>> {
-        let _permit = self.replay_tasks.acquire(1).await;
+        let mut permit = self.replay_tasks.acquire(1).await;
         let remote = self.context.catalog().image().remote_partition(key)?;
         let expired_before = self.shard.retention().producers_expire_before(self.context.runtime.now());
         let (mut replay, mut producers) = (ProducerReplay::new(remote, expired_before), ProducerTable::new());
@@ -51,10 +51,13 @@ impl<R: Runtime> RemoteLogManager<R> {
                             error,
                             suppressed,
                             "the leader lacks uploaded records; the partition is unavailable until it can read their \
-                             producers from the bucket"
+                             producers from the bucket. If the object is archived, restore it"
                         );
                     }
+                    // The fault may affect only this partition, so it must not keep the others waiting.
+                    drop(permit);
                     self.context.runtime.sleep(self.task_interval()).await;
+                    permit = self.replay_tasks.acquire(1).await;
                 }
             }
         }
@@ -67,7 +70,7 @@ impl<R: Runtime> RemoteLogManager<R> {
                 partition = %key,
                 error,
                 suppressed,
-                "failed to read producer state from an object; the leader will not recognize retries of unreadable batches"
+                "failed to read producer state from an object; the leader will not recognize retries of lost batches"
             );
         }
     }
