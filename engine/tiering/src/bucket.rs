@@ -75,6 +75,12 @@ impl Bucket {
                 }
             }
         }
+        self.is_known_to_verify_checksums()
+    }
+
+    /// Returns whether a test has shown that the store refuses corrupt uploads.
+    #[must_use]
+    pub fn is_known_to_verify_checksums(&self) -> bool {
         self.verifies_checksums.get() == Some(true)
     }
 

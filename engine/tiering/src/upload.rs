@@ -44,16 +44,17 @@ impl ObjectUpload {
     }
 
     /// Uploads the object and reads it back from its index to its end, which also proves the object's size.
-    /// The batches are read back too, unless the store is known to verify checksums.
+    /// The batches are read back too, unless the store is known to verify checksums. `on_stored` is called before
+    /// the first read.
     ///
     /// # Errors
     /// If a request fails, or the stored object differs. The object may exist, but must not be committed.
     ///
     /// # Panics
     /// If an earlier failure has made the name unsafe, which [`Self::next_retry`] reports.
-    pub async fn attempt(&mut self, bucket: &Bucket) -> Result<(), RemoteError> {
+    pub async fn attempt(&mut self, bucket: &Bucket, on_stored: &dyn Fn()) -> Result<(), RemoteError> {
         assert!(self.state != UploadState::Abandoned, "the abandoned upload of {} is retried", self.name);
-        let result = self.put_and_verify(bucket).await;
+        let result = self.put_and_verify(bucket, on_stored).await;
         if planted(Bug::CommitUnverifiedUpload) { Ok(()) } else { result }
     }
 
@@ -64,7 +65,7 @@ impl ObjectUpload {
         Some(Duration::from_millis(*delay))
     }
 
-    async fn put_and_verify(&mut self, bucket: &Bucket) -> Result<(), RemoteError> {
+    async fn put_and_verify(&mut self, bucket: &Bucket, on_stored: &dyn Fn()) -> Result<(), RemoteError> {
         if self.state == UploadState::Unsent {
             let is_checked = bucket.verifies_checksums(self.store).await;
             if let Err(error) = bucket.put(&self.name, self.built.parts.clone()).await {
@@ -75,6 +76,7 @@ impl ObjectUpload {
             }
             self.state = UploadState::Stored { is_checked };
         }
+        on_stored();
         let result = self.verify(bucket).await;
         if matches!(result, Err(RemoteError::Missing { .. } | RemoteError::Corrupt { .. })) {
             self.state = UploadState::Unsent;

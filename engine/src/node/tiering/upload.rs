@@ -5,7 +5,7 @@
 //! If it is given up, the later objects are abandoned, because their indexes refer to it.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -43,6 +43,8 @@ struct UploadRun {
     jobs: Rc<PartitionJobs>,
     /// The objects that are built but not committed, in order. Each has the outcome of its upload once that is known.
     uncommitted: RefCell<VecDeque<(UploadedObject, Option<bool>)>>,
+    /// The objects that may need another PUT, or whose PUT awaits its response.
+    unstored: RefCell<BTreeSet<Uuid>>,
     /// The end of the latest offsets whose transaction outcomes were found to be lost.
     unknown_outcomes_end: Cell<Offset>,
     is_building: Cell<bool>,
@@ -81,6 +83,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             log_generation: backlog.log_generation,
             jobs: jobs.clone(),
             uncommitted: RefCell::default(),
+            unstored: RefCell::default(),
             unknown_outcomes_end: Cell::new(Offset::ZERO),
             is_building: Cell::new(true),
             is_broken: Cell::new(false),
@@ -153,6 +156,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             let uploaded =
                 UploadedObject { object: built.object, last_epoch: built.last_epoch, max_timestamp };
             run.uncommitted.borrow_mut().push_back((uploaded, None));
+            run.unstored.borrow_mut().insert(built.object.id);
             self.context.runtime.spawn(self.clone().put_object(run.clone(), built, permit));
             self.context.end_work(work).await;
             filled?;
@@ -283,7 +287,9 @@ impl<R: Runtime> RemoteLogManager<R> {
     async fn put_object(self: Rc<Self>, run: Rc<UploadRun>, built: BuiltObject, _permit: Permit) {
         let (fence, object) = (&run.fence, built.object);
         let name = names::object(fence.store, fence.generation, fence.key, &object);
-        let is_verified = self.put_with_retries(&run, ObjectUpload::new(fence.store, name, built)).await;
+        let upload = ObjectUpload::new(fence.store, name, built);
+        let is_verified = self.put_with_retries(&run, object.id, upload).await;
+        run.unstored.borrow_mut().remove(&object.id);
         if let Some(entry) =
             run.uncommitted.borrow_mut().iter_mut().find(|entry| entry.0.object.id == object.id)
         {
@@ -298,12 +304,17 @@ impl<R: Runtime> RemoteLogManager<R> {
     }
 
     /// Returns whether the object is stored and verified.
-    async fn put_with_retries(&self, run: &UploadRun, mut upload: ObjectUpload) -> bool {
+    async fn put_with_retries(&self, run: &UploadRun, id: Uuid, mut upload: ObjectUpload) -> bool {
+        let on_stored = || {
+            run.unstored.borrow_mut().remove(&id);
+            run.changed.notify();
+        };
         while self.may_continue(run) {
-            match upload.attempt(&run.store.bucket).await {
+            match upload.attempt(&run.store.bucket, &on_stored).await {
                 Ok(()) => return true,
                 Err(error) => self.log_upload_error(run, &error.into()),
             }
+            run.unstored.borrow_mut().insert(id);
             // After a failed run, no object depends on this one, so the partition backs off without holding memory.
             let Some(delay) = upload.next_retry().filter(|_| !run.jobs.upload.has_failed()) else { break };
             self.context.runtime.sleep(delay).await;
@@ -369,11 +380,16 @@ impl<R: Runtime> RemoteLogManager<R> {
 impl UploadRun {
     /// Waits while too many objects are uncommitted. After a failure, one object probes the bucket, so that a failing
     /// partition neither takes the memory of the others nor leaves many orphans.
+    ///
+    /// If the store may ignore checksums, an object whose PUT gets no response needs a new name. No index may refer to
+    /// it by then, so the next object also waits for that response, although not for the verification.
     async fn until_next_object_is_allowed(&self) {
         loop {
             let changed = self.changed.wait();
             let limit = if self.jobs.upload.has_failed() { 1 } else { UNCOMMITTED_MAX };
-            if self.is_broken.get() || self.uncommitted.borrow().len() < limit {
+            let are_names_final =
+                self.store.bucket.is_known_to_verify_checksums() || self.unstored.borrow().is_empty();
+            if self.is_broken.get() || (are_names_final && self.uncommitted.borrow().len() < limit) {
                 return;
             }
             changed.await;

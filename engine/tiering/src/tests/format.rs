@@ -105,8 +105,10 @@ fn an_index_with_a_valid_checksum_and_any_contents_is_safe() {
 #[test]
 fn an_upload_succeeds_only_if_it_is_verified() {
     let (fixture, built) = (Fixture::new(SMALL), build(&[batch(0, 1, 0, 100)]));
-    let attempt =
-        || fixture.run(ObjectUpload::new(STORE, "a/b".to_owned(), built.clone()).attempt(&fixture.bucket));
+    let attempt = || {
+        fixture
+            .run(ObjectUpload::new(STORE, "a/b".to_owned(), built.clone()).attempt(&fixture.bucket, &|| ()))
+    };
     assert_eq!(attempt(), Ok(()));
     assert_eq!(fixture.bucket.stats().uploaded_bytes, built.parts.concat().len() as u64);
     fixture.store.lost_bytes.set(1);
