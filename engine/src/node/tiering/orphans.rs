@@ -6,7 +6,8 @@
 //! upload is superseded. An object's ID names its uploader, so the objects of any other process are never touched.
 //!
 //! - A leader is the witness of its own failed uploads, once the remote log has passed their offsets.
-//! - A new leader is the witness of its predecessor's uploads above the remote end.
+//! - Every replica is a witness of all uploads of a leader, once that leader has a successor. The leader may have
+//!   crashed before reporting its failures, and so may any other witness.
 
 use base::io::Runtime;
 use base::{LeaderEpoch, Offset, PartitionKey};
@@ -15,7 +16,7 @@ use storage::shard::UploadBacklog;
 use uuid::Uuid;
 
 use super::log_change::LogFence;
-use super::report::PartitionReport;
+use super::report::{ALL_LATER_UPLOADS, PartitionReport};
 use super::state::{PartitionJobs, RemoteLogManager, WitnessedUploader};
 
 impl<R: Runtime> RemoteLogManager<R> {
@@ -60,30 +61,50 @@ impl<R: Runtime> RemoteLogManager<R> {
         let previous =
             jobs.uploader.get().filter(|seen| seen.generation == generation && seen.remote_end <= remote_end);
         let Some(id) = id else { return jobs.uploader.set(previous) };
-        let mut failed = None;
-        if let Some(previous) = previous {
-            let report = |from: Offset, to: Offset| {
-                if from < to {
-                    let uploads = AbandonedUploads { key, generation, uploader: previous.id, from, to };
-                    self.reports.push(PartitionReport::Abandoned(previous.leader_epoch, uploads));
+        let (mut first, mut failed) = (Offset::ZERO, None);
+        match previous {
+            Some(previous) if previous.id == id => {
+                (first, failed) = (previous.first, previous.failed);
+                if let Some((from, to)) = failed.take_if(|(_, to)| *to <= remote_end) {
+                    self.report_abandoned(key, &previous, from, to);
                 }
-            };
-            match previous.failed {
-                Some((_, to)) if previous.id == id && remote_end < to => failed = previous.failed,
-                Some((from, to)) => report(from, to.min(remote_end)),
-                None => {}
             }
-            if previous.leader_epoch < leader_epoch
-                && backlog.is_some()
-                && let Some(ends) = self.shard.replica_log().replica_offsets(key)
-            {
-                report(remote_end, ends.log_end);
+            Some(previous) => {
+                self.report_superseded(image, key, jobs);
+                first = previous.remote_end;
             }
+            None => {}
         }
         if let Some(backlog) = backlog.filter(|_| jobs.upload.take_failure()) {
             failed = Some((failed.map_or(remote_end, |(from, _)| from), backlog.stable_end));
         }
-        jobs.uploader.set(Some(WitnessedUploader { generation, leader_epoch, id, remote_end, failed }));
+        jobs.uploader.set(Some(WitnessedUploader {
+            generation,
+            leader_epoch,
+            id,
+            first,
+            remote_end,
+            failed,
+        }));
+    }
+
+    /// Reports all uploads of the witnessed leader if it has a successor. Call it before forgetting that leader.
+    pub(super) fn report_superseded(&self, image: &Image, key: PartitionKey, jobs: &PartitionJobs) {
+        let remote_end = image.remote().log(key).map_or(Offset::ZERO, RemoteLog::end);
+        if let Some(seen) = jobs.uploader.get().filter(|seen| seen.remote_end <= remote_end)
+            && image
+                .partition(key)
+                .is_some_and(|state| state.leader.is_some() && seen.leader_epoch < state.leader_epoch)
+        {
+            self.report_abandoned(key, &seen, seen.first, ALL_LATER_UPLOADS);
+        }
+    }
+
+    fn report_abandoned(&self, key: PartitionKey, seen: &WitnessedUploader, from: Offset, to: Offset) {
+        if from < to {
+            let uploads = AbandonedUploads { key, generation: seen.generation, uploader: seen.id, from, to };
+            self.reports.push(PartitionReport::Abandoned(seen.leader_epoch, uploads));
+        }
     }
 }
 

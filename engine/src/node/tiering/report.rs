@@ -15,6 +15,9 @@ use crate::node::catalog::Catalog;
 /// Bounds the metadata while deletion is blocked. Further orphans wait for retention.
 const ABANDONED_MAX: usize = 50_000;
 
+/// The [`AbandonedUploads::to`] of a leader whose epoch has ended.
+pub(super) const ALL_LATER_UPLOADS: Offset = Offset(i64::MAX);
+
 /// A replica's log start offset after its topic's tiering was enabled.
 #[derive(Clone, Copy)]
 pub(super) struct ReplicaStart {
@@ -94,9 +97,15 @@ impl PartitionReport {
                 (is_valid && old.log_start < below).then_some(record)
             }
             PartitionReport::Abandoned(epoch, uploads) => {
+                let starting_at = |from| AbandonedUploads { from, ..uploads };
+                let is_reported = remote
+                    .abandoned()
+                    .range(starting_at(Offset::ZERO)..=starting_at(ALL_LATER_UPLOADS))
+                    .any(|other| other.to == ALL_LATER_UPLOADS);
                 // After a loss of records or of metadata, these objects may hold the only copy of acknowledged records.
                 let is_valid = !leader_may_lack(image.partition(uploads.key)?, epoch)
                     && remote.generation(uploads.key.topic) == Some(uploads.generation)
+                    && !is_reported
                     && remote.abandoned().len() < ABANDONED_MAX
                     && has_deletion_records(image);
                 is_valid.then_some(MetadataRecord::Remote(RemoteRecord::UploadsAbandoned(uploads)))

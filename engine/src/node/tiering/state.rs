@@ -86,6 +86,8 @@ pub(super) struct WitnessedUploader {
     pub(super) leader_epoch: LeaderEpoch,
     /// See [`metadata::AbandonedUploads::uploader`].
     pub(super) id: u64,
+    /// A lower bound on the offsets of its objects.
+    pub(super) first: Offset,
     /// The end of the remote log at the last tick.
     pub(super) remote_end: Offset,
     /// The range of offsets that this core's failed uploads may cover.

@@ -103,7 +103,13 @@ impl<R: Runtime> RemoteLogManager<R> {
         let catalog = self.context.catalog();
         let topics = catalog.image().remote().topics().filter_map(|tiered| catalog.topic_by_id(tiered.topic));
         let keys: Vec<_> = topics.flat_map(|entry| self.context.own_partitions(entry)).collect();
-        self.partitions.borrow_mut().retain(|key, _| keys.binary_search(key).is_ok());
+        self.partitions.borrow_mut().retain(|key, jobs| {
+            let is_hosted = keys.binary_search(key).is_ok();
+            if !is_hosted && self.may_act(catalog.image()) {
+                self.report_superseded(catalog.image(), *key, jobs);
+            }
+            is_hosted
+        });
         keys
     }
 
