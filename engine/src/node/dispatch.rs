@@ -131,11 +131,16 @@ impl<R: Runtime> Core<R> {
                 Ok(RpcMessage::ResumeDeadLetters { group, key }) => {
                     self.runtime.spawn(self.share.clone().resume_dead_letters(group, key));
                 }
+                Ok(RpcMessage::QueryAborted { request_id, query }) => {
+                    let tiering = self.tiering.clone();
+                    self.runtime.spawn(tiering.handle_aborted_query((from, core), request_id, query));
+                }
                 Ok(RpcMessage::QueryStatus { request_id, query }) => {
                     self.runtime.spawn(self.status.clone().handle_query((from, core), request_id, query));
                 }
                 Ok(
                     response @ (RpcMessage::VerifyTxnResponse { request_id, .. }
+                    | RpcMessage::AbortedResponse { request_id, .. }
                     | RpcMessage::LagResults { request_id, .. }
                     | RpcMessage::ShareStateResponse { request_id, .. }
                     | RpcMessage::AppendDeadLettersResponse { request_id, .. }

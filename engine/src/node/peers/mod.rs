@@ -18,12 +18,14 @@
 //! | `quorum_description` | the state of the quorum and its encoding |
 //! | `log_report` | encoding log reports |
 //! | `intact_replicas` | listing the intact replicas for a broker that has lost files |
+//! | `aborted_query` | queries for aborted transactions and their encoding |
 //! | `lag_query` | consumer lag queries and their encoding |
 //!
 //! Each connection carries messages in one direction: the connecting broker sends, and the accepting broker
 //! acknowledges. Two brokers that connect to each other at the same time therefore need not agree on which connection
 //! to keep.
 
+pub(crate) mod aborted_query;
 pub(crate) mod accept;
 pub(crate) mod dial;
 mod discovery;

@@ -15,6 +15,7 @@ use metadata::{EncodedEntry, MetadataProgress, Position, encode_records};
 use storage::shard::Marker;
 use wire::ErrorCode;
 
+use super::aborted_query::{AbortedQuery, AbortedResult};
 use super::lag_query::{put_lag_queries, put_lag_results, take_lag_queries, take_lag_results};
 use super::log_report::{put_reports, take_reports};
 use super::metadata_response::{EncodedMetadataResponse, FETCH_METADATA_RESPONSE, NO_LEADER};
@@ -75,6 +76,14 @@ impl RpcMessage {
             RpcMessage::LagResults { request_id, results } => {
                 put(41, &[*request_id]);
                 put_lag_results(&mut out, results);
+            }
+            RpcMessage::QueryAborted { request_id, query } => {
+                put(60, &[*request_id]);
+                query.encode(&mut out);
+            }
+            RpcMessage::AbortedResponse { request_id, result } => {
+                put(61, &[*request_id]);
+                result.encode(&mut out);
             }
             RpcMessage::QueryStatus { request_id, query } => {
                 put(42, &[*request_id]);
@@ -375,6 +384,8 @@ impl RpcMessage {
             }
             40 => Ok(RpcMessage::QueryLag { request_id: r.u64()?, queries: take_lag_queries(r)? }),
             41 => Ok(RpcMessage::LagResults { request_id: r.u64()?, results: take_lag_results(r)? }),
+            60 => Ok(RpcMessage::QueryAborted { request_id: r.u64()?, query: AbortedQuery::decode(r)? }),
+            61 => Ok(RpcMessage::AbortedResponse { request_id: r.u64()?, result: AbortedResult::decode(r)? }),
             42 => Ok(RpcMessage::QueryStatus { request_id: r.u64()?, query: take_payload(bytes, r)? }),
             43 => Ok(RpcMessage::StatusReport { request_id: r.u64()?, report: take_payload(bytes, r)? }),
             44 => Ok(RpcMessage::ShareState {
@@ -548,6 +559,14 @@ mod tests {
         ];
         messages.extend([false, true].map(|is_slow| RpcMessage::DiskProblem { is_slow }));
         messages.extend(verdicts.map(|verdict| RpcMessage::ProposeResponse { request_id: 4, verdict }));
+        let (epoch, [from, end, corrupt_end]) = (LeaderEpoch(1), [2, 3, 4].map(Offset));
+        let query = AbortedQuery { key, epoch, from, end, corrupt_end, bytes: 5, crc: 6 };
+        messages.push(RpcMessage::QueryAborted { request_id: 7, query });
+        let known =
+            AbortedResult::Known(vec![tiering::RemoteAborted { producer: 8, first: from, last: end }]);
+        let results =
+            [AbortedResult::Unavailable, AbortedResult::Missing, AbortedResult::Corrupt(end), known];
+        messages.extend(results.map(|result| RpcMessage::AbortedResponse { request_id: 7, result }));
         messages.extend(share_messages(key));
         for message in messages {
             let bytes = message.encode();

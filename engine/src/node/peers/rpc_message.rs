@@ -34,6 +34,7 @@
 //! | 46 | `AppendDeadLetters` | u64 request id · topic uuid, i32 partition · one record batch |
 //! | 47 | `AppendDeadLettersResponse` | u64 request id · i16 error code |
 //! | 48 | `ResumeDeadLetters` | string group · topic uuid, i32 partition; between any cores, from protocol version 11 |
+//! | 60, 61 | `QueryAborted`, `AbortedResponse` | u64 request id · [query or result](super::aborted_query); between any cores, from metadata version 11 |
 //!
 //! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
 //!
@@ -55,6 +56,7 @@ use storage::shard::Marker;
 use uuid::Uuid;
 use wire::ErrorCode;
 
+use super::aborted_query::{AbortedQuery, AbortedResult};
 use super::lag_query::{LagQuery, LagResult};
 use super::log_report::LogReports;
 use super::quorum_description::QuorumDescription;
@@ -144,6 +146,10 @@ pub enum RpcMessage {
     QueryLag { request_id: u64, queries: Vec<LagQuery> },
     /// The result of each query of a `QueryLag`, in request order.
     LagResults { request_id: u64, results: Vec<LagResult> },
+    /// Asks a follower for the aborted transactions among batches that the sender is uploading.
+    QueryAborted { request_id: u64, query: AbortedQuery },
+    /// The result of a `QueryAborted`.
+    AbortedResponse { request_id: u64, result: AbortedResult },
     /// Asks for the receiver's status, for the sender's admin pages.
     QueryStatus { request_id: u64, query: Bytes },
     /// The response to a `QueryStatus`. It is empty if the sender is starting or busy.

@@ -2,7 +2,8 @@
 //!
 //! Every replica deletes its copy after the upload, so the upload waits while an intact copy may exist. Otherwise it
 //! stores a placeholder, whose reads fail as those of the corrupt range do. If the range also prevents rebuilding a
-//! transaction index, the batches that need that index are marked, and only their `read_committed` reads fail.
+//! transaction index, a follower supplies the aborted transactions. If none can, the batches that need that index are
+//! marked, and only their `read_committed` reads fail.
 
 use std::ops::Range;
 
@@ -10,10 +11,11 @@ use base::io::Runtime;
 use base::{Offset, PartitionKey};
 use cluster::controller::has_upload_summaries;
 use storage::log::CorruptRange;
-use storage::shard::FetchError;
-use tiering::ObjectBuilder;
+use tiering::{ObjectBuilder, RemoteAborted};
 
+use super::log_change::LogFence;
 use super::state::RemoteLogManager;
+use crate::node::peers::aborted_query::AbortedQuery;
 
 /// The reason that an upload waits at a corrupt range.
 #[derive(Debug, thiserror::Error)]
@@ -24,8 +26,8 @@ pub(super) enum RepairWait {
     )]
     Replica(Offset, Offset),
     #[error(
-        "the disk fails to read offsets {0} to {1}; if that lasts, stop the broker and replace the segment with a copy \
-         that has zeros in place of its unreadable blocks"
+        "the disk fails to read offsets {0} to {1}, or a .txnindex or .snapshot that depends on them; if that lasts, \
+         stop the broker and replace the file with a copy that has zeros in place of its unreadable blocks"
     )]
     Disk(Offset, Offset),
     #[error(
@@ -33,8 +35,11 @@ pub(super) enum RepairWait {
          continue once the cluster has metadata version 11"
     )]
     MetadataVersion(Offset, Offset),
-    #[error("failed to read the aborted transactions at offset {0}, but the failure may be temporary")]
-    TxnIndex(Offset),
+    #[error(
+        "a transaction index is unreadable, and broker {0} has not supplied its copy; if that lasts, start that broker \
+         or reassign the partition without it"
+    )]
+    TxnIndex(i32),
 }
 
 impl<R: Runtime> RemoteLogManager<R> {
@@ -64,59 +69,48 @@ impl<R: Runtime> RemoteLogManager<R> {
         Ok(())
     }
 
-    /// Returns the end of the offsets whose transaction outcomes `range` hides, after it has failed a `read_committed`
-    /// read of `bytes_max` at the start of `stable`.
+    /// Returns the aborted transactions that overlap `batches`, whose `read_committed` read has failed at `range`.
+    /// Returns `None` if they are lost on every replica.
     ///
     /// # Errors
-    /// If the outcomes may become readable, or an object cannot record their loss yet.
-    pub(super) async fn pass_unknown_outcomes(
+    /// If they may become readable, or the metadata version allows neither asking for them nor recording their loss.
+    pub(super) async fn recover_outcomes(
         &self,
-        key: PartitionKey,
+        fence: &LogFence,
         range: CorruptRange,
-        stable: Range<Offset>,
-        bytes_max: usize,
-    ) -> Result<Offset, RepairWait> {
-        self.require_lost(key, &range)?;
+        offsets: Range<Offset>,
+        batches: &[u8],
+    ) -> Result<Option<Vec<RemoteAborted>>, RepairWait> {
         if !has_upload_summaries(self.context.catalog().image()) {
+            self.require_lost(fence.key, &range)?;
             return Err(RepairWait::MetadataVersion(range.first, range.end.plus(-1)));
         }
-        let from = stable.start;
-        let read = self.shard.read(key, from, bytes_max, true).await.map(|fetched| fetched.next);
-        let next = read.ok().filter(|&next| from < next).ok_or(RepairWait::TxnIndex(from))?;
-        // Every failing read scans a whole segment, so bisect instead of failing once per read of the upload.
-        let mut upper = if from < range.first { range.first.min(stable.end) } else { stable.end };
-        let mut end = next.min(upper);
-        while end < upper {
-            let middle = Offset(i64::midpoint(end.0, upper.0));
-            match self.hides_outcomes(key, &range, middle, 0).await {
-                true => end = middle.plus(1),
-                false => upper = middle,
-            }
+        let query = AbortedQuery {
+            key: fence.key,
+            epoch: fence.leader_epoch,
+            from: offsets.start,
+            end: offsets.end,
+            corrupt_end: range.end,
+            bytes: batches.len() as u32,
+            crc: crc32c::crc32c(batches),
+        };
+        let aborted = self.aborted_on_followers(query).await.map_err(|node| RepairWait::TxnIndex(node.0))?;
+        if aborted.is_none() {
+            self.require_lost(fence.key, &range)?;
         }
-        // A single read error of an intact index must not lose its outcomes.
-        if !self.hides_outcomes(key, &range, from, bytes_max).await {
-            return Err(RepairWait::TxnIndex(from));
-        }
+        Ok(aborted)
+    }
+
+    pub(super) fn log_unknown_outcomes(&self, key: PartitionKey, offsets: Option<Range<Offset>>) {
+        let Some(offsets) = offsets else { return };
         tracing::error!(
             topic = self.context.topic_name(key),
             partition = %key,
-            first_offset = from.0,
-            next_offset = end.0,
-            "uploads continue without transaction outcomes, because a transaction index and its segment are corrupt; \
-             read these records with read_uncommitted, or move read_committed consumers to next_offset"
+            first_offset = offsets.start.0,
+            next_offset = offsets.end.0,
+            "uploads continue without transaction outcomes, because a transaction index and its segment are corrupt on \
+             every replica; read these records with read_uncommitted, or move read_committed consumers to next_offset"
         );
-        Ok(end)
-    }
-
-    async fn hides_outcomes(
-        &self,
-        key: PartitionKey,
-        range: &CorruptRange,
-        from: Offset,
-        bytes_max: usize,
-    ) -> bool {
-        let read = self.shard.read_committed(key, from, bytes_max, true).await;
-        matches!(read, Err(FetchError::Quarantined(found)) if found.first == range.first)
     }
 
     /// Fails if `range` may become readable.

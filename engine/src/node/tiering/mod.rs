@@ -8,6 +8,7 @@
 //! | `status` | the types that report upload lag and faults |
 //! | `identity` | creating the cluster's area in the bucket, and checking its marker |
 //! | `lost_range` | when an upload continues past corrupt records |
+//! | `aborted` | reading aborted transactions from a follower |
 //! | `producers` | the producer state at the end of a remote log |
 //! | `upload` | reading closed segments, and uploading them as objects |
 //! | `initial_gap` | a failover during the first uploads to a replica whose log starts after them |
@@ -36,6 +37,7 @@
 //!   uploads are disabled and the remote log is empty.
 //! - An object is deleted only after a metadata record has released it, and no copy of the cluster has appeared since.
 
+mod aborted;
 mod claims;
 mod commit;
 mod identity;

@@ -19,6 +19,7 @@ use storage::shard::{FetchError, UploadBacklog};
 use tiering::{BuiltObject, ObjectBuilder, ObjectUpload, RemoteAborted, RemoteError, Spine, names};
 use uuid::Uuid;
 
+use super::aborted::to_remote;
 use super::log_change::{LogChange, LogFence, UploadedObject};
 use super::lost_range::RepairWait;
 use super::state::{PartitionJobs, RemoteLogManager, VerifiedStore};
@@ -45,8 +46,8 @@ struct UploadRun {
     uncommitted: RefCell<VecDeque<(UploadedObject, Option<bool>)>>,
     /// The objects that may need another PUT, or whose PUT awaits its response.
     unstored: RefCell<BTreeSet<Uuid>>,
-    /// The end of the latest offsets whose transaction outcomes were found to be lost.
-    unknown_outcomes_end: Cell<Offset>,
+    /// The latest offsets with lost transaction outcomes. They are logged once their end is known.
+    unknown_outcomes: Cell<Option<Range<Offset>>>,
     is_building: Cell<bool>,
     /// Set once no further object can be committed.
     is_broken: Cell<bool>,
@@ -84,7 +85,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             jobs: jobs.clone(),
             uncommitted: RefCell::default(),
             unstored: RefCell::default(),
-            unknown_outcomes_end: Cell::new(Offset::ZERO),
+            unknown_outcomes: Cell::new(None),
             is_building: Cell::new(true),
             is_broken: Cell::new(false),
             changed: Signal::new(),
@@ -96,6 +97,7 @@ impl<R: Runtime> RemoteLogManager<R> {
         let remote = self.context.catalog().image().remote_partition(run.fence.key);
         let build = async {
             let built = self.build_objects(&run, remote).await;
+            self.log_unknown_outcomes(run.fence.key, run.unknown_outcomes.take());
             run.is_building.set(false);
             run.changed.notify();
             built.inspect_err(|error| self.log_upload_error(&run, error)).is_ok()
@@ -223,17 +225,19 @@ impl<R: Runtime> RemoteLogManager<R> {
             let (from, bytes_max) = (builder.end(), builder.remaining_bytes().min(READ_BYTES));
             let is_unstable = planted(Bug::UploadUnstable)
                 && self.shard.bounds(key).is_ok_and(|log| log.last_stable <= from);
-            let unknown_end = Some(run.unknown_outcomes_end.get()).filter(|&offset| from < offset);
-            let is_uncommitted = is_unstable || unknown_end.is_some();
-            let read = match is_uncommitted {
+            let mut read = match is_unstable {
                 true => self.shard.read(key, from, bytes_max, true).await,
                 false => self.shard.read_committed(key, from, bytes_max, true).await,
             };
-            // The error may instead be about a later range, which hides the outcome of a transaction.
-            let batch_error = match &read {
-                Err(FetchError::Quarantined(_)) => self.shard.read(key, from, 0, true).await.err(),
-                _ => None,
-            };
+            // The error may instead be about another range, which hides the outcome of a transaction.
+            let (mut batch_error, mut hiding_range) = (None, None);
+            if let Err(FetchError::Quarantined(range)) = read {
+                batch_error = self.shard.read(key, from, 0, true).await.err();
+                if batch_error.is_none() {
+                    hiding_range = Some(range);
+                    read = self.shard.read(key, from, bytes_max, true).await;
+                }
+            }
             // A later start means that DeleteRecords has overtaken the upload.
             let ends = self.shard.replica_log().replica_offsets(key);
             if !self.may_continue(run) || ends.is_none_or(|ends| ends.log_start > from) {
@@ -245,36 +249,29 @@ impl<R: Runtime> RemoteLogManager<R> {
                 self.pass_lost_range(key, &range, end, builder)?;
                 continue;
             }
-            let fetched = match read {
-                Ok(fetched) => fetched,
-                Err(FetchError::Quarantined(range)) if !is_uncommitted => {
-                    let passed = Box::pin(self.pass_unknown_outcomes(key, range, from..end, bytes_max));
-                    run.unknown_outcomes_end.set(passed.await?);
-                    continue;
-                }
-                Err(error) => return Err(UploadError::Read(from, error)),
-            };
+            let fetched = read.map_err(|error| UploadError::Read(from, error))?;
+            let is_uncommitted = is_unstable || hiding_range.is_some();
             assert!(
                 fetched.bytes == 0 || fetched.next <= fetched.bounds.last_stable || is_uncommitted,
                 "{key}: uploading records above the last stable offset"
             );
-            let work = self.context.begin_work();
+            let mut work = self.context.begin_work();
             // The copy frees the pool's buffers before the upload waits for the bucket.
             let mut batches = Vec::with_capacity(fetched.bytes);
             fetched.slices.into_iter().for_each(|slice| batches.extend_from_slice(&slice));
-            let next = truncate_batches(&mut batches, unknown_end.unwrap_or(end).min(end));
-            let aborted = (fetched.aborted.iter())
-                .filter(|aborted| Some(aborted.first) < next && !planted(Bug::UploadWithoutAborted))
-                .map(|aborted| RemoteAborted {
-                    producer: aborted.producer,
-                    first: aborted.first,
-                    last: aborted.last,
-                });
-            let is_added = next.is_some()
-                && match unknown_end {
-                    Some(_) => builder.push_with_unknown_outcomes(batches).is_ok(),
-                    None => builder.push(batches, aborted).is_ok(),
-                };
+            let next = truncate_batches(&mut batches, end);
+            let aborted = if let Some((range, next)) = hiding_range.zip(next) {
+                self.context.end_work(work).await;
+                let recovered =
+                    Box::pin(self.recover_outcomes(&run.fence, range, from..next, &batches)).await?;
+                work = self.context.begin_work();
+                recovered
+            } else {
+                let overlapping = (fetched.aborted.iter())
+                    .filter(|aborted| Some(aborted.first) < next && !planted(Bug::UploadWithoutAborted));
+                Some(overlapping.map(to_remote).collect())
+            };
+            let is_added = next.is_some() && self.push_batches(run, builder, batches, aborted);
             permit.grow_to(builder.bytes());
             self.context.end_work(work).await;
             if !is_added {
@@ -282,6 +279,25 @@ impl<R: Runtime> RemoteLogManager<R> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the batches were valid. `aborted` is `None` if their transaction outcomes are lost.
+    fn push_batches(
+        &self,
+        run: &UploadRun,
+        builder: &mut ObjectBuilder,
+        batches: Vec<u8>,
+        aborted: Option<Vec<RemoteAborted>>,
+    ) -> bool {
+        let unknown = run.unknown_outcomes.take();
+        if let Some(aborted) = aborted {
+            self.log_unknown_outcomes(run.fence.key, unknown);
+            return builder.push(batches, aborted).is_ok();
+        }
+        let first = unknown.map_or(builder.end(), |offsets| offsets.start);
+        let is_added = builder.push_with_unknown_outcomes(batches).is_ok();
+        run.unknown_outcomes.set(Some(first..builder.end()));
+        is_added
     }
 
     async fn put_object(self: Rc<Self>, run: Rc<UploadRun>, built: BuiltObject, _permit: Permit) {

@@ -4,9 +4,9 @@ use base::io::{Disk, DiskError, DiskFault, Slice};
 use base::{Bug, LeaderEpoch, Offset, planted};
 use smallvec::SmallVec;
 
-use crate::log::CorruptRange;
 use crate::log::index::AbortedTxn;
 use crate::log::scan::CorruptBatch;
+use crate::log::{CorruptRange, CorruptionCause};
 use crate::partition::hosted::Partition;
 
 /// The offsets that limit reads of a partition, and its leader epoch.
@@ -141,6 +141,17 @@ pub enum FetchError {
 }
 
 impl FetchError {
+    /// Marks a corrupt range as an obstacle that may pass, because it was needed only in place of a file that the disk
+    /// failed to read.
+    pub(crate) fn into_temporary(self) -> FetchError {
+        match self {
+            FetchError::Quarantined(range) => {
+                FetchError::Quarantined(CorruptRange { cause: CorruptionCause::Unreadable, ..range })
+            }
+            other => other,
+        }
+    }
+
     /// Whether the error may be caused by corruption, so that the segment should be examined.
     pub(crate) fn may_be_corruption(&self) -> bool {
         match self {

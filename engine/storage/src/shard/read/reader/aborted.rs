@@ -165,7 +165,10 @@ impl<D: Disk> LogReader<D> {
                 found.transactions.truncate(before.0);
                 found.next = before.1;
                 let end = part.end.unwrap_or(self.table.hosted(key)?.written().end());
-                let producers = self.producers_at(key, part.base, end).await?;
+                let is_lost = error.fault == DiskFault::NotFound
+                    || error == DiskError::found(error.op, error.file.clone());
+                let rebuilt = self.producers_at(key, part.base, end).await;
+                let producers = if is_lost { rebuilt } else { rebuilt.map_err(FetchError::into_temporary) }?;
                 self.restore_txn_index(key, part, &producers).await;
                 Ok(producers.aborted_from(found.next).all(|transaction| found.visit(transaction)))
             }
