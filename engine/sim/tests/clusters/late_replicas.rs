@@ -173,6 +173,12 @@ fn assert_full_replica_rejoins(lacks_first_segment: bool, has_backlog: bool) {
     assert_eq!(cluster.elect(2), ErrorCode::None);
     let world = cluster.universe.machine(0).clone();
     if lacks_first_segment {
+        // Machine 0 must know of the election, because recovery refuses to drop records of an only copy.
+        for (stopped, started) in [(1, 0), (0, 1)] {
+            cluster.kill(stopped);
+            cluster.start_some(vec![started]);
+            cluster.universe.pass(SETTLED);
+        }
         let first = world.file_names(|name| name.starts_with("topics/") && name.ends_with("0000.log"));
         world.remove_file(&first[0]);
     }
