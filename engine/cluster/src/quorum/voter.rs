@@ -386,8 +386,10 @@ impl<D: Disk> Voter<D> {
         Ok(())
     }
 
+    /// Never lowers the stored commit index, because the broker has acted on those entries.
     pub(super) async fn write_ballot(&mut self, ballot: &Ballot) -> Result<(), AppendError> {
-        self.log.write_ballot(ballot, &self.voters).await?;
+        let committed = ballot.committed.max(self.durable_image.position().index);
+        self.log.write_ballot(&Ballot { committed, ..*ballot }, &self.voters).await?;
         self.is_sole_voter_on_disk = self.voters == [self.own];
         Ok(())
     }

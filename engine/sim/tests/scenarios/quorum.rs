@@ -44,6 +44,30 @@ fn startup_does_not_apply_an_uncommitted_topic_deletion() {
 }
 
 #[test]
+fn a_snapshot_that_does_not_fit_keeps_the_stored_commit_index() {
+    let voters = [1, 2, 3].map(|n| ReplicaKey { node: NodeId(n), directory: Uuid::from_u128(n as u128) });
+    let world = World::new(1);
+    let (disk, machine) = (world.disk(POOL_BYTES), world.clone());
+    world.run_until(async move {
+        let mut voter = Voter::open(disk.clone(), voters[0], &voters).await.expect("an empty disk");
+        let position = Position { index: 1, term: 1 };
+        let entries = vec![EncodedEntry { position, records: encode_records(&[]) }];
+        voter.catch_up(CommittedMetadata::Entries(entries)).await.expect("the first entry");
+        voter.process_ready(|_| {}).await.expect("a disk that works");
+        let mut later = voter.durable_image().clone();
+        later.advance(Position { index: 2, term: 1 });
+
+        machine.capacity(Some(machine.used()));
+        let error = voter.catch_up(CommittedMetadata::snapshot(&later)).await.expect_err("a full disk");
+        assert!(error.to_string().contains("meta/snapshot"), "{error}");
+        drop(voter);
+        machine.capacity(None);
+        let voter = Voter::open(disk, voters[0], &voters).await.expect("an intact log");
+        assert_eq!(voter.durable_image().position(), position);
+    });
+}
+
+#[test]
 fn observer_applies_fetched_entries_and_keeps_them_after_a_restart() {
     let own = ReplicaKey { node: NodeId(1), directory: Uuid::from_u128(1) };
     let (source, target) = (World::new(1), World::new(2));
