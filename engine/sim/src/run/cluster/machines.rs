@@ -54,6 +54,8 @@ struct Machine {
     lacks_reserve: Rc<Cell<bool>>,
     /// Set when the start has failed because of that.
     has_exited: Rc<Cell<bool>>,
+    /// Set when the start has left a log directory offline because of that. As in Kafka, only a restart reopens it.
+    lacks_log_dir: Rc<Cell<bool>>,
     /// The time at which the machine's disk last stopped being full.
     full_until: Option<Duration>,
     /// The numbers of the machine's disks, starting with the metadata disk.
@@ -139,7 +141,8 @@ impl<'a> Machines<'a> {
             if !self.machines[broker].is_filled {
                 self.reset_capacity(broker);
             }
-            if self.machines[broker].has_exited.get() {
+            let machine = &self.machines[broker];
+            if machine.has_exited.get() || machine.lacks_log_dir.get() && self.brokers.is_healed.get() {
                 self.stop_exactly(broker, Shutdown::Kill);
                 self.start_after(broker, RESTART_MS);
             }
@@ -227,14 +230,19 @@ impl<'a> Machines<'a> {
         let (brokers, net) = (self.brokers.clone(), self.universe.net().clone());
         let world = self.universe.machine(broker).clone();
         let (lacks_reserve, has_exited) = (machine.lacks_reserve.clone(), machine.has_exited.clone());
+        let lacks_log_dir = machine.lacks_log_dir.clone();
+        let is_excused = move |error: &str| {
+            lacks_reserve.get() && (error.to_lowercase().contains("space") || error.contains("full"))
+        };
         self.universe.machine(broker).spawn(async move {
             match SimNode::launch(&world, setup, Some((&net, broker, &peers)), brokers.bucket.as_ref()).await
             {
-                Ok(node) => brokers.put(broker, node),
-                Err(error)
-                    if lacks_reserve.get()
-                        && (error.to_lowercase().contains("space") || error.contains("full")) =>
-                {
+                Ok(node) => {
+                    let dirs = &node.cores[0].node.log_dirs;
+                    lacks_log_dir.set(dirs.iter().filter_map(|dir| dir.status.lost_reason()).any(is_excused));
+                    brokers.put(broker, node);
+                }
+                Err(error) if is_excused(&error) => {
                     brokers.trace(|| format!("broker {} exits: {error}", id(broker).0));
                     has_exited.set(true);
                 }
@@ -259,6 +267,7 @@ impl<'a> Machines<'a> {
         // End the disk errors, because the single-machine simulations already test starting on a failing disk.
         self.end_disk_errors(broker);
         self.machines[broker].has_exited.set(false);
+        self.machines[broker].lacks_log_dir.set(false);
         (self.machines[broker].starts_at, self.machines[broker].is_running) = (None, false);
         self.brokers.story.borrow_mut().crashes += u64::from(how != Shutdown::Clean);
         self.brokers.count_journal(broker, how != Shutdown::Clean);
