@@ -115,6 +115,12 @@ impl Brokers {
         nodes[broker].iter().flat_map(|node| &node.cores).map(|core| core.shard.stats().backlog_bytes).sum()
     }
 
+    /// Whether a running broker's wall clock is more than a second behind that of the clients.
+    pub(super) fn is_clock_behind(&self, broker: usize) -> bool {
+        let wall = self.nodes.borrow()[broker].as_ref().map(|node| node.cores[0].runtime.now().wall);
+        wall.is_some_and(|wall| self.world.now().wall.0 - wall.0 > 1_000)
+    }
+
     /// Whether a running broker reports that it refuses writes for lack of space.
     pub(super) fn has_full_disk(&self) -> bool {
         let nodes = self.nodes.borrow();

@@ -77,9 +77,6 @@ pub(super) struct Ledger {
     pub(super) gone: i64,
     /// The total size of the batches sent, without retries.
     pub(super) sent_bytes: u64,
-    /// The highest offset below which retention has removed the records from both tiers. As in Kafka, a new replica
-    /// knows nothing about those batches.
-    pub(super) expired: i64,
     /// Whether a transactional producer writes to the partition.
     pub(super) has_markers: bool,
     /// The batches in the committed objects of the topic's current generation, by base offset.
@@ -122,18 +119,6 @@ impl Ledger {
         self.deleted == i64::MAX
     }
 
-    /// Returns whether a client has asked to delete records.
-    pub(super) fn has_delete_records(&self) -> bool {
-        self.deleted > 0 && !self.expires()
-    }
-
-    /// Returns whether retention has removed all acknowledged batches that precede this one.
-    pub(super) fn has_expired_before(&self, batch: &[u8]) -> bool {
-        let origin = self.sent[&content(batch)];
-        let mut retained = self.acknowledged.range((self.expired, UncleanEpoch::MIN)..);
-        self.expired > 0 && retained.all(|(_, (other, _))| self.sent[other] >= origin)
-    }
-
     /// Records an `acks=all` acknowledgement of a batch at offset `first`. Returns whether it was acknowledged
     /// before.
     pub(super) fn acknowledge(
@@ -150,7 +135,7 @@ impl Ledger {
             return Err(format!("two batches are acknowledged at {first}"));
         }
         let elsewhere = |(at, (other, _)): (&(i64, UncleanEpoch), &(u64, i32))| {
-            *other == content && at.0 != first && at.1 == since && at.0.min(first) >= self.expired
+            *other == content && at.0 != first && at.1 == since
         };
         match self.acknowledged.iter().find(|known| elsewhere(*known)) {
             Some(((at, _), _)) => Err(format!("a batch is acknowledged at {at} and at {first}")),

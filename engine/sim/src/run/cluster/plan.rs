@@ -329,9 +329,8 @@ impl Plan {
         // Fewer random actions pay for the large records.
         self.ops.truncate(self.ops.len() * 2 / 3);
         self.joins_at = self.joins_at.map(|at| at % self.ops.len());
-        // A clock that jumps back postpones a timeout.
         let ends = [StallEnd::Commit, StallEnd::Abort, StallEnd::Fence, StallEnd::Timeout];
-        let end = ends[random.index(ends.len() - usize::from(self.has(Feature::ClockJumps)))];
+        let end = ends[random.index(ends.len())];
         let stall = Act::Tiering(TieringAct::Stall { ms: random.within(3_000..8_000), end });
         let strand = (self.has(Feature::Reassignment) && self.first >= 3).then(|| Act::StrandReplica {
             broker: random.index(self.first),

@@ -284,25 +284,10 @@ impl Producer {
             ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().is_acknowledged(batch) => {
                 Ok(SendResult::Never)
             }
-            // A replica that has no state for the producer has accepted a later batch first.
-            ErrorCode::OutOfOrderSequenceNumber
-                if self.partition.ledger.borrow().has_expired_before(batch) =>
-            {
-                Ok(SendResult::Never)
-            }
             // The batch was never acknowledged, but five later batches prove that it is in the log. The leader no
             // longer recognizes the retry if it has lost the producer's history, for example by truncating five of
             // the producer's batches.
-            ErrorCode::OutOfOrderSequenceNumber
-                if is_old() && !self.partition.ledger.borrow().has_delete_records() =>
-            {
-                Ok(SendResult::There)
-            }
-            // A replica that was added after the producer's records were deleted has no state for that producer. It
-            // accepts whichever batch arrives first, so an earlier batch can never succeed.
-            ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().has_delete_records() => {
-                Ok(SendResult::Never)
-            }
+            ErrorCode::OutOfOrderSequenceNumber if is_old() => Ok(SendResult::There),
             error => Err(format!("producer {} is refused: {error:?}", self.number)),
         }
     }

@@ -10,7 +10,7 @@ use super::brokers::id;
 use super::plan::{CleanRestart, Shutdown};
 use super::read_back::check_replicas;
 use super::reassigner::assign;
-use super::run::Run;
+use super::run::{Run, SetAsideEntries};
 use super::small_disks::KILL_WITHIN;
 use crate::run::topic::CheckResult;
 
@@ -44,7 +44,9 @@ impl Run<'_> {
     /// Restarts a cluster at rest while clients write. No replica moves meanwhile, so nothing may be set aside.
     pub(super) fn restart_cleanly(&mut self, restart: CleanRestart) -> CheckResult {
         self.brokers.trace(|| format!("{restart:?}"));
-        self.known_set_aside = Some(self.set_aside_entries());
+        let lossy = self.workload.partitions().filter(|partition| partition.may_lose);
+        let lossy_epoch = lossy.map(|partition| self.brokers.leader_epoch(partition)).max();
+        self.before_restart = Some((self.set_aside_entries(), lossy_epoch));
         let count = self.brokers.count;
         for broker in (0..count).map(|turn| (restart.first + turn) % count) {
             self.workload.send_everywhere(BATCHES);
@@ -67,15 +69,23 @@ impl Run<'_> {
             self.machines.start_after(late, 0);
         }
         self.until_at_rest(None)?;
-        self.known_set_aside = None;
+        self.before_restart = None;
         self.brokers.story.borrow_mut().clean_restarts += 1;
         Ok(())
     }
 
     /// During a clean restart, checks that no broker has begun to set records aside.
     pub(super) fn check_nothing_set_aside(&self) -> CheckResult {
-        let Some(known) = &self.known_set_aside else { return Ok(()) };
-        match self.set_aside_entries().difference(known).next() {
+        let Some((known, lossy_epoch)) = &self.before_restart else { return Ok(()) };
+        let mut entries = self.set_aside_entries();
+        // The late broker can cause an unclean election, and must then save the records that the new leader lacks.
+        let lossy = self.workload.partitions().filter(|partition| partition.may_lose);
+        for (key, state) in lossy.filter_map(|partition| self.brokers.partition(partition)) {
+            if state.unclean_epoch.map(|epoch| epoch.0) > *lossy_epoch {
+                entries.retain(|(_, entry)| !entry.starts_with(&key.topic.to_string()));
+            }
+        }
+        match entries.difference(known).next() {
             Some((broker, entry)) => {
                 Err(format!("a clean restart made broker {} set aside {entry}", id(*broker).0))
             }
@@ -83,7 +93,7 @@ impl Run<'_> {
         }
     }
 
-    fn set_aside_entries(&self) -> BTreeSet<(usize, String)> {
+    fn set_aside_entries(&self) -> SetAsideEntries {
         let mut entries = BTreeSet::new();
         for broker in 0..self.brokers.count {
             for disk in self.machines.disks(broker) {
@@ -92,11 +102,6 @@ impl Run<'_> {
                     files.iter().filter_map(|name| Some((broker, name.split('/').nth(1)?.to_owned()))),
                 );
             }
-        }
-        // A broker can be late enough for an unclean election, if a topic allows them.
-        let lossy = self.workload.partitions().filter(|partition| self.brokers.has_lost(partition));
-        for (key, _) in lossy.filter_map(|partition| self.brokers.partition(partition)) {
-            entries.retain(|(_, entry)| !entry.starts_with(&key.topic.to_string()));
         }
         entries
     }

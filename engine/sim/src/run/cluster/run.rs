@@ -59,7 +59,7 @@ pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Ou
         brokers: brokers.clone(),
         images: BTreeMap::new(),
         states: BTreeMap::new(),
-        known_set_aside: None,
+        before_restart: None,
     };
     let result = run.bootstrap().and_then(|()| run.inject(keep)).and_then(|()| run.finish());
     (0..count).for_each(|broker| brokers.count_journal(broker, false));
@@ -74,6 +74,9 @@ pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Ou
     Outcome { failure: brokers.failure().or(result.err()), story, hash }
 }
 
+/// The names of the directories in `set-aside/`, each with its broker.
+pub(super) type SetAsideEntries = BTreeSet<(usize, String)>;
+
 pub(super) struct Run<'a> {
     pub(super) plan: &'a Plan,
     pub(super) universe: &'a Universe,
@@ -85,8 +88,9 @@ pub(super) struct Run<'a> {
     images: BTreeMap<u64, Image>,
     /// The last observed state of each of the workload's partitions.
     states: BTreeMap<usize, PartitionState>,
-    /// During a clean restart, the entries that each broker had set aside before it.
-    pub(super) known_set_aside: Option<BTreeSet<(usize, String)>>,
+    /// During a clean restart, the earlier set-aside entries, and the earlier leader epoch of the partition that allows
+    /// unclean elections.
+    pub(super) before_restart: Option<(SetAsideEntries, Option<i32>)>,
 }
 
 impl Run<'_> {

@@ -23,7 +23,7 @@ pub(super) enum TieringMode {
 pub(super) const FINAL_LOCAL_MS: &str = "400";
 
 /// The value of a local limit that follows the total one.
-pub(super) const SAME_AS_TOTAL: &str = "-2";
+const SAME_AS_TOTAL: &str = "-2";
 
 impl TieringMode {
     /// Draws a mode that uploads.

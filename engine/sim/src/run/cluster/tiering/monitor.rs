@@ -54,11 +54,6 @@ impl WatchedPartition {
     fn check(&mut self, brokers: &Brokers, bucket: &SimBucket, image: &Image) -> CheckResult {
         let Some((key, state)) = brokers.partition(&self.partition) else { return Ok(()) };
         let remote = image.remote_partition(key);
-        if self.partition.ledger.borrow().expires() {
-            let mut ledger = self.partition.ledger.borrow_mut();
-            let starts = (0..brokers.count).filter_map(|broker| brokers.log_start(broker, key, &state));
-            ledger.expired = starts.fold(ledger.expired, i64::max);
-        }
         if self.generation != remote.map(|remote| remote.generation) {
             self.generation = remote.map(|remote| remote.generation);
             self.objects.clear();

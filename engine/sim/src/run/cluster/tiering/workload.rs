@@ -5,10 +5,12 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::{LeaderEpoch, Offset};
 use sim_machine::random::Random;
+use storage::shard::{Isolation, PeekPosition};
 use wire::create_topics;
 
-use super::admin::{FINAL_LOCAL_MS, SAME_AS_TOTAL, TieringMode, delete_topic, set_mode};
+use super::admin::{FINAL_LOCAL_MS, TieringMode, delete_topic, set_mode};
 use super::bulk::{BULK, BulkLoad};
 use super::monitor::{Monitor, WatchedPartition};
 use super::plan::{Retention, TieringAct, TieringPlan};
@@ -44,7 +46,6 @@ pub(in crate::run::cluster) struct TieringWorkload {
     bucket: SimBucket,
     retention: Retention,
     replicas: i16,
-    has_clock_jumps: bool,
     /// The other workloads' partitions that can be tiered.
     shared: Vec<Rc<Partition>>,
     keyed_history: Option<Rc<History>>,
@@ -86,7 +87,6 @@ impl TieringWorkload {
             bucket,
             retention: tiering.retention,
             replicas: plan.first.min(3) as i16,
-            has_clock_jumps,
             shared,
             keyed_history,
             archive: Rc::new(Producer::new(PRODUCER, archive, 0)),
@@ -260,25 +260,34 @@ impl TieringWorkload {
         if image.remote().generation(key.topic).is_none() {
             return Ok(());
         }
+        let uploaded_end = image.remote().log(key).map_or(Offset::ZERO, |log| log.end());
         if configs.get("remote.log.copy.disable").is_none_or(|disabled| disabled != "true") {
-            let uploaded_end = image.remote().log(key).map_or(base::Offset::ZERO, |log| log.end());
             let leader = state.leader.and_then(|leader| self.brokers.shard(leader.0 as usize - 1, &state));
             let backlog = leader.and_then(|shard| shard.retention().upload_backlog(key, uploaded_end));
             if backlog.is_none_or(|backlog| backlog.waiting_since.is_some()) {
                 return Err(format!("the uploads stay at offset {uploaded_end}"));
             }
         }
-        // A clock that has jumped back delays retention by minutes.
-        let has_time_limit =
-            !self.has_clock_jumps && configs.get("local.retention.ms").is_some_and(|ms| ms != SAME_AS_TOTAL);
-        for broker in (0..self.brokers.count).filter(|_| has_time_limit) {
-            let ends = self.brokers.ends(broker, key, &state);
-            if let Some(ends) = ends.filter(|ends| ends.log_start < ends.log_end) {
+        let limit = |name: &str| configs.get(name).and_then(|value| value.parse::<u64>().ok());
+        for broker in 0..self.brokers.count {
+            let Some(shard) = self.brokers.shard(broker, &state) else { continue };
+            let Some(ends) = shard.replica_log().replica_offsets(key) else { continue };
+            // A size limit needs to delete the oldest segment only if it is uploaded, and the later ones reach the limit.
+            let oldest_end = shard.copier().copyable_segment_end(key, ends.log_start);
+            let later_bytes = oldest_end.filter(|end| *end <= uploaded_end).and_then(|from| {
+                let (last_epoch, isolation) = (LeaderEpoch(-1), Isolation::ReadUncommitted);
+                Some(shard.reader().peek(PeekPosition { key, from, last_epoch, isolation }).ok()?.bytes)
+            });
+            let is_too_large =
+                later_bytes.zip(limit("local.retention.bytes")).is_some_and(|(bytes, max)| bytes >= max);
+            if is_too_large || limit("local.retention.ms").is_some() && ends.log_start < ends.log_end {
                 return Err(format!("broker {} keeps {ends:?}", id(broker).0));
             }
         }
-        let expires =
-            !self.has_clock_jumps && partition.topic == ARCHIVE && matches!(self.retention, Retention::Ms(_));
+        // As in Kafka, total retention compares the producer's timestamps with the leader's clock.
+        let expires = partition.topic == ARCHIVE
+            && matches!(self.retention, Retention::Ms(_))
+            && !state.leader.is_some_and(|leader| self.brokers.is_clock_behind(leader.0 as usize - 1));
         if expires && image.remote_partition(key).is_some_and(|remote| !remote.offsets().is_empty()) {
             return Err("the uploaded records do not expire".to_owned());
         }
