@@ -3,10 +3,14 @@
 use bytes::Bytes;
 
 use super::bytes::{Malformed, Reader, put_list};
+use super::history::KIND_OF_BASE;
 use super::image::Position;
 use super::record::{KIND_OF_VOTERS, MetadataRecord};
 
 const RECORD_BYTES_MIN: usize = 4;
+
+/// The position of the first record's kind in an encoded entry.
+const KIND_AT: usize = 4 + RECORD_BYTES_MIN;
 
 /// A metadata log entry, whose records take effect atomically.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,8 +49,17 @@ impl EncodedEntry {
     /// Returns whether the entry changes the voter set. Such a change is always the only record in its entry.
     #[must_use]
     pub fn changes_voters(&self) -> bool {
-        const KIND_AT: usize = 4 + RECORD_BYTES_MIN;
         self.records.starts_with(&1u32.to_be_bytes()) && self.records.get(KIND_AT) == Some(&KIND_OF_VOTERS)
+    }
+
+    /// Returns the fingerprint of the image that `entries` continue, if they state it.
+    #[must_use]
+    pub fn base_fingerprint(entries: &[EncodedEntry]) -> Option<u32> {
+        // Empty entries and voter changes neither state nor change the fingerprint.
+        let first = entries.iter().find(|entry| entry.records.len() > KIND_AT && !entry.changes_voters())?;
+        let mut r = Reader(first.records[KIND_AT..].strip_prefix(&[KIND_OF_BASE])?);
+        let _version = r.u8().ok()?;
+        r.u32().ok()
     }
 
     /// Decodes the entry's records.

@@ -27,7 +27,7 @@
 //! | `paths` | the directory that holds the metadata files |
 //! | `log` | reads and writes the metadata files |
 //! | `offline` | verifies and replaces these files before a broker starts |
-//! | `history` | the records of unclean shutdowns and finished Raft terms |
+//! | `history` | the records of unclean shutdowns and the marks that identify a history |
 //! | `starts` | the broker incarnations that ran on this data directory |
 //! | `progress` | how much metadata the other brokers have reported as durable |
 //! | `unflushed` | the topics that may have unflushed records in this data directory |
@@ -91,7 +91,7 @@ pub use directories::{
     BrokerDirectory, DirectoryHealth, METADATA_DIRECTORY, ReplicaDirectory, UNCOMMITTED_DIRECTORY,
 };
 pub use entry::{EncodedEntry, Entry, encode_records};
-pub use history::HistoryRecord;
+pub use history::{HistoryMark, HistoryRecord};
 pub use image::{ApplyError, Image, NamedConfigs, Position, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
 pub use log::{AppendError, LOG_BYTES_MAX, MetadataLog, OpenError, RecoveredMetadataLog, SNAPSHOT_BYTES_MAX};
 pub use log::{ballot_name, deleted_topics};

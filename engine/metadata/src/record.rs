@@ -31,7 +31,7 @@
 //! | 27 | client metrics config removed | subscription string, name string |
 //! | 28 | earlier topic deletion, only in snapshots | topic uuid |
 //! | 29 to 33, and from 50 | tiered storage | see `remote_storage` |
-//! | 57, 58 | unclean shutdowns and Raft terms | see `history` |
+//! | 57, 58, 60 | unclean shutdowns and history marks | see `history` |
 //!
 //! | Structure | Encoding |
 //! |---|---|
@@ -375,7 +375,7 @@ impl MetadataRecord {
             },
             27 => MetadataRecord::ClientMetricsRemoved { subscription: r.string()?, name: r.string()? },
             28 => MetadataRecord::EarlierDeletion { id: TopicId(r.uuid()?) },
-            57 | 58 => MetadataRecord::History(HistoryRecord::decode(kind, &mut r)?),
+            57 | 58 | 60 => MetadataRecord::History(HistoryRecord::decode(kind, &mut r)?),
             _ => MetadataRecord::Remote(
                 RemoteRecord::decode(kind, &mut r)?.ok_or(Malformed::UnknownRecord { kind, version })?,
             ),

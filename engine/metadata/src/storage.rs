@@ -235,7 +235,7 @@ pub fn encode_snapshot(image: &Image) -> Vec<u8> {
     out.extend_from_slice(&image.position().index.to_be_bytes());
     out.extend_from_slice(&image.position().term.to_be_bytes());
     let mut records = image.to_records();
-    records.extend(image.term_records());
+    records.extend(image.mark_records());
     put_records(&mut out, &records);
     let crc = crc32c::crc32c(&out[SNAPSHOT_CRC_FROM..]);
     out[SNAPSHOT_MAGIC.len()..SNAPSHOT_CRC_FROM].copy_from_slice(&crc.to_be_bytes());

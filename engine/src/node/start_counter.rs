@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use base::Signal;
 use base::io::{DiskFault, Runtime};
+use cluster::controller::has_replicas;
 use futures_util::future::join_all;
 use metadata::{Image, Partition};
 use storage::shard::StartCounter;
@@ -95,9 +96,13 @@ impl<R: Runtime> StartCounterWriter<R> {
         if self.context.node.read_only || (online.is_empty() && !self.is_outdated()) {
             return;
         }
-        let (ids, index) =
-            (online.iter().map(|&at| dirs[at].id), self.context.catalog().image().position().index);
-        let next = self.counter.borrow_mut().advance(ids, index, self.context.now());
+        let next = {
+            let catalog = self.context.catalog();
+            let (ids, image) = (online.iter().map(|&at| dirs[at].id), catalog.image());
+            let history =
+                (image.records_history() && has_replicas(image, self.context.node.id)).then(|| image.mark());
+            self.counter.borrow_mut().advance(ids, image.position().index, history, self.context.now())
+        };
         let current = || self.counter.borrow().clone();
         if !self.write(0, current()).await || online.is_empty() {
             return;

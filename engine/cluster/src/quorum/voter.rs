@@ -330,6 +330,7 @@ impl<D: Disk> Voter<D> {
         for entry in self.machine.unapplied() {
             let entry = entry.decode().expect("the entry was validated on receipt");
             entry.records.iter().try_for_each(|record| image.apply(record))?;
+            image.advance(entry.position);
         }
         Ok(image)
     }

@@ -15,6 +15,7 @@ use super::broker::{Broker, BrokerSession};
 use super::delegation::DelegationTokens;
 use super::deleted_topics::DeletedTopics;
 use super::directories::BrokerDirectory;
+use super::history::HistoryMark;
 use super::record::{ConfigResource, MetadataRecord};
 use super::remote_release::TopicGeneration;
 use super::remote_storage::{RemotePartition, RemoteRecord, RemoteStorage};
@@ -88,8 +89,10 @@ struct History {
     deleted_topics: Arc<DeletedTopics>,
     /// The index of the snapshot that the image was loaded from.
     snapshot_index: u64,
-    /// The last position of each recent Raft term before the current one, oldest first.
-    term_ends: Arc<Vec<Position>>,
+    /// The entries after which the term or the fingerprint changed, oldest first.
+    marks: Arc<Vec<HistoryMark>>,
+    /// The fingerprint at the image's position, without the records of an entry that is being applied.
+    fingerprint: u32,
 }
 
 /// The history takes no part in comparing images, because two nodes at the same position may know different parts.

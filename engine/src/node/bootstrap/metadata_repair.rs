@@ -11,6 +11,7 @@ use std::time::Duration;
 use base::io::{Address, BLOCK, Disk, Link, Network, Runtime};
 use base::{CoreId, LogRateLimiter};
 use bytes::Bytes;
+use cluster::controller::is_quorum_recovery;
 use cluster::peer::{
     ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
     PeerFrame, ProtocolVersions,
@@ -18,8 +19,8 @@ use cluster::peer::{
 use cluster::quorum::QuorumMember;
 use futures_util::future::{Either, select};
 use metadata::{
-    OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind, has_metadata_files,
-    replace_metadata,
+    HistoryMark, Image, OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind,
+    has_metadata_files, replace_metadata,
 };
 
 use crate::node::peers::dial::HANDSHAKE_TIMEOUT;
@@ -38,6 +39,10 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of broker addresses from which a copy of the metadata is requested.
 const SOURCES_MAX: usize = 256;
 
+const LOST_HISTORY: &str = "ignored metadata that is older than this broker's log directories, or of another history: \
+    voters were restored from a copy. Stop all nodes, and run `ringlog cluster recover` on the intact broker with the \
+    latest metadata, or else on a voter";
+
 /// The requirements that the metadata must meet, according to the broker's log directories.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::node) struct RequiredMetadata {
@@ -47,9 +52,19 @@ pub(in crate::node) struct RequiredMetadata {
     /// The metadata log index that the broker has already applied. The stored metadata must reach at least this
     /// index.
     pub(in crate::node) index: u64,
+    /// The entry at that index, if the broker had replicas.
+    pub(in crate::node) history: Option<HistoryMark>,
 }
 
 impl RequiredMetadata {
+    /// Whether `copy` lacks entries that the broker has applied, and no quorum recovery has accepted their loss.
+    fn is_lost_in(self, copy: &Image) -> bool {
+        let index = copy.position().index;
+        index < self.index
+            || !is_quorum_recovery(self.index, index)
+                && self.history.is_some_and(|mark| copy.contradicts(mark))
+    }
+
     /// Fails if the metadata must exist but has no files. Creates nothing.
     pub(in crate::node) async fn check_files<D: Disk>(self, disk: &D) -> Result<(), OpenError> {
         if self.must_exist && !has_metadata_files(disk).await? { Err(OpenError::Missing) } else { Ok(()) }
@@ -154,8 +169,9 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
             let sources = self.sources.borrow().clone();
             for address in &sources {
                 match self.request(&myself, address).await {
-                    Some(CopyResponse::Copy(copy)) if copy.image.position().index < self.required.index => {
-                        tracing::error!(%address, "ignored metadata that is older than this broker's log directories");
+                    Some(CopyResponse::Copy(copy)) if self.required.is_lost_in(&copy.image) => {
+                        tracing::error!(%address, "{LOST_HISTORY}");
+                        self.peers.status.set(LOST_HISTORY);
                         self.runtime.sleep(REPORT_INTERVAL).await;
                     }
                     Some(CopyResponse::Copy(copy)) if is_ours(&copy) => {

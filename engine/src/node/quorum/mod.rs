@@ -24,6 +24,7 @@
 //! | `publisher` | the listener that applies committed metadata on each core |
 //! | `metadata_copy` | copying the metadata to a starting broker |
 //! | `restored_controller` | comparing a sole dedicated controller's metadata with that of its brokers |
+//! | `entry_base` | tying each entry to the history that it continues |
 //! | `rollback` | detecting a rolled-back directory; preserving the data of a diverged broker |
 //! | `rollback_evidence` | the stored metadata progress of other brokers |
 //! | `voter_set` | reading and changing the voter set |
@@ -32,6 +33,7 @@ pub(crate) mod change_log;
 pub(crate) mod changes;
 pub(crate) mod client;
 mod describe;
+mod entry_base;
 pub(crate) mod error;
 pub(crate) mod health;
 mod isr_batches;

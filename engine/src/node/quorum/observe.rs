@@ -14,6 +14,7 @@ use cluster::quorum::{CommittedMetadata, ELECTION_TIMEOUT_MAX, MetadataCatchUpEr
 use metadata::Position;
 use metadata::storage::decode_snapshot;
 
+use super::entry_base::has_other_base;
 use super::reconnects::Reconnects;
 use super::replica_progress::ReplicaProgress;
 use super::state::{FetchedMetadata, MetadataQuorum};
@@ -80,7 +81,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             match self.wait_for_fetched_metadata(request).await {
                 Some(response) => {
                     reconnects.complete(source);
-                    self.apply_fetched_metadata(source, response).await;
+                    self.apply_fetched_metadata(source, after, response).await;
                 }
                 None if self.reported_leader.get() == Some(source) => self.reported_leader.set(None),
                 None => {}
@@ -117,11 +118,25 @@ impl<R: Runtime> MetadataQuorum<R> {
         }
     }
 
-    async fn apply_fetched_metadata(self: &Rc<Self>, from: NodeId, response: FetchedMetadata) {
-        if let CommittedMetadata::Snapshot(bytes) = &response.committed
-            && decode_snapshot(bytes)
-                .is_ok_and(|image| !self.accepts_snapshot(from, response.voters.contains(&from), &image))
-        {
+    async fn apply_fetched_metadata(
+        self: &Rc<Self>,
+        from: NodeId,
+        after: Position,
+        response: FetchedMetadata,
+    ) {
+        let is_refused = match &response.committed {
+            CommittedMetadata::Snapshot(bytes) => decode_snapshot(bytes)
+                .is_ok_and(|image| !self.accepts_snapshot(from, response.voters.contains(&from), &image)),
+            CommittedMetadata::Entries(entries) => {
+                let is_other =
+                    self.with_member(|member| has_other_base(member.durable_image(), after, entries)).await;
+                if let Some(last) = entries.last().filter(|_| is_other) {
+                    self.report_other_history(from, last.position.index, &[]);
+                }
+                is_other
+            }
+        };
+        if is_refused {
             if !self.is_voter() {
                 // Otherwise this observer could keep fetching from a former active controller that no longer votes.
                 self.reported_leader.set(response.leader.filter(|leader| *leader != self.context.node.id));

@@ -13,6 +13,7 @@ use base::{Bug, CoreId, Instant, NodeId, planted};
 use cluster::quorum::{ProposalOutcome, VoterError};
 use metadata::{AppendError, MetadataRecord, Position};
 
+use super::entry_base::with_base;
 use super::error::ControlError;
 use super::state::MetadataQuorum;
 use super::turns::is_background;
@@ -101,10 +102,12 @@ impl<R: Runtime> MetadataQuorum<R> {
                 if records.is_empty() {
                     return Ok(None);
                 }
-                let position = voter.propose(records).map_err(|error| match error {
-                    AppendError::NotLeader => ProposalError::NoLeader,
-                    error => ProposalError::Failed(error.into()),
-                })?;
+                let stamped = voter.log_end_image().map(|image| with_base(&image, records));
+                let position =
+                    voter.propose(stamped.as_deref().unwrap_or(records)).map_err(|error| match error {
+                        AppendError::NotLeader => ProposalError::NoLeader,
+                        error => ProposalError::Failed(error.into()),
+                    })?;
                 self.local_proposals.borrow_mut().insert(position, None);
                 Ok(Some(position))
             })

@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use metadata::Image;
 use metadata::storage::decode_snapshot;
 
+use super::entry_base::appends_other_history;
 use super::state::MetadataQuorum;
 use crate::node::peers::rpc_message::RpcMessage;
 
@@ -147,6 +148,9 @@ impl<R: Runtime> MetadataQuorum<R> {
             )
             .then_some(message.from);
             let step = |voter: &mut Voter<R::Disk>| {
+                if appends_other_history(voter, &message) {
+                    return Err(RaftMessageError::Diverged { index: voter.image().position().index });
+                }
                 if self.passes_election_gate(voter, from, &message) { voter.step(message) } else { Ok(()) }
             };
             let Some((stepped, settled)) = self.with_voter(step).await else { continue };

@@ -16,6 +16,7 @@ use futures_util::future::join_all;
 use metadata::storage::decode_snapshot;
 use metadata::{Image, Position};
 
+use super::entry_base::has_other_base;
 use super::observe::RETRY_BACKOFF;
 use super::state::MetadataQuorum;
 use crate::node::peers::rpc_message::RpcMessage;
@@ -82,6 +83,7 @@ impl<R: Runtime> MetadataQuorum<R> {
                 .send_request(node, |request_id| RpcMessage::FetchMetadata { request_id, after })?;
             match self.wait_for_fetched_metadata(request).await?.committed {
                 CommittedMetadata::Snapshot(bytes) => image = decode_snapshot(&bytes).ok()?,
+                CommittedMetadata::Entries(entries) if has_other_base(&image, after, &entries) => {}
                 CommittedMetadata::Entries(entries) => {
                     for entry in entries {
                         entry

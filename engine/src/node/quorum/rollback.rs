@@ -190,7 +190,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         topics.truncate(LOGGED_TOPICS_MAX);
         // Another history reuses leader epochs and offsets, so this broker could not tell which of its records the
         // leaders have.
-        if snapshot.contradicts(local.position()) && has_replicas(local, self.context.node.id) {
+        if snapshot.contradicts(local.mark()) && has_replicas(local, self.context.node.id) {
             self.report_other_history(from, index, &topics);
             return false;
         }
@@ -227,7 +227,7 @@ impl<R: Runtime> MetadataQuorum<R> {
     }
 
     /// Returns whether `snapshot`, which is ahead of `local`, replaces this directory's registration with one from an
-    /// earlier start. That proves another history even if the snapshot does not list its earlier terms.
+    /// earlier start. That proves another history even if the snapshot has no history marks.
     fn undoes_registration(&self, local: &Image, snapshot: &Image) -> bool {
         let node = &self.context.node;
         let (Some(own), Some(other)) = (local.session(node.id), snapshot.session(node.id)) else {
@@ -241,7 +241,7 @@ impl<R: Runtime> MetadataQuorum<R> {
 
     /// Reports that node `from` has another metadata history, which ends at `index` and lacks `topics`. The side that
     /// disagrees with the active controller stays out of the cluster.
-    fn report_other_history(&self, from: NodeId, index: u64, topics: &[&str]) {
+    pub(super) fn report_other_history(&self, from: NodeId, index: u64, topics: &[&str]) {
         if self.leader() == Some(from) {
             return self.handle_diverged(from, self.applied_index.get());
         }

@@ -44,7 +44,11 @@ impl CheckedDirectories {
 
     /// Returns the requirements that the metadata must meet, according to the log directories.
     pub(super) fn required_metadata(&self) -> RequiredMetadata {
-        RequiredMetadata { must_exist: self.has_journals, index: self.counters.metadata_index() }
+        RequiredMetadata {
+            must_exist: self.has_journals,
+            index: self.counters.metadata_index(),
+            history: self.counters.history(),
+        }
     }
 
     /// Fails if the metadata is older than the log directories or does not belong to them, because recovery would

@@ -17,11 +17,13 @@
 //! | 20–27 | Counter |
 //! | 28–35 | Index of the metadata that the broker had applied |
 //! | 36– | Count (4), then per data directory: ID (16), lower bound (8), upper bound (8) |
+//! | Optional | The history mark of that metadata: index (8), term (8), fingerprint (4) |
 
 use std::collections::BTreeMap;
 
 use base::Now;
 use base::io::{Disk, DiskResult, FileName};
+use metadata::HistoryMark;
 use metadata::bytes::{Reader, put_list};
 use uuid::Uuid;
 
@@ -33,7 +35,7 @@ const FILE: &str = "start-counter";
 /// have been absent longest are forgotten.
 const RANGES_MAX: usize = 1024;
 const RANGE_BYTES: usize = 32;
-const FILE_BYTES_MAX: usize = 40 + RANGES_MAX * RANGE_BYTES;
+const FILE_BYTES_MAX: usize = 60 + RANGES_MAX * RANGE_BYTES;
 
 /// The contents of a `start-counter` file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -41,6 +43,7 @@ pub struct StartCounter {
     metadata_directory: Uuid,
     counter: u64,
     metadata_index: u64,
+    history: Option<HistoryMark>,
     /// The inclusive bounds of each data directory's counter. Only the metadata directory stores them.
     ranges: BTreeMap<Uuid, (u64, u64)>,
 }
@@ -164,6 +167,11 @@ impl StartCounters {
         self.valid().map(|file| file.metadata_index).max().unwrap_or(0)
     }
 
+    /// Returns the latest metadata entry that is known to have governed the replicas in these directories.
+    pub fn history(&self) -> Option<HistoryMark> {
+        self.valid().max_by_key(|file| file.metadata_index)?.history
+    }
+
     /// Whether the data directory at index `at` has no start counter yet, or has a counter that was written with a
     /// different metadata directory.
     pub fn is_unpaired(&self, at: usize) -> bool {
@@ -209,12 +217,14 @@ impl StartCounter {
         &mut self,
         online: impl Iterator<Item = Uuid>,
         metadata_index: u64,
+        history: Option<HistoryMark>,
         now: Now,
     ) -> StartCounter {
         // Advance at least to the current time. A broker restored from a backup then cannot repeat the counter values
         // of the disks that the backup replaced.
         self.counter = self.counter.saturating_add(1).max(now.wall.0.try_into().unwrap_or(0));
         self.metadata_index = metadata_index;
+        self.history = history;
         for id in online {
             self.ranges.entry(id).or_default().1 = self.counter;
         }
@@ -245,6 +255,9 @@ impl StartCounter {
             out.extend(lower.to_be_bytes());
             out.extend(upper.to_be_bytes());
         });
+        if let Some(mark) = self.history {
+            mark.encode(&mut body);
+        }
         [&crc32c::crc32c(&body).to_be_bytes()[..], &body].concat()
     }
 
@@ -259,6 +272,7 @@ impl StartCounter {
             metadata_directory,
             counter,
             metadata_index,
+            history: HistoryMark::decode(&mut r).ok(),
             ranges: ranges.into_iter().collect(),
         })
     }
