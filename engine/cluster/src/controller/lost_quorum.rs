@@ -38,15 +38,31 @@ pub fn dropped_topics<'a>(local: &'a Image, other: &Image) -> Vec<&'a str> {
     dropped.map(|topic| topic.name.as_str()).collect()
 }
 
-/// Prepares the metadata that a restored sole voter adopts in place of `local`. The voter cannot tell whether a topic
-/// that `adopted` lacks was deleted, or was created after the restore. If there is such a topic, the index skips ahead
-/// as in a quorum recovery, so that brokers set its replicas aside instead of deleting them.
+/// Prepares the metadata that the restored sole voter `own` adopts in place of `local`. If that may discard changes
+/// under which records were acknowledged, it skips ahead like a quorum recovery. The index makes the brokers accept
+/// it, and the leader epochs make them set those records aside, even after a crash.
 #[must_use]
-pub fn protect_dropped_topics(local: &Image, mut adopted: Image) -> Image {
+pub fn prepare_adoption(local: &Image, own: NodeId, mut adopted: Image) -> Image {
     let Position { index, term } = adopted.position();
-    if !is_quorum_recovery(local.position().index, index) && !dropped_topics(local, &adopted).is_empty() {
-        adopted.advance(Position { index: index + ID_GAP, term });
+    let is_other_history = adopted.contradicts(local.mark());
+    let has_replicas =
+        local.topics().flat_map(|topic| &topic.partitions).any(|state| state.replicas.contains(&own));
+    let is_at_risk = is_other_history && has_replicas || !dropped_topics(local, &adopted).is_empty();
+    if !is_at_risk || is_quorum_recovery(local.position().index, index) {
+        return adopted;
     }
+    let is_unknown = |id| adopted.topic_by_id(id).is_none() && !adopted.was_deleted(id);
+    if is_other_history || local.topics().any(|topic| is_unknown(topic.id)) {
+        let original = adopted.clone();
+        for (key, state) in original.topics().flat_map(|topic| topic.keyed()) {
+            let Some(epoch) = state.leader_epoch.0.checked_add(EPOCH_GAP as i32) else { continue };
+            let mut state = state.clone();
+            state.leader_epoch = LeaderEpoch(epoch);
+            state.partition_epoch += 1;
+            adopted.override_partition(key, &state);
+        }
+    }
+    adopted.advance(Position { index: index + ID_GAP, term });
     adopted
 }
 

@@ -95,7 +95,7 @@ pub use last_copy::{
 pub use longest_log::{ElectionInput, LogReport, elect_longest_log, pending_elections};
 pub use lost_quorum::{
     QuorumRecovery, RecoveryRefused, dropped_topics, is_quorum_recovery, plan_quorum_recovery,
-    protect_dropped_topics, read_only_image, spans_quorum_recovery,
+    prepare_adoption, read_only_image, spans_quorum_recovery,
 };
 pub use maintenance::is_in_maintenance;
 pub use membership::{

@@ -6,7 +6,7 @@
 
 use base::io::{Disk, DiskError, Network, Runtime};
 use base::{CoreId, NodeId};
-use cluster::controller::{is_quorum_recovery, protect_dropped_topics};
+use cluster::controller::{is_quorum_recovery, prepare_adoption};
 use cluster::peer::{DialTarget, LocalBroker, OutboundHandshake, ProtocolVersions};
 use futures_util::future::join_all;
 use metadata::{
@@ -85,7 +85,7 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     if !is_quorum_recovery(local.position().index, image.position().index) {
         record_rollback(disk, own.node, local, &image).await?;
     }
-    let image = protect_dropped_topics(local, image);
+    let image = prepare_adoption(local, own.node, image);
     Ok(stored.advance_to(&image).await?)
 }
 

@@ -48,7 +48,7 @@ impl<R: Runtime> PartitionMover<R> {
         if after.partition_epoch <= before.partition_epoch && !is_recovery {
             return Some(SetAsideReason::Orphaned);
         }
-        // A sole voter has adopted another history, and the leader epochs will not show that when the entry is checked.
+        // A sole voter of an earlier release adopts another history without skipping leader epochs.
         if is_recovery && !spans_quorum_recovery(before.leader_epoch, after.leader_epoch) {
             return Some(SetAsideReason::Orphaned);
         }

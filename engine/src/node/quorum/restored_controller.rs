@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use base::NodeId;
 use base::io::Runtime;
-use cluster::controller::protect_dropped_topics;
+use cluster::controller::prepare_adoption;
 use cluster::quorum::{CommittedMetadata, QuorumMember};
 use futures_util::future::join_all;
 use metadata::storage::decode_snapshot;
@@ -64,7 +64,7 @@ impl<R: Runtime> MetadataQuorum<R> {
                 index = latest.position().index,
                 "a broker has later metadata than this controller, whose directory may be a restored copy; adopting that metadata"
             );
-            let latest = protect_dropped_topics(&stored, latest);
+            let latest = prepare_adoption(&stored, self.context.node.id, latest);
             while !self.adopt(latest.clone()).await {
                 self.context.runtime.sleep(PEER_WAIT).await;
             }
