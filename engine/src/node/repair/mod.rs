@@ -11,6 +11,11 @@
 
 mod handover;
 mod lost_ranges;
+//! | `other_history` | finding different records with the same leader epoch |
+//! | `sample` | reading one batch header from a partition's leader |
+
+mod handover;
+mod other_history;
 mod ranges;
 pub(crate) mod rebuild;
 mod sample;

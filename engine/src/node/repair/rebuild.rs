@@ -24,7 +24,7 @@ use metadata::{MetadataRecord, REPLICA_CORES_LEVEL};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 use storage::shard::{FetchError, ReplicaOffsets, TruncateError};
 
-use super::state::ReplicaRepair;
+use super::state::{BatchComparison, ReplicaRepair};
 use crate::node::catalog::Catalog;
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
@@ -36,6 +36,7 @@ pub(super) enum RebuildCause {
     Corrupt(ReplicaRebuild),
     Stale,
     Incomplete,
+    OtherHistory,
 }
 
 impl<R: Runtime> ReplicaRepair<R> {
@@ -50,6 +51,14 @@ impl<R: Runtime> ReplicaRepair<R> {
         let is_empty = ends.log_start == ends.log_end;
         if is_empty {
             self.shard.replica_log().note_empty_follower(key, epoch);
+        }
+        match self.compare_last_batch(request, ends) {
+            BatchComparison::Consistent => {}
+            BatchComparison::Running => return Err(ReplicateResult::Refused),
+            BatchComparison::Different => {
+                self.start_rebuild(key, epoch, RebuildCause::OtherHistory);
+                return Err(ReplicateResult::Refused);
+            }
         }
         match Continuity::of(request, || self.shard.replica_log().is_copied_from(key, epoch)) {
             Continuity::Append => Ok(()),
@@ -319,9 +328,12 @@ impl<R: Runtime> ReplicaRepair<R> {
         epoch: LeaderEpoch,
         cause: RebuildCause,
     ) -> Result<(), String> {
-        // A stale replica has no records to set aside, because the leader has already compared that replica's log
-        // with its own.
-        let mut unsaved = self.records_at_risk(key).filter(|_| !matches!(cause, RebuildCause::Stale));
+        let mut unsaved = match cause {
+            // The leader has already compared a stale replica's log with its own.
+            RebuildCause::Stale => None,
+            RebuildCause::OtherHistory => self.shard.set_aside().describe(key, SetAsideReason::Orphaned),
+            _ => self.records_at_risk(key),
+        };
         if let Some(records) = &unsaved
             && self.shard.set_aside().copy_records(records).await.map_err(|error| error.to_string())?
         {
@@ -329,6 +341,10 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
         let reason = match cause {
             RebuildCause::Stale => "it may have missed tombstones or transaction markers",
+            RebuildCause::OtherHistory => {
+                self.comparisons.borrow_mut().remove(&key);
+                "it has records of another metadata history"
+            }
             RebuildCause::Incomplete => "some of its files are missing",
             RebuildCause::Corrupt(rebuild) => {
                 let has_left = self.metadata.change_metadata_confirmed(

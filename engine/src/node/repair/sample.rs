@@ -16,16 +16,18 @@ use crate::node::peers::rpc_message::RpcMessage;
 
 /// The request is repeated because both brokers drop messages until their connections are open.
 const ATTEMPTS: usize = 12;
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+const POLLS_PER_ATTEMPT: usize = 25;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl<R: Runtime> ReplicaRepair<R> {
     /// Returns the header of the leader's first batch that overlaps `offsets`, or `None` if the leader does not
-    /// provide it. Only one task per core may call this.
+    /// provide it.
     pub(in crate::node) async fn sample_leader(
         self: &Rc<Self>,
         key: PartitionKey,
         offsets: Range<Offset>,
     ) -> Option<BatchHeader> {
+        let _sampling = self.sampling.lock().await;
         let image = self.context.catalog().image().clone();
         let state = image.partition(key)?;
         let (leader, first, end) = (state.leader?, offsets.start, offsets.end);
@@ -39,10 +41,13 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
         let peer = (leader, image.core_on(leader, state));
         self.sample.set(None);
-        for _ in 0..ATTEMPTS {
-            self.peers.connect_to_peer(peer);
-            let _ = self.peers.send_to(peer, RpcMessage::Repair(RepairRequest { key, first, end }).encode());
-            self.context.runtime.sleep(RETRY_INTERVAL).await;
+        for poll in 0..ATTEMPTS * POLLS_PER_ATTEMPT {
+            if poll.is_multiple_of(POLLS_PER_ATTEMPT) {
+                self.peers.connect_to_peer(peer);
+                let _ =
+                    self.peers.send_to(peer, RpcMessage::Repair(RepairRequest { key, first, end }).encode());
+            }
+            self.context.runtime.sleep(POLL_INTERVAL).await;
             // Repair responses have no request ID, so this one may belong to another request.
             if let Some((sender, partition, header)) = self.sample.take()
                 && (sender, partition) == (peer, key)
@@ -58,7 +63,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         self.sample.set(BatchHeader::peek(&response.records).map(|header| (peer, response.key, *header)));
     }
 
-    async fn read_header(&self, key: PartitionKey, offset: Offset) -> Option<BatchHeader> {
+    pub(super) async fn read_header(&self, key: PartitionKey, offset: Offset) -> Option<BatchHeader> {
         let fetched = self.shard.replica_log().read_for_replica(key, offset, HEADER_BYTES).await.ok()?;
         let bytes: Vec<u8> =
             fetched.slices.iter().flat_map(|slice| slice.iter().copied()).take(HEADER_BYTES).collect();

@@ -29,6 +29,17 @@ pub(in crate::node) struct ReplicaRepair<R: Runtime> {
     pub(super) setting_aside: RefCell<BTreeSet<PartitionKey>>,
     /// The sender, partition and first batch header of the latest repair response.
     pub(super) sample: Cell<Option<(PeerCore, PartitionKey, BatchHeader)>>,
+    pub(super) sampling: LocalLock,
+    /// The followers that have compared their last batch, with the epoch of the leader.
+    pub(super) comparisons: RefCell<BTreeMap<PartitionKey, (LeaderEpoch, BatchComparison)>>,
+}
+
+/// How a follower's last batch compares with the leader's batch at the same offset.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum BatchComparison {
+    Running,
+    Consistent,
+    Different,
 }
 
 impl<R: Runtime> ReplicaRepair<R> {
@@ -49,6 +60,8 @@ impl<R: Runtime> ReplicaRepair<R> {
             blocked_truncations: RefCell::default(),
             setting_aside: RefCell::default(),
             sample: Cell::new(None),
+            sampling: LocalLock::default(),
+            comparisons: RefCell::default(),
         })
     }
 
