@@ -103,6 +103,12 @@ impl<R: Runtime> BrokerLiveness<R> {
                     .await,
             );
         }
+        let (dirs, mut closed_by) = (&self.context.node.log_dirs, Vec::new());
+        for core in (0..dirs.len()).filter(|_| !registration.unclean).filter_map(|at| dirs.cores(at).next()) {
+            closed_by.push(
+                self.context.call_shard(core, |shard| async move { shard.read_closed_by().await }).await,
+            );
+        }
         let mut was_relaxed = read_unflushed(&self.disk).await.unwrap_or_default();
         // Use the metadata from before this start, because a topic may have been made durable while this broker was
         // down.
@@ -128,8 +134,10 @@ impl<R: Runtime> BrokerLiveness<R> {
                     if !offline.is_empty() {
                         return offline;
                     }
+                    // A clean shutdown vouches only for the logs that it closed, and not for an older copy.
+                    let previous = catalog.image().incarnation(registration.node);
                     unchecked = unchecked_logs_record(catalog.image(), registration.node)
-                        .filter(|_| registration.unclean);
+                        .filter(|_| registration.unclean || closed_by.iter().any(|id| *id != previous));
                     directories = self.startup_directory_records(catalog.image());
                     // A known broker commits its log directory changes first. A new broker commits them together with
                     // its registration.

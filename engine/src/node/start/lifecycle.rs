@@ -118,10 +118,25 @@ impl<R: Runtime> Core<R> {
             self.runtime.sleep(Duration::from_millis(1)).await;
         }
         let closed = self.shard.close(self.runtime.now()).await;
+        if closed.is_ok()
+            && self.records_closing()
+            && let Err(error) = self.shard.write_closed_by(self.node.incarnation).await
+        {
+            tracing::warn!(%error, "failed to record the clean shutdown; elections will treat it like a crash");
+        }
         for task in tasks {
             self.runtime.stop(task).await;
         }
         closed
+    }
+
+    /// Whether this core records the shutdown for its log directory. A broker that has not registered keeps the
+    /// previous record, which still matches the metadata.
+    fn records_closing(&self) -> bool {
+        let (catalog, node) = (self.catalog(), &self.node);
+        node.log_dirs.local_core(self.id) == CoreId(0)
+            && catalog.image().records_history()
+            && catalog.image().incarnation(node.id) == Some(node.incarnation)
     }
 
     /// Advances the start counter, so that any copy of a log directory taken during this run is later detected as

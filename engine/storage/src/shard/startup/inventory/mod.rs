@@ -20,9 +20,11 @@
 //! | `journaled` | Reads the changes since the checkpoints, which can explain a missing segment |
 //! | `survey` | Lists the intact replicas, and those that need a copy on another broker |
 //! | `discrepancy` | Describes a file that differs from the evidence |
+//! | `closed_by` | Finds an inventory that was restored together with its files |
 //! | `start_counter` | Finds a directory that is older than the broker's other directories |
 
 pub(in crate::shard) mod check;
+mod closed_by;
 pub(in crate::shard) mod discrepancy;
 pub(in crate::shard) mod format;
 pub(in crate::shard) mod journaled;
