@@ -188,7 +188,8 @@ impl<R: Runtime> Core<R> {
 impl<R: Runtime> DirectConnectionHandler for Core<R> {
     async fn serve_direct(&self, peer: &ConnectingBroker, link: &impl Link) {
         if let Some(control) = &self.control {
-            control.quorum.serve_metadata_copy(peer, link, self.controller().intact_replicas()).await;
+            let intact = async |keys| self.controller().intact_replicas(keys).await;
+            control.quorum.serve_metadata_copy(peer, link, intact).await;
         }
     }
 }

@@ -19,7 +19,7 @@ use storage::shard::{DISCREPANCY_REMEDY, ReplicaSurvey, record_only_copies};
 
 use crate::node::peers::dial::HANDSHAKE_TIMEOUT;
 use crate::node::peers::handshake::{accept_handshake, initiate_handshake};
-use crate::node::peers::intact_replicas::{REQUEST_INTACT, request_intact, send_intact};
+use crate::node::peers::intact_replicas::{INTACT_TIMEOUT, REQUEST_INTACT, request_intact, send_intact};
 use crate::node::peers::queues::PeerSetup;
 use crate::node::quorum::metadata_copy::request_newer;
 
@@ -111,7 +111,8 @@ impl<R: Runtime, N: Network> CopyCheck<'_, R, N> {
     async fn intact_on(&self, image: &Image, node: NodeId) -> Option<(NodeId, BTreeSet<PartitionKey>)> {
         // A replaced directory has empty replicas, which the metadata lists as in sync until it registers.
         let (link, _) = self.connect(image, node).await.filter(|(_, is_registered)| *is_registered)?;
-        Some((node, self.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, request_intact(&link)).await??))
+        let request = request_intact(&link, &self.lost.survey.at_risk);
+        Some((node, self.runtime.run_with_timeout(INTACT_TIMEOUT, request).await??))
     }
 
     /// Opens a probe connection to another node. Also returns whether it runs on its registered directory.
@@ -125,7 +126,9 @@ impl<R: Runtime, N: Network> CopyCheck<'_, R, N> {
         let handshake = initiate_handshake(self.network, address, initiator);
         let (link, remote) = self.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, handshake).await?.ok()?;
         let is_registered = image.session(node)?.directory == remote.directory;
-        (remote.cluster == self.myself.cluster).then_some((link, is_registered))
+        // A broker that has lost `meta/` does not know its cluster.
+        let is_ours = remote.cluster == self.myself.cluster || remote.cluster.is_none() && is_registered;
+        is_ours.then_some((link, is_registered))
     }
 
     async fn respond_forever(&self) {
@@ -141,7 +144,13 @@ impl<R: Runtime, N: Network> CopyCheck<'_, R, N> {
                 accept_handshake(&link, acceptor, own, screen, &log_limiter, self.runtime.monotonic())
                     .await?;
                 link.receive(BLOCK).await.ok().filter(|request| request[..] == [REQUEST_INTACT])?;
-                send_intact(&link, &self.lost.survey.intact).await
+                let intact: BTreeSet<_> = self.lost.survey.intact.iter().copied().collect();
+                let is_intact =
+                    |key: &PartitionKey| intact.contains(key) || self.lost.image.partition(*key).is_none();
+                send_intact(&link, async |keys: Vec<PartitionKey>| {
+                    keys.into_iter().filter(is_intact).collect()
+                })
+                .await
             };
             self.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, respond).await;
         }

@@ -124,13 +124,14 @@ fn sorted_ids(nodes: impl Iterator<Item = NodeId>) -> Vec<i32> {
 /// Fails if the metadata is inaccessible, or the settings conflict with the data directory.
 pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
     runtime: &R,
-    disk: &R::Disk,
+    disks: &[R::Disk],
     network: &N,
     setup: &Setup,
     peers: &PeerSetup,
     required: RequiredMetadata,
 ) -> Result<Membership, MembershipError> {
-    repair_metadata(runtime, disk, network, (setup, peers), handshake_identity(setup, peers), required)
+    let disk = &disks[0];
+    repair_metadata(runtime, disks, network, (setup, peers), handshake_identity(setup, peers), required)
         .await?;
     catch_up_sole_voter(runtime, disk, network, peers, handshake_identity(setup, peers)).await?;
     let own = own_replica_key(setup);

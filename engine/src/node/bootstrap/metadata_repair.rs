@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use base::io::{Address, BLOCK, Disk, Link, Network, Runtime};
-use base::{CoreId, LogRateLimiter};
+use base::{CoreId, LogRateLimiter, PartitionKey};
 use bytes::Bytes;
 use cluster::controller::is_quorum_recovery;
 use cluster::peer::{
@@ -19,12 +19,14 @@ use cluster::peer::{
 use cluster::quorum::QuorumMember;
 use futures_util::future::{Either, select};
 use metadata::{
-    HistoryMark, Image, OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind,
+    HistoryMark, Image, OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind, has_journals,
     has_metadata_files, replace_metadata,
 };
+use storage::shard::survey_replicas;
 
 use crate::node::peers::dial::HANDSHAKE_TIMEOUT;
 use crate::node::peers::handshake::{accept_handshake, initiate_handshake};
+use crate::node::peers::intact_replicas::{INTACT_TIMEOUT, REQUEST_INTACT, send_intact};
 use crate::node::peers::queues::PeerSetup;
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::metadata_copy::{CopyResponse, MetadataCopy, request_copy};
@@ -77,12 +79,13 @@ impl RequiredMetadata {
 /// Fails on an I/O error, or if the files are corrupt and no other broker is known.
 pub(super) async fn repair_metadata<R: Runtime, N: Network>(
     runtime: &R,
-    disk: &R::Disk,
+    disks: &[R::Disk],
     network: &N,
     (setup, peers): (&Setup, &PeerSetup),
     myself: LocalBroker,
     required: RequiredMetadata,
 ) -> Result<(), OpenError> {
+    let disk = &disks[0];
     let error = match verify(disk, setup, peers, required).await {
         Err(error) if error.is_corruption() => error,
         verified => return verified,
@@ -94,7 +97,7 @@ pub(super) async fn repair_metadata<R: Runtime, N: Network>(
     let configured = peers.brokers.iter().map(|(_, address)| address).chain(peers.other_bootstrap_servers());
     let sources = RefCell::new(configured.cloned().collect());
     let repair = Repair { runtime, network, setup, peers, myself, required, sources };
-    match select(pin!(repair.run(disk)), pin!(repair.discover_sources(disk))).await {
+    match select(pin!(repair.run(disk)), pin!(repair.accept_peers(disks))).await {
         Either::Left((repaired, _)) => repaired,
         Either::Right((never, _)) => match never {},
     }
@@ -230,15 +233,30 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
         }
     }
 
+    /// Returns the partitions among `keys` that lack no file. Without metadata, any directory may be the one that
+    /// should hold a replica, so all of them must be open and in use.
+    async fn intact_replicas(&self, disks: &[R::Disk], mut keys: Vec<PartitionKey>) -> Vec<PartitionKey> {
+        for disk in disks {
+            if disks.len() <= self.setup.extra_dirs.len() || has_journals(disk).await != Ok(true) {
+                return Vec::new();
+            }
+            keys = Box::pin(survey_replicas(disk, &keys)).await.unwrap_or_default().intact;
+        }
+        keys
+    }
+
     /// Collects the addresses of the brokers that connect to this broker, as sources for a metadata copy. The first
     /// broker of a cluster needs them, because its settings name no other broker.
-    async fn discover_sources(&self, disk: &R::Disk) -> std::convert::Infallible {
+    ///
+    /// Also confirms replicas to a broker that has lost files, because the quorum may need that broker's vote.
+    async fn accept_peers(&self, disks: &[R::Disk]) -> std::convert::Infallible {
         let log_limiter = LogRateLimiter::default();
-        let cluster = StartHistory::read(disk).await.map(|history| history.cluster);
+        let cluster = StartHistory::read(&disks[0]).await.map(|history| history.cluster);
         let myself = LocalBroker { cluster, ..self.myself };
         loop {
             let link = self.network.accept().await;
-            let announced = async {
+            // Yields whether the peer asks for the intact replicas.
+            let opened = async {
                 // Refuse the peer if neither side has a cluster ID. A new broker would otherwise mistake this
                 // directory for an empty one, and bootstrap a new cluster with it.
                 let screen = async |peer: &ConnectingBroker| {
@@ -249,17 +267,23 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
                 accept_handshake(&link, acceptor, own, screen, &log_limiter, self.runtime.monotonic())
                     .await?;
                 loop {
-                    if let PeerFrame::Part { bytes, .. } =
-                        PeerFrame::decode(&link.receive(BLOCK).await.ok()?).ok()?
-                    {
-                        return RpcMessage::decode(&Bytes::copy_from_slice(bytes)).ok();
+                    let frame = link.receive(BLOCK).await.ok()?;
+                    if frame[..] == [REQUEST_INTACT] {
+                        return Some(true);
+                    }
+                    if let PeerFrame::Part { bytes, .. } = PeerFrame::decode(&frame).ok()? {
+                        if let Ok(RpcMessage::AnnounceAddress(address)) =
+                            RpcMessage::decode(&Bytes::copy_from_slice(bytes))
+                        {
+                            self.add_source(address);
+                        }
+                        return Some(false);
                     }
                 }
             };
-            if let Some(Some(RpcMessage::AnnounceAddress(address))) =
-                self.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, announced).await
-            {
-                self.add_source(address);
+            if self.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, opened).await == Some(Some(true)) {
+                let intact = async |keys| self.intact_replicas(disks, keys).await;
+                self.runtime.run_with_timeout(INTACT_TIMEOUT, send_intact(&link, intact)).await;
             }
         }
     }

@@ -61,18 +61,17 @@ impl<R: Runtime> ClusterController<R> {
         let _ = self.peers.send(to, response.encode());
     }
 
-    /// Returns this broker's replicas that are neither incomplete nor quarantined.
-    pub(in crate::node) async fn intact_replicas(self: &Rc<Self>) -> Vec<PartitionKey> {
-        let keys = self
-            .context
-            .catalog()
-            .image()
-            .topics()
-            .flat_map(|topic| topic.keyed())
-            .map(|(key, _)| key)
-            .collect();
-        let reports = self.report_logs(keys).await;
-        reports.into_iter().filter(|(_, log)| log.is_writable).map(|(key, _)| key).collect()
+    /// Returns the partitions among `keys` whose local replica is neither incomplete nor quarantined. An unknown
+    /// partition counts too: nothing was committed while this broker was in its ISR, and it may need the requester's
+    /// vote to learn of it.
+    pub(in crate::node) async fn intact_replicas(
+        self: &Rc<Self>,
+        keys: Vec<PartitionKey>,
+    ) -> Vec<PartitionKey> {
+        let (known, unknown): (Vec<_>, Vec<_>) =
+            keys.into_iter().partition(|key| self.context.catalog().image().partition(*key).is_some());
+        let reports = self.report_logs(known).await;
+        reports.into_iter().filter(|(_, log)| log.is_writable).map(|(key, _)| key).chain(unknown).collect()
     }
 
     async fn report_logs(self: &Rc<Self>, keys: Vec<PartitionKey>) -> LogReports {

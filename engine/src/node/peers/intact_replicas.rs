@@ -1,9 +1,11 @@
 //! Lists a broker's intact replicas for a starting broker that has lost files.
 //!
-//! The request is one byte on a probe connection. Each frame of the response is a list of {topic uuid, i32 partition},
-//! and an empty list ends it. It needs metadata version 11.
+//! The request is one byte on a probe connection, followed by the partitions in question. The response has those that
+//! are intact. Each frame of either is a list of {topic uuid, i32 partition}, and an empty list ends it. It needs
+//! metadata version 11.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use base::io::Link;
 use base::{PartitionKey, TopicId};
@@ -13,11 +15,32 @@ use metadata::bytes::{Reader, put_list};
 /// Continues the frame kinds of `quorum::metadata_copy`.
 pub(in crate::node) const REQUEST_INTACT: u8 = 32;
 
+/// How long a response may take. A broker without metadata first checks its files.
+pub(in crate::node) const INTACT_TIMEOUT: Duration = Duration::from_secs(30);
+
 const KEY_BYTES: usize = 20;
 
-/// Returns the other broker's intact replicas, or `None` if it does not list them.
-pub(in crate::node) async fn request_intact(link: &impl Link) -> Option<BTreeSet<PartitionKey>> {
+/// Returns the partitions among `keys` of which the other broker has lost nothing, or `None` if it does not respond.
+pub(in crate::node) async fn request_intact(
+    link: &impl Link,
+    keys: &[PartitionKey],
+) -> Option<BTreeSet<PartitionKey>> {
     link.send(&[&[REQUEST_INTACT]]).await.ok()?;
+    send_keys(link, keys).await?;
+    receive_keys(link).await
+}
+
+/// Responds to [`request_intact`] after its first byte, and waits until the requester closes the connection.
+pub(in crate::node) async fn send_intact(
+    link: &impl Link,
+    select: impl AsyncFnOnce(Vec<PartitionKey>) -> Vec<PartitionKey>,
+) -> Option<()> {
+    let keys = receive_keys(link).await?;
+    send_keys(link, &select(keys.into_iter().collect()).await).await?;
+    link.receive(0).await.ok().map(drop)
+}
+
+async fn receive_keys(link: &impl Link) -> Option<BTreeSet<PartitionKey>> {
     let mut all = BTreeSet::new();
     loop {
         let frame = link.receive(PART_BYTES_MAX).await.ok()?;
@@ -31,8 +54,7 @@ pub(in crate::node) async fn request_intact(link: &impl Link) -> Option<BTreeSet
     }
 }
 
-/// Responds to [`request_intact`], and waits until the requester closes the connection.
-pub(in crate::node) async fn send_intact(link: &impl Link, keys: &[PartitionKey]) -> Option<()> {
+async fn send_keys(link: &impl Link, keys: &[PartitionKey]) -> Option<()> {
     for part in keys.chunks(PART_BYTES_MAX / KEY_BYTES - 1).chain([&keys[..0]]) {
         let mut frame = Vec::new();
         put_list(&mut frame, part, |out, key| {
@@ -41,5 +63,5 @@ pub(in crate::node) async fn send_intact(link: &impl Link, keys: &[PartitionKey]
         });
         link.send(&[&frame]).await.ok()?;
     }
-    link.receive(0).await.ok().map(drop)
+    Some(())
 }

@@ -100,7 +100,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         self: &Rc<Self>,
         peer: &ConnectingBroker,
         link: &impl Link,
-        intact: impl Future<Output = Vec<PartitionKey>>,
+        intact: impl AsyncFnOnce(Vec<PartitionKey>) -> Vec<PartitionKey>,
     ) -> Option<()> {
         let request =
             self.context.runtime.run_with_timeout(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
@@ -115,11 +115,10 @@ impl<R: Runtime> MetadataQuorum<R> {
                 Some(MetadataCopy { image, ballot: Ballot::default(), voters: Vec::new() })
             }
             REQUEST_INTACT => {
-                let keys = intact.await;
                 return self
                     .context
                     .runtime
-                    .run_with_timeout(FRAME_TIMEOUT, send_intact(link, &keys))
+                    .run_with_timeout(FRAME_TIMEOUT, send_intact(link, intact))
                     .await?;
             }
             _ => return None,

@@ -73,7 +73,7 @@ pub async fn boot_broker<R: Runtime, N: Network>(
         Some((network, peers)) => {
             let find = Box::pin(find_cluster(
                 runtime,
-                &disks[0],
+                disks,
                 network,
                 setup,
                 peers,
