@@ -176,6 +176,28 @@ fn salvaging_one_replica_is_enough_if_every_replica_lost_files() {
 }
 
 #[test]
+fn salvage_recovers_restored_segments_that_only_the_journals_listed() {
+    let mut cluster = Cluster::start(1);
+    crate::metadata_faults::create_on(&cluster, TOPIC, &[0, 1]);
+    // The first large batch prepares the segment, and the second is written to it as an extent.
+    for offset in 1..3 {
+        assert_eq!(cluster.produce(TOPIC, &"x".repeat(600_000)), Some(offset));
+        cluster.universe.pass(SETTLED / 8);
+    }
+    (0..2).for_each(|machine| cluster.kill(machine));
+    (0..2).for_each(|machine| rename(&cluster, machine, "topics", "moved"));
+    crate::metadata_faults::start(&mut cluster, &[0, 1]);
+    assert_eq!(cluster.leader(TOPIC), None);
+    stop(&mut cluster, 0);
+    cluster.universe.machine(0).remove_file("topics");
+    rename(&cluster, 0, "moved", "topics");
+    salvage(&cluster, 0);
+    crate::metadata_faults::start(&mut cluster, &[0]);
+    await_isr(&cluster, 2);
+    assert_complete(&cluster, 0, 2);
+}
+
+#[test]
 fn a_standalone_broker_does_not_present_an_incomplete_partition_as_empty() {
     let mut cluster = Cluster::found(1, 0, BROKERS);
     let start = |cluster: &mut Cluster| {
