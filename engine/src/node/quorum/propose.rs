@@ -11,7 +11,7 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::{Bug, CoreId, Instant, NodeId, planted};
 use cluster::quorum::{ProposalOutcome, VoterError};
-use metadata::{AppendError, MetadataRecord, Position};
+use metadata::{AppendError, HistoryRecord, MetadataRecord, Position};
 
 use super::entry_base::with_base;
 use super::error::ControlError;
@@ -159,6 +159,10 @@ impl<R: Runtime> MetadataQuorum<R> {
         base: Position,
         records: Vec<MetadataRecord>,
     ) -> Result<u64, ProposalError> {
+        let records = match self.context.catalog().image() {
+            image if image.position() == base => with_base(image, &records),
+            _ => records,
+        };
         let propose = |request_id| RpcMessage::Propose { request_id, base, records };
         let request = self.peers.send_request(leader, propose).ok_or(ProposalError::NoLeader)?;
         // Stop waiting if the controller is disconnected and no longer the leader, because it will not respond.
@@ -189,8 +193,18 @@ impl<R: Runtime> MetadataQuorum<R> {
         from: NodeId,
         request_id: u64,
         base: Position,
-        records: Vec<MetadataRecord>,
+        mut records: Vec<MetadataRecord>,
     ) {
+        if let Some(&MetadataRecord::History(HistoryRecord::Base { fingerprint })) = records.first() {
+            records.remove(0);
+            let catalog = self.context.catalog();
+            if self.is_confirmed()
+                && catalog.image().position() == base
+                && catalog.image().fingerprint() != fingerprint
+            {
+                return self.notify_diverged(from, base.index);
+            }
+        }
         // Refuse proposals from a broker that this controller cannot connect to. A broker that was fenced for being
         // unreachable must not register again, or evict its followers from the ISR.
         let is_reachable = self.peers.connection((from, CoreId(0))) > 0;
