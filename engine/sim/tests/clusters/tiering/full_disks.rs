@@ -166,7 +166,8 @@ fn a_follower_that_is_elected_below_an_expired_tail_keeps_its_producers() {
     assert_eq!(send_to_leader_only(&cluster, 0), 0);
     cluster.universe.pass(SECOND);
     leave_free(&cluster, 2, FLOOR + 4_000_000);
-    cluster.kill(2);
+    // After a crash, its election would be doubtful, and it could not trust its producers.
+    super::corrupt_batches::stop(&mut cluster, 2);
     wait_for(&cluster, "the follower to leave the ISR", || cluster.in_sync(TOPIC) == 1);
     (1..60).for_each(|sequence| _ = send_to_leader_only(&cluster, sequence));
     cluster.start_all();
