@@ -7,14 +7,11 @@
 //! | `rebuild` | when a corrupt or stale replica is discarded and replicated again |
 //! | `handover` | replacing a corrupt leader whose followers cannot catch up |
 //! | `lost_ranges` | replication and rebuilds past ranges that no replica can repair |
-//! | `sample` | reading one batch header from a partition's leader |
-
-mod handover;
-mod lost_ranges;
 //! | `other_history` | finding different records with the same leader epoch |
 //! | `sample` | reading one batch header from a partition's leader |
 
 mod handover;
+mod lost_ranges;
 mod other_history;
 mod ranges;
 pub(crate) mod rebuild;
