@@ -96,6 +96,11 @@ impl CheckpointedSegments {
         self.0[0] = (generation, active);
     }
 
+    /// An offset that a durable checkpoint has reached. The newer entry's checkpoint may still be in flight.
+    pub(crate) fn durable_end(&self) -> Offset {
+        self.0[1].1
+    }
+
     /// Whether both checkpoints on disk list all segments below `end` as closed. `durable_generation` is the generation
     /// of the newer checkpoint.
     pub(crate) fn is_closed_in_both(&self, end: Offset, durable_generation: u64) -> bool {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use ::storage::journal::LANE_GUARD_NAME;
 use ::storage::shard::{DeleteRecords, Shard};
 use base::io::DiskOp;
-use base::{LeaderEpoch, Offset};
+use base::record::{BatchBuilder, Codec};
+use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use metadata::config::TopicSettings;
 use sim_machine::faults::{CrashPoint, StepSide};
 use sim_machine::script::{append, batch, fills, journals, key, on_core, produce};
@@ -89,6 +90,45 @@ fn relaxed_appends_do_not_wait_for_durable_frames_deletions_or_timed_flushes() {
         w.sleep(SLOW).await;
         assert_eq!(shard.stats().relaxed_flushes, 1);
     });
+}
+
+#[test]
+fn producers_of_deleted_relaxed_batches_survive_a_power_loss() {
+    fn numbered(world: &World, sequence: i32) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.set_producer(ProducerId(7), ProducerEpoch(0), sequence);
+        builder.push(world.now().wall.0, None, Some(&[0; 100]), &[]);
+        builder.finish()
+    }
+    for seed in 0..6 {
+        let world = World::new(seed);
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            for sequence in 0..8 {
+                produce(&w, &shard, key(RELAXED), &numbered(&w, sequence)).await;
+            }
+            if seed < 3 {
+                shard.retention().delete_records(&[DeleteRecords { key: key(RELAXED), before: None }]).await;
+            } else {
+                shard.update(
+                    key(RELAXED),
+                    TopicSettings { retention_bytes: Some(0), ..flushing_every(NEVER) },
+                );
+                // The first pass only schedules the segment write.
+                for _ in 0..2 {
+                    shard.retention().apply_retention(w.now()).await;
+                    w.sleep(SECOND).await;
+                }
+            }
+            assert_eq!(shard.bounds(key(RELAXED)).expect("a hosted partition").log_start, Offset(8));
+        });
+        world.crash();
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            produce(&w, &shard, key(RELAXED), &numbered(&w, 7)).await;
+            assert_eq!(shard.bounds(key(RELAXED)).expect("a hosted partition").high_watermark, Offset(8));
+        });
+    }
 }
 
 #[test]

@@ -51,8 +51,9 @@ impl<D: Disk> Retention<D> {
         requests: &[DeleteRecords],
     ) -> Vec<Result<Offset, DeleteRecordsError>> {
         let mut pending = Vec::with_capacity(requests.len());
-        for request in requests {
-            pending.push(self.begin_delete(request, LogOffsets::high_watermark).await);
+        let ends = self.flush_producers(requests).await;
+        for (request, end) in requests.iter().zip(ends) {
+            pending.push(self.begin_delete(request, LogOffsets::high_watermark, end).await);
         }
         let last = pending
             .iter()
@@ -86,10 +87,29 @@ impl<D: Disk> Retention<D> {
         before: Offset,
     ) -> Result<(), DeleteRecordsError> {
         let request = DeleteRecords { key, before: Some(before) };
-        if let (_, Some(ticket)) = self.begin_delete(&request, LogOffsets::durable).await? {
+        let end = self.flush_producers(std::slice::from_ref(&request)).await[0];
+        if let (_, Some(ticket)) = self.begin_delete(&request, LogOffsets::durable, end).await? {
             self.journal.until_durable(ticket).await.map_err(|_| DeleteRecordsError::Offline)?;
         }
         Ok(())
+    }
+
+    /// Makes the producer state of the batches to be deleted durable, with at most one flush. Returns the offset up
+    /// to which each request may delete, because appends continue meanwhile.
+    async fn flush_producers(&self, requests: &[DeleteRecords]) -> Vec<Offset> {
+        let (mut ends, mut needs_flush) = (Vec::with_capacity(requests.len()), false);
+        for request in requests {
+            let table = self.table.borrow();
+            let partition = table.by_key(request.key);
+            let end = partition.map_or(Offset(i64::MAX), |p| p.offsets().durable());
+            let before = request.before.unwrap_or(end);
+            needs_flush |= partition.is_some_and(|p| self.journal.deletion_needs_flush(p, before));
+            ends.push(end);
+        }
+        if needs_flush {
+            self.journal.flush_for_deletion().await;
+        }
+        ends
     }
 
     /// Adds a new log start offset to the open journal frame, waiting under backpressure. Returns the log start
@@ -98,6 +118,7 @@ impl<D: Disk> Retention<D> {
         &self,
         request: &DeleteRecords,
         committed_end: fn(&LogOffsets) -> Offset,
+        flushed_end: Offset,
     ) -> Result<(Offset, Option<Ticket>), DeleteRecordsError> {
         loop {
             let read_only = self.env.settings().read_only;
@@ -111,7 +132,7 @@ impl<D: Disk> Retention<D> {
                     false => DeleteRecordsError::UnknownPartition,
                 })?;
                 let partition = table.partition(slot).ok_or(DeleteRecordsError::UnknownPartition)?;
-                let high_watermark = committed_end(partition.offsets());
+                let high_watermark = committed_end(partition.offsets()).min(flushed_end);
                 let asked = request.before.unwrap_or(high_watermark);
                 if asked < Offset::ZERO || asked > high_watermark {
                     return Err(DeleteRecordsError::OutOfRange { asked, high_watermark });

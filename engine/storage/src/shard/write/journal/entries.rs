@@ -2,7 +2,7 @@
 //!
 //! A state entry uses the same encoding as a partition in a checkpoint. Segment files are deleted once these entries
 //! are committed, so the entries go to the durable lane even for relaxed topics. The frames of the relaxed lane then
-//! need no flush.
+//! need a flush only for the producer state of recent batches.
 
 use base::io::Disk;
 use base::{Offset, WallMs};
@@ -61,8 +61,41 @@ impl<D: Disk> Journal<D> {
         }
     }
 
+    /// Whether a power loss could keep the deletion below `log_start`, but lose the producer state of the deleted
+    /// batches. The log would then look complete, yet refuse their producers or append their retries again.
+    pub(in crate::shard) fn deletion_needs_flush(&self, partition: &Partition<D>, log_start: Offset) -> bool {
+        let safe_end = partition.schedule().checkpointed().durable_end().max(partition.offsets().log_start());
+        partition.journal().lane() == Lane::Relaxed
+            && partition.journal().log_end_frame() > self.flushed_relaxed_frame()
+            && log_start > safe_end
+            && !partition.producers().is_empty()
+    }
+
+    /// Flushes the acknowledged relaxed frames. It waits for no new frame or checkpoint, because those may need the
+    /// space that the deletion frees.
+    pub(in crate::shard) async fn flush_for_deletion(&self) {
+        let progress = &self.progress[Lane::Relaxed];
+        let sequence = progress.acknowledged();
+        while self.flushed_relaxed_frame() < sequence
+            && !(progress.has_failed() || self.health.is_offline() || self.health.is_draining())
+        {
+            self.flusher.wake_after_flush(sequence);
+            self.buffer.wait_for_capacity().await;
+        }
+    }
+
+    /// The last relaxed frame that is flushed or covered by a checkpoint.
+    fn flushed_relaxed_frame(&self) -> u64 {
+        self.progress[Lane::Relaxed].flush_mark().max(self.files.ring(Lane::Relaxed).covered())
+    }
+
     /// Durably advances the log start offset. Returns false if the shard is offline or the partition was removed.
     pub(in crate::shard) async fn raise_log_start(&self, slot: u32, log_start: Offset) -> bool {
+        let needs_flush =
+            self.table.borrow_mut().partition(slot).is_some_and(|p| self.deletion_needs_flush(p, log_start));
+        if needs_flush {
+            self.flush_for_deletion().await;
+        }
         loop {
             if self.health.is_offline() {
                 return false;

@@ -23,7 +23,8 @@
 //!    Recovery replays the relaxed lane up to that mark, then the durable frame, and finally the rest of the relaxed lane.
 //!    With rule 1, this restores the order of every partition's entries.
 //! 3. A relaxed mark orders frames but does not prove that they were flushed. If they are lost, a log start entry may
-//!    lie beyond the recovered log end, and the log resumes at that offset.
+//!    lie beyond the recovered log end, and the log resumes at that offset. Producer state cannot be skipped like
+//!    that, so the lane is flushed before a partition with producers deletes batches that no checkpoint covers.
 //! 4. A checkpoint covers the frames that both lanes had acknowledged at one instant, so a batch and the later log start
 //!    entry that deletes it are covered in that order.
 //! 5. Transactional batches and markers always go to the durable lane, on leaders and followers. A coordinator's decision

@@ -45,8 +45,8 @@ pub(crate) struct RelaxedFlusher<D: Disk> {
     files: Rc<JournalFiles<D>>,
     rotator: Rc<JournalRotator<D>>,
     unflushed: RefCell<UnflushedFrames>,
-    /// Whether an append is waiting for a flush, so that its partition can change journal lanes.
-    lane_change_waits: Cell<bool>,
+    /// Whether a deletion, or an append whose partition changes journal lanes, is waiting for a flush.
+    has_waiters: Cell<bool>,
 }
 
 impl<D: Disk> RelaxedFlusher<D> {
@@ -68,7 +68,7 @@ impl<D: Disk> RelaxedFlusher<D> {
             files: Rc::clone(files),
             rotator: Rc::clone(rotator),
             unflushed: RefCell::default(),
-            lane_change_waits: Cell::new(false),
+            has_waiters: Cell::new(false),
         })
     }
 
@@ -108,7 +108,7 @@ impl<D: Disk> RelaxedFlusher<D> {
             || planted(Bug::ChangeLaneUnflushed)
             || self.ensure_flushed(last);
         if !is_flushed || self.progress[partition.journal().lane()].acknowledged() < last {
-            self.lane_change_waits.set(true);
+            self.has_waiters.set(true);
             return None;
         }
         self.env.stats().lane_changes += u64::from(last > 0);
@@ -118,9 +118,15 @@ impl<D: Disk> RelaxedFlusher<D> {
 
     /// Wakes the appends that [`Self::enter_lane`] delayed, so that they retry.
     pub(super) fn wake_lane_changes(&self) {
-        if self.lane_change_waits.take() {
+        if self.has_waiters.take() {
             self.env.signals.capacity_freed.notify();
         }
+    }
+
+    /// Schedules a flush up to `sequence`, which wakes the tasks that wait for capacity.
+    pub(super) fn wake_after_flush(&self, sequence: u64) {
+        self.request_flush_to(sequence);
+        self.has_waiters.set(true);
     }
 
     /// Whether the relaxed frames up to `sequence` survive a power loss. If not, this schedules their flush.
