@@ -3,10 +3,12 @@
 //! | message | fields |
 //! |---|---|
 //! | request | topic uuid · i32 partition · i32 leader epoch · i64 first corrupt offset · i64 high watermark · u8 1, only if lost ranges are accepted |
-//! | response | u8 condition (0 intact, 1 has the range, 2 lacks the range, 3 intact outside the two i64 offsets that follow) · the request |
+//! | response | u8 condition (0 intact, 1 has the range, 2 lacks the range, 3 intact outside the list of {i64 first, i64 end} that follows) · the request |
+
+use std::ops::Range;
 
 use base::{LeaderEpoch, Offset, PartitionKey};
-use metadata::bytes::{Malformed, Reader};
+use metadata::bytes::{Malformed, Reader, put_list};
 
 use super::messages::{put_key, take_key, take_offset};
 
@@ -26,7 +28,7 @@ pub struct VerifyLogRequest {
 }
 
 /// Whether a peer's replica can be the source for repairing or rebuilding a corrupt replica.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LogCondition {
     /// The peer is in the ISR or may take over from the ELR, and every batch on its disk passed its checks.
     Intact,
@@ -34,12 +36,12 @@ pub enum LogCondition {
     HasRange,
     /// The peer cannot read the corrupt offset either.
     LacksRange,
-    /// The peer leads, and is intact except for ranges between these offsets that no replica can repair.
-    IntactOutside(Offset, Offset),
+    /// The peer leads, and is intact except for these ranges, which no replica can repair.
+    IntactOutside(Vec<Range<Offset>>),
 }
 
 /// The result of a [`VerifyLogRequest`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VerifyLogResponse {
     /// The request that this responds to.
     pub request: VerifyLogRequest,
@@ -75,14 +77,16 @@ impl VerifyLogRequest {
 impl VerifyLogResponse {
     /// Appends the encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        match self.condition {
+        match &self.condition {
             LogCondition::Intact => out.push(0),
             LogCondition::HasRange => out.push(1),
             LogCondition::LacksRange => out.push(2),
-            LogCondition::IntactOutside(first, end) => {
+            LogCondition::IntactOutside(lost) => {
                 out.push(3);
-                out.extend(first.0.to_be_bytes());
-                out.extend(end.0.to_be_bytes());
+                put_list(out, lost, |out, range| {
+                    out.extend(range.start.0.to_be_bytes());
+                    out.extend(range.end.0.to_be_bytes());
+                });
             }
         }
         self.request.encode(out);
@@ -94,7 +98,7 @@ impl VerifyLogResponse {
             0 => LogCondition::Intact,
             1 => LogCondition::HasRange,
             2 => LogCondition::LacksRange,
-            3 => LogCondition::IntactOutside(take_offset(&mut reader)?, take_offset(&mut reader)?),
+            3 => LogCondition::IntactOutside(reader.list(16, |r| Ok(take_offset(r)?..take_offset(r)?))?),
             _ => return Err(Malformed::Range),
         };
         Ok(VerifyLogResponse { condition, request: VerifyLogRequest::decode(reader)? })

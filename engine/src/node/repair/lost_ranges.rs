@@ -100,11 +100,12 @@ impl<R: Runtime> ReplicaRepair<R> {
     pub(super) async fn verify_around_lost_ranges(&self, request: &VerifyLogRequest) -> Option<LogCondition> {
         let VerifyLogRequest { key, epoch, .. } = *request;
         let ranges = self.shard.scrubber().corrupt_ranges(key);
-        let (first, end) = (ranges.first()?.first, ranges.last()?.end);
-        let is_source = !self.shard.replica_log().follows(key, epoch)
+        let is_source = !ranges.is_empty()
+            && !self.shard.replica_log().follows(key, epoch)
             && ranges.iter().all(|range| self.may_replicate_as_lost(key, range))
             && self.shard.scrubber().verify_log_except(key, epoch, &ranges).await.ok()?;
-        is_source.then_some(LogCondition::IntactOutside(first, end))
+        is_source
+            .then(|| LogCondition::IntactOutside(ranges.iter().map(|range| range.first..range.end).collect()))
     }
 
     /// Sets aside this follower's records at the offsets that the leader has `lost`, and then allows its rebuild.
@@ -112,11 +113,12 @@ impl<R: Runtime> ReplicaRepair<R> {
         self: Rc<Self>,
         source: NodeId,
         request: VerifyLogRequest,
-        lost: Range<Offset>,
+        lost: Vec<Range<Offset>>,
     ) {
         let VerifyLogRequest { key, epoch, .. } = request;
         let is_needed = self.awaits_leader(key, epoch) || self.is_truncation_blocked(key, epoch);
-        if !is_needed || !self.setting_aside.borrow_mut().insert(key) {
+        let leader = self.context.catalog().image().partition(key).and_then(|state| state.leader);
+        if !is_needed || leader != Some(source) || !self.setting_aside.borrow_mut().insert(key) {
             return;
         }
         let saved = self.set_aside_offsets(key, lost).await;
@@ -135,14 +137,16 @@ impl<R: Runtime> ReplicaRepair<R> {
     async fn set_aside_offsets(
         &self,
         key: PartitionKey,
-        offsets: Range<Offset>,
+        ranges: Vec<Range<Offset>>,
     ) -> Result<(), SetAsideError> {
-        let Some(log) = self.shard.set_aside().describe(key, SetAsideReason::Truncated) else {
-            return Ok(());
-        };
-        let (first, end) = (offsets.start.max(log.first), offsets.end.min(log.end));
-        if first < end {
-            self.shard.set_aside().copy_records(&SetAsideManifest { first, end, ..log }).await?;
+        let set_aside = self.shard.set_aside();
+        for range in ranges {
+            // An entry of another kind would expire, because the leader has committed these offsets.
+            let log = set_aside.describe(key, SetAsideReason::Orphaned).ok_or(SetAsideError::Changed)?;
+            let (first, end) = (range.start.max(log.first), range.end.min(log.end));
+            if first < end && !set_aside.copy_records(&SetAsideManifest { first, end, ..log }).await? {
+                return Err(SetAsideError::NoSpace);
+            }
         }
         Ok(())
     }

@@ -259,11 +259,11 @@ impl<R: Runtime> ReplicaRepair<R> {
         response: &VerifyLogResponse,
     ) {
         let VerifyLogRequest { key, epoch, .. } = response.request;
-        if let LogCondition::IntactOutside(first, end) = response.condition {
+        if let LogCondition::IntactOutside(lost) = &response.condition {
             self.context.runtime.spawn(self.clone().prepare_lossy_rebuild(
                 source,
                 response.request,
-                first..end,
+                lost.clone(),
             ));
             return;
         }

@@ -122,12 +122,12 @@ fn a_follower_is_rebuilt_if_its_truncation_needs_a_batch_that_no_replica_has() {
     cluster.start_some(vec![1, 2]);
     assert_eq!(write(&cluster, "diverging", None), 5);
     (1..BROKERS).for_each(|machine| stop(&mut cluster, machine));
-    (0..BROKERS).for_each(|machine| flip_bit(&cluster, machine, "flipped"));
+    (0..BROKERS).for_each(|machine| flip_bit(&cluster, machine, "aborted"));
     corrupt_txn_index(&cluster);
     cluster.start_all();
     cluster.universe.pass(SETTLED);
     await_isr(&cluster, BROKERS);
-    assert_only_lost(&cluster, 0, 3);
+    assert_only_lost(&cluster, 0, 1);
 }
 
 #[test]
@@ -142,4 +142,25 @@ fn a_follower_that_lacks_files_is_rebuilt_from_a_leader_with_a_lost_batch() {
     cluster.start_all();
     await_isr(&cluster, 2);
     assert_only_lost(&cluster, 1, 3);
+}
+
+#[test]
+fn a_rebuilt_follower_sets_aside_its_part_of_a_lost_range() {
+    let mut cluster = start(&[0, 1], "compact");
+    assert_eq!(["flipped", "rescued", "intact"].map(|key| write(&cluster, key, None)), [1, 2, 3]);
+    stop(&mut cluster, 1);
+    assert_eq!(["unreplicated", "last"].map(|key| write(&cluster, key, None)), [4, 5]);
+    stop(&mut cluster, 0);
+    for (machine, key) in [(0, "flipped"), (0, "rescued"), (0, "unreplicated"), (1, "flipped")] {
+        flip_bit(&cluster, machine, key);
+    }
+    cluster.start_all();
+    await_isr(&cluster, 2);
+    cluster.universe.pass(3 * SETTLED);
+    let saved = cluster
+        .universe
+        .machine(1)
+        .file_names(|name| name.starts_with("set-aside/") && name.ends_with(".log"));
+    assert!(saved.len() == 1 && saved[0].ends_with("02.log"), "{saved:?}");
+    assert_eq!(read_replica(&cluster, 1, 3..=3), Some(vec![3]));
 }

@@ -24,11 +24,7 @@ impl<D: Disk> ReplicaLog<D> {
     ) -> Result<LostRange, FetchError> {
         let end = range.end.min(first.plus(i64::from(i32::MAX)));
         let read = async || self.reader.read_aborted_txns(key, first, end).await;
-        let mut overlapping = self.reader.read_at_stable_revision(key, &read).await;
-        // A single read error of an intact index must not lose its outcomes.
-        if overlapping.is_err() {
-            overlapping = self.reader.read_at_stable_revision(key, &read).await;
-        }
+        let overlapping = self.reader.read_at_stable_revision(key, read).await;
         let (overlapping, bytes) = match overlapping {
             Ok(overlapping) => (overlapping, range.end_position - range.position),
             // The outcomes are lost too. An invalid index entry makes the follower's `read_committed` reads fail as
