@@ -183,8 +183,14 @@ fn assert_full_replica_rejoins(lacks_first_segment: bool, has_backlog: bool) {
         world.remove_file(&first[0]);
     }
     world.capacity(Some(world.used() + 12_000_000));
+    world.faults(|faults| faults.eio_writes_of = Some(".moving/00000000000000000040.log"));
     cluster.start_all();
     cluster.universe.pass(SETTLED);
+    if lacks_first_segment && has_backlog {
+        wait_for(&cluster, "an interrupted move", || world.has_file(|name| name.contains(".moving/")));
+        crash_and_start(&mut cluster, 0);
+    }
+    world.faults(|faults| faults.eio_writes_of = None);
     decide(None);
     wait_for(&cluster, "a full ISR", || cluster.in_sync(TOPIC) == 2);
     world.capacity(None);

@@ -50,6 +50,7 @@ impl<D: Disk> SetAside<D> {
     ) -> Result<(), SetAsideError> {
         let first_base = {
             let mut table = self.table.borrow_mut();
+            table.note_unhealthy();
             let partition = table
                 .partition(guard.slot())
                 .filter(|p| p.leader_epoch() <= epoch && p.log_end() == tail.end)
