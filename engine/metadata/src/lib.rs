@@ -107,7 +107,7 @@ pub use starts::StartHistory;
 pub use topics::{BrokerPartitionCounts, Partition, Topic, folded};
 pub use unflushed::{read_unflushed, write_unflushed};
 pub use versions::{
-    DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, METADATA_VERSION_MAX, RECOVERY_LEVEL,
-    REPLICA_CORES_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
+    DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, HEALING_LEVEL, METADATA_VERSION, METADATA_VERSION_MAX,
+    RECOVERY_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
 };
 pub use voters::{ReplicaKey, VOTERS_MAX, VoterSet};

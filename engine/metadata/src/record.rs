@@ -80,8 +80,8 @@ use super::history::HistoryRecord;
 use super::partition_state::{PartitionState, Reassignment};
 use super::remote_storage::RemoteRecord;
 use super::versions::{
-    DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, METADATA_VERSION_MAX, RECOVERY_LEVEL,
-    REPLICA_CORES_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
+    DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, HEALING_LEVEL, METADATA_VERSION, METADATA_VERSION_MAX,
+    RECOVERY_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
 };
 use super::voters::{VoterSet, put_replicas, take_replicas};
 
@@ -177,14 +177,14 @@ impl MetadataRecord {
                 u8::try_from(*level).unwrap_or(u8::MAX)
             }
             MetadataRecord::BrokerDirectories { .. } => DIRECTORIES_LEVEL,
-            MetadataRecord::History(_) => REPLICA_CORES_LEVEL,
+            MetadataRecord::History(_) => HEALING_LEVEL,
             MetadataRecord::EarlierDeletion { .. } => DELETIONS_LEVEL,
-            MetadataRecord::Remote(record) if record.kind() >= 50 => REPLICA_CORES_LEVEL,
+            MetadataRecord::Remote(record) if record.kind() >= 50 => HEALING_LEVEL,
             MetadataRecord::Remote(_) => TIERING_LEVEL,
             MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
                 SHARE_GROUPS_LEVEL
             }
-            _ if self.version() == VERSION_OF_CORES => REPLICA_CORES_LEVEL,
+            _ if self.version() == VERSION_OF_CORES => HEALING_LEVEL,
             _ if self.version() >= VERSION_OF_ABSENT => RECOVERY_LEVEL,
             _ if self.version() == VERSION_OF_DIRECTORIES => DIRECTORIES_LEVEL,
             _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
@@ -398,7 +398,7 @@ impl MetadataRecord {
                 _ => VERSION,
             },
             MetadataRecord::FeatureSet { name, level }
-                if name == METADATA_VERSION && *level >= u16::from(REPLICA_CORES_LEVEL) =>
+                if name == METADATA_VERSION && *level >= u16::from(HEALING_LEVEL) =>
             {
                 VERSION_OF_CHECKED_LEVEL
             }

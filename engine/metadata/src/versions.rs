@@ -18,11 +18,12 @@ pub const DELETIONS_LEVEL: u8 = 9;
 /// The metadata version that introduces tiered storage.
 pub const TIERING_LEVEL: u8 = 10;
 
-/// The metadata version that introduces a core number per replica.
-pub const REPLICA_CORES_LEVEL: u8 = 11;
+/// The metadata version that introduces the records with which a cluster heals without an operator: a core number per
+/// replica for rebalancing, the history of brokers' logs, and the state of uploads and deletions.
+pub const HEALING_LEVEL: u8 = 11;
 
 /// The latest metadata version that this build reads.
-pub const METADATA_VERSION_MAX: u8 = REPLICA_CORES_LEVEL;
+pub const METADATA_VERSION_MAX: u8 = HEALING_LEVEL;
 
 /// The feature whose level says which records every broker can read.
 pub const METADATA_VERSION: &str = "ringlog.metadata.version";

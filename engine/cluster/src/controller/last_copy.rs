@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use base::{LeaderEpoch, NodeId};
-use metadata::{HistoryRecord, Image, MetadataRecord, PartitionState, REPLICA_CORES_LEVEL};
+use metadata::{HEALING_LEVEL, HistoryRecord, Image, MetadataRecord, PartitionState};
 
 use super::lost_quorum::spans_quorum_recovery;
 use super::version::{has_recovery_records, upgrade_record};
@@ -43,7 +43,7 @@ pub fn checked_logs_record(image: &Image, node: NodeId) -> Option<MetadataRecord
 #[must_use]
 pub fn cluster_upgrade_records(image: &Image, level: u8) -> Vec<MetadataRecord> {
     let mut unchecked = BTreeSet::new();
-    if !image.records_history() && level >= REPLICA_CORES_LEVEL {
+    if !image.records_history() && level >= HEALING_LEVEL {
         for state in image.topics().flat_map(|topic| &topic.partitions) {
             unchecked.extend(state.eligible().filter(|&node| awaits_check(state, node)));
         }

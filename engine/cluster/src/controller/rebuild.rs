@@ -1,7 +1,7 @@
 //! Takes a corrupt replica out of service so that it can be rebuilt from an intact one.
 
 use base::{LeaderEpoch, NodeId, PartitionKey};
-use metadata::{Image, MetadataRecord, REPLICA_CORES_LEVEL};
+use metadata::{HEALING_LEVEL, Image, MetadataRecord};
 
 use super::eligible::exclude;
 use super::last_copy::mark_doubtful;
@@ -56,7 +56,7 @@ impl ReplicaRebuild {
         let old = image.partition(self.key).filter(|old| old.leader_epoch == self.epoch)?;
         let leads_alone = old.leader == Some(self.corrupt) && old.isr == [self.corrupt];
         let may_lead = old.elr.contains(&self.source) && image.is_replica_online(self.source, old);
-        if !leads_alone || !may_lead || metadata_version(image) < u16::from(REPLICA_CORES_LEVEL) {
+        if !leads_alone || !may_lead || metadata_version(image) < u16::from(HEALING_LEVEL) {
             return None;
         }
         let mut state = next_state(old, vec![self.source], Some(self.source));

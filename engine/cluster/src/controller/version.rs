@@ -7,8 +7,8 @@
 use base::NodeId;
 pub use metadata::METADATA_VERSION_MAX;
 use metadata::{
-    ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, REPLICA_CORES_LEVEL,
-    SHARE_GROUPS_LEVEL, TIERING_LEVEL,
+    ELR_LEVEL, HEALING_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, SHARE_GROUPS_LEVEL,
+    TIERING_LEVEL,
 };
 
 /// The cluster's metadata version.
@@ -27,25 +27,25 @@ pub fn has_share_groups(image: &Image) -> bool {
 /// Whether the replicas of a partition can have different core numbers.
 #[must_use]
 pub fn has_replica_cores(image: &Image) -> bool {
-    metadata_version(image) >= REPLICA_CORES_LEVEL.into()
+    metadata_version(image) >= HEALING_LEVEL.into()
 }
 
 /// Whether uploads may record the remote log's largest timestamp and its producer state.
 #[must_use]
 pub fn has_upload_summaries(image: &Image) -> bool {
-    metadata_version(image) >= REPLICA_CORES_LEVEL.into()
+    metadata_version(image) >= HEALING_LEVEL.into()
 }
 
 /// Whether the metadata may store the deletion delay, abandoned uploads and the initial starts of tiered partitions.
 #[must_use]
 pub fn has_deletion_records(image: &Image) -> bool {
-    metadata_version(image) >= REPLICA_CORES_LEVEL.into()
+    metadata_version(image) >= HEALING_LEVEL.into()
 }
 
 /// Whether share state may store the sequence numbers of dead letters.
 #[must_use]
 pub fn has_dead_letter_rounds(image: &Image) -> bool {
-    metadata_version(image) >= REPLICA_CORES_LEVEL.into()
+    metadata_version(image) >= HEALING_LEVEL.into()
 }
 
 pub(super) fn has_elr(image: &Image) -> bool {
@@ -85,7 +85,7 @@ pub fn required_upgrade(
             if name == "errors.deadletterqueue.topic.name" && !value.is_empty())
     });
     let needed = if (begins_tiering || sets_dead_letter_topic) && image.brokers().len() <= 1 {
-        REPLICA_CORES_LEVEL
+        HEALING_LEVEL
     } else {
         needed
     };

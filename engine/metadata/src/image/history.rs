@@ -10,7 +10,7 @@ use base::NodeId;
 use super::{Image, Position, State};
 use crate::history::{HistoryMark, HistoryRecord};
 use crate::record::MetadataRecord;
-use crate::versions::{METADATA_VERSION, REPLICA_CORES_LEVEL};
+use crate::versions::{HEALING_LEVEL, METADATA_VERSION};
 
 /// The number of marks that are remembered while no broker is fenced.
 const MARKS_MAX: usize = 1024;
@@ -26,7 +26,7 @@ impl Image {
     /// Returns whether the metadata version allows a [`HistoryRecord`].
     #[must_use]
     pub fn records_history(&self) -> bool {
-        self.feature(METADATA_VERSION) >= Some(REPLICA_CORES_LEVEL.into())
+        self.feature(METADATA_VERSION) >= Some(HEALING_LEVEL.into())
     }
 
     /// Returns a checksum of the registered incarnations, which are random.

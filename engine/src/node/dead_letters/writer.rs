@@ -13,7 +13,7 @@ use coordinator::group::partition_of;
 use coordinator::share::{
     DeadLetterBatch, DeadLetterContext, DeadLetterProducer, DeadLetterRange, dead_letters_after,
 };
-use metadata::REPLICA_CORES_LEVEL;
+use metadata::HEALING_LEVEL;
 use metadata::config::BATCH_BYTES_MAX;
 use storage::log::producers::ProducerError;
 use storage::shard::{AppendError, FetchError, Isolation, Shard};
@@ -221,14 +221,13 @@ impl<R: Runtime> DeadLetterWriter<R> {
         {
             return Ok(false);
         }
-        let raise =
-            |catalog: &Catalog| (Vec::from_iter(upgrade_record(catalog.image(), REPLICA_CORES_LEVEL)), ());
+        let raise = |catalog: &Catalog| (Vec::from_iter(upgrade_record(catalog.image(), HEALING_LEVEL)), ());
         self.metadata
             .change_metadata(raise)
             .await
             .map_err(|error| DeadLetterError::Retriable(error.to_string()))?;
         tracing::info!(
-            version = REPLICA_CORES_LEVEL,
+            version = HEALING_LEVEL,
             "raised the metadata version; the broker can no longer be downgraded"
         );
         Ok(true)

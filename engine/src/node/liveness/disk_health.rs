@@ -19,7 +19,7 @@ use base::io::Runtime;
 use base::{CoreId, Instant, NodeId, PartitionKey};
 use cluster::controller::{handover_records, metadata_version, unwritable_leader_records};
 use cluster::peer::ProtocolVersions;
-use metadata::{METADATA_DIRECTORY, REPLICA_CORES_LEVEL};
+use metadata::{HEALING_LEVEL, METADATA_DIRECTORY};
 use storage::shard::{Shard, SpaceLevel};
 use uuid::Uuid;
 
@@ -281,7 +281,7 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Reports that another log directory than the metadata directory is full. Its health in the metadata does not
     /// distinguish a full disk from a slow one.
     pub(super) fn report_full_directory(&self, directory: Uuid) {
-        if metadata_version(self.context.catalog().image()) >= REPLICA_CORES_LEVEL.into() {
+        if metadata_version(self.context.catalog().image()) >= HEALING_LEVEL.into() {
             for other in self.peers.connected() {
                 // Ignore a send error, because the report is repeated with the next check.
                 let _ = self.peers.send(other, RpcMessage::DirectoryFull(directory).encode());

@@ -11,7 +11,7 @@ use base::io::Runtime;
 use base::{NodeId, Offset, PartitionKey};
 use cluster::controller::{ReplicaRebuild, metadata_version};
 use cluster::replica::{LogCondition, ReplicatePartition, ReplicateResult, VerifyLogRequest};
-use metadata::REPLICA_CORES_LEVEL;
+use metadata::HEALING_LEVEL;
 use storage::log::CorruptRange;
 use storage::log::lost_range::LostRange;
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
@@ -22,7 +22,7 @@ use super::state::ReplicaRepair;
 
 impl<R: Runtime> ReplicaRepair<R> {
     fn supports_lost_ranges(&self) -> bool {
-        metadata_version(self.context.catalog().image()) >= u16::from(REPLICA_CORES_LEVEL)
+        metadata_version(self.context.catalog().image()) >= u16::from(HEALING_LEVEL)
     }
 
     /// Whether followers may continue without a range. They wait while an intact copy may exist, because a reassignment

@@ -20,7 +20,7 @@ use cluster::peer::ProtocolVersions;
 use cluster::replica::{
     Continuity, LogCondition, ReplicatePartition, ReplicateResult, VerifyLogRequest, VerifyLogResponse,
 };
-use metadata::{MetadataRecord, REPLICA_CORES_LEVEL};
+use metadata::{HEALING_LEVEL, MetadataRecord};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 use storage::shard::{FetchError, ReplicaOffsets, TruncateError};
 
@@ -99,7 +99,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         } else {
             let (known, mut bytes) = (truncator.last_batches_below(*key, base), Vec::new());
             let version = metadata_version(self.context.catalog().image());
-            if known.is_empty() || version < REPLICA_CORES_LEVEL.into() {
+            if known.is_empty() || version < HEALING_LEVEL.into() {
                 return truncator.reset_log(*key, base, *epoch).await;
             }
             known.encode(&mut bytes);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cluster::controller::metadata_version;
 use cluster::peer::ProtocolVersions;
 use cluster::replica::{LeaderProducers, ReplicateMode, ReplicatePlan};
-use metadata::REPLICA_CORES_LEVEL;
+use metadata::HEALING_LEVEL;
 
 use super::state::ReplicaManager;
 use crate::node::peers::queues::PeerCore;
@@ -76,7 +76,7 @@ impl<R: Runtime> ReplicaManager<R> {
         let may_be_blocked = !catalog.image().partition(key)?.isr.contains(&peer.0)
             && !self.shard.scrubber().corrupt_ranges(key).is_empty();
         let is_needed = may_be_blocked || plan.mode == ReplicateMode::Reset;
-        if !is_needed || metadata_version(catalog.image()) < REPLICA_CORES_LEVEL.into() {
+        if !is_needed || metadata_version(catalog.image()) < HEALING_LEVEL.into() {
             return None;
         }
         let producers = self.shard.truncator().last_batches_below(key, plan.from);

@@ -3,7 +3,7 @@
 use base::io::Runtime;
 use base::{CoreId, Instant};
 use cluster::controller::{has_upload_summaries, upgrade_record};
-use metadata::REPLICA_CORES_LEVEL;
+use metadata::HEALING_LEVEL;
 
 use super::state::RemoteLogManager;
 use crate::node::catalog::Catalog;
@@ -22,11 +22,10 @@ impl<R: Runtime> RemoteLogManager<R> {
         if !is_due || !self.may_act(image) {
             return;
         }
-        let decide =
-            |catalog: &Catalog| (Vec::from_iter(upgrade_record(catalog.image(), REPLICA_CORES_LEVEL)), ());
+        let decide = |catalog: &Catalog| (Vec::from_iter(upgrade_record(catalog.image(), HEALING_LEVEL)), ());
         match self.metadata.change_metadata(decide).await {
             Ok(()) => tracing::info!(
-                version = REPLICA_CORES_LEVEL,
+                version = HEALING_LEVEL,
                 "raised the metadata version; the broker can no longer be downgraded"
             ),
             Err(error) => {

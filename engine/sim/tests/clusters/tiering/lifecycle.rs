@@ -2,7 +2,7 @@
 
 use ::cluster::controller::metadata_version;
 use base::{NodeId, Offset, PartitionKey};
-use metadata::{Broker, BrokerSession, Endpoint, MetadataRecord, REPLICA_CORES_LEVEL, TIERING_LEVEL};
+use metadata::{Broker, BrokerSession, Endpoint, HEALING_LEVEL, MetadataRecord, TIERING_LEVEL};
 use sim::bucket::BucketCounters;
 use storage::shard::DeleteRecords;
 use uuid::Uuid;
@@ -235,7 +235,7 @@ fn tiering_is_refused_while_a_broker_may_not_support_its_metadata_version() {
     fenced.expect("the record is committed");
     assert_eq!(cluster.remove(0, 2).0, ErrorCode::None);
     configure(&cluster, &[ENABLE]);
-    assert_eq!(version(), u16::from(REPLICA_CORES_LEVEL));
+    assert_eq!(version(), u16::from(HEALING_LEVEL));
     wait_until_tiered(&cluster, TOPIC);
     assert_eq!(read_all(&cluster, TOPIC), records);
 }
