@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::record::BatchHeader;
-use base::{LeaderEpoch, Offset, PartitionKey};
+use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use cluster::controller::spans_quorum_recovery;
 use cluster::replica::ReplicatePartition;
 use storage::shard::ReplicaOffsets;
@@ -44,12 +44,29 @@ impl<R: Runtime> ReplicaRepair<R> {
     async fn run_comparison(self: Rc<Self>, key: PartitionKey, epoch: LeaderEpoch, end: Offset) {
         let last = end.plus(-1);
         let (local, leader) = (self.read_header(key, last).await, self.sample_leader(key, last..end).await);
+        let mut comparisons = self.comparisons.borrow_mut();
+        let is_running = comparisons.get(&key) == Some(&(epoch, BatchComparison::Running));
+        if leader.is_none() && is_running && self.context.catalog().image().records_history() {
+            // The leader has not responded, so its next request repeats the comparison.
+            comparisons.remove(&key);
+            return;
+        }
         // A batch that is compacted or corrupt on either side must not keep the follower out of the ISR.
         let differs = local.zip(leader).is_some_and(|(local, leader)| {
             is_original(&local) && is_original(&leader) && local.crc() != leader.crc()
         });
         let result = if differs { BatchComparison::Different } else { BatchComparison::Consistent };
-        self.comparisons.borrow_mut().insert(key, (epoch, result));
+        comparisons.insert(key, (epoch, result));
+    }
+
+    /// Ends a running comparison, because the leader has responded that it lacks the batch.
+    pub(super) fn record_missing_sample(&self, sender: NodeId, key: PartitionKey) {
+        if self.context.catalog().image().partition(key).is_some_and(|state| state.leader == Some(sender))
+            && let Some((_, result)) = self.comparisons.borrow_mut().get_mut(&key)
+            && *result == BatchComparison::Running
+        {
+            *result = BatchComparison::Consistent;
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use base::{NodeId, Offset, PartitionKey};
 use bytes::Bytes;
 use cluster::replica::{RepairRequest, RepairResponse};
 use storage::log::CorruptRange;
-use storage::shard::RepairError;
+use storage::shard::{FetchError, RepairError};
 
 use super::state::ReplicaRepair;
 use crate::node::peers::queues::PeerCore;
@@ -121,8 +121,8 @@ impl<R: Runtime> ReplicaRepair<R> {
             && catalog.image().partition(key).is_some_and(|state| state.replicas.iter().any(may_have))
     }
 
-    /// Responds to a peer's repair request with the first batches of the requested range. Sends nothing if this
-    /// replica cannot read them either.
+    /// Responds to a peer's repair request with the first batches of the requested range. The response is empty if
+    /// this replica lacks them too, and earlier releases then get none.
     pub(in crate::node) async fn handle_repair_request(
         self: Rc<Self>,
         peer: PeerCore,
@@ -131,13 +131,16 @@ impl<R: Runtime> ReplicaRepair<R> {
         // Serve one large request at a time to limit memory use. Batches may be large, and many repair requests may
         // arrive at once.
         let _permit = self.large_requests.lock().await;
-        let Ok(fetched) =
-            self.shard.replica_log().read_for_replica(request.key, request.first, RESPONSE_BYTES_MAX).await
-        else {
-            return;
-        };
-        let mut records = Vec::with_capacity(fetched.bytes);
-        fetched.slices.iter().for_each(|slice| records.extend_from_slice(slice));
+        let mut records = Vec::new();
+        match self.shard.replica_log().read_for_replica(request.key, request.first, RESPONSE_BYTES_MAX).await
+        {
+            Ok(fetched) => {
+                records.reserve_exact(fetched.bytes);
+                fetched.slices.iter().for_each(|slice| records.extend_from_slice(slice));
+            }
+            Err(FetchError::Quarantined(_)) => {}
+            Err(_) => return,
+        }
         let mut length = 0;
         while let Some(header) = BatchHeader::peek(&records[length..])
             && header.base_offset() < request.end
@@ -146,7 +149,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             length = records.len().min(length + bytes);
         }
         records.truncate(length);
-        if length > 0 {
+        if length > 0 || self.context.catalog().image().records_history() {
             self.peers.connect_to_peer(peer);
             let response = RepairResponse { key: request.key, records: Bytes::from(records) };
             let _ = self.peers.send_to(peer, RpcMessage::RepairResponse(response).encode());
@@ -160,6 +163,9 @@ impl<R: Runtime> ReplicaRepair<R> {
         response: RepairResponse,
     ) {
         let key = response.key;
+        if response.records.is_empty() {
+            return self.record_missing_sample(peer.0, key);
+        }
         self.record_sample(peer, &response);
         if !self.shard.scrubber().ranges_to_repair().contains_key(&key) {
             return;
