@@ -253,9 +253,9 @@ fn a_transaction_coordinator_waits_for_the_repair_of_a_producer_epoch() {
     assert_eq!(init_producer(&cluster, "payments"), (producer_id, epoch + 1));
 }
 
-fn first_offset_by_time(cluster: &Cluster, machine: usize) -> Option<i64> {
-    cluster.ask(machine, async |connection| {
-        let partitions = vec![list_offsets::Partition { timestamp: 1, ..Default::default() }];
+fn offset_for_time(cluster: &Cluster, machine: usize, timestamp: i64) -> Option<i64> {
+    cluster.ask(machine, async move |connection| {
+        let partitions = vec![list_offsets::Partition { timestamp, ..Default::default() }];
         let topics = vec![list_offsets::Topic { name: TOPIC, partitions }];
         let request = list_offsets::Request { replica_id: -1, topics, ..Default::default() };
         let body = connection.call(7, &request).await.unwrap();
@@ -276,9 +276,10 @@ fn a_timestamp_lookup_waits_for_an_unreadable_range_of_the_only_copy() {
     cluster.universe.machine(victim).faults(|faults| faults.bad_blocks = [(segment, [0].into())].into());
     cluster.start_all();
     cluster.universe.pass(SETTLED);
-    assert_eq!(first_offset_by_time(&cluster, victim), None);
+    assert_eq!(offset_for_time(&cluster, victim, 1), None);
+    assert_eq!(offset_for_time(&cluster, victim, i64::MAX), Some(-1));
     cluster.universe.machine(victim).faults(|faults| faults.bad_blocks.clear());
-    assert_eq!(eventually(&cluster, "a lookup", || first_offset_by_time(&cluster, victim)), offsets[0]);
+    assert_eq!(eventually(&cluster, "a lookup", || offset_for_time(&cluster, victim, 1)), offsets[0]);
 }
 
 #[test]
@@ -290,8 +291,7 @@ fn consumers_retry_until_a_corrupt_range_is_repaired() {
     elect_preferred(&cluster, TOPIC, victim);
     cluster.universe.pass(STEP);
     assert_eq!(cluster.fetch(victim, VERSION, victim, offsets[0]).error, ErrorCode::KafkaStorageError);
-    let first_by_time =
-        eventually(&cluster, "lookup by timestamp", || first_offset_by_time(&cluster, victim));
+    let first_by_time = eventually(&cluster, "lookup by timestamp", || offset_for_time(&cluster, victim, 1));
     assert_eq!(first_by_time, offsets[0]);
 }
 

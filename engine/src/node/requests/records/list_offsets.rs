@@ -201,6 +201,8 @@ async fn look_up<R: Runtime>(
             Ok(found.map(|(offset, leader_epoch)| TimedOffset { offset, timestamp: -1, leader_epoch }))
         }
         time => {
+            // A range can be released after the search has skipped it, so list the ranges beforehand too.
+            let mut ranges = core.shard.scrubber().corrupt_ranges_since(key, time);
             let found = match time {
                 MAX_TIMESTAMP => {
                     Box::pin(core.remote_reads.max_timestamp(key, options.search_deadline)).await?
@@ -211,7 +213,8 @@ async fn look_up<R: Runtime>(
             };
             // Fail if a range that can become readable may hold a better match. The search skips such ranges, so a
             // consumer that seeks to the result would miss their records.
-            for range in core.shard.scrubber().corrupt_ranges(key) {
+            ranges.extend(core.shard.scrubber().corrupt_ranges_since(key, time));
+            for range in ranges {
                 let may_match = time == MAX_TIMESTAMP || found.is_none_or(|found| range.first < found.offset);
                 let was_skipped = core.remote_reads.copy_of(key, &range).is_none();
                 if may_match && was_skipped && core.repair.may_become_readable(key, &range).await {

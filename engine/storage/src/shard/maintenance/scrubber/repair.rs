@@ -13,6 +13,7 @@ use base::{Offset, PartitionKey};
 use super::state::Scrubber;
 use crate::log::names::SegmentFile;
 use crate::log::repair::{self, Patch, RepairMismatch};
+use crate::log::timestamp_lookup::segment_for;
 use crate::log::{CorruptRange, CorruptionCause};
 use crate::partition::next_write::SegmentFailure;
 use crate::shard::read::fetched::FetchError;
@@ -72,6 +73,19 @@ impl<D: Disk> Scrubber<D> {
             .copied()
             .filter(|range| range.end > partition.offsets().log_start())
             .collect()
+    }
+
+    /// Like [`Self::corrupt_ranges`], but omits the segments whose records are all older than `timestamp`.
+    #[must_use]
+    pub fn corrupt_ranges_since(&self, key: PartitionKey, timestamp: i64) -> Vec<CorruptRange> {
+        let mut ranges = self.corrupt_ranges(key);
+        if let Ok(partition) = self.table.hosted(key) {
+            ranges.retain(|range| {
+                segment_for(partition.written(), range.first, timestamp)
+                    .is_some_and(|found| found.base < range.end)
+            });
+        }
+        ranges
     }
 
     /// Overwrites the start of a corrupt range with the batches in `piece`. Returns the part that is still corrupt, or
