@@ -69,6 +69,23 @@ fn only_uploaded_segments_are_deleted_and_an_expired_active_segment_is_rolled() 
 }
 
 #[test]
+fn buffered_batches_count_towards_the_size_limit() {
+    with_backlog(0, 1).run(async |w| {
+        let shard = open(&w).await;
+        // The limit lies between 14 and 15 batches.
+        let tiered = TieredSettings {
+            local_retention_ms: None,
+            local_retention_bytes: Some(131_000),
+            copy_disabled: false,
+        };
+        shard.update(key(0), TopicSettings { tiered: Some(tiered), ..topic() });
+        assert_eq!(expire(&w, &shard, 24).await, 8);
+        write(&w, &shard, 0, END..END + 1, 1).await;
+        assert_eq!(expire(&w, &shard, 24).await, 16);
+    });
+}
+
+#[test]
 fn a_partition_with_pending_writes_is_rolled_by_its_next_append() {
     with_backlog(0, 1).run(async |w| {
         let shard = open_tiered(&w).await;

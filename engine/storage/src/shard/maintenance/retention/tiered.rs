@@ -102,9 +102,13 @@ impl<D: Disk> Retention<D> {
         let (head, written) = (partition.head(), partition.written());
         let is_due = self.plan_local(partition, written, uploaded_end, now).is_some();
         let (has_unwritten, active_base) = (head.end() != written.end(), head.active().base);
-        let must_roll = (has_unwritten || is_due)
-            && self.plan_local(partition, head, uploaded_end, now).is_some_and(|plan| plan.roll);
-        let needs_write = has_unwritten && (must_roll || active_base != written.active().base);
+        let head_plan =
+            (has_unwritten || is_due).then(|| self.plan_local(partition, head, uploaded_end, now)).flatten();
+        let must_roll = head_plan.as_ref().is_some_and(|plan| plan.roll);
+        // Unwritten batches count towards the size limit only once they are written.
+        let is_due_after_write = head_plan.is_some() && !is_due;
+        let needs_write =
+            has_unwritten && (must_roll || is_due_after_write || active_base != written.active().base);
         if must_roll {
             // A busy partition always has pending writes, so only an append can roll it.
             partition.schedule_mut().request_roll(active_base);
