@@ -36,7 +36,7 @@ fn stopped_with_records(replicas: &[usize]) -> (Cluster, Vec<Record>) {
     (cluster, records)
 }
 
-pub(super) fn stop(cluster: &mut Cluster, machine: usize) {
+fn stop(cluster: &mut Cluster, machine: usize) {
     let node = cluster.nodes[machine].take().expect("the broker runs");
     cluster.universe.run_until(machine, async move { node.stop().await }).expect("a clean shutdown");
     cluster.crash(machine);

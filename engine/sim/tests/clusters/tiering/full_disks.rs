@@ -167,10 +167,14 @@ fn a_follower_that_is_elected_below_an_expired_tail_keeps_its_producers() {
     cluster.universe.pass(SECOND);
     leave_free(&cluster, 2, FLOOR + 4_000_000);
     // After a crash, its election would be doubtful, and it could not trust its producers.
-    super::corrupt_batches::stop(&mut cluster, 2);
+    for (from, to) in [(0, 2), (1, 2), (2, 0), (2, 1)] {
+        cluster.universe.net().block(from, to, true);
+    }
+    let isolated = cluster.nodes[2].take();
     wait_for(&cluster, "the follower to leave the ISR", || cluster.in_sync(TOPIC) == 1);
     (1..60).for_each(|sequence| _ = send_to_leader_only(&cluster, sequence));
-    cluster.start_all();
+    cluster.nodes[2] = isolated;
+    cluster.universe.net().heal();
     cluster.universe.pass(12 * SECOND);
     assert_eq!(set_configs(&cluster, TOPIC, &[("retention.ms", "1000")]), ErrorCode::None);
     // The leader must fail before it restarts the follower's log.
@@ -185,6 +189,7 @@ fn a_follower_that_is_elected_below_an_expired_tail_keeps_its_producers() {
     cluster.universe.machine(2).capacity(None);
     wait_for(&cluster, "the new leader to restart its log", || local_start(&cluster, 2, TOPIC) == 60);
     cluster.universe.pass(SETTLED);
+    assert_eq!(image(&cluster).topic(TOPIC).expect("the topic").partitions[0].last_risky_election(), None);
     assert_eq!((send_to_leader_only(&cluster, last as i32), log_end(&cluster, TOPIC)), (last, 60));
 }
 
