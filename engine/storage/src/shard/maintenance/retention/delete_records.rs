@@ -107,7 +107,7 @@ impl<D: Disk> Retention<D> {
             ends.push(end);
         }
         if needs_flush {
-            self.journal.flush_for_deletion().await;
+            self.journal.flush_for_deletion(|| self.space.is_low_on_space()).await;
         }
         ends
     }

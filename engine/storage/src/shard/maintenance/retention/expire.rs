@@ -109,7 +109,12 @@ impl<D: Disk> Retention<D> {
         let drops_active = plan.drop.last() == Some(&active_base);
         let log_start = if drops_active && !is_rolled { active_base } else { plan.log_start };
         let drops_any = plan.drop.first().is_some_and(|&first| is_rolled || first < active_base);
-        if drops_any && self.journal.raise_log_start(slot, log_start).await {
+        let needs_flush =
+            self.table.borrow().by_key(key).is_some_and(|p| self.journal.deletion_needs_flush(p, log_start));
+        if drops_any
+            && (!needs_flush || self.journal.flush_for_deletion(|| self.space.is_low_on_space()).await)
+            && self.journal.raise_log_start(slot, log_start).await
+        {
             self.drop_segments(slot, key, log_start).await?;
         }
         rolled.map(drop)

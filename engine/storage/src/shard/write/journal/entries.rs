@@ -71,31 +71,34 @@ impl<D: Disk> Journal<D> {
             && !partition.producers().is_empty()
     }
 
-    /// Flushes the acknowledged relaxed frames. It waits for no new frame or checkpoint, because those may need the
-    /// space that the deletion frees.
-    pub(in crate::shard) async fn flush_for_deletion(&self) {
+    /// Makes the acknowledged relaxed frames durable. Returns false if the shard is offline or shutting down. After an
+    /// I/O error that takes a checkpoint, which is not awaited if it may need the space that the deletion frees.
+    pub(in crate::shard) async fn flush_for_deletion(&self, is_space_short: impl Fn() -> bool) -> bool {
         let progress = &self.progress[Lane::Relaxed];
         let sequence = progress.acknowledged();
-        while self.flushed_relaxed_frame() < sequence
-            && !(progress.has_failed() || self.health.is_offline() || self.health.is_draining())
-        {
+        while !self.health.is_offline() && !self.health.is_draining() {
+            let needs_checkpoint = progress.has_failed() || self.has_suspect_frames();
+            if self.flushed_relaxed_frame() >= sequence || needs_checkpoint && is_space_short() {
+                return true;
+            }
             self.flusher.wake_after_flush(sequence);
             self.buffer.wait_for_capacity().await;
         }
+        false
     }
 
     /// The last relaxed frame that is flushed or covered by a checkpoint.
     fn flushed_relaxed_frame(&self) -> u64 {
-        self.progress[Lane::Relaxed].flush_mark().max(self.files.ring(Lane::Relaxed).covered())
+        let covered = self.files.ring(Lane::Relaxed).covered();
+        if self.has_suspect_frames() {
+            covered
+        } else {
+            self.progress[Lane::Relaxed].flush_mark().max(covered)
+        }
     }
 
     /// Durably advances the log start offset. Returns false if the shard is offline or the partition was removed.
     pub(in crate::shard) async fn raise_log_start(&self, slot: u32, log_start: Offset) -> bool {
-        let needs_flush =
-            self.table.borrow_mut().partition(slot).is_some_and(|p| self.deletion_needs_flush(p, log_start));
-        if needs_flush {
-            self.flush_for_deletion().await;
-        }
         loop {
             if self.health.is_offline() {
                 return false;
