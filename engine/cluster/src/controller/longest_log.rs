@@ -29,6 +29,8 @@ pub struct LogReport {
     pub high_watermark: Offset,
     /// Whether the log accepts appends.
     pub is_writable: bool,
+    /// Whether the log has quarantined ranges. Reported for writable logs, from metadata version 11.
+    pub is_corrupt: bool,
 }
 
 impl LogReport {
@@ -37,13 +39,20 @@ impl LogReport {
     #[must_use]
     pub fn incomplete(leader_epoch: LeaderEpoch, high_watermark: Offset) -> LogReport {
         let (last_epoch, high_watermark) = (LeaderEpoch(-1), high_watermark.max(Offset(1)));
-        LogReport { leader_epoch, last_epoch, log_end: Offset::ZERO, high_watermark, is_writable: false }
+        LogReport {
+            leader_epoch,
+            last_epoch,
+            log_end: Offset::ZERO,
+            high_watermark,
+            is_writable: false,
+            is_corrupt: false,
+        }
     }
 
     /// Whether this log is intact and has committed the offsets below `end`.
     #[must_use]
     pub fn has_committed(&self, end: Offset) -> bool {
-        self.is_writable && self.high_watermark >= end
+        self.is_writable && !self.is_corrupt && self.high_watermark >= end
     }
 
     fn position(&self) -> (LeaderEpoch, Offset) {

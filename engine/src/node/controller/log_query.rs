@@ -103,7 +103,17 @@ fn reports_in(response: RpcMessage) -> Option<LogReports> {
         RpcMessage::LogEnds { log_ends, .. } => {
             let (leader_epoch, high_watermark) = (LeaderEpoch(i32::MAX), Offset::ZERO);
             let reports = log_ends.into_iter().map(|(key, (last_epoch, log_end))| {
-                (key, LogReport { leader_epoch, last_epoch, log_end, high_watermark, is_writable: true })
+                (
+                    key,
+                    LogReport {
+                        leader_epoch,
+                        last_epoch,
+                        log_end,
+                        high_watermark,
+                        is_writable: true,
+                        is_corrupt: false,
+                    },
+                )
             });
             Some(reports.collect())
         }

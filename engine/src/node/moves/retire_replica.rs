@@ -52,6 +52,14 @@ impl<R: Runtime> PartitionMover<R> {
         if is_recovery && !spans_quorum_recovery(before.leader_epoch, after.leader_epoch) {
             return Some(SetAsideReason::Orphaned);
         }
+        // The other replicas continue without a range whose first batch is lost, but this one may have the rest.
+        if !self.shard.scrubber().corrupt_ranges(key).is_empty()
+            || self.shard.replica_log().is_incomplete(key)
+        {
+            // A leader stops reporting a lost range once its segment is only in the bucket.
+            let is_tiered = new.remote().generation(key.topic).is_some();
+            return Some(if is_tiered { SetAsideReason::Orphaned } else { SetAsideReason::Reassigned });
+        }
         // A replica that was following the leader is safe to delete however old its last record is, because its log
         // is a prefix of the leader's log.
         let node = self.context.node.id;

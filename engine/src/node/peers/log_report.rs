@@ -9,6 +9,9 @@ use metadata::bytes::{Malformed, Reader, put_list};
 
 const REPORT_BYTES: usize = 20 + 4 + 4 + 8 + 8 + 1;
 
+/// The last byte of the report of a writable log with corrupt ranges. Otherwise that byte is 1 for a writable log, or 0.
+const WRITABLE_BUT_CORRUPT: u8 = 2;
+
 /// The log state of one broker's replicas, by partition.
 pub(crate) type LogReports = Vec<(PartitionKey, LogReport)>;
 
@@ -19,7 +22,11 @@ pub(super) fn put_reports(out: &mut Vec<u8>, reports: &[(PartitionKey, LogReport
         out.extend_from_slice(&report.last_epoch.0.to_be_bytes());
         out.extend_from_slice(&report.log_end.0.to_be_bytes());
         out.extend_from_slice(&report.high_watermark.0.to_be_bytes());
-        out.push(report.is_writable.into());
+        out.push(if report.is_writable && report.is_corrupt {
+            WRITABLE_BUT_CORRUPT
+        } else {
+            report.is_writable.into()
+        });
     });
 }
 
@@ -32,6 +39,7 @@ pub(super) fn take_reports(mut r: Reader<'_>) -> Result<LogReports, Malformed> {
             last_epoch: LeaderEpoch(r.i32()?),
             log_end: take_offset(r)?,
             high_watermark: take_offset(r)?,
+            is_corrupt: r.0.first() == Some(&WRITABLE_BUT_CORRUPT),
             is_writable: r.u8()? != 0,
         };
         Ok((key, report))
@@ -53,6 +61,7 @@ mod tests {
             log_end: Offset(9),
             high_watermark: Offset(7),
             is_writable: true,
+            is_corrupt: true,
         };
         let (reports, mut bytes) = (vec![(PartitionKey::default(), report)], Vec::new());
         put_reports(&mut bytes, &reports);

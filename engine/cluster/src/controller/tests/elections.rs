@@ -26,7 +26,14 @@ fn elect(cluster: &mut Cluster, key: PartitionKey, logs: &[Log], is_overdue: boo
     let report = |node: NodeId| {
         let &(_, epoch, end, committed) = logs.iter().find(|log| log.0 == node.0)?;
         let (last_epoch, log_end, high_watermark) = (LeaderEpoch(epoch), Offset(end), Offset(committed));
-        Some(LogReport { leader_epoch, last_epoch, log_end, high_watermark, is_writable: true })
+        Some(LogReport {
+            leader_epoch,
+            last_epoch,
+            log_end,
+            high_watermark,
+            is_writable: true,
+            is_corrupt: false,
+        })
     };
     let is_up = |node| report(node).is_some();
     let input = ElectionInput { report: &report, is_connected: &is_up, may_lead: &is_up, is_overdue };

@@ -50,6 +50,7 @@ impl Cluster {
             log_end: Offset(1),
             high_watermark: Offset(1),
             is_writable: true,
+            is_corrupt: false,
         };
         let is_up = |node: NodeId| reachable.contains(&node.0) && self.image.is_live(node);
         let input = ElectionInput {

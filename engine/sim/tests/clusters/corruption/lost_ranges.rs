@@ -2,11 +2,12 @@
 
 use base::Offset;
 use base::record::{BatchBuilder, Codec};
+use wire::ErrorCode;
 
 use super::fixture::{
     STEP, TOPIC, await_isr, eventually, flip_bit, init_producer, read_replica, stop, transact, write,
 };
-use crate::cluster::{BROKERS, Cluster, SETTLED};
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 use crate::txn_client::{create, replica};
 
 fn start(replicas: &[usize], cleanup_policy: &'static str) -> Cluster {
@@ -163,4 +164,33 @@ fn a_rebuilt_follower_sets_aside_its_part_of_a_lost_range() {
         .file_names(|name| name.starts_with("set-aside/") && name.ends_with(".log"));
     assert!(saved.len() == 1 && saved[0].ends_with("02.log"), "{saved:?}");
     assert_eq!(read_replica(&cluster, 1, 3..=3), Some(vec![3]));
+}
+
+/// Whether a segment file whose path starts with `prefix` contains `text`.
+fn stores(cluster: &Cluster, machine: usize, prefix: &str, text: &str) -> bool {
+    let world = cluster.universe.machine(machine);
+    let segments = world.visible_files(|name| name.starts_with(prefix) && name.ends_with(".log"));
+    segments.into_iter().any(|(_, bytes)| bytes.windows(text.len()).any(|window| window == text.as_bytes()))
+}
+
+#[test]
+fn a_reassignment_passes_a_lost_range_and_the_removed_replica_keeps_its_part() {
+    let mut cluster = start(&[0, 1], "delete");
+    assert_eq!(["flipped", "rescued", "intact"].map(|key| write(&cluster, key, None)), [1, 2, 3]);
+    stop(&mut cluster, 1);
+    assert_eq!(write(&cluster, "last", None), 4);
+    stop(&mut cluster, 0);
+    for (machine, key) in [(0, "flipped"), (0, "rescued"), (1, "flipped")] {
+        flip_bit(&cluster, machine, key);
+    }
+    cluster.start_all();
+    await_isr(&cluster, 2);
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
+    let is_kept = || stores(&cluster, 1, "set-aside/", "rescued");
+    eventually(&cluster, "removal", || is_kept().then_some(()));
+    cluster.universe.pass(2 * WHOLE);
+    assert!(is_kept(), "the entry expired although the leader lacks its records");
+    assert_eq!(cluster.in_sync(TOPIC), 2);
+    assert_eq!(read_replica(&cluster, 2, 1..=1), None);
+    assert_eq!(read_replica(&cluster, 2, 3..=4), Some(vec![3, 4]));
 }
