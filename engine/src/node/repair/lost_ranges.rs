@@ -43,7 +43,16 @@ impl<R: Runtime> ReplicaRepair<R> {
         encoded: &[u8],
     ) -> ReplicateResult {
         let ReplicatePartition { key, epoch, from, .. } = *request;
-        let appended = match LostRange::decode(encoded) {
+        let decoded = LostRange::decode(encoded);
+        // The leader may have compacted an aborted transaction after this follower copied its first records. Corruption
+        // stops compaction, so a copy that starts from now on is safe, and one rebuild is enough.
+        if let Ok(lost) = &decoded
+            && lost.may_be_compacted
+            && self.seen_lost_ranges.borrow_mut().insert((key, epoch, from))
+        {
+            self.shard.replica_log().forget_source_if_in_transaction(key);
+        }
+        let appended = match decoded {
             // The leader's state no longer lists the aborted transactions whose records it has removed.
             Ok(lost) if lost.may_be_compacted && self.may_be_stale(request) => {
                 if self.ensure_leader_intact(request) {

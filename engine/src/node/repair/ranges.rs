@@ -34,6 +34,9 @@ impl<R: Runtime> ReplicaRepair<R> {
             self.blocked_truncations
                 .borrow_mut()
                 .retain(|key, epoch| self.shard.table().leader_epoch(*key) == Some(*epoch));
+            self.seen_lost_ranges
+                .borrow_mut()
+                .retain(|(key, epoch, _)| self.shard.table().leader_epoch(*key) == Some(*epoch));
             for key in self.blocked_truncations.borrow().keys() {
                 corrupt.entry(*key).or_default();
             }

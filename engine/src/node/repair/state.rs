@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use base::io::{DiskFault, DiskOp, Runtime};
 use base::record::BatchHeader;
-use base::{LeaderEpoch, PartitionKey};
+use base::{LeaderEpoch, Offset, PartitionKey};
 use cluster::replica::RepairTracker;
 use storage::shard::{Shard, TruncateError};
 
@@ -27,6 +27,8 @@ pub(in crate::node) struct ReplicaRepair<R: Runtime> {
     pub(super) blocked_truncations: RefCell<BTreeMap<PartitionKey, LeaderEpoch>>,
     /// The followers that are setting aside their records within the leader's lost ranges.
     pub(super) setting_aside: RefCell<BTreeSet<PartitionKey>>,
+    /// The lost ranges of compacted logs that followers have received, by leader epoch and first offset.
+    pub(super) seen_lost_ranges: RefCell<BTreeSet<(PartitionKey, LeaderEpoch, Offset)>>,
     /// The sender, partition and first batch header of the latest repair response.
     pub(super) sample: Cell<Option<(PeerCore, PartitionKey, BatchHeader)>>,
     pub(super) sampling: LocalLock,
@@ -59,6 +61,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             repairs: RefCell::default(),
             blocked_truncations: RefCell::default(),
             setting_aside: RefCell::default(),
+            seen_lost_ranges: RefCell::default(),
             sample: Cell::new(None),
             sampling: LocalLock::default(),
             comparisons: RefCell::default(),

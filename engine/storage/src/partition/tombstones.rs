@@ -67,4 +67,9 @@ impl TombstoneGuard {
     pub(crate) fn note_empty(&mut self, epoch: LeaderEpoch) {
         self.source = Some(epoch);
     }
+
+    /// Reverts [`Self::note_empty`].
+    pub(crate) fn forget_source(&mut self) {
+        self.source = None;
+    }
 }

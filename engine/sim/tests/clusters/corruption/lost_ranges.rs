@@ -54,19 +54,27 @@ fn corrupt_txn_index(cluster: &Cluster) {
 
 /// Stops machine 0 and corrupts its batch at `offset`. Returns the intact batch.
 fn stop_and_corrupt(cluster: &mut Cluster, offset: i64) -> Vec<u8> {
+    let batch = read_batch(cluster, offset);
+    stop(cluster, 0);
+    corrupt_batch(cluster, &batch);
+    batch
+}
+
+fn read_batch(cluster: &Cluster, offset: i64) -> Vec<u8> {
     let (shard, key) = replica(cluster, 0, TOPIC);
-    let batch: Vec<u8> = cluster.universe.run_until(0, async move {
+    cluster.universe.run_until(0, async move {
         let fetched = shard.read(key, Offset(offset), 0, true).await.expect("the batch is intact");
         fetched.slices.iter().flat_map(|slice| slice.iter().copied()).collect()
-    });
-    stop(cluster, 0);
+    })
+}
+
+fn corrupt_batch(cluster: &Cluster, batch: &[u8]) {
     let world = cluster.universe.machine(0);
     for (name, bytes) in world.files(|name| name.ends_with(".log")) {
-        if let Some(position) = bytes.windows(batch.len()).position(|window| window == &batch[..]) {
+        if let Some(position) = bytes.windows(batch.len()).position(|window| window == batch) {
             world.edit_file(&name, |bytes| bytes[position + batch.len() - 1] ^= 4);
         }
     }
-    batch
 }
 
 #[track_caller]
@@ -193,4 +201,32 @@ fn a_reassignment_passes_a_lost_range_and_the_removed_replica_keeps_its_part() {
     assert_eq!(cluster.in_sync(TOPIC), 2);
     assert_eq!(read_replica(&cluster, 2, 1..=1), None);
     assert_eq!(read_replica(&cluster, 2, 3..=4), Some(vec![3, 4]));
+}
+
+#[test]
+fn a_follower_hides_an_aborted_record_that_the_leader_compacted_before_losing_the_marker() {
+    let cluster = start(&[0, 1], "compact");
+    assert_eq!(write(&cluster, "aborted", Some(init_producer(&cluster, "writer"))), 1);
+    for (from, to) in [(0, 1), (1, 0), (1, 2), (2, 1)] {
+        cluster.universe.net().block(from, to, true);
+    }
+    cluster.universe.pass(WHOLE);
+    // A new producer epoch aborts the transaction.
+    init_producer(&cluster, "writer");
+    cluster.universe.pass(SETTLED);
+    assert_eq!(["later", "intact"].map(|key| write(&cluster, key, None)), [3, 4]);
+    roll(&cluster);
+    assert_eq!(write(&cluster, "last", None), 6);
+    eventually(&cluster, "compaction", || (read_batch(&cluster, 1).len() < 5_000).then_some(()));
+    cluster.universe.pass(SETTLED);
+    corrupt_batch(&cluster, &read_batch(&cluster, 2));
+    let (shard, key) = replica(&cluster, 0, TOPIC);
+    cluster.universe.run_until(0, async move {
+        let epoch = shard.table().leader_epoch(key).expect("machine 0 leads");
+        assert!(!shard.scrubber().verify_log(key, epoch).await.expect("the disk works"));
+    });
+    cluster.universe.net().heal();
+    await_isr(&cluster, 2);
+    assert_eq!(eventually(&cluster, "read", || read_replica(&cluster, 1, 4..=4)), [4]);
+    assert_ne!(read_replica(&cluster, 1, 1..=1), Some(vec![1]));
 }

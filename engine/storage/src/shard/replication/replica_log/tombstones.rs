@@ -38,6 +38,16 @@ impl<D: Disk> ReplicaLog<D> {
         }
     }
 
+    /// If the log has an open transaction, makes [`Self::is_copied_from`] false until the log is copied again.
+    pub fn forget_source_if_in_transaction(&self, key: PartitionKey) {
+        let mut table = self.table.borrow_mut();
+        if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot))
+            && partition.producers().open_len() > 0
+        {
+            partition.tombstones_mut().forget_source();
+        }
+    }
+
     /// Whether the whole log was copied from the leader of `epoch`.
     pub fn is_copied_from(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         self.table.borrow().by_key(key).is_some_and(|p| p.tombstones().is_copied_from(epoch))
