@@ -175,6 +175,14 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
         let repaired = self.shard.scrubber().repair(key, &response.records).await;
         match repaired {
+            // Batches that are only held in memory must not postpone a rebuild.
+            Ok(Some(rest))
+                if self
+                    .shard
+                    .scrubber()
+                    .ranges_to_repair()
+                    .get(&key)
+                    .is_some_and(|all| !all.contains(&rest)) => {}
             Ok(_) => self.repairs.borrow_mut().record_progress(key),
             Err(RepairError::Busy) => self.repairs.borrow_mut().record_postponed(key),
             Err(_) => {}

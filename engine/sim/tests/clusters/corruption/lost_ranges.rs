@@ -230,3 +230,25 @@ fn a_follower_hides_an_aborted_record_that_the_leader_compacted_before_losing_th
     assert_eq!(eventually(&cluster, "read", || read_replica(&cluster, 1, 4..=4)), [4]);
     assert_ne!(read_replica(&cluster, 1, 1..=1), Some(vec![1]));
 }
+
+#[test]
+fn a_partial_repair_keeps_the_rest_of_an_unreadable_block() {
+    let mut cluster = start(&[0], "delete");
+    assert_eq!(["only copy", "intact", "last"].map(|key| write(&cluster, key, None)), [1, 2, 3]);
+    let (first, key) = (read_batch(&cluster, 0), replica(&cluster, 0, TOPIC).1);
+    stop(&mut cluster, 0);
+    // The second block has the end of offset 0 and the start of offset 1.
+    let segment = base::io::FileName::partition_dir(key).join("00000000000000000000.log");
+    cluster.universe.machine(0).faults(|faults| faults.bad_blocks = [(segment.clone(), [1].into())].into());
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+    let (shard, _) = replica(&cluster, 0, TOPIC);
+    eventually(&cluster, "quarantine", || {
+        assert_eq!(read_replica(&cluster, 0, 0..=0), None);
+        shard.scrubber().corrupt_ranges(key).pop()
+    });
+    let rest = cluster.universe.run_until(0, async move { shard.scrubber().repair(key, &first).await });
+    assert!(matches!(rest, Ok(Some(_))), "{rest:?}");
+    cluster.universe.machine(0).faults(|faults| faults.bad_blocks.clear());
+    assert_eq!(eventually(&cluster, "read", || read_replica(&cluster, 0, 0..=3)), [0, 1, 2, 3]);
+}

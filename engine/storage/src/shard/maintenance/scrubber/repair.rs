@@ -21,6 +21,9 @@ use crate::shard::read::segment_reader::source::{SegmentSource, short_file_error
 use crate::shard::read::verifier::quarantine::RangeVerification;
 use crate::shard::write::backlog::read::Unreadable;
 
+/// The most repair data that a core holds in memory until the next piece arrives.
+const HELD_BYTES_MAX: usize = 8 << 20;
+
 /// Why a repair failed. The range stays quarantined.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RepairError {
@@ -88,12 +91,20 @@ impl<D: Disk> Scrubber<D> {
         ranges
     }
 
-    /// Overwrites the start of a corrupt range with the batches in `piece`. Returns the part that is still corrupt, or
-    /// `None` if the whole range is repaired.
+    /// Overwrites the start of a corrupt range with the batches in `piece`. Returns the part that is still needed, or
+    /// `None` if the whole range is repaired. A piece that ends within an unreadable block stays quarantined, and is
+    /// written together with the next piece.
     ///
     /// # Errors
     /// See [`RepairError`].
     pub async fn repair(&self, key: PartitionKey, piece: &[u8]) -> Result<Option<CorruptRange>, RepairError> {
+        let first = BatchHeader::peek(piece).ok_or(RepairMismatch::Short)?.base_offset();
+        let held = self
+            .held_piece
+            .borrow_mut()
+            .take_if(|(partition, rest, _)| *partition == key && (rest.first..rest.end).contains(&first));
+        let joined = held.map(|(_, _, earlier)| [earlier.as_slice(), piece].concat());
+        let piece = joined.as_deref().unwrap_or(piece);
         let first = BatchHeader::peek(piece).ok_or(RepairMismatch::Short)?.base_offset();
         let guard = {
             let known = self.table.borrow().slot(key).is_some();
@@ -149,7 +160,10 @@ impl<D: Disk> Scrubber<D> {
         let source = self.segment_reader.open_source(key, range.segment).await.map_err(to_repair_error)?;
         let written = self.write_patch(slot, &source, &patch, piece).await;
         self.segment_reader.invalidate_read_caches(key);
-        written?;
+        if !written? {
+            *self.held_piece.borrow_mut() = patch.rest.map(|rest| (key, rest, piece.to_vec()));
+            return Ok(patch.rest);
+        }
         let reached = |position, _| position >= patch.end_position;
         match self
             .verifier
@@ -180,14 +194,15 @@ impl<D: Disk> Scrubber<D> {
         self.env.disk.sync_dir(&dir).await
     }
 
-    /// Writes and flushes the segment blocks that contain the replacement batches in `patch`.
+    /// Writes and flushes the segment blocks that contain the replacement batches in `patch`. Returns false if the last
+    /// block cannot be written without the next piece.
     async fn write_patch(
         &self,
         slot: u32,
         source: &SegmentSource<D>,
         patch: &Patch,
         piece: &[u8],
-    ) -> Result<(), RepairError> {
+    ) -> Result<bool, RepairError> {
         // Bytes after `on_disk` are still in memory, and the segment writer will write them.
         let end = patch.end_position.min(source.on_disk);
         let begin = patch.position / BLOCK as u64 * BLOCK as u64;
@@ -223,9 +238,14 @@ impl<D: Disk> Scrubber<D> {
                             buffer[into + from..into + to].copy_from_slice(&existing[from..to]);
                         }
                     }
-                    // Ignore the read error: the rest of this block is corrupt too, and the next repair call will
-                    // replace it.
-                    Err(error) if error.fault == DiskFault::Io && patch.rest.is_some() => {}
+                    // The block may become readable again, and the rest of it may be the only intact copy.
+                    Err(error)
+                        if error.fault == DiskFault::Io
+                            && patch.rest.is_some()
+                            && piece.len() <= HELD_BYTES_MAX =>
+                    {
+                        return Ok(false);
+                    }
                     Err(error) => return Err(error.into()),
                 }
             }
@@ -249,7 +269,7 @@ impl<D: Disk> Scrubber<D> {
             }
             return Err(error.into());
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Reads one block, which may be short at the end of the file.

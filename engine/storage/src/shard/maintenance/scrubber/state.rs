@@ -3,9 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use base::Instant;
 use base::io::Disk;
+use base::{Instant, PartitionKey};
 
+use crate::log::CorruptRange;
 use crate::log::scrub::Scrub;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
@@ -49,6 +50,8 @@ pub struct Scrubber<D: Disk> {
     pub(super) saved: Cell<u64>,
     /// The cached total size of all segments, and when it was computed.
     pub(super) total: Cell<Option<(Instant, u64)>>,
+    /// The latest repair data that ended within an unreadable block, with the part of its range that it lacks.
+    pub(super) held_piece: RefCell<Option<(PartitionKey, CorruptRange, Vec<u8>)>>,
 }
 
 impl<D: Disk> Scrubber<D> {
@@ -83,6 +86,7 @@ impl<D: Disk> Scrubber<D> {
             progress_loaded: Cell::default(),
             saved: Cell::default(),
             total: Cell::default(),
+            held_piece: RefCell::default(),
         })
     }
 
