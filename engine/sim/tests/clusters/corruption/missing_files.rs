@@ -181,7 +181,7 @@ fn salvage_recovers_restored_segments_that_only_the_journals_listed() {
     crate::metadata_faults::create_on(&cluster, TOPIC, &[0, 1]);
     // The first large batch prepares the segment, and the second is written to it as an extent.
     for offset in 1..3 {
-        assert_eq!(cluster.produce(TOPIC, &"x".repeat(150_000)), Some(offset));
+        assert_eq!(cluster.produce(TOPIC, &"x".repeat(300_000)), Some(offset));
         cluster.universe.pass(SETTLED / 8);
     }
     (0..2).for_each(|machine| cluster.kill(machine));
