@@ -7,7 +7,7 @@ use wire::ErrorCode;
 
 use crate::cluster::{Cluster, SETTLED, WHOLE, id};
 use crate::metadata_faults::image;
-use crate::set_aside::set_aside;
+use crate::set_aside::{checkpoint, set_aside};
 use crate::tiering::fixture::{create_tiered, produce, produce_tiered, set_configs, start, wait_for};
 use crate::txn_client::{create, replica};
 
@@ -156,6 +156,8 @@ fn assert_full_replica_rejoins(lacks_first_segment: bool, has_backlog: bool) {
     let lost: Vec<_> = (10..70).map(|number| number.to_string()).collect();
     for (offset, value) in lost.iter().enumerate() {
         if has_backlog && offset == 30 {
+            // The first segment must not be part of the backlog, which would restore most of it.
+            checkpoint(&cluster, 0);
             decide(Some(Box::new(|site| {
                 matches!(site, Site::DeferCopy | Site::HoldBackfill | Site::NoExtent)
             })));

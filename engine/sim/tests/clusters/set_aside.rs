@@ -49,7 +49,7 @@ fn produce(cluster: &Cluster, value: &str) -> i64 {
     cluster.produce(TOPIC, &format!("{value:9000}")).expect("an acknowledgement")
 }
 
-fn checkpoint(cluster: &Cluster, machine: usize) {
+pub(crate) fn checkpoint(cluster: &Cluster, machine: usize) {
     let (shard, _) = replica(cluster, machine, TOPIC);
     let taken =
         cluster.universe.run_until(machine, async move { shard.checkpointer().checkpoint_both().await });

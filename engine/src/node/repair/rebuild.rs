@@ -334,6 +334,13 @@ impl<R: Runtime> ReplicaRepair<R> {
             RebuildCause::OtherHistory => self.shard.set_aside().describe(key, SetAsideReason::Orphaned),
             _ => self.records_at_risk(key),
         };
+        // An interrupted move of another history's records has left the replica incomplete, and must be finished.
+        if matches!(cause, RebuildCause::Incomplete)
+            && let Some(log) = self.shard.set_aside().describe(key, SetAsideReason::Orphaned)
+            && self.shard.set_aside().is_moving(&log).await.map_err(|error| error.to_string())?
+        {
+            unsaved = Some(log);
+        }
         if let Some(records) = &unsaved
             && self.shard.set_aside().copy_records(records).await.map_err(|error| error.to_string())?
         {

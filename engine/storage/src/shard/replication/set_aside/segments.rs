@@ -21,7 +21,7 @@ fn staging_directory(tail: &SetAsideManifest) -> FileName {
 
 impl<D: Disk> SetAside<D> {
     /// Whether [`SetAside::move_segments`] has begun for these records and not finished.
-    pub(super) async fn is_moving(&self, tail: &SetAsideManifest) -> DiskResult<bool> {
+    pub async fn is_moving(&self, tail: &SetAsideManifest) -> DiskResult<bool> {
         Ok(!self.env.disk.list(&staging_directory(tail)).await?.is_empty())
     }
 
