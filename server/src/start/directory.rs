@@ -14,6 +14,7 @@ use storage::shard::RateLimit;
 
 use super::disk_limits::DiskLimitWatch;
 use super::error::StartError;
+use super::space_watch::SpaceWatch;
 use crate::runtime::Core;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -80,14 +81,25 @@ pub(super) async fn watch_metadata_writes(core: Rc<Core>) {
 }
 
 /// Waits for a stop signal, or until a broker with several directories loses its metadata directory. Returns the time
-/// at which either happened.
-pub(super) fn wait_for_stop(dirs: &[LogDir], signals: &mpsc::Receiver<Instant>) -> Instant {
+/// at which either happened, or `None` if the broker should restart to open one of `full_dirs`.
+pub(super) fn wait_for_stop(
+    dirs: &[LogDir],
+    full_dirs: &[SpaceWatch],
+    signals: &mpsc::Receiver<Instant>,
+) -> Option<Instant> {
     if dirs.len() == 1 {
-        return signals.recv().expect("the signal thread runs until the process exits");
+        return Some(signals.recv().expect("the signal thread runs until the process exits"));
     }
     while dirs[0].status.lost_reason().is_none() {
         if let Ok(received) = signals.recv_timeout(CHECK_INTERVAL) {
-            return received;
+            return Some(received);
+        }
+        if let Some(dir) = full_dirs.iter().find(|dir| dir.poll_freed()) {
+            tracing::warn!(
+                "restarting, because the offline log directory {} has space again",
+                dir.path.display()
+            );
+            return None;
         }
     }
     tracing::error!("stopping the broker because its metadata directory {} has failed", dirs[0].path);
@@ -95,7 +107,7 @@ pub(super) fn wait_for_stop(dirs: &[LogDir], signals: &mpsc::Receiver<Instant>) 
         std::thread::sleep(EXIT_DEADLINE);
         std::process::exit(1);
     });
-    Instant::now()
+    Some(Instant::now())
 }
 
 fn update_status(dir: &LogDir, check: DirCheck) {

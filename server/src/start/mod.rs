@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `descriptors` | Divides the open file limit between segment files and connections |
 //! | `directory` | Detects that a log directory has disappeared or become read-only |
+//! | `space_watch` | Detects that a log directory that was too full to open has space again |
 //! | `disk_limits` | Gives each disk a scheduler and its I/O limits |
 //! | `log_dirs` | Identifies, locks and formats the log directories |
 //! | `error` | Startup errors and their exit codes |
@@ -48,8 +49,10 @@ mod recover;
 mod salvage;
 mod serve;
 mod shards;
+mod space_watch;
 mod stage;
 
+use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -80,6 +83,7 @@ pub use recover::PendingRecovery;
 use runtime::executor::{Cpu, Executor, IdleExecutor};
 pub use salvage::{SalvageReport, salvage};
 use serve::{BootHandoff, BrokerContext, CoreParts};
+use space_watch::SpaceWatch;
 use stage::{Lifecycle, LifecycleStage};
 use storage::shard::{DiskScheduler, ShutdownBudget, SpaceTurns};
 use uuid::Uuid;
@@ -107,6 +111,8 @@ pub struct RunningBroker {
     /// Whether the clean shutdown marker must be omitted. A read-only broker does not report an earlier crash to the
     /// cluster, so the next startup must still see the shutdown as unclean.
     stays_unclean: bool,
+    /// The directories that the startup left offline, which may only have lacked space.
+    full_dirs: Vec<SpaceWatch>,
     _monitors: Vec<DataDirMonitor>,
     _pressure: PressureMonitor,
     _watch: Option<ReloadThread>,
@@ -183,10 +189,15 @@ fn start_unless(config: Config, stop: &AtomicBool) -> Result<RunningBroker, Star
     let _first_reading = clock::now();
     config.warning.iter().for_each(|warning| tracing::warn!("{warning}"));
     let mut dirs = LockedDirs::lock(&config)?;
+    let mut full_dirs: Vec<_> = dirs.extra_paths().map(|path| SpaceWatch::start(path, &config)).collect();
     loop {
         match try_start(config.clone(), &mut dirs, stop) {
             Err(StartError::LogDir(failure)) if dirs.take_offline(&failure) => {}
-            started => return Ok(RunningBroker { _locks: Some(dirs), ..started? }),
+            started => {
+                let running = started?;
+                full_dirs.retain(|watch| watch.is_offline_in(&running.log_dirs));
+                return Ok(RunningBroker { full_dirs, _locks: Some(dirs), ..running });
+            }
         }
     }
 }
@@ -309,6 +320,7 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
         log_dirs,
         stop,
         stays_unclean: shared.setup.read_only && shared.setup.unclean,
+        full_dirs: Vec::new(),
         _monitors: monitors,
         _pressure: pressure,
         _watch: watch,
@@ -450,11 +462,9 @@ const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 /// # Errors
 /// See [`StartError`] and [`StartError::exit_code`].
 pub fn run(config: Config) -> Result<(), StartError> {
-    use std::io::Write;
     let mut signals =
         signal_hook::iterator::Signals::new([signal_hook::consts::SIGTERM, signal_hook::consts::SIGINT])
             .map_err(|e| StartError::failed(format!("failed to install signal handlers: {e}")))?;
-    let began = Instant::now();
     keep_pages_small();
     if let Err(error) = runtime::heap::start_purge_thread() {
         tracing::warn!(%error, "failed to start the thread that returns unused memory to the operating system");
@@ -470,13 +480,36 @@ pub fn run(config: Config) -> Result<(), StartError> {
             }
         }
     });
-    let running = match start_unless(config, &stop) {
-        Err(_) if stop.load(Ordering::Relaxed) => {
-            tracing::info!("stopped by a signal during startup");
-            return Ok(());
+    let (running, told) = loop {
+        let began = Instant::now();
+        let running = match start_unless(config.clone(), &stop) {
+            Err(_) if stop.load(Ordering::Relaxed) => {
+                tracing::info!("stopped by a signal during startup");
+                return Ok(());
+            }
+            started => started?,
+        };
+        announce(&running, began);
+        match directory::wait_for_stop(&running.log_dirs, &running.full_dirs, &wishes) {
+            Some(told) => break (running, told),
+            None => {
+                if let Err(error) = running.stop() {
+                    tracing::warn!(%error, "the shutdown before the restart was not clean");
+                }
+            }
         }
-        started => started?,
     };
+    tracing::info!("stopping");
+    std::thread::spawn(move || {
+        wishes.iter().find(|again| again.duration_since(told) >= DUPLICATE_SIGNAL_WINDOW);
+        tracing::warn!("received a second signal, stopping at once; the next startup replays the journals");
+        std::process::exit(130);
+    });
+    running.stop()
+}
+
+/// Logs that the broker is serving, and prints its addresses.
+fn announce(running: &RunningBroker, began: Instant) {
     tracing::info!(
         brokers = running.brokers(),
         cores = running.cores.len(),
@@ -491,14 +524,6 @@ pub fn run(config: Config) -> Result<(), StartError> {
         None => format!("BROKERS={}", running.brokers()),
     };
     let _ = writeln!(stdout, "ready {address}{admin}").and_then(|()| stdout.flush());
-    let told = directory::wait_for_stop(&running.log_dirs, &wishes);
-    tracing::info!("stopping");
-    std::thread::spawn(move || {
-        wishes.iter().find(|again| again.duration_since(told) >= DUPLICATE_SIGNAL_WINDOW);
-        tracing::warn!("received a second signal, stopping at once; the next startup replays the journals");
-        std::process::exit(130);
-    });
-    running.stop()
 }
 
 /// Disables transparent huge pages, which would waste a third of the heap: an idle broker used 91 MiB with them and

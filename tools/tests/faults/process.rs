@@ -21,7 +21,7 @@ pub(crate) struct Process {
     pub(crate) addr: SocketAddr,
     pub(crate) admin: SocketAddr,
     log: tempfile::NamedTempFile,
-    _stdout: BufReader<ChildStdout>,
+    stdout: BufReader<ChildStdout>,
 }
 
 /// A broker process that exited before it became ready.
@@ -42,6 +42,14 @@ pub(crate) fn serve(data: &Path, cores: &str, set: &[&str]) -> Vec<String> {
     args
 }
 
+/// Reads the client and admin addresses from a broker's `ready` line.
+fn read_addresses(stdout: &mut impl BufRead) -> Option<(SocketAddr, SocketAddr)> {
+    let mut ready = String::new();
+    stdout.read_line(&mut ready).expect("text");
+    let at = |name: &str| ready.split_whitespace().find_map(|word| word.strip_prefix(name)?.parse().ok());
+    at("BROKERS=").zip(at("ADMIN="))
+}
+
 impl Process {
     /// Starts a broker, and panics if it does not become ready.
     #[track_caller]
@@ -60,14 +68,18 @@ impl Process {
         let said = Stdio::from(log.reopen().expect("the same file"));
         let mut child = command.stdout(Stdio::piped()).stderr(said).spawn().expect("the command runs");
         let mut stdout = BufReader::new(child.stdout.take().expect("piped"));
-        let mut ready = String::new();
-        stdout.read_line(&mut ready).expect("text");
-        let at = |name: &str| ready.split_whitespace().find_map(|word| word.strip_prefix(name)?.parse().ok());
-        let (Some(addr), Some(admin)) = (at("BROKERS="), at("ADMIN=")) else {
+        let Some((addr, admin)) = read_addresses(&mut stdout) else {
             let status = child.wait().expect("its end");
             return Err(Ended { status, said: std::fs::read_to_string(log.path()).unwrap_or_default() });
         };
-        Ok(Process { child, addr, admin, log, _stdout: stdout })
+        Ok(Process { child, addr, admin, log, stdout })
+    }
+
+    /// Waits until a broker that restarts by itself is ready again, on new ports.
+    pub(crate) fn await_restart(&mut self) {
+        crate::harness::until("the restart", || self.said().contains("restarting"));
+        (self.addr, self.admin) =
+            read_addresses(&mut self.stdout).unwrap_or_else(|| panic!("{}", self.said()));
     }
 
     pub(crate) fn client(&self) -> Client {

@@ -72,6 +72,11 @@ impl LockedDirs {
         std::iter::once(&self.metadata).chain(extras).map(DataDir::path).collect()
     }
 
+    /// Returns the directories other than the metadata directory, including those that are offline.
+    pub(in crate::start) fn extra_paths(&self) -> impl Iterator<Item = &Path> {
+        self.extras.iter().map(|extra| extra.dir.path.as_path())
+    }
+
     /// Takes a data directory offline and releases its lock. Returns false if it was not online.
     pub(in crate::start) fn take_offline(&mut self, failure: &LogDirFailure) -> bool {
         let mut online = self.extras.iter_mut().filter(|extra| extra.lock.is_ok());

@@ -54,7 +54,7 @@ struct Machine {
     lacks_reserve: Rc<Cell<bool>>,
     /// Set when the start has failed because of that.
     has_exited: Rc<Cell<bool>>,
-    /// Set when the start has left a log directory offline because of that. As in Kafka, only a restart reopens it.
+    /// Set when the start has left a log directory offline because of that. The server restarts once space is freed.
     lacks_log_dir: Rc<Cell<bool>>,
     /// The time at which the machine's disk last stopped being full.
     full_until: Option<Duration>,
