@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::io::{Disk, FileName};
+use base::io::{Disk, FileName, Runtime};
 use base::record::{BatchBuilder, BatchHeader, Codec};
 use base::{Offset, PartitionKey, ProducerEpoch, ProducerId};
 use engine::node::Core;
@@ -20,6 +20,7 @@ use crate::cluster::{BROKERS, Cluster};
 
 pub(super) const TOPIC: &str = "orders";
 pub(super) const STEP: Duration = Duration::from_millis(250);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A producer's id and epoch.
 type Producer = (i64, i16);
@@ -61,7 +62,15 @@ fn request<T: 'static>(
     send: impl AsyncFnOnce(&mut Connection) -> Option<T> + Clone + 'static,
 ) -> T {
     let running = || (0..BROKERS).filter(|&machine| cluster.nodes[machine].is_some());
-    eventually(cluster, "request", || running().find_map(|machine| cluster.ask(machine, send.clone())))
+    // An isolated broker may not respond.
+    let ask = |machine| {
+        let (runtime, send) =
+            (SimRuntime::new(cluster.universe.machine(machine).clone(), true), send.clone());
+        cluster.ask(machine, async move |connection| {
+            runtime.run_with_timeout(REQUEST_TIMEOUT, send(connection)).await?
+        })
+    };
+    eventually(cluster, "request", || running().find_map(ask))
 }
 
 /// The core of a broker that hosts a topic's partition.
