@@ -21,6 +21,10 @@ struct PartitionRepair {
     postponed: usize,
     /// Pairs of a corrupt offset and a peer that cannot read that offset either.
     missing_on: BTreeSet<(Offset, NodeId)>,
+    /// Pairs of a corrupt offset and a peer whose batches do not fit, because it has compacted them differently.
+    mismatched_on: BTreeSet<(Offset, NodeId)>,
+    /// The followers that cannot catch up because of the corruption.
+    blocked: BTreeSet<NodeId>,
 }
 
 /// The stage of a replica rebuild.
@@ -93,6 +97,29 @@ impl RepairTracker {
     /// Whether a peer has reported that it cannot read this offset.
     pub fn is_missing_on(&self, key: PartitionKey, offset: Offset, peer: NodeId) -> bool {
         self.corrupt.get(&key).is_some_and(|repair| repair.missing_on.contains(&(offset, peer)))
+    }
+
+    /// Records that a peer's batches cannot replace the corrupt range that starts at `offset`.
+    pub fn record_mismatch(&mut self, key: PartitionKey, offset: Offset, peer: NodeId) {
+        if let Some(repair) = self.corrupt.get_mut(&key) {
+            repair.mismatched_on.insert((offset, peer));
+        }
+    }
+
+    /// Records that a follower waits for this leader's corrupt range.
+    pub fn record_blocked(&mut self, key: PartitionKey, follower: NodeId) {
+        if let Some(repair) = self.corrupt.get_mut(&key) {
+            repair.blocked.insert(follower);
+        }
+    }
+
+    /// Whether a peer may still repair the range that starts at `offset`, either in place or, once it has caught up,
+    /// as the source of a rebuild.
+    pub fn may_repair(&self, key: PartitionKey, offset: Offset, peer: NodeId) -> bool {
+        let is_unusable = |repair: &PartitionRepair| {
+            repair.mismatched_on.contains(&(offset, peer)) && repair.blocked.contains(&peer)
+        };
+        !self.is_missing_on(key, offset, peer) && !self.corrupt.get(&key).is_some_and(is_unusable)
     }
 
     /// Forgets the rebuilds that wait for a leader which has been replaced.

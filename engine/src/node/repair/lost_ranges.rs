@@ -32,7 +32,13 @@ impl<R: Runtime> ReplicaRepair<R> {
         let is_deleted = ends.is_some_and(|ends| range.end <= ends.log_start);
         self.supports_lost_ranges()
             && range.cause.is_lasting()
-            && (is_deleted || !self.expects_repair(key, range))
+            && (is_deleted
+                || !self.any_peer(key, |peer| self.repairs.borrow().may_repair(key, range.first, peer)))
+    }
+
+    /// Records that a follower cannot catch up until this leader's corrupt range is repaired or given up.
+    pub(in crate::node) fn record_blocked_follower(&self, key: PartitionKey, follower: NodeId) {
+        self.repairs.borrow_mut().record_blocked(key, follower);
     }
 
     /// Durably appends the leader's encoded [`LostRange`] to a follower's log.

@@ -117,11 +117,15 @@ impl<R: Runtime> ReplicaRepair<R> {
     }
 
     fn peer_may_have(&self, key: PartitionKey, offset: Offset) -> bool {
-        let (catalog, repairs) = (self.context.catalog(), self.repairs.borrow());
-        let may_have =
-            |&node: &NodeId| node != self.context.node.id && !repairs.is_missing_on(key, offset, node);
+        self.any_peer(key, |node| !self.repairs.borrow().is_missing_on(key, offset, node))
+    }
+
+    /// Whether another replica satisfies `test`. A read-only broker has no peers.
+    pub(super) fn any_peer(&self, key: PartitionKey, test: impl Fn(NodeId) -> bool) -> bool {
+        let catalog = self.context.catalog();
+        let is_match = |&node: &NodeId| node != self.context.node.id && test(node);
         !self.context.node.read_only
-            && catalog.image().partition(key).is_some_and(|state| state.replicas.iter().any(may_have))
+            && catalog.image().partition(key).is_some_and(|state| state.replicas.iter().any(is_match))
     }
 
     /// Responds to a peer's repair request with the first batches of the requested range. The response is empty if
@@ -185,6 +189,14 @@ impl<R: Runtime> ReplicaRepair<R> {
                     .is_some_and(|all| !all.contains(&rest)) => {}
             Ok(_) => self.repairs.borrow_mut().record_progress(key),
             Err(RepairError::Busy) => self.repairs.borrow_mut().record_postponed(key),
+            Err(RepairError::Mismatch(_) | RepairError::Partial) => {
+                let first = BatchHeader::peek(&response.records).map(|header| header.base_offset());
+                let ranges = self.shard.scrubber().corrupt_ranges(key);
+                if let Some(range) = ranges.iter().find(|range| first.is_some_and(|first| first < range.end))
+                {
+                    self.repairs.borrow_mut().record_mismatch(key, range.first, peer.0);
+                }
+            }
             Err(_) => {}
         }
         match repaired {

@@ -226,6 +226,9 @@ impl<R: Runtime> ReplicaRepair<R> {
         {
             return Some(LogCondition::Intact);
         }
+        if accepts_lost {
+            self.record_blocked_follower(key, requester);
+        }
         if accepts_lost
             && ends.durable >= high_watermark
             && let Some(condition) = self.verify_around_lost_ranges(request).await

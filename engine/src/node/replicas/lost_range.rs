@@ -1,7 +1,7 @@
 //! Lets followers continue after a corrupt range that no replica can repair.
 
 use base::io::Runtime;
-use base::{Offset, PartitionKey};
+use base::{NodeId, Offset, PartitionKey};
 use cluster::replica::LeaderProducers;
 use storage::shard::FetchError;
 
@@ -12,10 +12,14 @@ impl<R: Runtime> ReplicaManager<R> {
     /// and what to send in their place. Otherwise the follower waits.
     pub(super) async fn lost_range_for_follower(
         &self,
+        follower: NodeId,
         key: PartitionKey,
         from: Offset,
         mut error: FetchError,
     ) -> Option<(Offset, LeaderProducers)> {
+        if matches!(error, FetchError::Quarantined(_)) {
+            self.repair.record_blocked_follower(key, follower);
+        }
         if let FetchError::Quarantined(range) = error
             && from < range.end
             && self.repair.may_replicate_as_lost(key, &range)

@@ -249,7 +249,8 @@ impl<R: Runtime> ReplicaManager<R> {
                     return None;
                 }
                 Err(error) => {
-                    let (end, lost) = Box::pin(self.lost_range_for_follower(key, plan.from, error)).await?;
+                    let (end, lost) =
+                        Box::pin(self.lost_range_for_follower(peer, key, plan.from, error)).await?;
                     (next, mode, producers) = (end, ReplicateMode::Append, Some(lost));
                 }
             }
