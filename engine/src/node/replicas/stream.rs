@@ -250,7 +250,7 @@ impl<R: Runtime> ReplicaManager<R> {
                 }
                 Err(error) => {
                     let (end, lost) =
-                        Box::pin(self.lost_range_for_follower(peer, key, plan.from, error)).await?;
+                        Box::pin(self.lost_range_for_follower(peer.0, key, plan.from, error)).await?;
                     (next, mode, producers) = (end, ReplicateMode::Append, Some(lost));
                 }
             }
