@@ -25,6 +25,7 @@ mod metadata_faults;
 mod metadata_version;
 mod mistakes;
 mod monitoring;
+mod new_partition;
 mod placement;
 mod planted_bugs;
 mod reassign;

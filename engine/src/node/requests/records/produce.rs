@@ -144,7 +144,7 @@ pub(crate) async fn serve<R: Runtime>(
         for partition in &topic.partition_data {
             let outcome = match topic_denied {
                 Some(code) => BatchOutcome::rejected(code),
-                None => context.append(entry, topic.topic_id, &partition).await,
+                None => context.append(entry, topic.name, topic.topic_id, &partition).await,
             };
             let result = match outcome {
                 BatchOutcome::Local { key, appended, append_time } => {
@@ -202,6 +202,7 @@ impl<R: Runtime> ProduceContext<'_, R> {
     async fn append(
         &self,
         entry: Option<&Rc<TopicEntry>>,
+        name: &str,
         id: Uuid,
         data: &PartitionData<'_>,
     ) -> BatchOutcome {
@@ -210,7 +211,14 @@ impl<R: Runtime> ProduceContext<'_, R> {
         }
         let unknown =
             if self.version >= 13 { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
-        let Some(entry) = entry else { return BatchOutcome::rejected(unknown) };
+        let batch = data.records.as_bytes().unwrap_or_default();
+        let requested = (name, id, data.index);
+        // The metadata may be stale, so this broker may lead the partition when the producer's next batch arrives.
+        let reject_without_replica = |code: ErrorCode| {
+            self.core.shard.appender().record_early_rejection(self.now.mono, requested, batch);
+            BatchOutcome::rejected(code)
+        };
+        let Some(entry) = entry else { return reject_without_replica(unknown) };
         debug_assert!(
             self.version < 13 || entry.topic.id.0 == id,
             "catalog returned a topic with a different ID"
@@ -222,19 +230,21 @@ impl<R: Runtime> ProduceContext<'_, R> {
         }
         let partition = usize::try_from(data.index).ok().and_then(|i| entry.topic.partitions.get(i));
         let Some(partition) = partition else {
-            return BatchOutcome::rejected(ErrorCode::UnknownTopicOrPartition);
+            return reject_without_replica(ErrorCode::UnknownTopicOrPartition);
         };
-        let batch = data.records.as_bytes().unwrap_or_default();
         let key = PartitionKey { topic: entry.topic.id, index: data.index };
         let owner = self.core.node.core_of(partition);
         let is_leader = partition.leader == Some(self.core.node.id);
+        if !is_leader && !self.core.node.has_replica(partition) {
+            return reject_without_replica(ErrorCode::NotLeaderOrFollower);
+        }
+        if let Some(header) = self.core.shard.appender().take_early_rejection(self.now.mono, requested, batch)
+        {
+            Box::pin(self.record_rejected_header(owner, key, header)).await;
+        }
         if !is_leader || self.acks == -1 && !entry.has_enough_in_sync(partition) {
-            // Remember the rejected batch, so that the producer's next batch cannot overtake its retry. This is
-            // needed only if this broker has a replica, since it could not accept the next batch otherwise.
-            if self.core.node.has_replica(partition) {
-                // Boxed because this path is rare.
-                Box::pin(self.record_rejection(owner, key, batch)).await;
-            }
+            // Boxed because this path is rare.
+            Box::pin(self.record_rejection(owner, key, batch)).await;
             let code = if is_leader { ErrorCode::NotEnoughReplicas } else { ErrorCode::NotLeaderOrFollower };
             return BatchOutcome::rejected(code);
         }
@@ -291,9 +301,12 @@ impl<R: Runtime> ProduceContext<'_, R> {
     /// Notifies the partition's core that an idempotent batch was rejected, before the producer's later batches
     /// arrive there. This keeps those batches from being appended ahead of the retry.
     async fn record_rejection(&self, owner: CoreId, key: PartitionKey, batch: &[u8]) {
-        let Some(&header) = BatchHeader::peek(batch).filter(|header| header.producer_id() >= 0) else {
-            return;
-        };
+        if let Some(&header) = BatchHeader::peek(batch).filter(|header| header.producer_id() >= 0) {
+            self.record_rejected_header(owner, key, header).await;
+        }
+    }
+
+    async fn record_rejected_header(&self, owner: CoreId, key: PartitionKey, header: BatchHeader) {
         if owner == self.core.id {
             return self.core.shard.appender().record_rejected_batch(key, &header);
         }

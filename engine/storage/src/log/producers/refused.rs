@@ -47,7 +47,7 @@ impl RefusedBatches {
 }
 
 /// Returns whether `sequence` comes after `other`, allowing for the wrap from 2^31 − 1 to 0.
-pub(super) fn is_later(sequence: i32, other: i32) -> bool {
+pub(crate) fn is_later(sequence: i32, other: i32) -> bool {
     let ahead = sequence.wrapping_sub(other) & i32::MAX;
     (1..1 << 30).contains(&ahead)
 }

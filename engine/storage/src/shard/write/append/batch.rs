@@ -159,10 +159,19 @@ impl<D: Disk> Appender<D> {
         }
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();
+        let produced = BatchHeader::peek(batch).filter(|_| matches!(origin, AppendOrigin::Local(..)));
         let Some(slot) = table.slot(key) else {
+            if let Some(header) = produced {
+                state.early_rejections.insert(now.mono, key, header);
+            }
             let has_moved = table.has_moved(key);
             return Err(if has_moved { AppendError::Moved } else { AppendError::UnknownPartition });
         };
+        if let Some(rejected) = produced.and_then(|next| state.early_rejections.take(now.mono, key, next))
+            && let Some(partition) = table.partition(slot)
+        {
+            partition.on_rejected(&rejected);
+        }
         let appended =
             match is_large(batch, &*self.env.disk) && !self.try_evict_large_batch(&mut state, &mut table) {
                 true => Err(AppendError::Backpressure),
@@ -197,6 +206,8 @@ impl<D: Disk> Appender<D> {
             && let Some(partition) = table.partition(slot)
         {
             partition.on_rejected(header);
+        } else {
+            self.state.borrow_mut().early_rejections.insert(self.clock.now().mono, key, header);
         }
     }
 

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use base::Instant;
 use base::io::Disk;
 
+use super::early_rejections::EarlyRejections;
 use super::storage_refusals::StorageRefusals;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
@@ -45,6 +46,7 @@ pub(super) struct AppendState {
     /// The most recent batch that was too large for the buffer pool.
     pub(super) large: Option<LargeBatch>,
     pub(super) storage_refusals: StorageRefusals,
+    pub(super) early_rejections: EarlyRejections,
 }
 
 impl<D: Disk> Appender<D> {
@@ -85,6 +87,10 @@ impl<D: Disk> Appender<D> {
 
 impl AppendState {
     fn new() -> Self {
-        AppendState { large: None, storage_refusals: StorageRefusals::default() }
+        AppendState {
+            large: None,
+            storage_refusals: StorageRefusals::default(),
+            early_rejections: EarlyRejections::default(),
+        }
     }
 }

@@ -1,0 +1,93 @@
+//! Tracks idempotent batches that were rejected before their partition existed on this broker or core.
+//!
+//! A partition accepts any sequence number from an unknown producer. If it opens between two in-flight batches, it
+//! must learn that the first was rejected. Otherwise it appends the second, and the retry can never succeed.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
+
+use base::Instant;
+use base::io::Disk;
+use base::record::BatchHeader;
+use rustc_hash::FxHashMap;
+
+use super::state::Appender;
+use crate::log::producers::is_later;
+
+/// The maximum number of rejected batches tracked per core. On overflow all entries are cleared, and a batch is
+/// tracked again if its retry is rejected.
+const REJECTIONS_MAX: usize = 4 * 1024;
+
+/// How long later batches may be in flight: Kafka's default `request.timeout.ms`. An older rejection must not block
+/// its producer, because another broker may have accepted the retry.
+const IN_FLIGHT_TIME: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct EarlyRejections {
+    /// The earliest rejected batch and the time of the last rejection, by producer ID and partition. The partition is
+    /// hashed because the name of an unknown topic may have any length.
+    batches: FxHashMap<(i64, u64), (BatchHeader, Instant)>,
+    last_rejection: Instant,
+}
+
+impl EarlyRejections {
+    pub(super) fn insert(&mut self, now: Instant, partition: impl Hash, header: &BatchHeader) {
+        if header.producer_id() < 0 || header.base_sequence() < 0 {
+            return;
+        }
+        let earlier = self.take(now, &partition, header).filter(|known| {
+            known.producer_epoch() > header.producer_epoch()
+                || (known.producer_epoch() == header.producer_epoch()
+                    && is_later(header.base_sequence(), known.base_sequence()))
+        });
+        if self.batches.len() >= REJECTIONS_MAX {
+            self.batches.clear();
+        }
+        self.batches.insert(entry_key(partition, header), (earlier.unwrap_or(*header), now));
+        self.last_rejection = now;
+    }
+
+    /// Removes and returns the rejected batch of the producer that sent `next`.
+    pub(super) fn take(
+        &mut self,
+        now: Instant,
+        partition: impl Hash,
+        next: &BatchHeader,
+    ) -> Option<BatchHeader> {
+        if self.batches.is_empty() {
+            return None;
+        }
+        if now.since(self.last_rejection) > IN_FLIGHT_TIME {
+            self.batches = FxHashMap::default();
+        }
+        let (header, rejected_at) = self.batches.remove(&entry_key(partition, next))?;
+        (now.since(rejected_at) <= IN_FLIGHT_TIME).then_some(header)
+    }
+}
+
+fn entry_key(partition: impl Hash, header: &BatchHeader) -> (i64, u64) {
+    let mut hasher = DefaultHasher::new();
+    partition.hash(&mut hasher);
+    (header.producer_id(), hasher.finish())
+}
+
+impl<D: Disk> Appender<D> {
+    /// Remembers a rejected batch whose partition has no replica on this broker. `partition` identifies the partition
+    /// as the request does, because its topic may be unknown.
+    pub fn record_early_rejection(&self, now: Instant, partition: impl Hash, batch: &[u8]) {
+        if let Some(header) = BatchHeader::peek(batch) {
+            self.state.borrow_mut().early_rejections.insert(now, partition, header);
+        }
+    }
+
+    /// Removes and returns the header that [`Self::record_early_rejection`] stored for the producer of `batch`.
+    #[must_use]
+    pub fn take_early_rejection(
+        &self,
+        now: Instant,
+        partition: impl Hash,
+        batch: &[u8],
+    ) -> Option<BatchHeader> {
+        self.state.borrow_mut().early_rejections.take(now, partition, BatchHeader::peek(batch)?)
+    }
+}
