@@ -217,3 +217,33 @@ fn a_full_disk_sets_aside_an_incomplete_replica() {
 fn a_full_disk_sets_aside_an_incomplete_replica_with_a_backlog() {
     assert_full_replica_rejoins(true, true);
 }
+
+#[test]
+fn a_replica_with_a_short_segment_sets_aside_its_readable_records_and_rejoins() {
+    let mut cluster = Cluster::start(3);
+    create(&cluster, TOPIC, &[0, 1], &[MIN_ISR_1, ("segment.bytes", "1048576")]);
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    let lost: Vec<_> = (10..32).map(|number| number.to_string()).collect();
+    for value in &lost {
+        cluster.produce(TOPIC, &format!("{value:50000}")).expect("an acknowledgement");
+    }
+    checkpoint(&cluster, 0);
+    cluster.kill(0);
+    cluster.start_some(vec![1]);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.elect(2), ErrorCode::None);
+    // Machine 0 must know of the election, because recovery refuses to drop records of an only copy.
+    for (stopped, started) in [(1, 0), (0, 1)] {
+        cluster.kill(stopped);
+        cluster.start_some(vec![started]);
+        cluster.universe.pass(SETTLED);
+    }
+    let world = cluster.universe.machine(0).clone();
+    let first = world.file_names(|name| name.starts_with("topics/") && name.ends_with("0000.log"));
+    // The file then ends inside the second of its 20 batches.
+    world.edit_file(&first[0], |bytes| bytes.truncate(75_000));
+    cluster.start_all();
+    wait_for(&cluster, "a full ISR", || cluster.in_sync(TOPIC) == 2);
+    assert_eq!(set_aside(&cluster, 0), [&lost[..1], &lost[20..]].concat());
+}

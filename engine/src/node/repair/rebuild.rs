@@ -22,7 +22,7 @@ use cluster::replica::{
 };
 use metadata::{HEALING_LEVEL, MetadataRecord};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
-use storage::shard::{FetchError, ReplicaOffsets, TruncateError};
+use storage::shard::{FetchError, ReplicaOffsets, SetAsideError, TruncateError};
 
 use super::state::{BatchComparison, ReplicaRepair};
 use crate::node::catalog::Catalog;
@@ -245,9 +245,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             Err(FetchError::Quarantined(range)) if !range.cause.is_lasting() => None,
             Err(FetchError::Quarantined(_)) => Some(LogCondition::LacksRange),
             // A replica that lacks files quarantines nothing.
-            Err(FetchError::Corrupt(_) | FetchError::Disk(DiskError { fault: DiskFault::NotFound, .. }))
-                if self.shard.replica_log().is_incomplete(key) =>
-            {
+            Err(error) if error.is_data_lost() && self.shard.replica_log().is_incomplete(key) => {
                 Some(LogCondition::LacksRange)
             }
             Err(_) => None,
@@ -344,10 +342,14 @@ impl<R: Runtime> ReplicaRepair<R> {
         {
             unsaved = Some(log);
         }
-        if let Some(records) = &unsaved
-            && self.shard.set_aside().copy_records(records).await.map_err(|error| error.to_string())?
-        {
-            unsaved = None;
+        if let Some(records) = &unsaved {
+            match self.shard.set_aside().copy_records(records).await {
+                Ok(true) => unsaved = None,
+                // A bad block can fail every copy. Moving the segments keeps their records without reading them.
+                Ok(false)
+                | Err(SetAsideError::Read(FetchError::Disk(DiskError { fault: DiskFault::Io, .. }))) => {}
+                Err(error) => return Err(error.to_string()),
+            }
         }
         let reason = match cause {
             RebuildCause::Stale => "it may have missed tombstones or transaction markers",

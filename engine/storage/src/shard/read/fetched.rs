@@ -152,6 +152,20 @@ impl FetchError {
         }
     }
 
+    /// Whether the records are corrupt or missing on this disk, so that retrying the read cannot help.
+    #[must_use]
+    pub fn is_data_lost(&self) -> bool {
+        match self {
+            FetchError::Quarantined(range) => range.cause.is_lasting(),
+            FetchError::Corrupt(_) => true,
+            // An I/O error without an errno means that the file is too short.
+            FetchError::Disk(error) => {
+                matches!((error.fault, error.errno), (DiskFault::NotFound, _) | (DiskFault::Io, 0))
+            }
+            _ => false,
+        }
+    }
+
     /// Whether the error may be caused by corruption, so that the segment should be examined.
     pub(crate) fn may_be_corruption(&self) -> bool {
         match self {

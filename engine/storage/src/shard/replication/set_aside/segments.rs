@@ -1,4 +1,4 @@
-//! Moves the segments of a replica that is about to be rebuilt, if their records do not fit on the disk twice.
+//! Moves the segments of a replica that is about to be rebuilt, if their records are unreadable or do not fit twice.
 //!
 //! Such a log cannot be truncated in steps, because a truncation must read it. Its segment files are instead renamed into
 //! a staging directory, and completed there from the backlog. From the first rename on, the replica is incomplete, also

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use base::io::{BLOCK, Disk, DiskError, DiskFault, FileName, IO_BYTES_MAX, Open};
+use base::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
 use base::record::BatchHeader;
 use base::{Offset, PartitionKey};
 
@@ -78,7 +78,7 @@ impl<D: Disk> SetAside<D> {
             FetchError::OutOfRange(bounds) if bounds.log_start > from => return Ok(bounds.log_start),
             FetchError::Quarantined(range) => range.end,
             // In a replica with missing files, corrupt ranges are not quarantined, so skip to the next segment.
-            FetchError::Corrupt(_) | FetchError::Disk(DiskError { fault: DiskFault::NotFound, .. }) => {
+            _ if error.is_data_lost() => {
                 let partition = self.table.hosted(key)?;
                 partition
                     .written()
