@@ -51,8 +51,8 @@ impl LogDir {
 /// A data directory that cannot be used. The broker repeats its startup with that directory offline.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "the log directory {path} is offline ({reason}): repair it, free space if it is full, or remove it from \
-     log.dirs, then restart the broker"
+    "the log directory {path} is offline ({reason}): free space if it is full; otherwise repair it or remove it \
+     from log.dirs, then restart the broker"
 )]
 pub struct LogDirFailure {
     /// The directory's absolute path.

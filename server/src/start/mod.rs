@@ -54,7 +54,9 @@ mod stage;
 
 use std::io::Write;
 use std::net::SocketAddr;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -459,12 +461,15 @@ const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 /// Another signal, at least a second after the first, exits the process immediately without losing acknowledged
 /// records.
 ///
+/// If a log directory that was too full to open has space again, the broker shuts down and `restart` replaces the process.
+///
 /// # Errors
 /// See [`StartError`] and [`StartError::exit_code`].
-pub fn run(config: Config) -> Result<(), StartError> {
+pub fn run(config: Config, restart: Option<Command>) -> Result<(), StartError> {
     let mut signals =
         signal_hook::iterator::Signals::new([signal_hook::consts::SIGTERM, signal_hook::consts::SIGINT])
             .map_err(|e| StartError::failed(format!("failed to install signal handlers: {e}")))?;
+    let began = Instant::now();
     keep_pages_small();
     if let Err(error) = runtime::heap::start_purge_thread() {
         tracing::warn!(%error, "failed to start the thread that returns unused memory to the operating system");
@@ -480,32 +485,32 @@ pub fn run(config: Config) -> Result<(), StartError> {
             }
         }
     });
-    let (running, told) = loop {
-        let began = Instant::now();
-        let running = match start_unless(config.clone(), &stop) {
-            Err(_) if stop.load(Ordering::Relaxed) => {
-                tracing::info!("stopped by a signal during startup");
-                return Ok(());
-            }
-            started => started?,
-        };
-        announce(&running, began);
-        match directory::wait_for_stop(&running.log_dirs, &running.full_dirs, &wishes) {
-            Some(told) => break (running, told),
-            None => {
-                if let Err(error) = running.stop() {
-                    tracing::warn!(%error, "the shutdown before the restart was not clean");
-                }
-            }
+    let running = match start_unless(config, &stop) {
+        Err(_) if stop.load(Ordering::Relaxed) => {
+            tracing::info!("stopped by a signal during startup");
+            return Ok(());
         }
+        started => started?,
     };
+    announce(&running, began);
+    let full_dirs = if restart.is_some() { running.full_dirs.as_slice() } else { &[] };
+    let told = directory::wait_for_stop(&running.log_dirs, full_dirs, &wishes);
     tracing::info!("stopping");
     std::thread::spawn(move || {
+        let Some(told) = told.or_else(|| wishes.recv().ok()) else { return };
         wishes.iter().find(|again| again.duration_since(told) >= DUPLICATE_SIGNAL_WINDOW);
         tracing::warn!("received a second signal, stopping at once; the next startup replays the journals");
         std::process::exit(130);
     });
-    running.stop()
+    let stopped = running.stop();
+    let Some(mut command) = restart.filter(|_| told.is_none() && !stop.load(Ordering::Relaxed)) else {
+        return stopped;
+    };
+    if let Err(error) = stopped {
+        tracing::warn!(%error, "the shutdown before the restart was not clean");
+    }
+    // Only a new process image releases all sockets and buffers of the stopped cores.
+    Err(StartError::failed(format!("failed to restart: {}; start the broker again", command.exec())))
 }
 
 /// Logs that the broker is serving, and prints its addresses.

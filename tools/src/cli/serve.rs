@@ -97,7 +97,20 @@ pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
     if args.stop_at_eof {
         std::thread::Builder::new().name("stdin".to_string()).spawn(stop_at_eof)?;
     }
-    Ok(server::run(Config { host_probe: Some(perf::bench::remote::probe_host), ..config })?)
+    Ok(server::run(
+        Config { host_probe: Some(perf::bench::remote::probe_host), ..config },
+        restart_command(args),
+    )?)
+}
+
+/// Returns the command that started this process, unless its configuration came from a pipe and cannot be read again.
+fn restart_command(args: &ServeArgs) -> Option<std::process::Command> {
+    if args.config.as_ref().is_some_and(|file| !file.is_file()) {
+        return None;
+    }
+    let mut command = std::process::Command::new(std::env::current_exe().ok()?);
+    command.args(std::env::args_os().skip(1));
+    Some(command)
 }
 
 /// Waits for the end of standard input, and then sends SIGTERM to this process.

@@ -97,11 +97,11 @@ impl Drop for SmallDisk {
 }
 
 fn start(disk: &SmallDisk) -> Process {
-    try_start(&disk.data()).expect("the broker starts")
+    try_start(&disk.data(), &[]).expect("the broker starts")
 }
 
 /// Returns the broker's log if it fails to start.
-fn try_start(log_dirs: &Path) -> Result<Process, String> {
+fn try_start(log_dirs: &Path, more: &[&str]) -> Result<Process, String> {
     let (floor, ballast) =
         (format!("ringlog.disk.floor.bytes={FLOOR}"), format!("ringlog.disk.ballast.bytes={BALLAST}"));
     let set = [
@@ -114,7 +114,7 @@ fn try_start(log_dirs: &Path) -> Result<Process, String> {
         &ballast,
     ];
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
-    Process::run(command.args(serve(log_dirs, "0,1", &set))).map_err(|ended| ended.said)
+    Process::run(command.args(serve(log_dirs, "0,1", &[&set, more].concat()))).map_err(|ended| ended.said)
 }
 
 /// Runs `ringlog config` and asserts that it succeeds.
@@ -334,7 +334,7 @@ fn a_start_or_seal_without_any_reserve_succeeds_with_the_space_that_the_error_na
         let sync = || rustix::fs::syncfs(File::open(&disk.at).expect("mounted")).expect("synced");
         sync();
         let filler = File::options().write(true).open(disk.fill(0)).expect("the file exists");
-        let error = try_start(&disk.data()).err().expect("recovery needs space");
+        let error = try_start(&disk.data(), &[]).err().expect("recovery needs space");
         assert!(error.contains("free up to 32 MiB"), "{error}");
         let seal = || run_on(&disk.data(), &["log", "seal"]);
         if seals {
@@ -357,7 +357,13 @@ fn a_start_or_seal_without_any_reserve_succeeds_with_the_space_that_the_error_na
 fn a_second_directory_that_was_too_full_to_open_returns_once_space_is_freed() {
     let (first, disk) = (directory(), SmallDisk::make());
     let log_dirs = PathBuf::from(format!("{},{}", first.path().display(), disk.data().display()));
-    let broker = try_start(&log_dirs).expect("the broker starts");
+    // The restarted broker must be able to bind the same port again.
+    let address =
+        std::net::TcpListener::bind("127.0.0.77:0").and_then(|probe| probe.local_addr()).expect("a port");
+    let (listen, voters) =
+        (format!("interbroker.listen={address}"), format!("controller.quorum.voters=1@{address}"));
+    let member = [&*listen, &voters, "node.id=1", "interbroker.secret=a-secret-for-this-test-cluster-only"];
+    let broker = try_start(&log_dirs, &member).expect("the broker starts");
     let mut client = broker.client();
     client.create_topic("t", 2, &[]);
     until("the ballast", || disk.data().join("ballast").exists());
@@ -368,7 +374,7 @@ fn a_second_directory_that_was_too_full_to_open_returns_once_space_is_freed() {
     fs::remove_file(disk.data().join("ballast")).expect("removed");
     rustix::fs::syncfs(File::open(&disk.at).expect("mounted")).expect("synced");
     let filler = disk.fill(0);
-    let mut broker = try_start(&log_dirs).expect("the first directory is enough");
+    let mut broker = try_start(&log_dirs, &member).expect("the first directory is enough");
     assert_eq!(broker.metric_of_cores("ringlog_log_dir_offline"), [0, 1]);
 
     fs::remove_file(filler).expect("removed");

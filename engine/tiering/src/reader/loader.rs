@@ -217,7 +217,8 @@ impl Loader {
             error!(
                 %error,
                 suppressed,
-                "tiered records are unreadable; restore the object, or move consumers past its offsets"
+                "tiered records are unreadable; if this persists and no intact copy of the object can be restored, move \
+                 consumers past them"
             );
         }
     }
