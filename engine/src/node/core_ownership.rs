@@ -56,10 +56,11 @@ impl CoreOwnership {
 
     /// Returns the image that the cores of broker `node` apply after `old`, given the `committed` metadata.
     pub(super) fn next_image(&self, node: NodeId, old: &Image, committed: &Image) -> Image {
-        let mut next = committed.clone();
+        // Concurrent publications reach the other cores in any order, so a repeated one needs the corrections too.
         if committed.position() <= old.position() {
-            return next;
+            return old.clone();
         }
+        let mut next = committed.clone();
         let mut state = self.lock();
         state.uncommitted.clear();
         for topic in committed.topics_unlike(Some(old)) {
