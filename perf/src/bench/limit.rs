@@ -6,6 +6,7 @@ use std::str::FromStr;
 use hdrhistogram::Histogram;
 
 use super::quantity::DurationArg;
+use crate::compare::metric;
 use crate::report::curve::CurveLimit;
 use crate::report::percentile::Percentile;
 
@@ -37,9 +38,10 @@ impl FromStr for LatencyLimit {
 
     fn from_str(text: &str) -> Result<LatencyLimit, String> {
         let wrong = || format!("{text:?} is not a limit; write p99.9=5ms");
-        let (label, time) = text.split_once('=').ok_or_else(wrong)?;
-        let percentile = label.trim().parse()?;
-        let us = time.trim_start_matches('<').parse::<DurationArg>()?.0.as_secs_f64() * 1e6;
+        let (label, time) = text.split_once(['=', '<']).ok_or_else(wrong)?;
+        let (_, spec) = metric::lookup(label.trim()).ok_or_else(wrong)?;
+        let percentile = spec.path.strip_prefix("produce.response_us.").ok_or_else(wrong)?.parse()?;
+        let us = time.trim_start_matches(['=', '<']).parse::<DurationArg>()?.0.as_secs_f64() * 1e6;
         if us > 0.0 { Ok(LatencyLimit { percentile, us }) } else { Err(wrong()) }
     }
 }
@@ -61,6 +63,9 @@ mod tests {
         assert_eq!("p95=5ms".parse::<LatencyLimit>().expect("a limit").to_string(), "p95 ≤ 5 ms");
         assert_eq!(limit.facts().percentile, "p999");
         assert_eq!(limit.to_string(), "p99.9 ≤ 5 ms");
+        for same in ["produce_p999=5ms", "produce.response_us.p99.9 < 5ms", "p99.9<=5ms"] {
+            assert_eq!(same.parse(), Ok(limit), "{same}");
+        }
         for bad in ["p99.9", "p0=5ms", "p99=0ms", "p99=soon"] {
             assert!(bad.parse::<LatencyLimit>().is_err(), "{bad}");
         }

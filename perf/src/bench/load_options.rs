@@ -222,8 +222,8 @@ pub struct LoadOptions {
     #[arg(skip)]
     #[serde(default, deserialize_with = "pairs")]
     pub broker_config: Vec<SettingArg>,
-    /// Limit on a metric in report.json, such as "produce.response_us.p99 < 3ms"; exits with 99 if it is not met. May
-    /// be repeated
+    /// Limit on a metric or a path in report.json, such as "produce_p99 < 3ms"; exits with 99 if it is not met. May be
+    /// repeated
     #[arg(long, value_name = "METRIC<LIMIT")]
     #[serde(default, deserialize_with = "slo::table")]
     pub slo: Vec<Slo>,

@@ -1,7 +1,7 @@
 //! Service level objectives (SLOs), such as `produce.response_us.p99 < 3ms`. A violation gives exit code 99.
 //!
-//! A metric is identified by its path in `report.json`. The path implies its unit, and the limit may use any
-//! compatible unit.
+//! A metric is identified by its path in `report.json`, or by a name that `--metric` accepts. The path implies its
+//! unit, and the limit may use any compatible unit.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::quantity::{Bytes, DurationArg, Fraction};
 use super::workload::nearest;
+use crate::compare::metric::{self, METRICS};
 use crate::report::Run;
 use crate::report::data::{CheckVerdict, SloResult};
 use crate::report::faults::Faults;
@@ -110,22 +111,14 @@ impl Unit {
 impl Slo {
     /// Parses a limit such as `< 3ms` on the metric `key`.
     fn new(key: &str, limit: &str) -> Result<Slo, String> {
-        let (key, text) = (key.trim(), limit.trim());
-        let canonical =
-            split_percentile(key).map(|(path, percentile)| format!("{path}.{}", percentile.key()));
-        let key = canonical.as_deref().unwrap_or(key);
-        if histogram_percentile(key).is_none() && !figures().any(|figure| figure == key) {
-            let near = nearest(key, figures());
-            let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-            return Err(format!("{key} is not a metric in report.json{hint}"));
-        }
+        let (key, text) = (resolve(key.trim())?, limit.trim());
         let found = ORDERS.iter().find_map(|(sign, order)| Some((*order, text.strip_prefix(sign)?)));
         let (order, value) = found.ok_or_else(|| format!("{text:?} is not a limit; write \"< 3ms\""))?;
-        let limit = Unit::of(key).read(value.trim())?;
-        Ok(Slo { key: key.to_string(), order, limit, text: text.to_string() })
+        let limit = Unit::of(&key).read(value.trim())?;
+        Ok(Slo { key, order, limit, text: text.to_string() })
     }
 
-    /// Returns the metric's path in `report.json`.
+    /// Returns the metric's path in `report.json`, or its name if it is a ratio of two values there.
     #[must_use]
     pub fn key(&self) -> &str {
         &self.key
@@ -138,6 +131,9 @@ impl Slo {
         }
         if run.document.check.verdict == CheckVerdict::NotChecked && FAULT_COUNTS.contains(&self.key()) {
             return None;
+        }
+        if let Some((_, ratio)) = metric::lookup(&self.key).filter(|(_, spec)| spec.over.is_some()) {
+            return ratio.of(&metric::report(&run.document));
         }
         document.pointer(&format!("/{}", self.key.replace('.', "/")))?.as_f64()
     }
@@ -184,6 +180,34 @@ pub(super) fn judge(slos: &[Slo], run: &Run, outcome: &Outcome) -> Vec<SloResult
     slos.iter().map(|slo| slo.judge(&document, run, outcome)).collect()
 }
 
+/// Converts any spelling of a metric to its [key](Slo::key).
+fn resolve(name: &str) -> Result<String, String> {
+    if let Some((known, spec)) = metric::lookup(name) {
+        return Ok(if spec.over.is_some() { known } else { spec.path });
+    }
+    let key = split_percentile(name)
+        .map_or_else(|| name.to_string(), |(path, percentile)| format!("{path}.{}", percentile.key()));
+    if histogram_percentile(&key).is_some() || is_figure(&key) {
+        return Ok(key);
+    }
+    let near = nearest(
+        name,
+        KEYS.lines().filter(|key| is_figure(key)).chain(METRICS.iter().map(|(known, _)| *known)),
+    );
+    let hint = near.map_or_else(
+        || "write a name such as p99, end_to_end_p99 or throughput, or a path in report.json".to_string(),
+        |near| format!("did you mean {near}?"),
+    );
+    Err(format!("{name} is not a metric; {hint}"))
+}
+
+/// Returns whether `name` is a metric that is reported in microseconds or milliseconds.
+pub(super) fn is_latency(name: &str) -> bool {
+    let key = metric::lookup(name).map_or_else(|| name.to_string(), |(_, spec)| spec.path);
+    matches!(Unit::of(&key), Unit::Microseconds | Unit::Milliseconds)
+        && (histogram_percentile(&key).is_some() || is_figure(&key))
+}
+
 /// Splits `fetch_us.p99.5` into the distribution's path and the percentile.
 fn split_percentile(key: &str) -> Option<(&str, Percentile)> {
     let dot = key.rfind(".p")?;
@@ -201,8 +225,7 @@ impl FromStr for Slo {
 
     fn from_str(text: &str) -> Result<Slo, String> {
         let at = text.find(['<', '>']);
-        let at =
-            at.ok_or_else(|| format!("{text:?} is not a limit; write \"produce.response_us.p99 < 3ms\""))?;
+        let at = at.ok_or_else(|| format!("{text:?} is not a limit; write \"produce_p99 < 3ms\""))?;
         Slo::new(&text[..at], &text[at..])
     }
 }
@@ -219,11 +242,10 @@ pub(super) fn table<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Sl
     limits.iter().map(|(key, limit)| Slo::new(key, limit).map_err(serde::de::Error::custom)).collect()
 }
 
-/// Returns the paths of all scalar values in a report that are not inside a list.
-fn figures() -> impl Iterator<Item = &'static str> {
-    let whole =
-        |key: &str| KEYS.lines().any(|k| k.strip_prefix(key).is_some_and(|rest| rest.starts_with('.')));
-    KEYS.lines().filter(move |key| !key.contains("[]") && !whole(key))
+/// Returns whether `key` is the path of a scalar value in a report that is not inside a list.
+fn is_figure(key: &str) -> bool {
+    let is_child = |other: &str| other.strip_prefix(key).is_some_and(|rest| rest.starts_with('.'));
+    !key.contains("[]") && KEYS.lines().any(|known| known == key) && !KEYS.lines().any(is_child)
 }
 
 #[cfg(test)]
@@ -301,6 +323,19 @@ mod tests {
         assert!(held(&format!("produce.response_us.p99 > {}ms", (p99_us - 1.0) / 1e3)));
         assert!(held("throughput.records_per_s >= 1") && held("validity.late_share < 5%"));
         assert!(held("check.lost <= 0"));
+    }
+
+    #[test]
+    fn every_comparison_metric_can_be_limited_and_its_key_can_be_compared() {
+        let run = sample::run(7);
+        for (name, _) in METRICS.iter() {
+            let key = resolve(name).expect(name);
+            assert_eq!(metric::lookup(&key).expect(name).0, *name);
+        }
+        for name in ["p99", "produce_p99", "throughput", "cpu_per_gb", "resident"] {
+            assert!(result(&format!("{name} > 0"), &run).held, "{name}");
+        }
+        assert_eq!(resolve("p99.9").as_deref(), Ok("produce.response_us.p999"));
     }
 
     #[test]

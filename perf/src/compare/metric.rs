@@ -104,10 +104,15 @@ pub(super) struct LatencyMetric {
 }
 
 impl LatencyMetric {
+    /// Parses a name such as `produce_p99`, its path in `report.json`, or a percentile alone, which refers to the
+    /// produce response time.
     pub(super) fn parse(name: &str) -> Option<LatencyMetric> {
-        let (prefix, percentile) = name.rsplit_once('_')?;
-        let (prefix, path, kind) = LATENCIES.into_iter().find(|(known, ..)| *known == prefix)?;
-        Some(LatencyMetric { prefix, path, kind, percentile: percentile.parse().ok()? })
+        LATENCIES.into_iter().find_map(|(prefix, path, kind)| {
+            let after = |start: &str, separator: char| name.strip_prefix(start)?.strip_prefix(separator);
+            let alone = (kind == LatencyKind::Response).then_some(name);
+            let percentile = after(prefix, '_').or(after(path, '.')).or(alone)?.parse().ok()?;
+            Some(LatencyMetric { prefix, path, kind, percentile })
+        })
     }
 
     pub(super) fn name(self) -> String {
@@ -142,12 +147,20 @@ impl LatencyMetric {
     }
 }
 
+/// Finds a metric by any of its spellings, and returns its name in JSON output and its definition. Every option that
+/// takes a metric resolves it here.
+pub(crate) fn lookup(name: &str) -> Option<(String, MetricSpec)> {
+    if let Some(latency) = LatencyMetric::parse(name) {
+        return Some((latency.name(), latency.spec()));
+    }
+    let found =
+        METRICS.iter().find(|(known, spec)| *known == name || (spec.over.is_none() && spec.path == name));
+    found.map(|(known, spec)| (known.to_string(), spec.clone()))
+}
+
 /// Converts metric names to the spelling used in JSON output, such as `produce_p999` for `produce_p99.9`.
 pub(super) fn canonical(names: &[String]) -> Vec<String> {
-    names
-        .iter()
-        .map(|name| LatencyMetric::parse(name).map_or_else(|| name.clone(), LatencyMetric::name))
-        .collect()
+    names.iter().map(|name| lookup(name).map_or_else(|| name.clone(), |(known, _)| known)).collect()
 }
 
 /// [`METRICS`], followed by the other percentiles among `chosen`.

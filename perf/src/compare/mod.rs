@@ -45,7 +45,7 @@ pub mod writer;
 
 use std::path::{Path, PathBuf};
 
-use metric::{LatencyMetric, METRICS};
+use metric::METRICS;
 use overlay::OverlayDocument;
 use runs::RunSet;
 use source::Source;
@@ -160,10 +160,7 @@ fn names() -> Vec<&'static str> {
 /// # Errors
 /// Returns [`CompareError::NoMetric`] for the first unknown name.
 pub fn check_metrics(names: &[String]) -> Result<(), CompareError> {
-    match names
-        .iter()
-        .find(|name| !self::names().contains(&name.as_str()) && LatencyMetric::parse(name).is_none())
-    {
+    match names.iter().find(|name| metric::lookup(name).is_none()) {
         Some(name) => Err(CompareError::NoMetric { name: name.clone() }),
         None => Ok(()),
     }

@@ -326,8 +326,8 @@ fn usage_errors_exit_with_2() {
         (vec!["report", "compare", "a", "empty"], "contains no run"),
         (vec!["report", "compare", "a", "nowhere"], "cannot list nowhere"),
         (
-            vec!["report", "compare", "a", "b", "--metric", "p42"],
-            "unknown metric `p42`; available metrics: throughput",
+            vec!["report", "compare", "a", "b", "--metric", "speed"],
+            "unknown metric `speed`; available metrics: throughput",
         ),
     ] {
         let said = ringlog(root.path(), &args);
