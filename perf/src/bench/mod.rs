@@ -11,6 +11,7 @@
 //! | `omb` | OpenMessaging Benchmark workload and driver files |
 //! | `properties`, `client_config` | Producer and consumer properties, and `--apply-properties` |
 //! | `quantity` | Parsing of durations, sizes and other option values |
+//! | `input_notes` | Notes about times without a unit, empty workloads and ignored variables |
 //! | `resolve` | Merges flags, workload file and defaults into a plan |
 //! | `disk` | Checks free space before and during a run |
 //! | `disk_stats` | Samples the kernel's disk counters |
@@ -73,6 +74,7 @@ mod faults;
 mod first_run;
 pub mod floors;
 mod in_flight;
+mod input_notes;
 mod io_backend;
 pub mod limit;
 mod live_metrics;
@@ -183,6 +185,7 @@ impl Bench {
 /// # Errors
 /// If the benchmark cannot start or its report cannot be written.
 pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
+    input_notes::print_for_command_line();
     match &bench.question {
         None if workload::asks_for_search(&bench.args)? => {
             let refusal = "--at applies to a single run, but this workload searches for a rate; add --rate";

@@ -70,6 +70,7 @@ impl BenchSession {
         args.security.properties.retain(|assignment| !client_config::is_load_property(assignment));
         let sets: Vec<String> = file.broker_config.iter().map(ToString::to_string).collect();
         if args.brokers.is_empty() && !args.null {
+            super::input_notes::print_for_local_broker();
             args.set.splice(0..0, sets);
         } else if !sets.is_empty() {
             eprintln!(

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use clap::{Args, Command};
 
 use super::load_options::{GroupProtocolArg, LoadOptions, PACES};
-use super::{BenchArgs, builtin, client_config, omb};
+use super::{BenchArgs, builtin, client_config, input_notes, omb};
 use crate::exit::UsageError;
 use crate::text;
 
@@ -24,6 +24,10 @@ const ALIKE: f64 = 0.75;
 /// # Errors
 /// Returns a [`UsageError`] if the file is missing or invalid.
 pub fn read(path: &Path) -> anyhow::Result<LoadOptions> {
+    read_with_notes(path).map(|(options, _)| options)
+}
+
+fn read_with_notes(path: &Path) -> anyhow::Result<(LoadOptions, Vec<String>)> {
     let text = match builtin::workload(path) {
         Some((_, text)) if !path.exists() => text.to_string(),
         None if !path.exists() => return Err(unknown(path).into()),
@@ -34,7 +38,7 @@ pub fn read(path: &Path) -> anyhow::Result<LoadOptions> {
     if knobs.name.is_none() {
         knobs.name = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
     }
-    Ok(knobs)
+    Ok((knobs, input_notes::of_workload(&text)))
 }
 
 /// Returns the error for a workload that is neither a file nor built in.
@@ -172,7 +176,11 @@ fn read_any_format(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
                 driver.display()
             )))
         }
-        (Some(path), None) => read(path),
+        (Some(path), None) => {
+            let (options, notes) = read_with_notes(path)?;
+            notes.iter().for_each(|note| eprintln!("note    workload {}: {note}", path.display()));
+            Ok(options)
+        }
     }
 }
 
