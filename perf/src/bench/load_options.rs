@@ -1,7 +1,6 @@
 //! Load options. Each has one name as a flag, a workload file key and a setting in the report.
 
 use std::fmt;
-use std::num::ParseFloatError;
 
 use client::group::GroupProtocol;
 use load::plan::{Arrivals, KeySpread, Mode, StartAt, TopicDurability};
@@ -302,9 +301,15 @@ impl LoadOptions {
     }
 }
 
-/// Parses a rate. -1, which means unlimited in `kafka-producer-perf-test`, becomes 0.
-fn rate(text: &str) -> Result<f64, ParseFloatError> {
-    text.parse().map(|rate| if rate == -1.0 { 0.0 } else { rate })
+/// Parses a rate such as `5000`, `20k` or `1.5M`. -1, which means unlimited in `kafka-producer-perf-test`, becomes 0.
+pub(super) fn rate(text: &str) -> Result<f64, String> {
+    let scaled = [('k', 1e3), ('K', 1e3), ('M', 1e6)]
+        .into_iter()
+        .find_map(|(suffix, factor)| Some((text.strip_suffix(suffix)?, factor)));
+    let (number, factor) = scaled.unwrap_or((text, 1.0));
+    let wrong = |_| format!("{text:?} is not a number of records per second; write 5000, 20k or 1.5M");
+    let rate = number.replace('_', "").parse::<f64>().map_err(wrong)? * factor;
+    Ok(if rate == -1.0 { 0.0 } else { rate })
 }
 
 #[cfg(test)]
@@ -312,6 +317,12 @@ mod tests {
     use clap::{Args, Command, FromArgMatches};
 
     use super::*;
+
+    #[test]
+    fn rates_accept_decimal_suffixes() {
+        assert_eq!(["1k", "1.5M", "2_000", "1e3"].map(rate), [1e3, 1.5e6, 2e3, 1e3].map(Ok));
+        assert!(rate("5MB").is_err_and(|error| error.contains("20k")));
+    }
 
     #[test]
     fn kafka_producer_perf_test_options_are_accepted() {

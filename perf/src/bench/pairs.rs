@@ -28,6 +28,7 @@ A is the baseline and B is the candidate. Quote a side that has several settings
   ringlog bench compare default 'linger=5ms batch-size=64KiB'   defaults against two changes
   ringlog bench compare /usr/bin/ringlog target/release/ringlog two broker binaries
   ringlog bench compare localhost:9092 localhost:9093           two running brokers
+Add broker-name=NAME to a side to name its running broker in the reports.
 A single argument is compared with `default`. Flags such as --workload and --rate apply to both sides.
 
 Exit codes: 0 no regression · 5 a data check failed · 6 no verdict · 10 B is slower";

@@ -34,6 +34,7 @@ pub(super) struct SideOverrides {
     broker: Vec<String>,
     binary: Option<PathBuf>,
     brokers: Vec<String>,
+    broker_name: Option<String>,
 }
 
 impl SideOverrides {
@@ -67,6 +68,8 @@ impl SideOverrides {
     fn set(&mut self, name: &str, value: &str, word: &str, known: BrokerSettingChecks) -> anyhow::Result<()> {
         if is_knob(name) {
             self.load.push((name.to_string(), value.to_string()));
+        } else if name == "broker-name" {
+            self.broker_name = Some(value.to_string());
         } else if (known.is_of_topics)(name) {
             self.topic.push(word.parse().map_err(|why: String| UsageError::new(why))?);
         } else {
@@ -106,9 +109,18 @@ impl SideOverrides {
         if !self.brokers.is_empty() {
             args.brokers.clone_from(&self.brokers);
         }
+        if self.broker_name.is_some() && args.brokers.is_empty() {
+            bail!(UsageError::new("broker-name names a running broker; add its HOST:PORT to the same side"));
+        }
+        args.broker_name = self.broker_name.clone().or(args.broker_name);
         args.broker_binary = self.binary.clone().or(args.broker_binary);
         if !args.brokers.is_empty() && (!self.broker.is_empty() || args.broker_binary.is_some()) {
-            let what = self.broker.first().map_or("a binary", String::as_str);
+            let what = self.broker.first().map_or_else(
+                || "a binary".to_string(),
+                |set| {
+                    format!("{} is not a load option or topic setting, and a broker setting", redacted(set))
+                },
+            );
             bail!(UsageError::new(format!(
                 "{what} applies only to local brokers, not to a broker that is already running"
             )));
@@ -200,6 +212,9 @@ mod tests {
             side.expect_err(words).to_string()
         };
         assert!(refused("no-such-file").contains("not NAME=VALUE"));
+        let named = side("a:9092 broker-name=Kafka").and_then(|side| side.of(&BenchArgs::default(), KNOWN));
+        assert_eq!(named.expect("a name").broker_name.as_deref(), Some("Kafka"));
+        assert!(refused("broker-name=Kafka").contains("HOST:PORT"));
         assert!(refused("/").contains("report compare"));
         assert!(refused("partitions=many").contains("many"));
         assert!(refused("log.segment.bites=5").contains("log.segment.bites"));

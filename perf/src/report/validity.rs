@@ -151,6 +151,13 @@ fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)>
             command(document, "", &[]),
         )];
     }
+    let was_rejected_with =
+        |error: wire::ErrorCode| validity.reasons.iter().any(|reason| reason.contains(error.name()));
+    if was_rejected_with(wire::ErrorCode::MessageTooLarge) {
+        let why = "send smaller batches, or raise the limit with --topic-config max.message.bytes=BYTES";
+        let smaller = [("record-size", "1KiB".to_string()), ("batch-size", "16KiB".to_string())];
+        return vec![(why.to_string(), command(document, "", &smaller))];
+    }
     let mut next = Vec::new();
     let rate = document.load.arrivals.records_per_s().unwrap_or(records_per_s);
     let half = ("rate", format!("{:.0}", (rate / 2.0).max(1.0)));
