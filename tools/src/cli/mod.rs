@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `certs`, `init`, `placement`, `recover`, `status` | Subcommands of `ringlog cluster` |
 //! | `capture` | `ringlog bench capture` |
+//! | `bench_usage` | The short help of `ringlog bench`, and advice for mistaken options |
 //! | `elect`, `settings` | `ringlog partition elect` and `ringlog serve --list-settings` |
 //! | `connect`, `cluster` | Connection options, broker connections and cluster metadata |
 //! | `offsets`, `quorum`, `reassign`, `replica_lag`, `time_lag` | Requests that several commands share |
@@ -21,6 +22,7 @@
 
 pub mod acl;
 pub mod bench;
+mod bench_usage;
 pub mod broker;
 mod capture;
 mod certs;
@@ -68,7 +70,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use client::security::{self, secrets};
 use metadata::config::topic as topic_settings;
 use perf::bench::BrokerSettingChecks;
@@ -227,7 +229,11 @@ pub fn main() -> ExitCode {
         let _ = std::io::stdout().write_all(security::help().as_bytes());
         return ExitCode::SUCCESS;
     }
-    let cli = Cli::parse();
+    let cli = Cli::try_parse().unwrap_or_else(|error| {
+        let words: Vec<String> =
+            std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+        bench_usage::improve(error, Cli::command(), &words).exit()
+    });
     server::set_commit(crate::COMMIT);
     perf::report::identity::set_build(crate::BUILD);
     let password_flags =

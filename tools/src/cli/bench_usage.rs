@@ -1,0 +1,112 @@
+//! The short help of `ringlog bench`, and its advice for options that belong to other commands and tools.
+
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Arg, Command, Error};
+
+/// The options that `-h` shows, with their summaries. A subcommand also shows the options that only it has.
+const COMMON_OPTIONS: [(&str, &str); 11] = [
+    ("brokers", "Cluster to test instead of a local broker"),
+    ("command-config", "Property file with TLS and SASL settings"),
+    ("workload", "Built-in workload or workload file"),
+    ("rate", "Records per second; 0 is unlimited"),
+    ("duration", "How long to measure, such as 30s"),
+    ("record-size", "Size of each value, such as 1KiB"),
+    ("partitions", "Partitions per topic"),
+    ("replication-factor", "Replicas per partition"),
+    ("hosts", "Generate the load on these SSH hosts"),
+    ("slo", "Limit to enforce, such as 'p99<10ms'"),
+    ("out", "Report directory"),
+];
+
+/// The subcommands that `-h` shows.
+const COMMON_COMMANDS: [&str; 6] = ["search", "curve", "compare", "versus", "capture", "workloads"];
+
+const NUM_RECORDS: &str = "--num-records is not supported; end the run with --duration TIME, or with \
+                           --bytes SIZE --warmup 0s\n";
+
+const PROFILE: &str = "--profile takes no value here, because it profiles the broker's CPU use; to test a \
+                       cluster, pass --brokers HOST:PORT, and --command-config FILE for TLS or SASL\n";
+
+/// Improves the help or the error that `root` gave for the command line `words`, if that is a `bench` command.
+pub(super) fn improve(error: Error, root: Command, words: &[String]) -> Error {
+    let subcommand = words.iter().skip(1).find(|word| root.find_subcommand(word).is_some());
+    if subcommand.is_none_or(|name| name != "bench") {
+        return error;
+    }
+    let has = |flag: &str| words.iter().any(|word| word == flag);
+    if error.kind() == ErrorKind::DisplayHelp && has("-h") && !has("--help") {
+        let root = root.mut_args(summarize).mut_subcommand("bench", shorten);
+        return root.try_get_matches_from(words).err().unwrap_or(error);
+    }
+    let rejected = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
+    let rejected = rejected.map(ToString::to_string).unwrap_or_default();
+    let follows_profile = words.windows(2).any(|pair| pair[0] == "--profile" && pair[1] == rejected);
+    match rejected.as_str() {
+        "--num-records" => Error::raw(error.kind(), NUM_RECORDS),
+        "--profile" if error.kind() == ErrorKind::TooManyValues => Error::raw(error.kind(), PROFILE),
+        word if follows_profile && !word.starts_with('-') => Error::raw(error.kind(), PROFILE),
+        _ => error,
+    }
+}
+
+fn shorten(bench: Command) -> Command {
+    let shared: Vec<clap::Id> = bench.get_arguments().map(|arg| arg.get_id().clone()).collect();
+    let shorten_subcommand = |command: Command| {
+        let has_load_options = command.get_arguments().any(|arg| arg.get_long() == Some("linger"));
+        let is_common = COMMON_COMMANDS.contains(&command.get_name());
+        command.hide(!is_common).mut_args(|arg| {
+            if has_load_options && shared.contains(arg.get_id()) { summarize(arg) } else { arg }
+        })
+    };
+    bench
+        .mut_args(summarize)
+        .mut_subcommands(shorten_subcommand)
+        .disable_help_subcommand(true)
+        .after_help("`ringlog bench --help` lists all commands and options, with their defaults.")
+}
+
+fn summarize(arg: Arg) -> Arg {
+    match COMMON_OPTIONS.iter().position(|(name, _)| arg.get_long() == Some(*name)) {
+        Some(index) => {
+            arg.help(COMMON_OPTIONS[index].1).help_heading(None::<&str>).hide_env(true).display_order(index)
+        }
+        None => arg.hide_short_help(true),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    fn response(line: &str) -> String {
+        let words: Vec<String> = line.split(' ').map(str::to_string).collect();
+        let root = || crate::cli::Cli::command().term_width(80);
+        improve(root().try_get_matches_from(&words).expect_err(line), root(), &words).to_string()
+    }
+
+    #[test]
+    fn short_help_fits_one_screen_and_long_help_keeps_everything() {
+        let short = response("ringlog bench -h");
+        assert!(short.lines().count() <= 35, "{short}");
+        assert!(COMMON_OPTIONS.iter().all(|(name, _)| short.contains(&format!("--{name} "))), "{short}");
+        let search = response("ringlog bench search -h");
+        assert!(search.contains("--limit") && !search.contains("--linger"), "{search}");
+        let long = response("ringlog bench --help");
+        assert!(long.contains("--linger") && long.contains("self-check"), "{long}");
+    }
+
+    #[test]
+    fn options_of_other_tools_get_advice() {
+        for (line, advice) in [
+            ("ringlog bench --num-records 5", NUM_RECORDS),
+            ("ringlog bench --profile prod", PROFILE),
+            ("ringlog bench --profile=prod", PROFILE),
+            ("ringlog bench curve --profile prod", PROFILE),
+            ("ringlog bench --profile --lingr", "--linger"),
+        ] {
+            assert!(response(line).contains(advice), "{line}: {}", response(line));
+        }
+    }
+}
