@@ -55,6 +55,11 @@ impl EvenSequence {
         EvenSequence { position, step: 0x6A09_E667_F3BC_C909 }
     }
 
+    /// Creates a third uncorrelated sequence, which steps by the square root of 3.
+    pub(super) fn root_three(position: u64) -> EvenSequence {
+        EvenSequence { position, step: 0xBB67_AE85_84CA_A73B }
+    }
+
     /// Returns the next value, which is at least 0 and below 1.
     pub(super) fn next(&mut self) -> f64 {
         self.position = self.position.wrapping_add(self.step);

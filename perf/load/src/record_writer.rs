@@ -49,8 +49,8 @@ impl RecordWriter {
     }
 
     fn draw(&mut self, run: &RunContext) {
-        self.value_bytes = match &self.traffic {
-            Some(traffic) => traffic.draw_value_bytes(&mut self.random),
+        self.value_bytes = match &mut self.traffic {
+            Some(traffic) => traffic.draw_value_bytes(),
             None => sizes::draw(run.plan.sizes, &run.plan.size_weights, &mut self.random),
         };
         self.key = run.keys.draw(self.drawn, &mut self.random);

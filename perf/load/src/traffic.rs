@@ -76,6 +76,8 @@ pub(super) struct Traffic {
     batch_filled: usize,
     partition_positions: EvenSequence,
     batch_positions: EvenSequence,
+    /// With random sizes, the byte rate would depend on how many rare large records a run happens to draw.
+    size_positions: EvenSequence,
 }
 
 impl Traffic {
@@ -101,6 +103,7 @@ impl Traffic {
             batch_filled: 0,
             partition_positions: EvenSequence::root_two(random.next_u64()),
             batch_positions: EvenSequence::golden(random.next_u64()),
+            size_positions: EvenSequence::root_three(random.next_u64()),
         };
         traffic.draw_batch();
         Some(traffic)
@@ -152,8 +155,8 @@ impl Traffic {
         self.records as f64 > SHARE_MARGIN * share * self.thread.records.get() as f64
     }
 
-    pub(super) fn draw_value_bytes(&self, random: &mut Random) -> usize {
-        self.topic.profile.sizes.at(random.unit())
+    pub(super) fn draw_value_bytes(&mut self) -> usize {
+        self.topic.profile.sizes.at(self.size_positions.next())
     }
 
     pub(super) fn filler(&self) -> Option<&Filler> {
@@ -196,6 +199,7 @@ mod tests {
             batch_filled: 0,
             partition_positions: EvenSequence::root_two(0),
             batch_positions: EvenSequence::golden(0),
+            size_positions: EvenSequence::root_three(0),
         };
         for records in 1..200 {
             let partitions = [(); 8].map(|()| {

@@ -2,6 +2,7 @@
 //! that remain to be sampled.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 
 use super::sample::Sample;
@@ -72,13 +73,31 @@ impl PartitionActivity {
     }
 }
 
-/// The offset range that one sampling fetch reads.
+/// The offsets of one partition from which a sample is taken.
 #[derive(Debug, PartialEq)]
 pub(super) struct SampleRange {
     pub(super) partition: i32,
     pub(super) offsets: Range<i64>,
     /// The number of the topic's new offsets that this sample represents.
     pub(super) represents: f64,
+}
+
+impl SampleRange {
+    /// Divides the range into windows of at most `offsets_max` offsets, and picks one pseudo-randomly. Returns the
+    /// window and the weight of each of its offsets. The range must not be empty.
+    ///
+    /// The window is chosen before it is read. If it ended wherever a fetch reaches its byte limit, a record's size
+    /// would affect its weight.
+    pub(super) fn window(&self, offsets_max: u64) -> (Range<i64>, f64) {
+        let length = self.offsets.end.abs_diff(self.offsets.start);
+        let windows = length.div_ceil(offsets_max.max(1));
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((self.partition, &self.offsets));
+        let start = |index: u64| {
+            self.offsets.start + (u128::from(index) * u128::from(length) / u128::from(windows)) as i64
+        };
+        let index = hash % windows;
+        (start(index)..start(index + 1), windows as f64 * self.represents / length as f64)
+    }
 }
 
 /// The observations of one topic.
@@ -173,5 +192,15 @@ mod tests {
         let ranges = topic.take_ranges(4);
         assert_eq!(ranges[0], SampleRange { partition: 0, offsets: 0..300, represents: 300.0 });
         assert_eq!((ranges.len(), ranges[1].represents, topic.pending()), (2, 100.0, 0.0));
+    }
+
+    #[test]
+    fn windows_give_every_offset_the_same_expected_weight() {
+        let mut weights = [0.0_f64; 10];
+        for partition in 0..4_000 {
+            let (window, weight) = SampleRange { partition, offsets: 0..10, represents: 10.0 }.window(3);
+            window.for_each(|offset| weights[offset as usize] += weight / 4_000.0);
+        }
+        assert!(weights.iter().all(|weight| (weight - 1.0).abs() < 0.15), "{weights:?}");
     }
 }

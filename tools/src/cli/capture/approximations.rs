@@ -11,6 +11,9 @@ use super::sample::PRODUCERS_MAX;
 /// The smallest relative difference between the replay and the captured load that is reported.
 const TOLERANCE: f64 = 0.05;
 
+/// The largest sampling error of a byte rate that is not reported.
+const BYTE_RATE_TOLERANCE: f64 = 0.15;
+
 /// The number of sampled batches that a reliable estimate needs. With fewer batches, the mean batch size is often off
 /// by more than 10 %.
 const BATCHES_MIN: u64 = 30;
@@ -77,6 +80,13 @@ fn of_topic(topic: &TopicModel<'_>, seen: &Observation, workload: &Workload<'_>)
     note(
         sample.batches_read < BATCHES_MIN,
         &format!("Sizes come from fewer than {BATCHES_MIN} batches (raise --duration or --max-bytes)"),
+    );
+    note(
+        sample.size_error() > BYTE_RATE_TOLERANCE,
+        &format!(
+            "Record sizes vary so much that the byte rate may be off by more than {} (raise --max-bytes)",
+            percent(BYTE_RATE_TOLERANCE)
+        ),
     );
     note(sample.has_keys_or_headers, "Keys and headers are replayed as part of the value");
     note(

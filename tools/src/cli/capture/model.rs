@@ -239,7 +239,7 @@ mod tests {
             topic.observe(partition, 0, 0.0);
             topic.observe(partition, *end, 1_000.0);
         }
-        topic.sample.add(batch, 1, 1.0, &mut Codecs::default());
+        topic.sample.add(batch, 0..1, 1.0, &mut Codecs::default());
         topic
     }
 

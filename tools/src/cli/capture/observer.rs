@@ -1,6 +1,7 @@
 //! Polls the end offsets of the selected topics and fetches samples of their new records.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use wire::{ErrorCode, List, describe_configs, fetch, list_offsets};
 
 use super::activity::{Observation, SampleRange};
 use super::groups;
-use super::sample::{Codecs, batches};
+use super::sample::{Codecs, batches, offsets};
 use crate::cli::cluster::Cluster;
 use crate::cli::names::hint;
 use crate::cli::pattern::Pattern;
@@ -27,13 +28,17 @@ const INTERVAL_MAX: Duration = Duration::from_secs(60);
 const FINAL_SAMPLING: Duration = Duration::from_secs(5);
 const STOP_CHECK: Duration = Duration::from_millis(50);
 
-/// The bytes to sample from a topic are split into fetches of at least this size, so that most fetches return several
+/// The bytes to sample from a topic are split into windows of at least this size, so that most windows hold several
 /// batches.
 const SPLIT_BYTES: u64 = 128 << 10;
-const FETCHES_PER_TOPIC_MAX: u64 = 16;
+const WINDOWS_PER_TOPIC_MAX: u64 = 16;
+const WINDOW_BYTES_MAX: u64 = 4 << 20;
+/// A window is read in several fetches, because the part of the last one that lies beyond the window is wasted.
+const FETCHES_PER_WINDOW: u64 = 4;
+/// Limits the cost of a window whose records are much larger than expected.
+const FETCHES_PER_WINDOW_MAX: u64 = 64;
 /// Kafka's default `batch.size`.
 const FETCH_BYTES_MIN: u64 = 16 << 10;
-const FETCH_BYTES_MAX: u64 = 4 << 20;
 
 /// `--topic` and `--exclude`.
 pub(super) struct TopicFilter<'a> {
@@ -201,38 +206,69 @@ impl<'a> Observer<'a> {
 
     fn sample_topic(&mut self, info: &TopicInfo, bytes: u64) {
         let Some(topic) = self.seen.topics.get_mut(&info.name) else { return };
-        let ranges = topic.take_ranges((bytes / SPLIT_BYTES).clamp(1, FETCHES_PER_TOPIC_MAX) as usize);
-        for range in &ranges {
-            let left = self.bytes_max.saturating_sub(self.seen.bytes_read);
-            if left < self.largest_batch || self.seen.topics[&info.name].is_denied {
-                return;
-            }
-            let bytes = (bytes / ranges.len() as u64).clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX).min(left);
+        let ranges = topic.take_ranges((bytes / SPLIT_BYTES).clamp(1, WINDOWS_PER_TOPIC_MAX) as usize);
+        let bytes = (bytes / ranges.len().max(1) as u64).clamp(FETCH_BYTES_MIN, WINDOW_BYTES_MAX);
+        for range in ranges {
             let leader =
                 info.partitions.get(range.partition as usize).map_or(-1, |partition| partition.leader);
             if leader >= 0
                 && !self.failed.contains(&leader)
-                && let Err(error) = self.fetch(info, leader, range, bytes as i32)
+                && let Err(error) = self.sample_range(info, leader, range, bytes)
             {
                 self.fail(leader, &error);
             }
         }
     }
 
+    /// Reads a window of `range` that is expected to hold at most `bytes`.
+    fn sample_range(
+        &mut self,
+        info: &TopicInfo,
+        leader: i32,
+        mut range: SampleRange,
+        bytes: u64,
+    ) -> Result<(), ClientError> {
+        let fetch_bytes = (bytes / FETCHES_PER_WINDOW).max(FETCH_BYTES_MIN);
+        if self.seen.topics[&info.name].sample.offset_bytes().is_none() {
+            // A topic's first fetch provides the size estimate for the window. Its records represent only themselves.
+            let read = self.fetch(info, leader, range.partition, range.offsets.clone(), 1.0, fetch_bytes)?;
+            range.represents *= 1.0 - read as f64 / (range.offsets.end - range.offsets.start) as f64;
+            range.offsets.start += read;
+        }
+        let offset_bytes = self.seen.topics[&info.name].sample.offset_bytes();
+        let Some(offset_bytes) = offset_bytes.filter(|_| !range.offsets.is_empty()) else { return Ok(()) };
+        let (mut window, weight) = range.window((bytes as f64 / offset_bytes) as u64);
+        for _ in 0..FETCHES_PER_WINDOW_MAX {
+            let read = self.fetch(info, leader, range.partition, window.clone(), weight, fetch_bytes)?;
+            window.start += read;
+            if read == 0 || window.is_empty() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Fetches one sample without a fetch session. It uses `read_uncommitted`, because aborted records also
-    /// contribute to the load.
+    /// contribute to the load. Returns the number of offsets read from the start of `window`.
     fn fetch(
         &mut self,
         info: &TopicInfo,
         leader: i32,
-        range: &SampleRange,
-        max_bytes: i32,
-    ) -> Result<(), ClientError> {
+        partition: i32,
+        window: Range<i64>,
+        weight: f64,
+        fetch_bytes: u64,
+    ) -> Result<i64, ClientError> {
         let Observation { topics, bytes_read, problems, .. } = &mut self.seen;
-        let Some(topic) = topics.get_mut(&info.name) else { return Ok(()) };
+        let Some(topic) = topics.get_mut(&info.name) else { return Ok(0) };
+        let left = self.bytes_max.saturating_sub(*bytes_read);
+        if left < self.largest_batch || topic.is_denied {
+            return Ok(0);
+        }
+        let (max_bytes, mut end) = (fetch_bytes.min(left) as i32, window.start);
         let partitions = [fetch::Partition {
-            partition: range.partition,
-            fetch_offset: range.offsets.start,
+            partition,
+            fetch_offset: window.start,
             partition_max_bytes: max_bytes,
             ..fetch::Partition::default()
         }];
@@ -243,6 +279,7 @@ impl<'a> Observer<'a> {
         for data in response.responses.iter().flat_map(|topic| topic.partitions) {
             let bytes = data.records.as_bytes().unwrap_or_default();
             *bytes_read += bytes.len() as u64;
+            end = batches(bytes).map(|(header, _)| offsets(header).end).fold(end, i64::max);
             self.largest_batch =
                 batches(bytes).map(|(_, batch)| batch.len() as u64).fold(self.largest_batch, u64::max);
             if data.error_code == ErrorCode::TopicAuthorizationFailed {
@@ -250,12 +287,12 @@ impl<'a> Observer<'a> {
                 problems.add("The Read permission is missing", &info.name);
             } else if data.error_code.is_err() {
                 problems.add(format!("Some fetches failed with {}", data.error_code.name()), &info.name);
-            } else if !topic.sample.add(bytes, range.offsets.end, range.represents, &mut self.codecs) {
+            } else if !topic.sample.add(bytes, window.clone(), weight, &mut self.codecs) {
                 problems
                     .add("Batches that are corrupt, too large or in an old format were skipped", &info.name);
             }
         }
-        Ok(())
+        Ok(end.min(window.end) - window.start)
     }
 
     fn find_compacted(&mut self) -> Result<(), ClientError> {

@@ -1,6 +1,7 @@
 //! Statistics about the batches fetched from one topic. The statistics contain no record contents.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 
 use base::record::{BatchHeader, Codec, Deflater, HEADER_BYTES, Inflater, MAGIC, Record, Records};
 use load::stamp::STAMP_BYTES;
@@ -57,6 +58,10 @@ pub(super) struct Sample {
     plain_bytes_by_codec: [f64; CODECS.len()],
     offsets: f64,
     markers: f64,
+    /// The stored size of all batches, including markers and batches that could not be decoded.
+    fetched_bytes: f64,
+    /// The sums of bytes², bytes × records and records² over the batches, for [`Sample::size_error`].
+    moments: [f64; 3],
 }
 
 /// The complete batches at the start of `bytes`. A broker may truncate the last one.
@@ -69,6 +74,12 @@ pub(super) fn batches(mut bytes: &[u8]) -> impl Iterator<Item = (&BatchHeader, &
     })
 }
 
+/// The offsets that a batch occupies.
+pub(super) fn offsets(header: &BatchHeader) -> Range<i64> {
+    let start = header.base_offset().0;
+    start..start.saturating_add(i64::from(header.last_offset_delta().max(0)) + 1)
+}
+
 fn record_bytes(record: Record<'_>) -> usize {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     // Add two bytes for the length fields of each record header's key and value.
@@ -77,20 +88,26 @@ fn record_bytes(record: Record<'_>) -> usize {
 }
 
 impl Sample {
-    /// Adds the batches below offset `end` to the sample, weighted so that they count as `represents` offsets in
-    /// total. Returns false if any data could not be decoded.
-    pub(super) fn add(&mut self, bytes: &[u8], end: i64, represents: f64, codecs: &mut Codecs) -> bool {
-        let wanted = || batches(bytes).take_while(|(header, _)| header.base_offset().0 < end);
-        let offsets: f64 =
-            wanted().map(|(header, _)| f64::from(header.last_offset_delta().max(0)) + 1.0).sum();
-        if offsets == 0.0 {
-            return bytes.is_empty() || batches(bytes).next().is_some();
-        }
-        let weight = represents / offsets;
-        self.offsets += represents;
+    /// Adds the batches that overlap `window`, counting each offset in the window `offset_weight` times. Returns false
+    /// if any data could not be decoded.
+    pub(super) fn add(
+        &mut self,
+        bytes: &[u8],
+        window: Range<i64>,
+        offset_weight: f64,
+        codecs: &mut Codecs,
+    ) -> bool {
         let mut last_markers = HashMap::new();
-        let mut decoded = true;
-        for (header, batch) in wanted() {
+        let mut decoded = bytes.is_empty() || batches(bytes).next().is_some();
+        for (header, batch) in batches(bytes) {
+            let offsets = offsets(header);
+            let overlap = offsets.end.min(window.end).saturating_sub(offsets.start.max(window.start));
+            if overlap <= 0 {
+                continue;
+            }
+            let weight = offset_weight * overlap as f64 / (offsets.end - offsets.start) as f64;
+            self.offsets += offset_weight * overlap as f64;
+            self.fetched_bytes += weight * batch.len() as f64;
             if header.attributes().is_control() {
                 self.markers += weight;
                 let time_ms = header.max_timestamp() as f64;
@@ -125,6 +142,11 @@ impl Sample {
             self.record_bytes += weight * size as f64;
             self.padding_bytes += weight * STAMP_BYTES.saturating_sub(size) as f64;
         }
+        let (bytes, records) = (sizes.iter().sum::<usize>() as f64, sizes.len() as f64);
+        for (sum, product) in self.moments.iter_mut().zip([bytes * bytes, bytes * records, records * records])
+        {
+            *sum += weight * (weight - 1.0).max(0.0) * product;
+        }
         self.batch_records.add(sizes.len(), weight);
         self.batches_read += 1;
         self.batches += weight;
@@ -152,6 +174,17 @@ impl Sample {
         self.plain_bytes_by_codec[CODECS.iter().position(|known| *known == codec)?] +=
             weight * plain_bytes as f64;
         Some(())
+    }
+
+    /// The mean stored bytes per offset, once a batch has been read.
+    pub(super) fn offset_bytes(&self) -> Option<f64> {
+        (self.offsets > 0.0).then(|| self.fetched_bytes / self.offsets)
+    }
+
+    /// Two standard errors of the mean record size, as a fraction of that mean. It is 0 if every batch was read.
+    pub(super) fn size_error(&self) -> f64 {
+        let ([bytes, mixed, records], mean) = (self.moments, self.record_bytes / self.records);
+        2.0 * (bytes - 2.0 * mean * mixed + mean * mean * records).max(0.0).sqrt() / self.record_bytes
     }
 
     /// The fraction of offsets that are records rather than transaction markers.
@@ -189,8 +222,8 @@ pub(super) mod tests {
     #[test]
     fn each_fetch_is_weighted_by_the_traffic_that_it_represents() {
         let (mut sample, codecs) = (Sample::default(), &mut Codecs::default());
-        assert!(sample.add(&batch(Codec::Lz4, 2, 97), 9, 900.0, codecs));
-        assert!(sample.add(&batch(Codec::None, 50, 997), 9, 100.0, codecs));
+        assert!(sample.add(&batch(Codec::Lz4, 2, 97), 0..9, 450.0, codecs));
+        assert!(sample.add(&batch(Codec::None, 50, 997), 0..10, 10.0, codecs));
         assert_eq!(sample.record_bytes / sample.records, 190.0);
         assert_eq!(sample.codec().0, Codec::Lz4);
     }
@@ -200,11 +233,22 @@ pub(super) mod tests {
         let (mut sample, codecs) = (Sample::default(), &mut Codecs::default());
         let (mut data, mut marker) = (batch(Codec::Gzip, 3, 50), batch(Codec::None, 1, 6));
         marker[21..23].copy_from_slice(&Attributes::CONTROL.to_be_bytes());
-        assert!(sample.add(&[&data, &marker, &data[..70]].concat(), 9, 4.0, codecs));
+        assert!(sample.add(&[&data, &marker, &data[..70]].concat(), 0..9, 1.0, codecs));
         assert_eq!(sample.record_fraction(), 0.75);
         data[HEADER_BYTES..].fill(0xFF);
-        assert!(!sample.add(&data, 9, 4.0, codecs));
-        assert!(!sample.add(&[1; 200], 9, 4.0, codecs));
+        assert!(!sample.add(&data, 0..9, 1.0, codecs));
+        assert!(!sample.add(&[1; 200], 0..9, 1.0, codecs));
         assert_eq!(sample.batches_read, 1);
+    }
+
+    #[test]
+    fn a_large_record_that_is_fetched_alone_keeps_its_share_and_widens_the_error() {
+        for (weight, is_uncertain) in [(1.0, false), (4.0, true)] {
+            let (mut sample, codecs) = (Sample::default(), &mut Codecs::default());
+            sample.add(&batch(Codec::None, 1, 10_097), 0..100, weight, codecs);
+            sample.add(&batch(Codec::None, 99, 97), 0..100, weight, codecs);
+            assert_eq!(sample.record_bytes / sample.records, 200.0);
+            assert_eq!(sample.size_error() > 0.15, is_uncertain);
+        }
     }
 }
