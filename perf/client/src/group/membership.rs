@@ -128,6 +128,19 @@ impl GroupMembership {
         self.assignments = assignments.map(|(id, assigned)| (id, encode_assignment(&assigned))).collect();
     }
 
+    /// Like [`GroupMembership::assign`], but gives the partitions to the members in turn. All members must subscribe
+    /// to the same topics.
+    pub fn assign_round_robin(&mut self, members: &[MemberSubscription], partitions: &[(&str, i32)]) {
+        let assignment = |(index, member): (usize, &MemberSubscription)| {
+            let mut assigned = AssignedPartitions::new();
+            for &(topic, partition) in partitions.iter().skip(index).step_by(members.len()) {
+                assigned.entry(topic.to_owned()).or_default().push(partition);
+            }
+            (member.id.clone(), encode_assignment(&assigned))
+        };
+        self.assignments = members.iter().enumerate().map(assignment).collect();
+    }
+
     /// The SyncGroup request that follows a successful JoinGroup.
     #[must_use]
     pub fn sync(&self) -> sync_group::Request<'_> {
@@ -231,5 +244,19 @@ mod tests {
         assert_eq!(decode_assignment(membership.sync().assignments[0].assignment).unwrap()["orders"], [0, 1]);
         let outcome = membership.on_join(&join_response(ErrorCode::None, "b")).unwrap();
         assert!(matches!(outcome, JoinOutcome::Follower) && membership.sync().assignments.is_empty());
+    }
+
+    #[test]
+    fn round_robin_spreads_small_topics_over_all_members() {
+        let mut membership =
+            GroupMembership::new(GroupProtocol::Classic, MemberIdentity::new("g".to_owned()));
+        let members = ["a", "b"].map(|id| MemberSubscription {
+            id: id.to_owned(),
+            instance: None,
+            topics: Default::default(),
+        });
+        membership.assign_round_robin(&members, &[("x", 0), ("y", 0), ("z", 0)]);
+        let topics = membership.assignments.iter().map(|(_, bytes)| decode_assignment(bytes).unwrap().len());
+        assert_eq!(topics.collect::<Vec<_>>(), [2, 1]);
     }
 }

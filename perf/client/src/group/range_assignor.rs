@@ -11,10 +11,10 @@ use super::assignment::AssignedPartitions;
 /// A member as listed in the group leader's JoinGroup response.
 #[derive(Debug)]
 pub struct MemberSubscription {
-    id: String,
+    pub(super) id: String,
     /// The instance ID of a static member. Sorting by this ID keeps the member's position in the assignment across
     /// restarts.
-    instance: Option<String>,
+    pub(super) instance: Option<String>,
     /// The subscribed topics.
     pub topics: Vec<String>,
 }

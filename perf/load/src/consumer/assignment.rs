@@ -85,6 +85,7 @@ impl ConsumerAssignment<'_> {
             index: self.index,
             members,
             topics,
+            is_round_robin: plan.profiles.is_some() && plan.topics > 1 && !membership.per_topic,
             origins: partitions.map(|p| (p, self.from[p])).filter(|(_, offset)| *offset > 0).collect(),
         }))
     }

@@ -39,6 +39,9 @@ pub(crate) struct MemberConfig {
     /// The size of the group over all workers.
     pub(crate) members: usize,
     pub(crate) topics: Range<usize>,
+    /// Whether a classic group assigns partitions in turn. The range assignor gives all small topics to the same
+    /// members.
+    pub(crate) is_round_robin: bool,
     /// The start offset of each partition for when it has no committed offset. Unlisted partitions start at 0.
     pub(crate) origins: BTreeMap<usize, i64>,
 }
@@ -87,7 +90,13 @@ impl Member {
         let (kind, group) = (config.membership.protocol, config.group_id.clone());
         Member {
             channel: GroupChannel::new(&group),
-            protocol: RebalanceProtocol::new(kind, group, config.index, config.topics.clone()),
+            protocol: RebalanceProtocol::new(
+                kind,
+                group,
+                config.index,
+                config.topics.clone(),
+                config.is_round_robin,
+            ),
             config,
             acquiring: BTreeSet::new(),
             revoked: Vec::new(),

@@ -34,6 +34,7 @@ pub(super) enum ProtocolEvent {
 pub(super) struct RebalanceProtocol {
     membership: GroupMembership,
     topics: Range<usize>,
+    is_round_robin: bool,
     heartbeat_interval_ns: u64,
     due_ns: u64,
 }
@@ -44,6 +45,7 @@ impl RebalanceProtocol {
         group: String,
         index: usize,
         topics: Range<usize>,
+        is_round_robin: bool,
     ) -> RebalanceProtocol {
         let mut identity = MemberIdentity::new(group);
         if kind == GroupProtocol::Consumer {
@@ -51,7 +53,13 @@ impl RebalanceProtocol {
             identity.member_id = format!("ringlog-bench-{index}");
         }
         let membership = GroupMembership::new(kind, identity);
-        RebalanceProtocol { membership, topics, heartbeat_interval_ns: HEARTBEAT_NS, due_ns: 0 }
+        RebalanceProtocol {
+            membership,
+            topics,
+            is_round_robin,
+            heartbeat_interval_ns: HEARTBEAT_NS,
+            due_ns: 0,
+        }
     }
 
     pub(super) fn identity(&self) -> &MemberIdentity {
@@ -85,8 +93,8 @@ impl RebalanceProtocol {
         let total: usize = counts().sum();
         let overall = total / members..=total.div_ceil(members);
         match self.membership.protocol() {
-            GroupProtocol::Classic => by_topic.contains(&owned),
-            GroupProtocol::Consumer => overall.contains(&owned),
+            GroupProtocol::Classic if !self.is_round_robin => by_topic.contains(&owned),
+            _ => overall.contains(&owned),
         }
     }
 
@@ -155,6 +163,13 @@ impl RebalanceProtocol {
         topics: &Topics,
     ) -> Result<ErrorCode, LoadError> {
         match self.membership.on_join(response)? {
+            JoinOutcome::Leader(members) if self.is_round_robin => {
+                let of_topic = |topic| {
+                    (0..topics.partition_count(topic) as i32).map(move |index| (topics.name(topic), index))
+                };
+                let partitions: Vec<_> = self.topics.clone().flat_map(of_topic).collect();
+                self.membership.assign_round_robin(&members, &partitions);
+            }
             JoinOutcome::Leader(members) => {
                 let count = |topic| (topics.name(topic).to_owned(), topics.partition_count(topic) as i32);
                 self.membership.assign(&members, &self.topics.clone().map(count).collect());

@@ -24,6 +24,7 @@ pub(super) struct Observation {
 pub(super) struct ActiveGroup {
     /// `classic`, `consumer`, `share` or `streams`.
     pub(super) kind: &'static str,
+    /// The members that own partitions of captured topics, and at least 1.
     pub(super) members: usize,
     pub(super) topics: BTreeSet<String>,
 }

@@ -35,6 +35,7 @@ pub(super) fn list(seen: &Observation, workload: &Workload<'_>) -> Vec<String> {
     workload.omitted.iter().for_each(|topic| notes.add(&omitted, topic.name));
     let mut lines = [seen.problems.lines(), notes.lines()].concat();
     lines.extend(transactions(workload));
+    lines.extend(idle_consumers(workload));
     lines.extend([consumers(seen, workload), rate(seen)]);
     lines.extend(
         [
@@ -140,6 +141,13 @@ fn consumers(seen: &Observation, workload: &Workload<'_>) -> String {
         counted(consumers.groups as u64, &format!("{} group", consumers.protocol)),
         counted(consumers.members as u64, "member"),
     )
+}
+
+fn idle_consumers(workload: &Workload<'_>) -> Option<String> {
+    let consumers = workload.consumers.as_ref().filter(|consumers| consumers.protocol != "share")?;
+    let active = workload.topics.iter().filter(|topic| !topic.is_idle());
+    let partitions: usize = active.map(|topic| topic.profile.partitions).sum();
+    (partitions < consumers.members).then(|| format!("At most {partitions} of each group's {} consumers will get records, because the active topics have no more partitions.", consumers.members))
 }
 
 fn rate(seen: &Observation) -> String {

@@ -63,6 +63,9 @@ fn describe(
             }
         }
     }
-    let members = group.members.len().max(1);
+    let active = group.members.iter().filter(|member| {
+        member.parts.iter().any(|(topic, partitions)| topics.contains(topic) && !partitions.is_empty())
+    });
+    let members = active.count().max(1);
     Ok((!topics.is_empty()).then_some(ActiveGroup { kind: group.kind, members, topics }))
 }
