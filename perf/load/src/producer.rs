@@ -231,7 +231,7 @@ impl Producer {
             if appended != Append::NoSpace
                 && let Some(schedule) = &mut self.schedule
             {
-                if self.writer.traffic.as_deref().is_some_and(Traffic::is_within_batch) {
+                if self.writer.traffic.as_deref().is_some_and(Traffic::is_within_burst) {
                     schedule.advance_within_batch();
                 } else {
                     schedule.advance();
@@ -246,9 +246,11 @@ impl Producer {
                 self.partitioner.on_full();
                 if let Some(node) = run.leaders.of(partition) {
                     // Send a ready batch before adding the next record, so that the batch grows further only if the
-                    // connection is busy.
+                    // connection is busy. The batches of a burst wait for its last one.
                     let rule = match appended {
-                        Append::Ready => SendRule::Ready { flush_ns: end_ns },
+                        Append::Ready if !self.traffic().is_some_and(Traffic::is_within_burst) => {
+                            SendRule::Ready { flush_ns: end_ns }
+                        }
                         _ => SendRule::Full,
                     };
                     self.drain(run, tally, node, rule, now_ns)?;

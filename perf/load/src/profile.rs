@@ -74,6 +74,9 @@ pub struct TopicProfile {
     /// The number of records per batch. A batch can grow larger while it waits for a busy connection. With `None`,
     /// batches are formed by size and linger time.
     pub batch_records: Option<Distribution>,
+    /// The number of batches that a producer schedules together, so that those for one broker can share a request.
+    /// It is 1 without `batch_records`.
+    pub burst_batches: usize,
     /// The compression codec.
     pub codec: Codec,
     /// The incompressible fraction of each value. `None` uses the plan's payload.

@@ -74,6 +74,8 @@ pub(super) struct Traffic {
     /// far.
     batch_records: usize,
     batch_filled: usize,
+    /// The number of complete batches in the current burst.
+    burst_filled: usize,
     partition_positions: EvenSequence,
     batch_positions: EvenSequence,
     /// With random sizes, the byte rate would depend on how many rare large records a run happens to draw.
@@ -100,6 +102,7 @@ impl Traffic {
             records: 0,
             partition: 0,
             batch_records: 0,
+            burst_filled: 0,
             batch_filled: 0,
             partition_positions: EvenSequence::root_two(random.next_u64()),
             batch_positions: EvenSequence::golden(random.next_u64()),
@@ -133,13 +136,14 @@ impl Traffic {
         if self.batch_filled < self.batch_records {
             return false;
         }
+        self.burst_filled = (self.burst_filled + 1) % self.topic.profile.burst_batches;
         self.draw_batch();
         self.topic.profile.batch_records.is_some()
     }
 
-    /// Whether the next record belongs to the same batch as the previous one.
-    pub(super) fn is_within_batch(&self) -> bool {
-        self.batch_filled > 0
+    /// Whether the next record is scheduled together with the previous one.
+    pub(super) fn is_within_burst(&self) -> bool {
+        self.batch_filled > 0 || self.burst_filled > 0
     }
 
     /// Returns whether the topic's profile chooses the partitions, instead of the record key or the sticky
@@ -185,6 +189,7 @@ mod tests {
             producers: 1,
             sizes: Distribution::new(Sizes { min: 100, max: 100 }, Vec::new()),
             batch_records: None,
+            burst_batches: 1,
             codec: Codec::None,
             random_share: None,
         };
@@ -196,6 +201,7 @@ mod tests {
             records: 0,
             partition: 0,
             batch_records: 1,
+            burst_filled: 0,
             batch_filled: 0,
             partition_positions: EvenSequence::root_two(0),
             batch_positions: EvenSequence::golden(0),

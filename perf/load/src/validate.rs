@@ -100,6 +100,7 @@ fn range(name: &'static str, got: usize, min: usize, max: usize) -> Result<(), P
 fn check_profile(topic: &TopicProfile) -> Result<(), PlanError> {
     range("partitions", topic.partitions, 1, PARTITIONS_MAX)?;
     range("producers", topic.producers, usize::from(topic.weight > 0.0), PRODUCERS_MAX)?;
+    range("burst-batches", topic.burst_batches, 1, topic.partitions)?;
     let weights = &topic.partition_weights;
     if !weights.iter().chain([&topic.weight]).all(|weight| *weight == 0.0 || (1e-6..=1e12).contains(weight)) {
         return Err(PlanError::Weight);

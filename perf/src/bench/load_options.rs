@@ -105,7 +105,7 @@ pub struct LoadOptions {
     #[arg(long, value_name = "N")]
     pub partitions: Option<usize>,
     /// Add a topic with its own load, such as "partitions=12 weight=3"; repeat it for each topic. The other keys are
-    /// partition-weights, producers, record-size, batch-records, compression and random-share
+    /// partition-weights, producers, record-size, batch-records, burst-batches, compression and random-share
     #[arg(long, value_name = "KEY=VALUE ...")]
     #[serde(default)]
     pub topic_profile: Vec<TopicProfileArg>,

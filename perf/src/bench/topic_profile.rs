@@ -27,6 +27,8 @@ pub struct TopicProfileArg {
     pub record_size: Option<RecordSizes>,
     /// Records per batch, in the syntax of record sizes.
     pub batch_records: Option<RecordSizes>,
+    /// With `batch_records`, the number of batches that a producer schedules together; 1 by default.
+    pub burst_batches: Option<usize>,
     /// The compression codec.
     pub compression: Option<CodecArg>,
     /// The incompressible fraction of each value.
@@ -38,6 +40,8 @@ impl TopicProfileArg {
     pub(super) fn without(mut self, flags: &LoadOptions) -> TopicProfileArg {
         self.partitions.take_if(|_| flags.partitions.is_some());
         self.partition_weights.take_if(|_| flags.partitions.is_some());
+        self.burst_batches =
+            self.burst_batches.map(|batches| batches.min(flags.partitions.unwrap_or(batches)));
         self.producers.take_if(|_| flags.producers.is_some());
         self.record_size.take_if(|_| flags.record_size.is_some());
         self.batch_records.take_if(|_| {
@@ -65,6 +69,7 @@ impl TopicProfileArg {
             producers: if self.is_idle() { 0 } else { self.producers.unwrap_or(default_producers) },
             sizes: self.record_size.as_ref().map_or_else(default_sizes, distribution),
             batch_records: self.batch_records.as_ref().map(distribution),
+            burst_batches: self.burst_batches.filter(|_| self.batch_records.is_some()).unwrap_or(1),
             codec: self.compression.map_or(plan.codec, |codec| codec.0),
             random_share: self.random_share.map(|share| share.0),
         }
@@ -118,6 +123,7 @@ impl FromStr for TopicProfileArg {
                 "producers" => arg.producers = value(key, text)?,
                 "record-size" => arg.record_size = value(key, text)?,
                 "batch-records" => arg.batch_records = value(key, text)?,
+                "burst-batches" => arg.burst_batches = value(key, text)?,
                 "compression" => arg.compression = value(key, text)?,
                 "random-share" => arg.random_share = value(key, text)?,
                 _ => return Err(format!("unknown key {key:?}; see --help for the keys of a topic profile")),
@@ -139,6 +145,7 @@ impl Display for TopicProfileArg {
         pair(f, "producers", self.producers)?;
         pair(f, "record-size", self.record_size.as_ref())?;
         pair(f, "batch-records", self.batch_records.as_ref())?;
+        pair(f, "burst-batches", self.burst_batches)?;
         pair(f, "compression", self.compression)?;
         // Print a plain fraction, because a percentage would not always parse back to the same number.
         pair(f, "random-share", self.random_share.map(|share| share.0))
@@ -160,6 +167,7 @@ mod tests {
         producers = 3
         record-size = 100
         batch-records = '1:3,10..20:1'
+        burst-batches = 2
         compression = 'lz4'
         random-share = '33.3%'
         [[topic-profile]]
@@ -216,6 +224,7 @@ mod tests {
             ("producers=0", "producers must be"),
             ("batch-records=0", "batch-records must be"),
             ("batch-records=9..2", "batch-records must be"),
+            ("batch-records=1 burst-batches=0", "burst-batches must be"),
             ("record-size=5", "record-size must be"),
         ] {
             let plan = resolved(["--topic-profile", profile, "--topic-profile", "weight=0"], "").plan;

@@ -1,5 +1,7 @@
 //! Lists the ways in which replaying the generated workload file differs from the captured load.
 
+use std::collections::HashMap;
+
 use load::plan::PARTITIONS_MAX;
 use load::stamp::STAMP_BYTES;
 use perf::report::units::{counted, percent, significant};
@@ -22,7 +24,14 @@ const BATCHES_MIN: u64 = 30;
 /// specific to this capture.
 pub(super) fn list(seen: &Observation, workload: &Workload<'_>) -> Vec<String> {
     let mut notes = Notes::default();
+    let mut topics_by_producer = HashMap::<i64, usize>::new();
+    for id in workload.topics.iter().flat_map(|topic| &topic.source.sample.producer_ids) {
+        *topics_by_producer.entry(*id).or_default() += 1;
+    }
     for topic in &workload.topics {
+        if topic.source.sample.producer_ids.iter().any(|id| topics_by_producer[id] > 1) {
+            notes.add("The request rate may be too high, because a producer of several topics becomes one producer per topic", topic.name);
+        }
         for statement in of_topic(topic, seen, workload) {
             notes.add(statement, topic.name);
         }
@@ -115,7 +124,18 @@ fn of_topic(topic: &TopicModel<'_>, seen: &Observation, workload: &Workload<'_>)
             significant(wanted)
         ),
     );
+    found.extend(requests(topic));
     found
+}
+
+/// Names the assumption behind a topic's request rate, if it can be wrong by more than a factor of two.
+fn requests(topic: &TopicModel<'_>) -> Option<String> {
+    match topic.open_batches {
+None if topic.profile.partitions > 2 => Some("The request rate may be too high, because the timestamps do not show which batches were sent together".to_owned()),
+Some(3..) if topic.profile.burst_batches > 1 => Some("The request rate assumes that batches share requests, as in Java (for librdkafka, remove burst-batches)".to_owned()),
+Some(open @ 3..) => Some(format!("The request rate assumes one batch per request, as in librdkafka (for Java, add burst-batches = {open})")),
+_ => None,
+}
 }
 
 fn transactions(workload: &Workload<'_>) -> Option<String> {

@@ -85,6 +85,8 @@ pub(super) struct TopicModel<'a> {
     pub(super) groups: usize,
     /// The busiest partition's rate divided by the mean.
     pub(super) skew: f64,
+    /// The number of batches that one producer fills concurrently, if the record timestamps show it.
+    pub(super) open_batches: Option<usize>,
     pub(super) profile: TopicProfile,
     /// The compression ratio that the load generator achieves when it replays this topic.
     pub(super) replayed_ratio: f64,
@@ -98,21 +100,30 @@ impl<'a> TopicModel<'a> {
         let is_even = partition_rates.iter().all(|rate| (rate - mean).abs() <= EVEN_TOLERANCE * mean);
         let anonymous = rates.batches * sample.anonymous_batches / sample.batches / BATCHES_PER_PRODUCER;
         let assumed = Sizes { min: ASSUMED_RECORD_BYTES, max: ASSUMED_RECORD_BYTES };
+        let producers = (sample.producer_ids.len() + anonymous.ceil() as usize).clamp(1, PRODUCERS_MAX);
+        // By Little's law. A result far above the partition count means that the timestamps are not send times.
+        let open = rates.batches / producers as f64 * sample.fill_s();
+        let open_batches = (open > 0.0 && open <= 2.0 * source.partition_count as f64)
+            .then(|| (open.round() as usize).clamp(1, source.partition_count));
+        // Java's producer sends a broker's open batches together, and librdkafka sends each alone. Of the two, only
+        // Java's is idempotent by default.
+        let shares_requests = sample.anonymous_batches < sample.batches / 2.0;
         let profile = TopicProfile {
             partitions: source.partition_count,
             weight: rates.records,
             partition_weights: if is_even { Vec::new() } else { partition_rates },
-            producers: (sample.producer_ids.len() + anonymous.ceil() as usize).clamp(1, PRODUCERS_MAX),
+            producers,
             sizes: sample
                 .record_sizes
                 .distribution()
                 .unwrap_or_else(|| Distribution::new(assumed, Vec::new())),
             batch_records: sample.batch_records.distribution(),
+            burst_batches: open_batches.filter(|_| shares_requests).unwrap_or(1),
             codec: sample.codec().0,
             random_share: None,
         };
         let groups = seen.groups.iter().filter(|group| group.topics.contains(name)).count();
-        TopicModel { name, source, rates, groups, skew, profile, replayed_ratio: 1.0 }
+        TopicModel { name, source, rates, groups, skew, open_batches, profile, replayed_ratio: 1.0 }
     }
 
     /// Chooses the incompressible fraction of each generated value to match the sampled compression ratio. This is
@@ -269,6 +280,25 @@ mod tests {
         assert_eq!((plan.check(), plan.topics, plan.topic.as_str()), (Ok(()), TOPICS_MAX, "new"));
         for note in ["were left out", "are padded", "No records were sampled", "Idle topics"] {
             assert!(text.contains(note), "{note}");
+        }
+    }
+
+    #[test]
+    fn only_idempotent_producers_with_plausible_timestamps_are_replayed_in_bursts() {
+        for (producer_id, gap_ms, burst, note) in
+            [(7_i64, 10, 4, "as in Java"), (-1, 10, 1, "burst-batches = 4"), (7, 9_000, 1, "do not show")]
+        {
+            let mut builder = base::record::BatchBuilder::new(Codec::None);
+            for record in 1..=3 {
+                builder.push(record * gap_ms, None, Some(b"value"), &[]);
+            }
+            let mut batch = builder.finish();
+            batch[43..51].copy_from_slice(&producer_id.to_be_bytes());
+            let mut seen = Observation::default();
+            seen.topics.insert("orders".to_owned(), topic(&[30_000; 10], &batch));
+            let model = Workload::of(&seen).unwrap();
+            assert_eq!(model.topics[0].profile.burst_batches, burst);
+            assert!(approximations::list(&seen, &model).concat().contains(note), "{note}");
         }
     }
 }

@@ -101,6 +101,9 @@ fn topic_profile(topic: &TopicModel<'_>) -> Vec<String> {
     lines.extend(
         profile.batch_records.iter().map(|records| format!("batch-records = \"{}\"", classes(records))),
     );
+    if profile.burst_batches > 1 {
+        lines.push(format!("burst-batches = {}", profile.burst_batches));
+    }
     lines.push(format!("compression = \"{}\"", CodecArg(profile.codec)));
     lines.extend(profile.random_share.map(|share| format!("random-share = {share}")));
     lines

@@ -55,6 +55,9 @@ pub(super) struct Sample {
     /// `marker_intervals` counts those intervals.
     pub(super) marker_intervals_ms: f64,
     pub(super) marker_intervals: f64,
+    /// The total time for which batches collected records. `timed_batches` counts those with several records.
+    fill_ms: f64,
+    timed_batches: f64,
     plain_bytes_by_codec: [f64; CODECS.len()],
     offsets: f64,
     markers: f64,
@@ -131,8 +134,10 @@ impl Sample {
     ) -> Option<()> {
         let codec = header.attributes().codec()?;
         let plain = codecs.inflater.payload(batch, INFLATED_BYTES_MAX).ok()?;
+        let (mut first_ms, mut last_ms) = (i64::MAX, i64::MIN);
         let sizes = Records::of(header, plain).map(|record| {
             let record = record.ok()?;
+            (first_ms, last_ms) = (first_ms.min(record.timestamp), last_ms.max(record.timestamp));
             self.has_keys_or_headers |= record.key.is_some() || record.headers.len() > 0;
             Some(record_bytes(record))
         });
@@ -146,6 +151,11 @@ impl Sample {
         for (sum, product) in self.moments.iter_mut().zip([bytes * bytes, bytes * records, records * records])
         {
             *sum += weight * (weight - 1.0).max(0.0) * product;
+        }
+        if sizes.len() > 1 {
+            // On average, n random arrivals span (n - 1) / (n + 1) of the interval in which they arrive.
+            self.fill_ms += weight * last_ms.abs_diff(first_ms) as f64 * (records + 1.0) / (records - 1.0);
+            self.timed_batches += weight;
         }
         self.batch_records.add(sizes.len(), weight);
         self.batches_read += 1;
@@ -185,6 +195,11 @@ impl Sample {
     pub(super) fn size_error(&self) -> f64 {
         let ([bytes, mixed, records], mean) = (self.moments, self.record_bytes / self.records);
         2.0 * (bytes - 2.0 * mean * mixed + mean * mean * records).max(0.0).sqrt() / self.record_bytes
+    }
+
+    /// The mean time for which a batch collected records, or 0 if the timestamps do not show it.
+    pub(super) fn fill_s(&self) -> f64 {
+        if self.timed_batches > 0.0 { self.fill_ms / self.timed_batches / 1e3 } else { 0.0 }
     }
 
     /// The fraction of offsets that are records rather than transaction markers.

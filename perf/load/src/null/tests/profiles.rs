@@ -10,7 +10,7 @@ const FULL: i32 = 17;
 
 /// Sends about 600 records, 4 at a time. Returns the largest number of records in any batch, and the largest number
 /// of partitions in any request.
-fn largest_batch_and_request(change: impl FnOnce(&mut Plan)) -> (i32, usize) {
+fn largest_batch_and_request(burst_batches: usize, change: impl FnOnce(&mut Plan)) -> (i32, usize) {
     let exactly = |value| Distribution::new(Sizes { min: value, max: value }, Vec::new());
     let profile = TopicProfile {
         partitions: 3,
@@ -19,6 +19,7 @@ fn largest_batch_and_request(change: impl FnOnce(&mut Plan)) -> (i32, usize) {
         producers: 1,
         sizes: exactly(100),
         batch_records: Some(exactly(4)),
+        burst_batches,
         codec: Codec::Lz4,
         random_share: Some(0.5),
     };
@@ -45,17 +46,25 @@ fn largest_batch_and_request(change: impl FnOnce(&mut Plan)) -> (i32, usize) {
 fn batches_keep_their_configured_record_count_if_the_connection_is_not_busy() {
     let pace = Pace::Open { records_per_s: 1e6, arrivals: Arrivals::Fixed };
     let found =
-        largest_batch_and_request(|plan| (plan.pace, plan.depth, plan.bytes_max) = (pace, 1_000, 10_000));
+        largest_batch_and_request(1, |plan| (plan.pace, plan.depth, plan.bytes_max) = (pace, 1_000, 10_000));
     assert_eq!(found, (4, 1));
 }
 
 #[test]
+fn the_batches_of_a_burst_share_a_request() {
+    let pace = Pace::Open { records_per_s: 1e6, arrivals: Arrivals::Fixed };
+    let found =
+        largest_batch_and_request(2, |plan| (plan.pace, plan.depth, plan.bytes_max) = (pace, 1_000, 10_000));
+    assert_eq!(found, (4, 2));
+}
+
+#[test]
 fn batches_fill_up_and_share_requests_on_a_busy_connection() {
-    let found = largest_batch_and_request(|plan| (plan.depth, plan.rtt) = (1, Duration::from_millis(20)));
+    let found = largest_batch_and_request(1, |plan| (plan.depth, plan.rtt) = (1, Duration::from_millis(20)));
     assert_eq!(found, (FULL, 3));
 }
 
 #[test]
 fn the_maximum_rate_is_measured_with_full_batches() {
-    assert_eq!(largest_batch_and_request(|plan| plan.pace = Pace::Closed).0, FULL);
+    assert_eq!(largest_batch_and_request(1, |plan| plan.pace = Pace::Closed).0, FULL);
 }
