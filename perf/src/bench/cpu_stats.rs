@@ -1,17 +1,21 @@
-//! Measures CPU interference during a run: steal time, and CPU time used by other processes.
+//! Measures interference on the CPUs that a run uses: steal time, and CPU time used by other processes.
 
-use std::fs::read_to_string;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{read_dir, read_to_string};
+
+use rustix::process::Pid;
 
 use super::child::{ResourceUsage, TICKS_PER_S};
+use crate::report::validity::STEAL_CPUS;
 
-/// Cumulative CPU time of the whole machine and of this process.
-#[derive(Debug, Clone, Copy)]
+/// Cumulative CPU time of each CPU and of this process.
+#[derive(Debug, Clone)]
 pub(super) struct CpuSnapshot {
-    cpus: CpuTimes,
+    cpus: BTreeMap<usize, CpuTimes>,
     own_seconds: f64,
 }
 
-/// The totals from the first line of `/proc/stat`, in seconds.
+/// One CPU's line of `/proc/stat`, in seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 struct CpuTimes {
     /// Time spent running user or kernel code.
@@ -22,10 +26,10 @@ struct CpuTimes {
     stolen: f64,
 }
 
-/// Fractions (0 to 1) of the total CPU time during the measurement.
+/// Fractions (0 to 1) of the time of the CPUs in use.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct CpuInterference {
-    /// Time taken by the hypervisor.
+    /// Time taken by the hypervisor, averaged over the [`STEAL_CPUS`] CPUs that lost the most.
     pub(super) steal: f64,
     /// Time used by other programs and kernel threads, excluding the broker and the generator.
     pub(super) others: f64,
@@ -34,30 +38,70 @@ pub(super) struct CpuInterference {
 impl CpuSnapshot {
     /// Takes a snapshot. Returns `None` if `/proc/stat` cannot be read.
     pub(super) fn now() -> Option<CpuSnapshot> {
-        let cpus = cpus(&read_to_string("/proc/stat").ok()?)?;
+        let cpus = read_to_string("/proc/stat").ok()?.lines().filter_map(cpu_line).collect();
         Some(CpuSnapshot { cpus, own_seconds: ResourceUsage::of(std::process::id()).cpu_seconds })
     }
 
-    /// Returns the interference since `start`. `broker_seconds` is the broker's CPU time in that period.
+    /// Keeps only the CPUs that this process and the `brokers` use.
+    pub(super) fn on_cpus_in_use(mut self, brokers: &[u32]) -> CpuSnapshot {
+        let pids = brokers.iter().copied().chain([std::process::id()]);
+        let used: BTreeSet<usize> = pids.flat_map(|pid| cpus_in_use(thread_affinities(pid))).collect();
+        // A container may renumber the CPUs in `/proc/stat`. It then lists only its own.
+        if !used.is_empty() && used.iter().all(|cpu| self.cpus.contains_key(cpu)) {
+            self.cpus.retain(|cpu, _| used.contains(cpu));
+        }
+        self
+    }
+
+    /// Returns the interference since `start`, on its CPUs. `broker_seconds` is the broker's CPU time in that period.
     pub(super) fn since(&self, start: &CpuSnapshot, broker_seconds: f64) -> Option<CpuInterference> {
-        let since = |of: fn(&CpuTimes) -> f64| (of(&self.cpus) - of(&start.cpus)).max(0.0);
-        let (busy, stolen) = (since(|c| c.busy), since(|c| c.stolen));
-        let all = busy + stolen + since(|c| c.idle);
+        let (mut busy, mut all, mut steal) = (0.0, 0.0, Vec::new());
+        for (cpu, before) in &start.cpus {
+            let Some(after) = self.cpus.get(cpu) else { continue };
+            let since = |of: fn(&CpuTimes) -> f64| (of(after) - of(before)).max(0.0);
+            let elapsed = since(|c| c.busy) + since(|c| c.stolen) + since(|c| c.idle);
+            if elapsed > 0.0 {
+                busy += since(|c| c.busy);
+                all += elapsed;
+                steal.push(since(|c| c.stolen) / elapsed);
+            }
+        }
+        steal.sort_by(|a, b| b.total_cmp(a));
+        steal.truncate(STEAL_CPUS);
         let known = self.own_seconds - start.own_seconds + broker_seconds;
-        (all > 0.0).then(|| CpuInterference { steal: stolen / all, others: ((busy - known) / all).max(0.0) })
+        (all > 0.0).then(|| CpuInterference {
+            steal: steal.iter().sum::<f64>() / steal.len() as f64,
+            others: f64::max((busy - known) / all, 0.0),
+        })
     }
 }
 
-/// Parses the first line of `/proc/stat`. Guest time is already included in `user`.
-fn cpus(stat: &str) -> Option<CpuTimes> {
-    let line = stat.lines().next()?.strip_prefix("cpu ")?;
+fn thread_affinities(pid: u32) -> Vec<Vec<usize>> {
+    let threads = read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let ids = threads.filter_map(|thread| Pid::from_raw(thread.file_name().to_str()?.parse().ok()?));
+    ids.map(|id| load::cpus::cpus_of(Some(id))).collect()
+}
+
+/// Returns the CPUs of a process, given the affinity of each thread. If any threads are pinned, they do the work, and
+/// the mostly idle helper threads are ignored.
+fn cpus_in_use(mut affinities: Vec<Vec<usize>>) -> Vec<usize> {
+    if affinities.iter().any(|cpus| cpus.len() == 1) {
+        affinities.retain(|cpus| cpus.len() == 1);
+    }
+    affinities.concat()
+}
+
+/// Parses one CPU's line of `/proc/stat`. Guest time is already included in `user`.
+fn cpu_line(line: &str) -> Option<(usize, CpuTimes)> {
+    let (cpu, line) = line.strip_prefix("cpu")?.split_once(' ')?;
     let ticks: Vec<f64> = line.split_ascii_whitespace().map_while(|n| n.parse().ok()).collect();
     let &[user, nice, system, idle, iowait, irq, softirq, steal, ..] = &ticks[..] else { return None };
-    Some(CpuTimes {
+    let times = CpuTimes {
         busy: (user + nice + system + irq + softirq) / TICKS_PER_S,
         idle: (idle + iowait) / TICKS_PER_S,
         stolen: steal / TICKS_PER_S,
-    })
+    };
+    Some((cpu.parse().ok()?, times))
 }
 
 #[cfg(test)]
@@ -65,18 +109,32 @@ mod tests {
     use super::*;
 
     fn look(stat: &str, own_seconds: f64) -> CpuSnapshot {
-        CpuSnapshot { cpus: cpus(stat).expect("a line"), own_seconds }
+        CpuSnapshot { cpus: stat.lines().filter_map(cpu_line).collect(), own_seconds }
     }
 
     #[test]
     fn cpu_time_not_used_by_broker_or_generator_counts_as_others() {
-        let start = look("cpu  100 0 100 1000 0 0 0 0 0 0\ncpu0 1 2 3\n", 1.0);
-        let end = look("cpu  500 0 300 1300 0 50 50 100 0 0\n", 4.0);
+        let start = look("cpu  9 9 9 9 9 9 9 9\ncpu0 100 0 100 1000 0 0 0 0 0 0\n", 1.0);
+        let end = look("cpu0 500 0 300 1300 0 50 50 100 0 0\n", 4.0);
         // Of 11 s of CPU time, 1 s was stolen and 7 s were busy: 3 s in the generator and 2 s in the broker.
         let others = end.since(&start, 2.0).expect("time passed");
         assert!((others.steal - 1.0 / 11.0).abs() < 1e-9, "{others:?}");
         assert!((others.others - 2.0 / 11.0).abs() < 1e-9, "{others:?}");
         assert_eq!(start.since(&start, 0.0), None, "no time, no share");
-        assert_eq!(cpus("cpu  1 2 3\n"), None);
+        assert_eq!(cpu_line("cpu0 1 2 3"), None);
+    }
+
+    #[test]
+    fn idle_cpus_do_not_dilute_interference_and_unused_cpus_do_not_add_to_it() {
+        let stat = |cpus: std::ops::Range<usize>, ticks: &str| {
+            cpus.map(|cpu| format!("cpu{cpu} {ticks}\n")).collect::<Vec<_>>().concat()
+        };
+        let end = look(&(stat(0..2, "50 0 0 0 0 0 0 50") + &stat(2..64, "0 0 0 100 0 0 0 0")), 0.0);
+        for (used, steal, others) in [(0..2, 0.5, 0.5), (0..64, 0.5, 1.0 / 64.0), (2..64, 0.0, 0.0)] {
+            let start = look(&stat(used, "0 0 0 0 0 0 0 0"), 0.0);
+            assert_eq!(end.since(&start, 0.0), Some(CpuInterference { steal, others }));
+        }
+        assert_eq!(cpus_in_use(vec![vec![0, 1, 2, 3], vec![1], vec![3]]), [1, 3]);
+        assert_eq!(cpus_in_use(vec![vec![0, 1]]), [0, 1]);
     }
 }

@@ -63,7 +63,7 @@ impl LocalObserver {
             cluster_at_start: target.cluster_metrics(),
             backlogs_at_start: target.backlogs(),
             events: target.sample_events(),
-            host_at_start: CpuSnapshot::now(),
+            host_at_start: CpuSnapshot::now().map(|host| host.on_cpus_in_use(&pids)),
             profiler: profiler.filter(|_| !pids.is_empty()).and_then(|profiler| profiler.start(&pids)),
         };
         self.pool_bytes =
@@ -85,8 +85,8 @@ impl LocalObserver {
         let cpu = target.usage().zip(samplers.cpu_seconds_at_start);
         self.cpu_seconds = cpu.map(|(now, start)| (now.cpu_seconds - start).max(0.0));
         self.disk = samplers.disk.clone().map(DiskSampler::finish);
-        let host = CpuSnapshot::now().zip(samplers.host_at_start);
-        self.interference = host.and_then(|(now, start)| now.since(&start, self.cpu_seconds?));
+        let host = CpuSnapshot::now().zip(samplers.host_at_start.as_ref());
+        self.interference = host.and_then(|(now, start)| now.since(start, self.cpu_seconds?));
     }
 
     pub(super) fn window_ended(&mut self, target: &Target) {

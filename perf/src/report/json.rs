@@ -432,10 +432,10 @@ pub struct Validity {
     /// that the generator may have limited the results. Never set with `--share-of-limit`.
     #[serde(default)]
     pub generator_bound: bool,
-    /// Fraction of all CPU time that the hypervisor took during the measurement, or `None` if it was not monitored.
+    /// Fraction of time that the hypervisor took from the two most affected CPUs in use; `None` if not monitored.
     #[serde(default)]
     pub steal_share: Option<f64>,
-    /// Fraction of all CPU time used by other programs and kernel threads, excluding the broker and the generator.
+    /// Fraction of the time of the CPUs in use that went to other programs and kernel threads.
     #[serde(default)]
     pub others_share: Option<f64>,
     /// The reasons why the run is invalid, one sentence each. Empty for a valid run.

@@ -12,9 +12,9 @@ const LATE_SHARE_MAX: f64 = 0.01;
 /// a stalled generator also leaves responses unread.
 const LATE_REACH: f64 = 1.1;
 
-/// The factor by which the steal time of the busy CPUs may exceed the reported steal time, because the report
-/// averages over all CPUs.
-const STEAL_REACH: f64 = 2.0;
+/// Steal time is averaged over this many of the run's CPUs, those that lost the most. A request needs a generator
+/// thread and a broker thread, and idle CPUs elsewhere do not make up for a stall of either.
+pub const STEAL_CPUS: usize = 2;
 
 /// The share by which a valid run may miss the planned rate.
 pub const RATE_TOLERANCE: f64 = 0.01;
@@ -55,7 +55,7 @@ impl Validity {
 
     /// The largest share of the measurement for which steal time may have stopped the broker; `None` if steal time was low.
     pub fn stalled_share(&self) -> Option<f64> {
-        self.steal_share.filter(|share| is_steal_excessive(*share)).map(|share| share * STEAL_REACH)
+        self.steal_share.filter(|share| is_steal_excessive(*share)).map(|share| share * STEAL_CPUS as f64)
     }
 
     /// Explains in parentheses why a rate outside the tolerance is accepted. Empty if there is nothing to explain.
