@@ -112,6 +112,7 @@ pub mod recorder;
 mod reporter;
 mod run;
 pub mod schedule;
+mod send_delay;
 mod sequencer;
 mod sizes;
 mod slice;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use hdrhistogram::Histogram;
+
 use super::LoadError;
 use super::breakdown::Breakdown;
 use super::check::DataCheckCounts;
@@ -64,6 +66,8 @@ pub struct Outcome {
     pub records_planned: u64,
     /// The part of `records_planned` that was still unsent at the end of the window although the buffer had space.
     pub records_missed: u64,
+    /// In an open loop, the nanoseconds for which the generator delayed each measured record.
+    pub send_delay: Option<Histogram<u64>>,
     /// The start of the measurement window, in Unix milliseconds.
     pub started_unix_ms: i64,
     /// The effect of leader loss, if any partition lost its leader under load.
@@ -124,6 +128,7 @@ impl Outcome {
             errors: totals.errors.into_iter().collect(),
             records_planned: totals.records_planned,
             records_missed: totals.records_missed,
+            send_delay: totals.send_delay,
             started_unix_ms: totals.started_unix_ms.unwrap_or_else(wall_ms),
             failover,
             warm_up: result.warm_up.clone(),

@@ -294,6 +294,9 @@ impl Producer {
                 // Skip the lateness check, because a retry has no scheduled time that it could miss.
                 self.way.send(node, run, tally, batches)?;
             } else {
+                let measured = batches.iter().filter(|batch| tally.recorder.measures(batch.due_ns()));
+                let records = measured.map(|batch| batch.planned.len() as u64).sum();
+                tally.recorder.send_delays.record(ready_ns, free_ns.max(due_ns), now_ns, records);
                 self.dispatch(
                     run,
                     tally,

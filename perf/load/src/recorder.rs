@@ -10,6 +10,7 @@ use super::cluster_events::{ClusterEvent, EventLog};
 use super::interval::{Counts, Interval, LATENCY_NS_MAX, LatencyKind, LatencySet, latency_histogram};
 use super::leader_history::LeaderHistory;
 use super::leaders::Leaders;
+use super::send_delay::SendDelays;
 
 fn record(histogram: &mut Histogram<u64>, value: u64) {
     histogram.record(value).expect("one hour is within the histogram's range");
@@ -37,6 +38,7 @@ pub struct Recorder {
     leaders: LeaderHistory,
     breakdown: Breakdown,
     events: EventLog,
+    pub(super) send_delays: SendDelays,
 }
 
 impl Recorder {
@@ -58,6 +60,7 @@ impl Recorder {
             leaders: LeaderHistory::default(),
             breakdown: Breakdown::default(),
             events: EventLog::default(),
+            send_delays: SendDelays::default(),
         }
     }
 

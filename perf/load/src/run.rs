@@ -235,6 +235,7 @@ impl RunCounters {
             errors: self.errors.clone(),
             records_planned: self.records_planned,
             records_missed: self.records_missed,
+            send_delay: self.recorder.send_delays.samples.clone(),
             started_unix_ms: started.then(|| (run.stamp_ns(self.window.start) / 1_000_000) as i64),
             transactions: run.transactions.map(|protocol| (protocol.number(), self.commits.clone())),
             groups: run.plan.membership.map(|_| self.group_stats.clone()),

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use super::breakdown::Breakdown;
 use super::cluster_events::EventLog;
 use super::group::GroupStats;
+use super::interval::latency_histogram;
 use super::recorder::Commits;
 use crate::group::ShareStats;
 
@@ -51,6 +53,9 @@ pub struct Totals {
     /// The part of `records_planned` that was still unsent at the end of the window although the buffer had space.
     #[serde(default)]
     pub records_missed: u64,
+    /// In an open loop, the nanoseconds for which the generator delayed each measured record.
+    #[serde(default, with = "super::histogram_serde::optional")]
+    pub send_delay: Option<Histogram<u64>>,
     /// The start of the measurement window in Unix milliseconds, once it is known.
     pub started_unix_ms: Option<i64>,
     /// The transaction protocol version (1 or 2), and the commits within the measurement window.
@@ -102,6 +107,10 @@ impl Totals {
         }
         if let Some((protocol, commits)) = &other.transactions {
             self.transactions.get_or_insert_with(|| (*protocol, Commits::new())).1.add(commits);
+        }
+        if let Some(delays) = &other.send_delay {
+            let sum = self.send_delay.get_or_insert_with(latency_histogram);
+            sum.add(delays).expect("the histogram grows as needed");
         }
         if let Some(groups) = &other.groups {
             self.groups.get_or_insert_default().add(groups);

@@ -102,5 +102,14 @@ pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
 pub(super) fn judged(run: Run, outcome: &Outcome, slos: &[Slo]) -> Run {
     let mut run = run.with_derived_fields();
     run.document.slo = slo::judge(slos, &run, outcome);
+    let is_doubtful = run.document.validity.suspects_generator(run.document.generator.bottleneck)
+        && slo::send_delay_explains_violations(slos, &run, outcome);
+    let validity = &mut run.document.validity;
+    if let Some(delay) = validity.send_delay.as_mut().filter(|delay| is_doubtful && !delay.material) {
+        delay.material = true;
+        let reason = "the generator was far enough behind schedule to explain the violated SLO";
+        validity.reasons.push(reason.to_string());
+        return run.with_derived_fields();
+    }
     run
 }

@@ -28,7 +28,7 @@ pub struct NoiseArgs {
     /// Number of valid runs to collect; at least 10
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(10..=1000), help_heading = "Noise")]
     pub runs: u32,
-    /// Also accept runs with high CPU steal time, for machines that always have it
+    /// Also accept runs with high CPU steal time or late sends, for machines that always have them
     #[arg(long, help_heading = "Noise")]
     pub disturbed: bool,
     /// Longest wait between runs for the disk to become idle
@@ -82,9 +82,8 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
 fn given_up(last: &RunReport, missed: usize, runs: usize) -> String {
     let reason = last.validity.reasons.first().map_or("no reason given", String::as_str);
     let mut next = validity::rest(last).map(|rest| rest.next).unwrap_or_default();
-    if validity::is_invalid_only_from_steal(last) {
-        let why = "include runs with CPU steal time, since comparisons on this machine will have it too"
-            .to_string();
+    if validity::is_only_disturbed(last) {
+        let why = "include disturbed runs, since comparisons on this machine will have them too".to_string();
         next.insert(0, (why, validity::command(last, "noise --disturbed", &[])));
     }
     format!(

@@ -13,6 +13,7 @@ use crate::report::data::CheckVerdict;
 use crate::report::generator::GeneratorThread;
 use crate::report::groups::ConsumerGroups;
 use crate::report::json::{Check, Percentiles, Rates, RunReport, Transactions, Validity};
+use crate::report::send_delay::SendDelay;
 use crate::report::validity::{is_steal_excessive, was_mostly_idle};
 
 /// A thread that works for this share of the time has no headroom for bursts, so requests queue in the generator.
@@ -160,6 +161,11 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
     validity.explained_by_in_flight = !validity.kept_up()
         && failed == 0
         && in_flight::explains_difference(&outcome.measured, outcome.records_planned);
+    validity.send_delay = outcome.send_delay.as_ref().map(|delays| {
+        let delay = SendDelay::of(delays, &outcome.measured.latency);
+        // The error bounds cover only latency, but late sends may also explain a missed rate.
+        SendDelay { material: delay.material || !validity.kept_up(), ..delay }
+    });
     let mut reasons = Vec::from_iter(missing_workers(outcome));
     let was_late = open && validity.blames_generator(is_saturated(outcome));
     if was_late {
@@ -168,8 +174,10 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
         } else {
             "the generator could not keep up"
         };
-        reasons
-            .push(format!("{:.1} % of sends were more than 1 ms behind schedule: {why}", late_share * 100.0));
+        reasons.push(format!(
+            "{:.1} % of sends were more than 1 ms behind schedule, enough to change the result: {why}",
+            late_share * 100.0
+        ));
     }
     if !validity.kept_up() && !outcome.interrupted && outcome.missing_workers.is_empty() {
         let why = if validity.missed_rate_by_failures() {
@@ -285,6 +293,22 @@ mod tests {
         outcome.unanswered = 100;
         let reasons = validity(&outcome, &plan, None).reasons;
         assert!(reasons[0].ends_with("records were rejected or received no response"), "{reasons:?}");
+    }
+
+    #[test]
+    fn late_sends_invalidate_a_run_only_if_their_delay_is_material() {
+        for (delay_ms, valid) in [(3, true), (30, false)] {
+            let (mut outcome, plan) = simulated((2_000..6_900).step_by(10), |ms| ms + 50);
+            outcome.measured.counts.late_sends = 10;
+            let delays = outcome.send_delay.insert(load::interval::latency_histogram());
+            delays.record_n(0, 4_800).unwrap();
+            delays.record_n(delay_ms * MS, 100).unwrap();
+            let found = validity(&outcome, &plan, None);
+            assert_eq!(found.reasons.is_empty(), valid, "{found:?}");
+            let bounds = found.send_delay.unwrap().bounds;
+            let low_ms: Vec<u64> = bounds.iter().map(|bounds| (bounds.low_us / 1e3).round() as u64).collect();
+            assert_eq!(low_ms, [50, 50, 50 - delay_ms]);
+        }
     }
 
     #[test]

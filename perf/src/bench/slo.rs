@@ -18,6 +18,7 @@ use crate::report::Run;
 use crate::report::data::{CheckVerdict, SloResult};
 use crate::report::faults::Faults;
 use crate::report::percentile::Percentile;
+use crate::report::send_delay::lower_bound_ns;
 
 /// All keys of `report.json`. The schema test checks the report against the same list.
 const KEYS: &str = include_str!("../../tests/data/report_keys.txt");
@@ -155,6 +156,22 @@ impl Slo {
             && failed as f64 > outcome.measured.counts.records_in as f64 * tail_share / 10.0
     }
 
+    /// Returns whether `value` is a time that exceeds the limit, but might not without the generator's send delay.
+    fn is_within_error(&self, value: f64, run: &Run, outcome: &Outcome) -> bool {
+        let Some(delays) = &outcome.send_delay else { return false };
+        let unit_ns = match Unit::of(&self.key) {
+            Unit::Microseconds => 1e3,
+            Unit::Milliseconds => 1e6,
+            Unit::Seconds => 1e9,
+            _ => return false,
+        };
+        let bound_ns = histogram_percentile(&self.key).and_then(|(histogram_of, percentile)| {
+            Some(lower_bound_ns(histogram_of(run, outcome)?, delays, percentile.quantile()) as f64)
+        });
+        let low_ns = bound_ns.unwrap_or(value * unit_ns - delays.max() as f64);
+        (low_ns / unit_ns..=value).contains(&self.limit)
+    }
+
     fn judge(&self, document: &Value, run: &Run, outcome: &Outcome) -> SloResult {
         let faults = run.document.faults.as_ref().filter(|_| self.key == "faults.recovery_s");
         let unrecovered_s = faults.and_then(Faults::unrecovered_s);
@@ -172,6 +189,14 @@ impl Slo {
         let (key, limit) = (self.key.clone(), self.text.clone());
         SloResult { key, limit, value, held: !run.document.partial && value.is_some_and(holds) }
     }
+}
+
+/// Returns whether a judged run violates an SLO, and the generator's send delay could explain every violation.
+pub(super) fn send_delay_explains_violations(slos: &[Slo], run: &Run, outcome: &Outcome) -> bool {
+    let mut violated = slos.iter().zip(&run.document.slo).filter(|(_, result)| !result.held).peekable();
+    violated.peek().is_some()
+        && violated
+            .all(|(slo, result)| result.value.is_some_and(|value| slo.is_within_error(value, run, outcome)))
 }
 
 /// Evaluates each SLO against a run.

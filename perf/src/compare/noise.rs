@@ -11,7 +11,7 @@
 //! | `entries[].shape` | `planned` for an open loop, `saturated` for a closed loop |
 //! | `entries[].measured_unix_ms` | Start time of the last run |
 //! | `entries[].runs`, `.pairs` | Number of runs, and of pairs of consecutive runs |
-//! | `entries[].disturbed` | Number of runs with CPU steal time |
+//! | `entries[].disturbed` | Number of runs with CPU steal time or late sends |
 //! | `entries[].floors` | Noise floor per metric: 0.03 means ±3 % for a comparison of five pairs |
 
 use std::collections::BTreeMap;
@@ -59,7 +59,7 @@ pub struct NoiseEntry {
     pub measured_unix_ms: u64,
     /// Number of runs measured.
     pub runs: usize,
-    /// Number of runs with CPU steal time.
+    /// Number of runs with CPU steal time or late sends.
     #[serde(default)]
     pub disturbed: usize,
     /// Number of pairs of consecutive runs.
@@ -223,7 +223,7 @@ pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
     if let Some(own) = entry(durability).or_else(|| entry(unknown.as_ref()?)) {
         let disturbed = match own.disturbed {
             0 => String::new(),
-            n => format!(", {n} of them with high CPU steal time"),
+            n => format!(", {n} of them with high CPU steal time or late sends"),
         };
         let source = format!("{} identical runs of this workload{disturbed}", own.runs);
         return Noise { source, floors: own.floors.clone() };
@@ -247,9 +247,9 @@ pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
 }
 
 /// Returns whether a run is usable for a noise floor. If `disturbed` is set, a run whose only problem is CPU steal
-/// time is usable too.
+/// time or late sends is usable too.
 pub fn counts(document: &RunReport, disturbed: bool) -> bool {
-    document.verdict == Verdict::Valid || (disturbed && validity::is_invalid_only_from_steal(document))
+    document.verdict == Verdict::Valid || (disturbed && validity::is_only_disturbed(document))
 }
 
 /// Computes noise floors from identical runs, by pairing consecutive ones. See [`counts`] for `disturbed`.

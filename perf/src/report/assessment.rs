@@ -3,7 +3,7 @@
 
 use super::data::{CheckVerdict, SloResult, Verdict};
 use super::json::RunReport;
-use super::units;
+use super::{units, validity};
 
 /// The colour of a label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +32,9 @@ impl RunReport {
     pub fn badges(&self) -> Vec<(Severity, &'static str)> {
         let has_slo = |severity| self.slo.iter().any(|slo| self.slo_severity(slo) == severity);
         let unchecked = if self.check.is_incomplete() { "DATA CHECK INCOMPLETE" } else { "DATA NOT CHECKED" };
+        let is_disturbed = validity::is_only_disturbed(self);
         let qualifiers = [
+            is_disturbed.then_some((Severity::Warn, "LATENCIES ARE UPPER BOUNDS")),
             self.partial.then_some((Severity::Warn, "PARTIAL")),
             (self.check.verdict == CheckVerdict::NotChecked).then_some((Severity::Warn, unchecked)),
             has_slo(Severity::Bad).then_some((Severity::Bad, "SLO VIOLATED")),
@@ -41,6 +43,7 @@ impl RunReport {
         let severity = match self.verdict {
             Verdict::Valid if qualifiers.iter().all(Option::is_none) => Severity::Good,
             Verdict::Valid => Severity::Warn,
+            Verdict::Invalid if is_disturbed => Severity::Warn,
             Verdict::Invalid | Verdict::DataCheckFailed => Severity::Bad,
         };
         std::iter::once((severity, self.verdict.word())).chain(qualifiers.into_iter().flatten()).collect()

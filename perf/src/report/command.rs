@@ -47,7 +47,7 @@ struct NoiseArgs {
     /// Directory for saved noise floors [default: ~/.local/share/ringlog/noise]
     #[arg(long, value_name = "DIR")]
     store: Option<PathBuf>,
-    /// Also accept runs with high CPU steal time
+    /// Also accept runs with high CPU steal time or late sends
     #[arg(long)]
     disturbed: bool,
 }

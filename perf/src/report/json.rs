@@ -27,6 +27,7 @@ use super::groups::ConsumerGroups;
 use super::iops::IopsShortage;
 use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::RemoteCluster;
+use super::send_delay::SendDelay;
 use super::tail::{BrokerLoad, ConsumerLag, SlowPartition};
 use super::units;
 
@@ -413,6 +414,9 @@ pub struct Validity {
     pub valid: bool,
     /// Fraction (0 to 1) of sends that were later than the allowed delay after their scheduled time.
     pub late_share: f64,
+    /// The generator's send delay and the resulting error bounds. `None` in a closed loop.
+    #[serde(default)]
+    pub send_delay: Option<SendDelay>,
     /// The achieved rate divided by the planned rate, or 1 in a closed loop.
     pub achieved_share: f64,
     /// The rate is off by more than the tolerance only because of records in flight at the edges of the measurement.

@@ -44,6 +44,7 @@ pub mod sample;
 pub mod sample_distributed;
 #[cfg(feature = "sample-reports")]
 pub mod sample_sweep;
+pub mod send_delay;
 pub mod stages;
 pub mod suggestion;
 pub mod summary;

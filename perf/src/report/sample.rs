@@ -20,6 +20,7 @@ use super::disk::{DiskInterval, DiskUse, DiskWork};
 use super::floors::rounded;
 use super::json::{Check, Percentiles, Produce, Rates, RunReport, Transactions, Validity};
 use super::profile::{HotFunction, Profile};
+use super::send_delay::{LatencyBounds, SendDelay};
 use super::stages::{BrokerEvent, BrokerEventKind, BrokerStages, CoreBusy, NodeCores, StageTime};
 use super::{Run, calendar, data};
 
@@ -200,6 +201,18 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         },
         validity: Validity {
             late_share: 0.0002,
+            send_delay: Some(SendDelay {
+                p50_us: 4.0,
+                p99_us: 30.0,
+                max_us: 1_800.0,
+                material: false,
+                bounds: vec![LatencyBounds {
+                    latency: "produce".into(),
+                    percentile: "p99".into(),
+                    low_us: 1_890.0,
+                    high_us: 1_920.0,
+                }],
+            }),
             achieved_share: 0.9998,
             generator_ceiling_mb_per_s: Some(412.0),
             generator_ceiling_share: Some(0.05),

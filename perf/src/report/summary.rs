@@ -14,6 +14,7 @@ use super::groups::{ConsumerGroups, share_sentence};
 use super::json::{Percentiles, RunReport, Transactions};
 use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::{RemoteBroker, RemoteCluster};
+use super::send_delay::SendDelay;
 use super::stages::core_balance;
 use super::{terminal, units, validity};
 
@@ -322,6 +323,7 @@ fn verdict(out: &mut String, document: &RunReport) {
             units::percent(steal)
         );
     }
+    document.validity.send_delay.iter().flat_map(SendDelay::lines).for_each(|text| line(out, &text));
     document.slo_lines().for_each(|slo| line(out, &format!("slo {slo}")));
     for reason in &document.validity.reasons {
         line(out, &format!("invalid: {reason}"));

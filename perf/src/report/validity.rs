@@ -5,7 +5,7 @@ use super::json::{RunReport, Validity};
 pub use super::suggestion::command;
 use super::{suggestion, units};
 
-/// Maximum fraction of late sends in a valid run.
+/// Up to this fraction of late sends, a run is valid regardless of its error bounds.
 const LATE_SHARE_MAX: f64 = 0.01;
 
 /// Late sends can explain a rate shortfall of up to this multiple of their share of all sends. It exceeds 1, because
@@ -23,7 +23,7 @@ const ACHIEVED_SHARE_MIN: f64 = 1.0 - RATE_TOLERANCE;
 /// Maximum fraction of CPU steal time in a valid run. Above it, results reflect the host as much as the broker.
 const STEAL_SHARE_MAX: f64 = 0.02;
 
-/// Returns whether the generator sent late so often that latencies cannot be attributed to the broker.
+/// Returns whether the generator sent late so often that the send delay may invalidate the run.
 pub fn is_late(late_share: f64) -> bool {
     late_share > LATE_SHARE_MAX
 }
@@ -47,9 +47,20 @@ impl Validity {
             || (!self.missed_rate_by_failures() && self.achieved_share + share >= ACHIEVED_SHARE_MIN)
     }
 
-    /// Returns whether the load generator's late sends are to blame for an invalid run. They are not if the generator
-    /// was unsaturated and the cluster missed the rate by more than the late sends explain.
+    /// Returns whether the load generator's late sends invalidate the run. A delay that was not measured counts as
+    /// material.
     pub fn blames_generator(&self, is_saturated: bool) -> bool {
+        self.suspects_generator(is_saturated) && self.send_delay.as_ref().is_none_or(|delay| delay.material)
+    }
+
+    /// The longest send delay, or infinity if it was not measured.
+    pub fn send_delay_us_max(&self) -> f64 {
+        self.send_delay.as_ref().map_or(f64::INFINITY, |delay| delay.max_us)
+    }
+
+    /// Returns whether sends were late often enough to matter. They were not if the generator was unsaturated and the
+    /// cluster missed the rate by more than the late sends explain.
+    pub fn suspects_generator(&self, is_saturated: bool) -> bool {
         is_late(self.late_share) && (is_saturated || self.shortfall_is_within(self.late_share * LATE_REACH))
     }
 
@@ -80,9 +91,12 @@ pub fn is_steal_excessive(steal_share: f64) -> bool {
     steal_share > STEAL_SHARE_MAX
 }
 
-/// Returns whether CPU steal time or late sends invalidate a run.
-pub fn is_disturbed(steal_share: f64, late_share: f64) -> bool {
-    is_steal_excessive(steal_share) || is_late(late_share)
+/// Returns whether the run is invalid only because of CPU steal time, late sends or both. Its latencies are then
+/// upper bounds.
+pub fn is_only_disturbed(document: &RunReport) -> bool {
+    let has_steal = is_steal_excessive(document.validity.steal_share.unwrap_or(0.0));
+    let disturbances = usize::from(has_steal) + usize::from(generator_was_late(document));
+    document.verdict == Verdict::Invalid && document.validity.reasons.len() == disturbances
 }
 
 /// Returns whether CPU steal time is the only reason that the run is invalid.
@@ -231,6 +245,7 @@ mod tests {
         let mut run = sample::run(7);
         let validity = &mut run.document.validity;
         (validity.steal_share, validity.achieved_share) = (Some(steal_share), achieved_share);
+        validity.send_delay = None;
         validity.reasons = vec!["a reason".to_string()];
         run.with_derived_fields().document
     }
@@ -256,7 +271,9 @@ mod tests {
         let mut document = run(0.05, 1.0);
         document.validity.reasons.push("a second reason".to_string());
         assert!(!is_only_steal(&document));
+        assert!(!is_only_disturbed(&document));
         document.validity.late_share = 0.04;
+        assert!(is_only_disturbed(&document));
         assert!(is_only_steal(&document));
         document.generator.bottleneck = true;
         assert!(!is_only_steal(&document));

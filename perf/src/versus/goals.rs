@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::document::{GoalDocument, GoalVerdict, ResultDocument, RowDocument, Side, SlotDocument};
 use super::suite::{Goal, Suite};
 use crate::compare::stats;
-use crate::report::validity::is_disturbed;
+use crate::report::validity::{is_late, is_steal_excessive};
 
 /// The report key that holds the ratios to hardware limits.
 const FLOORS: &str = "share_of_floor";
@@ -24,7 +24,8 @@ const FLOORS: &str = "share_of_floor";
 /// Returns whether CPU steal time or late sends disturbed a run.
 pub(super) fn disturbed(report: &Value) -> bool {
     let share = |name: &str| report["validity"][name].as_f64().unwrap_or(0.0);
-    is_disturbed(share("steal_share"), share("late_share"))
+    let is_material = report["validity"]["send_delay"]["material"].as_bool().unwrap_or(true);
+    is_steal_excessive(share("steal_share")) || (is_late(share("late_share")) && is_material)
 }
 
 /// Re-evaluates a previously measured row against the current goals and rules. `out` contains the row's reports.

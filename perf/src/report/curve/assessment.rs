@@ -24,6 +24,7 @@ pub fn assess(run: &Run, name: &str, planned: f64, limit: Option<&CurveLimit>, r
         mb_per_s: report.throughput.mb_per_s,
         achieved_share: report.validity.achieved_share,
         late_share: report.validity.late_share,
+        invalid: !report.validity.reasons.is_empty(),
         held: stopped_by.is_none(),
         stopped_by,
         reason,
@@ -71,15 +72,18 @@ fn objection(
         // rate that passes despite them is sustainable. So is a rate that the cluster exceeded because it also
         // cleared a backlog from the warm-up.
         let cleared_backlog = !report.validity.kept_up();
-        let excused: usize = [validity::is_late(late), validity::is_steal_excessive(steal), cleared_backlog]
-            .map(usize::from)
-            .iter()
-            .sum();
+        let excused: usize =
+            [validity::generator_was_late(report), validity::is_steal_excessive(steal), cleared_backlog]
+                .map(usize::from)
+                .iter()
+                .sum();
         return (report.validity.reasons.len() > excused)
             .then(|| (Incomplete, report.validity.reasons.join("; ")));
     };
-    let blames_lateness = validity::generator_was_late(report)
-        && (factor == Rate || report.generator.bottleneck || !exceeded_without(run, limit, late, 0.0));
+    let delay_explains = !exceeded_without(run, limit, late, 0.0)
+        && !exceeded_without(run, limit, 0.0, report.validity.send_delay_us_max());
+    let blames_lateness = report.validity.suspects_generator(report.generator.bottleneck)
+        && (factor == Rate || report.generator.bottleneck || delay_explains);
     let blames_steal = report.validity.stalled_share().is_some_and(|stalled| match factor {
         Rate => report.validity.shortfall_is_within(stalled + late),
         Consumers => consumers.is_some_and(|consumers| {

@@ -24,6 +24,9 @@ pub struct CurvePoint {
     pub achieved_share: f64,
     /// Fraction of sends that were late, from 0 to 1.
     pub late_share: f64,
+    /// Whether the run is invalid. If the rate passed nevertheless, its latencies are upper bounds.
+    #[serde(default)]
+    pub invalid: bool,
     /// Whether the rate is sustainable.
     pub held: bool,
     /// Why the rate is not sustainable. `None` if it is sustainable, or if the run was interrupted.
@@ -69,8 +72,11 @@ impl CurvePoint {
         }
     }
 
-    /// Why the rate did not pass.
+    /// Why the rate did not pass, or the caveat with which it passed.
     pub fn explanation(&self) -> Option<&str> {
+        if self.held && self.invalid {
+            return Some("the run is INVALID, so its latencies are upper bounds");
+        }
         let general = self.stopped_by.map_or("interrupted", LimitingFactor::words);
         (!self.held).then(|| self.reason.as_deref().unwrap_or(general))
     }

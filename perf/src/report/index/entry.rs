@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::compare::verdict::ComparisonDocument;
-use crate::report::curve::{CurveDocument, CurveKind, RateStatus};
+use crate::report::curve::{CurveDocument, CurveKind, CurvePoint, RateStatus};
 use crate::report::json::RunReport;
 use crate::report::{identity, page, units};
 use crate::versus::document::{GoalVerdict, VersusReport};
@@ -65,6 +65,9 @@ pub struct IndexEntry {
     pub readable: bool,
     /// The report's result; never empty.
     pub badges: Vec<Badge>,
+    /// For a curve or search, the subdirectory of each run and the verdict on its rate.
+    #[serde(skip)]
+    pub rate_badges: Vec<(String, Badge)>,
     /// The report's start time, in milliseconds since the Unix epoch.
     pub started_unix_ms: Option<u64>,
     /// The workload's name.
@@ -130,6 +133,7 @@ impl IndexEntry {
             started_unix_ms: Some(curve.started_unix_ms),
             workload: identity::title(&curve.workload, &curve.broker),
             detail: units::counted(curve.points.len() as u64, "rate") + &limit,
+            rate_badges: curve.points.iter().map(|point| (point.run.clone(), rate_badge(point))).collect(),
             target: identity::target(&curve.broker),
             records_per_s: best.map(|point| point.records_per_s),
             mb_per_s: best.map(|point| point.mb_per_s),
@@ -174,10 +178,18 @@ impl IndexEntry {
     }
 }
 
+fn rate_badge(point: &CurvePoint) -> Badge {
+    let (class, label) = match point.status() {
+        RateStatus::Passed => (if point.invalid { "warn" } else { "good" }, "RATE PASSED"),
+        RateStatus::Failed => ("bad", "RATE FAILED"),
+        RateStatus::NotAssessed => ("warn", "RATE NOT ASSESSED"),
+    };
+    Badge { class, label }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::curve::CurvePoint;
     use crate::report::sample;
 
     #[test]

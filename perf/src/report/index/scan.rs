@@ -119,6 +119,9 @@ impl RunIndex {
             let nearest = path.ancestors().skip(1).find(|path| parents.contains_key(*path));
             let Some(parent) = nearest.and_then(|path| parents.get_mut(path)) else { continue };
             run.nested = true;
+            if let Some((_, badge)) = parent.rate_badges.iter().find(|(name, _)| path.ends_with(name)) {
+                run.badges.push(*badge);
+            }
             if parent.kind == ReportKind::Comparison && run.readable {
                 parent.workload.clone_from(&run.workload);
                 parent.started_unix_ms = parent.started_unix_ms.into_iter().chain(run.started_unix_ms).min();

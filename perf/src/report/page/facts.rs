@@ -226,7 +226,7 @@ pub(super) fn method(document: &RunReport) -> String {
              group must read every acknowledged record exactly once, in order and unchanged, including \
              warm-up records. Reading an offset again after a rebalance is a redelivery, not a duplicate. \
              A share group must accept every record, in any order.".to_string()),
-        ("Validity", "A run is valid only if records were sent on schedule, the planned rate was reached, CPU steal \
+        ("Validity", "A run is valid only if late sends could not change the result, the planned rate was reached, CPU steal \
              time was low and no request failed. Otherwise it is marked INVALID and the exit code is 6.".to_string()),
     ];
     explained("How each number was computed", &entries)

@@ -7,6 +7,7 @@ use super::html::{escaped, figure};
 use crate::report::assessment::Severity;
 use crate::report::data::{CheckVerdict, OTHERS_SHARE_MAX};
 use crate::report::json::{Percentiles, Rates, RunReport};
+use crate::report::send_delay::SendDelay;
 use crate::report::summary::repeated_reads_note;
 use crate::report::units;
 use crate::report::validity::{self, InvalidRunAdvice};
@@ -131,7 +132,9 @@ fn verdict(out: &mut String, document: &RunReport) {
     }
     let caveats = document.caveats().into_iter().map(|caveat| format!("Note: {caveat}"));
     let slos = document.slo_lines().take(REASONS_SHOWN_MAX).map(|line| format!("SLO {line}"));
-    let items = validity.reasons.iter().take(REASONS_SHOWN_MAX).cloned().chain(slos).chain(caveats);
+    let delay = validity.send_delay.iter().flat_map(SendDelay::lines).take(REASONS_SHOWN_MAX);
+    let items =
+        validity.reasons.iter().take(REASONS_SHOWN_MAX).cloned().chain(slos).chain(delay).chain(caveats);
     let items: String =
         items.map(|item| format!("<li>{}</li>", escaped(&shortened(&item, REASON_SHOWN_MAX)))).collect();
     if !items.is_empty() {
@@ -162,7 +165,9 @@ fn plan_sentence(document: &RunReport) -> String {
     let late = figure("validity.late_share", validity.late_share, &share(validity.late_share));
     let achieved =
         figure("validity.achieved_share", validity.achieved_share, &share(validity.achieved_share));
-    let opening = if validity.valid {
+    let opening = if validity.valid && validity::is_late(validity.late_share) {
+        "The send delay was too short to change the result"
+    } else if validity.valid {
         "The load generator stayed on schedule"
     } else {
         "<strong>This run is invalid</strong>"

@@ -107,7 +107,7 @@ pub(super) fn table(heading: &str, rows: &[RateRow<'_>], main: Percentile) -> St
         let _ = writeln!(
             body,
             "<tr><td>{label}</td><td class=\"result\"><span class=\"goal {}\">{}</span>{}</td>{}</tr>",
-            status_class(point.status()),
+            if point.held && point.invalid { "warn" } else { status_class(point.status()) },
             point.status().word(),
             text(point.explanation().unwrap_or_default()),
             columns.iter().map(|(_, cells)| number(cells[index].clone())).collect::<String>()
