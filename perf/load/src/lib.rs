@@ -141,7 +141,7 @@ pub use producer::LATE_NS;
 pub use progress::{Phase, Progress, ProgressMerger};
 pub use slice_result::SliceResult;
 pub use socket::SocketError;
-pub use totals::{SetupTimes, ThreadUsage, Totals};
+pub use totals::{FetchSessionCounts, SetupTimes, ThreadUsage, Totals};
 
 /// An error that ends a run.
 #[derive(Debug, thiserror::Error)]

@@ -14,7 +14,7 @@ use super::plan::{Pace, Plan, WORKERS_MAX};
 use super::progress::Progress;
 use super::recorder::{Commits, Measurements};
 use super::slice_result::{SliceFailure, SliceResult};
-use super::totals::{SetupTimes, ThreadUsage};
+use super::totals::{FetchSessionCounts, SetupTimes, ThreadUsage};
 use super::warm::WarmUp;
 use crate::group::ShareStats;
 
@@ -48,6 +48,8 @@ pub struct Outcome {
     pub groups: Option<GroupStats>,
     /// The share group measurements, if the run used share groups.
     pub share_groups: Option<ShareStats>,
+    /// All zero unless the consumers ask for fetch sessions.
+    pub fetch_sessions: FetchSessionCounts,
     /// The data check's results, which cover all records sent.
     pub findings: DataCheckCounts,
     /// Whether the records were read and checked.
@@ -119,6 +121,7 @@ impl Outcome {
             transactions: totals.transactions,
             groups: totals.groups,
             share_groups: totals.share_groups,
+            fetch_sessions: totals.fetch_sessions,
             checked: verdict.as_ref().is_some_and(|verdict| verdict.checked),
             all_slices,
             findings: verdict.map(|verdict| verdict.total).unwrap_or_default(),

@@ -11,7 +11,7 @@ use super::barrier::BarrierState;
 use super::budget::ByteBudget;
 use super::check::ReadEnd;
 use super::clock::now_ns;
-use super::consumer::{Consumer, ConsumerAssignment, Role, leave_groups};
+use super::consumer::{Consumer, ConsumerAssignment, Role, close_fetch_sessions, leave_groups};
 use super::event_loop::{CHECK_NS, EventLoop, QUIET_MAX};
 use super::group::share_member::create_share_groups;
 use super::plan::{Acks, Mode, Plan, RECORD_LOCK_DURATION, StartAt};
@@ -355,6 +355,7 @@ impl<'a> LoadPhases<'a> {
         leave_groups(&self.event_loop.consumers, &self.event_loop.run);
         if !interrupted && self.read_end != ReadEnd::Stalled {
             self.read_end_offsets();
+            close_fetch_sessions(&self.event_loop.consumers, &self.event_loop.run);
         }
         let EventLoop { run, tally, meter, .. } = &self.event_loop;
         SliceResult {

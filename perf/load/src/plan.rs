@@ -408,6 +408,8 @@ pub struct Plan {
     pub preload_remote: bool,
     /// The consumers' `fetch.max.bytes`.
     pub fetch_bytes: usize,
+    /// Whether consumers ask for fetch sessions (KIP-227).
+    pub fetch_sessions: bool,
     /// Simulated network latency added to each round trip, half in each direction.
     pub rtt: Duration,
     /// Maximum time to wait for outstanding responses after the measurement, even if some are still arriving.

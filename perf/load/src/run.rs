@@ -17,7 +17,7 @@ use super::leaders::Leaders;
 use super::plan::{Mode, Pace, Plan};
 use super::recorder::{Commits, Recorder};
 use super::topics::{Topics, TopicsView};
-use super::totals::{SetupTimes, ThreadUsage, Totals};
+use super::totals::{FetchSessionCounts, SetupTimes, ThreadUsage, Totals};
 use super::traffic::ThreadTraffic;
 use crate::group::ShareStats;
 
@@ -147,6 +147,7 @@ pub(super) struct RunCounters {
     pub(super) commits: Commits,
     pub(super) group_stats: GroupStats,
     pub(super) share_stats: ShareStats,
+    pub(super) fetch_sessions: FetchSessionCounts,
     pub(super) checker: Checker,
     pub(super) ledgers: Ledgers,
     pub(super) setup: Option<SetupTimes>,
@@ -190,6 +191,7 @@ impl RunCounters {
             recorder,
             commits: Commits::new(),
             group_stats: GroupStats::default(),
+            fetch_sessions: FetchSessionCounts::default(),
             share_stats: ShareStats::default(),
             checker: Checker::new(run_id, plan.producers, plan.existing_topic),
             ledgers: Ledgers::default(),
@@ -240,6 +242,7 @@ impl RunCounters {
             transactions: run.transactions.map(|protocol| (protocol.number(), self.commits.clone())),
             groups: run.plan.membership.map(|_| self.group_stats.clone()),
             share_groups: run.plan.queue.map(|_| self.share_stats),
+            fetch_sessions: self.fetch_sessions,
             failovers: failed_over
                 .map(|partition| (partition, self.waits.get(&partition).copied().unwrap_or(0)))
                 .collect(),

@@ -37,6 +37,17 @@ pub struct ThreadUsage {
     pub cpu_seconds: f64,
 }
 
+/// The Fetch responses within the measurement window, for consumers that ask for fetch sessions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct FetchSessionCounts {
+    /// Fetches within a session.
+    pub incremental_fetches: u64,
+    /// Fetches that listed all partitions, because the consumer had no session.
+    pub full_fetches: u64,
+    /// Fetches that failed with a session error, for example after an eviction.
+    pub resets: u64,
+}
+
 /// Figures since the start of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Totals {
@@ -64,6 +75,9 @@ pub struct Totals {
     pub groups: Option<GroupStats>,
     /// The share group measurements, if the run used share groups.
     pub share_groups: Option<ShareStats>,
+    /// All zero unless the consumers ask for fetch sessions.
+    #[serde(default)]
+    pub fetch_sessions: FetchSessionCounts,
     /// Partitions that lost their leader, each with the longest wait for an acknowledgement in nanoseconds.
     pub failovers: BTreeMap<usize, u64>,
     /// The longest time that a batch waited before its producer gave up on it. It is kept apart from `failovers`,
@@ -118,6 +132,9 @@ impl Totals {
         if let Some(groups) = &other.share_groups {
             self.share_groups.get_or_insert_default().add(groups);
         }
+        self.fetch_sessions.incremental_fetches += other.fetch_sessions.incremental_fetches;
+        self.fetch_sessions.full_fetches += other.fetch_sessions.full_fetches;
+        self.fetch_sessions.resets += other.fetch_sessions.resets;
         self.breakdown.add(&other.breakdown);
         self.events.add(&other.events);
         self.start_backlog =

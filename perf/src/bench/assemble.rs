@@ -58,6 +58,7 @@ pub(super) fn description(
         failover: None,
         transactions: None,
         consumer_groups: None,
+        fetch_sessions: None,
         share_groups: None,
         generator: Default::default(),
         remote: None,

@@ -198,6 +198,9 @@ pub struct LoadOptions {
     /// Consumer fetch.max.bytes setting [default: 1MiB]
     #[arg(long, value_name = "SIZE")]
     pub fetch_max_bytes: Option<Bytes>,
+    /// Use incremental fetch sessions (KIP-227), as Java consumers do; ignored for share groups [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub fetch_sessions: Option<bool>,
     /// Simulated network round-trip time between clients and broker, half in each direction [default: 0s]
     #[arg(long, value_name = "TIME")]
     pub rtt: Option<DurationArg>,

@@ -143,6 +143,9 @@ pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> Resolve
     p.maybe("tls", |k| &k.tls);
     let mut plan = base_plan(&mut p, topic);
     plan.idempotence = idempotence(&mut p, &plan, nodes);
+    if plan.mode != Mode::Produce && plan.queue.is_none() {
+        plan.fetch_sessions = p.maybe("fetch-sessions", |k| &k.fetch_sessions).unwrap_or(false);
+    }
     if !plan.existing_topic {
         plan.topic_configs = topic_configs(&mut p);
         plan.partitions = p.pick("partitions", |k| &k.partitions, || 6);
@@ -230,6 +233,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         preload_bytes: preload_bytes(p, mode),
         preload_remote: p.maybe("preload-remote", |k| &k.preload_remote).unwrap_or(false),
         fetch_bytes: p.pick("fetch-max-bytes", |k| &k.fetch_max_bytes, || Bytes(1 << 20)).0 as usize,
+        fetch_sessions: false,
         rtt: p.maybe("rtt", |k| &k.rtt).map_or(Duration::ZERO, |rtt| rtt.0),
         answers_max: RESPONSE_WAIT_MAX,
         read_back: true,

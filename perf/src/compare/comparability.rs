@@ -21,7 +21,7 @@ const OMB_WARNING: &str = "these runs translated their OpenMessaging workload di
     earlier releases used Poisson arrivals or one combined topic, so repeat the older runs";
 
 /// Settings that affect the load but are not in `report.load`, each with the value to assume if a report lacks it.
-const LOAD_SETTINGS: [(&str, &str); 7] = [
+const LOAD_SETTINGS: [(&str, &str); 8] = [
     ("group-protocol", "none"),
     ("commit-interval", "none"),
     ("processing-time", "none"),
@@ -29,7 +29,13 @@ const LOAD_SETTINGS: [(&str, &str); 7] = [
     ("release-fraction", "0%"),
     ("request-size", "none"),
     ("group-per-topic", "false"),
+    (FETCH_SESSIONS, "false"),
 ];
+
+/// A difference in this setting only warns, because `typical` ran without fetch sessions in earlier releases.
+const FETCH_SESSIONS: &str = "fetch-sessions";
+const SESSIONS_DENIED_WARNING: &str = "in only some runs, most fetches were full because the brokers granted too few \
+    fetch sessions; check max.incremental.fetch.session.cache.slots";
 
 /// A report has this load field only with topic profiles.
 const TOTAL_PARTITIONS: &str = "total_partitions";
@@ -88,12 +94,16 @@ pub fn mismatches(runs: &[&Run]) -> Mismatches {
         if name == TOTAL_PARTITIONS && reports().all(|report| report.load.total_partitions.is_none()) {
             continue;
         }
-        let tolerated = across_correction || (name == "idempotence" && default_idempotence);
+        let tolerated =
+            across_correction || name == FETCH_SESSIONS || (name == "idempotence" && default_idempotence);
         found.add(tolerated, Some(format!("the load differs in {name} ({values})")));
     }
     for (name, values) in differing_fields(&reports().map(setup_fields).collect::<Vec<_>>()) {
         found.add(true, Some(format!("the setup differs in {name} ({values})")));
     }
+    let counts = reports().filter_map(|report| report.fetch_sessions);
+    let denied: BTreeSet<_> = counts.map(|counts| counts.full_fetches > counts.incremental_fetches).collect();
+    found.add(true, (denied.len() > 1).then(|| SESSIONS_DENIED_WARNING.to_string()));
     let affected = reports().filter(|report| depends_on_partitioner(report));
     let buffered: BTreeSet<_> = affected.map(|report| report.setting(BUFFER_MEMORY).is_some()).collect();
     found.add(true, (buffered.len() > 1).then(|| PARTITIONER_WARNING.to_string()));
@@ -366,6 +376,22 @@ mod tests {
             assert_eq!(mismatches(&[&base, &other]).blocking.len(), blocking, "{name}");
             assert_eq!(series_key(&base.document) == series_key(&other.document), blocking == 0, "{name}");
         }
+    }
+
+    #[test]
+    fn different_use_of_fetch_sessions_warns_and_an_older_report_used_none() {
+        let [granted, denied] = [(90, 1), (0, 90)].map(|(incremental_fetches, full_fetches)| {
+            let mut run = run_with("load.fetch-sessions", "true");
+            run.document.fetch_sessions =
+                Some(load::FetchSessionCounts { incremental_fetches, full_fetches, resets: 0 });
+            run
+        });
+        let old = sample::run(7);
+        let found = mismatches(&[&old, &granted]);
+        assert!(found.blocking.is_empty(), "{found:?}");
+        assert_eq!(found.tolerated, ["the load differs in fetch-sessions (false, true)"]);
+        assert_eq!(mismatches(&[&granted, &denied]).tolerated, [SESSIONS_DENIED_WARNING]);
+        assert!(mismatches(&[&old, &run_with("load.fetch-sessions", "false")]).tolerated.is_empty());
     }
 
     #[test]

@@ -101,6 +101,9 @@ pub struct RunReport {
     /// Deliveries and acknowledgements; `None` without share groups.
     #[serde(default)]
     pub share_groups: Option<ShareStats>,
+    /// Incremental and full fetches; `None` unless consumers asked for fetch sessions.
+    #[serde(default)]
+    pub fetch_sessions: Option<load::FetchSessionCounts>,
     /// The generator's threads and workers.
     #[serde(default)]
     pub generator: GeneratorFacts,

@@ -147,6 +147,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         partial: false,
         partial_reasons: Vec::new(),
         consumer_groups: None,
+        fetch_sessions: None,
         share_groups: None,
         generator: Default::default(),
         remote: None,

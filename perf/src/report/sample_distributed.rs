@@ -37,6 +37,8 @@ pub fn run(seed: u64) -> Run {
     };
     report.load.topics = 20;
     report.faults = Some(faults(&run.intervals));
+    report.fetch_sessions =
+        Some(load::FetchSessionCounts { incremental_fetches: 9_000, full_fetches: 2, resets: 2 });
     report.consumer_groups = Some(ConsumerGroups {
         protocol: "classic".to_string(),
         commits: 1_200,

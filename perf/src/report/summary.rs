@@ -72,6 +72,14 @@ pub fn figures(run: &Run) -> String {
         line(&mut out, &format!("groups: {}", groups.sentence()));
         groups.lag_sentence().iter().for_each(|lag| line(&mut out, &format!("lag: {lag}")));
     }
+    if let Some(counts) = document.fetch_sessions {
+        let [incremental, full, resets] =
+            [counts.incremental_fetches, counts.full_fetches, counts.resets].map(units::grouped);
+        line(
+            &mut out,
+            &format!("fetch sessions: {incremental} incremental fetches · {full} full · {resets} reset"),
+        );
+    }
     if let Some(stats) = &document.share_groups {
         line(&mut out, &format!("queue: {}", share_sentence(stats)));
     }

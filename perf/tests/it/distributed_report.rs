@@ -120,6 +120,7 @@ fn report_without_the_optional_sections_is_readable() {
         "/generator",
         "/consumer_groups",
         "/share_groups",
+        "/fetch_sessions",
         "/remote",
         "/per_broker",
         "/slowest_partitions",

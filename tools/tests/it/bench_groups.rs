@@ -90,8 +90,10 @@ fn evicted_members_rejoin_and_their_redeliveries_are_not_duplicates() {
     let (_broker, address) = start_broker();
     for protocol in PROTOCOLS {
         let out = dir.path().join(protocol.to_string());
-        let bench =
-            Bench::start(&address, protocol, &out, "--topic load --duration 10m --commit-interval 0s");
+        let sessions = protocol == PROTOCOLS[0];
+        let arguments =
+            format!("--topic load --duration 10m --commit-interval 0s --fetch-sessions {sessions}");
+        let bench = Bench::start(&address, protocol, &out, &arguments);
         until("the group exists", || !groups(&address, "list").is_empty());
         let group = || groups(&address, "describe load*").remove(0);
         until("the group commits", || committed(&group()) > 50);
@@ -101,6 +103,7 @@ fn evicted_members_rejoin_and_their_redeliveries_are_not_duplicates() {
         kill_process(Pid::from_child(&bench.0), Signal::INT).unwrap();
 
         let report = bench.report(&out);
+        assert_eq!(report.fetch_sessions.is_some_and(|counts| counts.incremental_fetches > 0), sessions);
         let (found, measured) = (report.check.found, report.consumer_groups.expect("group figures"));
         assert!(report.events.iter().any(|event| event.kind == EventKind::Rebalance), "{protocol}");
         assert!(found.clean() && found.redelivered > 0, "{protocol}: {found:?}");

@@ -6,6 +6,7 @@ use wire::{
 };
 
 use super::assignment::Role;
+use super::fetch_session::{FINAL_EPOCH, FetchSession};
 use super::records::RecordReader;
 use crate::LoadError;
 use crate::clock::now_ns;
@@ -56,17 +57,20 @@ pub(super) struct Fetcher {
     added: Vec<PartitionHandle>,
     /// Partitions whose log start offset must be looked up.
     out_of_range: Vec<PartitionHandle>,
+    /// `None` unless the consumer asks for fetch sessions.
+    session: Option<FetchSession>,
     in_flight: Option<InFlight>,
     correlation_id: i32,
 }
 
 impl Fetcher {
-    pub(super) fn new(role: Role) -> Fetcher {
+    pub(super) fn new(role: Role, uses_session: bool) -> Fetcher {
         Fetcher {
             role,
             partitions: Vec::new(),
             added: Vec::new(),
             out_of_range: Vec::new(),
+            session: uses_session.then(FetchSession::default),
             in_flight: None,
             correlation_id: 0,
         }
@@ -79,6 +83,10 @@ impl Fetcher {
     /// When the request in flight was sent.
     pub(super) fn sent_ns(&self) -> Option<u64> {
         self.in_flight.as_ref().map(|request| request.sent_ns)
+    }
+
+    pub(super) fn session_id(&self) -> Option<i32> {
+        self.session.as_ref()?.granted_id()
     }
 
     pub(super) fn into_partitions(self) -> impl Iterator<Item = PartitionHandle> {
@@ -115,19 +123,34 @@ impl Fetcher {
     }
 
     fn encode_fetch(&mut self, limit: usize, positions: &Positions, run: &RunContext, out: &mut Writer) {
-        let handles = &self.partitions[..limit.min(self.partitions.len())];
-        let entry = |handle: &PartitionHandle| fetch::Partition {
-            partition: run.topics.locate(handle.0).1,
-            fetch_offset: positions.get(*handle).expect("revoked partitions were removed").offset,
+        let offset = |handle| positions.get(handle).expect("revoked partitions were removed").offset;
+        let mut listed: Vec<_> =
+            self.partitions.iter().take(limit).map(|handle| (handle.0, offset(*handle))).collect();
+        let (removed, (session_id, session_epoch)) = match &mut self.session {
+            Some(session) => (session.prepare(&mut listed), session.id_and_epoch()),
+            None => (Vec::new(), (0, FINAL_EPOCH)),
+        };
+        let removed = run.topics.group(removed.into_iter().map(|flat| (flat, ())), |partition, ()| partition);
+        let forgotten: Vec<_> = removed
+            .iter()
+            .map(|(topic, partitions)| fetch::ForgottenTopic {
+                topic: run.topics.name(*topic),
+                topic_id: run.topics.id(*topic),
+                partitions: List::of(partitions),
+            })
+            .collect();
+        let entry = |&(partition, fetch_offset): &(usize, i64)| fetch::Partition {
+            partition: run.topics.locate(partition).1,
+            fetch_offset,
             partition_max_bytes: run.plan.fetch_bytes as i32,
             ..fetch::Partition::default()
         };
-        let entries: Vec<_> = handles.iter().map(entry).collect();
-        let topic_of = |handle: &PartitionHandle| run.topics.locate(handle.0).0;
+        let entries: Vec<_> = listed.iter().map(entry).collect();
+        let topic_of = |entry: &(usize, i64)| run.topics.locate(entry.0).0;
         let (mut topics, mut start) = (Vec::new(), 0);
         // Keep the partitions in their rotated order, even if that lists a topic twice. Java's consumer does the
         // same.
-        for chunk in handles.chunk_by(|a, b| topic_of(a) == topic_of(b)) {
+        for chunk in listed.chunk_by(|a, b| topic_of(a) == topic_of(b)) {
             let (topic, partitions) = (topic_of(&chunk[0]), List::of(&entries[start..start + chunk.len()]));
             topics.push(fetch::Topic {
                 topic: run.topics.name(topic),
@@ -143,7 +166,10 @@ impl Fetcher {
             // no aborted records to filter out.
             isolation_level: i8::from(run.plan.transaction.is_some()),
             max_bytes: run.plan.fetch_bytes as i32,
+            session_id,
+            session_epoch,
             topics: List::of(&topics),
+            forgotten_topics_data: List::of(&forgotten),
             ..fetch::Request::default()
         };
         self.encode(run, run.fetch_version, &request, out);
@@ -212,7 +238,10 @@ impl Fetcher {
         };
         self.partitions
             .retain(|handle| !effects.moved.contains(handle) && !effects.truncated.contains(handle));
-        if !self.partitions.is_empty() {
+        if self.session.as_ref().is_some_and(FetchSession::is_incremental) {
+            // The broker rotates a session's partitions itself. Sorting lets `find` use a binary search.
+            self.partitions.sort_unstable_by_key(|(partition, _)| *partition);
+        } else if !self.partitions.is_empty() {
             // Brokers fill a response in request order, so partitions take turns at being first.
             self.partitions.rotate_left(1);
         }
@@ -227,11 +256,25 @@ impl Fetcher {
         run: &RunContext,
         tally: &mut RunCounters,
     ) -> Result<FetchEffects, LoadError> {
+        let measured = tally.recorder.measures(received_ns);
+        if let Some(session) = &mut self.session {
+            let counts = &mut tally.fetch_sessions;
+            if session.recover(response.error_code) {
+                counts.resets += u64::from(measured);
+                return Ok(FetchEffects::default());
+            }
+            let count = if session.is_incremental() {
+                &mut counts.incremental_fetches
+            } else {
+                &mut counts.full_fetches
+            };
+            *count += u64::from(measured);
+            session.on_response(response.session_id);
+        }
         if response.error_code.is_err() {
             return Err(failure(response.error_code, tally));
         }
-        let samples_lag =
-            self.role == Role::Tail && run.plan.membership.is_some() && tally.recorder.measures(received_ns);
+        let samples_lag = self.role == Role::Tail && run.plan.membership.is_some() && measured;
         let mut records = RecordReader::new(run, self.role, received_ns);
         let (mut effects, mut cursor) = (FetchEffects::default(), 0);
         for topic in &response.responses {
@@ -239,13 +282,17 @@ impl Fetcher {
             for data in &topic.partitions {
                 let handle =
                     find(&self.partitions, &mut cursor, run.topics.flat(index, data.partition_index))?;
+                if let Some(session) = &mut self.session {
+                    let is_valid = data.error_code == ErrorCode::None;
+                    session.set_high_watermark(handle.0, is_valid.then_some(data.high_watermark));
+                }
                 let Some(position) = positions.get_mut(handle) else { continue };
                 match data.error_code {
                     ErrorCode::None => {
                         let before = position.offset;
                         records.read(handle.0, data.records.as_bytes().unwrap_or_default(), position, tally);
                         effects.advanced |= position.offset != before;
-                        if samples_lag {
+                        if samples_lag && self.session.is_none() {
                             tally.group_stats.record_lag(data.high_watermark, before);
                         }
                     }
@@ -253,6 +300,12 @@ impl Fetcher {
                     code if run.leaders.may_have_moved(code) => effects.moved.push(handle),
                     code => return Err(failure(code, tally)),
                 }
+            }
+        }
+        if let Some(session) = self.session.as_ref().filter(|_| samples_lag) {
+            // Sample the omitted partitions too, so that lag means the same with and without a session.
+            for (high_watermark, offset) in session.offsets() {
+                tally.group_stats.record_lag(high_watermark, offset);
             }
         }
         records.finish(sent_ns, tally);
@@ -300,14 +353,20 @@ impl Fetcher {
 }
 
 /// Finds a response's `partition` in the `requested` list. The search starts at `cursor`, after the previous match,
-/// because brokers keep the request's order.
+/// because a full response keeps the request's order. An incremental response does not, but then the list is sorted.
 fn find(
     requested: &[PartitionHandle],
     cursor: &mut usize,
     partition: Option<usize>,
 ) -> Result<PartitionHandle, LoadError> {
     let mut order = (*cursor..requested.len()).chain(0..*cursor);
-    let index = order.find(|index| Some(requested[*index].0) == partition).ok_or(NOT_REQUESTED)?;
+    let is_match = |index: &usize| Some(requested[*index].0) == partition;
+    let index = order
+        .next()
+        .filter(is_match)
+        .or_else(|| requested.binary_search_by_key(&partition, |handle| Some(handle.0)).ok())
+        .or_else(|| order.find(is_match))
+        .ok_or(NOT_REQUESTED)?;
     *cursor = index + 1;
     Ok(requested[index])
 }

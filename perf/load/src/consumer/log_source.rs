@@ -18,6 +18,7 @@ use crate::{LoadError, clock};
 #[derive(Debug)]
 pub(super) struct LogSource {
     role: Role,
+    uses_sessions: bool,
     positions: Positions,
     member: Option<Box<Member>>,
     /// One fetcher per connected node.
@@ -40,6 +41,8 @@ impl LogSource {
         };
         LogSource {
             role: assignment.role,
+            // The data check's read after the load is not measured, and requests only a few partitions at a time.
+            uses_sessions: run.plan.fetch_sessions && assignment.role != Role::ReadBack,
             positions,
             member,
             fetchers: BTreeMap::new(),
@@ -58,7 +61,7 @@ impl RecordSource for LogSource {
     }
 
     fn on_connect(&mut self, node: usize) {
-        self.fetchers.insert(node, Fetcher::new(self.role));
+        self.fetchers.insert(node, Fetcher::new(self.role, self.uses_sessions));
     }
 
     fn on_disconnect(&mut self, node: usize, _: &mut RunCounters) {
@@ -73,6 +76,10 @@ impl RecordSource for LogSource {
 
     fn identity(&self) -> Option<&MemberIdentity> {
         self.member.as_ref().map(|member| member.identity())
+    }
+
+    fn fetch_session_id(&self, node: usize) -> Option<i32> {
+        self.fetchers.get(&node)?.session_id()
     }
 
     fn is_ready(&self, run: &RunContext) -> bool {

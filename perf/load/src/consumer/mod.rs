@@ -5,11 +5,13 @@
 //! | `assignment` | Decides which partitions a consumer reads, or which group it joins |
 //! | `source` | The interface between a consumer's connections and its protocol |
 //! | `log_source`, `fetcher` | Reads partitions in order with Fetch |
+//! | `fetch_session` | Tracks the fetch session with one leader |
 //! | `records` | Checks and measures fetched records |
 //! | `queue_source`, `share_fetcher` | Reads a queue with ShareFetch |
 //! | `queue_worker` | Checks, measures and acknowledges the records of a queue |
 
 mod assignment;
+mod fetch_session;
 mod fetcher;
 mod log_source;
 mod queue_source;
@@ -22,7 +24,8 @@ use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::time::Duration;
 
-use wire::Writer;
+use client::{Client, ClientError};
+use wire::{Writer, fetch};
 
 pub(super) use self::assignment::{ConsumerAssignment, Role};
 use self::log_source::LogSource;
@@ -230,6 +233,31 @@ impl Consumer {
 fn fetch_timeout(run: &RunContext) -> Duration {
     Duration::from_nanos(run.plan.limits.request_timeout_ns())
         + Duration::from_millis(fetcher::FETCH_WAIT_MS as u64)
+}
+
+/// Closes the consumers' fetch sessions (blocking). Kafka protects an abandoned session from eviction for two minutes,
+/// so the next run might otherwise get none. Stops at the first failure, which can cost a timeout.
+pub(super) fn close_fetch_sessions(consumers: &[Consumer], run: &RunContext) {
+    let close = |node| -> Result<(), ClientError> {
+        let mut ids =
+            consumers.iter().filter_map(|consumer| consumer.source.fetch_session_id(node)).peekable();
+        if ids.peek().is_some() {
+            // The consumers' own connections may still have a fetch in flight.
+            let mut client = Client::connect(run.leaders.address(node), &run.plan.access)?;
+            for session_id in ids {
+                let request = fetch::Request {
+                    session_id,
+                    session_epoch: fetch_session::FINAL_EPOCH,
+                    ..Default::default()
+                };
+                let _: fetch::Response<'_> = client.call(&request)?;
+            }
+        }
+        Ok(())
+    };
+    if let Err(error) = (0..run.leaders.nodes()).try_for_each(close) {
+        eprintln!("warning: fetch sessions of this run may remain until they are evicted: {error}");
+    }
 }
 
 /// Removes the consumers from their groups and deletes the groups that become empty (blocking).

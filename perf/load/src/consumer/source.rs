@@ -23,6 +23,11 @@ pub(super) trait RecordSource: std::fmt::Debug {
     /// Returns the member's identity, or `None` outside a group.
     fn identity(&self) -> Option<&MemberIdentity>;
 
+    /// Returns the ID of the fetch session that a leader granted, if any.
+    fn fetch_session_id(&self, _node: usize) -> Option<i32> {
+        None
+    }
+
     /// Whether the consumer has its partitions, so that the load can start.
     fn is_ready(&self, run: &RunContext) -> bool;
 

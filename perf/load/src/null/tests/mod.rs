@@ -105,6 +105,7 @@ fn plan(broker: &NullBroker) -> Plan {
         preload_bytes: 0,
         preload_remote: false,
         fetch_bytes: 1 << 20,
+        fetch_sessions: false,
         rtt: Duration::ZERO,
         // A generous timeout for busy machines. The run still ends as soon as all responses arrive.
         answers_max: Duration::from_secs(600),
