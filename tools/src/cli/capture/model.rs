@@ -27,7 +27,7 @@ const EVEN_TOLERANCE: f64 = 0.05;
 /// The record size that is assumed for a topic from which no records were sampled.
 pub(super) const ASSUMED_RECORD_BYTES: usize = 1024;
 
-/// The transaction duration that is assumed if no fetch contained two transaction markers from the same producer.
+/// The transaction duration that is assumed if no sample contained two transaction markers from the same producer.
 const ASSUMED_TRANSACTION_MS: f64 = 1_000.0;
 
 /// Traffic per second. All fields but `records` are 0 for a topic without samples.

@@ -235,7 +235,9 @@ impl<'a> Observer<'a> {
             range.represents *= 1.0 - read as f64 / (range.offsets.end - range.offsets.start) as f64;
             range.offsets.start += read;
         }
-        let offset_bytes = self.seen.topics[&info.name].sample.offset_bytes();
+        let Some(topic) = self.seen.topics.get_mut(&info.name) else { return Ok(()) };
+        topic.sample.last_markers.clear();
+        let offset_bytes = topic.sample.offset_bytes();
         let Some(offset_bytes) = offset_bytes.filter(|_| !range.offsets.is_empty()) else { return Ok(()) };
         let (mut window, weight) = range.window((bytes as f64 / offset_bytes) as u64);
         for _ in 0..FETCHES_PER_WINDOW_MAX {

@@ -55,6 +55,8 @@ pub(super) struct Sample {
     /// `marker_intervals` counts those intervals.
     pub(super) marker_intervals_ms: f64,
     pub(super) marker_intervals: f64,
+    /// The time of each producer's latest marker in the window that is being read.
+    pub(super) last_markers: HashMap<i64, f64>,
     /// The total time for which batches collected records. `timed_batches` counts those with several records.
     fill_ms: f64,
     timed_batches: f64,
@@ -100,7 +102,6 @@ impl Sample {
         offset_weight: f64,
         codecs: &mut Codecs,
     ) -> bool {
-        let mut last_markers = HashMap::new();
         let mut decoded = bytes.is_empty() || batches(bytes).next().is_some();
         for (header, batch) in batches(bytes) {
             let offsets = offsets(header);
@@ -114,7 +115,7 @@ impl Sample {
             if header.attributes().is_control() {
                 self.markers += weight;
                 let time_ms = header.max_timestamp() as f64;
-                if let Some(last_ms) = last_markers.insert(header.producer_id(), time_ms) {
+                if let Some(last_ms) = self.last_markers.insert(header.producer_id(), time_ms) {
                     self.marker_intervals_ms += time_ms - last_ms;
                     self.marker_intervals += 1.0;
                 }
