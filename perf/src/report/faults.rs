@@ -61,6 +61,12 @@ pub struct FaultEffect {
     pub after: Option<FaultPeriod>,
     /// From the command's start until the load was normal again.
     pub recovery_s: Option<f64>,
+    /// From the command's start until the disturbance began; `None` if there was no disturbance.
+    pub onset_s: Option<f64>,
+    /// How much of the time until the recovery was abnormal.
+    pub disturbed_s: Option<f64>,
+    /// How much of `after` was abnormal. These spikes came too late to be attributed to the command.
+    pub unattributed_s: Option<f64>,
 }
 
 /// Consecutive intervals, merged.
@@ -155,13 +161,20 @@ impl FaultCommand {
 
     /// Describes the command's effect on the load.
     pub(super) fn recovery(&self) -> String {
-        let FaultEffect { during, after, recovery_s } = self.effect;
-        match (during, after, recovery_s) {
+        let FaultEffect { during, after, recovery_s, onset_s, disturbed_s, unattributed_s } = self.effect;
+        let outcome = match (during, after, recovery_s) {
             (None, None, _) => "not assessed".to_string(),
             (None, Some(_), _) => "no measurable effect".to_string(),
             (Some(_), _, None) => "did not recover".to_string(),
             (Some(_), Some(_), Some(seconds)) => format!("recovered in {seconds:.1} s"),
             (Some(_), None, Some(seconds)) => format!("recovered in {seconds:.1} s, after a later command"),
-        }
+        };
+        let disturbed = onset_s
+            .zip(disturbed_s)
+            .map(|(onset, disturbed)| format!("onset after {onset:.1} s · disturbed for {disturbed:.1} s"));
+        let later = unattributed_s
+            .filter(|seconds| *seconds > 0.0)
+            .map(|seconds| format!("{seconds:.1} s of later spikes not counted"));
+        [Some(outcome), disturbed, later].into_iter().flatten().collect::<Vec<_>>().join(" · ")
     }
 }

@@ -173,6 +173,9 @@ fn faults(intervals: &[Interval]) -> Faults {
                 during: period(&intervals[5..7]),
                 after: period(&intervals[7..]),
                 recovery_s,
+                onset_s: Some(0.0),
+                disturbed_s: recovery_s,
+                unattributed_s: Some(0.0),
             },
         }],
     }

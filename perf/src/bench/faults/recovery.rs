@@ -4,6 +4,7 @@
 //! so it keeps its precision even if a long run's intervals are later merged for the report.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
@@ -20,13 +21,12 @@ const LATENCY_FACTOR: f64 = 2.0;
 const LATENCY_MARGIN_US: f64 = 10_000.0;
 /// Throughput counts as normal if it reaches at least this fraction of the baseline's throughput.
 const THROUGHPUT_SHARE: f64 = 0.8;
-/// A disturbance may begin this long after the command exits, which covers Kafka's 45 s session timeout.
-const ONSET_MAX: Duration = Duration::from_secs(60);
-/// After this much normal operation, a later spike is no longer attributed to the command.
+/// After this much normal operation, a later spike is no longer attributed to the command. A stall that only a
+/// session timeout ends still counts, because its records show when they began to wait.
 const GAP_MAX: Duration = Duration::from_secs(10);
 /// This many consecutive abnormal intervals count as a lasting disturbance instead of a spike. A lasting disturbance
-/// is attributed to the command however late it begins.
-const LASTING_INTERVALS: usize = 5;
+/// is attributed to the command however late it begins. With its catch-up, a pause of 3 s can disturb five intervals.
+const LASTING_INTERVALS: usize = 10;
 
 /// The figures by which an interval is judged.
 fn figures(interval: &Interval) -> NormalRange {
@@ -82,7 +82,7 @@ impl CommandWindow {
     fn attribute(&mut self, since: Duration, is_lasting: bool) {
         let latest = match (self.exited, &self.during) {
             (None, _) => Duration::MAX,
-            (Some(exited), None) => exited + ONSET_MAX,
+            (Some(exited), None) => exited + GAP_MAX,
             (Some(exited), Some(during)) => exited.max(during.end()) + GAP_MAX,
         };
         if let Some(after) =
@@ -99,10 +99,12 @@ pub(super) struct RecoveryTracker {
     before: Option<Interval>,
     baseline: VecDeque<NormalRange>,
     disturbed_in_a_row: usize,
+    /// The abnormal periods, whatever their cause. They are disjoint and in chronological order.
+    disturbances: Vec<Range<Duration>>,
     windows: Vec<CommandWindow>,
     /// The indexes of the `windows` that receive new intervals. There are several if several commands started in the
     /// same interval.
-    current: std::ops::Range<usize>,
+    current: Range<usize>,
 }
 
 impl RecoveryTracker {
@@ -141,7 +143,25 @@ impl RecoveryTracker {
         if let Some(since) = since {
             let is_lasting = self.disturbed_in_a_row >= LASTING_INTERVALS;
             self.windows.iter_mut().for_each(|window| window.attribute(since, is_lasting));
+            let mut start = since.min(interval.start);
+            while let Some(earlier) = self.disturbances.pop_if(|earlier| earlier.end >= start) {
+                start = start.min(earlier.start);
+            }
+            self.disturbances.push(start..interval.end());
         }
+    }
+
+    /// Returns the abnormal parts of the time from `start` to `end`.
+    fn disturbed(&self, start: Duration, end: Duration) -> impl Iterator<Item = Range<Duration>> {
+        let clipped = self.disturbances.iter().map(move |part| part.start.max(start)..part.end.min(end));
+        clipped.filter(|part| !part.is_empty())
+    }
+
+    fn disturbed_s(&self, start: Duration, end: Duration) -> f64 {
+        self.disturbed(start, end)
+            .map(|part| part.end.saturating_sub(part.start))
+            .sum::<Duration>()
+            .as_secs_f64()
     }
 
     pub(super) fn before(&self) -> Option<FaultPeriod> {
@@ -172,7 +192,13 @@ impl RecoveryTracker {
     pub(super) fn effects(&self) -> Vec<FaultEffect> {
         let effect = |(index, window): (usize, &CommandWindow)| {
             let recovered = self.windows[index..].iter().find_map(|window| window.after.as_ref());
+            let end = recovered.map_or(Duration::MAX, |after| after.start);
+            let first = self.disturbed(window.started, end).next();
+            let is_assessed = window.during.is_some() || window.after.is_some();
             FaultEffect {
+                onset_s: first.map(|first| first.start.saturating_sub(window.started).as_secs_f64()),
+                disturbed_s: is_assessed.then(|| self.disturbed_s(window.started, end)),
+                unattributed_s: window.after.as_ref().map(|after| self.disturbed_s(after.start, after.end())),
                 during: window.during.as_ref().map(FaultPeriod::from),
                 after: window.after.as_ref().map(FaultPeriod::from),
                 recovery_s: recovered.map(|after| after.start.saturating_sub(window.started).as_secs_f64()),
@@ -237,15 +263,34 @@ mod tests {
             ("...cccc.", Some(4.0)),
             ("...s...s..", Some(5.0)),
             ("...2222", None),
-            // A delayed effect counts, but an unrelated spike long after recovery does not.
-            ("..................s.", Some(16.0)),
+            // A delayed effect counts, but an unrelated spike after 10 normal seconds does not.
+            ("...........s.", Some(9.0)),
+            ("..................s.", Some(0.0)),
+            ("..................000ss.", Some(0.0)),
+            ("..................L.", Some(16.0)),
             ("...s..............s.", Some(1.0)),
-            ("...s..............sssss", None),
+            ("...s..............ssssssssss", None),
             // Records that waited for 15 s show that a few partitions were stalled the whole time.
             ("...s..............L.", Some(16.0)),
             ("000....", None),
         ] {
             assert_eq!(recovery(trace, &[(3, 3)]), [expected], "{trace}");
+        }
+    }
+
+    #[test]
+    fn onset_and_disturbed_time_exclude_normal_seconds_and_later_spikes() {
+        for (trace, onset_s, disturbed_s, unattributed_s) in [
+            (".....s..0s............s.", Some(2.0), Some(3.0), Some(1.0)),
+            ("..................0s.", None, Some(0.0), Some(2.0)),
+            (".......s..........L.", Some(1.0), Some(15.0), Some(0.0)),
+            ("....222", Some(1.0), Some(3.0), None),
+            ("000....", None, None, None),
+        ] {
+            let effect = tracked(trace, &[(3, 3)], 1.0).effects()[0];
+            let found =
+                [effect.onset_s, effect.disturbed_s, effect.unattributed_s].map(|s| s.map(f64::round));
+            assert_eq!(found, [onset_s, disturbed_s, unattributed_s], "{trace}");
         }
     }
 
