@@ -110,8 +110,11 @@ pub fn answer(
     let first = &a.runs[0].document;
     let file = noise::read_all(stores, &first.machine.hardware_id)?;
     let noise = noise::chosen(file.as_ref(), first);
-    let primary =
-        if question.metrics.is_empty() { default_metrics(a) } else { metric::canonical(&question.metrics) };
+    let primary = if question.metrics.is_empty() {
+        default_metrics(a, b)
+    } else {
+        metric::canonical(&question.metrics)
+    };
     Ok(verdict::compare(
         a,
         b,
@@ -183,7 +186,17 @@ pub fn keep_noise(side: &RunSet, store: &Path, disturbed: bool) -> anyhow::Resul
     Ok(text)
 }
 
-fn default_metrics(a: &RunSet) -> Vec<String> {
+fn default_metrics(a: &RunSet, b: &RunSet) -> Vec<String> {
     let produces = a.runs.iter().any(|run| run.latency.produce_response.is_some());
-    metric::default_primary(produces)
+    let mut metrics = metric::default_primary(produces);
+    // At a fixed rate that both sides reach, throughput reflects the schedule and not the broker.
+    let mut complete = a.runs.iter().chain(&b.runs).map(|run| &run.document).filter(|report| !report.partial);
+    if complete.all(|report| {
+        let is_fixed =
+            report.load.arrivals.records_per_s().is_some() && report.load.max_records_per_s.is_none();
+        is_fixed && report.validity.kept_up()
+    }) {
+        metrics.retain(|name| name != "throughput");
+    }
+    metrics
 }

@@ -8,6 +8,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use perf::compare::runs::RunSet;
+use perf::compare::{CompareOptions, answer};
 use perf::report::data::{Acks, DurabilityMode, Interval, LatencySet, latency_histogram};
 use perf::report::json::RunReport;
 use perf::report::{Run, page, sample};
@@ -128,6 +130,28 @@ fn a_slower_side_is_a_regression_with_exit_code_10() {
     assert_eq!(table.code, Some(10));
     assert!(table.out.contains("VERDICT  ") && table.out.contains("SLOWER"), "{}", table.out);
     assert!(compared(root.path(), &["--metric", "throughput"]).code == Some(0), "latency was not asked for");
+}
+
+#[test]
+fn throughput_decides_only_if_a_side_misses_the_fixed_rate() {
+    let set = |share: f64| {
+        let mut run = a_run(0, 1.0).with_derived_fields();
+        run.document.validity.achieved_share = share;
+        run.document.throughput.mb_per_s *= share;
+        RunSet {
+            path: PathBuf::new(),
+            dirs: Vec::new(),
+            intervals: Vec::new(),
+            label: None,
+            latency: run.latency.clone(),
+            runs: vec![run; 5],
+        }
+    };
+    for (share, code) in [(0.9975, 0), (0.9, 10)] {
+        let document = answer(&set(1.0), &set(share), &[], CompareOptions::default()).expect("comparable");
+        assert_eq!(document.primary().any(|row| row.metric == "throughput"), code != 0);
+        assert_eq!(document.exit_code(), code);
+    }
 }
 
 #[test]
