@@ -17,6 +17,7 @@
 //! | `stdio` | `println!` and related macros that tolerate a closed terminal |
 //! | [`stop`] | Ctrl-C, SIGTERM and SIGHUP handling |
 //! | [`text`] | Decoding of UTF-8 and UTF-16 input |
+//! | `topology` | The physical core and NUMA node of each CPU |
 //!
 //! This crate is a client: it runs brokers as separate processes and talks to them through the Kafka protocol and the
 //! admin endpoint. The load generator is the [`load`] crate, and the Kafka client is the [`client`] crate.
@@ -44,4 +45,5 @@ pub mod report;
 mod scratch;
 pub mod stop;
 pub mod text;
+mod topology;
 pub mod versus;

@@ -11,6 +11,7 @@ use crate::report::Run;
 use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint, SCHEMA_VERSION, Verdict};
 use crate::report::identity;
 use crate::report::json::RunReport;
+use crate::report::placement::ProcessPlacement;
 
 /// Creates a report that describes the load, the broker and the machine. [`measured`] adds the results.
 pub(super) fn description(
@@ -32,7 +33,10 @@ pub(super) fn description(
         load: load_settings(plan),
         machine: machine.clone(),
         durability: DurabilityMode::Unknown { acks: plan.acks }.into(),
-        broker: broker.clone(),
+        broker: BrokerFacts {
+            placement: ProcessPlacement::with_generator(&broker.placement, &plan.cpus),
+            ..broker.clone()
+        },
         cluster: cluster::facts(settled, broker, machine.cores),
         setup: outcome.setup,
         check: outcome::data_check(outcome),

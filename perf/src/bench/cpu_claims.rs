@@ -1,4 +1,5 @@
-//! Chooses CPUs for the load generator and local brokers, avoiding CPUs that another benchmark uses.
+//! Chooses CPUs for the load generator and local brokers, avoiding CPUs that another benchmark uses. Each process
+//! gets physical cores of its own if there are enough.
 //!
 //! A benchmark reserves (*claims*) a CPU by locking an empty file. The kernel releases the lock even if the process
 //! is killed.
@@ -9,10 +10,11 @@ use std::fs::{File, Permissions, TryLockError};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use load::cpus::{listed, usable_cpus};
+use load::cpus::usable_cpus;
 use rustix::fs::{Mode, OFlags};
 
 use super::BenchArgs;
+use crate::topology::{CpuTopology, parse_cpus};
 
 /// The directory of the lock files. It is not `$TMPDIR`, because all users and network namespaces of a machine must
 /// see the same files.
@@ -42,12 +44,18 @@ enum CpuClaim {
 pub(super) struct CpuClaims {
     dir: PathBuf,
     usable: Vec<usize>,
+    topology: CpuTopology,
     tried: RefCell<BTreeMap<usize, CpuClaim>>,
 }
 
 impl CpuClaims {
     pub(super) fn new() -> CpuClaims {
-        CpuClaims { dir: LOCK_DIR.into(), usable: usable_cpus(), tried: RefCell::default() }
+        CpuClaims {
+            dir: LOCK_DIR.into(),
+            usable: usable_cpus(),
+            topology: CpuTopology::read(),
+            tried: RefCell::default(),
+        }
     }
 
     /// Chooses CPUs for `threads` load generator threads and, unless `--brokers` is given, for `nodes` local brokers.
@@ -55,29 +63,53 @@ impl CpuClaims {
         if args.unpinned {
             return CpuPlacement::default();
         }
-        let chosen = listed(args.broker_cores.as_deref().unwrap_or_default());
-        let (chosen, mut candidates): (Vec<usize>, Vec<usize>) = self
-            .usable
-            .iter()
-            .partition(|&&cpu| args.load_core == Some(cpu) || chosen.contains(&(cpu as u32)));
+        // The CPUs of brokers and of other benchmarks.
+        let mut occupied = parse_cpus(args.broker_cores.as_deref().unwrap_or_default());
+        let (chosen, mut candidates): (Vec<usize>, Vec<usize>) =
+            self.usable.iter().partition(|&&cpu| args.load_core == Some(cpu) || occupied.contains(&cpu));
         // CPUs that the user chose are used even if they are busy. Reserve them, so that later benchmarks avoid them.
         for cpu in chosen {
             self.claim(cpu);
         }
         let nodes = if args.brokers.is_empty() && args.broker_cores.is_none() { nodes } else { 0 };
-        let mut brokers = self.take(&mut candidates, nodes.min(1));
-        // Use the first CPU only as a last resort, because it handles most interrupts and a broker on this machine
-        // probably runs on it.
-        let first = args.load_core.or(self.usable.first().copied());
-        candidates.sort_by_key(|&cpu| Some(cpu) <= first);
-        let mut generator = Vec::from_iter(args.load_core);
-        generator.extend(self.take(&mut candidates, threads.saturating_sub(generator.len())));
-        brokers.extend(self.take(&mut candidates, nodes.saturating_sub(1)));
+        let topology = &self.topology;
+        // The generator uses the first core only as a last resort, because it handles most interrupts and a broker on
+        // this machine probably runs on it. The same applies to all cores before `--load-core`.
+        let first_core = self.usable.first().map_or(0, |cpu| topology.core(*cpu));
+        let preferred_from = args.load_core.map_or(first_core + 1, |cpu| topology.core(cpu));
+        let (mut generator, mut brokers) = (Vec::from_iter(args.load_core), Vec::new());
+        while brokers.len() < nodes || generator.len() < threads {
+            // Every process gets a core before the generator gets a second one.
+            let for_broker =
+                brokers.len() < nodes && (brokers.is_empty() || generator.len() >= threads.min(1));
+            let cost = |cpu: &usize| {
+                let (others, own) = (topology.sharing(*cpu, &occupied), topology.sharing(*cpu, &generator));
+                if for_broker {
+                    (others + own, false, own)
+                } else {
+                    (others, topology.core(*cpu) < preferred_from, own)
+                }
+            };
+            let Some(cpu) = candidates.iter().copied().min_by_key(cost) else { break };
+            candidates.retain(|other| *other != cpu);
+            if !self.claim(cpu) {
+                occupied.push(cpu);
+            } else if for_broker {
+                occupied.push(cpu);
+                brokers.push(cpu);
+            } else {
+                generator.push(cpu);
+            }
+        }
+        // With too few CPUs, brokers share one so that the generator can keep its schedule.
+        while generator.len() < threads && brokers.len() > 1 {
+            generator.extend(brokers.pop());
+        }
         CpuPlacement { generator, brokers }
     }
 
-    /// Returns the thread count for `--threads auto`, which is the number of free CPUs that local brokers do not
-    /// need, but at most `useful`.
+    /// Returns the thread count for `--threads auto`, which is the number of free CPUs outside the physical cores
+    /// of local brokers, but at most `useful`.
     pub(super) fn auto_threads(&self, args: &BenchArgs, nodes: usize, useful: usize) -> usize {
         let nodes = if args.brokers.is_empty() && args.broker_cores.is_none() { nodes } else { 0 };
         // Unlike the affinity mask, this respects a container's CPU quota.
@@ -87,17 +119,15 @@ impl CpuClaims {
             return threads;
         }
         let placed = self.place(args, nodes, threads);
-        (placed.generator.len() + placed.brokers.len()).saturating_sub(nodes).max(1)
+        let brokers = args.broker_cores.as_deref().map_or_else(|| placed.brokers.clone(), parse_cpus);
+        let separate = placed.generator.iter().filter(|cpu| self.topology.sharing(**cpu, &brokers) == 0);
+        (separate.count() + placed.brokers.len()).saturating_sub(nodes).max(1)
     }
 
     /// Returns the CPUs that could not be reserved because another benchmark is using them.
     pub(super) fn busy(&self) -> Vec<usize> {
         let tried = self.tried.borrow();
         tried.iter().filter(|(_, claim)| matches!(claim, CpuClaim::Busy)).map(|(cpu, _)| *cpu).collect()
-    }
-
-    fn take(&self, candidates: &mut Vec<usize>, count: usize) -> Vec<usize> {
-        candidates.extract_if(.., |cpu| self.claim(*cpu)).take(count).collect()
     }
 
     fn claim(&self, cpu: usize) -> bool {
@@ -121,7 +151,12 @@ mod tests {
     use super::*;
 
     fn claims(dir: &Path, cpus: usize) -> CpuClaims {
-        CpuClaims { dir: dir.into(), usable: (0..cpus).collect(), tried: RefCell::default() }
+        CpuClaims {
+            dir: dir.into(),
+            usable: (0..cpus).collect(),
+            topology: CpuTopology::default(),
+            tried: RefCell::default(),
+        }
     }
 
     fn on(brokers: &[usize], generator: &[usize]) -> CpuPlacement {
@@ -138,6 +173,28 @@ mod tests {
         assert_eq!((third.auto_threads(&local, 1, 8), second.busy()), (1, vec![0, 1]));
         drop(first);
         assert_eq!(second.place(&local, 1, 2), on(&[2], &[3, 4]), "a series keeps its CPUs");
+    }
+
+    #[test]
+    fn each_process_gets_its_own_physical_core_if_there_are_enough() {
+        let (dir, local) = (tempfile::tempdir().unwrap(), BenchArgs::default());
+        let smt = |dir: &Path, cores: &[usize]| CpuClaims {
+            topology: CpuTopology(cores.iter().copied().enumerate().collect()),
+            ..claims(dir, cores.len())
+        };
+        let (adjacent, split) = ([0, 0, 2, 2, 4, 4, 6, 6], [0, 1, 2, 3, 0, 1, 2, 3]);
+        let [first, second] = [adjacent; 2].map(|cores| smt(dir.path(), &cores));
+        assert_eq!(first.place(&local, 1, 1), on(&[0], &[2]));
+        assert_eq!(second.place(&local, 1, 1), on(&[4], &[6]));
+        let chosen = BenchArgs { broker_cores: Some("0,2".to_string()), ..BenchArgs::default() };
+        for (cores, args, nodes, expected) in [
+            (&adjacent[..], &local, 3, on(&[0, 4, 6], &[2, 3])),
+            (&split[..], &local, 3, on(&[0, 2, 3], &[1, 5])),
+            (&adjacent[..], &chosen, 1, on(&[], &[4, 6])),
+            (&adjacent[..2], &local, 1, on(&[0], &[1])),
+        ] {
+            assert_eq!(smt(tempfile::tempdir().unwrap().path(), cores).place(args, nodes, 2), expected);
+        }
     }
 
     #[test]

@@ -12,6 +12,7 @@ use super::resolve::{ResolvedLoad, load_settings};
 use crate::report;
 use crate::report::data::{BrokerFacts, MachineFingerprint, Origin, Setting};
 use crate::report::identity;
+use crate::report::placement::ProcessPlacement;
 use crate::report::terminal;
 
 /// Prints the machine, broker and load to standard error.
@@ -37,6 +38,10 @@ pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broke
         load_settings(plan).extras(),
         DurationArg(plan.warm_up),
     ));
+    let placement = ProcessPlacement::with_generator(&broker.placement, &plan.cpus);
+    if let Some(caveat) = ProcessPlacement::caveat(&placement) {
+        terminal::note(&format!("note    {caveat}"));
+    }
     if broker.pid.is_some() && usable_cpus().len() < 2 {
         eprintln!(
             "note    the broker and the load generator share one CPU; treat the results as a smoke test"

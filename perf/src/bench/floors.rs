@@ -12,6 +12,7 @@ use super::quantity::Bytes;
 use crate::floors::{self, FloorSession};
 use crate::report::data::{Floors, FloorsSource};
 use crate::report::{machine, terminal, units};
+use crate::topology::separate_cpu;
 use crate::{default_dirs, exit};
 
 /// Arguments of `ringlog bench floors`.
@@ -29,7 +30,7 @@ pub struct FloorsArgs {
     /// CPU for the server side of each test [default: the first available CPU]
     #[arg(long, value_name = "CPU")]
     pub server_core: Option<usize>,
-    /// CPU for the client side of each test [default: the second available CPU]
+    /// CPU for the client side of each test [default: a CPU on another physical core]
     #[arg(long, value_name = "CPU")]
     pub client_core: Option<usize>,
     /// Records per second for the open-loop durable echo test (receive, write, flush, reply)
@@ -51,11 +52,9 @@ pub fn run(args: &FloorsArgs) -> anyhow::Result<u8> {
     if !(args.rate.is_finite() && args.rate > 0.0) {
         return Err(exit::UsageError::new("--rate must be a positive number of records per second").into());
     }
-    let usable = usable_cpus();
-    let cores = Cores {
-        server: args.server_core.or_else(|| usable.first().copied()),
-        client: args.client_core.or_else(|| usable.get(1).or(usable.first()).copied()),
-    };
+    let server = args.server_core.or_else(|| usable_cpus().first().copied());
+    let cores =
+        Cores { server, client: args.client_core.or_else(|| separate_cpu(server.as_slice())).or(server) };
     let budget = if args.quick { Budget::quick() } else { Budget::alone() };
     let specs = floors::all(args.rate, usize::try_from(args.record_size.0)?);
     let begun = measure_into(&args.data, specs, cores, budget)?;

@@ -273,7 +273,7 @@ pub struct BenchArgs {
     /// Stop the run when the local broker's disk has less free space than this [default: 2GiB]
     #[arg(long, value_name = "SIZE", conflicts_with_all = ["brokers", "null"], help_heading = "Local broker")]
     pub min_free: Option<quantity::Bytes>,
-    /// CPUs for the local broker [default: the first CPU that no other benchmark uses]
+    /// CPUs to divide among the local brokers [default: one CPU each, on a free physical core]
     #[arg(long, value_name = "LIST", help_heading = "Local broker")]
     pub broker_cores: Option<String>,
     /// Run this ringlog binary as the broker; the current binary still generates the load

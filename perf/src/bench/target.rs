@@ -28,7 +28,9 @@ use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode};
 use crate::report::folder;
 use crate::report::identity;
 use crate::report::iops::IopsShortage;
+use crate::report::placement::ProcessPlacement;
 use crate::scratch::{self, ScratchDir};
+use crate::topology::CpuTopology;
 
 /// The broker or cluster under test.
 #[derive(Debug)]
@@ -142,10 +144,11 @@ impl Target {
             .then(|| DataDir::create(parents[0], args.keep_data.then_some(run_id), "-bucket"))
             .transpose()?;
         let bucket_setting = bucket.as_ref().map(DataDir::as_bucket_setting).transpose()?;
+        let chosen = args.broker_cores.as_ref().map(|list| CpuTopology::read().divide(list, *nodes));
         // Declared in this order so that, if a later broker fails to start, the running brokers are dropped before
         // their data directories.
         let (mut places, mut starting) = (Vec::new(), Vec::new());
-        for ((id, cpu), more) in (1..).zip(start_cpus).zip(cluster::settings(*nodes)?) {
+        for ((id, cpu), more) in (1_usize..).zip(start_cpus).zip(cluster::settings(*nodes)?) {
             // The first broker's file names have no suffix, so they are the same as in a run with a single broker.
             let number = if id == 1 { String::new() } else { format!("-{id}") };
             let data = parents
@@ -155,8 +158,8 @@ impl Target {
             if id == 1 {
                 disk::SpaceGuard::of(args).admit(args, settled)?;
             }
-            let cores = match &args.broker_cores {
-                Some(cores) => cores.clone(),
+            let cores = match &chosen {
+                Some(lists) => lists[id - 1].clone(),
                 None if args.unpinned => "auto".to_string(),
                 None => cpu.to_string(),
             };
@@ -282,10 +285,17 @@ impl Target {
                 let io_backend = nodes.iter().find_map(|node| {
                     io_backend::parse(&admin::get(node.broker.admin.as_deref()?, "/metrics").ok()?)
                 });
+                let placement = (1..).zip(nodes).map(|(id, node)| {
+                    ProcessPlacement::read(
+                        Some(id),
+                        node.broker.cpus().into_iter().map(|cpu| cpu as usize).collect(),
+                    )
+                });
                 BrokerFacts {
                     name: name.clone(),
                     pid: self.alone().map(BrokerProcess::pid),
                     cores,
+                    placement: placement.collect(),
                     buffers: buffers(nodes, io_backend.as_deref()),
                     io_backend,
                     ready_ms: ready.map(|ready| ready.as_secs_f64() * 1e3),

@@ -14,6 +14,7 @@ use super::container::BrokerContainer;
 pub use super::disk::DiskUse;
 pub use super::floors::{Floor, FloorGroup, FloorRatio, FloorUnit, Floors, FloorsSource};
 use super::iops::IopsShortage;
+use super::placement::ProcessPlacement;
 pub use super::profile::Profile;
 use super::stages::{BrokerStages, NodeCores};
 use super::units;
@@ -344,6 +345,9 @@ pub struct BrokerFacts {
     pub pid: Option<u32>,
     /// The CPUs that the broker was pinned to.
     pub cores: Vec<u32>,
+    /// Where the local brokers and their load generator ran.
+    #[serde(default)]
+    pub placement: Vec<ProcessPlacement>,
     /// User and system CPU time during the measurement, in seconds.
     pub cpu_seconds: Option<f64>,
     /// Highest resident memory seen, in bytes.
@@ -395,6 +399,7 @@ impl BrokerFacts {
             address: address.into(),
             pid: None,
             cores: Vec::new(),
+            placement: Vec::new(),
             cpu_seconds: None,
             rss_bytes_max: None,
             pool_bytes: None,

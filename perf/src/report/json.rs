@@ -25,6 +25,7 @@ use super::faults::Faults;
 use super::generator::GeneratorFacts;
 use super::groups::ConsumerGroups;
 use super::iops::IopsShortage;
+use super::placement::ProcessPlacement;
 use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::RemoteCluster;
 use super::send_delay::SendDelay;
@@ -190,7 +191,11 @@ impl RunReport {
         });
         let backlog = self.broker.backlog.into_iter().flat_map(JournalBacklog::caveats);
         let disk = backlog.chain(self.broker.iops_shortage.map(IopsShortage::advice));
-        disk.chain(BrokerContainer::caveat(&self.broker.containers)).chain(clock).chain(omb).collect()
+        disk.chain(BrokerContainer::caveat(&self.broker.containers))
+            .chain(ProcessPlacement::caveat(&self.broker.placement))
+            .chain(clock)
+            .chain(omb)
+            .collect()
     }
 }
 

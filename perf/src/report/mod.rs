@@ -34,6 +34,7 @@ pub mod live;
 pub mod machine;
 pub mod page;
 pub mod percentile;
+pub mod placement;
 pub mod profile;
 pub mod quantile;
 pub mod remote;

@@ -19,6 +19,7 @@ use super::data::{
 use super::disk::{DiskInterval, DiskUse, DiskWork};
 use super::floors::rounded;
 use super::json::{Check, Percentiles, Produce, Rates, RunReport, Transactions, Validity};
+use super::placement::ProcessPlacement;
 use super::profile::{HotFunction, Profile};
 use super::send_delay::{LatencyBounds, SendDelay};
 use super::stages::{BrokerEvent, BrokerEventKind, BrokerStages, CoreBusy, NodeCores, StageTime};
@@ -165,6 +166,12 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             address: "127.0.0.1:38041".to_string(),
             pid: Some(4121),
             cores: vec![0],
+            placement: vec![ProcessPlacement {
+                broker: Some(1),
+                cpus: [0].into(),
+                physical_cores: [0].into(),
+                numa_nodes: [0].into(),
+            }],
             cpu_seconds: Some(2.84),
             rss_bytes_max: Some(71 << 20),
             pool_bytes: Some(64 << 20),

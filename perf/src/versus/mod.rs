@@ -99,9 +99,9 @@ pub struct VersusArgs {
     /// CPUs for the broker under test
     #[arg(long, value_name = "LIST", default_value = "0")]
     pub broker_cores: String,
-    /// CPU for the load generator
-    #[arg(long, value_name = "CPU", default_value_t = 1)]
-    pub load_core: usize,
+    /// CPU for the load generator [default: the first CPU outside the broker's physical cores]
+    #[arg(long, value_name = "CPU")]
+    pub load_core: Option<usize>,
     /// Do not pin the load generator; use this when the broker runs on every CPU
     #[arg(long, conflicts_with = "load_core")]
     pub load_free: bool,
@@ -110,6 +110,7 @@ pub struct VersusArgs {
 impl VersusArgs {
     /// Returns the load generator's CPU, or `None` if it is not pinned.
     fn generator_core(&self) -> Option<usize> {
-        (!self.load_free).then_some(self.load_core)
+        let separate = || crate::topology::separate_cpu(&crate::topology::parse_cpus(&self.broker_cores));
+        (!self.load_free).then(|| self.load_core.or_else(separate).unwrap_or(1))
     }
 }

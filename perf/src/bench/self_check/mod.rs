@@ -27,6 +27,7 @@ use crate::default_dirs;
 use crate::exit;
 use crate::report::units;
 use crate::scratch::ScratchDir;
+use crate::topology::separate_cpu;
 use arithmetic::{Row, TOLERANCE, elsewhere_max_us, theoretical_latency};
 
 /// Interval length, matching that of tools that average percentiles.
@@ -151,7 +152,7 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
     plan.interval = INTERVAL;
     plan.check().map_err(exit::UsageError::because)?;
     let cpus = usable_cpus();
-    plan.cpus = Vec::from_iter(cpus.get(1).copied());
+    plan.cpus = Vec::from_iter(cpus.first().and_then(|broker| separate_cpu(&[*broker])));
     std::fs::create_dir_all(&args.data).with_context(|| format!("cannot create {}", args.data.display()))?;
     let place = ScratchDir::new(&args.data, "self-check")?;
     let bytes = args.rate * (plan.warm_up + plan.duration).as_secs_f64() * plan.record_bytes_mean();
