@@ -23,7 +23,7 @@ use super::live_metrics::LiveMetrics;
 use super::load_options::LoadOptions;
 use super::measurement::{self, Measurement};
 use super::profile::Profiler;
-use super::quantity::DurationArg;
+use super::quantity::{DurationArg, RatePlan};
 use super::resolve::{ResolvedLoad, settle};
 use super::target::Target;
 use super::{BenchArgs, client_config, cluster, describe, workload};
@@ -186,6 +186,11 @@ impl BenchSession {
     pub(super) fn default_times(&self, knobs: &mut LoadOptions, window: Duration, warm_up: Duration) {
         knobs.duration = knobs.duration.or(self.file.duration).or(Some(DurationArg(window)));
         knobs.warmup = knobs.warmup.or(self.file.warmup).or(Some(DurationArg(warm_up)));
+    }
+
+    /// Returns the rate plan of the flags or the workload.
+    pub(super) fn rate_plan(&self) -> Option<&RatePlan> {
+        self.args.knobs.rate_plan.as_ref().or(self.file.rate_plan.as_ref())
     }
 
     /// Starts local brokers, if any. `settled` is the largest load of the session.

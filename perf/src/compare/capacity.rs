@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, ensure};
 use serde::Serialize;
 
+use super::common_rate::CommonRate;
 use super::comparability::{self, Mismatches};
 use super::overlay::{SOURCES_MAX, short_names, source_id};
 use super::source::{Source, SourceFacts};
@@ -39,6 +40,8 @@ pub struct CapacityDocument {
     pub kind: &'static str,
     /// The systems, in command-line order.
     pub systems: Vec<SystemCapacity>,
+    /// The rate at which latency and CPU time are compared; `None` if the systems share no sustainable rate.
+    pub common_rate: Option<CommonRate>,
     /// Reasons why the systems are not directly comparable.
     pub warnings: Vec<String>,
     /// The command line that reproduces the comparison.
@@ -96,7 +99,16 @@ impl CapacityDocument {
             SystemCapacity::read(source_id(index), &names[index], &inputs[index], sweep, &limited)
         };
         let systems: Vec<_> = sweeps.into_iter().enumerate().map(system).collect();
-        Ok(Self { schema_version: 1, kind: "capacity", warnings: warnings(&systems), systems, command_line })
+        let sweeps: Vec<_> = systems.iter().map(|system| &system.sweep).collect();
+        let common_rate = CommonRate::of(&sweeps, NEAREST_RATE_SHARE);
+        Ok(Self {
+            schema_version: 1,
+            kind: "capacity",
+            common_rate,
+            warnings: warnings(&systems),
+            systems,
+            command_line,
+        })
     }
 
     /// Whether any run lost, duplicated or corrupted records.
@@ -107,6 +119,11 @@ impl CapacityDocument {
     /// Returns the percentile that summaries and tables show.
     pub fn main_percentile(&self) -> Percentile {
         CurveDocument::main_percentile(&self.systems.iter().map(|system| &system.sweep).collect::<Vec<_>>())
+    }
+
+    /// Returns the index of a system's point at the common rate.
+    pub fn common_point(&self, system: usize) -> Option<usize> {
+        self.common_rate.as_ref()?.points[system]
     }
 
     /// Every rate that any system tested, ascending.
@@ -125,7 +142,15 @@ impl CapacityDocument {
             .systems
             .iter()
             .flat_map(|system| system.notes.iter().map(move |note| format!("{}: {note}.", system.id)));
-        warnings.chain(notes).collect()
+        let highest = self.systems.iter().filter_map(|system| system.sweep.highest_sustainable());
+        let lowest = highest.map(|point| point.records_per_s).reduce(f64::min);
+        let advice = lowest.filter(|_| self.common_rate.is_none()).map(|rate| {
+            format!(
+                "Latency and CPU are not compared, because the systems passed no common rate. Run `ringlog bench \
+                 curve --rates {rate:.0} --repeats 3` on each."
+            )
+        });
+        warnings.chain(advice).chain(notes).collect()
     }
 }
 

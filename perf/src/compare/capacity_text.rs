@@ -6,6 +6,9 @@ use crate::report::curve::{CurvePoint, PointLatency, RateStatus, rate_text};
 use crate::report::percentile::Percentile;
 use crate::report::units;
 
+/// The leading columns of a row, which are comparable between different rates.
+const RATE_COLUMNS: usize = 4;
+
 /// The systems, every tested rate, the highest sustainable rates and the notes.
 pub fn render(document: &CapacityDocument, format: TextFormat) -> String {
     let percentile = document.main_percentile();
@@ -36,20 +39,39 @@ pub fn render(document: &CapacityDocument, format: TextFormat) -> String {
             RateStatus::Failed => "none",
             RateStatus::NotAssessed => "not assessed",
         };
-        row(name(system), result, system.sweep.highest_sustainable(), percentile)
+        let mut cells = row(name(system), result, system.sweep.highest_sustainable(), percentile);
+        cells.truncate(RATE_COLUMNS);
+        cells.push(if system.sweep.data_check_failed() {
+            "–".to_string()
+        } else {
+            system.sweep.sustainable.range.text()
+        });
+        cells
     });
     out += &format.heading("Highest sustainable rate");
-    out += &format.table(&headings, 2, rows);
-    let reasons = systems().map(|system| format!("{}: {}.", system.id, system.sweep.next_rate_verdict()));
+    out += &format.table(&[&headings[..RATE_COLUMNS], &["capacity"]].concat(), 2, rows);
+    if document.common_rate.is_some() {
+        let rows = systems().enumerate().filter_map(|(index, system)| {
+            let point = &system.sweep.points[document.common_point(index)?];
+            Some(row(name(system), point.status().word(), Some(point), percentile))
+        });
+        out += &format.heading("At the highest common rate");
+        out += &format.table(&headings, 2, rows);
+    }
+    let reasons = systems().map(|system| {
+        format!("{}: {} ({}).", system.id, system.sweep.next_rate_verdict(), system.sweep.deciding_trials())
+    });
     out + &format.notes(&reasons.chain(document.notes()).collect::<Vec<_>>())
 }
 
 fn row(name: String, result: &str, point: Option<&CurvePoint>, percentile: Percentile) -> Vec<String> {
     let time = |latency| Some(units::with_unit(point?.latency_us(latency, percentile)?, "us"));
+    let mark = point.and_then(|point| point.latency_mark(percentile));
+    let mark = mark.map(|mark| format!(" ({mark})")).unwrap_or_default();
     let figures = [
         point.map(|point| rate_text(point.records_per_s)),
         point.map(|point| units::significant(point.mb_per_s)),
-        time(PointLatency::Response),
+        time(PointLatency::Response).map(|time| time + &mark),
         time(PointLatency::EndToEnd),
         point.and_then(|point| point.cpu_seconds_per_gb).map(units::significant),
     ];

@@ -14,6 +14,7 @@
 //! | [`text`] | Renders a comparison for the terminal and as Markdown |
 //! | [`source`], [`import`] | The inputs of an overlay: runs, HdrHistogram logs and OMB results |
 //! | [`overlay`], [`overlay_text`] | Compares any number of inputs |
+//! | [`common_rate`] | Chooses the rate at which the systems of a capacity comparison are compared |
 //! | [`capacity`], [`capacity_text`] | Compares the results of `bench curve` and `bench search` |
 //! | [`trend`] | Marks regressions in runs over time |
 //! | [`writer`] | Plain text and Markdown for overlays and trends |
@@ -27,6 +28,7 @@
 
 pub mod capacity;
 pub mod capacity_text;
+pub mod common_rate;
 pub mod comparability;
 pub mod import;
 pub mod metric;

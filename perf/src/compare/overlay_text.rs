@@ -52,7 +52,7 @@ fn latency_table(document: &OverlayDocument, operation: Operation, format: TextF
         } else {
             format!("{} {}", entry.id, entry.facts.name)
         };
-        let mut cells = vec![Some(name)];
+        let mut cells = vec![Some(if entry.facts.saturated { name + " (saturated)" } else { name })];
         cells.extend(summary.values().map(|us| us.map(|us| units::with_unit(us, "us"))));
         cells.extend([
             summary.count.map(units::grouped),

@@ -146,6 +146,8 @@ pub struct SourceFacts {
     pub format: &'static str,
     /// A few words shown next to the name, such as `imported` or `partial`.
     pub caveat: Option<&'static str>,
+    /// Whether the broker is known to have been saturated in any run.
+    pub saturated: bool,
     /// Number of merged Ringlog runs.
     pub runs: Option<usize>,
     /// The broker, or OMB's driver.
@@ -187,6 +189,7 @@ impl From<RunSet> for Source {
             path,
             format: "ringlog",
             caveat: caveat(&reports().collect::<Vec<_>>()),
+            saturated: reports().any(|report| report.saturation().is_some()),
             runs: Some(set.runs.len()),
             broker: Some(first.broker.name.clone()),
             target: Some(identity::target(&first.broker)),

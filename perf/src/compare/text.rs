@@ -141,6 +141,7 @@ pub fn verdict(document: &ComparisonDocument) -> String {
     {
         parts.insert(0, "no verdict: a requested metric was not measured".to_string());
     }
+    parts.extend(document.saturation_mark().map(str::to_string));
     parts.join(" · ")
 }
 
@@ -160,14 +161,16 @@ fn merged(out: &mut String, document: &ComparisonDocument) {
     }
     let _ = writeln!(out, "{:>9}{:>11}", "max", "samples");
     for (name, of) in rows.into_iter().chain((!measured).then_some(fetch)) {
-        for (side, merged) in [("A", &document.a.merged), ("B", &document.b.merged)] {
-            let Some(figures) = of(merged) else { continue };
+        for (side, results) in [("A", &document.a), ("B", &document.b)] {
+            let Some(figures) = of(&results.merged) else { continue };
+            let mark = if results.saturated { " saturated" } else { "" };
             let _ = write!(out, "   {name:9}{side}  ");
             for value in figures.ladder() {
                 let text = value.map_or_else(|| "-".to_string(), milliseconds);
                 let _ = write!(out, "{text:>9}");
             }
-            let _ = writeln!(out, "{:>9}{:>11}", milliseconds(figures.max), units::grouped(figures.count));
+            let _ =
+                writeln!(out, "{:>9}{:>11}{mark}", milliseconds(figures.max), units::grouped(figures.count));
         }
     }
     out.push('\n');

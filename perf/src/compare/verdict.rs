@@ -67,6 +67,9 @@ pub struct SideDocument {
     pub runs: Vec<String>,
     /// Percentiles over the merged samples of all runs.
     pub merged: MergedLatencies,
+    /// Whether the broker was saturated in any run.
+    #[serde(default)]
+    pub saturated: bool,
 }
 
 /// The merged latency percentiles of one side, in microseconds.
@@ -210,6 +213,7 @@ fn side(side: &RunSet) -> SideDocument {
         broker: first.broker.name.clone(),
         tool_version: first.tool_version.clone(),
         runs: side.runs.iter().map(|run| run.document.run_id.clone()).collect(),
+        saturated: side.runs.iter().any(|run| run.document.saturation().is_some()),
         merged: MergedLatencies {
             response_us: Percentiles::of(latency.produce_response.as_ref()),
             service_us: Percentiles::of(latency.produce_service.as_ref()),
@@ -227,6 +231,16 @@ impl SideDocument {
 }
 
 impl ComparisonDocument {
+    /// Names the sides whose broker was saturated, if any.
+    pub fn saturation_mark(&self) -> Option<&'static str> {
+        match (self.a.saturated, self.b.saturated) {
+            (true, true) => Some("A and B saturated"),
+            (true, false) => Some("A saturated"),
+            (false, true) => Some("B saturated"),
+            (false, false) => None,
+        }
+    }
+
     /// Returns the primary metrics, which decide the verdict.
     pub fn primary(&self) -> impl Iterator<Item = &MetricComparison> {
         self.metrics.iter().filter(|row| row.primary)

@@ -45,6 +45,7 @@ pub mod sample;
 pub mod sample_distributed;
 #[cfg(feature = "sample-reports")]
 pub mod sample_sweep;
+mod saturation;
 pub mod send_delay;
 pub mod stages;
 pub mod suggestion;

@@ -31,11 +31,15 @@ impl Percentile {
     /// Returns the percentile's value in the histogram's unit, or `None` if too few samples lie above it. p100 is the
     /// maximum.
     pub fn value(self, histogram: &Histogram<u64>) -> Option<u64> {
-        let samples_needed = match UNITS_MAX - self.0 {
+        (histogram.len() >= self.samples_needed()).then(|| value_ns(histogram, self.quantile()))
+    }
+
+    /// The fewest samples from which the percentile is reported.
+    pub fn samples_needed(self) -> u64 {
+        match UNITS_MAX - self.0 {
             0 => 1,
             beyond => (SAMPLES_BEYOND_MIN * UNITS_MAX).div_ceil(beyond),
-        };
-        (histogram.len() >= samples_needed).then(|| value_ns(histogram, self.quantile()))
+        }
     }
 
     /// [`Percentile::value`] of a latency histogram, in microseconds.

@@ -55,6 +55,9 @@ pub fn figures(run: &Run) -> String {
     let mut out = String::new();
     let document = &run.document;
     table(&mut out, &run.latency);
+    if let Some(evidence) = document.saturation() {
+        line(&mut out, &format!("SATURATED: {evidence}, so these latencies include queueing"));
+    }
     one_replica(&mut out, document);
     slowest_brokers(&mut out, document);
     for (name, figures, meaning) in document.transactions.iter().flat_map(Transactions::rows) {

@@ -62,6 +62,14 @@ fn pages_show_the_latency_limit_percentile_consumers_cpu_and_histograms() {
         &json!(document),
         &["systems.2.points.0.other_end_to_end_us.p95", "systems.1.points.3.cpu_seconds_per_gb"],
     );
+    let cards = html.split("<article").skip(1).map(|card| card.split("</article>").next().unwrap());
+    for (card, point) in cards.zip(["0.points.0", "1.points.1", "2.points.1"]) {
+        assert!(
+            card.contains(&format!("{point}.cpu_seconds_per_gb")) && card.contains("range.high"),
+            "{card}"
+        );
+    }
+    assert!(html.contains(">saturated</small>"));
     let has_curve = |rate: usize, name: &str| {
         html.split("class=\"panel at").nth(rate + 1).unwrap().contains(&format!("<title>{name}</title>"))
     };

@@ -126,7 +126,7 @@ class Runs(HostsCase):
         self.assertNotIn(self.topic, ringlog("topic", "list"))
 
     def test_curve_and_search_on_one_capacity_page(self):
-        self.finish(self.bench("--rates=100,300", "--duration=1s", command=("bench", "curve")), 0)
+        self.finish(self.bench("--rates=100,300", "--repeats=1", "--duration=1s", command=("bench", "curve")), 0)
         (self.dir / "out").rename(self.dir / "curve")
         # The added delay bounds the maximum rate, and makes the --slo impossible to meet.
         slow = ("--rtt=50ms", "--depth=1", "--producers=2", "--batch-size=2KiB", "--duration=1s")

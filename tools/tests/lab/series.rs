@@ -76,15 +76,19 @@ fn search_and_curve_write_one_document_and_a_directory_per_rate() {
         (output, curve, points)
     };
     // On a machine that is busy with other tests, every rate may violate the latency limit, which gives exit code 99.
-    let (output, curve, points) = run(&["search", "--limit", "p50=1s", "--tolerance", "30%", "--steps", "3"]);
+    let (output, curve, points) =
+        run(&["search", "--limit", "p50=1s", "--tolerance", "30%", "--steps", "3", "--repeats", "1"]);
     let code = if points.iter().any(|point| point["held"] == true) { 0 } else { 99 };
     assert_eq!(output.status.code(), Some(code), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stdout).ends_with("search/index.html\n"), "{output:?}");
     assert!((1..=3).contains(&points.len()) && curve["kind"] == "search");
     assert!(curve["max_records_per_s"].as_f64().is_some_and(|n| n > 1_000.0), "{curve}");
     assert!(curve["found"]["sentence"].as_str().is_some_and(|text| !text.is_empty()), "{curve}");
-    let (output, curve, points) = run(&["curve", "--rates", "1000,2000"]);
+    let (output, curve, points) =
+        run(&["curve", "--rates", "1000,2000", "--repeats", "2", "--rate-plan", "9 for 1s"]);
     assert_eq!(output.status.code(), Some(0));
     assert_eq!((points.len(), &points[1]["records_per_s"]), (2, &2000.0.into()));
+    assert_eq!(curve["ignored_rate_plan"], "9 for 1s");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("rate plan was ignored"), "{output:?}");
     assert_eq!(curve["found"], serde_json::Value::Null);
 }

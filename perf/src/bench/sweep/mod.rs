@@ -5,7 +5,7 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `runner` | Runs the rates and saves the results |
-//! | `bisection` | Chooses the next rate of a search |
+//! | `bisection` | Chooses the next rate of a search, and the rates to repeat |
 //! | `text` | Terminal output |
 
 mod bisection;
@@ -23,7 +23,7 @@ use crate::report::quantile::{P99, PercentileSpec};
 use runner::{Rate, Sweep};
 
 /// The default of `--steps`.
-const STEPS: usize = 12;
+const STEPS: usize = 16;
 
 /// The percentile to limit in a search from an OMB workload, which specifies no latency limit.
 const OMB_LIMIT: PercentileSpec = P99;
@@ -43,6 +43,10 @@ pub struct SearchArgs {
     /// Maximum number of rates to try
     #[arg(long, value_name = "N", default_value_t = STEPS, help_heading = "Search")]
     pub steps: usize,
+    /// Trials of the highest passing rate and of the next rate; the majority decides
+    /// [default: 3, or 1 if only one rate is tested]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=15), help_heading = "Search")]
+    pub repeats: Option<u8>,
 }
 
 /// Arguments of `ringlog bench curve`.
@@ -69,6 +73,10 @@ pub struct CurveArgs {
         help_heading = "Curve"
     )]
     pub shares: Vec<Fraction>,
+    /// Trials of the highest passing rate and of the next rate; the majority decides
+    /// [default: 3, or 1 if only one rate is tested]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=15), help_heading = "Curve")]
+    pub repeats: Option<u8>,
 }
 
 /// Searches for the highest sustainable rate, and returns the exit code.
@@ -82,7 +90,7 @@ pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
         )));
     }
     let mut sweep = Sweep::open(&args.bench, Some(args.limit), Rate::OfMax(1.0))?;
-    let result = sweep.bisect(args.steps, args.tolerance.0);
+    let result = sweep.bisect(args.steps, args.tolerance.0, trials(args.repeats, args.steps));
     sweep.close(result)
 }
 
@@ -96,7 +104,7 @@ pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
         "note    producerRate 0: searching for the highest rate with {limit}; use `ringlog bench search` \
          to set another limit"
     );
-    search(&SearchArgs { bench: args.clone(), limit, tolerance: Fraction(0.05), steps: STEPS })
+    search(&SearchArgs { bench: args.clone(), limit, tolerance: Fraction(0.05), steps: STEPS, repeats: None })
 }
 
 /// Measures latency at each rate, and returns the exit code.
@@ -115,5 +123,11 @@ pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
     } else {
         sweep.walk(args.rates.iter().copied().map(Rate::Records))
     };
+    let result = result.and_then(|()| sweep.refine(trials(args.repeats, asked), &|_| None));
     sweep.close(result)
+}
+
+/// The number of trials of each deciding rate. A single rate is a spot check and cannot locate the capacity.
+fn trials(repeats: Option<u8>, rates: usize) -> usize {
+    repeats.map_or(if rates > 1 { 3 } else { 1 }, usize::from)
 }

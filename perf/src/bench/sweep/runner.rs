@@ -7,7 +7,8 @@ use load::CALIBRATION;
 use load::clock::wall_ms;
 use load::plan::Pace;
 
-use super::{bisection, text};
+use super::bisection::{self, Trial};
+use super::text;
 use crate::bench::limit::LatencyLimit;
 use crate::bench::load_options::LoadOptions;
 use crate::bench::quantity::{DurationArg, Fraction};
@@ -76,6 +77,12 @@ impl Sweep {
         }
         session.start(&largest)?;
         session.header(&largest);
+        if let Some(plan) = session.rate_plan() {
+            terminal::note(&format!(
+                "note    --rate-plan \"{plan}\" is ignored, because search and curve test constant rates; \
+                 run the plan with plain `ringlog bench`"
+            ));
+        }
         let plan = &largest.plan;
         let processing_time = plan.queue.map(|queue| queue.processing_time).filter(|time| !time.is_zero());
         Ok(Sweep {
@@ -95,7 +102,7 @@ impl Sweep {
     /// Runs the rates of a curve.
     pub(super) fn walk(&mut self, rates: impl Iterator<Item = Rate>) -> anyhow::Result<()> {
         for rate in rates {
-            self.run(rate)?;
+            self.run(rate, None)?;
             if self.interrupted {
                 break;
             }
@@ -104,16 +111,35 @@ impl Sweep {
     }
 
     /// Runs the rates of a search.
-    pub(super) fn bisect(&mut self, steps: usize, tolerance: f64) -> anyhow::Result<()> {
+    pub(super) fn bisect(&mut self, steps: usize, tolerance: f64, trials: usize) -> anyhow::Result<()> {
         let first = match self.queue_capacity {
             Some(capacity) => Rate::Records((self.maximum()? / 2.0).min(QUEUE_OVERLOAD_MAX * capacity)),
             None => Rate::OfMax(0.5),
         };
-        self.run(first)?;
-        while !self.interrupted && self.points().len() < steps {
-            let max = self.maximum()?;
-            let Some(next) = bisection::next_rate(self.points(), max, tolerance) else { break };
-            self.run(Rate::Records(next))?;
+        self.run(first, None)?;
+        if self.interrupted {
+            return Ok(());
+        }
+        let max = self.maximum()?;
+        self.refine(trials, &|points| {
+            bisection::next_rate(points, max, tolerance).filter(|_| points.len() < steps)
+        })
+    }
+
+    /// Runs the rates that `new_rate` proposes, and repeats the deciding rates until each has had `trials` runs.
+    pub(super) fn refine(
+        &mut self,
+        trials: usize,
+        new_rate: &dyn Fn(&[CurvePoint]) -> Option<f64>,
+    ) -> anyhow::Result<()> {
+        while !self.interrupted {
+            let points = self.points();
+            let (rate, repeated) = match bisection::next_trial(points, new_rate(points), trials) {
+                Some(Trial::New(rate)) => (rate, None),
+                Some(Trial::Repeat(index)) => (points[index].records_per_s, Some(index)),
+                None => break,
+            };
+            self.run(Rate::Records(rate), repeated)?;
         }
         Ok(())
     }
@@ -152,7 +178,8 @@ impl Sweep {
     }
 
     /// Runs one rate and saves the sweep as partial, so that a killed process leaves its results.
-    fn run(&mut self, rate: Rate) -> anyhow::Result<()> {
+    /// `repeated` is the index of the rate's point, if the rate has run before.
+    fn run(&mut self, rate: Rate, repeated: Option<usize>) -> anyhow::Result<()> {
         let rate = match rate {
             // Use an absolute rate if the maximum is already known, or if the load is distributed, because workers on
             // several hosts cannot measure the maximum within a run.
@@ -161,7 +188,7 @@ impl Sweep {
             }
             rate => rate,
         };
-        let index = self.points().len();
+        let index = self.points().iter().flat_map(CurvePoint::trials).count();
         let knobs = at(&self.knobs, rate);
         let settled = self.session.settle(&knobs, Some(index + 1))?;
         let name = format!("{:02}", index + 1);
@@ -181,12 +208,16 @@ impl Sweep {
             started_unix_ms: self.started_unix_ms,
             command_line: describe::as_typed(),
             max_records_per_s: self.max_records_per_s,
+            ignored_rate_plan: self.session.rate_plan().map(ToString::to_string),
             partial: true,
             ..CurveDocument::new(&run.document, self.limit.clone())
         });
-        document.points.push(point);
+        match repeated {
+            Some(at) => document.points[at].add_trial(point.clone()),
+            None => document.points.push(point.clone()),
+        }
         document.conclude();
-        terminal::note(&text::line(document, index));
+        terminal::note(&text::line(document, &point));
         save(&self.session, document)?;
         outcome.failure.map_or(Ok(()), |failure| Err(failure.into()))
     }

@@ -1,35 +1,47 @@
 //! Formats the results of a sweep for the terminal.
 
-use crate::report::curve::{CurveDocument, CurveKind, LimitingFactor, PointLatency, is_futile, rate_text};
+use crate::report::curve::{
+    CurveDocument, CurveKind, CurvePoint, LimitingFactor, PointLatency, RateStatus, is_futile, rate_text,
+};
 use crate::report::quantile::P50;
 use crate::report::units;
 
-/// Formats the point with this index as one line.
-pub(super) fn line(document: &CurveDocument, index: usize) -> String {
-    let (point, percentile) = (&document.points[index], CurveDocument::main_percentile(&[document]));
+/// Formats a trial or a point as one line.
+pub(super) fn line(document: &CurveDocument, point: &CurvePoint) -> String {
+    let percentile = CurveDocument::main_percentile(&[document]);
     let time = |latency, percentile| {
         point.latency_us(latency, percentile).map_or_else(|| "-".to_string(), |us| units::with_unit(us, "us"))
     };
-    let mut line =
-        format!("{:>2} {:>9}/s {:>7.1} MB/s", index + 1, rate_text(point.records_per_s), point.mb_per_s);
+    let mut line = format!(
+        "{:>2} {:>9}/s {:>7.1} MB/s",
+        point.run.trim_start_matches('0'),
+        rate_text(point.records_per_s),
+        point.mb_per_s
+    );
     for shown in std::collections::BTreeSet::from([P50.into(), percentile]) {
         line += &format!("  {shown} {:>7}", time(PointLatency::Response, shown));
     }
     if point.consumers.is_some() {
         line += &format!("  end-to-end {percentile} {:>7}", time(PointLatency::EndToEnd, percentile));
     }
-    format!("{line}  {}", point.verdict())
+    let [mark, tally] = [point.latency_mark(percentile), point.tally()]
+        .map(|text| text.map(|text| format!(" ({text})")).unwrap_or_default());
+    format!("{line}{mark}  {}{tally}", point.verdict())
 }
 
 /// Formats all points in order of rate, followed by the result.
 pub(super) fn summary(document: &CurveDocument) -> String {
-    let mut lines: Vec<String> = document.by_rate().iter().map(|(index, _)| line(document, *index)).collect();
+    let mut lines: Vec<String> = document.by_rate().iter().map(|(_, point)| line(document, point)).collect();
     lines.extend(
         document
             .max_records_per_s
             .map(|max| format!(" maximum {} records/s in a closed loop", rate_text(max))),
     );
     lines.push(format!(" {}", document.sustainable.sentence));
+    if document.status() == RateStatus::Passed {
+        let range = document.sustainable.range.text();
+        lines.push(format!(" capacity in records/s: {range} ({})", document.deciding_trials()));
+    }
     lines.extend(document.notes().iter().map(|note| format!("note    {note}")));
     lines.extend(advice(document));
     lines.join("\n") + "\n"
@@ -58,7 +70,6 @@ fn advice(document: &CurveDocument) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::curve::CurvePoint;
     use crate::report::sample;
 
     #[test]

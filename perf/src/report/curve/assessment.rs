@@ -35,6 +35,8 @@ pub fn assess(run: &Run, name: &str, planned: f64, limit: Option<&CurveLimit>, r
         cpu_seconds,
         cpu_seconds_per_gb: cpu_seconds.filter(|_| gb > 0.0).map(|seconds| seconds / gb),
         run: name.to_string(),
+        saturated: report.saturation().is_some(),
+        requests: report.produce.service_us.map(|service| service.count),
         ..CurvePoint::default()
     };
     point.add_percentiles(&limited_percentiles(limit, &report.slo), &run.latency);

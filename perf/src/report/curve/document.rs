@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::point::{CurvePoint, LimitingFactor, PointLatency, RateStatus, rate_text};
+use super::trials::CapacityRange;
 use crate::bench::quantity::DurationArg;
 use crate::exit;
 use crate::report::data::{BrokerFacts, MachineFingerprint, SloResult};
@@ -67,6 +68,9 @@ pub struct CurveDocument {
     /// False if the file was saved by a release that ignored consumers and `--slo`.
     #[serde(default)]
     pub consumers_assessed: bool,
+    /// The load's rate plan, which the sweep replaced with constant rates.
+    #[serde(default)]
+    pub ignored_rate_plan: Option<String>,
     /// Whether the sweep ended before testing its last rate.
     pub partial: bool,
     /// The result for each rate, in the order of measurement.
@@ -91,6 +95,9 @@ pub struct SearchResult {
     pub records_per_s: f64,
     /// The acknowledged throughput at that rate, in MB (10^6 bytes) of keys and values per second.
     pub mb_per_s: f64,
+    /// The range in which the capacity lies.
+    #[serde(default)]
+    pub range: CapacityRange,
     /// The next higher rate that was tested.
     pub next_records_per_s: Option<f64>,
     /// Why the next higher rate did not pass.
@@ -118,6 +125,7 @@ impl CurveDocument {
             found: None,
             sustainable: SearchResult::default(),
             consumers_assessed: true,
+            ignored_rate_plan: None,
             partial: false,
             points: Vec::new(),
         }
@@ -146,6 +154,7 @@ impl CurveDocument {
         self.sustainable = SearchResult {
             records_per_s: best.map_or(0.0, |point| point.records_per_s),
             mb_per_s: best.map_or(0.0, |point| point.mb_per_s),
+            range: CapacityRange::of(&self.points),
             next_records_per_s: next.map(|point| point.records_per_s),
             stopped_by: next.and_then(|point| point.stopped_by),
             sentence: format!("{start}; {}{early}", self.next_rate_verdict()),
@@ -170,6 +179,16 @@ impl CurveDocument {
             Some(next) => format!("{} records/s {}", rate_text(next.records_per_s), next.verdict()),
             None => "no higher rate was tested".to_string(),
         }
+    }
+
+    /// Describes the trials of the highest sustainable rate and of the next rate.
+    pub fn deciding_trials(&self) -> String {
+        let (best, next) = bracket(&self.points);
+        let describe = |point: &CurvePoint| {
+            let tally = point.tally().unwrap_or_else(|| "a single trial".to_string());
+            format!("{tally} at {}", rate_text(point.records_per_s))
+        };
+        best.into_iter().chain(next).map(describe).collect::<Vec<_>>().join("; ")
     }
 
     /// Returns whether the sweep found a sustainable rate. A failed data check at any rate fails the whole sweep.
@@ -208,6 +227,10 @@ impl CurveDocument {
         let notes = [
             (self.data_check_failed(), "a data check failed"),
             (self.partial, "the benchmark ended before its last rate"),
+            (
+                self.ignored_rate_plan.is_some(),
+                "the rate plan was ignored, so these constant rates do not cover its peaks",
+            ),
             (
                 self.points.iter().any(failed_below),
                 "a rate below the highest sustainable rate failed; repeat it with a longer --warmup and --duration",

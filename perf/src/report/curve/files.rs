@@ -41,8 +41,8 @@ pub fn read(dir: &Path) -> io::Result<CurveDocument> {
     let mut curve = parse(&fs::read(&path)?).map_err(|error| refused(error.to_string()))?;
     if !curve.consumers_assessed {
         curve.points = curve.points.iter().map(|point| reassessed(dir, &curve, point)).collect();
-        curve.conclude();
     }
+    curve.conclude();
     Ok(curve)
 }
 

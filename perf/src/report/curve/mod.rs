@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `document` | `curve.json` and its highest sustainable rate |
 //! | `point` | The figures and the status of one rate |
+//! | `trials` | Combines repeated trials, and derives the capacity range |
 //! | `assessment` | Decides whether a run's rate is sustainable |
 //! | `consumers` | Decides whether the consumers kept up |
 //! | `files` | Writes and reads a sweep, and reassesses those of earlier releases |
@@ -16,6 +17,7 @@ mod files;
 mod point;
 #[cfg(test)]
 mod tests;
+mod trials;
 
 pub use assessment::assess;
 pub use consumers::ConsumerProgress;
@@ -24,3 +26,4 @@ pub use document::{
 };
 pub use files::{read, read_run, write};
 pub use point::{CurvePoint, LimitingFactor, PointLatency, RateStatus, rate_text};
+pub use trials::CapacityRange;

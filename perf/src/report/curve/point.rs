@@ -57,6 +57,15 @@ pub struct CurvePoint {
     pub cpu_seconds_per_gb: Option<f64>,
     /// The run's subdirectory.
     pub run: String,
+    /// Whether the broker was saturated, so that the latencies are mostly queueing time.
+    #[serde(default)]
+    pub saturated: bool,
+    /// The number of produce requests that the latencies come from.
+    #[serde(default)]
+    pub requests: Option<u64>,
+    /// The other trials of this rate.
+    #[serde(default)]
+    pub repeats: Vec<CurvePoint>,
 }
 
 impl CurvePoint {
@@ -97,6 +106,16 @@ impl CurvePoint {
             Some(index) => usual?.ladder()[index],
             None => other.get(&percentile.key()).copied(),
         }
+    }
+
+    /// A few words to show beside a latency that must not be taken at face value. The records of one request are
+    /// delayed together, so a percentile needs enough requests as well as enough records.
+    pub fn latency_mark(&self, percentile: Percentile) -> Option<String> {
+        if self.saturated || self.stopped_by == Some(LimitingFactor::Rate) {
+            return Some("saturated".to_string());
+        }
+        let few = self.requests.filter(|requests| *requests < percentile.samples_needed())?;
+        Some(format!("only {}", units::counted(few, "request")))
     }
 
     /// Makes `percentiles` available from [`CurvePoint::latency_us`].

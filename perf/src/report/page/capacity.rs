@@ -92,16 +92,17 @@ fn summary(document: &CapacityDocument) -> String {
         let limits = system.sweep.limits().join(", ");
         let _ = writeln!(
             out,
-            "<article class=\"{}\"><h3>{}</h3><p>{}<br>{}</p><div><p>Highest sustainable rate{}</p>{}</div>\
-             <div class=\"meter\"><i style=\"width:{}%\"></i></div><dl>{}</dl><p class=\"next\">{}</p></article>",
+            "<article class=\"{}\"><h3>{}</h3><p>{}<br>{}</p><div><p>Highest sustainable rate{}</p>{}<p>{}</p></div>\
+             <div class=\"meter\"><i style=\"width:{}%\"></i></div><div>{}</div><p class=\"next\">{}</p></article>",
             classes(index),
             key(index, &system.name),
             text(&system.target),
             text(&system.durability()),
             if limits.is_empty() { limits } else { format!(" with {}", text(&limits)) },
             headline(index, system),
+            system.sweep.deciding_trials(),
             place(100.0 * system.sweep.sustainable.records_per_s / highest),
-            figures_at_capacity(index, system, document.main_percentile()).unwrap_or_default(),
+            figures_at_common_rate(document, index).unwrap_or_default(),
             text(&system.sweep.next_rate_verdict())
         );
     }
@@ -111,39 +112,55 @@ fn summary(document: &CapacityDocument) -> String {
 }
 
 fn headline(index: usize, system: &SystemCapacity) -> String {
-    let rate = system.sweep.sustainable.records_per_s;
+    let range = system.sweep.sustainable.range;
+    let bound = |name: &str, rate: f64| {
+        figure(&format!("systems.{index}.sustainable.range.{name}"), rate, &rate_text(rate))
+    };
     let html = match system.sweep.status() {
         _ if system.sweep.data_check_failed() => "Data check failed".to_string(),
         RateStatus::Failed => "None".to_string(),
         RateStatus::NotAssessed => "Not assessed".to_string(),
-        RateStatus::Passed => format!(
-            "{}{} <small>records/s</small>",
-            if system.sweep.is_lower_bound() { "<small>at least</small> " } else { "" },
-            figure(&format!("systems.{index}.sustainable.records_per_s"), rate, &rate_text(rate))
-        ),
+        RateStatus::Passed => {
+            let (low, unit) = (bound("low", range.low), "<small>records/s</small>");
+            match (range.low > 0.0, range.high.map(|high| bound("high", high))) {
+                (true, Some(high)) => format!("{low} <small>to</small> {high} {unit}"),
+                (true, None) => format!("<small>at least</small> {low} {unit}"),
+                (false, Some(high)) => format!("<small>below</small> {high} {unit}"),
+                (false, None) => "Undetermined".to_string(),
+            }
+        }
     };
     format!("<strong class=\"{}\">{html}</strong>", rate_table::status_class(system.sweep.status()))
 }
 
-fn figures_at_capacity(index: usize, system: &SystemCapacity, percentile: Percentile) -> Option<String> {
-    let at = system.highest_sustainable()?;
+fn figures_at_common_rate(document: &CapacityDocument, index: usize) -> Option<String> {
+    let (system, percentile) = (&document.systems[index], document.main_percentile());
+    let at = document.common_point(index)?;
     let (point, key) = (&system.sweep.points[at], format!("systems.{index}.points.{at}"));
     let plain =
         |name, value: f64, unit| figure(&format!("{key}.{name}"), value, &units::with_unit(value, unit));
+    let cpu_spread = rate_table::spread(point.spread(|trial| trial.cpu_seconds_per_gb), "s/GB");
     let totals = [
         ("throughput".to_string(), Some(plain("mb_per_s", point.mb_per_s, "MB/s"))),
         (
             "broker CPU".to_string(),
-            point.cpu_seconds_per_gb.map(|cpu| plain("cpu_seconds_per_gb", cpu, "s/GB")),
+            point.cpu_seconds_per_gb.map(|cpu| plain("cpu_seconds_per_gb", cpu, "s/GB") + &cpu_spread),
         ),
     ];
     let latencies = PointLatency::ALL.map(|latency| {
-        (format!("{} {percentile}", latency.word()), latency_figure(&key, point, latency, percentile))
+        let spread = rate_table::spread(point.spread(|trial| trial.latency_us(latency, percentile)), "us");
+        let html = latency_figure(&key, point, latency, percentile).map(|html| html + &spread);
+        (format!("{} {percentile}", latency.word()), html)
     });
     let entry = |(name, html): (String, Option<String>)| {
         format!("<div><dt>{name}</dt><dd>{}</dd></div>", html.as_deref().unwrap_or("–"))
     };
-    Some(totals.into_iter().chain(latencies).map(entry).collect())
+    Some(format!(
+        "<p class=\"common\">At the common rate: <b>{} records/s</b>, {}</p><dl>{}</dl>",
+        rate_text(point.records_per_s),
+        units::counted(point.trials().count() as u64, "trial"),
+        totals.into_iter().chain(latencies).map(entry).collect::<String>()
+    ))
 }
 
 /// A chart with one line for each system.

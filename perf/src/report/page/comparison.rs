@@ -119,12 +119,14 @@ fn summary(document: &ComparisonDocument) -> String {
 fn tiles(out: &mut String, document: &ComparisonDocument) {
     out.push_str("<dl class=\"tiles few\">\n");
     let shown = document.metrics.iter().enumerate().filter(|(_, row)| row.primary);
+    let mark =
+        document.saturation_mark().map(|mark| format!(" · <strong>{mark}</strong>")).unwrap_or_default();
     for (index, row) in shown.take(4) {
         let key = format!("metrics.{index}.median_ratio");
         let ratio = row.comparison.median_ratio;
         let _ = writeln!(
             out,
-            "<div class=\"tile\"><dt>{}</dt><dd class=\"{}\">{}</dd><p>{}</p><p>{} → {}</p></div>",
+            "<div class=\"tile\"><dt>{}</dt><dd class=\"{}\">{}</dd><p>{}</p><p>{} → {}{mark}</p></div>",
             escaped(&row.label),
             ratios::class(row.finding),
             figure(&key, ratio, &units::change(ratio)),

@@ -229,6 +229,10 @@ const LATENCY_TILES: [LatencyTile; 3] =
     [("p50", "p50", |p| p.p50), ("p99", "p99", |p| p.p99), ("p99.9", "p999", |p| p.p999)];
 
 fn tiles(out: &mut String, document: &RunReport) {
+    let mark = document
+        .saturation()
+        .map(|evidence| format!("<strong title=\"{evidence}\">broker saturated</strong> · "))
+        .unwrap_or_default();
     out.push_str("<dl class=\"tiles\">\n");
     rate_tile(out, "Throughput in", "throughput", Some(&document.throughput));
     let response = document.produce.response_us.as_ref();
@@ -243,7 +247,7 @@ fn tiles(out: &mut String, document: &RunReport) {
             &format!("Produce {name}"),
             &format!("produce.response_us.{suffix}"),
             response.map(of),
-            &note,
+            &format!("{mark}{note}"),
         );
     }
     rate_tile(out, "Throughput out", "throughput_read", document.throughput_read.as_ref());
@@ -254,7 +258,7 @@ fn tiles(out: &mut String, document: &RunReport) {
             &format!("End to end {name}"),
             &format!("end_to_end_us.{suffix}"),
             figures,
-            "scheduled send to consumer",
+            &format!("{mark}scheduled send to consumer"),
         );
     }
     out.push_str("</dl>\n");

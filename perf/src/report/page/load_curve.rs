@@ -91,15 +91,15 @@ fn tiles(document: &CurveDocument) -> String {
     let rate = |key: &str, value: f64| figure(key, value, &rate_text(value));
     let found = &document.sustainable;
     if document.highest_sustainable().is_some() {
+        tile("Capacity range", found.range.text(), "records/s", &document.deciding_trials());
         let limits = document.limits().join(", ");
+        let mb = figure("sustainable.mb_per_s", found.mb_per_s, &units::significant(found.mb_per_s));
         tile(
             "Highest sustainable rate",
             rate("sustainable.records_per_s", found.records_per_s),
-            "records/s",
+            &format!("records/s · {mb} MB/s"),
             &limits,
         );
-        let mb = figure("sustainable.mb_per_s", found.mb_per_s, &units::significant(found.mb_per_s));
-        tile("Throughput at that rate", mb, "MB/s", "keys and values");
     }
     if let Some(next) = found.next_records_per_s {
         let name = if document.is_lower_bound() { "Not assessed at" } else { "Failed at" };

@@ -77,7 +77,9 @@ fn latency_table(document: &OverlayDocument, operation: Operation) -> String {
     for (index, entry) in document.sources.iter().enumerate() {
         let Some(summary) = entry.latency_us.get(&operation) else { continue };
         let at = format!("sources.{index}.latency_us.{}", name.as_str().unwrap_or_default());
-        let _ = write!(rows, "<tr class=\"{}\"><td>{}</td>", classes(index), key(index, &entry.facts.name));
+        let mark = if entry.facts.saturated { " <small>saturated</small>" } else { "" };
+        let _ =
+            write!(rows, "<tr class=\"{}\"><td>{}{mark}</td>", classes(index), key(index, &entry.facts.name));
         let latencies = summary.values().into_iter().enumerate().map(|(column, us)| {
             let html = figure(
                 &format!("{at}.{}", LatencySummary::COLUMNS[column].0),

@@ -86,8 +86,9 @@ fn source(system: &SystemCapacity, at: Option<usize>) -> Source {
     let curve = |(_, operation): (&str, Operation)| {
         Some((operation, Distribution::Samples(operation.samples(&system.samples[at?])?.clone())))
     };
-    let caveat =
-        at.map(|at| &system.sweep.points[at]).filter(|point| !point.held).map(|point| point.status().word());
+    let caveat = at.map(|at| &system.sweep.points[at]).and_then(|point| {
+        point.saturated.then_some("saturated").or((!point.held).then_some(point.status().word()))
+    });
     Source {
         facts: SourceFacts { name: system.name.clone(), caveat, ..SourceFacts::default() },
         latency: Operation::TAGGED.into_iter().filter_map(curve).collect(),

@@ -12,10 +12,18 @@ use crate::report::quantile::{P50, P99, STANDARD_PERCENTILES};
 use crate::report::units;
 
 /// Entries for a page's glossary.
-pub(super) const TERMS: [(&str, &str); 4] = [
+pub(super) const TERMS: [(&str, &str); 6] = [
     (
         "Sustainable",
         "Producers reached the planned rate, the consumers' backlog did not grow, the data check found no fault and every limit held. A search's limit must also hold in each half of the measurement.",
+    ),
+    (
+        "Capacity range",
+        "From the highest rate that never failed to the lowest failed rate above every passed trial. A repeated rate passes if more of its trials passed than failed.",
+    ),
+    (
+        "Saturated",
+        "The broker missed the planned rate or had no CPU time to spare, so its latency is mostly queueing time.",
     ),
     (
         "Not assessed",
@@ -27,7 +35,7 @@ pub(super) const TERMS: [(&str, &str); 4] = [
     ),
     (
         "Percentiles",
-        "Each rate is one run with its own histograms, so a small difference may be noise. A percentile with fewer than ten samples above it is omitted.",
+        "The figures of a rate come from one of its trials, so a small difference may be noise. A percentile with fewer than ten samples above it is omitted, and one with fewer than ten requests above it is marked.",
     ),
 ];
 
@@ -65,7 +73,17 @@ pub(super) fn latency_figure(
     percentile: Percentile,
 ) -> Option<String> {
     let us = point.latency_us(latency, percentile)?;
-    Some(figure(&format!("{key}.{}", latency.key(percentile)), us, &units::with_unit(us, "us")))
+    let mark = point.latency_mark(percentile).map(|mark| format!("<small class=\"doubt\">{mark}</small>"));
+    Some(
+        figure(&format!("{key}.{}", latency.key(percentile)), us, &units::with_unit(us, "us"))
+            + &mark.unwrap_or_default(),
+    )
+}
+
+/// Renders the lowest and the highest value over the trials of a rate.
+pub(super) fn spread(bounds: Option<(f64, f64)>, unit: &str) -> String {
+    let Some((low, high)) = bounds else { return String::new() };
+    format!("<small>{} to {}</small>", units::with_unit(low, unit), units::with_unit(high, unit))
 }
 
 /// Renders the table of rates. Columns without any value are omitted.
@@ -104,9 +122,10 @@ pub(super) fn table(heading: &str, rows: &[RateRow<'_>], main: Percentile) -> St
 
     let mut body = String::new();
     for (index, RateRow { label, point, .. }) in rows.iter().enumerate() {
+        let tally = point.tally().map(|tally| format!("<small>{tally}</small>")).unwrap_or_default();
         let _ = writeln!(
             body,
-            "<tr><td>{label}</td><td class=\"result\"><span class=\"goal {}\">{}</span>{}</td>{}</tr>",
+            "<tr><td>{label}</td><td class=\"result\"><span class=\"goal {}\">{}</span>{}{tally}</td>{}</tr>",
             if point.held && point.invalid { "warn" } else { status_class(point.status()) },
             point.status().word(),
             text(point.explanation().unwrap_or_default()),

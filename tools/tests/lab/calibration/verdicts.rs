@@ -75,7 +75,7 @@ const BURSTS: &str = "curve --batch-records 30 --seed 17 --warmup 0s --duration 
 
 #[test]
 fn a_rate_is_sustainable_only_within_the_brokers_capacity() {
-    let run = bench(&format!("{BURSTS} --rates 15,450"), delay_all);
+    let run = bench(&format!("{BURSTS} --rates 15,450 --repeats 1"), delay_all);
     assert_eq!([run.get("points.0.held"), run.get("points.1.held")], [true, false]);
     assert!(run.number("points.1.achieved_records_per_s") <= CAPACITY);
 }
