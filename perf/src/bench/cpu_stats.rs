@@ -82,6 +82,12 @@ fn thread_affinities(pid: u32) -> Vec<Vec<usize>> {
     ids.map(|id| load::cpus::cpus_of(Some(id))).collect()
 }
 
+/// Returns the number of CPUs on which these processes can work, or `None` without a process.
+pub(super) fn cpus_available(pids: &[u32]) -> Option<usize> {
+    let cpus: BTreeSet<usize> = pids.iter().flat_map(|pid| cpus_in_use(thread_affinities(*pid))).collect();
+    (!cpus.is_empty()).then_some(cpus.len())
+}
+
 /// Returns the CPUs of a process, given the affinity of each thread. If any threads are pinned, they do the work, and
 /// the mostly idle helper threads are ignored.
 fn cpus_in_use(mut affinities: Vec<Vec<usize>>) -> Vec<usize> {

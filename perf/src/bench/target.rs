@@ -19,7 +19,7 @@ use super::broker_events::BrokerEventSampler;
 use super::child::{self, BrokerProcess, all_ready, version_of};
 use super::resolve::ResolvedLoad;
 use super::stages::{self, BrokerMetricsSnapshot};
-use super::{cluster, disk, io_backend, run_floors};
+use super::{cluster, cpu_stats, disk, io_backend, run_floors};
 use crate::admin::{self, AdminEndpoint};
 use crate::bench::certificate::Certificate;
 use crate::default_dirs::{self, create_unique_dir};
@@ -273,7 +273,8 @@ impl Target {
 
     /// Returns the broker description for the report.
     pub(super) fn facts(&self, address: &str) -> BrokerFacts {
-        let unknown = BrokerFacts::foreign(address);
+        let cpus_available = cpu_stats::cpus_available(&self.pids());
+        let unknown = BrokerFacts { cpus_available, ..BrokerFacts::foreign(address) };
         match self {
             Target::Own { name, nodes } => {
                 let mut cores: Vec<u32> = nodes.iter().flat_map(|node| node.broker.cpus()).collect();

@@ -350,6 +350,9 @@ pub struct BrokerFacts {
     pub placement: Vec<ProcessPlacement>,
     /// User and system CPU time during the measurement, in seconds.
     pub cpu_seconds: Option<f64>,
+    /// The number of CPUs on which the local broker processes could work.
+    #[serde(default)]
+    pub cpus_available: Option<usize>,
     /// Highest resident memory seen, in bytes.
     pub rss_bytes_max: Option<u64>,
     /// Configured buffer pool, in bytes.
@@ -401,6 +404,7 @@ impl BrokerFacts {
             cores: Vec::new(),
             placement: Vec::new(),
             cpu_seconds: None,
+            cpus_available: None,
             rss_bytes_max: None,
             pool_bytes: None,
             buffers: BufferMode::Unknown,

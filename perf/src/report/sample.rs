@@ -173,6 +173,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
                 numa_nodes: [0].into(),
             }],
             cpu_seconds: Some(2.84),
+            cpus_available: Some(1),
             rss_bytes_max: Some(71 << 20),
             pool_bytes: Some(64 << 20),
             buffers: BufferMode::Unregistered,

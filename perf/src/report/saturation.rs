@@ -18,7 +18,7 @@ impl RunReport {
             .settings
             .iter()
             .any(|setting| setting.name.ends_with("busy_poll_us") && setting.value != "0");
-        let cpus = self.broker.cores.len();
+        let cpus = self.broker.cpus_available.unwrap_or(self.broker.cores.len());
         let share = self.broker.cpu_seconds? / (cpus as f64 * self.throughput.wall_s);
         (!polls && share.is_finite() && share >= CPU_SHARE_MAX).then(|| {
             format!("the broker used {} of {}", units::percent(share), units::counted(cpus as u64, "CPU"))
@@ -48,7 +48,7 @@ mod tests {
         assert_eq!(system.run(500.0).document.saturation(), None);
         assert!(summary::figures(&system.run(1_000.0)).contains("SATURATED: the broker used 95"));
         let mut overloaded = system.run(2_000.0).document;
-        overloaded.broker.cores.clear();
+        overloaded.broker.cpu_seconds = None;
         assert!(overloaded.saturation().unwrap().contains("only 50"));
         overloaded.generator.bottleneck = true;
         assert_eq!(overloaded.saturation(), None);
