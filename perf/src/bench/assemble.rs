@@ -56,6 +56,7 @@ pub(super) fn description(
         per_broker: Vec::new(),
         slowest_partitions: Vec::new(),
         consumer_lag: None,
+        replicas: None,
         events: Vec::new(),
         validity: Default::default(),
         faults: None,

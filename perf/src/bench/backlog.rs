@@ -1,35 +1,108 @@
-//! Reads a broker's journal backlog from its metrics.
+//! Reads a broker's journal backlog from its metrics, and estimates when it reaches its limit.
+
+use std::time::Instant;
 
 use crate::admin;
 use crate::report::backlog::JournalBacklog;
 
-/// One broker's backlog metrics at one moment, summed over its cores.
-#[derive(Debug, Clone, Copy)]
+/// By default, a broker limits its backlog to this multiple of the free space, and to [`FILES_MAX`] journal files
+/// per log directory.
+const FREE_SPACE_FACTOR: f64 = 4.0;
+const FILES_MAX: f64 = 16_384.0;
+const DEFAULT_FILE_BYTES: i64 = 64 << 20;
+
+/// The broker settings that limit the backlog; `None` for a default.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct BacklogSettings {
+    limit_bytes: Option<i64>,
+    file_bytes: Option<i64>,
+}
+
+impl BacklogSettings {
+    pub(super) const LIMIT: &str = "journal.backlog_bytes";
+    pub(super) const FILE_SIZE: &str = "journal.file_bytes";
+
+    /// Picks the settings from names and values. The last value of a name applies.
+    pub(super) fn parse<'a>(settings: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+        let mut found = Self::default();
+        for (name, value) in settings {
+            match name.trim() {
+                Self::LIMIT => found.limit_bytes = value.trim().parse().ok(),
+                Self::FILE_SIZE => found.file_bytes = value.trim().parse().ok(),
+                _ => {}
+            }
+        }
+        found
+    }
+}
+
+/// One broker's backlog metrics at one moment.
+#[derive(Debug, Clone)]
 pub(super) struct BacklogReading {
-    bytes: u64,
-    limit_hits: u64,
+    at: Instant,
+    bytes_by_core: Vec<f64>,
+    free_bytes_by_dir: Vec<f64>,
+    limit_hits: f64,
 }
 
 impl BacklogReading {
     /// Parses the body of `/metrics`; `None` for a version without a backlog.
     pub(super) fn parse(page: &str) -> Option<Self> {
-        let sum = |wanted: &str| {
-            let samples = admin::samples(page).filter(|(name, ..)| *name == wanted);
-            samples.map(|(.., value)| value as u64).reduce(u64::saturating_add)
+        let values = |wanted: &str| -> Vec<f64> {
+            admin::samples(page).filter(|(name, ..)| *name == wanted).map(|(.., value)| value).collect()
         };
-        Some(Self {
-            bytes: sum("ringlog_backlog_bytes")?,
-            limit_hits: sum("ringlog_backlog_limit_hits_total")?,
-        })
+        let reading = Self {
+            at: Instant::now(),
+            bytes_by_core: values("ringlog_backlog_bytes"),
+            free_bytes_by_dir: values("ringlog_log_dir_free_bytes"),
+            limit_hits: values("ringlog_backlog_limit_hits_total").iter().sum(),
+        };
+        (!reading.bytes_by_core.is_empty()).then_some(reading)
+    }
+
+    fn bytes(&self) -> f64 {
+        self.bytes_by_core.iter().sum()
     }
 
     /// The change since an earlier reading of the same broker.
-    pub(super) fn since(self, start: Self) -> JournalBacklog {
+    pub(super) fn since(&self, start: &Self, settings: BacklogSettings) -> JournalBacklog {
+        let elapsed_s = (self.at - start.at).as_secs_f64();
         JournalBacklog {
-            start_bytes: start.bytes,
-            end_bytes: self.bytes,
+            start_bytes: start.bytes() as u64,
+            end_bytes: self.bytes() as u64,
             limit_reached: self.limit_hits > start.limit_hits,
+            limit_in_s: self
+                .periods_to_limit(start, settings)
+                .map(|periods| (periods * elapsed_s).round() as u64),
         }
+    }
+
+    /// How often the growth since `start` can repeat until the first core reaches its share of the limit, or the
+    /// disk is full. It is an upper bound, because it assumes that only the backlog consumes the free space.
+    fn periods_to_limit(&self, start: &Self, settings: BacklogSettings) -> Option<f64> {
+        let total_growth = self.bytes() - start.bytes();
+        if total_growth <= 0.0 || self.free_bytes_by_dir.is_empty() {
+            return None;
+        }
+        let (cores, dirs) = (self.bytes_by_core.len() as f64, self.free_bytes_by_dir.len() as f64);
+        let free: f64 = self.free_bytes_by_dir.iter().sum();
+        let growing =
+            self.bytes_by_core.iter().zip(&start.bytes_by_core).filter(|(now, before)| now > before);
+        let periods = growing.map(|(now, before)| {
+            // Scale up to the whole broker, because each core has an equal share of every limit.
+            let (bytes, growth) = (now * cores, (now - before) * cores);
+            match settings.limit_bytes {
+                Some(..0) => f64::INFINITY,
+                Some(limit) => (limit as f64 - bytes) / growth,
+                None => {
+                    let files = FILES_MAX * dirs * settings.file_bytes.unwrap_or(DEFAULT_FILE_BYTES) as f64;
+                    let by_space =
+                        (FREE_SPACE_FACTOR * free - bytes) / (growth + FREE_SPACE_FACTOR * total_growth);
+                    by_space.min((files - bytes) / growth)
+                }
+            }
+        });
+        Some(periods.fold(free / total_growth, f64::min).max(0.0))
     }
 }
 
@@ -48,11 +121,33 @@ mod tests {
     }
 
     #[test]
+    fn the_busiest_core_determines_when_the_limit_is_reached() {
+        let start = reading(0, 0);
+        let end = BacklogReading {
+            at: start.at + std::time::Duration::from_secs(10),
+            bytes_by_core: vec![100.0, 0.0],
+            free_bytes_by_dir: vec![1_550.0],
+            limit_hits: 0.0,
+        };
+        for (limit, seconds) in [("", 100), ("1000", 40), ("100", 0), ("-1", 155)] {
+            let settings = BacklogSettings::parse([(BacklogSettings::LIMIT, limit)].into_iter());
+            assert_eq!(end.since(&start, settings).limit_in_s, Some(seconds), "{limit}");
+        }
+    }
+
+    #[test]
     fn backlog_is_summed_over_cores_and_brokers_and_ignores_earlier_limit_hits() {
-        let below = reading(30, 7).since(reading(10, 7));
-        assert_eq!(below, JournalBacklog { start_bytes: 20, end_bytes: 60, limit_reached: false });
-        let total = JournalBacklog::total([below, reading(5, 1).since(reading(0, 0))].into_iter());
-        assert_eq!(total, Some(JournalBacklog { start_bytes: 20, end_bytes: 70, limit_reached: true }));
+        let settings = BacklogSettings::default();
+        let below = reading(30, 7).since(&reading(10, 7), settings);
+        assert_eq!(
+            below,
+            JournalBacklog { start_bytes: 20, end_bytes: 60, limit_reached: false, limit_in_s: None }
+        );
+        let total = JournalBacklog::total([below, reading(5, 1).since(&reading(0, 0), settings)].into_iter());
+        assert_eq!(
+            total,
+            Some(JournalBacklog { start_bytes: 20, end_bytes: 70, limit_reached: true, limit_in_s: None })
+        );
         assert!(BacklogReading::parse("ringlog_pool_bytes{core=\"0\"} 1\n").is_none());
     }
 }

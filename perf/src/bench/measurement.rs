@@ -10,6 +10,7 @@ use anyhow::Context;
 use load::{Outcome, PartialRun, Phase, Progress};
 
 use super::attribution::StageMonitor;
+use super::backlog::BacklogSettings;
 use super::cluster::Killer;
 use super::disk::SpaceGuard;
 use super::distributed::Role;
@@ -18,6 +19,7 @@ use super::live_metrics::LiveMetrics;
 use super::profile::Profiler;
 use super::progress::PhaseDisplay;
 use super::remote::RemoteObserver;
+use super::replica_monitor::ReplicaMonitor;
 use super::resolve::ResolvedLoad;
 use super::target::Target;
 use super::watch::LocalObserver;
@@ -119,6 +121,7 @@ struct RunObserver<'a> {
     target: &'a mut Target,
     local: LocalObserver,
     remote: RemoteObserver,
+    replicas: Option<ReplicaMonitor>,
     stages: StageMonitor,
     killer: Killer<'a>,
     faults: &'a Mutex<FaultInjector>,
@@ -142,6 +145,7 @@ impl<'a> RunObserver<'a> {
             target,
             local: LocalObserver::default(),
             remote: RemoteObserver::new(load.args, plan, stages.pollers()),
+            replicas: None,
             stages,
             killer: Killer { plan, done: None },
             faults,
@@ -170,6 +174,9 @@ impl<'a> RunObserver<'a> {
         if progress.phase == Phase::Measure {
             self.reported = Some(Instant::now());
             self.remote.window_started();
+            if self.load.settled.replicates() || !self.load.args.brokers.is_empty() {
+                self.replicas = ReplicaMonitor::start(&self.load.settled.plan);
+            }
             self.local.window_started(self.target, &self.load.args.data, progress.length, self.load.profiler);
         }
         self.stages.phase_started(progress.phase);
@@ -181,7 +188,9 @@ impl<'a> RunObserver<'a> {
         self.display = None;
         if self.phase.take() == Some(Phase::Measure) {
             self.remote.window_ended();
-            self.local.window_ended(self.target);
+            self.replicas.iter_mut().for_each(ReplicaMonitor::stop);
+            let settings = self.load.args.set.iter().filter_map(|set| set.split_once('='));
+            self.local.window_ended(self.target, BacklogSettings::parse(settings));
         }
     }
 
@@ -196,6 +205,7 @@ impl<'a> RunObserver<'a> {
         let mut outcome = packed.outcome();
         let intervals = std::mem::take(&mut outcome.measured.intervals);
         let mut run = Run { intervals, ..self.report(&outcome) };
+        self.replicas.iter_mut().for_each(|replicas| replicas.annotate(&mut run.document, &run.intervals));
         self.stages.annotate(&mut run.document, &self.load.settled.plan, &run.intervals);
         run.document.partial_reasons = vec!["still running, or killed".to_string()];
         let run = assemble::judged(run, &outcome, &self.load.settled.slos);
@@ -211,6 +221,7 @@ impl<'a> RunObserver<'a> {
         self.remote.finish();
         let failed_commands = lock(self.faults).finish();
         let mut run = self.report(outcome);
+        self.replicas.iter_mut().for_each(|replicas| replicas.annotate(&mut run.document, &run.intervals));
         run.document.validity.reasons.extend(failed_commands);
         self.stages.annotate(&mut run.document, &self.load.settled.plan, &run.intervals);
         if self.load.settled.kill_one && self.killer.done.flatten().is_none() && !outcome.interrupted {

@@ -20,6 +20,7 @@
 //! | `child` | Starts and stops a local broker |
 //! | `cluster` | Local clusters (`--nodes`) and `--kill-one` |
 //! | `faults` | The commands of `--at`, and the recovery from each |
+//! | `replica_monitor` | Polls the ISR and the high watermarks of any broker |
 //! | `replication` | Single-replica baseline runs that show the cost of replication |
 //! | `in_flight` | Distinguishes records in flight from a producer backlog |
 //! | `cpu_stats` | CPU steal time and CPU use by other processes |
@@ -90,6 +91,7 @@ mod progress;
 mod properties;
 pub mod quantity;
 pub mod remote;
+mod replica_monitor;
 mod replication;
 pub mod resolve;
 mod run;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::backlog::BacklogReading;
+use super::backlog::{BacklogReading, BacklogSettings};
 use super::broker_events::BrokerEventSampler;
 use super::cpu_stats::{CpuInterference, CpuSnapshot};
 use super::disk_stats::{DiskSampler, MonitoredDisk};
@@ -89,13 +89,14 @@ impl LocalObserver {
         self.interference = host.and_then(|(now, start)| now.since(start, self.cpu_seconds?));
     }
 
-    pub(super) fn window_ended(&mut self, target: &Target) {
+    pub(super) fn window_ended(&mut self, target: &Target, settings: BacklogSettings) {
         self.read_kernel_counters(target);
         let Some(samplers) = self.samplers.take() else { return };
         // Read the journal backlogs first, because a broker starts to copy its backlog to segments as soon as it is
         // idle.
         let backlogs = target.backlogs().into_iter().zip(samplers.backlogs_at_start);
-        self.backlog = JournalBacklog::total(backlogs.filter_map(|(end, start)| Some(end?.since(start?))));
+        self.backlog =
+            JournalBacklog::total(backlogs.filter_map(|(end, start)| Some(end?.since(&start?, settings))));
         self.stages = samplers.metrics_at_start.and_then(|start| target.metrics()?.since(&start).ok());
         if let Some((stages, events)) = self.stages.as_mut().zip(samplers.events) {
             stages.marks = events.finish();

@@ -1,6 +1,7 @@
 //! The status labels of a run. A run is shown in green only if it is valid and complete, passed its data check and
 //! met every SLO.
 
+use super::backlog::GROWING_BACKLOG;
 use super::data::{CheckVerdict, SloResult, Verdict};
 use super::json::RunReport;
 use super::{units, validity};
@@ -37,6 +38,8 @@ impl RunReport {
             is_disturbed.then_some((Severity::Warn, "LATENCIES ARE UPPER BOUNDS")),
             self.partial.then_some((Severity::Warn, "PARTIAL")),
             (self.check.verdict == CheckVerdict::NotChecked).then_some((Severity::Warn, unchecked)),
+            self.lagging_replicas().map(|_| (Severity::Warn, "REPLICAS BEHIND")),
+            self.backlog_growth().map(|_| (Severity::Warn, GROWING_BACKLOG)),
             has_slo(Severity::Bad).then_some((Severity::Bad, "SLO VIOLATED")),
             has_slo(Severity::Warn).then_some((Severity::Warn, "SLO NOT ASSESSED")),
         ];

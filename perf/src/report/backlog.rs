@@ -4,6 +4,45 @@ use serde::{Deserialize, Serialize};
 
 use super::units;
 
+/// Growth is ignored up to this share of the acknowledged bytes, or up to [`JITTER_BYTES`], because a brief disk
+/// stall leaves a small backlog at any rate.
+const JITTER_SHARE: f64 = 0.02;
+const JITTER_BYTES: f64 = 4e6;
+
+/// The status label of a result that depends on a growing backlog.
+pub(crate) const GROWING_BACKLOG: &str = "GROWING BACKLOG";
+
+/// A backlog that grew during the measurement, so that the result holds only for a limited time.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct BacklogGrowth {
+    /// The growth in megabytes (10^6) per second, summed over the brokers.
+    pub mb_per_s: f64,
+    /// As in [`JournalBacklog`], but 0 if the limit was reached.
+    pub limit_in_s: Option<u64>,
+}
+
+impl BacklogGrowth {
+    /// The condition and its duration, to show next to a figure.
+    pub fn brief(self) -> String {
+        let duration = match self.limit_in_s {
+            Some(0) => "has reached its limit".to_string(),
+            Some(seconds) => format!("can last up to {}", units::about(seconds as f64)),
+            None => "can last only until its limit".to_string(),
+        };
+        format!("depends on a growing journal backlog, which {duration}")
+    }
+
+    /// The condition, its consequence and what to do about it. The text lacks a subject, like [`Self::brief`].
+    pub fn sentence(self) -> String {
+        format!(
+            "{}: segment writes of {} MB/s were postponed. Throughput can halve at the limit, unless retention \
+             deletes the records first. Set journal.backlog_bytes=0 to measure without a backlog",
+            self.brief(),
+            units::significant(self.mb_per_s)
+        )
+    }
+}
+
 /// The acknowledged bytes that are in journal files but not yet in segments, at the start and end of the measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalBacklog {
@@ -13,6 +52,9 @@ pub struct JournalBacklog {
     pub end_bytes: u64,
     /// Whether the backlog's limit forced records to be written twice during the measurement.
     pub limit_reached: bool,
+    /// An upper estimate of the seconds until the first broker reaches the limit, if the growth continues.
+    #[serde(default)]
+    pub limit_in_s: Option<u64>,
 }
 
 impl JournalBacklog {
@@ -22,7 +64,16 @@ impl JournalBacklog {
             start_bytes: a.start_bytes.saturating_add(b.start_bytes),
             end_bytes: a.end_bytes.saturating_add(b.end_bytes),
             limit_reached: a.limit_reached || b.limit_reached,
+            limit_in_s: a.limit_in_s.into_iter().chain(b.limit_in_s).min(),
         })
+    }
+
+    /// The growth during a measurement that acknowledged `bytes` in `wall_s`; `None` if it is negligible.
+    pub(super) fn growth(self, bytes: u64, wall_s: f64) -> Option<BacklogGrowth> {
+        let growth = self.end_bytes.saturating_sub(self.start_bytes) as f64;
+        let limit_in_s = if self.limit_reached { Some(0) } else { self.limit_in_s };
+        (wall_s > 0.0 && growth > JITTER_BYTES.max(JITTER_SHARE * bytes as f64))
+            .then_some(BacklogGrowth { mb_per_s: growth / 1e6 / wall_s, limit_in_s })
     }
 
     /// Returns warnings about how the journal backlog affects the reported throughput. Empty if the run deferred no

@@ -12,7 +12,7 @@ use load::group::ShareStats;
 use serde::{Deserialize, Serialize};
 
 use super::attribution::Attribution;
-use super::backlog::JournalBacklog;
+use super::backlog::{BacklogGrowth, JournalBacklog};
 use super::cluster::{Cluster, Failover};
 use super::container::BrokerContainer;
 use super::data::{
@@ -28,6 +28,7 @@ use super::iops::IopsShortage;
 use super::placement::ProcessPlacement;
 use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::RemoteCluster;
+use super::replicas::ReplicaHealth;
 use super::send_delay::SendDelay;
 use super::tail::{BrokerLoad, ConsumerLag, SlowPartition};
 use super::units;
@@ -90,6 +91,9 @@ pub struct RunReport {
     /// includes every worker.
     #[serde(default)]
     pub consumer_lag: Option<ConsumerLag>,
+    /// Whether the followers kept up; `None` unless the topics are replicated.
+    #[serde(default)]
+    pub replicas: Option<ReplicaHealth>,
     /// The marks on the timeline, in order of time.
     #[serde(default)]
     pub events: Vec<TimelineEvent>,
@@ -181,6 +185,22 @@ impl RunReport {
         self.partial.then(|| if reasons.is_empty() { "interrupted".to_string() } else { reasons.join("; ") })
     }
 
+    /// The growth of the journal backlog, if the results depend on it.
+    pub fn backlog_growth(&self) -> Option<BacklogGrowth> {
+        self.broker.backlog?.growth(self.throughput.bytes, self.throughput.wall_s)
+    }
+
+    /// How the replicas fell behind, if they did.
+    pub fn lagging_replicas(&self) -> Option<String> {
+        self.replicas.as_ref()?.fell_behind.clone()
+    }
+
+    /// Describes work that the brokers left undone, which makes the results better than they can sustain.
+    pub fn deferred_work(&self) -> Option<String> {
+        let backlog = self.backlog_growth().map(|growth| format!("the result {}", growth.brief()));
+        self.lagging_replicas().into_iter().chain(backlog).reduce(|a, b| format!("{a}; {b}"))
+    }
+
     /// Caveats that do not affect the verdict.
     pub(super) fn caveats(&self) -> Vec<String> {
         let clock = self.generator.clock_note().filter(|_| self.end_to_end_us.is_some());
@@ -190,7 +210,10 @@ impl RunReport {
                 .to_string()
         });
         let backlog = self.broker.backlog.into_iter().flat_map(JournalBacklog::caveats);
-        let disk = backlog.chain(self.broker.iops_shortage.map(IopsShortage::advice));
+        let growth = self.backlog_growth().map(|growth| format!("the result {}", growth.sentence()));
+        let replicas = self.replicas.iter().filter_map(ReplicaHealth::caveat);
+        let disk =
+            replicas.chain(growth).chain(backlog).chain(self.broker.iops_shortage.map(IopsShortage::advice));
         disk.chain(BrokerContainer::caveat(&self.broker.containers))
             .chain(ProcessPlacement::caveat(&self.broker.placement))
             .chain(clock)

@@ -38,6 +38,7 @@ pub mod placement;
 pub mod profile;
 pub mod quantile;
 pub mod remote;
+pub mod replicas;
 pub mod run;
 #[cfg(feature = "sample-reports")]
 pub mod sample;

@@ -21,6 +21,7 @@ use super::floors::rounded;
 use super::json::{Check, Percentiles, Produce, Rates, RunReport, Transactions, Validity};
 use super::placement::ProcessPlacement;
 use super::profile::{HotFunction, Profile};
+use super::replicas::{ReplicaHealth, ReplicaPoint};
 use super::send_delay::{LatencyBounds, SendDelay};
 use super::stages::{BrokerEvent, BrokerEventKind, BrokerStages, CoreBusy, NodeCores, StageTime};
 use super::{Run, calendar, data};
@@ -181,10 +182,20 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             ready_ms: Some(38.2),
             stages: Some(stages()),
             nodes: vec![NodeCores { id: 2, cores: stages().cores }],
-            backlog: Some(JournalBacklog { start_bytes: 0, end_bytes: 0, limit_reached: false }),
+            backlog: Some(JournalBacklog {
+                start_bytes: 0,
+                end_bytes: 0,
+                limit_reached: false,
+                limit_in_s: None,
+            }),
             iops_shortage: None,
             containers: Vec::new(),
         },
+        replicas: Some(ReplicaHealth::of(
+            16,
+            vec![ReplicaPoint { at_s: 1.0, under_replicated: 0, lag_change_records: None }],
+            0.0,
+        )),
         throughput: rates(records),
         throughput_read: Some(rates(read)),
         catch_up: Some(rates(records / 2)),

@@ -107,7 +107,9 @@ impl Collector {
                 state.awaited[index] = awaited;
             });
         };
-        let endpoint = self.discover(&mut broker);
+        let settings = discovery::admin_settings(&broker, &self.access);
+        let backlog = settings.as_ref().ok().and_then(Option::as_ref).map(|settings| settings.backlog);
+        let endpoint = self.discover(&mut broker, settings);
         let cluster_id = self.shared.lock().cluster.cluster_id.clone();
         let identity = BrokerIdentity { node_id: broker.id, cluster_id: cluster_id.clone() };
         self.stages.add(broker.id, endpoint.as_ref(), Some(identity));
@@ -119,7 +121,7 @@ impl Collector {
         if !self.shared.await_window() {
             return publish(&broker, false);
         }
-        let mut sampler = BrokerSampler::new(broker, cluster_id);
+        let mut sampler = BrokerSampler::new(broker, cluster_id, backlog.unwrap_or_default());
         let mut is_last = false;
         loop {
             let responds = sampler.sample(&|path| endpoint.request("GET", path));
@@ -132,8 +134,11 @@ impl Collector {
         }
     }
 
-    fn discover(&self, broker: &mut RemoteBroker) -> anyhow::Result<AdminEndpoint> {
-        let settings = discovery::admin_settings(broker, &self.access);
+    fn discover(
+        &self,
+        broker: &mut RemoteBroker,
+        settings: anyhow::Result<Option<discovery::AdminSettings>>,
+    ) -> anyhow::Result<AdminEndpoint> {
         broker.version = matches!(settings, Ok(Some(_))).then(|| "ringlog".to_string());
         let address = discovery::admin_address(&broker.address, settings, self.args.override_for(broker.id))?;
         AdminEndpoint::new(broker.admin.insert(address), &self.security)

@@ -10,16 +10,18 @@ use wire::describe_configs::RESOURCE_BROKER;
 
 use super::args::AdminOverride;
 use super::configs;
+use crate::bench::backlog::BacklogSettings;
 use crate::report::remote::RemoteBroker;
 
 const LISTEN: &str = "admin.listen";
 const KEYSTORE: &str = "admin.ssl.keystore.location";
 
-/// A Ringlog broker's admin settings.
+/// A Ringlog broker's admin settings, and the settings needed to interpret its metrics.
 #[derive(Debug)]
 pub(super) struct AdminSettings {
     listen: String,
     tls: bool,
+    pub(super) backlog: BacklogSettings,
 }
 
 /// Reads a broker's admin settings; `None` if it has no such settings and so is not Ringlog.
@@ -29,11 +31,12 @@ pub(super) fn admin_settings(
 ) -> anyhow::Result<Option<AdminSettings>> {
     // Only the broker itself knows its static settings.
     let mut client = Client::connect(&broker.address, access)?;
-    let mut described =
-        configs::describe(&mut client, RESOURCE_BROKER, &[broker.id.to_string()], &[LISTEN, KEYSTORE])?;
+    let keys = [LISTEN, KEYSTORE, BacklogSettings::LIMIT, BacklogSettings::FILE_SIZE];
+    let mut described = configs::describe(&mut client, RESOURCE_BROKER, &[broker.id.to_string()], &keys)?;
     let mut configs = described.pop().unwrap_or_default();
     let tls = configs.get(KEYSTORE).is_some_and(|path| !path.is_empty());
-    Ok(configs.remove(LISTEN).map(|listen| AdminSettings { listen, tls }))
+    let backlog = BacklogSettings::parse(configs.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    Ok(configs.remove(LISTEN).map(|listen| AdminSettings { listen, tls, backlog }))
 }
 
 /// Returns the admin address of the broker that clients reach at `advertised`.
@@ -87,7 +90,7 @@ mod tests {
     use super::*;
 
     fn discovered(advertised: &str, listen: &str, tls: bool) -> Result<String, String> {
-        let settings = AdminSettings { listen: listen.to_string(), tls };
+        let settings = AdminSettings { listen: listen.to_string(), tls, backlog: BacklogSettings::default() };
         admin_address(advertised, Ok(Some(settings)), None).map_err(|error| error.to_string())
     }
 

@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 
 use super::host::{HostResponse, HostSnapshot};
 use crate::admin::{self, AdminStatus, BrokerIdentity};
-use crate::bench::backlog::BacklogReading;
+use crate::bench::backlog::{BacklogReading, BacklogSettings};
 use crate::bench::stages::BrokerMetricsSnapshot;
 use crate::exit::sentence;
 use crate::report::iops::IopsShortage;
@@ -40,12 +40,17 @@ pub(super) struct BrokerSampler {
     identity: BrokerIdentity,
     baseline: Option<Reading>,
     missed_start: bool,
+    backlog_settings: BacklogSettings,
 }
 
 impl BrokerSampler {
-    pub(super) fn new(broker: RemoteBroker, cluster_id: Option<String>) -> Self {
+    pub(super) fn new(
+        broker: RemoteBroker,
+        cluster_id: Option<String>,
+        backlog_settings: BacklogSettings,
+    ) -> Self {
         let identity = BrokerIdentity { node_id: broker.id, cluster_id };
-        Self { broker, identity, baseline: None, missed_start: false }
+        Self { broker, identity, baseline: None, missed_start: false, backlog_settings }
     }
 
     /// The figures up to the last successful reading.
@@ -120,7 +125,11 @@ impl BrokerSampler {
         let restarted = change(|r| r.started_s).is_some_and(|s| s > START_TIME_TOLERANCE_S);
         ensure!(!restarted, "the broker restarted");
         broker.stages = Some(now.metrics.since(&start.metrics)?);
-        broker.backlog = now.backlog.zip(start.backlog).map(|(now, start)| now.since(start));
+        broker.backlog = now
+            .backlog
+            .as_ref()
+            .zip(start.backlog.as_ref())
+            .map(|(now, start)| now.since(start, self.backlog_settings));
         broker.iops_shortage = now.iops_shortage;
         broker.cpu_seconds = change(|r| r.cpu_seconds);
         broker.rss_bytes = now.rss_bytes.map(|bytes| bytes as u64);
@@ -161,7 +170,11 @@ mod tests {
     }
 
     fn sampler(id: i32, cluster: &str) -> BrokerSampler {
-        BrokerSampler::new(RemoteBroker { id, ..RemoteBroker::default() }, Some(cluster.to_string()))
+        BrokerSampler::new(
+            RemoteBroker { id, ..RemoteBroker::default() },
+            Some(cluster.to_string()),
+            BacklogSettings::default(),
+        )
     }
 
     #[track_caller]

@@ -1,4 +1,5 @@
-//! Decides whether a run's rate is sustainable: producers reach it, consumers keep up and every limit holds.
+//! Decides whether a run's rate is sustainable: producers reach it, replicas and consumers keep up and
+//! every limit holds.
 
 use super::consumers::ConsumerProgress;
 use super::document::{CurveLimit, latency_limits, limited_percentiles};
@@ -31,6 +32,7 @@ pub fn assess(run: &Run, name: &str, planned: f64, limit: Option<&CurveLimit>, r
         response_us: report.produce.response_us,
         end_to_end_us: report.end_to_end_us,
         consumers,
+        backlog: report.backlog_growth(),
         slo: report.slo.clone(),
         cpu_seconds,
         cpu_seconds_per_gb: cpu_seconds.filter(|_| gb > 0.0).map(|seconds| seconds / gb),
@@ -61,6 +63,10 @@ fn objection(
     }
     if refused {
         return Some((Refused, Refused.words().to_string()));
+    }
+    // A late or saturated generator cannot make followers fall behind, so it does not excuse this failure.
+    if let Some(reason) = report.lagging_replicas() {
+        return Some((LimitingFactor::Replicas, reason));
     }
     // Report a missed rate or lagging consumers first, because the resulting backlog also violates the latency
     // limits.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::consumers::ConsumerProgress;
+use crate::report::backlog::BacklogGrowth;
 use crate::report::data::{LatencySet, SloResult};
 use crate::report::json::Percentiles;
 use crate::report::percentile::Percentile;
@@ -47,6 +48,9 @@ pub struct CurvePoint {
     /// `None` without consumers.
     #[serde(default)]
     pub consumers: Option<ConsumerProgress>,
+    /// The growth of the journal backlog, if the results depend on it.
+    #[serde(default)]
+    pub backlog: Option<BacklogGrowth>,
     /// The result of each `--slo`.
     #[serde(default)]
     pub slo: Vec<SloResult>,
@@ -72,11 +76,11 @@ impl CurvePoint {
     /// Returns whether this rate passed, failed or could not be assessed.
     pub fn status(&self) -> RateStatus {
         use LimitingFactor::{
-            Consumers, Data, Generator, Host, Incomplete, Latency, Rate, Refused, Samples, Slo,
+            Consumers, Data, Generator, Host, Incomplete, Latency, Rate, Refused, Replicas, Samples, Slo,
         };
         match self.stopped_by {
             None if self.held => RateStatus::Passed,
-            Some(Latency | Rate | Consumers | Slo | Refused | Data) => RateStatus::Failed,
+            Some(Latency | Rate | Consumers | Replicas | Slo | Refused | Data) => RateStatus::Failed,
             None | Some(Generator | Host | Samples | Incomplete) => RateStatus::NotAssessed,
         }
     }
@@ -87,7 +91,7 @@ impl CurvePoint {
             return Some("the run is INVALID, so its latencies are upper bounds");
         }
         let general = self.stopped_by.map_or("interrupted", LimitingFactor::words);
-        (!self.held).then(|| self.reason.as_deref().unwrap_or(general))
+        Some(self.reason.as_deref().unwrap_or(general).to_string())
     }
 
     /// The status and its explanation.
@@ -200,6 +204,8 @@ pub enum LimitingFactor {
     Rate,
     /// The consumers' backlog grew.
     Consumers,
+    /// Followers left the ISR, or their lag grew.
+    Replicas,
     /// An `--slo` was violated.
     Slo,
     /// The rate failed while the load generator was late or saturated.
@@ -224,6 +230,7 @@ impl LimitingFactor {
             Self::Latency => "latency above the limit",
             Self::Rate => "broker throughput below the planned rate",
             Self::Consumers => "a growing consumer backlog",
+            Self::Replicas => "replicas that fell behind",
             Self::Slo => "a violated --slo",
             Self::Generator => "late sends by the load generator",
             Self::Host => "high CPU steal time",

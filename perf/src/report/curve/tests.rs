@@ -24,6 +24,33 @@ fn missed_slo(value: Option<f64>) -> SloResult {
 }
 
 #[test]
+fn a_rate_fails_if_replicas_fall_behind() {
+    let found = factor(500.0, |report| report.replicas.as_mut().unwrap().fell_behind = Some("slow".into()));
+    assert_eq!(found, Some(LimitingFactor::Replicas));
+}
+
+#[test]
+fn a_rate_that_depends_on_a_growing_journal_backlog_says_how_long_it_can_last() {
+    let mut run = SYSTEM.run(500.0);
+    for (start_bytes, grows) in [(0, true), (1 << 30, false)] {
+        let backlog = run.document.broker.backlog.as_mut().unwrap();
+        (backlog.start_bytes, backlog.end_bytes, backlog.limit_in_s) = (start_bytes, 1 << 30, Some(600));
+        let mut curve = CurveDocument::new(&run.document, None);
+        curve.points.push(assess(&run, "01", 500.0, None, false));
+        curve.conclude();
+        assert!(curve.points[0].held);
+        for text in [
+            run.document.caveats().concat(),
+            curve.points[0].verdict(),
+            curve.notes().concat(),
+            curve.sustainable.sentence,
+        ] {
+            assert_eq!(text.contains("up to 10 minutes"), grows, "{text}");
+        }
+    }
+}
+
+#[test]
 fn producers_and_the_consumers_of_every_group_must_reach_the_rate() {
     for groups in [1, 3] {
         let found = [1_000.0, 1_020.0, 2_100.0].map(|rate| {

@@ -126,6 +126,12 @@ fn broker_facts(document: &RunReport) -> Vec<Fact> {
             figure("broker.backlog.end_bytes", bytes, &units::bytes(bytes)),
         ));
     }
+    if let Some(count) = document.replicas.as_ref().map(|replicas| replicas.under_replicated_max) {
+        facts.push((
+            "Under-replicated partitions, max",
+            figure("replicas.under_replicated_max", count, &units::grouped(count)),
+        ));
+    }
     if let Some(pool) = broker.pool_bytes {
         facts.push(("Buffer pool", figure("broker.pool_bytes", pool, &units::bytes(pool))));
     }

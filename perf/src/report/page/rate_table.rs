@@ -15,7 +15,7 @@ use crate::report::units;
 pub(super) const TERMS: [(&str, &str); 6] = [
     (
         "Sustainable",
-        "Producers reached the planned rate, the consumers' backlog did not grow, the data check found no fault and every limit held. A search's limit must also hold in each half of the measurement.",
+        "Producers reached the planned rate, the replicas kept up, the consumers' backlog did not grow, the data check found no fault and every limit held. A search's limit must also hold in each half of the measurement.",
     ),
     (
         "Capacity range",
@@ -128,7 +128,7 @@ pub(super) fn table(heading: &str, rows: &[RateRow<'_>], main: Percentile) -> St
             "<tr><td>{label}</td><td class=\"result\"><span class=\"goal {}\">{}</span>{}{tally}</td>{}</tr>",
             if point.held && point.invalid { "warn" } else { status_class(point.status()) },
             point.status().word(),
-            text(point.explanation().unwrap_or_default()),
+            text(&point.explanation().unwrap_or_default()),
             columns.iter().map(|(_, cells)| number(cells[index].clone())).collect::<String>()
         );
     }
