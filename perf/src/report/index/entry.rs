@@ -133,7 +133,12 @@ impl IndexEntry {
             started_unix_ms: Some(curve.started_unix_ms),
             workload: identity::title(&curve.workload, &curve.broker),
             detail: units::counted(curve.points.len() as u64, "rate") + &limit,
-            rate_badges: curve.points.iter().map(|point| (point.run.clone(), rate_badge(point))).collect(),
+            rate_badges: curve
+                .points
+                .iter()
+                .flat_map(CurvePoint::trials)
+                .map(|point| (point.run.clone(), rate_badge(point)))
+                .collect(),
             target: identity::target(&curve.broker),
             records_per_s: best.map(|point| point.records_per_s),
             mb_per_s: best.map(|point| point.mb_per_s),
