@@ -1,4 +1,4 @@
-//! Parses a latency limit on a percentile, such as `p99.9=5ms`.
+//! Parses the limit of a search, such as `p99.9=5ms`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,9 +6,37 @@ use std::str::FromStr;
 use hdrhistogram::Histogram;
 
 use super::quantity::DurationArg;
+use super::slo::Slo;
 use crate::compare::metric;
 use crate::report::curve::CurveLimit;
 use crate::report::percentile::Percentile;
+
+/// The value of `--limit`.
+#[derive(Clone, PartialEq, Debug)]
+pub enum SearchLimit {
+    /// A limit on the produce response time, which must also hold in each half of a run.
+    Response(LatencyLimit),
+    /// A limit on any other metric.
+    Other(Slo),
+}
+
+impl FromStr for SearchLimit {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<SearchLimit, String> {
+        let name = text.split(['=', '<', '>']).next().unwrap_or_default();
+        if response_percentile(name).is_some() {
+            return text.parse().map(SearchLimit::Response);
+        }
+        let slo = if text.contains(['<', '>']) { text.to_string() } else { text.replacen('=', "<= ", 1) };
+        slo.parse().map(SearchLimit::Other)
+    }
+}
+
+fn response_percentile(name: &str) -> Option<Percentile> {
+    let (_, spec) = metric::lookup(name.trim())?;
+    spec.path.strip_prefix("produce.response_us.")?.parse().ok()
+}
 
 /// An upper bound on a response time percentile.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -39,8 +67,7 @@ impl FromStr for LatencyLimit {
     fn from_str(text: &str) -> Result<LatencyLimit, String> {
         let wrong = || format!("{text:?} is not a limit; write p99.9=5ms");
         let (label, time) = text.split_once(['=', '<']).ok_or_else(wrong)?;
-        let (_, spec) = metric::lookup(label.trim()).ok_or_else(wrong)?;
-        let percentile = spec.path.strip_prefix("produce.response_us.").ok_or_else(wrong)?.parse()?;
+        let percentile = response_percentile(label).ok_or_else(wrong)?;
         let us = time.trim_start_matches(['=', '<']).parse::<DurationArg>()?.0.as_secs_f64() * 1e6;
         if us > 0.0 { Ok(LatencyLimit { percentile, us }) } else { Err(wrong()) }
     }
@@ -55,6 +82,14 @@ impl fmt::Display for LatencyLimit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_limit_on_another_metric_is_an_slo() {
+        let slo = "end_to_end_us.p99 <= 5ms".parse().expect("an SLO");
+        assert_eq!("end_to_end_p99=5ms".parse(), Ok(SearchLimit::Other(slo)));
+        assert!(matches!("produce_p99<5ms".parse(), Ok(SearchLimit::Response(_))));
+        assert!("speed=5ms".parse::<SearchLimit>().is_err());
+    }
 
     #[test]
     fn limit_parses_any_percentile_and_a_duration() {

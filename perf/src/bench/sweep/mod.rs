@@ -15,10 +15,11 @@ mod text;
 use anyhow::bail;
 
 use super::BenchArgs;
-use super::limit::LatencyLimit;
+use super::limit::{LatencyLimit, SearchLimit};
+use super::load_options::rate;
 use super::quantity::Fraction;
 use crate::exit;
-use crate::report::curve::POINTS_MAX;
+use crate::report::curve::{CurveKind, POINTS_MAX};
 use crate::report::quantile::{P99, PercentileSpec};
 use runner::{Rate, Sweep};
 
@@ -34,9 +35,9 @@ pub struct SearchArgs {
     /// The benchmark options that define the load. The rate options are ignored.
     #[command(flatten)]
     pub bench: BenchArgs,
-    /// Latency limit, from scheduled send to acknowledgement, at any percentile
-    #[arg(long, value_name = "PERCENTILE=TIME", default_value = "p99.9=10ms", help_heading = "Search")]
-    pub limit: LatencyLimit,
+    /// Upper limit on a metric, such as end_to_end_p99=50ms; a percentile alone is the produce response time
+    #[arg(long, value_name = "METRIC=LIMIT", default_value = "p99.9=10ms", help_heading = "Search")]
+    pub limit: SearchLimit,
     /// Stop when the highest passing rate and the lowest failing rate differ by at most this fraction
     #[arg(long, value_name = "SHARE", default_value = "5%", help_heading = "Search")]
     pub tolerance: Fraction,
@@ -60,6 +61,7 @@ pub struct CurveArgs {
         long,
         value_name = "N,…",
         value_delimiter = ',',
+        value_parser = rate,
         conflicts_with = "shares",
         help_heading = "Curve"
     )]
@@ -89,7 +91,15 @@ pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
             "--tolerance must be above 0 % and --steps between 1 and {POINTS_MAX}"
         )));
     }
-    let mut sweep = Sweep::open(&args.bench, Some(args.limit), Rate::OfMax(1.0))?;
+    let mut bench = args.bench.clone();
+    let limit = match &args.limit {
+        SearchLimit::Response(limit) => Some(*limit),
+        SearchLimit::Other(slo) => {
+            bench.knobs.slo.insert(0, slo.clone());
+            None
+        }
+    };
+    let mut sweep = Sweep::open(&bench, CurveKind::Search, limit, Rate::OfMax(1.0))?;
     let result = sweep.bisect(args.steps, args.tolerance.0, trials(args.repeats, args.steps));
     sweep.close(result)
 }
@@ -104,6 +114,7 @@ pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
         "note    producerRate 0: searching for the highest rate with {limit}; use `ringlog bench search` \
          to set another limit"
     );
+    let limit = SearchLimit::Response(limit);
     search(&SearchArgs { bench: args.clone(), limit, tolerance: Fraction(0.05), steps: STEPS, repeats: None })
 }
 
@@ -117,7 +128,7 @@ pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
         bail!(exit::UsageError::new(format!("a curve needs between 1 and {POINTS_MAX} rates")));
     }
     let largest = args.rates.iter().copied().reduce(f64::max).map_or(Rate::OfMax(1.0), Rate::Records);
-    let mut sweep = Sweep::open(&args.bench, None, largest)?;
+    let mut sweep = Sweep::open(&args.bench, CurveKind::Curve, None, largest)?;
     let result = if args.rates.is_empty() {
         sweep.walk(args.shares.iter().map(|share| Rate::OfMax(share.0)))
     } else {

@@ -16,7 +16,7 @@ use crate::bench::run::exit_code;
 use crate::bench::session::BenchSession;
 use crate::bench::{BenchArgs, describe};
 use crate::exit;
-use crate::report::curve::{self, CurveDocument, CurveLimit, CurvePoint, LimitingFactor};
+use crate::report::curve::{self, CurveDocument, CurveKind, CurveLimit, CurvePoint, LimitingFactor};
 use crate::report::terminal;
 
 /// The default duration and warm-up of the run at each rate. They are shorter than for a single benchmark, because a
@@ -42,6 +42,7 @@ pub(super) struct Sweep {
     knobs: LoadOptions,
     json: bool,
     distributed: bool,
+    kind: CurveKind,
     limit: Option<CurveLimit>,
     /// The records per second that the consumers of a share group can process.
     queue_capacity: Option<f64>,
@@ -53,9 +54,10 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    /// Validates the load at its `largest` rate and starts local brokers. A sweep with a `limit` is a search.
+    /// Validates the load at its `largest` rate and starts local brokers.
     pub(super) fn open(
         args: &BenchArgs,
+        kind: CurveKind,
         limit: Option<LatencyLimit>,
         largest: Rate,
     ) -> anyhow::Result<Sweep> {
@@ -91,6 +93,7 @@ impl Sweep {
             knobs,
             json: args.json,
             distributed,
+            kind,
             limit: limit.map(LatencyLimit::facts),
             document: None,
             max_records_per_s: None,
@@ -204,6 +207,7 @@ impl Sweep {
         // In `curve.json`, an interrupted run has no limiting factor.
         point.stopped_by.take_if(|factor| outcome.interrupted && *factor == LimitingFactor::Incomplete);
         let document = self.document.get_or_insert_with(|| CurveDocument {
+            kind: self.kind,
             run_id: self.session.run_id().to_string(),
             started_unix_ms: self.started_unix_ms,
             command_line: describe::as_typed(),
