@@ -283,9 +283,19 @@ pub enum DurabilityMode {
 /// every broker, although only Ringlog flushes this way.
 const FLUSH_METHOD: &str = " (fdatasync per group)";
 
-/// Returns a stored durability label for display, without the suffix that applies only to Ringlog.
+/// Returns a stored durability label for display, without the suffix that applies only to Ringlog, and with a
+/// short name for relaxed topics that have no flush limit.
 pub(crate) fn displayed_durability(label: &str) -> &str {
-    label.strip_suffix(FLUSH_METHOD).unwrap_or(label)
+    const NEVER_FLUSHED: [&str; 3] = [
+        "acks=0, relaxed (no flush limit)",
+        "acks=1, relaxed (no flush limit)",
+        "acks=all, relaxed (no flush limit)",
+    ];
+    label
+        .split_once("(flush.messages=never, flush.ms=never;")
+        .and_then(|(mode, _)| NEVER_FLUSHED.into_iter().find(|text| text.starts_with(mode)))
+        .or_else(|| label.strip_suffix(FLUSH_METHOD))
+        .unwrap_or(label)
 }
 
 impl DurabilityMode {

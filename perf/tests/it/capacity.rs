@@ -32,7 +32,7 @@ fn assert_shows(page: &str, document: &Value, keys: &[&str]) {
     for key in keys {
         assert!(figures.iter().any(|(shown, ..)| shown == key), "{key}");
     }
-    assert!(!page.contains("http:") && !page.contains("https:") && !page.contains("<script"));
+    assert!(!page.contains("http:") && !page.contains("https:") && page.matches("<script").count() == 1);
 }
 
 #[test]
@@ -133,8 +133,8 @@ fn largest_comparison_fits_the_page_limit_and_escapes_text() {
         (curve["broker"]["name"], curve["workload"]) = (json!(text), json!(text));
     });
     let html = page::capacity(&compare(&vec![input.clone(); 64]), dir.path());
-    assert!(html.contains("Omitted") && !html.contains("<script") && !html.contains("NaN"));
-    assert!(!page::curve(&curve::read(dir.path()).unwrap()).contains("<script"));
+    assert!(html.contains("Omitted") && html.matches("<script").count() == 1 && !html.contains("NaN"));
+    assert_eq!(page::curve(&curve::read(dir.path()).unwrap()).matches("<script").count(), 1);
     assert!(CapacityDocument::read(&vec![input; 65], String::new()).is_err());
     edit(&file, |curve| curve["points"][0]["run"] = json!("../01"));
     assert!(curve::read(dir.path()).unwrap_err().to_string().contains("subdirectory"));

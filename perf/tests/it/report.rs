@@ -252,11 +252,10 @@ fn hgrm_file_ends_at_the_largest_sample() {
 }
 
 #[test]
-fn the_page_needs_no_network_and_no_scripts() {
+fn the_page_needs_no_network() {
     let (_dir, _, page) = written(&SAMPLE);
-    for forbidden in
-        ["http:", "https:", "<script", "<iframe", "<object", "src=", "@import", "url(", "javascript:"]
-    {
+    assert_eq!(page.matches("<script").count(), 1, "only the script of the controls");
+    for forbidden in ["http:", "https:", "<iframe", "<object", "src=", "@import", "url(", "javascript:"] {
         assert!(!page.contains(forbidden), "{forbidden}");
     }
     assert_eq!(page.matches("<link").count(), page.matches("href=\"data:,\"").count());

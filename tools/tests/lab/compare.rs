@@ -447,7 +447,8 @@ fn comparison_page_is_self_contained_small_and_escaped() {
     let page = fs::read_to_string(root.path().join("page.html")).expect("a page");
     assert!(page.len() <= page::PAGE_BYTES_MAX, "{} bytes", page.len());
     assert!(!page.contains("<img") && page.matches("&lt;img").count() > 60);
-    for forbidden in ["http:", "https:", "<script", "<iframe", "@import", "url(", "javascript:"] {
+    assert_eq!(page.matches("<script").count(), 1, "only the script of the controls");
+    for forbidden in ["http:", "https:", "<iframe", "@import", "url(", "javascript:"] {
         assert!(!page.contains(forbidden), "{forbidden}");
     }
 }

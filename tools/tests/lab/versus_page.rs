@@ -99,7 +99,8 @@ fn page_with_many_malicious_rows_stays_self_contained_small_and_escaped() {
     });
     assert!(page.len() <= page::PAGE_BYTES_MAX, "{} bytes", page.len());
     assert!(!page.contains("<img") && page.contains("&lt;img"));
-    for forbidden in ["http:", "https:", "<script", "<iframe", "@import", "url(", "javascript:"] {
+    assert_eq!(page.matches("<script").count(), 1, "only the script of the controls");
+    for forbidden in ["http:", "https:", "<iframe", "@import", "url(", "javascript:"] {
         assert!(!page.contains(forbidden), "{forbidden}");
     }
 }

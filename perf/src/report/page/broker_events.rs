@@ -30,11 +30,11 @@ pub(super) struct Marks<'a> {
 impl Marks<'_> {
     /// Returns the extra height that the event rows add to the chart.
     pub(super) fn height(self) -> f64 {
-        height(self.background)
+        height(self.background) + events::height(self.events)
     }
 
     pub(super) fn draw(self, out: &mut String, across: Scale, band: Band) {
-        draw(out, self.background, across, band);
+        draw(out, self.background, across, band, events::height(self.events));
         events::draw(out, self.events, across, band);
     }
 }
@@ -52,13 +52,13 @@ fn height(marks: &[BrokerEvent]) -> f64 {
     }
 }
 
-/// Draws the event rows below the plot area, and the lines through it.
-fn draw(out: &mut String, marks: &[BrokerEvent], across: Scale, band: Band) {
+/// Draws the event rows `offset` below the time axis, and the lines through the plot area.
+fn draw(out: &mut String, marks: &[BrokerEvent], across: Scale, band: Band, offset: f64) {
     for (row, kind) in kinds(marks).enumerate() {
         let of = || marks.iter().filter(|mark| mark.kind == kind);
         let class = if kind == BrokerEventKind::SlowFlush { "slow" } else { "work" };
         let most = of().map(|mark| mark.count).max().unwrap_or(1) as f64;
-        let middle = band.bottom + BELOW + row as f64 * ROW + ROW / 2.0;
+        let middle = band.bottom + BELOW + offset + row as f64 * ROW + ROW / 2.0;
         let _ = write!(out, r#"<path class="grid" d="M{LEFT} {0}H{RIGHT}"/>"#, place(middle));
         let few = of().count() <= LINES_MAX;
         for mark in of() {
@@ -104,7 +104,13 @@ mod tests {
             (0..30).map(|second| mark(BrokerEventKind::SegmentRolled, second)).collect();
         marks.push(mark(BrokerEventKind::SlowFlush, 7));
         let mut out = String::new();
-        draw(&mut out, &marks, Scale::linear((0.0, 30.0), (LEFT, RIGHT)), Band { top: 10.0, bottom: 90.0 });
+        draw(
+            &mut out,
+            &marks,
+            Scale::linear((0.0, 30.0), (LEFT, RIGHT)),
+            Band { top: 10.0, bottom: 90.0 },
+            0.0,
+        );
         assert_eq!((out.matches("<rect").count(), out.matches("<text").count()), (31, 2));
         assert_eq!(out.matches("class=\"when slow\"").count(), 1, "a line where it is rare");
         assert_eq!(out.matches("class=\"when work\"").count(), 0, "none where it is everywhere");

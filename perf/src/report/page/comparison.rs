@@ -10,8 +10,7 @@ use super::facts::shortened;
 use super::heatmap::{HeatScale, heatmap};
 use super::html::{address, escaped, figure};
 use super::ratios::{Line, TableHeadings};
-use super::timeline::{self, RunLine};
-use super::{facts, overlay_chart, ratios, shell};
+use super::{facts, overlay_chart, overlay_timeline, ratios, shell};
 use crate::compare::metric_comparison::{MetricComparison, RatioKind};
 use crate::compare::overlay::charts;
 use crate::compare::runs::RunSet;
@@ -51,7 +50,7 @@ pub(super) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: 
             summary(document),
             curves.collect(),
             verdict(document),
-            timelines(a, b),
+            overlay_timeline::sections(&sources),
             heat(a, b),
             differences(document),
             facts::machine_table(&first.machine),
@@ -172,39 +171,6 @@ fn operations(a: &RunSet, b: &RunSet) -> Vec<(&'static str, SamplesOf)> {
     } else {
         found
     }
-}
-
-fn timelines(a: &RunSet, b: &RunSet) -> String {
-    let lines = |value: fn(&crate::report::json::IntervalDocument) -> Option<f64>| -> Vec<RunLine> {
-        [(a, "A", CLASSES[0]), (b, "B", CLASSES[1])]
-            .into_iter()
-            .flat_map(|(side, name, class)| {
-                side.runs.iter().map(move |run| RunLine::of(name, class, &run.document.intervals, value))
-            })
-            .filter(|line| !line.points.is_empty())
-            .collect()
-    };
-    let panels = [
-        timeline::runs(
-            "MB/s in",
-            &lines(|i| (i.records_in > 0).then(|| i.bytes_in as f64 / 1e6 / i.length_s)),
-            false,
-        ),
-        timeline::runs("produce p99", &lines(|i| Some(i.produce.response_us.as_ref()?.p99? * 1e3)), true),
-        timeline::runs("end to end p99", &lines(|i| Some(i.end_to_end_us.as_ref()?.p99? * 1e3)), true),
-    ];
-    let panels: String = panels
-        .iter()
-        .filter(|panel| !panel.is_empty())
-        .map(|panel| format!("<figure>{panel}</figure>\n"))
-        .collect();
-    if panels.is_empty() {
-        return panels;
-    }
-    format!(
-        "<section>\n<h2>Over time</h2>\n<p class=\"lead\">One line per run, from the start of its \
-         measurement.</p>\n{panels}</section>\n"
-    )
 }
 
 fn heat(a: &RunSet, b: &RunSet) -> String {

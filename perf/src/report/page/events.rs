@@ -19,6 +19,8 @@ const WIDTH_MIN: f64 = 1.0;
 const NUMBER_WIDTH: f64 = 34.0;
 const NAME_WIDTH: f64 = 130.0;
 const ROW_HEIGHT: f64 = 22.0;
+/// Distance from the plot area to the first row of labels.
+const BELOW: f64 = 42.0;
 
 /// Numbers the events. Commands are counted separately, so that `C2` is "command 2" in the rest of the report.
 fn numbered(events: &[TimelineEvent]) -> impl Iterator<Item = (&TimelineEvent, String)> {
@@ -31,12 +33,21 @@ fn numbered(events: &[TimelineEvent]) -> impl Iterator<Item = (&TimelineEvent, S
     })
 }
 
-/// Shades each event's time. Each kind has its own row of labels, because one event often causes another.
+fn kinds(events: &[TimelineEvent]) -> BTreeSet<EventKind> {
+    events.iter().map(|event| event.kind).collect()
+}
+
+/// Returns the extra height that the rows of labels add to a chart.
+pub(super) fn height(events: &[TimelineEvent]) -> f64 {
+    kinds(events).len() as f64 * ROW_HEIGHT
+}
+
+/// Shades each event's time. Labels go below the time axis, where they cannot cover the peak that the event caused.
+/// Each kind has its own row, because one event often causes another.
 pub(super) fn draw(out: &mut String, events: &[TimelineEvent], across: Scale, band: Band) {
-    let kinds: BTreeSet<_> = events.iter().map(|event| event.kind).collect();
-    for (row, kind) in kinds.into_iter().enumerate() {
+    for (row, kind) in kinds(events).into_iter().enumerate() {
         let mut marks = numbered(events).take(MARKS_MAX).filter(|(event, _)| event.kind == kind).peekable();
-        let (y, mut free_x) = (band.top + (row as f64 + 0.7) * ROW_HEIGHT, 0.0);
+        let (y, mut free_x) = (band.bottom + BELOW + row as f64 * ROW_HEIGHT, 0.0);
         while let Some((event, number)) = marks.next() {
             let x = across.at(event.start_s);
             let width = place((across.at(event.start_s + event.length_s) - x).max(WIDTH_MIN));
@@ -47,8 +58,7 @@ pub(super) fn draw(out: &mut String, events: &[TimelineEvent], across: Scale, ba
                 continue;
             }
             free_x = x + NUMBER_WIDTH;
-            let _ =
-                write!(out, r#"<text class="event-label" x="{}" y="{}">{number}"#, place(x + 4.0), place(y));
+            let _ = write!(out, r#"<text class="event-label" x="{}" y="{}">{number}"#, place(x), place(y));
             if x + NAME_WIDTH <= marks.peek().map_or(RIGHT, |(next, _)| across.at(next.start_s)) {
                 let _ = write!(out, r#"<tspan class="side"> · {}</tspan>"#, kind.name());
             }

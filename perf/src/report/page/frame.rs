@@ -45,7 +45,8 @@ pub(super) fn close(out: &mut String) {
     out.push_str("</svg>\n");
 }
 
-/// Draws horizontal grid lines with their labels, and the axis name above them.
+/// Draws horizontal grid lines with their labels, and the axis name above them. `zoom.js` reads the plot area from
+/// `data-plot`.
 pub(super) fn value_axis(
     out: &mut String,
     band: Band,
@@ -56,7 +57,9 @@ pub(super) fn value_axis(
 ) {
     let _ = write!(
         out,
-        r#"<text class="axis" x="{LEFT}" y="{}">{}</text>"#,
+        r#"<text class="axis" data-plot="{LEFT} {RIGHT} {} {}" x="{LEFT}" y="{}">{}</text>"#,
+        band.top,
+        band.bottom,
         place(band.top - 10.0),
         escaped(name)
     );
@@ -77,6 +80,7 @@ pub(super) fn value_axis(
 
 /// Draws vertical grid lines for a time axis of `end` seconds, with labels if `labelled` is set.
 pub(super) fn time_axis(out: &mut String, band: Band, scale: Scale, end: f64, labelled: bool) {
+    let _ = write!(out, r#"<g data-seconds="{end}">"#);
     for second in time_ticks(end) {
         let x = place(scale.at(second));
         let _ = write!(out, r#"<path class="grid" d="M{x} {}V{}"/>"#, place(band.top), place(band.bottom));
@@ -89,6 +93,7 @@ pub(super) fn time_axis(out: &mut String, band: Band, scale: Scale, end: f64, la
             );
         }
     }
+    out.push_str("</g>");
 }
 
 /// A label at the end of a series' line.

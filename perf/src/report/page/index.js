@@ -1,4 +1,3 @@
-"use strict";
 // Filters and sorts the run index. The state is kept in the URL's fragment, so it survives a visit to a report.
 const PAGE_ROWS = 200;
 const form = document.querySelector("#filters");

@@ -1,4 +1,4 @@
-//! Self-contained HTML reports that need no network access. Only the run index uses JavaScript.
+//! Self-contained HTML reports that need no network access. Scripts only add controls, never content.
 //!
 //! | File | Purpose |
 //! |---|---|
@@ -12,6 +12,8 @@
 //! | `rate_chart`, `rate_table` | Charts and tables by rate, shared by those two pages |
 //! | `ratios` | The ratio chart and table shared by the comparison and versus pages |
 //! | `shell` | The enclosing HTML document and its size limit |
+//! | `navigation`, `controls.js`, `zoom.js`, `export.js` | Section links, zoom, and CSV and SVG export on every page |
+//! | `overlay_timeline`, `interval_values` | Several runs on one time axis, and the values per interval |
 //! | `header`, `facts`, `cluster`, `remote`, `generator`, `groups`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | Page sections |
 //! | `breakdown`, `distribution`, `events` | Latency per broker and partition, the distribution chart, and timeline events |
 //! | `attribution` | The sections on the worst intervals and on container limits |
@@ -46,10 +48,13 @@ mod header;
 mod heatmap;
 mod html;
 mod index;
+mod interval_values;
 mod listing;
 mod load_curve;
+mod navigation;
 mod overlay;
 mod overlay_chart;
+mod overlay_timeline;
 mod profile;
 mod rate_chart;
 mod rate_histograms;

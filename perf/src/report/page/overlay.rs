@@ -7,7 +7,7 @@ use super::facts::{self, shortened};
 use super::html::{escaped, figure};
 use super::listing::{note_list, run_link, table};
 use super::overlay_chart::{self, classes, key};
-use super::shell;
+use super::{overlay_timeline, shell};
 use crate::compare::overlay::{OverlayDocument, charts};
 use crate::compare::overlay_text::{FACT_HEADINGS, fact_cells};
 use crate::compare::source::{LatencySummary, Operation, Source};
@@ -28,6 +28,10 @@ pub fn page(document: &OverlayDocument, sources: &[Source], here: &Path) -> Stri
     let mut sections = vec![overlay_chart::highlight_rules(sources.len()), header(document, &title)];
     sections.extend(charts.next());
     sections.push(source_table(document, here));
+    let timelines = overlay_timeline::sections(sources);
+    // The timelines bound their own size, and the percentile charts of many inputs can fill the default limit.
+    let bytes_max = shell::PAGE_BYTES_MAX + timelines.len();
+    sections.push(timelines);
     sections.extend(charts);
     sections.push(differences(document));
     sections.push(format!(
@@ -35,7 +39,7 @@ pub fn page(document: &OverlayDocument, sources: &[Source], here: &Path) -> Stri
         facts::command(&document.command_line)
     ));
     sections.push(method());
-    shell::html(&format!("{title} · comparison · ringlog"), &sections)
+    shell::html_within(bytes_max, &format!("{title} · comparison · ringlog"), &sections)
 }
 
 /// The workload's name, if all Ringlog runs share it.

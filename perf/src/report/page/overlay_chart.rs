@@ -82,9 +82,24 @@ pub(super) fn section(
     for (class, height) in LAYOUTS {
         let _ = write!(out, "<div class=\"{class}\">{}</div>", chart(sources, operation, curves, height));
     }
-    out.push_str("<div class=\"keys\">");
+    out.push_str(&legend(sources, curves.iter().map(|(index, _)| *index)));
+    let merged =
+        sources.iter().any(|source| source.facts.runs > Some(1)) && curves.len() <= DETAILED_CURVES_MAX;
+    let _ = write!(
+        out,
+        "<figcaption>Lower is better. Select names to highlight their curves. A dotted tail has fewer than ten \
+         samples.{}</figcaption></figure>\n{}{below}</section>\n",
+        if merged { " Thin lines and shading show the single runs behind a curve." } else { "" },
+        distributions(sources, curves)
+    );
+    out
+}
+
+/// Renders the names of the sources at `indexes`. Selecting a name highlights its lines in the enclosing section.
+pub(super) fn legend(sources: &[Source], indexes: impl Iterator<Item = usize>) -> String {
+    let mut out = String::from("<div class=\"keys\">");
     let names = short_names(sources);
-    for &(index, _) in curves {
+    for index in indexes {
         let caveat =
             sources[index].facts.caveat.map(|text| format!(" <small>{text}</small>")).unwrap_or_default();
         let _ = writeln!(
@@ -94,16 +109,7 @@ pub(super) fn section(
             key(index, &distinctive(names[index], &names, LEGEND_NAME_MAX))
         );
     }
-    let merged =
-        sources.iter().any(|source| source.facts.runs > Some(1)) && curves.len() <= DETAILED_CURVES_MAX;
-    let _ = write!(
-        out,
-        "</div><figcaption>Lower is better. Select names to highlight their curves. A dotted tail has fewer than ten \
-         samples.{}</figcaption></figure>\n{}{below}</section>\n",
-        if merged { " Thin lines and shading show the single runs behind a curve." } else { "" },
-        distributions(sources, curves)
-    );
-    out
+    out + "</div>"
 }
 
 /// Renders the distribution chart. Omits sources without a histogram, because percentiles do not determine the shape
@@ -135,7 +141,7 @@ fn distributions(sources: &[Source], curves: &[(usize, &Distribution)]) -> Strin
 }
 
 /// A source's letter as HTML, with its name if that fits next to a chart.
-fn short_label(index: usize, names: &[&str]) -> String {
+pub(super) fn short_label(index: usize, names: &[&str]) -> String {
     let (id, name) = (source_id(index), distinctive(names[index], names, END_LABEL_MAX));
     if name.chars().count() <= END_LABEL_MAX { format!("{id} {}", escaped(&name)) } else { id }
 }

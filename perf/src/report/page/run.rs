@@ -11,11 +11,11 @@ use super::heatmap::{HeatScale, heatmap};
 use super::html::figure;
 use super::{
     breakdown, cluster, disk, distribution, events, facts, faults, floors, generator, groups, header,
-    profile, remote, shell, stages, timeline, transactions, warm,
+    interval_values, profile, remote, shell, stages, timeline, transactions, warm,
 };
 use crate::report::Run;
 use crate::report::data::{Interval, LatencySet, SamplesOf};
-use crate::report::json::{Percentiles, RunReport};
+use crate::report::json::{IntervalDocument, Percentiles, RunReport};
 use crate::report::quantile::STANDARD_PERCENTILES;
 use crate::report::units;
 
@@ -99,7 +99,10 @@ pub(super) fn page(run: &Run) -> String {
         &[
             header::header(document),
             percentiles(&series, document),
+            timelines(&intervals, document),
             faults::faults(document),
+            heat(&intervals, document),
+            worst_intervals(document),
             distribution::section(&series),
             breakdown::brokers(document),
             breakdown::partitions(document),
@@ -108,9 +111,6 @@ pub(super) fn page(run: &Run) -> String {
             groups::share_groups(document),
             cluster::cluster(document),
             remote::remote(document),
-            timelines(&intervals, document),
-            heat(&intervals, document),
-            worst_intervals(document),
             containers(document),
             stages::stages(document),
             disk::disk(document),
@@ -210,9 +210,12 @@ fn timelines(intervals: &[Interval], document: &RunReport) -> String {
              more events. Rare events are also marked with a vertical line."
         }
     };
+    let values: Vec<_> = intervals.iter().map(IntervalDocument::from).collect();
+    let rows: Vec<_> = values.chunks(1).collect();
+    let data = interval_values::embedded(&[(facts::shortened(&document.run_id, 300).as_str(), &rows[..])]);
     format!(
         "<section>\n<h2>Over time</h2>\n<p class=\"lead\">One point per {}. Latency panels share their scale: \
-         p50 and p99 bound the shaded band, the faint line is the slowest request of the interval.{late}{did}</p>\n{panels}{}</section>\n",
+         p50 and p99 bound the shaded band, the faint line is the slowest request of the interval.{late}{did}</p>\n{panels}{data}{}</section>\n",
         interval_words(first.length.as_secs()),
         events::list(marks.events, timeline::time_scale(intervals).1),
     )

@@ -12,7 +12,6 @@ use super::frame::{self, Band, EndLabel, LEFT, RIGHT};
 use super::html::{path, place};
 use crate::report::data::{INTERVALS_MAX, Interval, SamplesOf};
 use crate::report::events::TimelineEvent;
-use crate::report::json::IntervalDocument;
 use crate::report::quantile::{P50, P99, has_enough_samples, reportable_percentile_ns, value_ns};
 use crate::report::tail::ConsumerLag;
 use crate::report::units;
@@ -49,7 +48,7 @@ pub(super) fn throughput(intervals: &[Interval], events: &[TimelineEvent]) -> St
     let read = intervals.iter().any(|interval| interval.counts.records_out > 0);
 
     let mut out = String::new();
-    frame::open(&mut out, HEIGHT, "Throughput over time");
+    frame::open(&mut out, HEIGHT + events::height(events), "Throughput over time");
     frame::value_axis(&mut out, BAND, upward, &ticks, "MB/s", units::significant_trimmed);
     frame::time_axis(&mut out, BAND, across, end, true);
     area(&mut out, "s1", &incoming, BAND.bottom);
@@ -83,7 +82,7 @@ pub(super) fn lag(intervals: &[Interval], lag: &ConsumerLag, events: &[TimelineE
         |records| if records < 1e3 { units::significant_trimmed(records) } else { units::count(records) };
 
     let mut out = String::new();
-    frame::open(&mut out, HEIGHT, "Consumer lag over time");
+    frame::open(&mut out, HEIGHT + events::height(events), "Consumer lag over time");
     frame::value_axis(&mut out, BAND, upward, &ticks, "unread records per group", count);
     frame::time_axis(&mut out, BAND, across, end, true);
     area(&mut out, "s3", &points, BAND.bottom);
@@ -180,34 +179,6 @@ pub(super) fn latency_range(intervals: &[Interval], series: &[SamplesOf]) -> (f6
     log_range(lowest as f64 * 0.8, highest as f64)
 }
 
-/// One run's values of a metric over time.
-#[derive(Debug, Clone)]
-pub(super) struct RunLine {
-    /// The label, which is shown only for the first line of each class.
-    pub(super) name: &'static str,
-    /// The CSS class.
-    pub(super) class: &'static str,
-    /// The line's points, as pairs of seconds since the start of the measurement and the value.
-    pub(super) points: Vec<(f64, f64)>,
-}
-
-impl RunLine {
-    /// Creates a line from the intervals that have a value, with at most [`INTERVALS_MAX`] points.
-    pub(super) fn of(
-        name: &'static str,
-        class: &'static str,
-        intervals: &[IntervalDocument],
-        value: fn(&IntervalDocument) -> Option<f64>,
-    ) -> Self {
-        let points = intervals
-            .iter()
-            .take(INTERVALS_MAX)
-            .filter_map(|i| Some((i.start_s + i.length_s / 2.0, value(i).filter(|v| v.is_finite())?)))
-            .collect();
-        Self { name, class, points }
-    }
-}
-
 /// One series of a linear time chart.
 #[derive(Debug, Clone)]
 pub(super) struct TimeSeries {
@@ -246,50 +217,6 @@ pub(super) fn plain(name: &str, lines: &[TimeSeries], end: f64) -> String {
         frame::line(&mut out, line.class, &points);
         let colour = line.class.split(' ').next().unwrap_or(line.class);
         labels.push(label(colour, line.name, &points));
-    }
-    frame::end_labels(&mut out, BAND, labels);
-    frame::close(&mut out);
-    out
-}
-
-/// Maximum number of runs per chart.
-const RUNS_DRAWN_MAX: usize = 40;
-
-/// Draws one metric for several runs, one line each. The axis is logarithmic if `nanoseconds` is set, and otherwise
-/// linear from zero.
-pub(super) fn runs(name: &str, lines: &[RunLine], nanoseconds: bool) -> String {
-    const HEIGHT: f64 = 250.0;
-    const BAND: Band = Band { top: 34.0, bottom: 208.0 };
-    let points = || lines.iter().flat_map(|line| &line.points);
-    let end = points().map(|(second, _)| *second).fold(0.0, f64::max);
-    if end <= 0.0 {
-        return String::new();
-    }
-    let smallest = points().map(|(_, value)| *value).fold(f64::MAX, f64::min);
-    let largest = points().map(|(_, value)| *value).fold(0.0, f64::max);
-    let across = Scale::linear((0.0, end), (LEFT, RIGHT));
-    let mut out = String::new();
-    frame::open(&mut out, HEIGHT, name);
-    let upward = if nanoseconds {
-        let range = log_range(smallest, largest);
-        let scale = Scale::logarithmic(range, BAND.upwards());
-        frame::value_axis(&mut out, BAND, scale, &log_ticks(range, 2.4), name, frame::latency_label);
-        scale
-    } else {
-        let (top, ticks) = linear_ticks(largest * 1.02, 4);
-        let scale = Scale::linear((0.0, top), BAND.upwards());
-        frame::value_axis(&mut out, BAND, scale, &ticks, name, units::significant_trimmed);
-        scale
-    };
-    frame::time_axis(&mut out, BAND, across, end, true);
-    let mut labels: Vec<EndLabel> = Vec::new();
-    for line in lines.iter().take(RUNS_DRAWN_MAX) {
-        let points: Vec<(f64, f64)> =
-            line.points.iter().map(|(second, value)| (across.at(*second), upward.at(*value))).collect();
-        frame::line(&mut out, &format!("{} single", line.class), &points);
-        if labels.iter().all(|label| label.text != line.name) {
-            labels.push(label(line.class, line.name, &points));
-        }
     }
     frame::end_labels(&mut out, BAND, labels);
     frame::close(&mut out);

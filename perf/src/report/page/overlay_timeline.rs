@@ -1,0 +1,255 @@
+//! The throughput and latency of several runs on one time axis, with their faults and recovery times.
+
+use std::fmt::Write;
+
+use super::axis::{Scale, linear_ticks, log_range, log_ticks};
+use super::frame::{self, Band, LEFT, RIGHT};
+use super::html::place;
+use super::interval_values::{self, IntervalMetric, METRICS, span};
+use super::overlay_chart::{classes, elided, key, legend, short_label};
+use super::table::{number, table, text, titled};
+use crate::compare::overlay::{SOURCES_MAX, short_names, source_id};
+use crate::compare::source::Source;
+use crate::report::faults::FaultCommand;
+use crate::report::json::{IntervalDocument, RunReport};
+use crate::report::units;
+
+const BAND: Band = Band { top: 34.0, bottom: 198.0 };
+/// The height of a chart without fault rows.
+const HEIGHT: f64 = 236.0;
+const FAULT_ROW_HEIGHT: f64 = 20.0;
+/// The width needed for the text next to a fault's bar.
+const FAULT_LABEL_WIDTH: f64 = 130.0;
+/// Limits per chart, which bound the page's size.
+const POINTS_MAX: usize = 3_000;
+const FAULT_ROWS_MAX: usize = 10;
+const FAULTS_PER_ROW_MAX: usize = 12;
+/// The number of names that fit next to a chart.
+const LABELS_MAX: usize = 10;
+const CSV_NAME_MAX: usize = 120;
+
+/// One run's line in each chart.
+struct RunLine<'a> {
+    /// The index of the run's source.
+    source: usize,
+    /// The source's letter, followed by the run's number if the source has several runs.
+    id: String,
+    /// The intervals of each point.
+    points: Vec<&'a [IntervalDocument]>,
+    faults: &'a [FaultCommand],
+}
+
+/// Renders the timelines and the table of faults. Imported results have neither.
+pub(super) fn sections(sources: &[Source]) -> String {
+    let names = short_names(sources);
+    timelines(sources, &names) + &fault_table(sources, &names)
+}
+
+/// Returns the first `limit` runs of each source, with the source's index and the run's ID.
+fn runs(sources: &[Source], limit: usize) -> Vec<(usize, String, &RunReport)> {
+    let mut runs = Vec::new();
+    for (index, source) in sources.iter().enumerate() {
+        let Some(set) = &source.runs else { continue };
+        for (at, run) in set.runs.iter().enumerate().take(limit) {
+            let suffix = if set.runs.len() > 1 { (at + 1).to_string() } else { String::new() };
+            runs.push((index, source_id(index) + &suffix, &run.document));
+        }
+    }
+    runs
+}
+
+fn commands(report: &RunReport) -> &[FaultCommand] {
+    report.faults.as_ref().map_or(&[][..], |faults| &faults.commands)
+}
+
+fn timelines(sources: &[Source], names: &[&str]) -> String {
+    let limit = (SOURCES_MAX / sources.len().max(1)).max(1);
+    let drawn = runs(sources, limit);
+    let points_max = (POINTS_MAX / drawn.len().max(1)).max(1);
+    let mut lines = Vec::new();
+    for (source, id, report) in drawn {
+        let step = report.intervals.len().div_ceil(points_max).max(1);
+        lines.push(RunLine {
+            source,
+            id,
+            points: report.intervals.chunks(step).collect(),
+            faults: commands(report),
+        });
+    }
+    let charts: String = METRICS.iter().filter_map(|metric| chart(metric, &lines, names)).collect();
+    if charts.is_empty() {
+        return charts;
+    }
+    let mut lead =
+        "One line per run, from the start of its measurement. A gap means too few samples.".to_string();
+    if sources.iter().any(|source| source.facts.runs > Some(limit)) {
+        let _ =
+            write!(lead, " The charts show at most {} of each input.", units::counted(limit as u64, "run"));
+    }
+    if lines.iter().flat_map(|line| &line.points).any(|point| point.len() > 1) {
+        lead.push_str(" A point shows the mean rate or the highest latency of several intervals.");
+    }
+    if lines.iter().any(|line| !line.faults.is_empty()) {
+        lead.push_str(" Each bar below a chart extends from a fault to the recovery.");
+    }
+    let labels: Vec<_> = lines
+        .iter()
+        .map(|line| format!("{} {}", line.id, elided(names[line.source], CSV_NAME_MAX)))
+        .collect();
+    let rows: Vec<_> =
+        labels.iter().zip(&lines).map(|(label, line)| (label.as_str(), &line.points[..])).collect();
+    format!(
+        "<section class=\"overlay\">\n<h2>Over time</h2>\n<p class=\"lead\">{lead}</p>\n{}{charts}{}</section>\n",
+        legend(sources, (0..sources.len()).filter(|index| sources[*index].runs.is_some())),
+        interval_values::embedded(&rows)
+    )
+}
+
+/// Returns `None` if the metric has no chart, or no run measured it.
+fn chart(metric: &IntervalMetric, lines: &[RunLine<'_>], names: &[&str]) -> Option<String> {
+    let title = metric.title?;
+    let factor = if metric.is_latency { 1e3 } else { 1.0 };
+    let value = |point: &[IntervalDocument]| metric.value(point).map(|value| (value * factor).min(1e15));
+    let points = || lines.iter().flat_map(|line| line.points.iter().copied());
+    let largest = points().filter_map(value).reduce(f64::max).filter(|largest| *largest > 0.0)?;
+    let end = points().map(span).map(|(start, length)| start + length).fold(0.001, f64::max);
+    let across = Scale::linear((0.0, end), (LEFT, RIGHT));
+    let faulted: Vec<_> = lines.iter().filter(|line| !line.faults.is_empty()).take(FAULT_ROWS_MAX).collect();
+
+    let mut out = String::new();
+    frame::open(&mut out, HEIGHT + faulted.len() as f64 * FAULT_ROW_HEIGHT, title);
+    let upward = if metric.is_latency {
+        let range = log_range(points().filter_map(value).fold(largest, f64::min), largest);
+        let scale = Scale::logarithmic(range, BAND.upwards());
+        frame::value_axis(&mut out, BAND, scale, &log_ticks(range, 2.4), title, frame::latency_label);
+        scale
+    } else {
+        let (top, ticks) = linear_ticks(largest * 1.02, 4);
+        let scale = Scale::linear((0.0, top), BAND.upwards());
+        frame::value_axis(&mut out, BAND, scale, &ticks, title, units::significant_trimmed);
+        scale
+    };
+    frame::time_axis(&mut out, BAND, across, end, true);
+    let position = |point: &&[IntervalDocument]| {
+        let (start, length) = span(point);
+        Some((across.at(start + length / 2.0), upward.at(value(point)?)))
+    };
+    let groups: Vec<_> = lines.chunk_by(|a, b| a.source == b.source).collect();
+    for (row, group) in groups.iter().enumerate() {
+        let _ = write!(out, "<g class=\"{}\">", classes(group[0].source));
+        for line in *group {
+            let positions: Vec<_> = line.points.iter().map(position).collect();
+            for segment in positions.split(Option::is_none) {
+                let segment: Vec<_> = segment.iter().flatten().copied().collect();
+                frame::line(&mut out, if group.len() > 1 { "own single" } else { "own" }, &segment);
+            }
+        }
+        if groups.len() <= LABELS_MAX {
+            let (x, y, name) = (RIGHT + 21.0, 40 + 17 * row, short_label(group[0].source, names));
+            let _ = write!(out, r#"<text class="name own" x="{x}" y="{y}">{name}</text>"#);
+        }
+        out.push_str("</g>");
+    }
+    for (row, line) in faulted.into_iter().enumerate() {
+        fault_row(&mut out, line, across, HEIGHT + 4.0 + row as f64 * FAULT_ROW_HEIGHT);
+    }
+    frame::close(&mut out);
+    Some(format!("<figure>{out}</figure>\n"))
+}
+
+/// Draws a bar at height `y` from each fault of a run to the end of its effect.
+fn fault_row(out: &mut String, line: &RunLine<'_>, across: Scale, y: f64) {
+    let _ = write!(
+        out,
+        r#"<g class="{}"><text class="name own" x="{}" y="{y}" dy=".34em">faults of {}</text>"#,
+        classes(line.source),
+        RIGHT + 21.0,
+        line.id
+    );
+    let started = line.faults.iter().filter_map(|fault| Some((fault.started_s?, fault)));
+    let mut started = started.take(FAULTS_PER_ROW_MAX).peekable();
+    while let Some((start, fault)) = started.next() {
+        let disturbed_until = fault.effect.during.map_or(start, |period| period.start_s + period.length_s);
+        let end = fault.effect.recovery_s.map_or(disturbed_until, |seconds| start + seconds);
+        let (from, effect) = (across.at(start), fault.recovery());
+        let to = across.at(end).max(from + 2.0);
+        let _ = write!(
+            out,
+            r#"<path class="when own" d="M{x} {}V{}"/><path class="recovery" d="M{x} {y}H{}"><title>{effect}</title></path>"#,
+            BAND.top,
+            BAND.bottom,
+            place(to),
+            x = place(from)
+        );
+        if to + FAULT_LABEL_WIDTH <= started.peek().map_or(RIGHT, |(next, _)| across.at(*next)) {
+            let _ = write!(
+                out,
+                r#"<text class="tick side" x="{}" y="{y}" dx="6" dy=".34em">{effect}</text>"#,
+                place(to)
+            );
+        }
+    }
+    out.push_str("</g>");
+}
+
+fn fault_table(sources: &[Source], names: &[&str]) -> String {
+    let mut rows = Vec::new();
+    for (source, id, report) in runs(sources, usize::MAX) {
+        for (at, fault) in commands(report).iter().enumerate() {
+            let slowest = fault.effect.during.and_then(|period| period.response_us);
+            rows.push(format!(
+                "<td class=\"{}\">{}</td>{}<td>{}</td><td><code>{}</code></td>{}",
+                classes(source),
+                key(source, names[source]),
+                titled(&format!("command {} of {id}", at + 1), &fault.status()),
+                fault.recovery(),
+                text(&fault.command),
+                number(slowest.map(|us| units::with_unit(us.max, "us")))
+            ));
+        }
+    }
+    if rows.is_empty() {
+        return String::new();
+    }
+    format!(
+        "<section>\n<h2>Faults</h2>\n<p class=\"lead\">These commands were scheduled with <code>--at</code>. Each \
+         run's recovery is measured against its own load before the first command.</p>\n{}</section>\n",
+        table(&["", "fault", "effect", "command line"], &["slowest response"], rows.into_iter())
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::data::Interval;
+    use crate::report::faults::{FaultEffect, FaultPeriod};
+
+    #[test]
+    fn an_outage_is_drawn_as_zero_throughput_with_its_recovery_time() {
+        let second = |start| Interval {
+            start: std::time::Duration::from_secs(start),
+            length: std::time::Duration::from_secs(1),
+            counts: Default::default(),
+            latency: Default::default(),
+        };
+        let intervals = [(0, 1_000_000), (1, 0), (2, 0), (3, 3_000_000)]
+            .map(|(start, bytes_in)| IntervalDocument { bytes_in, ..IntervalDocument::from(&second(start)) });
+        let period = Some(FaultPeriod::from(&second(1)));
+        let faults = [FaultCommand {
+            command: "true".to_string(),
+            at_s: 1.0,
+            started_s: Some(1.0),
+            took_s: None,
+            exit_code: None,
+            effect: FaultEffect { during: period, after: period, recovery_s: Some(2.0) },
+        }];
+        let lines =
+            [RunLine { source: 0, id: source_id(0), points: intervals.chunks(1).collect(), faults: &faults }];
+        let charts: Vec<_> = METRICS.iter().filter_map(|metric| chart(metric, &lines, &["<a>"])).collect();
+        assert_eq!(charts.len(), 1, "only the acknowledged bytes were measured");
+        for expected in ["L375.5 198L584.5 198", "M271 240H689", ">recovered in 2.0 s</text>", "A &lt;a&gt;"]
+        {
+            assert!(charts[0].contains(expected), "{expected}: {}", charts[0]);
+        }
+    }
+}
