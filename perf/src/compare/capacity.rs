@@ -168,6 +168,8 @@ impl SystemCapacity {
             match curve::read_run(&input.dir, &sweep, &sweep.points[index]) {
                 Ok(Run { document, latency, .. }) => {
                     sweep.points[index].add_percentiles(percentiles, &latency);
+                    // Earlier releases recorded the backlog only in the run.
+                    sweep.points[index].backlog = document.backlog_growth();
                     (kept.produce_response, kept.end_to_end) = (latency.produce_response, latency.end_to_end);
                     setup.get_or_insert_with(|| without_rate(document));
                 }

@@ -65,6 +65,7 @@ pub fn render(document: &CapacityDocument, format: TextFormat) -> String {
 }
 
 fn row(name: String, result: &str, point: Option<&CurvePoint>, percentile: Percentile) -> Vec<String> {
+    let backlog = point.and_then(CurvePoint::backlog_growth).map_or("", |_| " (growing backlog)");
     let time = |latency| Some(units::with_unit(point?.latency_us(latency, percentile)?, "us"));
     let mark = point.and_then(|point| point.latency_mark(percentile));
     let mark = mark.map(|mark| format!(" ({mark})")).unwrap_or_default();
@@ -75,7 +76,7 @@ fn row(name: String, result: &str, point: Option<&CurvePoint>, percentile: Perce
         time(PointLatency::EndToEnd),
         point.and_then(|point| point.cpu_seconds_per_gb).map(units::significant),
     ];
-    [name, result.to_string()]
+    [name, format!("{result}{backlog}")]
         .into_iter()
         .chain(figures.map(|cell| cell.unwrap_or_else(|| "–".to_string())))
         .collect()

@@ -3,9 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::report::Run;
 use crate::report::data::{Interval, LatencySet};
 use crate::report::run::{self, ReadRunError};
+use crate::report::{Run, units};
 
 /// Maximum number of runs per side.
 pub const RUNS_MAX: usize = 1_000;
@@ -26,6 +26,26 @@ pub struct RunSet {
     pub latency: LatencySet,
     /// The runs' samples merged per interval. Empty if their interval boundaries differ.
     pub intervals: Vec<Interval>,
+}
+
+impl RunSet {
+    /// Warnings about runs with lagging replicas or a growing journal backlog. Each quotes the last such run.
+    pub(super) fn deferred_work(&self) -> Vec<String> {
+        let reports = || self.runs.iter().map(|run| &run.document);
+        let replicas: Vec<String> = reports().filter_map(|report| report.lagging_replicas()).collect();
+        let backlog: Vec<String> = reports()
+            .filter_map(|report| Some(format!("the result {}", report.backlog_growth()?.brief())))
+            .collect();
+        let warning = |found: &Vec<String>| {
+            Some(format!(
+                "in {} of {}, {}",
+                found.len(),
+                units::counted(self.runs.len() as u64, "run"),
+                found.last()?
+            ))
+        };
+        [replicas, backlog].iter().filter_map(warning).collect()
+    }
 }
 
 /// An error in reading a set of runs.

@@ -199,7 +199,10 @@ impl From<RunSet> for Source {
             data_check: worst_first
                 .into_iter()
                 .find(|verdict| reports().any(|report| report.check.verdict == *verdict)),
-            notes: reports().filter_map(super::comparability::run_warning).collect(),
+            notes: reports()
+                .filter_map(super::comparability::run_warning)
+                .chain(set.deferred_work())
+                .collect(),
         };
         let curve = |(_, operation): (&str, Operation)| {
             Some((operation, Distribution::Samples(operation.samples(&set.latency)?.clone())))
@@ -217,6 +220,10 @@ pub(super) fn caveat(reports: &[&RunReport]) -> Option<&'static str> {
         Some("partial")
     } else if any(Verdict::Invalid) {
         Some("invalid")
+    } else if reports.iter().any(|report| report.lagging_replicas().is_some()) {
+        Some("replicas behind")
+    } else if reports.iter().any(|report| report.backlog_growth().is_some()) {
+        Some("growing backlog")
     } else {
         reports
             .iter()

@@ -177,6 +177,9 @@ fn warnings(
     choices: &VerdictOptions,
 ) -> Vec<String> {
     let mut out = choices.warnings.clone();
+    for (id, side) in [("A", a), ("B", b)] {
+        out.extend(side.deferred_work().iter().map(|warning| format!("{id}: {warning}")));
+    }
     if a.runs.len() != b.runs.len() {
         let (few, many) = (a.runs.len().min(b.runs.len()), a.runs.len().max(b.runs.len()));
         let alone =

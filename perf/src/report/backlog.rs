@@ -11,6 +11,8 @@ const JITTER_BYTES: f64 = 4e6;
 
 /// The status label of a result that depends on a growing backlog.
 pub(crate) const GROWING_BACKLOG: &str = "GROWING BACKLOG";
+/// The words by which such a result is recognized in the warnings of a saved comparison.
+pub(crate) const DEPENDS_ON_BACKLOG: &str = "depends on a growing journal backlog";
 
 /// A backlog that grew during the measurement, so that the result holds only for a limited time.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -29,7 +31,7 @@ impl BacklogGrowth {
             Some(seconds) => format!("can last up to {}", units::about(seconds as f64)),
             None => "can last only until its limit".to_string(),
         };
-        format!("depends on a growing journal backlog, which {duration}")
+        format!("{DEPENDS_ON_BACKLOG}, which {duration}")
     }
 
     /// The condition, its consequence and what to do about it. The text lacks a subject, like [`Self::brief`].

@@ -21,6 +21,7 @@ use crate::bench::quantity::DurationArg;
 use crate::exit::PreconditionError;
 use crate::exit::sentence;
 use crate::report::data::{GENERATOR_SHARE_MAX, WarmUpFacts};
+use crate::report::json::RunReport;
 
 /// Maximum number of attempts for a run that produces no report.
 const TRIES_MAX: u32 = 2;
@@ -308,6 +309,8 @@ impl Harness<'_> {
                 let reasons = report["validity"]["reasons"].as_array().into_iter().flatten();
                 notes.extend(reasons.filter_map(Value::as_str).map(str::to_string));
                 notes.extend(faults(&report["check"]));
+                let parsed = serde_json::from_str::<RunReport>(&report.to_string()).ok();
+                notes.extend(parsed.and_then(|report| report.deferred_work()));
                 warm_up = serde_json::from_value::<WarmUpFacts>(report["warm_up"].clone()).ok();
                 if let Some(warm_up) = warm_up.as_ref().filter(|w| w.end != WarmEnd::Agreed) {
                     notes.push(format!(

@@ -6,6 +6,7 @@ use super::point::{CurvePoint, LimitingFactor, PointLatency, RateStatus, rate_te
 use super::trials::CapacityRange;
 use crate::bench::quantity::DurationArg;
 use crate::exit;
+use crate::report::backlog::BacklogGrowth;
 use crate::report::data::{BrokerFacts, MachineFingerprint, SloResult};
 use crate::report::json::{Durability, RunReport};
 use crate::report::percentile::Percentile;
@@ -151,13 +152,15 @@ impl CurveDocument {
         } else {
             ""
         };
+        let condition =
+            self.backlog_growth().map(|growth| format!(", but {}", growth.brief())).unwrap_or_default();
         self.sustainable = SearchResult {
             records_per_s: best.map_or(0.0, |point| point.records_per_s),
             mb_per_s: best.map_or(0.0, |point| point.mb_per_s),
             range: CapacityRange::of(&self.points),
             next_records_per_s: next.map(|point| point.records_per_s),
             stopped_by: next.and_then(|point| point.stopped_by),
-            sentence: format!("{start}; {}{early}", self.next_rate_verdict()),
+            sentence: format!("{start}{condition}; {}{early}", self.next_rate_verdict()),
         };
         self.found = is_search.then(|| self.sustainable.clone());
     }
@@ -165,6 +168,11 @@ impl CurveDocument {
     /// The highest rate that passed.
     pub fn highest_sustainable(&self) -> Option<&CurvePoint> {
         bracket(&self.points).0
+    }
+
+    /// The growth of the journal backlog, if the highest sustainable rate depends on it.
+    pub fn backlog_growth(&self) -> Option<BacklogGrowth> {
+        self.highest_sustainable()?.backlog_growth()
     }
 
     /// Returns whether the result is only a lower bound on the sustainable rate, because the next higher rate was
@@ -244,7 +252,20 @@ impl CurveDocument {
                 "saved by a release that ignored consumers and --slo, so its rates were assessed again from their reports",
             ),
         ];
-        notes.iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_string()).collect()
+        let backlog =
+            self.by_rate().into_iter().rev().filter(|(_, point)| point.held).find_map(|(_, point)| {
+                Some(format!(
+                    "{} records/s {}",
+                    rate_text(point.records_per_s),
+                    point.backlog_growth()?.sentence()
+                ))
+            });
+        notes
+            .iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, note)| note.to_string())
+            .chain(backlog)
+            .collect()
     }
 
     /// The points with their indexes, by ascending rate.

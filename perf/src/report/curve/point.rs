@@ -86,12 +86,21 @@ impl CurvePoint {
     }
 
     /// Why the rate did not pass, or the caveat with which it passed.
-    pub fn explanation(&self) -> Option<&str> {
-        if self.held && self.invalid {
-            return Some("the run is INVALID, so its latencies are upper bounds");
+    pub fn explanation(&self) -> Option<String> {
+        if self.held {
+            let invalid =
+                self.invalid.then(|| "the run is INVALID, so its latencies are upper bounds".to_string());
+            let backlog = self.backlog_growth().map(BacklogGrowth::brief);
+            return backlog.into_iter().chain(invalid).reduce(|a, b| format!("{a}; {b}"));
         }
         let general = self.stopped_by.map_or("interrupted", LimitingFactor::words);
         Some(self.reason.as_deref().unwrap_or(general).to_string())
+    }
+
+    /// The fastest growth of the journal backlog in the trials that passed.
+    pub fn backlog_growth(&self) -> Option<BacklogGrowth> {
+        let passed = self.trials().filter(|trial| trial.held);
+        passed.filter_map(|trial| trial.backlog).max_by(|a, b| a.mb_per_s.total_cmp(&b.mb_per_s))
     }
 
     /// The status and its explanation.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::compare::verdict::ComparisonDocument;
+use crate::report::backlog::{BacklogGrowth, DEPENDS_ON_BACKLOG, GROWING_BACKLOG};
 use crate::report::curve::{CurveDocument, CurveKind, CurvePoint, RateStatus};
 use crate::report::json::RunReport;
 use crate::report::{identity, page, units};
@@ -93,6 +94,16 @@ impl IndexEntry {
         IndexEntry { kind, badges, readable: true, ..IndexEntry::default() }
     }
 
+    /// Marks a result that depends on a growing journal backlog.
+    fn with_backlog(mut self, condition: Option<String>) -> IndexEntry {
+        let Some(condition) = condition else { return self };
+        self.detail = format!("{} · {condition}", self.detail);
+        if self.badges.iter().all(|badge| badge.label != GROWING_BACKLOG) {
+            self.badges.push(Badge { class: "warn", label: GROWING_BACKLOG });
+        }
+        self
+    }
+
     pub(super) fn unreadable(kind: ReportKind, detail: String) -> IndexEntry {
         IndexEntry { readable: false, detail, ..IndexEntry::new(kind, [("bad", "UNREADABLE")]) }
     }
@@ -115,6 +126,7 @@ impl IndexEntry {
             end_to_end_p99_us: report.end_to_end_us.and_then(|us| us.p99),
             ..IndexEntry::new(ReportKind::Run, badges)
         }
+        .with_backlog(report.backlog_growth().map(BacklogGrowth::brief))
     }
 
     /// Summarizes a curve or search. The badge of a sustainable rate is neutral, because a rate is a measurement
@@ -146,6 +158,7 @@ impl IndexEntry {
             end_to_end_p99_us: best.and_then(|point| point.end_to_end_us?.p99),
             ..IndexEntry::new(kind, [result].into_iter().chain(curve.partial.then_some(("warn", "PARTIAL"))))
         }
+        .with_backlog(curve.backlog_growth().map(BacklogGrowth::brief))
     }
 
     pub(super) fn of_comparison(comparison: &ComparisonDocument) -> IndexEntry {
@@ -160,6 +173,9 @@ impl IndexEntry {
             },
             ..IndexEntry::new(ReportKind::Comparison, [page::comparison_badge(comparison.finding)])
         }
+        .with_backlog(
+            comparison.warnings.iter().find(|warning| warning.contains(DEPENDS_ON_BACKLOG)).cloned(),
+        )
     }
 
     pub(super) fn of_versus(versus: &VersusReport) -> IndexEntry {

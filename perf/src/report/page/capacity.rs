@@ -130,7 +130,15 @@ fn headline(index: usize, system: &SystemCapacity) -> String {
             }
         }
     };
-    format!("<strong class=\"{}\">{html}</strong>", rate_table::status_class(system.sweep.status()))
+    let condition = system
+        .sweep
+        .backlog_growth()
+        .map(|growth| format!("<p><b>This {}.</b></p>", growth.brief()))
+        .unwrap_or_default();
+    format!(
+        "<strong class=\"{}\">{html}</strong>{condition}",
+        rate_table::status_class(system.sweep.status())
+    )
 }
 
 fn figures_at_common_rate(document: &CapacityDocument, index: usize) -> Option<String> {

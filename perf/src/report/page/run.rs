@@ -195,6 +195,7 @@ fn timelines(intervals: &[Interval], document: &RunReport) -> String {
     let panels: String = std::iter::once(timeline::throughput(intervals, marks.events))
         .chain(latencies)
         .chain(document.consumer_lag.iter().map(|lag| timeline::lag(intervals, lag, marks.events)))
+        .chain(document.replicas.iter().flat_map(|health| timeline::replicas(intervals, health)))
         .filter(|panel| !panel.is_empty())
         .map(|panel| format!("<figure>{panel}</figure>\n"))
         .collect();

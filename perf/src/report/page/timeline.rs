@@ -13,6 +13,7 @@ use super::html::{path, place};
 use crate::report::data::{INTERVALS_MAX, Interval, SamplesOf};
 use crate::report::events::TimelineEvent;
 use crate::report::quantile::{P50, P99, has_enough_samples, reportable_percentile_ns, value_ns};
+use crate::report::replicas::{ReplicaHealth, ReplicaPoint};
 use crate::report::tail::ConsumerLag;
 use crate::report::units;
 
@@ -91,6 +92,26 @@ pub(super) fn lag(intervals: &[Interval], lag: &ConsumerLag, events: &[TimelineE
     frame::end_labels(&mut out, BAND, vec![label("s3", "consumer lag", &points)]);
     frame::close(&mut out);
     out
+}
+
+/// The under-replicated partitions and the replication lag. A chart is empty unless it shows a problem.
+pub(super) fn replicas(intervals: &[Interval], health: &ReplicaHealth) -> [String; 2] {
+    let chart = |is_shown: bool, axis, name, value: fn(&ReplicaPoint) -> Option<f64>| {
+        let points: Vec<_> =
+            health.points.iter().filter_map(|point| Some((point.at_s, value(point)?))).collect();
+        if !is_shown || points.is_empty() {
+            return String::new();
+        }
+        plain(axis, &[TimeSeries { name, class: "s2", points }], time_scale(intervals).1)
+    };
+    [
+        chart(health.under_replicated_max > 0, "under-replicated partitions", "partitions", |point| {
+            Some(point.under_replicated as f64)
+        }),
+        chart(health.fell_behind.is_some(), "growth of the replication lag", "records", |point| {
+            Some(point.lag_change_records?.max(0) as f64)
+        }),
+    ]
 }
 
 /// Draws a small marker under each interval that had late sends.
