@@ -7,11 +7,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use base::Instant;
-use base::io::Disk;
 use base::record::BatchHeader;
 use rustc_hash::FxHashMap;
 
-use super::state::Appender;
 use crate::log::producers::is_later;
 
 /// The maximum number of rejected batches tracked per core. On overflow all entries are cleared, and a batch is
@@ -69,25 +67,4 @@ fn entry_key(partition: impl Hash, header: &BatchHeader) -> (i64, u64) {
     let mut hasher = DefaultHasher::new();
     partition.hash(&mut hasher);
     (header.producer_id(), hasher.finish())
-}
-
-impl<D: Disk> Appender<D> {
-    /// Remembers a rejected batch whose partition has no replica on this broker. `partition` identifies the partition
-    /// as the request does, because its topic may be unknown.
-    pub fn record_early_rejection(&self, now: Instant, partition: impl Hash, batch: &[u8]) {
-        if let Some(header) = BatchHeader::peek(batch) {
-            self.state.borrow_mut().early_rejections.insert(now, partition, header);
-        }
-    }
-
-    /// Removes and returns the header that [`Self::record_early_rejection`] stored for the producer of `batch`.
-    #[must_use]
-    pub fn take_early_rejection(
-        &self,
-        now: Instant,
-        partition: impl Hash,
-        batch: &[u8],
-    ) -> Option<BatchHeader> {
-        self.state.borrow_mut().early_rejections.take(now, partition, BatchHeader::peek(batch)?)
-    }
 }

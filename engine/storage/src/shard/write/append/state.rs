@@ -1,10 +1,12 @@
 //! The [`Appender`] type, its state and its invariants.
 
 use std::cell::RefCell;
+use std::hash::Hash;
 use std::rc::Rc;
 
 use base::Instant;
 use base::io::Disk;
+use base::record::BatchHeader;
 
 use super::early_rejections::EarlyRejections;
 use super::storage_refusals::StorageRefusals;
@@ -82,6 +84,25 @@ impl<D: Disk> Appender<D> {
                 || state.large.is_none_or(|batch| self.journal.last_ticket().covers(batch.ticket)),
             "a large batch is in a frame that does not exist yet"
         );
+    }
+
+    /// Remembers a rejected batch whose partition has no replica on this broker. `partition` identifies the partition
+    /// as the request does, because its topic may be unknown.
+    pub fn record_early_rejection(&self, now: Instant, partition: impl Hash, batch: &[u8]) {
+        if let Some(header) = BatchHeader::peek(batch) {
+            self.state.borrow_mut().early_rejections.insert(now, partition, header);
+        }
+    }
+
+    /// Removes and returns the header that [`Self::record_early_rejection`] stored for the producer of `batch`.
+    #[must_use]
+    pub fn take_early_rejection(
+        &self,
+        now: Instant,
+        partition: impl Hash,
+        batch: &[u8],
+    ) -> Option<BatchHeader> {
+        self.state.borrow_mut().early_rejections.take(now, partition, BatchHeader::peek(batch)?)
     }
 }
 
