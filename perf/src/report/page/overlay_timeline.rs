@@ -241,7 +241,12 @@ mod tests {
             started_s: Some(1.0),
             took_s: None,
             exit_code: None,
-            effect: FaultEffect { during: period, after: period, recovery_s: Some(2.0) },
+            effect: FaultEffect {
+                during: period,
+                after: period,
+                recovery_s: Some(2.0),
+                ..FaultEffect::default()
+            },
         }];
         let lines =
             [RunLine { source: 0, id: source_id(0), points: intervals.chunks(1).collect(), faults: &faults }];
