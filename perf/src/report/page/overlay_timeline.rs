@@ -181,10 +181,11 @@ fn fault_row(out: &mut String, line: &RunLine<'_>, across: Scale, y: f64) {
             place(to),
             x = place(from)
         );
+        let outcome = effect.split([',', '·']).next().unwrap_or_default().trim_end();
         if to + FAULT_LABEL_WIDTH <= started.peek().map_or(RIGHT, |(next, _)| across.at(*next)) {
             let _ = write!(
                 out,
-                r#"<text class="tick side" x="{}" y="{y}" dx="6" dy=".34em">{effect}</text>"#,
+                r#"<text class="tick side" x="{}" y="{y}" dx="6" dy=".34em">{outcome}</text>"#,
                 place(to)
             );
         }
