@@ -2,7 +2,8 @@
 //! at startup, so the broker then repeats its startup.
 
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use engine::node::LogDir;
@@ -15,7 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct SpaceWatch {
     pub(super) path: PathBuf,
-    freed: mpsc::Receiver<()>,
+    freed: Arc<AtomicBool>,
     _stop: mpsc::Sender<()>,
 }
 
@@ -24,15 +25,15 @@ impl SpaceWatch {
     pub(super) fn start(path: &Path, config: &Config) -> SpaceWatch {
         let file_bytes = config.journal_bytes;
         let journals_bytes = file_bytes * (config.journal_files * config.cores.executors().len()) as u64;
-        let ((_stop, stopped), (report, freed)) = (mpsc::channel(), mpsc::channel());
-        let watched = path.to_owned();
+        let ((_stop, stopped), freed) = (mpsc::channel(), Arc::new(AtomicBool::new(false)));
+        let (watched, report) = (path.to_owned(), Arc::clone(&freed));
         std::thread::spawn(move || {
             let free = || runtime::data_dir::space(&watched).ok().map(|space| space.free);
             let Some(initial) = free().filter(|&bytes| bytes < journals_bytes) else { return };
             while stopped.recv_timeout(CHECK_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
                 // Only recovery knows how much it needs. Doubling keeps the number of failed attempts small.
                 if free() >= Some(2 * initial + file_bytes) {
-                    let _ = report.send(());
+                    report.store(true, Ordering::Relaxed);
                     return;
                 }
             }
@@ -45,8 +46,8 @@ impl SpaceWatch {
         dirs.iter().any(|dir| dir.cores == 0 && Path::new(&dir.path) == self.path)
     }
 
-    /// Returns true once, when another attempt to open the directory is worthwhile.
+    /// Whether another attempt to open the directory is worthwhile.
     pub(super) fn poll_freed(&self) -> bool {
-        self.freed.try_recv().is_ok()
+        self.freed.load(Ordering::Relaxed)
     }
 }
