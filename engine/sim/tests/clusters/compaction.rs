@@ -144,7 +144,7 @@ fn a_follower_that_missed_removed_tombstones_and_markers_is_rebuilt() {
 }
 
 #[test]
-fn a_follower_keeps_its_log_while_the_leader_has_undetected_corruption() {
+fn a_stale_follower_sets_aside_the_only_intact_copy_of_a_batch_and_rejoins() {
     let mut cluster = start_on(&[0, LATE]);
     for key in ["only copy", "padding 1", "padding 2"] {
         write(&cluster, &[key], Some(&[7; 10_000]));
@@ -162,11 +162,15 @@ fn a_follower_keeps_its_log_while_the_leader_has_undetected_corruption() {
     });
     cluster.start_all();
     cluster.universe.pass(WHOLE);
-    let (shard, key) = replica(&cluster, LATE, TOPIC);
-    let read =
-        async move { shard.replica_log().read_for_replica(key, Offset(2), 0).await.expect("readable") };
-    let batch = sim_machine::joined(&cluster.universe.run_until(LATE, read).slices);
-    assert!(batch.windows(9).any(|window| window == b"only copy"), "the follower discarded the record");
+    // The follower's batches were compacted differently, so they cannot repair the leader.
+    assert_eq!(cluster.in_sync(TOPIC), 2);
+    let saved = cluster
+        .universe
+        .machine(LATE)
+        .visible_files(|name| name.starts_with("set-aside/") && name.ends_with(".log"));
+    let has_key = saved.into_iter().any(|(_, bytes)| bytes.windows(9).any(|window| window == b"only copy"));
+    assert!(has_key, "the follower discarded the record");
+    assert!(crate::set_aside::set_aside(&cluster, LATE).iter().any(|value| value.as_bytes() == [7; 10_000]));
 }
 
 #[test]
