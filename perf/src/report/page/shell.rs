@@ -37,11 +37,18 @@ pub(super) fn html_within(bytes_max: usize, title: &str, sections: &[String]) ->
 pub(super) fn scripted(title: &str, head: &str, sections: &[String], script: &str) -> String {
     let script = [SCRIPT, script].concat();
     let hash = BASE64_STANDARD.encode(digest(&SHA256, script.as_bytes()));
+    // The start of the policy identifies a report's page, which a run may overwrite (see `folder`). An index has its
+    // own signature in `head` and must not match.
+    let (scripts, rest) = (
+        format!("script-src 'sha256-{hash}'"),
+        "default-src 'none'; style-src 'unsafe-inline'; img-src data:",
+    );
+    let policy = if head.is_empty() { format!("{rest}; {scripts}") } else { format!("{scripts}; {rest}") };
     let mut out = String::with_capacity(256 << 10);
     let _ = write!(
         out,
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-         {head}<meta http-equiv=\"Content-Security-Policy\" content=\"script-src 'sha256-{hash}'; default-src 'none'; style-src 'unsafe-inline'; img-src data:\">\n\
+         {head}<meta http-equiv=\"Content-Security-Policy\" content=\"{policy}\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
          <meta name=\"color-scheme\" content=\"light dark\">\n<link rel=\"icon\" href=\"data:,\">\n\
          <title>{}</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n",
@@ -50,4 +57,19 @@ pub(super) fn scripted(title: &str, head: &str, sections: &[String], script: &st
     out.push_str(&with_navigation(&labelled(&sections.concat())));
     out.extend(["<script>", script.as_str(), "</script>\n</body>\n</html>\n"]);
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::folder::check_documents;
+
+    #[test]
+    fn a_run_may_replace_a_report_page_but_not_an_index() {
+        let dir = tempfile::tempdir().unwrap();
+        for (page, is_report) in [(html("", &[]), true), (scripted("", "<meta>", &[], ""), false)] {
+            std::fs::write(dir.path().join("index.html"), page).unwrap();
+            assert_eq!(check_documents(dir.path()).is_ok(), is_report);
+        }
+    }
 }
