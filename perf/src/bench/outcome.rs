@@ -195,8 +195,8 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
         reasons.push(format!("{:.1} % of the planned rate was acknowledged: {why}", achieved_share * 100.0));
     }
     let idle = if plan.mode.produces() { counts.records_in == 0 } else { counts.records_out == 0 };
-    // A broker that rejects records has not stalled. The rejections are reported below.
-    let idle = idle && outcome.errors.is_empty();
+    // Do not blame a stall if rejections or a failure, which are reported below, explain the missing records.
+    let idle = idle && outcome.errors.is_empty() && outcome.failure.is_none();
     // Skip workers that have no producer. With fewer producers than workers, the last workers only consume.
     if idle && !outcome.interrupted && outcome.result.slice.index < plan.producers.max(1) {
         reasons.push(

@@ -62,7 +62,9 @@ pub fn command(document: &RunReport, subcommand: &str, changed: &[(&str, String)
             "null" => NOT_FOR_NULL_BROKER.contains(&name),
             _ => name == "kill-one",
         };
-        if !(is_implied(name) || is_unsupported || (replaces_rate && PACES.contains(&name))) {
+        let is_replaced =
+            changed.iter().any(|(new, _)| *new == name) || (replaces_rate && PACES.contains(&name));
+        if !(is_implied(name) || is_unsupported || is_replaced) {
             line.push_str(flag);
         }
     }
@@ -113,6 +115,7 @@ mod tests {
             format!("ringlog bench{target} --rate 250")
         );
         assert_eq!(command(&document, "search", &[]), format!("ringlog bench search{target}"));
+        assert!(!command(&document, "", &[("hosts", "c3".to_string())]).contains("c1,c2"));
         assert!(compare_command(&document).ends_with(target));
     }
 }
