@@ -287,10 +287,6 @@ mod tests {
         judge(&[limit.parse().expect("a limit")], run, &PartialRun::new(&plan).outcome()).remove(0)
     }
 
-    fn held(limit: &str) -> bool {
-        result(limit, &sample::run(1)).held
-    }
-
     #[test]
     fn an_unrecovered_fault_never_meets_a_recovery_time_limit() {
         let mut run = crate::report::sample_distributed::run(1);
@@ -341,8 +337,12 @@ mod tests {
 
     #[test]
     fn limits_are_converted_to_the_metrics_unit_and_evaluated() {
-        let document = sample::run(1).document;
-        let p99_us = document.produce.response_us.and_then(|p| p.p99).expect("it is carried");
+        let run = sample::run(1);
+        let held = |limit: &str| result(limit, &run).held;
+        for name in ["p99", "produce_p99", "throughput", "cpu_per_gb", "resident"] {
+            assert!(result(&format!("{name} > 0"), &run).held, "{name}");
+        }
+        let p99_us = run.document.produce.response_us.and_then(|p| p.p99).expect("it is carried");
         assert!(held(&format!("produce.response_us.p99 <= {}us", p99_us.ceil())));
         assert!(!held(&format!("produce.response_us.p99 < {}us", p99_us.floor())));
         assert!(held(&format!("produce.response_us.p99 > {}ms", (p99_us - 1.0) / 1e3)));
@@ -352,13 +352,9 @@ mod tests {
 
     #[test]
     fn every_comparison_metric_can_be_limited_and_its_key_can_be_compared() {
-        let run = sample::run(7);
         for (name, _) in METRICS.iter() {
             let key = resolve(name).expect(name);
             assert_eq!(metric::lookup(&key).expect(name).0, *name);
-        }
-        for name in ["p99", "produce_p99", "throughput", "cpu_per_gb", "resident"] {
-            assert!(result(&format!("{name} > 0"), &run).held, "{name}");
         }
         assert_eq!(resolve("p99.9").as_deref(), Ok("produce.response_us.p999"));
     }
