@@ -54,8 +54,15 @@ fn shorten(bench: Command) -> Command {
     let shorten_subcommand = |command: Command| {
         let has_load_options = command.get_arguments().any(|arg| arg.get_long() == Some("linger"));
         let is_common = COMMON_COMMANDS.contains(&command.get_name());
+        let chooses_rates = matches!(command.get_name(), "search" | "curve");
         command.hide(!is_common).mut_args(|arg| {
-            if has_load_options && shared.contains(arg.get_id()) { summarize(arg) } else { arg }
+            if chooses_rates && arg.get_long() == Some("rate") {
+                arg.hide_short_help(true)
+            } else if has_load_options && shared.contains(arg.get_id()) {
+                summarize(arg)
+            } else {
+                arg
+            }
         })
     };
     bench
