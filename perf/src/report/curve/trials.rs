@@ -52,7 +52,7 @@ impl CurvePoint {
 /// The rates between which a system's capacity lies, in records per second. Trials that disagree widen the range.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct CapacityRange {
-    /// The highest rate that passed and never failed; 0 if there is none.
+    /// The highest rate that passed and never failed, or else the lowest rate that passed; 0 if none did.
     pub low: f64,
     /// The lowest failed rate above every trial that passed.
     pub high: Option<f64>,
@@ -65,8 +65,10 @@ impl CapacityRange {
         };
         let passed_once = rates(|point| point.trials_with(RateStatus::Passed) > 0).fold(0.0, f64::max);
         let failed = rates(|point| point.status() == RateStatus::Failed);
+        let lowest_passed = rates(|point| point.held).reduce(f64::min).unwrap_or(0.0);
         Self {
-            low: rates(|point| point.held && point.trials_with(RateStatus::Failed) == 0).fold(0.0, f64::max),
+            low: rates(|point| point.held && point.trials_with(RateStatus::Failed) == 0)
+                .fold(lowest_passed, f64::max),
             high: failed.filter(|rate| *rate > passed_once).reduce(f64::min),
         }
     }
@@ -122,6 +124,6 @@ mod tests {
             point(400.0, &[failed]),
         ];
         let found = [&points[..], &points[..3], &points[1..]].map(|points| CapacityRange::of(points).text());
-        assert_eq!(found, ["100 to 400", "at least 100", "below 400"]);
+        assert_eq!(found, ["100 to 400", "at least 100", "200 to 400"]);
     }
 }

@@ -122,11 +122,9 @@ fn headline(index: usize, system: &SystemCapacity) -> String {
         RateStatus::NotAssessed => "Not assessed".to_string(),
         RateStatus::Passed => {
             let (low, unit) = (bound("low", range.low), "<small>records/s</small>");
-            match (range.low > 0.0, range.high.map(|high| bound("high", high))) {
-                (true, Some(high)) => format!("{low} <small>to</small> {high} {unit}"),
-                (true, None) => format!("<small>at least</small> {low} {unit}"),
-                (false, Some(high)) => format!("<small>below</small> {high} {unit}"),
-                (false, None) => "Undetermined".to_string(),
+            match range.high {
+                Some(high) => format!("{low} <small>to</small> {} {unit}", bound("high", high)),
+                None => format!("<small>at least</small> {low} {unit}"),
             }
         }
     };

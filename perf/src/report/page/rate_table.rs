@@ -19,7 +19,7 @@ pub(super) const TERMS: [(&str, &str); 6] = [
     ),
     (
         "Capacity range",
-        "From the highest rate that never failed to the lowest failed rate above every passed trial. A repeated rate passes if more of its trials passed than failed.",
+        "From the highest rate that never failed (or else the lowest that passed) to the lowest failed rate above every passed trial. A repeated rate passes if more of its trials passed than failed.",
     ),
     (
         "Saturated",
