@@ -229,8 +229,8 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
                 bounds: vec![LatencyBounds {
                     latency: "produce".into(),
                     percentile: "p99".into(),
-                    low_us: 1_890.0,
-                    high_us: 1_920.0,
+                    low_us: 990.0,
+                    high_us: 1_020.0,
                 }],
             }),
             achieved_share: 0.9998,
