@@ -24,6 +24,11 @@ pub(super) fn next_trial(points: &[CurvePoint], new_rate: Option<f64>, trials: u
         point.status() == RateStatus::Failed
             && point.trials_with(RateStatus::Passed) == point.trials_with(RateStatus::Failed)
     };
+    // A wrong failure of the first rate would waste a whole bisection below it, so it is confirmed at once.
+    if matches!(points, [first] if first.status() == RateStatus::Failed && first.repeats.is_empty() && is_open(&first))
+    {
+        return Some(Trial::Repeat(0));
+    }
     let repeated = match (points.iter().filter(is_open).find(is_tied), new_rate) {
         (Some(tied), _) => tied,
         (None, Some(rate)) => return Some(Trial::New(rate)),
