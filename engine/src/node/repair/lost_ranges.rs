@@ -25,15 +25,27 @@ impl<R: Runtime> ReplicaRepair<R> {
         metadata_version(self.context.catalog().image()) >= u16::from(HEALING_LEVEL)
     }
 
-    /// Whether followers may continue without a range. They wait while an intact copy may exist, because a reassignment
+    /// Whether `follower` may continue without a range. It waits while an intact copy may exist, because a reassignment
     /// would otherwise finish and delete that copy.
-    pub(in crate::node) fn may_replicate_as_lost(&self, key: PartitionKey, range: &CorruptRange) -> bool {
+    pub(in crate::node) fn may_replicate_as_lost(
+        &self,
+        key: PartitionKey,
+        range: &CorruptRange,
+        follower: NodeId,
+    ) -> bool {
         let ends = self.shard.replica_log().replica_offsets(key);
         let is_deleted = ends.is_some_and(|ends| range.end <= ends.log_start);
+        let (catalog, repairs) = (self.context.catalog(), self.repairs.borrow());
+        let may_repair = |peer| repairs.may_repair(key, range.first, peer);
+        let has_unusable_copy = |peer| !may_repair(peer) && !repairs.is_missing_on(key, range.first, peer);
+        let is_in_sync = |peer| catalog.image().partition(key).is_some_and(|state| state.isr.contains(&peer));
+        // Followers with an unusable copy go first. Only once they have passed the range does a removal keep that copy.
+        let must_await = |peer| {
+            may_repair(peer) || has_unusable_copy(peer) && !is_in_sync(peer) && !has_unusable_copy(follower)
+        };
         self.supports_lost_ranges()
             && range.cause.is_lasting()
-            && (is_deleted
-                || !self.any_peer(key, |peer| self.repairs.borrow().may_repair(key, range.first, peer)))
+            && (is_deleted || !self.any_peer(key, must_await))
     }
 
     /// Records that a follower cannot catch up until this leader's corrupt range is repaired or given up.
@@ -112,12 +124,16 @@ impl<R: Runtime> ReplicaRepair<R> {
     }
 
     /// Verifies a leader's log around its corrupt ranges, if it has some and all of them are lost.
-    pub(super) async fn verify_around_lost_ranges(&self, request: &VerifyLogRequest) -> Option<LogCondition> {
+    pub(super) async fn verify_around_lost_ranges(
+        &self,
+        follower: NodeId,
+        request: &VerifyLogRequest,
+    ) -> Option<LogCondition> {
         let VerifyLogRequest { key, epoch, .. } = *request;
         let ranges = self.shard.scrubber().corrupt_ranges(key);
         let is_source = !ranges.is_empty()
             && !self.shard.replica_log().follows(key, epoch)
-            && ranges.iter().all(|range| self.may_replicate_as_lost(key, range))
+            && ranges.iter().all(|range| self.may_replicate_as_lost(key, range, follower))
             && self.shard.scrubber().verify_log_except(key, epoch, &ranges).await.ok()?;
         is_source
             .then(|| LogCondition::IntactOutside(ranges.iter().map(|range| range.first..range.end).collect()))

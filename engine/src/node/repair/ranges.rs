@@ -191,8 +191,10 @@ impl<R: Runtime> ReplicaRepair<R> {
             Err(RepairError::Busy) => self.repairs.borrow_mut().record_postponed(key),
             Err(RepairError::Mismatch(_) | RepairError::Partial) => {
                 let first = BatchHeader::peek(&response.records).map(|header| header.base_offset());
-                let ranges = self.shard.scrubber().corrupt_ranges(key);
-                if let Some(range) = ranges.iter().find(|range| first.is_some_and(|first| first < range.end))
+                let ranges = self.shard.scrubber().ranges_to_repair().remove(&key).unwrap_or_default();
+                if let Some(range) = ranges
+                    .iter()
+                    .find(|range| first.is_some_and(|first| (range.first..range.end).contains(&first)))
                 {
                     self.repairs.borrow_mut().record_mismatch(key, range.first, peer.0);
                 }

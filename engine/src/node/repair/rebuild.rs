@@ -231,7 +231,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
         if accepts_lost
             && ends.durable >= high_watermark
-            && let Some(condition) = self.verify_around_lost_ranges(request).await
+            && let Some(condition) = self.verify_around_lost_ranges(requester, request).await
         {
             return Some(condition);
         }

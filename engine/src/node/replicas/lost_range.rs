@@ -17,16 +17,18 @@ impl<R: Runtime> ReplicaManager<R> {
         from: Offset,
         mut error: FetchError,
     ) -> Option<(Offset, LeaderProducers)> {
-        if matches!(error, FetchError::Quarantined(_)) {
+        if matches!(error, FetchError::Quarantined(range) if range.cause.is_lasting()) {
             self.repair.record_blocked_follower(key, follower);
         }
         if let FetchError::Quarantined(range) = error
             && from < range.end
-            && self.repair.may_replicate_as_lost(key, &range)
+            && self.repair.may_replicate_as_lost(key, &range, follower)
         {
             let log = self.shard.replica_log();
             match log
-                .describe_lost_range(key, from, range, |other| self.repair.may_replicate_as_lost(key, other))
+                .describe_lost_range(key, from, range, |other| {
+                    self.repair.may_replicate_as_lost(key, other, follower)
+                })
                 .await
             {
                 Ok(lost) => return Some((lost.end, LeaderProducers::LostRange(lost.encode().into()))),
