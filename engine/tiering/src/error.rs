@@ -71,6 +71,13 @@ impl RemoteError {
         }
     }
 
+    pub(crate) fn corrupted_in_transit(name: &str) -> RemoteError {
+        RemoteError::Unavailable {
+            name: name.to_owned(),
+            reason: "the response was corrupted in transit".to_owned(),
+        }
+    }
+
     pub(crate) fn corrupt(name: &str, reason: &'static str) -> RemoteError {
         RemoteError::Corrupt { name: name.to_owned(), reason }
     }

@@ -9,11 +9,12 @@
 //! | `format` | the layout of an object, and its builder |
 //! | `upload` | stores an object and verifies it |
 //! | `reader` | fetches, timestamp lookups and retention planning |
+//! | `unlinked` | finds the objects that only lost indexes name |
 //! | `replay` | reads the newest producer snapshot and the batches after it |
 //!
 //! Invariants:
 //! - An object never changes, and the objects of one remote log never overlap.
-//! - Every byte from the store is checked against a checksum that leads back to the metadata.
+//! - Every byte that a consumer gets is checked against a checksum that leads back to the metadata.
 //! - The loss of any one object makes no other object unreadable.
 //! - A read returns the first batch that ends above its offset, or an error. It never skips records.
 
@@ -27,6 +28,7 @@ mod replay;
 mod sizes;
 #[cfg(test)]
 mod tests;
+mod unlinked;
 mod upload;
 
 pub use bucket::{Bucket, BucketStats};

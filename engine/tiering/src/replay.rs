@@ -1,7 +1,8 @@
 //! Reads the newest producer snapshot of a remote log, and the batches after it.
 //!
 //! The replay walks back through the indexes until it finds a readable snapshot, and then forward through the blocks.
-//! It needs each block once, so it bypasses the reader's cache.
+//! It needs each block once, so it bypasses the reader's cache. Where lost indexes break the chain, it continues from
+//! a listing.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,6 +15,7 @@ use crate::bucket::Bucket;
 use crate::error::RemoteError;
 use crate::format::{BlockRef, ObjectIndex};
 use crate::names;
+use crate::unlinked::UnlinkedObject;
 
 /// The number of objects that are searched for a snapshot whatever their timestamps. A producer of old records is
 /// known to its leader until the next check for expired producers.
@@ -41,6 +43,8 @@ pub struct ProducerReplay {
     expired_before: WallMs,
     /// The known objects that the search has not reached, by end offset.
     earlier: BTreeMap<Offset, RemoteObject>,
+    /// The listed objects between `earlier` and a lost index. The search continues at the last readable one.
+    unlinked: Vec<UnlinkedObject>,
     /// The objects to replay, newest first, each with its next offset.
     pending: Vec<(RemoteObject, Offset)>,
     /// The index of the last object in `pending`, if it is loaded.
@@ -54,7 +58,14 @@ impl ProducerReplay {
     pub fn new(partition: RemotePartition, expired_before: WallMs) -> ProducerReplay {
         let newest = partition.log.before_last.into_iter().chain([partition.log.last]);
         let earlier = newest.map(|object| (object.end, object)).collect();
-        ProducerReplay { partition, expired_before, earlier, pending: Vec::new(), index: None }
+        ProducerReplay {
+            partition,
+            expired_before,
+            earlier,
+            unlinked: Vec::new(),
+            pending: Vec::new(),
+            index: None,
+        }
     }
 
     /// Takes the next step.
@@ -62,6 +73,19 @@ impl ProducerReplay {
     /// # Errors
     /// If the bucket is unavailable or withholds an object. The next call repeats the step.
     pub async fn step(&mut self, bucket: &Bucket) -> Result<ReplayStep, RemoteError> {
+        if let Some(listed) = self.unlinked.last() {
+            match listed.describe(bucket).await {
+                Ok(object) => {
+                    self.earlier.insert(object.end, object);
+                    self.unlinked = Vec::new();
+                }
+                Err(error) => {
+                    let step = skip(error)?;
+                    self.unlinked.pop();
+                    return Ok(step);
+                }
+            }
+        }
         match self.earlier.last_key_value() {
             Some((&end, &object)) if end > self.partition.log.start => self.search(bucket, object).await,
             _ => self.read_block(bucket).await,
@@ -73,6 +97,10 @@ impl ProducerReplay {
             Ok(index) => index,
             Err(error) => {
                 let step = skip(error)?;
+                let known_end =
+                    self.earlier.range(..object.end).next_back().map_or(Offset::ZERO, |(end, _)| *end);
+                let from = known_end.max(self.partition.log.start);
+                self.unlinked = UnlinkedObject::list(bucket, &self.partition, from, &object).await?;
                 self.earlier.remove(&object.end);
                 return Ok(step);
             }
@@ -149,7 +177,7 @@ impl ProducerReplay {
         if bucket.get(&name, range).await.map_err(failed)? == first {
             return Err(RemoteError::corrupt(&name, reason));
         }
-        Err(RemoteError::Unavailable { name, reason: "the response was corrupted in transit".to_owned() })
+        Err(RemoteError::corrupted_in_transit(&name))
     }
 }
 

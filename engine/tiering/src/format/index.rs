@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
-use base::Offset;
+use base::{Offset, WallMs};
 use metadata::bytes::{Reader, put_list};
 use metadata::{Malformed, RemoteObject};
+use uuid::Uuid;
 
 use super::block::{BlockInfo, BlockRef, RemoteAborted};
 use super::spine::SpineEntry;
@@ -13,6 +14,8 @@ const MAGIC: &[u8; 4] = b"RLTI";
 const VERSION: u16 = 1;
 /// Adds the producer snapshot, and the blocks with unknown transaction outcomes.
 const VERSION_EXTENDED: u16 = 2;
+/// The position follows the magic, the version, the ID and the base offset.
+const POSITION_AT: usize = 4 + 2 + 16 + 8;
 const BLOCK_BYTES: usize = 8 + 4 + 8 + 4;
 const ABORTED_BYTES: usize = 8 + 8 + 8;
 
@@ -100,6 +103,31 @@ impl ObjectIndex {
         };
         let index = ObjectIndex::decode_fields(object, version, r).map_err(|_| "the index is malformed")?;
         if index.is_consistent(object) { Ok(index) } else { Err("the index contradicts the metadata") }
+    }
+
+    /// Rebuilds a descriptor from `tail`, which is everything after the batches. Its times are the latest possible.
+    pub(crate) fn describe(
+        id: Uuid,
+        offsets: &Range<Offset>,
+        data_bytes: u32,
+        tail: &[u8],
+    ) -> Option<RemoteObject> {
+        let position = Reader(tail.get(POSITION_AT..)?).u64().ok()?;
+        // A producer snapshot may follow the index, which ends with its own size.
+        (0..=tail.len())
+            .filter(|&size| tail[..size].ends_with(&(size as u32).to_be_bytes()))
+            .map(|size| RemoteObject {
+                id,
+                base: offsets.start,
+                end: offsets.end,
+                position,
+                data_bytes,
+                index_bytes: size as u32,
+                index_crc: crc32c::crc32c(&tail[..size]),
+                max_timestamp: i64::MAX,
+                retention_time: WallMs(i64::MAX),
+            })
+            .find(|object| ObjectIndex::decode(object, &tail[..object.index_bytes as usize]).is_ok())
     }
 
     fn decode_fields(

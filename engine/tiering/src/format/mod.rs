@@ -22,7 +22,7 @@
 //! Every release therefore fails the reads of exactly those offsets.
 //!
 //! The spine encodes objects as [`metadata::RemoteObject`] does, which includes the size and checksum of their index.
-//! Readers therefore need neither the identity nor the final size. Those let a tool read an object without metadata.
+//! Readers therefore need neither the identity nor the final size. Those make an object readable without metadata.
 //!
 //! | Module | Purpose |
 //! |---|---|

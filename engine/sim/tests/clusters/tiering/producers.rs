@@ -135,6 +135,65 @@ fn many_producers_are_replayed_from_objects_without_snapshots_and_past_a_lost_on
 }
 
 #[test]
+fn retries_of_intact_objects_are_recognized_when_the_newest_objects_are_lost() {
+    // With one producer, the newest intact object has a snapshot. With 40, the search goes on through its spine.
+    for (producers, lost, is_truncated) in [(1, 2, false), (40, 3, false), (1, 4, true)] {
+        let (mut cluster, bucket) = start_without_follower(&[]);
+        assert!((0..producers).all(|producer| appends(&cluster, producer, 0)));
+        produce_tiered(&cluster, ORDERS, 50);
+        produce(&cluster, ORDERS, 4);
+        assert!(appends(&cluster, 0, 1));
+        wait_until_tiered(&cluster, ORDERS);
+        let intact = bucket.segments().len();
+        for _ in 0..lost {
+            produce_tiered(&cluster, ORDERS, 1);
+        }
+        let records = read_all(&cluster, ORDERS);
+        let lose = |name: String| {
+            let bytes = bucket.remove(&name);
+            if is_truncated {
+                bucket.insert(&name, bytes.slice(..RECORD_BYTES));
+            }
+            (name, bytes)
+        };
+        let originals: Vec<_> = bucket.segments().into_iter().skip(intact).map(lose).collect();
+        assert_eq!(originals.len(), lost);
+        bucket.faults(|faults| faults.corrupt_get_ppm = 200_000);
+        elect_follower(&mut cluster);
+        wait_for_restart(&cluster);
+        bucket.heal();
+
+        let retries = (0..producers).map(|producer| (producer, 0)).chain([(0, 1)]);
+        let duplicates =
+            retries.filter(|&(producer, sequence)| appends(&cluster, producer, sequence)).count();
+        assert!(appends(&cluster, 0, 2), "the partition must be writable without the lost objects");
+        for (name, bytes) in originals {
+            bucket.insert(&name, bytes);
+        }
+        cluster.universe.pass(QUIET);
+        let read = read_all(&cluster, ORDERS);
+        assert_eq!(read[..records.len()], records);
+        assert_eq!((duplicates, read.len()), (0, records.len() + 1), "{lost} lost objects");
+    }
+}
+
+#[test]
+fn a_leader_that_has_lost_every_object_stores_a_retry_as_the_only_copy() {
+    let (mut cluster, bucket) = start_without_follower(&[]);
+    assert!(appends(&cluster, 1, 0));
+    for _ in 0..3 {
+        produce_tiered(&cluster, ORDERS, 1);
+    }
+    for name in bucket.segments() {
+        bucket.remove(&name);
+    }
+    elect_follower(&mut cluster);
+    wait_for_restart(&cluster);
+    assert!(appends(&cluster, 1, 0) && !appends(&cluster, 1, 0));
+    assert_eq!(read_until_error(&cluster, 1, ORDERS, 0, Committed), (vec![], ErrorCode::KafkaStorageError));
+}
+
+#[test]
 fn transactions_whose_markers_were_not_uploaded_keep_their_outcome() {
     // After 300 more markers, the leader can no longer roll its state back to the uploaded offsets.
     for later_markers in [0, 300] {
