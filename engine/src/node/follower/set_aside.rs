@@ -92,6 +92,10 @@ impl<R: Runtime> Follower<R> {
                 "failed to set records aside before a truncation; the replica stays out of the ISR until a retry succeeds"
             );
         }
+        // A copy in steps truncates the log. If corruption blocks that, only a repair or a rebuild lets it finish.
+        if let SetAsideError::Truncate(error) = error {
+            self.repair.record_truncation(key, epoch, &Err(error));
+        }
         self.tail_copies.borrow_mut().remove(&key);
     }
 

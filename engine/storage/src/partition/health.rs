@@ -10,6 +10,8 @@
 //!
 //! Only the second and third are stages of one fault. The others occur in any combination.
 
+use base::Instant;
+
 /// Whether the active segment's unflushed data can be trusted after a failed flush. The possible transitions are:
 ///
 /// ```text
@@ -33,6 +35,7 @@ pub(crate) struct ReplicaHealth {
     flush_failures: u64,
     is_quarantined: bool,
     is_incomplete: bool,
+    copy_blocked_since: Option<Instant>,
 }
 
 impl ReplicaHealth {
@@ -120,6 +123,11 @@ impl ReplicaHealth {
     /// Quarantines the replica. Returns false if it already was.
     pub(crate) fn quarantine(&mut self) -> bool {
         !std::mem::replace(&mut self.is_quarantined, true)
+    }
+
+    /// Records that a set-aside copy met an unreadable block, and returns when that first happened to this log.
+    pub(crate) fn on_copy_blocked(&mut self, now: Instant) -> Instant {
+        *self.copy_blocked_since.get_or_insert(now)
     }
 
     pub(crate) fn on_files_missing(&mut self) {

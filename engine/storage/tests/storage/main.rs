@@ -42,6 +42,7 @@ mod replay_memory;
 mod reuse;
 mod scheduling;
 mod segment_copy;
+mod set_aside;
 mod shard;
 mod shard_edges;
 mod stored_high_watermark;

@@ -1,7 +1,9 @@
 //! Retention on a disk without free space, and the remedies that the errors about a lack of space name.
 
+use std::time::Duration;
+
 use base::Offset;
-use base::io::DiskFault;
+use base::io::{BLOCK, DiskFault, FileName};
 use metadata::config::TopicSettings;
 use sim_machine::script::key;
 use sim_machine::{World, recover};
@@ -83,6 +85,15 @@ fn sealing_allows_a_change_of_cores_that_lacked_space() {
 
 #[test]
 fn only_the_unrecovered_part_of_a_segment_needs_space_to_be_set_aside() {
+    set_aside_unrecovered(false);
+}
+
+#[test]
+fn unrecovered_data_is_set_aside_despite_a_bad_sector() {
+    set_aside_unrecovered(true);
+}
+
+fn set_aside_unrecovered(has_bad_sector: bool) {
     let world = World::new(1);
     world.run(async |w| {
         let shard = open(&w).await;
@@ -99,7 +110,7 @@ fn only_the_unrecovered_part_of_a_segment_needs_space_to_be_set_aside() {
             }
         });
     }
-    world.run(async |w| {
+    world.run(async move |w| {
         let mut recovered = recover(&w.disk(POOL), &placed(0), 1, w.now()).await.expect("recovery");
         let shard = recovered.cores.remove(0).open(settings(), w.now()).await.expect("open");
         w.run_shard(&shard);
@@ -110,8 +121,17 @@ fn only_the_unrecovered_part_of_a_segment_needs_space_to_be_set_aside() {
         leave_free(&w, 60_000);
         shard.space().set_space_limits(SpaceLimits { floor: Some(20_000), ballast: 0, shards: 1 });
         shard.refresh_disk_space(w.now()).await.expect("the free space");
+        let mut expected = batch(5, 2);
+        if has_bad_sector {
+            let start: usize = (0..5).map(|offset| batch(offset, 1).len()).sum();
+            let segment = FileName::new(w.file_names(|name| name.ends_with(".log")).remove(0));
+            w.faults(|f| f.bad_blocks = [(segment, [(start / BLOCK) as u64].into())].into());
+            expected[..BLOCK - start % BLOCK].fill(0);
+            shard.set_aside().keep_unrecovered(key(0)).await.expect_err("the error may be transient");
+            w.sleep(Duration::from_secs(11)).await;
+        }
         shard.set_aside().keep_unrecovered(key(0)).await.expect("the batch fits");
         let saved = w.visible_files(|name| name.starts_with("set-aside/") && name.ends_with(".log"));
-        assert!(saved[0].1 == batch(5, 2));
+        assert!(saved[0].1 == expected);
     });
 }

@@ -10,6 +10,7 @@
 //! | `peek` | Estimates what a fetch would return without reading any records |
 //! | `read` | Reads batches for a fetch: from memory without copying, or from a segment with aligned direct I/O |
 //! | `rebuild` | Rebuilds producer and transaction state as of an earlier offset |
+//! | `salvage` | Reads the valid batches around corruption, for a set-aside copy |
 //! | `times` | Looks up offsets by timestamp with record precision (ListOffsets) |
 
 pub(in crate::shard) mod aborted;
@@ -19,5 +20,6 @@ pub(in crate::shard) mod load;
 pub(in crate::shard) mod peek;
 pub(in crate::shard) mod read;
 pub(in crate::shard) mod rebuild;
+mod salvage;
 pub(in crate::shard) mod state;
 pub(in crate::shard) mod times;

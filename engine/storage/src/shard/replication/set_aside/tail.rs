@@ -1,8 +1,9 @@
 //! Saves the end of a log before it is truncated. The manifest is written last, and the log is truncated only after that.
 
 use std::ops::Range;
+use std::time::Duration;
 
-use base::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
+use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
 use base::record::BatchHeader;
 use base::{Offset, PartitionKey};
 
@@ -14,6 +15,9 @@ use crate::shard::read::fetched::{FetchError, ReaderKind};
 
 /// The size at which copied records continue in a new file, because positions in a segment have 32 bits.
 const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// How long an unreadable block fails a copy before it is left out. The error may be transient.
+const UNREADABLE_GRACE: Duration = Duration::from_secs(10);
 
 impl<D: Disk> SetAside<D> {
     /// Copies the records that `manifest` describes to `set-aside/`. The records must be durable. They are read as
@@ -66,7 +70,7 @@ impl<D: Disk> SetAside<D> {
         out: &mut Vec<u8>,
     ) -> Result<Offset, SetAsideError> {
         let (reader, key) = (ReaderKind::Replica(manifest.end), manifest.key);
-        let error = match self.reader.read_as(reader, key, from, (IO_BYTES_MAX, true)).await {
+        let mut error = match self.reader.read_as(reader, key, from, (IO_BYTES_MAX, true)).await {
             Ok(fetched) if fetched.next > from => {
                 fetched.slices.iter().for_each(|slice| out.extend_from_slice(slice));
                 return Ok(fetched.next);
@@ -74,23 +78,43 @@ impl<D: Disk> SetAside<D> {
             Ok(_) => return Err(SetAsideError::Changed),
             Err(error) => error,
         };
+        if error.may_be_corruption()
+            || matches!(error, FetchError::Quarantined(range) if !range.cause.is_lasting())
+        {
+            let may_skip = || self.may_skip_unreadable(key);
+            let salvage = async || self.reader.salvage_batches(key, from..manifest.end, may_skip).await;
+            match Box::pin(self.reader.read_at_stable_revision(key, salvage)).await {
+                // Retention may have reused the segment's file during the read.
+                Ok((batches, next)) if next > from && self.table.bounds(key)?.log_start <= from => {
+                    out.extend(batches);
+                    return Ok(next);
+                }
+                Ok(_) => return Err(SetAsideError::Changed),
+                Err(failed) => error = failed,
+            }
+        }
+        let cannot_open =
+            matches!(error, FetchError::Disk(DiskError { op: DiskOp::Open, fault: DiskFault::Io, .. }));
         let next = match error {
             FetchError::OutOfRange(bounds) if bounds.log_start > from => return Ok(bounds.log_start),
             FetchError::Quarantined(range) => range.end,
-            // In a replica with missing files, corrupt ranges are not quarantined, so skip to the next segment.
-            _ if error.is_data_lost() => {
+            // The whole file is lost. Batches that are still in memory follow the last segment.
+            _ if error.is_data_lost() || cannot_open && self.may_skip_unreadable(key) => {
                 let partition = self.table.hosted(key)?;
-                partition
-                    .written()
-                    .iter()
-                    .map(|segment| segment.base)
-                    .find(|base| *base > from)
-                    .unwrap_or(manifest.end)
+                let bases = partition.written().iter().map(|segment| segment.base);
+                bases.chain([partition.written().end()]).find(|base| *base > from).unwrap_or(manifest.end)
             }
             error => return Err(error.into()),
         };
         tracing::error!(topic = manifest.topic, partition = %key, from = from.0, next = next.0, %error, "unreadable records cannot be set aside; skipping them");
         Ok(next)
+    }
+
+    /// Records that a copy met an unreadable block, and returns whether retries have had their time.
+    fn may_skip_unreadable(&self, key: PartitionKey) -> bool {
+        let (now, mut table) = (self.env.disk.now(), self.table.borrow_mut());
+        let partition = table.slot(key).and_then(|slot| table.partition(slot));
+        partition.is_some_and(|p| now.since(p.health_mut().on_copy_blocked(now)) >= UNREADABLE_GRACE)
     }
 
     /// Copies the segment data beyond the end of a quarantined log to `set-aside/`, because lifting the quarantine
@@ -122,7 +146,7 @@ impl<D: Disk> SetAside<D> {
             if replaced.is_none() && base == active {
                 // The recovered batches stay in the log, so they are left out if space is short.
                 let start = if self.admit_whole(file.len).await.is_ok() { 0 } else { active_bytes };
-                self.copy_bytes(&file.name, &dir.join(file.name.base()), start..file.len).await?;
+                self.copy_bytes(key, &file.name, &dir.join(file.name.base()), start..file.len).await?;
             } else {
                 disk.rename(&file.name, &dir.join(file.name.base())).await?;
             }
@@ -132,6 +156,7 @@ impl<D: Disk> SetAside<D> {
 
     async fn copy_bytes(
         &self,
+        key: PartitionKey,
         from: &FileName,
         to: &FileName,
         range: Range<u64>,
@@ -142,13 +167,33 @@ impl<D: Disk> SetAside<D> {
         let (source, target) = (disk.open(from, Open::Existing).await?, disk.open(to, Open::OrCreate).await?);
         for position in (0..len).step_by(IO_BYTES_MAX - BLOCK) {
             let aligned = range.start + position - skipped as u64;
-            let mut bytes = disk.read(&source, aligned, IO_BYTES_MAX).await?.to_vec();
+            let mut bytes = match disk.read(&source, aligned, IO_BYTES_MAX).await {
+                Err(error) if error.fault == DiskFault::Io && self.may_skip_unreadable(key) => {
+                    self.read_by_block(&source, aligned..range.end.min(aligned + IO_BYTES_MAX as u64)).await?
+                }
+                read => read?.to_vec(),
+            };
             bytes.drain(..skipped.min(bytes.len()));
             bytes.truncate(IO_BYTES_MAX - BLOCK);
             self.write(purpose, &target, position, &bytes).await?;
         }
         disk.truncate(&target, len).await?;
         Ok(disk.flush(&target).await?)
+    }
+
+    /// Reads `range`, with zeros in place of its unreadable blocks.
+    async fn read_by_block(&self, file: &D::File, range: Range<u64>) -> DiskResult<Vec<u8>> {
+        let mut bytes = Vec::new();
+        for position in range.step_by(BLOCK) {
+            match self.env.disk.read(file, position, BLOCK).await {
+                Err(error) if error.fault == DiskFault::Io => {
+                    tracing::error!(position, %error, "unreadable records cannot be set aside; writing zeros in their place");
+                    bytes.extend([0; BLOCK]);
+                }
+                read => bytes.extend_from_slice(&read?),
+            }
+        }
+        Ok(bytes)
     }
 
     async fn write(
