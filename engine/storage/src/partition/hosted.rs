@@ -170,7 +170,7 @@ impl<D: Disk> Partition<D> {
             files: FileRevision::default(),
             journal: PartitionLane::new(),
             write_queues: WriteQueueMembership::default(),
-            schedule: MaintenanceSchedule::new(),
+            schedule: MaintenanceSchedule::new(end),
             corrupt_ranges: state.corrupt_ranges,
             tombstones: TombstoneGuard::new(end),
             cursors: ReadCursors::default(),

@@ -55,7 +55,7 @@ impl<D: Disk> Partition<D> {
 
     /// Records that the checkpoint with this `generation` number includes the partition's current segments.
     pub(crate) fn on_checkpoint_captured(&mut self, generation: u64) {
-        self.schedule.on_checkpoint_captured(generation, self.written.active().base);
+        self.schedule.on_checkpoint_captured(generation, self.written.active().base, self.written.end());
     }
 
     /// Replaces the closed segments that begin in `bases` with the compacted `segment`, whose files are in place.

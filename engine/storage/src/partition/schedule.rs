@@ -14,12 +14,13 @@ pub(crate) struct MaintenanceSchedule {
 }
 
 impl MaintenanceSchedule {
-    pub(super) fn new() -> MaintenanceSchedule {
+    /// `stored_end` is the log end offset of the stored state that the partition starts from.
+    pub(super) fn new(stored_end: Offset) -> MaintenanceSchedule {
         MaintenanceSchedule {
             backfill_retry_at: Instant(0),
             compaction_retry_at: None,
             may_have_orphans: true,
-            checkpointed: CheckpointedSegments::NONE,
+            checkpointed: CheckpointedSegments::new(stored_end),
             segment_to_close: None,
         }
     }
@@ -70,41 +71,43 @@ impl MaintenanceSchedule {
     }
 
     /// See [`CheckpointedSegments::record`].
-    pub(super) fn on_checkpoint_captured(&mut self, generation: u64, active: Offset) {
-        self.checkpointed.record(generation, active);
+    pub(super) fn on_checkpoint_captured(&mut self, generation: u64, active: Offset, end: Offset) {
+        self.checkpointed.record(generation, active, end);
     }
 }
 
 /// Tracks which segments are listed as closed by the last two checkpoints taken since the broker started.
 ///
 /// There is one entry per checkpoint, newest first. An entry holds the generation that the checkpoint gets once it is
-/// durable, and the base offset of the segment that was active when the checkpoint was captured.
+/// durable, and the base and end offsets of the segment that was active when the checkpoint was captured.
 #[derive(Clone, Copy)]
-pub(crate) struct CheckpointedSegments([(u64, Offset); 2]);
+pub(crate) struct CheckpointedSegments([(u64, Offset, Offset); 2]);
 
 impl CheckpointedSegments {
     /// The initial state, in which no segment counts as closed. The two checkpoints found at startup are ignored,
     /// because one may list fewer closed segments than the other.
-    const NONE: CheckpointedSegments = CheckpointedSegments([(0, Offset::ZERO); 2]);
+    fn new(stored_end: Offset) -> CheckpointedSegments {
+        CheckpointedSegments([(0, Offset::ZERO, stored_end); 2])
+    }
 
     /// Records that a checkpoint has captured the partition's state. The retry of a failed checkpoint has the same
     /// generation, so it replaces that checkpoint's entry.
-    fn record(&mut self, generation: u64, active: Offset) {
+    fn record(&mut self, generation: u64, active: Offset, end: Offset) {
         if self.0[0].0 != generation {
             self.0[1] = self.0[0];
         }
-        self.0[0] = (generation, active);
+        self.0[0] = (generation, active, end);
     }
 
-    /// An offset that a durable checkpoint has reached. The newer entry's checkpoint may still be in flight.
+    /// An offset that the partition's durable state has reached. The newer entry's checkpoint may still be in flight.
     pub(crate) fn durable_end(&self) -> Offset {
-        self.0[1].1
+        self.0[1].2
     }
 
     /// Whether both checkpoints on disk list all segments below `end` as closed. `durable_generation` is the generation
     /// of the newer checkpoint.
     pub(crate) fn is_closed_in_both(&self, end: Offset, durable_generation: u64) -> bool {
-        let (generation, active) = self.0[1];
+        let (generation, active, _) = self.0[1];
         generation < durable_generation && active >= end
     }
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ::storage::journal::LANE_GUARD_NAME;
-use ::storage::shard::{DeleteRecords, Shard};
+use ::storage::shard::{DeleteRecords, Shard, SpaceLimits};
 use base::io::DiskOp;
 use base::record::{BatchBuilder, Codec};
 use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
@@ -92,14 +92,81 @@ fn relaxed_appends_do_not_wait_for_durable_frames_deletions_or_timed_flushes() {
     });
 }
 
+fn numbered(world: &World, sequence: i32) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Codec::None);
+    builder.set_producer(ProducerId(7), ProducerEpoch(0), sequence);
+    builder.push(world.now().wall.0, None, Some(&[0; 100]), &[]);
+    builder.finish()
+}
+
+#[test]
+fn a_failing_and_nearly_full_disk_deletes_only_batches_whose_producers_are_stored() {
+    for seed in 0..6 {
+        let world = World::new(seed);
+        let small_segments = || TopicSettings { segment_bytes: 200, ..flushing_every(NEVER) };
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            shard.update(key(RELAXED), small_segments());
+            for sequence in 0..4 {
+                produce(&w, &shard, key(RELAXED), &numbered(&w, sequence)).await;
+            }
+            shard.close(w.now()).await.expect("closed");
+        });
+        world.crash();
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            shard.update(key(RELAXED), small_segments());
+            send(&w, &shard, DURABLE, 0..1).await;
+            for sequence in 4..8 {
+                produce(&w, &shard, key(RELAXED), &numbered(&w, sequence)).await;
+            }
+            w.faults(|f| (f.eio_ppm, f.eio_ops, f.drops_cache) = (1_000_000, vec![DiskOp::Flush], true));
+            shard.update(key(RELAXED), flushing_every(1));
+            w.sleep(SECOND / 2).await;
+            let files = w.files(|name| name.contains("/checkpoint-"));
+            let generation =
+                |slot: usize| ::storage::shard::Checkpoint::decode(&files[slot].1).map(|c| c.generation);
+            let next = if generation(0) < generation(1) { "checkpoint-0" } else { "checkpoint-1" };
+            w.faults(|f| *f = Faults { eio_writes_of: Some(next), ..Faults::default() });
+            w.sleep(SLOW).await;
+            assert!(shard.journal().has_suspect_frames());
+            w.capacity(Some(w.used() + (8 << 20)));
+            shard.space().set_space_limits(SpaceLimits { floor: Some(7 << 20), ballast: 0, shards: 1 });
+            shard.refresh_disk_space(w.now()).await.expect("the free space");
+            shard.update(key(RELAXED), TopicSettings { retention_bytes: Some(0), ..small_segments() });
+            let delete = async |expected: i64| {
+                if seed % 2 == 0 {
+                    let request = DeleteRecords { key: key(RELAXED), before: None };
+                    assert_eq!(shard.retention().delete_records(&[request]).await[0].is_ok(), expected == 8);
+                } else {
+                    shard.retention().apply_retention(w.now()).await;
+                }
+                assert_eq!(
+                    shard.bounds(key(RELAXED)).expect("a hosted partition").log_start,
+                    Offset(expected)
+                );
+            };
+            delete(4).await;
+            if seed < 2 {
+                w.faults(|f| f.eio_writes_of = None);
+                w.sleep(SLOW).await;
+                delete(8).await;
+            }
+        });
+        world.crash();
+        world.faults(|f| *f = Faults::default());
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            for sequence in 4..8 {
+                produce(&w, &shard, key(RELAXED), &numbered(&w, sequence)).await;
+            }
+            assert_eq!(shard.bounds(key(RELAXED)).expect("a hosted partition").high_watermark, Offset(8));
+        });
+    }
+}
+
 #[test]
 fn producers_of_deleted_relaxed_batches_survive_a_power_loss() {
-    fn numbered(world: &World, sequence: i32) -> Vec<u8> {
-        let mut builder = BatchBuilder::new(Codec::None);
-        builder.set_producer(ProducerId(7), ProducerEpoch(0), sequence);
-        builder.push(world.now().wall.0, None, Some(&[0; 100]), &[]);
-        builder.finish()
-    }
     for seed in 0..6 {
         let world = World::new(seed);
         world.run(async move |w| {

@@ -20,7 +20,7 @@ pub struct DeleteRecords {
     pub before: Option<Offset>,
 }
 
-/// Why DeleteRecords failed for a partition. The log is unchanged, unless the shard went offline during the request.
+/// Why DeleteRecords failed for a partition. The log is unchanged, unless the error is `Offline`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DeleteRecordsError {
     /// The shard does not host the partition.
@@ -42,6 +42,15 @@ pub enum DeleteRecordsError {
     Offline,
 }
 
+/// How far a deletion may go without a power loss taking the producer state of the deleted batches.
+#[derive(Clone, Copy)]
+struct DeletionLimit {
+    /// The end of the log when the flush began. Appends continue during it.
+    flushed_end: Offset,
+    /// Set if the flush failed. The request then deletes only up to this offset, and fails.
+    checkpointed_end: Option<Offset>,
+}
+
 impl<D: Disk> Retention<D> {
     /// Advances the log start offsets of several partitions in as few group commits as possible. Each result is the
     /// durable log start offset, which may already have been higher than requested. The next
@@ -51,9 +60,9 @@ impl<D: Disk> Retention<D> {
         requests: &[DeleteRecords],
     ) -> Vec<Result<Offset, DeleteRecordsError>> {
         let mut pending = Vec::with_capacity(requests.len());
-        let ends = self.flush_producers(requests).await;
-        for (request, end) in requests.iter().zip(ends) {
-            pending.push(self.begin_delete(request, LogOffsets::high_watermark, end).await);
+        let limits = self.flush_producers(requests).await;
+        for (request, &limit) in requests.iter().zip(&limits) {
+            pending.push(self.begin_delete(request, LogOffsets::high_watermark, limit).await);
         }
         let last = pending
             .iter()
@@ -67,10 +76,10 @@ impl<D: Disk> Retention<D> {
         let table = self.table.borrow();
         pending
             .into_iter()
-            .zip(requests)
-            .map(|(pending, request)| {
+            .zip(requests.iter().zip(limits))
+            .map(|(pending, (request, limit))| {
                 let (start, ticket) = pending?;
-                if ticket.is_some() && !durable {
+                if ticket.is_some() && !durable || limit.checkpointed_end.is_some() {
                     return Err(DeleteRecordsError::Offline);
                 }
                 // A concurrent operation may have advanced the offset further.
@@ -87,29 +96,31 @@ impl<D: Disk> Retention<D> {
         before: Offset,
     ) -> Result<(), DeleteRecordsError> {
         let request = DeleteRecords { key, before: Some(before) };
-        let end = self.flush_producers(std::slice::from_ref(&request)).await[0];
-        if let (_, Some(ticket)) = self.begin_delete(&request, LogOffsets::durable, end).await? {
+        let limit = self.flush_producers(std::slice::from_ref(&request)).await[0];
+        if let (_, Some(ticket)) = self.begin_delete(&request, LogOffsets::durable, limit).await? {
             self.journal.until_durable(ticket).await.map_err(|_| DeleteRecordsError::Offline)?;
         }
-        Ok(())
+        if limit.checkpointed_end.is_some() { Err(DeleteRecordsError::Offline) } else { Ok(()) }
     }
 
-    /// Makes the producer state of the batches to be deleted durable, with at most one flush. Returns the offset up
-    /// to which each request may delete, because appends continue meanwhile.
-    async fn flush_producers(&self, requests: &[DeleteRecords]) -> Vec<Offset> {
-        let (mut ends, mut needs_flush) = (Vec::with_capacity(requests.len()), false);
+    /// Makes the producer state of the batches to be deleted durable, with at most one flush.
+    async fn flush_producers(&self, requests: &[DeleteRecords]) -> Vec<DeletionLimit> {
+        let mut limits = Vec::with_capacity(requests.len());
         for request in requests {
             let table = self.table.borrow();
             let partition = table.by_key(request.key);
-            let end = partition.map_or(Offset(i64::MAX), |p| p.offsets().durable());
-            let before = request.before.unwrap_or(end);
-            needs_flush |= partition.is_some_and(|p| self.journal.deletion_needs_flush(p, before));
-            ends.push(end);
+            let flushed_end = partition.map_or(Offset(i64::MAX), |p| p.offsets().durable());
+            let checkpointed_end = partition
+                .filter(|p| self.journal.deletion_needs_flush(p, request.before.unwrap_or(flushed_end)))
+                .map(|p| p.schedule().checkpointed().durable_end());
+            limits.push(DeletionLimit { flushed_end, checkpointed_end });
         }
-        if needs_flush {
-            self.journal.flush_for_deletion(|| self.space.is_low_on_space()).await;
+        if limits.iter().any(|limit| limit.checkpointed_end.is_some())
+            && self.journal.flush_for_deletion(|| self.space.is_low_on_space()).await
+        {
+            limits.iter_mut().for_each(|limit| limit.checkpointed_end = None);
         }
-        ends
+        limits
     }
 
     /// Adds a new log start offset to the open journal frame, waiting under backpressure. Returns the log start
@@ -118,7 +129,7 @@ impl<D: Disk> Retention<D> {
         &self,
         request: &DeleteRecords,
         committed_end: fn(&LogOffsets) -> Offset,
-        flushed_end: Offset,
+        limit: DeletionLimit,
     ) -> Result<(Offset, Option<Ticket>), DeleteRecordsError> {
         loop {
             let read_only = self.env.settings().read_only;
@@ -132,11 +143,12 @@ impl<D: Disk> Retention<D> {
                     false => DeleteRecordsError::UnknownPartition,
                 })?;
                 let partition = table.partition(slot).ok_or(DeleteRecordsError::UnknownPartition)?;
-                let high_watermark = committed_end(partition.offsets()).min(flushed_end);
+                let high_watermark = committed_end(partition.offsets()).min(limit.flushed_end);
                 let asked = request.before.unwrap_or(high_watermark);
                 if asked < Offset::ZERO || asked > high_watermark {
                     return Err(DeleteRecordsError::OutOfRange { asked, high_watermark });
                 }
+                let asked = limit.checkpointed_end.map_or(asked, |end| end.min(asked));
                 if asked <= partition.offsets().log_start() {
                     return Ok((partition.offsets().log_start(), None));
                 }

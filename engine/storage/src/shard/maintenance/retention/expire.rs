@@ -107,14 +107,19 @@ impl<D: Disk> Retention<D> {
         let rolled = if plan.roll { self.roll_expired_segment(slot, now).await } else { Ok(false) };
         let is_rolled = rolled == Ok(true);
         let drops_active = plan.drop.last() == Some(&active_base);
-        let log_start = if drops_active && !is_rolled { active_base } else { plan.log_start };
-        let drops_any = plan.drop.first().is_some_and(|&first| is_rolled || first < active_base);
+        let mut log_start = if drops_active && !is_rolled { active_base } else { plan.log_start };
+        let mut drops_any = plan.drop.first().is_some_and(|&first| is_rolled || first < active_base);
         let needs_flush =
             self.table.borrow().by_key(key).is_some_and(|p| self.journal.deletion_needs_flush(p, log_start));
-        if drops_any
-            && (!needs_flush || self.journal.flush_for_deletion(|| self.space.is_low_on_space()).await)
-            && self.journal.raise_log_start(slot, log_start).await
+        if drops_any && needs_flush && !self.journal.flush_for_deletion(|| self.space.is_low_on_space()).await
         {
+            let table = self.table.borrow();
+            let kept =
+                table.by_key(key).and_then(|p| p.written().find(p.schedule().checkpointed().durable_end()));
+            log_start = log_start.min(kept.map_or(Offset::ZERO, |segment| segment.base));
+            drops_any = plan.drop[0] < log_start && !self.health.is_draining();
+        }
+        if drops_any && self.journal.raise_log_start(slot, log_start).await {
             self.drop_segments(slot, key, log_start).await?;
         }
         rolled.map(drop)

@@ -71,15 +71,19 @@ impl<D: Disk> Journal<D> {
             && !partition.producers().is_empty()
     }
 
-    /// Makes the acknowledged relaxed frames durable. Returns false if the shard is offline or shutting down. After an
-    /// I/O error that takes a checkpoint, which is not awaited if it may need the space that the deletion frees.
+    /// Makes the acknowledged relaxed frames durable, and returns whether they are. After an I/O error that takes a
+    /// checkpoint, which is not awaited if space is short. The caller then frees space for it by deleting only the
+    /// batches that an earlier checkpoint covers.
     pub(in crate::shard) async fn flush_for_deletion(&self, is_space_short: impl Fn() -> bool) -> bool {
         let progress = &self.progress[Lane::Relaxed];
         let sequence = progress.acknowledged();
         while !self.health.is_offline() && !self.health.is_draining() {
             let needs_checkpoint = progress.has_failed() || self.has_suspect_frames();
-            if self.flushed_relaxed_frame() >= sequence || needs_checkpoint && is_space_short() {
+            if self.flushed_relaxed_frame() >= sequence {
                 return true;
+            }
+            if needs_checkpoint && is_space_short() {
+                return false;
             }
             self.flusher.wake_after_flush(sequence);
             self.buffer.wait_for_capacity().await;
