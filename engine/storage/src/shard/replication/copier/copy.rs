@@ -155,12 +155,15 @@ impl<D: Disk> SegmentCopier<D> {
         lost: LostRange,
     ) -> Result<(), SegmentCopyError> {
         let (first, end, bytes) = (lost.first, lost.end, lost.bytes);
-        if !self.space.admits(purpose, u64::from(bytes)) {
+        // The range cannot be divided, so it may exceed this shard's share of the free space.
+        let fits_disk =
+            self.space.has_space_for(0) && !self.space.would_cross_floor(u64::from(bytes)).await?;
+        if !fits_disk && !self.space.admits(purpose, u64::from(bytes)) {
             return Err(AppendError::NoSpace.into());
         }
-        self.space.record_admitted(u64::from(bytes));
         let mut copied = self.begin_copied(key, epoch).await?;
         self.add_copied(&mut copied, purpose, &lost.covering_header())?;
+        self.space.record_admitted(u64::from(bytes));
         copied.pending = vec![0; IO_BYTES_MAX];
         for part in 0..bytes as usize / IO_BYTES_MAX {
             self.buffer
