@@ -25,6 +25,8 @@ struct PartitionRepair {
     mismatched_on: BTreeSet<(Offset, NodeId)>,
     /// The followers that cannot catch up because of the corruption.
     blocked: BTreeSet<NodeId>,
+    /// The peers that cannot become the source of a rebuild, because they need one themselves.
+    beyond_repair: BTreeSet<NodeId>,
 }
 
 /// The stage of a replica rebuild.
@@ -92,6 +94,11 @@ impl RepairTracker {
         } else {
             repair.missing_on.remove(&entry);
         }
+        if matches!(response.condition, LogCondition::HasBatch { is_beyond_repair: true, .. }) {
+            repair.beyond_repair.insert(peer);
+        } else if response.condition != LogCondition::LacksRange {
+            repair.beyond_repair.remove(&peer);
+        }
     }
 
     /// Whether a peer has reported that it cannot read this offset.
@@ -113,13 +120,26 @@ impl RepairTracker {
         }
     }
 
+    /// Whether a peer's batches may still replace the range that starts at `offset`.
+    pub fn may_repair_in_place(&self, key: PartitionKey, offset: Offset, peer: NodeId) -> bool {
+        !self.is_missing_on(key, offset, peer)
+            && self.corrupt.get(&key).is_none_or(|repair| !repair.mismatched_on.contains(&(offset, peer)))
+    }
+
     /// Whether a peer may still repair the range that starts at `offset`, either in place or, once it has caught up,
     /// as the source of a rebuild.
     pub fn may_repair(&self, key: PartitionKey, offset: Offset, peer: NodeId) -> bool {
-        let is_unusable = |repair: &PartitionRepair| {
-            repair.mismatched_on.contains(&(offset, peer)) && repair.blocked.contains(&peer)
-        };
-        !self.is_missing_on(key, offset, peer) && !self.corrupt.get(&key).is_some_and(is_unusable)
+        let may_be_source = !self.is_missing_on(key, offset, peer)
+            && self.corrupt.get(&key).is_none_or(|repair| !repair.beyond_repair.contains(&peer));
+        may_be_source || self.may_repair_in_place(key, offset, peer)
+    }
+
+    /// Whether a follower has a copy of the range that starts at `offset`, but can neither repair this leader in place
+    /// nor catch up.
+    pub fn is_blocked_with_copy(&self, key: PartitionKey, offset: Offset, follower: NodeId) -> bool {
+        !self.is_missing_on(key, offset, follower)
+            && !self.may_repair_in_place(key, offset, follower)
+            && self.corrupt.get(&key).is_some_and(|repair| repair.blocked.contains(&follower))
     }
 
     /// Forgets the rebuilds that wait for a leader which has been replaced.

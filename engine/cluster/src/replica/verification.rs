@@ -3,7 +3,7 @@
 //! | message | fields |
 //! |---|---|
 //! | request | topic uuid · i32 partition · i32 leader epoch · i64 first corrupt offset · i64 high watermark · u8 1, only if lost ranges are accepted |
-//! | response | u8 condition (0 intact, 1 has the range, 2 lacks the range, 3 intact outside the list of {i64 first, i64 end} that follows) · the request |
+//! | response | u8 condition (0 intact, 1 has the range, 2 lacks the range, 3 intact outside the list of {i64 first, i64 end} that follows, 4 has a batch, followed by i64 base offset and u8 1 if beyond repair) · the request |
 
 use std::ops::Range;
 
@@ -38,6 +38,13 @@ pub enum LogCondition {
     LacksRange,
     /// The peer leads, and is intact except for these ranges, which no replica can repair.
     IntactOutside(Vec<Range<Offset>>),
+    /// Replaces [`Self::HasRange`] from metadata version 11.
+    HasBatch {
+        /// The base offset of the peer's first batch that ends after the corrupt offset.
+        base: Offset,
+        /// Whether the peer lacks files, or has a corrupt range that no replica can repair in place.
+        is_beyond_repair: bool,
+    },
 }
 
 /// The result of a [`VerifyLogRequest`].
@@ -88,6 +95,11 @@ impl VerifyLogResponse {
                     out.extend(range.end.0.to_be_bytes());
                 });
             }
+            LogCondition::HasBatch { base, is_beyond_repair } => {
+                out.push(4);
+                out.extend(base.0.to_be_bytes());
+                out.push(u8::from(*is_beyond_repair));
+            }
         }
         self.request.encode(out);
     }
@@ -99,6 +111,10 @@ impl VerifyLogResponse {
             1 => LogCondition::HasRange,
             2 => LogCondition::LacksRange,
             3 => LogCondition::IntactOutside(reader.list(16, |r| Ok(take_offset(r)?..take_offset(r)?))?),
+            4 => LogCondition::HasBatch {
+                base: take_offset(&mut reader)?,
+                is_beyond_repair: reader.u8()? == 1,
+            },
             _ => return Err(Malformed::Range),
         };
         Ok(VerifyLogResponse { condition, request: VerifyLogRequest::decode(reader)? })

@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use base::io::Runtime;
+use base::io::{DiskError, DiskFault, Runtime};
 use base::{NodeId, Offset, PartitionKey};
 use cluster::controller::{ReplicaRebuild, metadata_version};
 use cluster::replica::{LogCondition, ReplicatePartition, ReplicateResult, VerifyLogRequest};
@@ -15,13 +15,13 @@ use metadata::HEALING_LEVEL;
 use storage::log::CorruptRange;
 use storage::log::lost_range::LostRange;
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
-use storage::shard::{AppendPurpose, SetAsideError};
+use storage::shard::{AppendPurpose, FetchError, SetAsideError};
 
 use super::rebuild::RebuildCause;
 use super::state::ReplicaRepair;
 
 impl<R: Runtime> ReplicaRepair<R> {
-    fn supports_lost_ranges(&self) -> bool {
+    pub(super) fn supports_lost_ranges(&self) -> bool {
         metadata_version(self.context.catalog().image()) >= u16::from(HEALING_LEVEL)
     }
 
@@ -35,17 +35,25 @@ impl<R: Runtime> ReplicaRepair<R> {
     ) -> bool {
         let ends = self.shard.replica_log().replica_offsets(key);
         let is_deleted = ends.is_some_and(|ends| range.end <= ends.log_start);
-        let (catalog, repairs) = (self.context.catalog(), self.repairs.borrow());
-        let may_repair = |peer| repairs.may_repair(key, range.first, peer);
-        let has_unusable_copy = |peer| !may_repair(peer) && !repairs.is_missing_on(key, range.first, peer);
-        let is_in_sync = |peer| catalog.image().partition(key).is_some_and(|state| state.isr.contains(&peer));
-        // Followers with an unusable copy go first. Only once they have passed the range does a removal keep that copy.
-        let must_await = |peer| {
-            may_repair(peer) || has_unusable_copy(peer) && !is_in_sync(peer) && !has_unusable_copy(follower)
-        };
+        let repairs = self.repairs.borrow();
+        let is_blocked = |peer| repairs.is_blocked_with_copy(key, range.first, peer);
+        // Followers that are blocked with a copy go first. They then set it aside or are beyond repair, and in both
+        // cases a removal keeps the copy.
+        let must_await =
+            |peer| repairs.may_repair(key, range.first, peer) && !(is_blocked(peer) && is_blocked(follower));
         self.supports_lost_ranges()
             && range.cause.is_lasting()
             && (is_deleted || !self.any_peer(key, must_await))
+    }
+
+    /// Whether only a rebuild can make this replica intact.
+    pub(super) fn is_beyond_repair(&self, key: PartitionKey) -> bool {
+        let repairs = self.repairs.borrow();
+        self.shard.replica_log().is_incomplete(key)
+            || self.shard.scrubber().corrupt_ranges(key).iter().any(|range| {
+                range.cause.is_lasting()
+                    && !self.any_peer(key, |peer| repairs.may_repair_in_place(key, range.first, peer))
+            })
     }
 
     /// Records that a follower cannot catch up until this leader's corrupt range is repaired or given up.
@@ -154,32 +162,51 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
         let saved = self.set_aside_offsets(key, lost).await;
         self.setting_aside.borrow_mut().remove(&key);
-        if let Err(error) = saved {
-            self.warn_of_lost_range(key, &error.to_string());
-        } else if self.accepts_lost_ranges(key) {
+        let unsaved = match saved {
+            Ok(unsaved) if self.accepts_lost_ranges(key) => unsaved,
+            Ok(_) => return,
+            Err(error) => return self.warn_of_lost_range(key, &error.to_string()),
+        };
+        if unsaved.is_none() {
             self.repairs.borrow_mut().record_leader_intact(key, epoch);
-            if self.is_truncation_blocked(key, epoch) {
-                let rebuild = ReplicaRebuild { key, epoch, corrupt: self.context.node.id, source };
-                self.start_rebuild(key, rebuild.next_epoch(), RebuildCause::Corrupt(rebuild));
-            }
+        }
+        let (catalog, node) = (self.context.catalog(), self.context.node.id);
+        let is_eligible = catalog.image().partition(key).is_some_and(|state| state.is_eligible(node));
+        // Moving segments destroys the log, so an eligible replica first leaves the ISR and the ELR.
+        if self.is_truncation_blocked(key, epoch) || unsaved.is_some() && is_eligible {
+            let rebuild = ReplicaRebuild { key, epoch, corrupt: node, source };
+            self.start_rebuild_keeping(key, rebuild.next_epoch(), RebuildCause::Corrupt(rebuild), unsaved);
+        } else if unsaved.is_some() && self.awaits_leader(key, epoch) {
+            let is_incomplete = self.shard.replica_log().is_incomplete(key);
+            let cause = if is_incomplete { RebuildCause::Incomplete } else { RebuildCause::Stale };
+            self.start_rebuild_keeping(key, epoch, cause, unsaved);
         }
     }
 
+    /// Copies ascending ranges to `set-aside/`. Stops at one that does not fit or is unreadable, and returns its start.
     async fn set_aside_offsets(
         &self,
         key: PartitionKey,
         ranges: Vec<Range<Offset>>,
-    ) -> Result<(), SetAsideError> {
+    ) -> Result<Option<Offset>, SetAsideError> {
         let set_aside = self.shard.set_aside();
         for range in ranges {
             // An entry of another kind would expire, because the leader has committed these offsets.
             let log = set_aside.describe(key, SetAsideReason::Orphaned).ok_or(SetAsideError::Changed)?;
             let (first, end) = (range.start.max(log.first), range.end.min(log.end));
-            if first < end && !set_aside.copy_records(&SetAsideManifest { first, end, ..log }).await? {
-                return Err(SetAsideError::NoSpace);
+            if first >= end {
+                continue;
+            }
+            match set_aside.copy_records(&SetAsideManifest { first, end, ..log }).await {
+                Ok(true) => {}
+                Ok(false)
+                | Err(SetAsideError::Read(FetchError::Disk(DiskError { fault: DiskFault::Io, .. }))) => {
+                    return Ok(Some(first));
+                }
+                Err(error) => return Err(error),
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     fn warn_of_lost_range(&self, key: PartitionKey, error: &str) {

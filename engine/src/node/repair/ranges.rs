@@ -81,8 +81,9 @@ impl<R: Runtime> ReplicaRepair<R> {
 
     /// Returns the offset of a corrupt range that the peers are asked about. See [`Self::is_lost_on_peers`].
     fn offset_to_check(&self, key: PartitionKey, range: &CorruptRange) -> Offset {
-        let checks_end =
-            self.is_tiered(key) && !self.expects_repair(key, range) && !self.is_lost_on_peers(key, range);
+        let checks_end = self.is_tiered(key)
+            && !self.peer_may_have(key, range.first)
+            && !self.is_lost_on_peers(key, range);
         if checks_end { range.end.plus(-1) } else { range.first }
     }
 
@@ -93,9 +94,14 @@ impl<R: Runtime> ReplicaRepair<R> {
         );
     }
 
-    /// Returns whether another replica may still have an intact copy of a corrupt range, in which case readers should
-    /// wait for the repair. A replica that is down is assumed to have a copy.
+    /// Returns whether another replica may still repair a corrupt range, in which case readers should wait for the
+    /// repair. A replica that is down is assumed to have a copy.
     pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &CorruptRange) -> bool {
+        let catalog = self.context.catalog();
+        if catalog.image().partition(key).is_some_and(|state| self.context.node.leads(state)) {
+            return self.any_peer(key, |peer| self.repairs.borrow().may_repair(key, range.first, peer));
+        }
+        // After a retriable error, a follower's consumers turn to the leader, whose copy need not fit here.
         self.peer_may_have(key, range.first)
     }
 
@@ -103,7 +109,7 @@ impl<R: Runtime> ReplicaRepair<R> {
     /// unreadable range, so this reads it, which lifts its quarantine once the disk has recovered.
     pub(in crate::node) async fn may_become_readable(&self, key: PartitionKey, range: &CorruptRange) -> bool {
         if range.cause.is_lasting() {
-            return self.expects_repair(key, range);
+            return self.peer_may_have(key, range.first);
         }
         let first = self.shard.bounds(key).map_or(range.first, |bounds| bounds.log_start.max(range.first));
         let _ = Box::pin(self.shard.replica_log().read_for_replica(key, first, 0)).await;

@@ -14,6 +14,7 @@
 use std::rc::Rc;
 
 use base::io::{DiskError, DiskFault, Runtime};
+use base::record::{BatchHeader, HEADER_BYTES};
 use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use cluster::controller::{ReplicaRebuild, may_truncate_acknowledged, metadata_version};
 use cluster::peer::ProtocolVersions;
@@ -153,8 +154,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         false
     }
 
-    /// Asks the replicas from which this corrupt replica could be rebuilt to verify their logs. A leader asks all
-    /// replicas, because it also needs to know whether any of them has an intact copy of the corrupt range.
+    /// Asks the replicas from which this corrupt replica could be rebuilt to verify their logs. It asks the others
+    /// too, because it also needs to know whether any of them has an intact copy of the corrupt range.
     pub(super) fn find_rebuild_source(&self, key: PartitionKey, corrupt_offset: Offset, peers: &[PeerCore]) {
         let catalog = self.context.catalog();
         let Some(state) = catalog.image().partition(key) else {
@@ -165,6 +166,12 @@ impl<R: Runtime> ReplicaRepair<R> {
             let rebuild = ReplicaRebuild { key, epoch, corrupt: self.context.node.id, source: peer.0 };
             if self.context.node.leads(state) || rebuild_record(&catalog, &rebuild).is_some() {
                 self.request_verification(peer, key, epoch, corrupt_offset);
+            } else if self.supports_lost_ranges() {
+                // No log reaches the largest valid offset, so the peer reads one batch instead of its whole log.
+                let high_watermark = Offset(i64::MAX / 2 - 1);
+                let request =
+                    VerifyLogRequest { key, epoch, corrupt_offset, high_watermark, accepts_lost: false };
+                self.send_verification_message(peer, &RpcMessage::VerifyLog(request));
             }
         }
     }
@@ -240,6 +247,12 @@ impl<R: Runtime> ReplicaRepair<R> {
             return Some(LogCondition::LacksRange);
         }
         match self.shard.replica_log().read_for_replica(key, from, 0).await {
+            Ok(fetched) if self.supports_lost_ranges() => {
+                let bytes = fetched.slices.iter().flat_map(|slice| slice.iter().copied());
+                let header: Vec<u8> = bytes.take(HEADER_BYTES).collect();
+                let base = BatchHeader::peek(&header).map_or(fetched.next, BatchHeader::base_offset);
+                Some(LogCondition::HasBatch { base, is_beyond_repair: self.is_beyond_repair(key) })
+            }
             Ok(_) => Some(LogCondition::HasRange),
             // The read may succeed later, so uploads and loading coordinators must not give up the range.
             Err(FetchError::Quarantined(range)) if !range.cause.is_lasting() => None,
@@ -259,7 +272,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         source: NodeId,
         response: &VerifyLogResponse,
     ) {
-        let VerifyLogRequest { key, epoch, .. } = response.request;
+        let VerifyLogRequest { key, epoch, corrupt_offset, .. } = response.request;
         if let LogCondition::IntactOutside(lost) = &response.condition {
             self.context.runtime.spawn(self.clone().prepare_lossy_rebuild(
                 source,
@@ -270,6 +283,14 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
         let mut repairs = self.repairs.borrow_mut();
         repairs.record_response(source, response);
+        // A repair response cannot show this mismatch, because only its first batch identifies the range.
+        if let LogCondition::HasBatch { base, .. } = response.condition
+            && let Some(range) =
+                self.shard.scrubber().corrupt_ranges(key).iter().find(|range| range.first == corrupt_offset)
+            && !(range.first..range.end).contains(&base)
+        {
+            repairs.record_mismatch(key, corrupt_offset, source);
+        }
         if response.condition != LogCondition::Intact {
             return;
         }
@@ -290,12 +311,23 @@ impl<R: Runtime> ReplicaRepair<R> {
     /// Starts discarding the replica so that it is replicated again from the leader of `epoch` (steps 2 and 3 in the
     /// module documentation). This runs in its own task, so that other partitions keep replicating.
     pub(super) fn start_rebuild(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch, cause: RebuildCause) {
+        self.start_rebuild_keeping(key, epoch, cause, None);
+    }
+
+    /// Like [`Self::start_rebuild`], but also sets aside the records from `keep_from` on.
+    pub(super) fn start_rebuild_keeping(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        epoch: LeaderEpoch,
+        cause: RebuildCause,
+        keep_from: Option<Offset>,
+    ) {
         if !self.repairs.borrow_mut().begin_discard(key, epoch) {
             return;
         }
         let repair = self.clone();
         self.context.runtime.spawn(async move {
-            if let Err(error) = repair.discard_replica(key, epoch, cause).await {
+            if let Err(error) = repair.discard_replica(key, epoch, cause, keep_from).await {
                 tracing::warn!(
                     topic = repair.context.topic_name(key),
                     partition = %key,
@@ -328,6 +360,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         key: PartitionKey,
         epoch: LeaderEpoch,
         cause: RebuildCause,
+        keep_from: Option<Offset>,
     ) -> Result<(), String> {
         let mut unsaved = match cause {
             // The leader has already compared a stale replica's log with its own.
@@ -335,7 +368,12 @@ impl<R: Runtime> ReplicaRepair<R> {
             RebuildCause::OtherHistory => self.shard.set_aside().describe(key, SetAsideReason::Orphaned),
             _ => self.records_at_risk(key),
         };
-        // An interrupted move of another history's records has left the replica incomplete, and must be finished.
+        if let Some(first) = keep_from {
+            let first = self.records_at_risk(key).map_or(first, |at_risk| at_risk.first.min(first));
+            let log = self.shard.set_aside().describe(key, SetAsideReason::Orphaned);
+            unsaved = log.map(|log| SetAsideManifest { first, ..log });
+        }
+        // An interrupted move of orphaned records has left the replica incomplete, and must be finished.
         if matches!(cause, RebuildCause::Incomplete)
             && let Some(log) = self.shard.set_aside().describe(key, SetAsideReason::Orphaned)
             && self.shard.set_aside().is_moving(&log).await.map_err(|error| error.to_string())?

@@ -5,9 +5,11 @@ use base::record::{BatchBuilder, Codec};
 use wire::ErrorCode;
 
 use super::fixture::{
-    STEP, TOPIC, await_isr, eventually, flip_bit, init_producer, read_replica, stop, transact, write,
+    STEP, TOPIC, await_isr, elect_preferred, eventually, flip_bit, init_producer, read_replica, stop,
+    transact, write,
 };
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
+use crate::follower_reads::VERSION;
 use crate::txn_client::{create, replica};
 
 fn start(replicas: &[usize], cleanup_policy: &'static str) -> Cluster {
@@ -34,7 +36,7 @@ fn write_records(cluster: &Cluster) {
     cluster.universe.pass(STEP);
 }
 
-/// Appends offset 5 on machine 0, with a timestamp that starts a new segment.
+/// Appends a record on machine 0, with a timestamp that starts a new segment.
 fn roll(cluster: &Cluster) {
     let ((shard, key), now) = (replica(cluster, 0, TOPIC), cluster.universe.machine(0).now());
     let mut builder = BatchBuilder::new(Codec::None);
@@ -251,4 +253,131 @@ fn a_partial_repair_keeps_the_rest_of_an_unreadable_block() {
     assert!(matches!(rest, Ok(Some(_))), "{rest:?}");
     cluster.universe.machine(0).faults(|faults| faults.bad_blocks.clear());
     assert_eq!(eventually(&cluster, "read", || read_replica(&cluster, 0, 0..=3)), [0, 1, 2, 3]);
+}
+
+/// Writes `keys` on machine 0, lets it compact offset 1 away, and stops it.
+fn compact_and_stop(cluster: &mut Cluster, keys: &[&str]) {
+    for key in keys {
+        write(cluster, key, None);
+    }
+    roll(cluster);
+    write(cluster, "last", None);
+    eventually(cluster, "compaction", || read_replica(cluster, 0, 0..=2).filter(|read| *read == [0, 2]));
+    cluster.universe.pass(SETTLED);
+    stop(cluster, 0);
+}
+
+/// Returns a cluster whose leader, machine 0, has compacted offsets 1 and 4 away and cannot read offset 2. Machine 1 is in
+/// sync, has compacted nothing, and cannot read the record with the key `corrupt`.
+fn compacted_differently(corrupt: &str) -> Cluster {
+    let mut cluster = start(&[0, 1], "compact");
+    let keys = ["updated", "unique", "middle", "twice", "intact", "shared", "later"];
+    assert_eq!(keys.map(|key| write(&cluster, key, None)), [1, 2, 3, 4, 5, 6, 7]);
+    stop(&mut cluster, 1);
+    compact_and_stop(&mut cluster, &["updated", "twice"]);
+    flip_bit(&cluster, 0, "unique");
+    flip_bit(&cluster, 1, corrupt);
+    cluster.start_all();
+    await_isr(&cluster, 2);
+    assert_eq!(cluster.leader(TOPIC), Some(0));
+    cluster
+}
+
+#[track_caller]
+fn await_removal(cluster: &Cluster, machine: usize) {
+    eventually(cluster, "reassignment", || cluster.ends_on(machine, TOPIC).is_none().then_some(()));
+    cluster.universe.pass(2 * WHOLE);
+    assert_eq!(cluster.in_sync(TOPIC), 2);
+}
+
+#[test]
+fn a_reassignment_finishes_if_all_replicas_are_corrupt_and_compacted_differently() {
+    let cluster = compacted_differently("twice");
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
+    await_removal(&cluster, 1);
+    assert!(stores(&cluster, 1, "set-aside/", "unique"));
+    assert_eq!(read_replica(&cluster, 2, 2..=2), None);
+    assert_eq!(read_replica(&cluster, 2, 3..=7), Some(vec![3, 5, 6, 7]));
+}
+
+#[test]
+fn a_copy_that_cannot_repair_the_leader_is_readable_once_its_replica_leads() {
+    let cluster = compacted_differently("twice");
+    let fails_with = |machine, offset, error| {
+        (cluster.fetch(machine, VERSION, machine, offset).error == error).then_some(())
+    };
+    eventually(&cluster, "a final error", || fails_with(0, 2, ErrorCode::CorruptMessage));
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[1, 0])), ErrorCode::None);
+    elect_preferred(&cluster, TOPIC, 1);
+    eventually(&cluster, "a fetch", || fails_with(1, 2, ErrorCode::None));
+    assert_eq!(read_replica(&cluster, 1, 2..=2), Some(vec![2]));
+    eventually(&cluster, "a final error", || fails_with(1, 4, ErrorCode::CorruptMessage));
+}
+
+#[test]
+fn a_range_is_not_given_up_while_the_replica_with_its_copy_can_be_repaired() {
+    let cluster = compacted_differently("shared");
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
+    await_removal(&cluster, 1);
+    for machine in [0, 2] {
+        assert_eq!(read_replica(&cluster, machine, 2..=3), Some(vec![2, 3]));
+    }
+}
+
+#[test]
+fn a_new_follower_waits_until_a_lagging_follower_has_saved_its_differently_compacted_copy() {
+    let mut cluster = start(&[0, 1], "compact");
+    assert_eq!(["updated", "unique", "updated"].map(|key| write(&cluster, key, None)), [1, 2, 3]);
+    stop(&mut cluster, 1);
+    compact_and_stop(&mut cluster, &["unreplicated", "updated"]);
+    ["unique", "unreplicated"].into_iter().for_each(|key| flip_bit(&cluster, 0, key));
+    cluster.start_some(vec![0]);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
+    cluster.universe.pass(2 * WHOLE);
+    cluster.start_all();
+    cluster.universe.machine(1).faults(|faults| faults.eio_writes_of = Some("01.log"));
+    cluster.universe.pass(2 * WHOLE);
+    assert!(cluster.ends_on(2, TOPIC).is_some_and(|ends| ends.log_end <= Offset(1)), "the range was passed");
+    cluster.universe.machine(1).faults(|faults| faults.eio_writes_of = None);
+    await_removal(&cluster, 1);
+    assert!(stores(&cluster, 1, "set-aside/", "unique"));
+}
+
+#[test]
+fn a_follower_moves_its_segments_if_a_copy_of_the_lost_range_does_not_fit() {
+    let mut cluster = start(&[0, 1], "compact");
+    write(&cluster, "flipped", None);
+    for _ in 0..400 {
+        write(&cluster, "rescued", None);
+    }
+    stop(&mut cluster, 1);
+    assert_eq!(["unreplicated", "intact", "last"].map(|key| write(&cluster, key, None)), [402, 403, 404]);
+    let segment =
+        base::io::FileName::partition_dir(replica(&cluster, 0, TOPIC).1).join("00000000000000000000.log");
+    stop(&mut cluster, 0);
+    // Corrupt offsets 1 to 402.
+    cluster.universe.machine(0).edit_file(segment.as_str(), |bytes| {
+        let end = bytes.len() - 13_000;
+        bytes[7_000..end].fill(0xEE);
+    });
+    flip_bit(&cluster, 1, "flipped");
+    cluster.start_all();
+    let disk = cluster.universe.machine(1);
+    // The broker deletes its ballast file when the disk first fills.
+    disk.capacity(Some(disk.used() + (1 << 20)));
+    eventually(&cluster, "a full disk", || {
+        disk.file_names(|name| name.contains("ballast")).is_empty().then_some(())
+    });
+    disk.capacity(Some(disk.used() + (1 << 20)));
+    let is_complete =
+        |name: &str| name.starts_with("set-aside/") && name.ends_with("00.log") && !name.contains(".moving");
+    let moved = eventually(&cluster, "the move", || disk.file_names(is_complete).pop());
+    cluster.universe.pass(2 * WHOLE);
+    assert!(stores(&cluster, 1, "set-aside/", "rescued"));
+    // The rebuilt log fits once the operator has archived the entry.
+    disk.remove_file(moved.rsplit_once('/').expect("the entry is a directory").0);
+    await_isr(&cluster, 2);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(read_replica(&cluster, 1, 403..=404), Some(vec![403, 404]));
 }
