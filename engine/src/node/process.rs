@@ -33,6 +33,8 @@ pub struct Node {
     pub starts: StartHistory,
     /// The counter that reveals a log directory restored from an older copy, as it was at startup.
     pub start_counter: StartCounter,
+    /// Whether all start counters were lost, so that the replicas may belong to another metadata history.
+    pub is_history_unknown: bool,
     /// The contents of `meta/progress` at startup: the metadata progress that brokers had reported.
     pub stored_progress: ProgressFile,
     /// Whether the metadata committed on this broker contradicts the quorum's log. If so, the broker refuses

@@ -2,9 +2,10 @@
 //! that are confirmed to be redundant.
 //!
 //! Offsets and leader epochs identify records only within one metadata history. Restored controllers reuse both, and a
-//! broker cannot always detect the restore. An entry's last batch is therefore compared with the leader's too.
+//! broker cannot always detect the restore. An entry's last batch is therefore compared with the leader's too, and
+//! all its batches are if there is a sign of another history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -79,7 +80,7 @@ impl<R: Runtime> Core<R> {
 
     /// Returns whether an entry's batches are consistent with the leader's log, or `None` if the check must be
     /// repeated. A batch that the leader no longer stores counts as consistent, so that a broker frees its space
-    /// after a long downtime too. After a quorum recovery, only an identical batch counts.
+    /// after a long downtime too. If the histories may differ, the last batch must be identical.
     async fn agrees_with_leader(
         &self,
         image: &Image,
@@ -87,11 +88,11 @@ impl<R: Runtime> Core<R> {
         manifest: &SetAsideManifest,
     ) -> Option<bool> {
         let (key, offset) = (manifest.key, manifest.end.plus(-1));
-        if spans_quorum_recovery(manifest.last_epoch, image.partition(key)?.leader_epoch) {
+        if self.repair.may_have_other_history(manifest.last_epoch, image.partition(key)?.leader_epoch) {
             let sample = self.repair.sample_leader(key, offset..manifest.end).await?;
             let batches = self.shard.set_aside().last_batches(entry, manifest.end).await.ok()?;
-            let identity = |batch: &BatchHeader| (batch.leader_epoch(), batch.last_offset(), batch.crc());
-            return Some(batches.is_some_and(|(_, last)| identity(&last) == identity(&sample)));
+            let is_last_identical = batches.is_some_and(|(_, last)| is_identical(&last, &sample));
+            return Some(is_last_identical && self.all_batches_agree(entry, manifest).await?);
         }
         let readable = self.groups.offsets_after(&[(key, offset)]).await.pop().flatten();
         if readable.is_some_and(|readable| readable.start > offset) {
@@ -121,6 +122,40 @@ impl<R: Runtime> Core<R> {
         let sample = self.repair.sample_leader(key, earlier).await;
         Some(sample.is_some_and(|sample| is_same_or_compacted(&epoch_start, &sample)))
     }
+
+    /// Compares every batch of an entry from the leader's log start offset on, because a producer can send the same
+    /// last batch to two histories. Returns `None` if the check must be repeated.
+    async fn all_batches_agree(&self, entry: &FileName, manifest: &SetAsideManifest) -> Option<bool> {
+        let (key, end) = (manifest.key, manifest.end);
+        let from = self.groups.offsets_after(&[(key, manifest.first)]).await.pop()??.start;
+        let compacts = self.catalog().topic_by_id(key.topic)?.settings.cleanup.compacts();
+        let (mut leader, mut result) = (VecDeque::<BatchHeader>::new(), Some(false));
+        let compare = async |local: BatchHeader| {
+            if local.last_offset() < from {
+                return true;
+            }
+            let first = local.base_offset().max(from);
+            leader.drain(..leader.partition_point(|batch| batch.last_offset() < first));
+            if leader.is_empty() {
+                leader = self.repair.leader_headers(key, first..end).await.unwrap_or_default().into();
+            }
+            let agrees = leader
+                .front()
+                .map(|batch| is_identical(&local, batch) || compacts && is_same_or_compacted(&local, batch));
+            let continues = agrees == Some(true) && local.next_offset() < end;
+            if !continues {
+                result = agrees;
+            }
+            continues
+        };
+        self.shard.set_aside().visit_batches(entry, from, compare).await.ok()?;
+        result
+    }
+}
+
+fn is_identical(local: &BatchHeader, leader: &BatchHeader) -> bool {
+    let identity = |batch: &BatchHeader| (batch.leader_epoch(), batch.last_offset(), batch.crc());
+    identity(local) == identity(leader)
 }
 
 /// Returns whether the leader's batch equals the local one, or compaction can explain the difference.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use base::NodeId;
+use base::io::{Disk, FileName};
 use engine::node::StartupStatus;
 use metadata::Position;
 use sim::SimNode;
@@ -289,10 +290,7 @@ fn refuse_and_recover(cluster: &mut Cluster, remedy: &str, survivor: usize, lost
 #[test]
 fn new_records_do_not_expire_a_replica_whose_reassignment_a_restore_has_undone() {
     let mut cluster = with_undone_reassignment();
-    for machine in 0..BROKERS {
-        lose_metadata(&cluster, machine);
-        cluster.universe.machine(machine).remove_file("start-counter");
-    }
+    (0..BROKERS).for_each(|machine| lose_history(&cluster, machine));
     start_role(&mut cluster, "broker");
     assert_eq!(set_aside(&cluster, 1), ["first", "second"]);
 
@@ -332,31 +330,122 @@ fn a_broker_that_lost_its_metadata_refuses_a_copy_of_another_history() {
     }
 }
 
-#[test]
-fn records_of_another_history_with_the_same_leader_epoch_are_set_aside() {
+/// Returns a stopped cluster in which machines 0 and 1 have led "orders" in the same epoch of different histories, and
+/// have each appended their `records`. The controller has the history of machine 1.
+fn with_reused_epoch(records: [&[&str]; 2]) -> Cluster {
     let mut cluster = Cluster::found(1, 0, BROKERS + 1);
     start_isolated(&mut cluster);
     crate::txn_client::create(&cluster, "orders", &[2, 0, 1], &[("min.insync.replicas", "1")]);
     assert_eq!(cluster.produce("orders", "first"), Some(0));
     kill_all(&mut cluster);
     let backup = cluster.universe.machine(BROKERS).snapshot_disk();
-    let epochs = [(0, "kept"), (1, "replaced")].map(|(machine, value)| {
+    let epochs = [0, 1].map(|machine| {
         cluster.universe.machine(BROKERS).restore_disk(&backup);
         start_role(&mut cluster, "controller");
-        let (starting, _) = start(&mut cluster, machine, "broker", &[BROKERS]);
-        cluster.universe.pass(WHOLE + SETTLED);
-        let node = cluster.universe.run_until(machine, starting.join());
-        cluster.nodes[machine] = Some(node.expect("the node starts"));
-        assert_eq!(cluster.produce("orders", value), Some(1));
+        start_broker(&mut cluster, machine);
+        for (value, offset) in records[machine].iter().zip(1..) {
+            assert_eq!(cluster.produce("orders", value), Some(offset));
+        }
         let epoch = cluster.ends_on(machine, "orders").expect("a replica").last_epoch;
         kill_all(&mut cluster);
         epoch
     });
     assert_eq!(epochs[0], epochs[1]);
-    recover(&cluster, 0, &CONTROLLERS[..1]);
+    cluster
+}
+
+#[test]
+fn records_of_another_history_with_the_same_leader_epoch_are_set_aside() {
+    for (kept, replaced) in
+        [(["same", "kept"], ["same", "replaced"]), (["kept", "same"], ["replaced", "same"])]
+    {
+        let mut cluster = with_reused_epoch([&kept, &replaced]);
+        recover(&cluster, 0, &CONTROLLERS[..1]);
+        start_role(&mut cluster, "controller");
+        start_role(&mut cluster, "broker");
+        assert_eq!(set_aside(&cluster, 1), ["first", replaced[0], replaced[1]]);
+        assert_eq!((cluster.in_sync("orders"), set_aside(&cluster, 2).len()), (3, 0));
+        assert_eq!(values(&cluster, "orders"), ["first", kept[0], kept[1]]);
+    }
+}
+
+fn lose_history(cluster: &Cluster, machine: usize) {
+    lose_metadata(cluster, machine);
+    cluster.universe.machine(machine).remove_file("start-counter");
+}
+
+fn start_broker(cluster: &mut Cluster, machine: usize) {
+    let (starting, status) = start(cluster, machine, "broker", &[BROKERS]);
+    cluster.universe.pass(WHOLE + SETTLED);
+    assert_eq!(status.reason(), None);
+    let node = cluster.universe.run_until(machine, starting.join());
+    cluster.nodes[machine] = Some(node.expect("the node starts"));
+}
+
+#[test]
+fn a_broker_without_metadata_and_start_counters_sets_aside_records_of_another_history() {
+    let mut cluster = with_reused_epoch([&["replaced"], &["kept"]]);
+    lose_history(&cluster, 0);
     start_role(&mut cluster, "controller");
-    start_role(&mut cluster, "broker");
-    assert_eq!(set_aside(&cluster, 1), ["first", "replaced"]);
-    assert_eq!((cluster.in_sync("orders"), set_aside(&cluster, 2).len()), (3, 0));
+    [1, 2, 0].into_iter().for_each(|machine| start_broker(&mut cluster, machine));
+    assert_eq!(cluster.in_sync("orders"), 3);
+    assert_eq!(set_aside(&cluster, 0), ["first", "replaced"]);
     assert_eq!(values(&cluster, "orders"), ["first", "kept"]);
+}
+
+#[test]
+fn an_entry_of_another_history_expires_only_if_all_its_batches_match() {
+    // The comparison needs several responses.
+    let same = &format!("same{}", " ".repeat(200_000))[..];
+    for (value, expected) in [("other", &["first", "same", "same", "other", "same"][..]), ("kept", &[])] {
+        let mut cluster = with_reused_epoch([&[same, same, value, same], &[same, same, "kept", same]]);
+        lose_history(&cluster, 0);
+        start_role(&mut cluster, "controller");
+        [1, 2].into_iter().for_each(|machine| start_broker(&mut cluster, machine));
+        assert_eq!(cluster.reassign(1, "orders", Some(&[1, 2])), ErrorCode::None);
+        cluster.universe.pass(SETTLED);
+        start_broker(&mut cluster, 0);
+        cluster.universe.pass(2 * WHOLE);
+        assert_eq!(set_aside(&cluster, 0), expected);
+    }
+}
+
+#[test]
+fn a_restored_broker_does_not_confirm_a_copy_to_a_broker_with_missing_files() {
+    for has_registered in [true, false] {
+        let mut cluster = Cluster::found(1, 0, BROKERS + 1);
+        start_isolated(&mut cluster);
+        create_on(&cluster, "orders", &[0, 1]);
+        cluster.kill(1);
+        let backup = cluster.universe.machine(1).snapshot_disk();
+        start_broker(&mut cluster, 1);
+        assert_eq!((cluster.in_sync("orders"), cluster.produce("orders", "second")), (2, Some(1)));
+        kill_all(&mut cluster);
+        cluster.universe.machine(1).restore_disk(&backup);
+        let rename = |cluster: &Cluster, from: &'static str, to: &'static str| {
+            let disk = cluster.universe.machine(0).disk(sim::node::POOL_BYTES);
+            cluster.universe.run_until(0, async move {
+                disk.rename(&FileName::new(from), &FileName::new(to)).await.unwrap();
+                disk.sync_all(&[]).await.unwrap();
+            });
+        };
+        rename(&cluster, "cores", "moved");
+        if has_registered {
+            start_role(&mut cluster, "controller");
+        }
+        let _restored = start(&mut cluster, 1, "broker", &[BROKERS]);
+        cluster.universe.pass(WHOLE);
+        let (_waiting, status) = start(&mut cluster, 0, "broker", &[BROKERS]);
+        cluster.universe.pass(WHOLE + SETTLED);
+        let reason = status.reason().unwrap_or_default();
+        assert!(reason.contains("a complete copy of 1 partitions"), "{has_registered}: {reason}");
+        assert!(!reason.contains("start the brokers"), "{has_registered}: {reason}");
+
+        kill_all(&mut cluster);
+        rename(&cluster, "moved", "cores");
+        start_role(&mut cluster, "controller");
+        start_role(&mut cluster, "broker");
+        assert_eq!(cluster.in_sync("orders"), 2);
+        assert_eq!(values(&cluster, "orders"), ["first", "second"]);
+    }
 }

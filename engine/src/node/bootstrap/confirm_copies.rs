@@ -14,7 +14,7 @@ use cluster::peer::{
     ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
 };
 use futures_util::future::{join_all, select};
-use metadata::Image;
+use metadata::{Image, MetadataProgress, ProgressFile, StartHistory};
 use storage::shard::{DISCREPANCY_REMEDY, ReplicaSurvey, record_only_copies};
 
 use crate::node::peers::dial::HANDSHAKE_TIMEOUT;
@@ -29,6 +29,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub(in crate::node) struct LostFiles<D> {
     pub(in crate::node) disk: D,
     pub(in crate::node) image: Image,
+    pub(in crate::node) starts: StartHistory,
+    pub(in crate::node) progress: ProgressFile,
     /// Names one of the files.
     pub(in crate::node) cause: String,
     /// The replicas at risk in this directory, and the intact ones in all directories.
@@ -109,10 +111,31 @@ impl<R: Runtime, N: Network> CopyCheck<'_, R, N> {
     }
 
     async fn intact_on(&self, image: &Image, node: NodeId) -> Option<(NodeId, BTreeSet<PartitionKey>)> {
-        // A replaced directory has empty replicas, which the metadata lists as in sync until it registers.
-        let (link, _) = self.connect(image, node).await.filter(|(_, is_registered)| *is_registered)?;
-        let request = request_intact(&link, &self.lost.survey.at_risk);
-        Some((node, self.runtime.run_with_timeout(INTACT_TIMEOUT, request).await??))
+        // A restored broker moves to the last known ELR when it registers, and only its earlier session then reveals
+        // the rollback. It does not become eligible again before it has caught up or is elected.
+        let is_demoted = |key: &PartitionKey| {
+            image.partition(*key).is_some_and(|state| state.last_known_elr.contains(&node))
+        };
+        let (demoted, others): (Vec<_>, Vec<_>) =
+            self.lost.survey.at_risk.iter().copied().partition(is_demoted);
+        let latest = image.session(node)?;
+        let earlier = self.lost.image.session(node).filter(|session| session.directory == latest.directory);
+        let mut intact = BTreeSet::new();
+        for (keys, session) in [(others, latest), (demoted, earlier.unwrap_or(latest))] {
+            if keys.is_empty() {
+                continue;
+            }
+            // A replaced directory has empty replicas, which the metadata lists as in sync until it registers.
+            let (link, _) = self.connect(image, node).await.filter(|(_, is_registered)| *is_registered)?;
+            let incarnation = session.incarnation;
+            let reported =
+                self.lost.progress.brokers.get(&node).filter(|seen| seen.incarnation == incarnation);
+            let seen = MetadataProgress { node, incarnation, index: reported.map_or(0, |seen| seen.index) };
+            intact.extend(
+                self.runtime.run_with_timeout(INTACT_TIMEOUT, request_intact(&link, seen, &keys)).await??,
+            );
+        }
+        Some((node, intact))
     }
 
     /// Opens a probe connection to another node. Also returns whether it runs on its registered directory.
@@ -147,7 +170,7 @@ impl<R: Runtime, N: Network> CopyCheck<'_, R, N> {
                 let intact: BTreeSet<_> = self.lost.survey.intact.iter().copied().collect();
                 let is_intact =
                     |key: &PartitionKey| intact.contains(key) || self.lost.image.partition(*key).is_none();
-                send_intact(&link, async |keys: Vec<PartitionKey>| {
+                send_intact(&link, Some(&self.lost.starts), async |keys: Vec<PartitionKey>| {
                     keys.into_iter().filter(is_intact).collect()
                 })
                 .await

@@ -283,7 +283,8 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
             };
             if self.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, opened).await == Some(Some(true)) {
                 let intact = async |keys| self.intact_replicas(disks, keys).await;
-                self.runtime.run_with_timeout(INTACT_TIMEOUT, send_intact(&link, intact)).await;
+                // `meta/` may be older than the replicas, so its starts say nothing about them.
+                self.runtime.run_with_timeout(INTACT_TIMEOUT, send_intact(&link, None, intact)).await;
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Lists a broker's intact replicas for a starting broker that has lost files.
 //!
-//! The request is one byte on a probe connection, followed by the partitions in question. The response has those that
-//! are intact. Each frame of either is a list of {topic uuid, i32 partition}, and an empty list ends it. It needs
-//! metadata version 11.
+//! The request is one byte on a probe connection, followed by a frame with the responder's last known
+//! [`MetadataProgress`] and by the partitions in question. The response has those that are intact. Partitions are sent
+//! as frames with a list of {topic uuid, i32 partition}, and an empty list ends them. It needs metadata version 11.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use base::io::Link;
 use base::{PartitionKey, TopicId};
 use cluster::peer::PART_BYTES_MAX;
 use metadata::bytes::{Reader, put_list};
+use metadata::{MetadataProgress, StartHistory};
 
 /// Continues the frame kinds of `quorum::metadata_copy`.
 pub(in crate::node) const REQUEST_INTACT: u8 = 32;
@@ -21,11 +22,16 @@ pub(in crate::node) const INTACT_TIMEOUT: Duration = Duration::from_secs(30);
 const KEY_BYTES: usize = 20;
 
 /// Returns the partitions among `keys` of which the other broker has lost nothing, or `None` if it does not respond.
+/// A broker whose directory is older than `seen` confirms none.
 pub(in crate::node) async fn request_intact(
     link: &impl Link,
+    seen: MetadataProgress,
     keys: &[PartitionKey],
 ) -> Option<BTreeSet<PartitionKey>> {
     link.send(&[&[REQUEST_INTACT]]).await.ok()?;
+    let mut frame = Vec::new();
+    seen.encode(&mut frame);
+    link.send(&[&frame]).await.ok()?;
     send_keys(link, keys).await?;
     receive_keys(link).await
 }
@@ -33,9 +39,15 @@ pub(in crate::node) async fn request_intact(
 /// Responds to [`request_intact`] after its first byte, and waits until the requester closes the connection.
 pub(in crate::node) async fn send_intact(
     link: &impl Link,
+    starts: Option<&StartHistory>,
     select: impl AsyncFnOnce(Vec<PartitionKey>) -> Vec<PartitionKey>,
 ) -> Option<()> {
-    let keys = receive_keys(link).await?;
+    let seen = MetadataProgress::decode(&mut Reader(&link.receive(PART_BYTES_MAX).await.ok()?)).ok()?;
+    let mut keys = receive_keys(link).await?;
+    // A restored directory has all its files, but not the records written since the backup.
+    if starts.is_some_and(|starts| starts.log_end(seen.incarnation) < Some(seen.index)) {
+        keys.clear();
+    }
     send_keys(link, &select(keys.into_iter().collect()).await).await?;
     link.receive(0).await.ok().map(drop)
 }

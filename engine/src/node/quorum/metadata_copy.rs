@@ -118,7 +118,10 @@ impl<R: Runtime> MetadataQuorum<R> {
                 return self
                     .context
                     .runtime
-                    .run_with_timeout(FRAME_TIMEOUT, send_intact(link, intact))
+                    .run_with_timeout(
+                        FRAME_TIMEOUT,
+                        send_intact(link, Some(&self.context.node.starts), intact),
+                    )
                     .await?;
             }
             _ => return None,

@@ -1,4 +1,4 @@
-//! Reads one batch header from a partition's leader. A remote leader is sent a repair request, which it serves to any
+//! Reads batch headers from a partition's leader. A remote leader is sent a repair request, which it serves to any
 //! broker.
 
 use std::ops::Range;
@@ -27,6 +27,15 @@ impl<R: Runtime> ReplicaRepair<R> {
         key: PartitionKey,
         offsets: Range<Offset>,
     ) -> Option<BatchHeader> {
+        self.leader_headers(key, offsets).await?.first().copied()
+    }
+
+    /// Like [`Self::sample_leader`], but also returns the following headers of the same response.
+    pub(in crate::node) async fn leader_headers(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+    ) -> Option<Vec<BatchHeader>> {
         let _sampling = self.sampling.lock().await;
         let image = self.context.catalog().image().clone();
         let state = image.partition(key)?;
@@ -37,7 +46,8 @@ impl<R: Runtime> ReplicaRepair<R> {
                 return None;
             }
             let read = move |repair: Rc<Self>| async move { repair.read_header(key, first).await };
-            return self.context.call(self, self.context.node.core_of(state), read).await.filter(overlaps);
+            let header = self.context.call(self, self.context.node.core_of(state), read).await;
+            return header.filter(overlaps).map(|header| vec![header]);
         }
         let peer = (leader, image.core_on(leader, state));
         self.sample.set(None);
@@ -49,18 +59,23 @@ impl<R: Runtime> ReplicaRepair<R> {
             }
             self.context.runtime.sleep(POLL_INTERVAL).await;
             // Repair responses have no request ID, so this one may belong to another request.
-            if let Some((sender, partition, header)) = self.sample.take()
+            if let Some((sender, partition, headers)) = self.sample.take()
                 && (sender, partition) == (peer, key)
-                && overlaps(&header)
+                && headers.first().is_some_and(overlaps)
             {
-                return Some(header);
+                return Some(headers);
             }
         }
         None
     }
 
     pub(super) fn record_sample(&self, peer: PeerCore, response: &RepairResponse) {
-        self.sample.set(BatchHeader::peek(&response.records).map(|header| (peer, response.key, *header)));
+        let (mut headers, mut rest) = (Vec::new(), &response.records[..]);
+        while let Some(header) = BatchHeader::peek(rest) {
+            headers.push(*header);
+            rest = header.total_bytes().and_then(|length| rest.get(length..)).unwrap_or_default();
+        }
+        self.sample.set(Some((peer, response.key, headers)));
     }
 
     pub(super) async fn read_header(&self, key: PartitionKey, offset: Offset) -> Option<BatchHeader> {

@@ -29,8 +29,8 @@ pub(in crate::node) struct ReplicaRepair<R: Runtime> {
     pub(super) setting_aside: RefCell<BTreeSet<PartitionKey>>,
     /// The lost ranges of compacted logs that followers have received, by leader epoch and first offset.
     pub(super) seen_lost_ranges: RefCell<BTreeSet<(PartitionKey, LeaderEpoch, Offset)>>,
-    /// The sender, partition and first batch header of the latest repair response.
-    pub(super) sample: Cell<Option<(PeerCore, PartitionKey, BatchHeader)>>,
+    /// The sender, partition and batch headers of the latest repair response.
+    pub(super) sample: Cell<Option<(PeerCore, PartitionKey, Vec<BatchHeader>)>>,
     pub(super) sampling: LocalLock,
     /// The followers that have compared their last batch, with the epoch of the leader.
     pub(super) comparisons: RefCell<BTreeMap<PartitionKey, (LeaderEpoch, BatchComparison)>>,

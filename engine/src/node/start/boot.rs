@@ -106,6 +106,7 @@ pub(super) async fn boot<D: Disk>(
         starts: record_start(disk, &member, own, membership).await,
         is_diverged: (stored_progress.diverged_at == Some(image.position().index)).into(),
         stored_progress,
+        is_history_unknown: image.records_history() && directories.has_lost_counters(),
         start_counter: directories.start_counter(),
         data_dir: setup.data_dir.clone(),
         directory: setup.directory,
@@ -211,9 +212,10 @@ async fn prepare_directories<D: Disk>(
                 let survey = Box::pin(survey_directories(node, &catalog, disks, dir)).await?;
                 let may_recover = survey.at_risk.iter().copied().all(has_other_copy);
                 let cause = format!("{}: {file}", dir.path);
-                if may_recover
-                    && confirm(LostFiles { disk: disk.clone(), image: image.clone(), cause, survey }).await
-                {
+                let (starts, progress) = (node.starts.clone(), node.stored_progress.clone());
+                let lost =
+                    LostFiles { disk: disk.clone(), image: image.clone(), starts, progress, cause, survey };
+                if may_recover && confirm(lost).await {
                     prepared = prepare(true).await;
                 }
             }

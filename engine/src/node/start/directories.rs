@@ -71,6 +71,11 @@ impl CheckedDirectories {
         }
     }
 
+    /// Whether the directories have been used, but no start counter says with which metadata.
+    pub(super) fn has_lost_counters(&self) -> bool {
+        self.has_journals && self.counters.metadata_index() == 0
+    }
+
     /// Returns the initial value of the start counter for this run of the broker.
     pub(super) fn start_counter(&self) -> StartCounter {
         self.counters.resume()
