@@ -28,7 +28,7 @@ pub(crate) struct UnlinkedObject {
 }
 
 impl UnlinkedObject {
-    /// Lists the objects before `lost` that end above `from`, with its most likely predecessor last.
+    /// Lists the earlier objects of `lost`'s uploader that end above `from`, oldest first.
     pub(crate) async fn list(
         bucket: &Bucket,
         partition: &RemotePartition,
@@ -46,9 +46,10 @@ impl UnlinkedObject {
                 names::parse_object(&name).map(|(offsets, id)| UnlinkedObject { name, offsets, id })
             }));
         }
-        // Even the orphans of the same uploader have this log's records. Those of another uploader may not.
+        // Even the orphans of the same uploader have this log's records. Those of another uploader may not, and
+        // trusting one could acknowledge a retry that the log lacks.
         let uploader = |id: Uuid| id.as_u64_pair().0;
-        objects.sort_by_key(|object| (uploader(object.id) == uploader(lost.id), object.offsets.end));
+        objects.retain(|object| uploader(object.id) == uploader(lost.id));
         Ok(objects)
     }
 
