@@ -10,7 +10,16 @@
 //!
 //! Only the second and third are stages of one fault. The others occur in any combination.
 
-use base::Instant;
+use std::collections::BTreeMap;
+
+use base::{Instant, Offset};
+
+/// A part of a log that a set-aside copy failed to read.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum UnreadablePart {
+    Records { first: Offset, end: Offset },
+    UnrecoveredBlock { position: u64 },
+}
 
 /// Whether the active segment's unflushed data can be trusted after a failed flush. The possible transitions are:
 ///
@@ -35,7 +44,7 @@ pub(crate) struct ReplicaHealth {
     flush_failures: u64,
     is_quarantined: bool,
     is_incomplete: bool,
-    copy_blocked_since: Option<Instant>,
+    unreadable_since: BTreeMap<UnreadablePart, Instant>,
 }
 
 impl ReplicaHealth {
@@ -125,9 +134,9 @@ impl ReplicaHealth {
         !std::mem::replace(&mut self.is_quarantined, true)
     }
 
-    /// Records that a set-aside copy met an unreadable block, and returns when that first happened to this log.
-    pub(crate) fn on_copy_blocked(&mut self, now: Instant) -> Instant {
-        *self.copy_blocked_since.get_or_insert(now)
+    /// Records that a set-aside copy failed to read `part`, and returns when that first happened.
+    pub(crate) fn on_copy_blocked(&mut self, part: UnreadablePart, now: Instant) -> Instant {
+        *self.unreadable_since.entry(part).or_insert(now)
     }
 
     pub(crate) fn on_files_missing(&mut self) {

@@ -102,6 +102,24 @@ fn bad_sectors_cost_only_their_own_batches() {
 }
 
 #[test]
+fn an_earlier_read_error_does_not_shorten_the_retries_of_another_block() {
+    let (world, segment) = written(false);
+    world.run(async move |w| {
+        let shard = open(&w).await;
+        let log = shard.set_aside().describe(key(0), SetAsideReason::Truncated).expect("a hosted partition");
+        for offsets in [&[5][..], &[5, 90]] {
+            make_unreadable(&w, &segment, offsets);
+            shard.set_aside().copy_records(&log).await.expect_err("the new error may be transient");
+            w.sleep(Duration::from_secs(11)).await;
+        }
+        make_unreadable(&w, &segment, &[5]);
+        assert!(shard.set_aside().copy_records(&log).await.expect("a copy"));
+    });
+    let saved = world.files(|name| name.starts_with("set-aside/") && name.ends_with(".log"));
+    assert_eq!(saved[0].1.len(), (BATCHES - 1) * batch_bytes());
+}
+
+#[test]
 fn a_transient_read_error_costs_no_batch() {
     let (world, segment) = written(false);
     make_unreadable(&world, &segment, &[5]);

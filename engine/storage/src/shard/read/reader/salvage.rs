@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use base::io::{Disk, DiskError, DiskFault, DiskOp, FileName};
+use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
 use base::record::{BatchHeader, HEADER_BYTES};
 use base::{Offset, PartitionKey};
 
@@ -14,6 +14,7 @@ use crate::log::CorruptionCause;
 use crate::log::names::SegmentFile;
 use crate::log::scan::{HeaderScanner, Step};
 use crate::partition::cursors::ReadCursor;
+use crate::partition::health::UnreadablePart;
 use crate::partition::probes::PROBE_WINDOW;
 use crate::shard::read::fetched::FetchError;
 use crate::shard::read::segment_reader::source::SegmentSource;
@@ -26,12 +27,12 @@ type Boundary = (u64, Offset);
 
 impl<D: Disk> LogReader<D> {
     /// Returns the first valid batches within `offsets` in the segment where they start, and the offset at which to
-    /// continue. An unreadable block is an error unless `may_skip_unreadable` returns true.
+    /// continue. Records that fail with an I/O error are left out if `on_unreadable` succeeds.
     pub(in crate::shard) async fn salvage_batches(
         &self,
         key: PartitionKey,
         offsets: Range<Offset>,
-        may_skip_unreadable: impl Fn() -> bool,
+        on_unreadable: impl Fn(UnreadablePart, DiskError) -> DiskResult<()>,
     ) -> Result<(Vec<u8>, Offset), FetchError> {
         let source = self.segment_reader.open_source_containing(key, offsets.start).await?;
         let cursor = self.table.hosted(key)?.cursors().find(offsets.start);
@@ -59,11 +60,11 @@ impl<D: Disk> LogReader<D> {
             if !self.segment_reader.has_probes(key) {
                 continue;
             }
-            if resume.1 > offsets.start {
-                if !cause.is_lasting() && !may_skip_unreadable() {
-                    let file = FileName::partition_dir(key).join(SegmentFile::Log.name(source.base));
-                    return Err(DiskError { op: DiskOp::Read, file, fault: DiskFault::Io, errno: EIO }.into());
-                }
+            if resume.1 > offsets.start && !cause.is_lasting() {
+                let file = FileName::partition_dir(key).join(SegmentFile::Log.name(source.base));
+                let error = DiskError { op: DiskOp::Read, file, fault: DiskFault::Io, errno: EIO };
+                on_unreadable(UnreadablePart::Records { first: at.1, end: resume.1 }, error)?;
+            } else if resume.1 > offsets.start {
                 tracing::error!(topic = %self.env.topic_name(key), partition = %key, from = at.1.0, next = resume.1.0, cause = cause.name(), "unreadable records cannot be set aside; skipping them");
             }
             at = resume;

@@ -4,6 +4,7 @@
 //! step. Each step makes a complete entry, so after a crash every record is in the log or in an entry. Renaming the
 //! segments would need no space, but cannot split a segment.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use base::io::{BLOCK, Disk, FileName};
@@ -13,6 +14,7 @@ use base::{LeaderEpoch, Offset, PartitionKey};
 use super::state::{SetAside, SetAsideError};
 use crate::log::set_aside::{SET_ASIDE_DIR, SetAsideManifest};
 use crate::shard::disk::space::admission::AppendPurpose;
+use crate::shard::read::fetched::FetchError;
 
 /// A step consists of runs of batches, each of which takes about 1/N of the shard's free space.
 const RUN_SHARE: u64 = 64;
@@ -107,9 +109,17 @@ impl<D: Disk> SetAside<D> {
         let run_bytes = self.space.spare_space() / RUN_SHARE;
         let (mut runs, mut run) = (Vec::new(), BatchRun { first: tail.first, bytes: 0 });
         let (mut next, mut read) = (tail.first, Vec::new());
+        // Failing only at the end lets the retries of all unreadable parts overlap.
+        let blocked = Cell::new(None);
+        let skip = |part, error| {
+            if let Err(error) = self.skip_unreadable(tail.key, part, error) {
+                blocked.set(Some(error));
+            }
+            Ok(())
+        };
         while next < tail.end {
             read.clear();
-            next = self.read_batches(tail, next, &mut read).await?;
+            next = self.read_batches(tail, next, &mut read, &skip).await?;
             let mut position = 0;
             while let Some(header) = read.get(position..).and_then(BatchHeader::peek)
                 && let Some(bytes) = header.total_bytes()
@@ -125,7 +135,7 @@ impl<D: Disk> SetAside<D> {
             }
         }
         runs.push(run);
-        Ok(runs)
+        blocked.take().map_or(Ok(runs), |error| Err(FetchError::Disk(error).into()))
     }
 
     /// Whether a copy leaves half of the space for producers, or three quarters of the space for commits. It may use the

@@ -10,6 +10,7 @@ use base::{Offset, PartitionKey};
 use super::state::{SetAside, SetAsideError, log_entry};
 use crate::log::names::{DELETED_SUFFIX, SegmentFile};
 use crate::log::set_aside::{MANIFEST_FILE, SetAsideManifest, SetAsideReason};
+use crate::partition::health::UnreadablePart;
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::read::fetched::{FetchError, ReaderKind};
 
@@ -47,7 +48,8 @@ impl<D: Disk> SetAside<D> {
         next: &mut Offset,
     ) -> Result<(), SetAsideError> {
         let (disk, mut pending, mut position) = (&self.env.disk, Vec::new(), 0);
-        *next = self.read_batches(manifest, *next, &mut pending).await?;
+        let skip = |part, error| self.skip_unreadable(manifest.key, part, error);
+        *next = self.read_batches(manifest, *next, &mut pending, &skip).await?;
         let Some(base) = BatchHeader::peek(&pending).map(BatchHeader::base_offset) else { return Ok(()) };
         let file = disk.open(&manifest.directory().join(SegmentFile::Log.name(base)), Open::OrCreate).await?;
         while *next < manifest.end && position < FILE_BYTES_MAX {
@@ -55,19 +57,21 @@ impl<D: Disk> SetAside<D> {
             self.write(purpose, &file, position, &pending[..aligned]).await?;
             pending.drain(..aligned);
             position += aligned as u64;
-            *next = self.read_batches(manifest, *next, &mut pending).await?;
+            *next = self.read_batches(manifest, *next, &mut pending, &skip).await?;
         }
         self.write(purpose, &file, position, &pending).await?;
         disk.truncate(&file, position + pending.len() as u64).await?;
         Ok(disk.flush(&file).await?)
     }
 
-    /// Appends some batches to `out`, and returns the offset at which to continue.
+    /// Appends some batches to `out`, and returns the offset at which to continue. Records that fail with an I/O error
+    /// are left out if `on_unreadable` succeeds.
     pub(super) async fn read_batches(
         &self,
         manifest: &SetAsideManifest,
         from: Offset,
         out: &mut Vec<u8>,
+        on_unreadable: &impl Fn(UnreadablePart, DiskError) -> DiskResult<()>,
     ) -> Result<Offset, SetAsideError> {
         let (reader, key) = (ReaderKind::Replica(manifest.end), manifest.key);
         let mut error = match self.reader.read_as(reader, key, from, (IO_BYTES_MAX, true)).await {
@@ -81,8 +85,7 @@ impl<D: Disk> SetAside<D> {
         if error.may_be_corruption()
             || matches!(error, FetchError::Quarantined(range) if !range.cause.is_lasting())
         {
-            let may_skip = || self.may_skip_unreadable(key);
-            let salvage = async || self.reader.salvage_batches(key, from..manifest.end, may_skip).await;
+            let salvage = async || self.reader.salvage_batches(key, from..manifest.end, on_unreadable).await;
             match Box::pin(self.reader.read_at_stable_revision(key, salvage)).await {
                 // Retention may have reused the segment's file during the read.
                 Ok((batches, next)) if next > from && self.table.bounds(key)?.log_start <= from => {
@@ -93,16 +96,19 @@ impl<D: Disk> SetAside<D> {
                 Err(failed) => error = failed,
             }
         }
-        let cannot_open =
-            matches!(error, FetchError::Disk(DiskError { op: DiskOp::Open, fault: DiskFault::Io, .. }));
+        // Batches that are still in memory follow the last segment.
+        let segment_end = {
+            let partition = self.table.hosted(key)?;
+            let bases = partition.written().iter().map(|segment| segment.base);
+            bases.chain([partition.written().end()]).find(|base| *base > from).unwrap_or(manifest.end)
+        };
         let next = match error {
             FetchError::OutOfRange(bounds) if bounds.log_start > from => return Ok(bounds.log_start),
             FetchError::Quarantined(range) => range.end,
-            // The whole file is lost. Batches that are still in memory follow the last segment.
-            _ if error.is_data_lost() || cannot_open && self.may_skip_unreadable(key) => {
-                let partition = self.table.hosted(key)?;
-                let bases = partition.written().iter().map(|segment| segment.base);
-                bases.chain([partition.written().end()]).find(|base| *base > from).unwrap_or(manifest.end)
+            _ if error.is_data_lost() => segment_end,
+            FetchError::Disk(error @ DiskError { op: DiskOp::Open, fault: DiskFault::Io, .. }) => {
+                on_unreadable(UnreadablePart::Records { first: from, end: segment_end }, error)?;
+                return Ok(segment_end);
             }
             error => return Err(error.into()),
         };
@@ -110,11 +116,20 @@ impl<D: Disk> SetAside<D> {
         Ok(next)
     }
 
-    /// Records that a copy met an unreadable block, and returns whether retries have had their time.
-    fn may_skip_unreadable(&self, key: PartitionKey) -> bool {
+    /// Allows a copy to leave out `part`, or returns `error` until the retries of that part have had their time.
+    pub(super) fn skip_unreadable(
+        &self,
+        key: PartitionKey,
+        part: UnreadablePart,
+        error: DiskError,
+    ) -> DiskResult<()> {
         let (now, mut table) = (self.env.disk.now(), self.table.borrow_mut());
         let partition = table.slot(key).and_then(|slot| table.partition(slot));
-        partition.is_some_and(|p| now.since(p.health_mut().on_copy_blocked(now)) >= UNREADABLE_GRACE)
+        if partition.is_none_or(|p| now.since(p.health_mut().on_copy_blocked(part, now)) < UNREADABLE_GRACE) {
+            return Err(error);
+        }
+        tracing::error!(topic = %self.env.topic_name(key), partition = %key, ?part, %error, "unreadable records cannot be set aside; skipping them");
+        Ok(())
     }
 
     /// Copies the segment data beyond the end of a quarantined log to `set-aside/`, because lifting the quarantine
@@ -165,29 +180,43 @@ impl<D: Disk> SetAside<D> {
         let purpose = self.admit_whole(len).await?;
         let disk = &self.env.disk;
         let (source, target) = (disk.open(from, Open::Existing).await?, disk.open(to, Open::OrCreate).await?);
+        let mut skips = Ok(());
         for position in (0..len).step_by(IO_BYTES_MAX - BLOCK) {
             let aligned = range.start + position - skipped as u64;
             let mut bytes = match disk.read(&source, aligned, IO_BYTES_MAX).await {
-                Err(error) if error.fault == DiskFault::Io && self.may_skip_unreadable(key) => {
-                    self.read_by_block(&source, aligned..range.end.min(aligned + IO_BYTES_MAX as u64)).await?
+                Err(error) if error.fault == DiskFault::Io => {
+                    let blocks = aligned..range.end.min(aligned + IO_BYTES_MAX as u64);
+                    self.read_by_block(key, &source, blocks, &mut skips).await?
                 }
                 read => read?.to_vec(),
             };
             bytes.drain(..skipped.min(bytes.len()));
             bytes.truncate(IO_BYTES_MAX - BLOCK);
-            self.write(purpose, &target, position, &bytes).await?;
+            if skips.is_ok() {
+                self.write(purpose, &target, position, &bytes).await?;
+            }
         }
+        skips?;
         disk.truncate(&target, len).await?;
         Ok(disk.flush(&target).await?)
     }
 
-    /// Reads `range`, with zeros in place of its unreadable blocks.
-    async fn read_by_block(&self, file: &D::File, range: Range<u64>) -> DiskResult<Vec<u8>> {
+    /// Reads `range`, with zeros in place of its unreadable blocks. Sets `skips` to an error if one needs a retry.
+    async fn read_by_block(
+        &self,
+        key: PartitionKey,
+        file: &D::File,
+        range: Range<u64>,
+        skips: &mut DiskResult<()>,
+    ) -> DiskResult<Vec<u8>> {
         let mut bytes = Vec::new();
         for position in range.step_by(BLOCK) {
             match self.env.disk.read(file, position, BLOCK).await {
                 Err(error) if error.fault == DiskFault::Io => {
-                    tracing::error!(position, %error, "unreadable records cannot be set aside; writing zeros in their place");
+                    let part = UnreadablePart::UnrecoveredBlock { position };
+                    if let Err(error) = self.skip_unreadable(key, part, error) {
+                        *skips = Err(error);
+                    }
                     bytes.extend([0; BLOCK]);
                 }
                 read => bytes.extend_from_slice(&read?),
