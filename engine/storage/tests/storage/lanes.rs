@@ -95,22 +95,15 @@ fn relaxed_appends_do_not_wait_for_durable_frames_deletions_or_timed_flushes() {
 fn numbered(world: &World, sequence: i32) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.set_producer(ProducerId(7), ProducerEpoch(0), sequence);
-    builder.push(world.now().wall.0, None, Some(&[0; 3_000]), &[]);
+    builder.push(world.now().wall.0, None, Some(&[0; 100]), &[]);
     builder.finish()
-}
-
-fn fail_only_the_next_checkpoint(world: &World) {
-    let files = world.files(|name| name.contains("/checkpoint-"));
-    let generation = |slot: usize| ::storage::shard::Checkpoint::decode(&files[slot].1).map(|c| c.generation);
-    let next = if generation(0) < generation(1) { "checkpoint-0" } else { "checkpoint-1" };
-    world.faults(|f| *f = Faults { eio_writes_of: Some(next), ..Faults::default() });
 }
 
 #[test]
 fn a_failing_and_nearly_full_disk_deletes_only_batches_whose_producers_are_stored() {
     for seed in 0..6 {
         let world = World::new(seed);
-        let small_segments = || TopicSettings { segment_bytes: 4_000, ..flushing_every(NEVER) };
+        let small_segments = || TopicSettings { segment_bytes: 200, ..flushing_every(NEVER) };
         world.run(async move |w| {
             let shard = open(&w).await;
             shard.update(key(RELAXED), small_segments());
@@ -130,7 +123,11 @@ fn a_failing_and_nearly_full_disk_deletes_only_batches_whose_producers_are_store
             w.faults(|f| (f.eio_ppm, f.eio_ops, f.drops_cache) = (1_000_000, vec![DiskOp::Flush], true));
             shard.update(key(RELAXED), flushing_every(1));
             w.sleep(SECOND / 2).await;
-            fail_only_the_next_checkpoint(&w);
+            let files = w.files(|name| name.contains("/checkpoint-"));
+            let generation =
+                |slot: usize| ::storage::shard::Checkpoint::decode(&files[slot].1).map(|c| c.generation);
+            let next = if generation(0) < generation(1) { "checkpoint-0" } else { "checkpoint-1" };
+            w.faults(|f| *f = Faults { eio_writes_of: Some(next), ..Faults::default() });
             w.sleep(SLOW).await;
             assert!(shard.journal().has_suspect_frames());
             w.capacity(Some(w.used() + (8 << 20)));
@@ -166,43 +163,6 @@ fn a_failing_and_nearly_full_disk_deletes_only_batches_whose_producers_are_store
             assert_eq!(shard.bounds(key(RELAXED)).expect("a hosted partition").high_watermark, Offset(8));
         });
     }
-}
-
-#[test]
-fn retention_frees_the_space_that_the_checkpoint_after_a_journal_error_needs() {
-    let world = World::new(1);
-    world.run(async |w| drop(open(&w).await));
-    world.crash();
-    world.run(async |w| {
-        let shard = open(&w).await;
-        let small_segments = |n| TopicSettings { segment_bytes: 4_000, ..flushing_every(n) };
-        shard.update(key(RELAXED), small_segments(NEVER));
-        send(&w, &shard, DURABLE, 0..1).await;
-        for sequence in 0..16 {
-            produce(&w, &shard, key(RELAXED), &numbered(&w, sequence)).await;
-        }
-        w.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Flush]));
-        shard.update(key(RELAXED), small_segments(1));
-        w.sleep(SECOND / 2).await;
-        fail_only_the_next_checkpoint(&w);
-        w.sleep(SLOW).await;
-        // Another process takes all free space, including any that the shard releases.
-        w.capacity(Some(0));
-        shard.update(key(RELAXED), TopicSettings { retention_bytes: Some(0), ..small_segments(NEVER) });
-        produce(&w, &shard, key(RELAXED), &numbered(&w, 16)).await;
-        w.sleep(SLOW).await;
-        w.faults(|f| f.eio_writes_of = None);
-        w.sleep(SLOW).await;
-        assert!(shard.journal().has_suspect_frames(), "the checkpoint must lack space");
-        w.capacity(Some(w.used()));
-        for _ in 0..10 {
-            shard.refresh_disk_space(w.now()).await.expect("the free space");
-            shard.retention().apply_retention(w.now()).await;
-            w.sleep(SECOND).await;
-        }
-        assert_eq!(shard.bounds(key(RELAXED)).expect("a hosted partition").log_start, Offset(17));
-        assert!(!shard.journal().has_suspect_frames());
-    });
 }
 
 #[test]

@@ -174,11 +174,6 @@ impl SpaceTracker {
         self.level != SpaceLevel::Plenty || self.free() < self.floor() + self.floor() / 2
     }
 
-    /// Whether an operation has just failed for lack of space.
-    pub(crate) fn is_exhausted(&self) -> bool {
-        self.reject_until.is_some()
-    }
-
     /// The most space that this shard's active segment files may hold beyond their records. It falls to 0 as space
     /// becomes [tight](Self::is_tight), and is unlimited before the first check.
     pub(crate) fn unused_bytes_max(&self) -> u64 {

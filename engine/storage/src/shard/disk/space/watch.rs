@@ -52,11 +52,6 @@ impl<D: Disk> SpaceMonitor<D> {
         self.state.borrow().space.is_tight()
     }
 
-    /// Whether an operation has just failed for lack of space, so that even the reserve is gone.
-    pub(in crate::shard) fn is_exhausted(&self) -> bool {
-        self.state.borrow().space.is_exhausted()
-    }
-
     /// Reads the free space and updates the space level. The callback `unwritten` returns the accepted bytes that are
     /// not in segments yet. It is called after the free space has been read.
     pub(in crate::shard) async fn refresh(

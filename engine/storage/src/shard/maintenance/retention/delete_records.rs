@@ -116,7 +116,7 @@ impl<D: Disk> Retention<D> {
             limits.push(DeletionLimit { flushed_end, checkpointed_end });
         }
         if limits.iter().any(|limit| limit.checkpointed_end.is_some())
-            && self.journal.flush_for_deletion(&self.space).await
+            && self.journal.flush_for_deletion(|| self.space.is_low_on_space()).await
         {
             limits.iter_mut().for_each(|limit| limit.checkpointed_end = None);
         }

@@ -111,7 +111,8 @@ impl<D: Disk> Retention<D> {
         let mut drops_any = plan.drop.first().is_some_and(|&first| is_rolled || first < active_base);
         let needs_flush =
             self.table.borrow().by_key(key).is_some_and(|p| self.journal.deletion_needs_flush(p, log_start));
-        if drops_any && needs_flush && !self.journal.flush_for_deletion(&self.space).await {
+        if drops_any && needs_flush && !self.journal.flush_for_deletion(|| self.space.is_low_on_space()).await
+        {
             let table = self.table.borrow();
             let kept =
                 table.by_key(key).and_then(|p| p.written().find(p.schedule().checkpointed().durable_end()));

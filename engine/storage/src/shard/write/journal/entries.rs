@@ -14,7 +14,6 @@ use crate::journal::{BatchPlacement, FRAME_BYTES_MAX, Lane};
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
 use crate::shard::context::table::state::Partitions;
-use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::replication::quiesce_error::QuiesceError;
 use crate::shard::write::checkpoint::format::{decode_state, encode_state};
 
@@ -72,10 +71,10 @@ impl<D: Disk> Journal<D> {
             && !partition.producers().is_empty()
     }
 
-    /// Makes the acknowledged relaxed frames durable, and returns whether their batches may be deleted. After an I/O
-    /// error that takes a checkpoint, which is not awaited if space is short. The caller then frees space for it by
-    /// deleting only the batches that an earlier checkpoint covers.
-    pub(in crate::shard) async fn flush_for_deletion(&self, space: &SpaceMonitor<D>) -> bool {
+    /// Makes the acknowledged relaxed frames durable, and returns whether they are. After an I/O error that takes a
+    /// checkpoint, which is not awaited if space is short. The caller then frees space for it by deleting only the
+    /// batches that an earlier checkpoint covers.
+    pub(in crate::shard) async fn flush_for_deletion(&self, is_space_short: impl Fn() -> bool) -> bool {
         let progress = &self.progress[Lane::Relaxed];
         let sequence = progress.acknowledged();
         while !self.health.is_offline() && !self.health.is_draining() {
@@ -83,9 +82,8 @@ impl<D: Disk> Journal<D> {
             if self.flushed_relaxed_frame() >= sequence {
                 return true;
             }
-            if needs_checkpoint && space.is_low_on_space() {
-                // Without the reserve, the checkpoint and the deletion could wait for each other forever.
-                return space.is_exhausted();
+            if needs_checkpoint && is_space_short() {
+                return false;
             }
             self.flusher.wake_after_flush(sequence);
             self.buffer.wait_for_capacity().await;
