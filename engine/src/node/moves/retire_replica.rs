@@ -65,9 +65,14 @@ impl<R: Runtime> PartitionMover<R> {
         let node = self.context.node.id;
         let was_following = (before.isr.contains(&node) || before.adding().contains(&node))
             && before.last_risky_election() == after.last_risky_election();
+        // A new replica waits at the leader's corrupt ranges, but without one nothing has checked for them. This may be
+        // the only intact copy, so it is kept until the leader reports no corruption.
+        let is_shrink =
+            before.adding().is_empty() && after.replicas.iter().all(|node| before.replicas.contains(node));
         // A snapshot does not show whether the replica was moved away, or was never assigned in its history.
         let is_at_risk = is_recovery
             || new.replaces(old)
+            || is_shrink && new.records_history()
             || !was_following && may_truncate_acknowledged(new, after, log.last_epoch);
         is_at_risk.then_some(SetAsideReason::Reassigned)
     }

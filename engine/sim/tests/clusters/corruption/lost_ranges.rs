@@ -381,3 +381,25 @@ fn a_follower_moves_its_segments_if_a_copy_of_the_lost_range_does_not_fit() {
     cluster.universe.pass(SETTLED);
     assert_eq!(read_replica(&cluster, 1, 403..=404), Some(vec![403, 404]));
 }
+
+#[test]
+fn a_shrink_keeps_the_removed_replica_until_the_leader_is_intact() {
+    let mut cluster = start(&[0, 1], "delete");
+    write_records(&cluster);
+    stop(&mut cluster, 1);
+    let intact = stop_and_corrupt(&mut cluster, 3);
+    cluster.start_all();
+    await_isr(&cluster, 2);
+    cluster.universe.pass(SETTLED);
+    // This read finds the corruption, and the shrink precedes its repair.
+    assert_eq!(read_replica(&cluster, 0, 3..=3), None);
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0])), ErrorCode::None);
+    eventually(&cluster, "the removal", || cluster.ends_on(1, TOPIC).is_none().then_some(()));
+    cluster.universe.pass(2 * WHOLE);
+    assert!(stores(&cluster, 1, "set-aside/", "flipped"));
+
+    let (shard, key) = replica(&cluster, 0, TOPIC);
+    let rest = cluster.universe.run_until(0, async move { shard.scrubber().repair(key, &intact).await });
+    assert_eq!(rest, Ok(None));
+    eventually(&cluster, "expiry", || (!stores(&cluster, 1, "set-aside/", "flipped")).then_some(()));
+}
