@@ -22,6 +22,9 @@ use super::core::Core;
 /// runs.
 const SCAN_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The largest offset that brokers accept in each other's messages.
+const UNBOUNDED_END: Offset = Offset(i64::MAX / 2 - 1);
+
 impl<R: Runtime> Core<R> {
     /// Periodically counts the set-aside entries and deletes the redundant ones. Runs on one core of each log
     /// directory until its task is cancelled.
@@ -100,7 +103,7 @@ impl<R: Runtime> Core<R> {
         }
         let compacts =
             self.catalog().topic_by_id(key.topic).is_some_and(|topic| topic.settings.cleanup.compacts());
-        let end = if compacts { Offset(i64::MAX) } else { manifest.end };
+        let end = if compacts { UNBOUNDED_END } else { manifest.end };
         let Some(sample) = self.repair.sample_leader(key, offset..end).await else {
             // The leader does not provide batches that are only in the bucket.
             return image.remote().log(key).is_some_and(|log| log.end() > offset).then_some(true);

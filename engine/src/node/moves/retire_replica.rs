@@ -69,10 +69,13 @@ impl<R: Runtime> PartitionMover<R> {
         // the only intact copy, so it is kept until the leader reports no corruption.
         let is_shrink =
             before.adding().is_empty() && after.replicas.iter().all(|node| before.replicas.contains(node));
+        // A follower that was compacted differently cannot repair the leader, and a new replica may pass the range first.
+        let may_be_blocked = !before.isr.contains(&node)
+            && self.context.catalog().topic_by_id(key.topic).is_some_and(|t| t.settings.cleanup.compacts());
         // A snapshot does not show whether the replica was moved away, or was never assigned in its history.
         let is_at_risk = is_recovery
             || new.replaces(old)
-            || is_shrink && new.records_history()
+            || (is_shrink || may_be_blocked) && new.records_history()
             || !was_following && may_truncate_acknowledged(new, after, log.last_epoch);
         is_at_risk.then_some(SetAsideReason::Reassigned)
     }

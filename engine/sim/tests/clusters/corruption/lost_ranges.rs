@@ -403,3 +403,24 @@ fn a_shrink_keeps_the_removed_replica_until_the_leader_is_intact() {
     assert_eq!(rest, Ok(None));
     eventually(&cluster, "expiry", || (!stores(&cluster, 1, "set-aside/", "flipped")).then_some(()));
 }
+
+#[test]
+fn a_replaced_follower_outside_the_isr_is_set_aside_only_if_its_topic_is_compacted() {
+    for (cleanup_policy, is_kept) in [("compact", true), ("delete", false)] {
+        let cluster = start(&[0, 1], cleanup_policy);
+        // The broker deletes its ballast file when the disk first fills.
+        let disk = cluster.universe.machine(1);
+        for _ in 0..2 {
+            disk.capacity(Some(disk.used() + (1 << 20)));
+            cluster.universe.pass(WHOLE);
+        }
+        for _ in 0..300 {
+            write(&cluster, "unreplicated", None);
+        }
+        await_isr(&cluster, 1);
+        assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
+        eventually(&cluster, "the removal", || cluster.ends_on(1, TOPIC).is_none().then_some(()));
+        assert_eq!(stores(&cluster, 1, "set-aside/", "replicated"), is_kept, "{cleanup_policy}");
+        eventually(&cluster, "expiry", || (!stores(&cluster, 1, "set-aside/", "replicated")).then_some(()));
+    }
+}
