@@ -193,10 +193,12 @@ impl Slo {
 
 /// Returns whether a judged run violates an SLO, and the generator's send delay could explain every violation.
 pub(super) fn send_delay_explains_violations(slos: &[Slo], run: &Run, outcome: &Outcome) -> bool {
-    let mut violated = slos.iter().zip(&run.document.slo).filter(|(_, result)| !result.held).peekable();
-    violated.peek().is_some()
-        && violated
-            .all(|(slo, result)| result.value.is_some_and(|value| slo.is_within_error(value, run, outcome)))
+    let mut violated = slos
+        .iter()
+        .zip(&run.document.slo)
+        .filter_map(|(slo, result)| Some((slo, result.value.filter(|_| !result.held)?)))
+        .peekable();
+    violated.peek().is_some() && violated.all(|(slo, value)| slo.is_within_error(value, run, outcome))
 }
 
 /// Evaluates each SLO against a run.

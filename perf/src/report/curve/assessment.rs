@@ -88,7 +88,9 @@ fn objection(
         return (report.validity.reasons.len() > excused)
             .then(|| (Incomplete, report.validity.reasons.join("; ")));
     };
-    let delay_explains = !exceeded_without(run, limit, late, 0.0)
+    // The run's own verdict already says whether its send delay can explain a violated SLO.
+    let delay_explains = (factor != Slo || validity::generator_was_late(report))
+        && !exceeded_without(run, limit, late, 0.0)
         && !exceeded_without(run, limit, 0.0, report.validity.send_delay_us_max());
     let blames_lateness = report.validity.suspects_generator(report.generator.bottleneck)
         && (factor == Rate || report.generator.bottleneck || delay_explains);

@@ -98,6 +98,18 @@ fn a_few_late_sends_do_not_explain_a_high_median_latency() {
 }
 
 #[test]
+fn late_sends_excuse_a_violated_slo_only_if_they_invalidate_the_run() {
+    for (material, expected) in [(false, Slo), (true, Generator)] {
+        let found = factor(500.0, |report| {
+            report.validity.late_share = 0.02;
+            report.validity.send_delay.get_or_insert_default().material = material;
+            report.slo = vec![SloResult { key: "fetch_us.p99".into(), ..missed_slo(Some(9e5)) }];
+        });
+        assert_eq!(found, Some(expected));
+    }
+}
+
+#[test]
 fn share_consumers_cannot_sustain_a_rate_above_their_processing_capacity() {
     let queue = |report: &mut RunReport| {
         (report.share_groups, report.load.consumers) = (Some(Default::default()), 2);

@@ -37,7 +37,13 @@ impl CurvePoint {
     /// Such as `2 of 3 trials passed`; `None` for a single trial.
     pub fn tally(&self) -> Option<String> {
         let trials = self.trials().count();
-        (trials > 1).then(|| format!("{} of {trials} trials passed", self.trials_with(RateStatus::Passed)))
+        let inconclusive = match self.trials_with(RateStatus::NotAssessed) {
+            0 => String::new(),
+            count => format!(", {count} not assessed"),
+        };
+        (trials > 1).then(|| {
+            format!("{} of {trials} trials passed{inconclusive}", self.trials_with(RateStatus::Passed))
+        })
     }
 
     /// The lowest and highest `value` over the trials; `None` unless at least two trials have it.
