@@ -92,8 +92,10 @@ pub struct TrendRun {
     pub started_unix_ms: u64,
     /// Name and version of the broker.
     pub broker: String,
-    /// `invalid`, `partial`, `data not checked` or `data check failed`.
+    /// The most serious caveat, such as `invalid` or `partial`.
     pub caveat: Option<&'static str>,
+    /// Describes a saturated broker, lagging replicas and a growing journal backlog.
+    pub conditions: Option<String>,
 }
 
 /// One metric over the runs of a series.
@@ -223,6 +225,12 @@ fn series(
         started_unix_ms: report.started_unix_ms,
         broker: report.broker.name.clone(),
         caveat: caveat(&[report]),
+        conditions: report
+            .saturation()
+            .map(|_| "broker saturated".to_string())
+            .into_iter()
+            .chain(report.deferred_work())
+            .reduce(|a, b| format!("{a}; {b}")),
     };
     let (_, latest) = runs[runs.len() - 1];
     TrendSeries {

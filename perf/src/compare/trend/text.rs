@@ -70,6 +70,11 @@ pub fn render(document: &TrendDocument, format: TextFormat) -> String {
         let headings: Vec<&str> =
             ["run", "started (UTC)"].into_iter().chain(labels.iter().map(String::as_str)).collect();
         out += &format.table(&headings, 2, listed_runs(series).map(|index| row(series, index)));
+        let conditions: Vec<_> = listed_runs(series)
+            .map(|index| &series.runs[index])
+            .filter_map(|run| Some(format!("{}: {}.", run.name, run.conditions.as_ref()?)))
+            .collect();
+        out += &format.notes(&conditions);
     }
     out + &format.notes(&[
         "Primary metrics (*) determine the verdict. Tables list the latest runs and earlier regressions."

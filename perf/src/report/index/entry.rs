@@ -104,6 +104,11 @@ impl IndexEntry {
         self
     }
 
+    fn with_saturation(mut self, is_saturated: bool) -> IndexEntry {
+        self.detail.extend(is_saturated.then_some(" · broker saturated"));
+        self
+    }
+
     pub(super) fn unreadable(kind: ReportKind, detail: String) -> IndexEntry {
         IndexEntry { readable: false, detail, ..IndexEntry::new(kind, [("bad", "UNREADABLE")]) }
     }
@@ -126,6 +131,7 @@ impl IndexEntry {
             end_to_end_p99_us: report.end_to_end_us.and_then(|us| us.p99),
             ..IndexEntry::new(ReportKind::Run, badges)
         }
+        .with_saturation(report.saturation().is_some())
         .with_backlog(report.backlog_growth().map(BacklogGrowth::brief))
     }
 
@@ -158,6 +164,7 @@ impl IndexEntry {
             end_to_end_p99_us: best.and_then(|point| point.end_to_end_us?.p99),
             ..IndexEntry::new(kind, [result].into_iter().chain(curve.partial.then_some(("warn", "PARTIAL"))))
         }
+        .with_saturation(best.is_some_and(|point| point.saturated))
         .with_backlog(curve.backlog_growth().map(BacklogGrowth::brief))
     }
 

@@ -68,9 +68,10 @@ fn section(index: usize, series: &TrendSeries, here: &Path) -> String {
 fn row(series_index: usize, series: &TrendSeries, index: usize, here: &Path) -> String {
     let run = &series.runs[index];
     let mut out = format!(
-        "<tr><td>{} <span class=\"chip\">{}</span></td><td>{}</td><td>{}</td>",
+        "<tr><td>{} <span class=\"chip\">{}</span> <small>{}</small></td><td>{}</td><td>{}</td>",
         run_link(here, &run.path, &shortened(&run.name, NAME_MAX)),
         run.caveat.unwrap_or_default(),
+        escaped(&shortened(run.conditions.as_deref().unwrap_or_default(), DESCRIPTION_MAX)),
         calendar::date_and_time(run.started_unix_ms).join(" "),
         escaped(&shortened(&run.broker, NAME_MAX))
     );
