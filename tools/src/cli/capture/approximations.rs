@@ -45,6 +45,8 @@ pub(super) fn list(seen: &Observation, workload: &Workload<'_>) -> Vec<String> {
     let mut lines = [seen.problems.lines(), notes.lines()].concat();
     lines.extend(transactions(workload));
     lines.extend(idle_consumers(workload));
+    let sessions = "Consumers use fetch sessions, as in Java (for librdkafka, remove fetch-sessions).";
+    lines.extend(workload.uses_fetch_sessions().then(|| sessions.to_owned()));
     lines.extend([consumers(seen, workload), rate(seen)]);
     lines.extend(
         [
@@ -130,12 +132,20 @@ fn of_topic(topic: &TopicModel<'_>, seen: &Observation, workload: &Workload<'_>)
 
 /// Names the assumption behind a topic's request rate, if it can be wrong by more than a factor of two.
 fn requests(topic: &TopicModel<'_>) -> Option<String> {
-    match topic.open_batches {
-None if topic.profile.partitions > 2 => Some("The request rate may be too high, because the timestamps do not show which batches were sent together".to_owned()),
-Some(3..) if topic.profile.burst_batches > 1 => Some("The request rate assumes that batches share requests, as in Java (for librdkafka, remove burst-batches)".to_owned()),
-Some(open @ 3..) => Some(format!("The request rate assumes one batch per request, as in librdkafka (for Java, add burst-batches = {open})")),
-_ => None,
-}
+    let assumption = match topic.open_batches {
+        None if topic.profile.partitions > 2 => {
+            "may be too high, because the timestamps do not show which batches were sent together".to_owned()
+        }
+        Some(3..) if topic.profile.burst_batches > 1 => {
+            "assumes that batches share requests, as in Java (for librdkafka, remove burst-batches)"
+                .to_owned()
+        }
+        Some(open @ 3..) => {
+            format!("assumes one batch per request, as in librdkafka (for Java, add burst-batches = {open})")
+        }
+        _ => return None,
+    };
+    Some(format!("The request rate {assumption}"))
 }
 
 fn transactions(workload: &Workload<'_>) -> Option<String> {
@@ -167,7 +177,13 @@ fn idle_consumers(workload: &Workload<'_>) -> Option<String> {
     let consumers = workload.consumers.as_ref().filter(|consumers| consumers.protocol != "share")?;
     let active = workload.topics.iter().filter(|topic| !topic.is_idle());
     let partitions: usize = active.map(|topic| topic.profile.partitions).sum();
-    (partitions < consumers.members).then(|| format!("At most {partitions} of each group's {} consumers will get records, because the active topics have no more partitions.", consumers.members))
+    (partitions < consumers.members).then(|| {
+        format!(
+            "At most {partitions} of each group's {} consumers will get records, because the active topics \
+             have no more partitions.",
+            consumers.members
+        )
+    })
 }
 
 fn rate(seen: &Observation) -> String {

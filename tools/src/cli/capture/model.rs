@@ -200,6 +200,11 @@ impl<'a> Workload<'a> {
         let consumers = consumers(seen, &topics, transaction_ms.is_some());
         Some(Workload { topics, omitted, total, batch_bytes, replicas, transaction_ms, consumers })
     }
+
+    /// Brokers do not reveal which consumers have fetch sessions, so a replay assumes Java's consumer.
+    pub(super) fn uses_fetch_sessions(&self) -> bool {
+        self.consumers.as_ref().is_some_and(|consumers| consumers.protocol != "share")
+    }
 }
 
 fn transaction_ms(topics: &[TopicModel<'_>]) -> u64 {
@@ -263,7 +268,9 @@ mod tests {
             seen.groups.extend((0..groups).map(group));
         }
         let expected = Consumers { fan_out: 2.8, groups: 3, members: 8, protocol: "consumer" };
-        assert_eq!(Workload::of(&seen).unwrap().consumers, Some(expected));
+        let model = Workload::of(&seen).unwrap();
+        assert_eq!(model.consumers, Some(expected));
+        assert_eq!(workload::parse(&render::file(&seen, &model, &[])).unwrap().fetch_sessions, Some(true));
     }
 
     #[test]

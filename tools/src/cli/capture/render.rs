@@ -73,6 +73,7 @@ pub(super) fn file(seen: &Observation, workload: &Workload<'_>, notes: &[String]
             format!("group-protocol = \"{}\"", consumers.protocol),
         ]),
     }
+    lines.extend(workload.uses_fetch_sessions().then(|| "fetch-sessions = true".to_owned()));
     if workload.batch_bytes > BATCH_BYTES_DEFAULT_MAX {
         let limit = workload.batch_bytes + workload.batch_bytes / 20;
         lines.push(format!("\n[topic-config]\n\"max.message.bytes\" = {limit}"));

@@ -192,10 +192,11 @@ impl Sample {
         (self.offsets > 0.0).then(|| self.fetched_bytes / self.offsets)
     }
 
-    /// Two standard errors of the mean record size, as a fraction of that mean. It is 0 if every batch was read.
+    /// Three standard errors of the mean record size, as a fraction of that mean. It is 0 if every batch was read.
+    /// Two are not enough, because a sample with too few of the large records also underestimates its own error.
     pub(super) fn size_error(&self) -> f64 {
         let ([bytes, mixed, records], mean) = (self.moments, self.record_bytes / self.records);
-        2.0 * (bytes - 2.0 * mean * mixed + mean * mean * records).max(0.0).sqrt() / self.record_bytes
+        3.0 * (bytes - 2.0 * mean * mixed + mean * mean * records).max(0.0).sqrt() / self.record_bytes
     }
 
     /// The mean time for which a batch collected records, or 0 if the timestamps do not show it.
@@ -255,6 +256,16 @@ pub(super) mod tests {
         assert!(!sample.add(&data, 0..9, 1.0, codecs));
         assert!(!sample.add(&[1; 200], 0..9, 1.0, codecs));
         assert_eq!(sample.batches_read, 1);
+    }
+
+    #[test]
+    fn the_error_covers_a_sample_with_too_few_large_records() {
+        let (mut sample, codecs) = (Sample::default(), &mut Codecs::default());
+        // The source has 32 large records for these small ones, so the sample misses 18 % of the bytes.
+        for (count, batch) in [(20, batch(Codec::None, 1, 9_997)), (350, batch(Codec::None, 10, 97))] {
+            sample.add(&batch.repeat(count), 0..10, 4.0, codecs);
+        }
+        assert!(sample.size_error() > 0.18, "{}", sample.size_error());
     }
 
     #[test]
