@@ -6,6 +6,8 @@
 //! | [`mod@bench`] | `ringlog bench`: starts a broker, runs a load, verifies the data and writes a report |
 //! | [`compare`] | Statistical comparison of two sets of runs |
 //! | [`versus`] | Interleaved comparison of Ringlog with another broker |
+//! | [`deploy`] | Temporary clusters of any broker, on this machine or on SSH hosts |
+//! | [`ssh`] | Runs commands on other hosts through the OpenSSH client |
 //! | [`floors`] | Disk, loopback and CPU limits, measured without a broker |
 //! | [`report`] | Terminal summary, `report.json`, histogram logs and HTML pages |
 //! | [`admin`] | HTTP client for a broker's admin endpoint |
@@ -38,11 +40,13 @@ pub mod bench;
 pub mod color;
 pub mod compare;
 pub mod default_dirs;
+pub mod deploy;
 pub mod exit;
 pub mod floors;
 mod process;
 pub mod report;
 mod scratch;
+pub mod ssh;
 pub mod stop;
 pub mod text;
 mod topology;

@@ -1,4 +1,4 @@
-//! Generates a key and a self-signed certificate for a local benchmark broker.
+//! Generates a key and a self-signed certificate for the brokers that a benchmark starts.
 
 use std::io::Write;
 use std::path::Path;
@@ -14,8 +14,12 @@ pub(crate) struct Certificate(NamedTempFile);
 impl Certificate {
     /// Generates a certificate for 127.0.0.1.
     pub(crate) fn new() -> anyhow::Result<Certificate> {
-        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])
-            .context("cannot make a certificate")?;
+        Certificate::for_hosts(vec!["127.0.0.1".to_owned()])
+    }
+
+    /// Generates a certificate for these host names and IP addresses.
+    pub(crate) fn for_hosts(hosts: Vec<String>) -> anyhow::Result<Certificate> {
+        let made = rcgen::generate_simple_self_signed(hosts).context("cannot make a certificate")?;
         let mut file =
             NamedTempFile::with_suffix(".pem").context("cannot create a file for a certificate")?;
         write!(file, "{}{}", made.signing_key.serialize_pem(), made.cert.pem())?;

@@ -10,7 +10,7 @@ use super::run::exit_code;
 use super::session::BenchSession;
 use crate::report::json::RunReport;
 use crate::report::{terminal, units};
-use crate::versus::disk_idle::DiskIdleMonitor;
+use crate::deploy::disk_idle::DiskIdleMonitor;
 
 /// The next run waits until dirty memory is below this size, the disk is idle and the previous run's space has been
 /// freed.

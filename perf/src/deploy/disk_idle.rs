@@ -1,7 +1,4 @@
 //! Waits between benchmark runs until the previous run's data is flushed, its space is freed and the disk is idle.
-//!
-//! The wait for space comes first, while the broker is still running, because a paused broker deletes nothing. The
-//! wait for an idle disk follows after the broker is paused. The two waits share one timeout.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -43,6 +40,20 @@ pub struct DiskIdleWait {
     pub space_back: bool,
 }
 
+impl DiskIdleWait {
+    /// Combines the results of two hosts into the worse value of each field.
+    pub(super) fn worst(self, other: DiskIdleWait) -> DiskIdleWait {
+        DiskIdleWait {
+            seconds: self.seconds.max(other.seconds),
+            reached: self.reached && other.reached,
+            dirty_bytes: self.dirty_bytes.max(other.dirty_bytes),
+            written_bytes: self.written_bytes.max(other.written_bytes),
+            free_bytes: self.free_bytes.min(other.free_bytes),
+            space_back: self.space_back && other.space_back,
+        }
+    }
+}
+
 /// Monitors a disk's free space and write activity.
 #[derive(Debug)]
 pub(crate) struct DiskIdleMonitor {
@@ -62,8 +73,11 @@ impl DiskIdleMonitor {
         DiskIdleMonitor { dir: dir.to_path_buf(), stat, free_before: free(dir), dirty_max, max }
     }
 
-    /// Returns the current free space.
-    pub(super) fn free(&self) -> u64 {
+    pub(super) fn set_limits(&mut self, dirty_max: u64, max: Duration) {
+        (self.dirty_max, self.max) = (dirty_max, max);
+    }
+
+    fn free(&self) -> u64 {
         free(&self.dir)
     }
 
@@ -122,7 +136,8 @@ impl DiskIdleMonitor {
     }
 }
 
-fn free(dir: &Path) -> u64 {
+/// Returns the free space of the file system that holds `dir`.
+pub(super) fn free(dir: &Path) -> u64 {
     statvfs(dir).map_or(0, |stat| stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 

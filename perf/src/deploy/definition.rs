@@ -1,116 +1,124 @@
-//! Parses a broker definition, which says how to download, start and stop a broker, how to detect that it is ready,
-//! and which durability modes it has.
-//!
-//! These placeholders are expanded in commands, files and environment variables:
-//!
-//! | Placeholder | Value |
-//! |---|---|
-//! | `{here}` | The directory of the definition |
-//! | `{home}` | The directory of the downloaded packages, kept between runs |
-//! | `{run}` | A temporary directory for this start's files |
-//! | `{data}` | An empty temporary directory for the broker's data |
-//! | `{port}`, `{port2}`, `{port3}` | Free loopback ports |
-//! | `{keystore}` | In `tls`, a PEM file with a key and a certificate for 127.0.0.1 |
-//! | `{cores}` | The CPUs that the broker is pinned to |
-//! | `{ringlog}` | The path of this binary |
+//! Parses a broker definition, which says how to download and start a broker, and which durability modes it has.
+//! `placeholders.rs` lists the placeholders that it can use.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use serde::Deserialize;
 
 use crate::bench::quantity::DurationArg;
+use crate::exit::UsageError;
 
 /// A broker definition from `perf/peers/NAME.toml`.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct BrokerDefinition {
+pub(crate) struct BrokerDefinition {
     /// The definition's file name without its extension. Set by `read`.
     #[serde(skip)]
-    pub(super) name: String,
+    pub(crate) name: String,
     /// The definition's directory. Set by `read`.
     #[serde(skip)]
-    pub(super) here: PathBuf,
-    pub(super) title: String,
-    pub(super) version: String,
+    pub(crate) here: PathBuf,
+    pub(crate) title: String,
+    pub(crate) version: String,
     /// A description of the broker for the report.
     #[serde(default)]
-    pub(super) about: String,
-    /// Programs that must be in `PATH`.
+    pub(crate) about: String,
+    /// Programs that must be in `PATH` where the broker runs.
     #[serde(default)]
-    pub(super) needs: Vec<String>,
-    pub(super) fetch: Option<DownloadSpec>,
-    pub(super) start: StartSpec,
+    pub(crate) needs: Vec<String>,
+    pub(crate) fetch: Option<DownloadSpec>,
+    pub(crate) start: StartSpec,
     #[serde(default)]
-    pub(super) warm: WarmUpSpec,
+    pub(crate) warm: WarmUpSpec,
     /// Topic settings that apply in every mode.
     #[serde(default)]
-    pub(super) topic: BTreeMap<String, String>,
-    pub(super) mode: Vec<Mode>,
+    pub(crate) topic: BTreeMap<String, String>,
+    pub(crate) mode: Vec<Mode>,
 }
 
 /// How to download the broker's packages.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct DownloadSpec {
+pub(crate) struct DownloadSpec {
+    /// A program that replaces the download if it is in `PATH`. It is copied to `proof`, and its `--version` replaces
+    /// the definition's version.
+    pub(crate) program: Option<String>,
+    /// Programs that the steps need. They are not needed once the package is cached.
+    #[serde(default)]
+    pub(crate) needs: Vec<String>,
     /// Commands to run in order.
-    pub(super) steps: Vec<Vec<String>>,
+    pub(crate) steps: Vec<Vec<String>>,
     /// A file in `{home}` whose existence shows that the download has completed.
-    pub(super) proof: String,
+    pub(crate) proof: String,
 }
 
 /// How to start the broker.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct StartSpec {
+pub(crate) struct StartSpec {
     /// Files to write to `{run}` before the start. Maps each file name to a template next to the definition, whose
     /// placeholders are expanded.
     #[serde(default)]
-    pub(super) files: BTreeMap<String, String>,
+    pub(crate) files: BTreeMap<String, String>,
     /// Commands to run on the empty data directory before the start.
     #[serde(default)]
-    pub(super) prepare: Vec<Vec<String>>,
-    pub(super) command: Vec<String>,
+    pub(crate) prepare: Vec<Vec<String>>,
+    pub(crate) command: Vec<String>,
     /// Extra arguments that add a TLS listener on `{port3}`, used only if a row needs TLS. Empty if the broker does
     /// not support it.
     #[serde(default)]
-    pub(super) tls: Vec<String>,
+    pub(crate) tls: Vec<String>,
+    /// Extra arguments for each broker of a cluster. Without this key, only a single broker can be started.
+    pub(crate) cluster: Option<Vec<String>>,
+    /// Extra arguments for each of the user's settings, with `{setting}` for its `NAME=VALUE`.
     #[serde(default)]
-    pub(super) env: BTreeMap<String, String>,
-    /// Timeout for the first Metadata response that lists a broker.
-    pub(super) ready_within: DurationArg,
-    /// Timeout for the broker to exit after SIGTERM.
-    pub(super) stop_within: DurationArg,
+    pub(crate) setting: Vec<String>,
+    /// Whether the broker can run on an SSH host: it listens on `{bind}`, advertises `{host}` and needs no `{here}`.
+    #[serde(default)]
+    pub(crate) remote: bool,
+    /// Whether the broker serves Ringlog's admin endpoint on `{port4}`.
+    #[serde(default)]
+    pub(crate) admin: bool,
+    /// The oldest major version of Java that runs the broker.
+    pub(crate) java: Option<u32>,
+    #[serde(default)]
+    pub(crate) env: BTreeMap<String, String>,
+    /// Timeout for each `prepare` step, and for Metadata responses to list every broker.
+    pub(crate) ready_within: DurationArg,
+    /// Ignored: a broker is killed, because its data is deleted anyway.
+    #[serde(rename = "stop-within")]
+    _stop_within: Option<DurationArg>,
 }
 
 /// The initial warm-up that a broker needs after startup, in addition to each run's own warm-up.
 #[derive(Deserialize, Debug, Clone, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct WarmUpSpec {
+pub(crate) struct WarmUpSpec {
     /// Minimum duration of saturating load, or zero for none.
-    pub(super) at_least: Option<DurationArg>,
+    pub(crate) at_least: Option<DurationArg>,
     /// The maximum duration of the saturating load.
-    pub(super) at_most: Option<DurationArg>,
+    pub(crate) at_most: Option<DurationArg>,
 }
 
 /// A durability mode of the broker.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct Mode {
-    pub(super) name: String,
+pub(crate) struct Mode {
+    pub(crate) name: String,
     /// Whether records are flushed to disk before they are acknowledged.
-    pub(super) flushed: bool,
+    pub(crate) flushed: bool,
     /// A human-readable description of the mode.
-    pub(super) meaning: String,
+    pub(crate) meaning: String,
     /// The topic settings that select this mode.
     #[serde(default)]
-    pub(super) topic: BTreeMap<String, String>,
+    pub(crate) topic: BTreeMap<String, String>,
 }
 
 impl BrokerDefinition {
     /// Reads `DIR/NAME.toml`.
-    pub(super) fn read(dir: &Path, name: &str) -> anyhow::Result<BrokerDefinition> {
+    pub(crate) fn read(dir: &Path, name: &str) -> anyhow::Result<BrokerDefinition> {
         let path = dir.join(format!("{name}.toml"));
         let text = std::fs::read_to_string(&path).with_context(|| {
             format!(
@@ -121,14 +129,34 @@ impl BrokerDefinition {
         })?;
         let mut peer: BrokerDefinition = toml::from_str(&text).with_context(|| path.display().to_string())?;
         anyhow::ensure!(!peer.start.command.is_empty(), "{}: start.command is empty", path.display());
+        anyhow::ensure!(!peer.mode.is_empty(), "{}: no [[mode]] is defined", path.display());
         peer.name = name.to_string();
         // Make the path absolute, because the broker's commands run in another directory.
         peer.here = std::path::absolute(dir)?;
         Ok(peer)
     }
 
+    /// Returns the programs that must be in `PATH` on the brokers' hosts.
+    pub(crate) fn host_programs(&self) -> Vec<&str> {
+        self.needs.iter().map(String::as_str).collect()
+    }
+
+    /// Checks that the definition says how to start `nodes` brokers, with settings and on SSH hosts if requested.
+    pub(crate) fn check(&self, nodes: usize, has_settings: bool, remote: bool) -> anyhow::Result<()> {
+        let (action, key) = match () {
+            () if nodes > 1 && self.start.cluster.is_none() => ("run as a cluster", "cluster"),
+            () if has_settings && self.start.setting.is_empty() => ("take settings", "setting"),
+            () if remote && !self.start.remote => ("run on --broker-hosts", "remote"),
+            () => return Ok(()),
+        };
+        bail!(UsageError::new(format!(
+            "{} cannot {action}: {}.toml does not set start.{key}",
+            self.title, self.name
+        )))
+    }
+
     /// Returns the mode named `word`. Failing that, `flushed` and `unflushed` select the first mode of that kind.
-    pub(super) fn mode(&self, word: &str) -> Option<&Mode> {
+    pub(crate) fn mode(&self, word: &str) -> Option<&Mode> {
         self.mode.iter().find(|mode| mode.name == word).or_else(|| match word {
             "flushed" => self.mode.iter().find(|mode| mode.flushed),
             "unflushed" => self.mode.iter().find(|mode| !mode.flushed),
@@ -148,21 +176,12 @@ fn known(dir: &Path) -> String {
     names.join(", ")
 }
 
-/// Placeholder names and their values.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Placeholders(Vec<(&'static str, String)>);
-
-impl Placeholders {
-    pub(super) fn set(&mut self, word: &'static str, value: impl Into<String>) {
-        self.0.push((word, value.into()));
-    }
-
-    /// Expands all placeholders in `text`.
-    pub(super) fn fill(&self, text: &str) -> String {
-        self.0
-            .iter()
-            .fold(text.to_string(), |text, (word, value)| text.replace(&format!("{{{word}}}"), value))
-    }
+/// Returns a definition that has only the required keys.
+#[cfg(test)]
+pub(super) fn minimal() -> BrokerDefinition {
+    let text = "title = 'T'\nversion = '1'\n[start]\ncommand = ['true']\nready-within = '2s'\nstop-within = '1s'\n\
+                [[mode]]\nname = 'm'\nflushed = false\nmeaning = ''\n";
+    toml::from_str(text).expect("a definition")
 }
 
 #[cfg(test)]
@@ -187,13 +206,14 @@ mod tests {
     }
 
     #[test]
-    fn known_placeholders_are_expanded_everywhere() {
-        let mut words = Placeholders::default();
-        words.set("home", "/h");
-        words.set("port", "9");
-        assert_eq!(
-            words.fill("-cp {home}/lib/* tcp://x:{port} {port}{unknown}"),
-            "-cp /h/lib/* tcp://x:9 9{unknown}"
-        );
+    fn a_minimal_definition_supports_only_one_local_broker() {
+        minimal().check(1, false, false).unwrap();
+        for (nodes, has_settings, remote, key) in [
+            (3, false, false, "start.cluster"),
+            (1, true, false, "start.setting"),
+            (1, false, true, "start.remote"),
+        ] {
+            assert!(minimal().check(nodes, has_settings, remote).unwrap_err().to_string().ends_with(key));
+        }
     }
 }

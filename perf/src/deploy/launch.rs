@@ -1,0 +1,211 @@
+//! Turns a broker definition into the command line, files and placeholders of each broker in a cluster.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Context, ensure};
+use client::host_port;
+
+use super::definition::BrokerDefinition;
+use super::protocol::BrokerLaunch;
+use crate::bench::certificate::Certificate;
+use crate::exit::UsageError;
+
+/// Indexes into a broker's ports.
+pub(super) const CLIENT_PORT: usize = 0;
+const QUORUM_PORT: usize = 1;
+pub(super) const TLS_PORT: usize = 2;
+pub(super) const ADMIN_PORT: usize = 3;
+
+/// Half of the margin at which a local run ends by itself, so that such a run still writes its report.
+const MIN_FREE_BYTES: u64 = 1 << 30;
+
+/// The heap of `kafka-server-start.sh`, and the one in Kafka's operations guide.
+const HEAP_MIN_BYTES: u64 = 1 << 30;
+const HEAP_MAX_BYTES: u64 = 6 << 30;
+
+/// Settings that would move data out of the scratch directory, or the broker away from its checked address.
+const RESERVED_SETTINGS: [&str; 8] = [
+    "log.dir",
+    "log.dirs",
+    "metadata.log.dir",
+    "listeners",
+    "advertised.listeners",
+    "interbroker.listen",
+    "node.id",
+    "controller.quorum.voters",
+];
+
+/// The size and settings of a temporary cluster.
+#[derive(Debug, Clone)]
+pub(crate) struct ClusterSpec {
+    pub(crate) nodes: usize,
+    /// The CPUs to divide among local brokers. `None`, and any broker on an SSH host, uses all CPUs.
+    pub(crate) cores: Option<String>,
+    /// Broker settings as `NAME=VALUE`.
+    pub(crate) settings: Vec<String>,
+    /// Adds a TLS listener, if the broker supports one.
+    pub(crate) certificate: Option<Arc<Certificate>>,
+    /// The brokers' output is appended to `PREFIX.log`, or to `PREFIX-ID.log` in a cluster.
+    pub(crate) log_prefix: PathBuf,
+}
+
+impl ClusterSpec {
+    /// Checks that a temporary cluster can take these settings.
+    pub(crate) fn check_settings(settings: &[String]) -> anyhow::Result<()> {
+        for setting in settings {
+            let (name, _) = setting.split_once('=').ok_or_else(|| {
+                UsageError::new(format!("expected a setting as NAME=VALUE, not {setting:?}"))
+            })?;
+            ensure!(
+                !RESERVED_SETTINGS.contains(&name.trim().trim_start_matches("kafka.")),
+                UsageError::new(format!(
+                    "the benchmark sets {name} for its temporary brokers; remove that setting"
+                ))
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) fn log_path(&self, id: usize) -> PathBuf {
+        let mut path = self.log_prefix.clone().into_os_string();
+        path.push(if self.nodes == 1 { ".log".to_owned() } else { format!("-{id}.log") });
+        path.into()
+    }
+}
+
+/// The resources of one broker. Paths are on its host.
+#[derive(Debug, Clone, Default)]
+pub(super) struct BrokerPlacement {
+    /// The SSH destination, or `None` on this machine.
+    pub(super) destination: Option<String>,
+    pub(super) address: String,
+    pub(super) ports: Vec<u16>,
+    pub(super) cores: Option<String>,
+    pub(super) memory_bytes: u64,
+    pub(super) data_dir: PathBuf,
+    pub(super) home: String,
+}
+
+impl BrokerPlacement {
+    /// Returns `HOST:PORT` for the port at `index`.
+    pub(super) fn endpoint(&self, index: usize) -> String {
+        host_port(&self.address, self.ports[index].into())
+    }
+
+    /// Returns the JVM heap size. Most of the memory is left to the page cache, on which Kafka depends.
+    pub(super) fn heap(&self) -> String {
+        format!("{}m", (self.memory_bytes / 4).clamp(HEAP_MIN_BYTES, HEAP_MAX_BYTES) >> 20)
+    }
+}
+
+/// Returns the launch of the broker at each of `placements`.
+pub(super) fn launches(
+    definition: &BrokerDefinition,
+    spec: &ClusterSpec,
+    placements: &[BrokerPlacement],
+) -> anyhow::Result<Vec<BrokerLaunch>> {
+    let mut common = common_launch(definition, spec)?;
+    let voters = (1..).zip(placements).map(|(id, broker)| format!("{id}@{}", broker.endpoint(QUORUM_PORT)));
+    common.placeholders.set("voters", voters.collect::<Vec<_>>().join(","));
+    let launch = |(id, broker): (usize, &BrokerPlacement)| {
+        let BrokerPlacement { address, ports, cores, data_dir, home, .. } = broker.clone();
+        let mut placeholders = common.placeholders.clone();
+        placeholders.set("node", id);
+        placeholders.set("home", home);
+        placeholders.set("heap", broker.heap());
+        placeholders
+            .set("host", if address.contains(':') { format!("[{address}]") } else { address.clone() });
+        for (name, port) in ["port", "port2", "port3", "port4"].into_iter().zip(&ports) {
+            placeholders.set(name, port);
+        }
+        BrokerLaunch { parent: data_dir, address, ports, cores, placeholders, ..common.clone() }
+    };
+    Ok((1..).zip(placements).map(launch).collect())
+}
+
+/// Returns the part of the launch that is the same for all brokers.
+fn common_launch(definition: &BrokerDefinition, spec: &ClusterSpec) -> anyhow::Result<BrokerLaunch> {
+    ClusterSpec::check_settings(&spec.settings)?;
+    let start = &definition.start;
+    let mut launch = BrokerLaunch {
+        prepare: start.prepare.clone(),
+        prepare_timeout: start.ready_within.0,
+        command: start.command.clone(),
+        env: start.env.clone(),
+        min_free_bytes: MIN_FREE_BYTES,
+        ..BrokerLaunch::default()
+    };
+    for (name, source) in &start.files {
+        let source = definition.here.join(source);
+        let template =
+            fs::read_to_string(&source).with_context(|| format!("cannot read {}", source.display()))?;
+        launch.files.insert(name.clone(), template);
+    }
+    if spec.nodes > 1 {
+        launch.command.extend(start.cluster.iter().flatten().cloned());
+    }
+    if let Some(certificate) = &spec.certificate {
+        launch.keystore =
+            Some(fs::read_to_string(certificate.path()).context("cannot read the certificate")?);
+        launch.command.extend_from_slice(&start.tls);
+    }
+    for setting in &spec.settings {
+        launch
+            .setting_arguments
+            .extend(start.setting.iter().map(|argument| argument.replace("{setting}", setting)));
+    }
+    launch.placeholders.set("here", definition.here.display());
+    launch.placeholders.set("secret", uuid::Uuid::new_v4());
+    launch.placeholders.set("replicas", spec.nodes.min(3));
+    launch.placeholders.set("min-isr", if spec.nodes < 3 { 1 } else { 2 });
+    Ok(launch)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn kafka_brokers_get_one_quorum_replicated_internal_topics_and_a_heap_for_their_host() {
+        let kafka =
+            BrokerDefinition::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("peers"), "kafka").unwrap();
+        let placements = [("a", 2), ("fd00::2", 16), ("c", 384)].map(|(address, gib)| BrokerPlacement {
+            address: address.to_owned(),
+            ports: vec![1, 2, 3, 4],
+            memory_bytes: gib << 30,
+            ..BrokerPlacement::default()
+        });
+        let spec = ClusterSpec {
+            nodes: 3,
+            cores: None,
+            settings: Vec::new(),
+            certificate: None,
+            log_prefix: PathBuf::new(),
+        };
+        let launches = launches(&kafka, &spec, &placements).unwrap();
+        let properties = launches[1].placeholders.fill(&launches[1].files["server.properties"]);
+        for expected in [
+            "node.id=2",
+            "controller.quorum.voters=1@a:2,2@[fd00::2]:2,3@c:2",
+            "advertised.listeners=PLAINTEXT://[fd00::2]:1,CONTROLLER://[fd00::2]:2",
+            "offsets.topic.replication.factor=3",
+            "transaction.state.log.min.isr=2",
+        ] {
+            assert!(properties.lines().any(|line| line == expected), "{expected}");
+        }
+        for (launch, heap) in launches.iter().zip(["-Xmx1024m", "-Xmx4096m", "-Xmx6144m"]) {
+            assert!(launch.placeholders.fill_all(&launch.command).contains(&heap.to_owned()), "{heap}");
+        }
+    }
+
+    #[test]
+    fn settings_cannot_move_the_data_directory() {
+        for (setting, valid) in [("num.io.threads=32", true), ("log.dirs=/srv", false), ("threads", false)] {
+            assert_eq!(ClusterSpec::check_settings(&[setting.to_owned()]).is_ok(), valid, "{setting}");
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Checks this host's memory, programs and ports.
+
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, ToSocketAddrs};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::Context;
+use rustix::fs::{Access, access};
+
+use super::disk_idle;
+use super::protocol::HostFacts;
+use crate::exit::PreconditionError;
+use crate::process::last_output_line;
+use crate::report::machine;
+use crate::scratch;
+
+/// Long enough for two retransmissions of a SYN.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Creates `dir`, deletes the abandoned scratch directories in it, and describes this host.
+pub(super) fn inspect(dir: &Path) -> anyhow::Result<HostFacts> {
+    fs::create_dir_all(dir)
+        .map_err(|e| PreconditionError::new(format!("cannot create {}: {e}", dir.display())))?;
+    scratch::remove_abandoned(dir);
+    let machine = machine::fingerprint(dir);
+    Ok(HostFacts {
+        free_bytes: disk_idle::free(dir),
+        memory_bytes: cgroup_memory_limit().unwrap_or(u64::MAX).min(machine.memory_bytes),
+        boot_id: fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default(),
+        machine,
+    })
+}
+
+fn cgroup_memory_limit() -> Option<u64> {
+    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+    let hierarchies = [("0::/", "", "memory.max"), (":memory:/", "memory", "memory.limit_in_bytes")];
+    let lowest = |(prefix, mount, file): (&str, &str, &str)| {
+        let (_, group) = groups.lines().find_map(|line| line.split_once(prefix))?;
+        let root = Path::new("/sys/fs/cgroup").join(mount);
+        let limit =
+            |dir: &Path| fs::read_to_string(root.join(dir).join(file)).ok()?.trim().parse::<u64>().ok();
+        Path::new(group).ancestors().filter_map(limit).min()
+    };
+    hierarchies.into_iter().filter_map(lowest).min()
+}
+
+/// Looks up an executable in `PATH`.
+pub(super) fn find_program(program: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    let mut files = std::env::split_paths(&path).map(|dir| dir.join(program));
+    files.find(|file| file.is_file() && access(file, Access::EXEC_OK).is_ok())
+}
+
+/// Returns a message for each missing program, or for a Java that is older than `java`.
+pub(super) fn check_programs(programs: &[String], java: Option<u32>) -> Vec<String> {
+    let missing = programs.iter().filter(|program| find_program(program).is_none());
+    let describe = |program: &String| match java {
+        Some(oldest) if program == "java" => format!("`java` is not in PATH; install Java {oldest} or later"),
+        _ => format!("`{program}` is not in PATH; install it"),
+    };
+    let mut problems: Vec<String> = missing.map(describe).collect();
+    if problems.is_empty() {
+        problems.extend(java.and_then(|oldest| check_java(oldest).err()).map(|error| format!("{error:#}")));
+    }
+    problems
+}
+
+fn check_java(oldest: u32) -> anyhow::Result<()> {
+    let output =
+        Command::new("java").args(["-XX:-UsePerfData", "-version"]).output().context("cannot run java")?;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let major = java_major(&text)
+        .with_context(|| format!("`java -version` printed no version: {}", last_output_line(&text)))?;
+    anyhow::ensure!(major >= oldest, "Java {major} is too old; put Java {oldest} or later first in PATH");
+    Ok(())
+}
+
+/// Parses the output of `java -version`. Java 8 calls itself 1.8.
+fn java_major(output: &str) -> Option<u32> {
+    let (_, version) = output.split_once(" version \"")?;
+    version.strip_prefix("1.").unwrap_or(version).split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+}
+
+/// Returns the IP address on which to accept connections to `address`.
+///
+/// Temporary brokers do not authenticate clients, so they listen on all interfaces only if they must: behind NAT, or if
+/// the host resolves its own name to loopback, as Debian does.
+pub(super) fn bind_address(address: &str) -> IpAddr {
+    let wants_loopback = address == "localhost" || address.parse::<IpAddr>().is_ok();
+    let mut ips: Vec<IpAddr> =
+        (address, 0).to_socket_addrs().into_iter().flatten().map(|at| at.ip()).collect();
+    // Java tries only the first IPv4 address of a name.
+    ips.sort_by_key(IpAddr::is_ipv6);
+    let is_own = |ip: &IpAddr| (wants_loopback || !ip.is_loopback()) && TcpListener::bind((*ip, 0)).is_ok();
+    match ips.first() {
+        Some(ip) if is_own(ip) => *ip,
+        Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
+        _ => Ipv4Addr::UNSPECIFIED.into(),
+    }
+}
+
+pub(super) fn listen(ip: IpAddr, port: u16) -> Result<TcpListener, PreconditionError> {
+    TcpListener::bind((ip, port)).map_err(|e| {
+        PreconditionError::new(format!(
+            "cannot listen on port {port}: {e}; choose other ports with --broker-port"
+        ))
+    })
+}
+
+/// Connects to all `addresses` concurrently, and returns the error for each.
+pub(super) fn connect(addresses: &[String]) -> Vec<Option<String>> {
+    let attempt = |address: &str| client::connect(address, CONNECT_TIMEOUT).err().map(|e| e.to_string());
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = addresses.iter().map(|address| scope.spawn(move || attempt(address))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("connecting does not panic")).collect()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn java_versions_of_both_numbering_schemes_are_parsed() {
+        assert_eq!(java_major("java version \"1.8.0_402\""), Some(8));
+        assert_eq!(java_major("Picked up JAVA_TOOL_OPTIONS: -Xss1m\nopenjdk version \"17.0.15\""), Some(17));
+        assert_eq!(java_major("openjdk version \"25-ea\" 2025-09-16"), Some(25));
+        assert_eq!(java_major("Error: could not open jvm.cfg"), None);
+    }
+}

@@ -1,0 +1,58 @@
+//! A process group that cannot outlive this process.
+
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+
+/// The group's leader waits on a pipe, which the kernel closes however this process ends. Unlike `PR_SET_PDEATHSIG`,
+/// this also reaches the children of a start script.
+const LEADER_SCRIPT: &str = "trap '' HUP INT TERM; read -r line; kill -s KILL 0";
+
+/// The members are killed on drop, or when this process dies.
+#[derive(Debug)]
+pub(super) struct ProcessGroup {
+    leader: Child,
+}
+
+impl ProcessGroup {
+    pub(super) fn new() -> io::Result<ProcessGroup> {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", LEADER_SCRIPT]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        Ok(ProcessGroup { leader: shell.process_group(0).spawn()? })
+    }
+
+    pub(super) fn spawn(&self, command: &mut Command) -> io::Result<Child> {
+        command.process_group(self.leader.id().cast_signed()).spawn()
+    }
+
+    pub(super) fn kill(&self) {
+        // The group's ID cannot have been reused, because the leader is reaped only on drop.
+        let _ = kill_process_group(Pid::from_child(&self.leader), Signal::KILL);
+    }
+}
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        self.kill();
+        let _ = self.leader.wait();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use super::*;
+
+    #[test]
+    fn closing_the_pipe_kills_members_and_their_children() {
+        let mut group = ProcessGroup::new().unwrap();
+        let script = "(echo; sleep 30; echo survived) & wait";
+        let mut member = group.spawn(Command::new("sh").args(["-c", script]).stdout(Stdio::piped())).unwrap();
+        member.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        drop(group.leader.stdin.take());
+        assert_eq!(member.wait_with_output().unwrap().stdout, b"");
+    }
+}

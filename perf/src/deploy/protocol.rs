@@ -1,0 +1,88 @@
+//! The messages between a coordinator and its agents. Both run the same version of Ringlog.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::placeholders::Placeholders;
+use crate::report::data::MachineFingerprint;
+
+/// A request from the coordinator. It waits for each response before it sends the next request, except for `Stop`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) enum AgentRequest {
+    /// Sets how long the coordinator may be silent. Has no response.
+    Timeout(Duration),
+    /// Creates `dir` and deletes the abandoned scratch directories in it. Returns [`HostFacts`].
+    Inspect { dir: PathBuf },
+    /// Returns a message for each missing program, and for a Java that is older than `java`.
+    CheckPrograms { programs: Vec<String>, java: Option<u32> },
+    /// Listens on `ports` until the agent exits. Returns a message for each port that is not available.
+    Listen { address: String, ports: Vec<u16> },
+    /// Connects to each `HOST:PORT`. Returns an optional error message for each.
+    Connect { addresses: Vec<String> },
+    /// Records the free space that `AwaitIdleDisk` expects. Returns `()`.
+    WatchDisk { dir: PathBuf },
+    /// Returns a `DiskIdleWait`.
+    AwaitIdleDisk { dirty_max: u64, max: Duration },
+    /// Returns [`StartedBroker`] once the broker's process exists.
+    Start(Box<BrokerLaunch>),
+    /// Kills the broker and deletes its data. The agent confirms with [`AgentMessage::Stopped`].
+    Stop,
+}
+
+/// A message from an agent.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum AgentMessage {
+    Response(serde_json::Value),
+    /// More of the broker's output.
+    Log(String),
+    /// A request or the broker has failed. `code` is the exit code for the coordinator.
+    Failed {
+        code: u8,
+        message: String,
+    },
+    Stopped,
+}
+
+/// A host and the disk for its broker's data.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct HostFacts {
+    pub(super) machine: MachineFingerprint,
+    pub(super) free_bytes: u64,
+    /// The machine's memory, or the cgroup's limit if that is lower.
+    pub(super) memory_bytes: u64,
+    /// Equal for containers that share a kernel, and therefore its memory.
+    pub(super) boot_id: String,
+}
+
+/// How to start one broker. The agent adds the placeholders that depend on its host, and expands them all.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct BrokerLaunch {
+    /// The directory in which the scratch directory is created.
+    pub(super) parent: PathBuf,
+    pub(super) address: String,
+    pub(super) ports: Vec<u16>,
+    pub(super) cores: Option<String>,
+    pub(super) placeholders: Placeholders,
+    /// The name and template of each file in `{run}`.
+    pub(super) files: BTreeMap<String, String>,
+    /// The contents of `{keystore}`.
+    pub(super) keystore: Option<String>,
+    pub(super) prepare: Vec<Vec<String>>,
+    pub(super) prepare_timeout: Duration,
+    pub(super) command: Vec<String>,
+    /// Arguments that follow `command`. They contain the user's text, so they are not expanded.
+    pub(super) setting_arguments: Vec<String>,
+    pub(super) env: BTreeMap<String, String>,
+    /// The broker is stopped when its disk has less free space than this.
+    pub(super) min_free_bytes: u64,
+}
+
+/// A broker's process and scratch directory.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct StartedBroker {
+    pub(super) pid: u32,
+    pub(super) dir: String,
+}

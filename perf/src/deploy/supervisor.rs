@@ -1,0 +1,231 @@
+//! Runs one broker in a scratch directory: first its `prepare` steps, then the broker itself.
+
+use std::collections::VecDeque;
+use std::fs::{self, DirBuilder, File};
+use std::io::Read;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::Instant;
+
+use anyhow::{Context, bail, ensure};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::thread::{CpuSet, sched_setaffinity};
+
+use super::process_group::ProcessGroup;
+use super::protocol::{BrokerLaunch, StartedBroker};
+use super::{disk_idle, probes};
+use crate::exit::PreconditionError;
+use crate::report::units;
+use crate::scratch::ScratchDir;
+
+const SUBDIRECTORIES: [&str; 2] = ["run", "data"];
+const LOG_FILE: &str = "broker.log";
+
+/// The most output that one message carries.
+const LOG_CHUNK_BYTES: u64 = 4 << 20;
+
+/// A broker that is killed on drop. Its data is then deleted.
+#[derive(Debug)]
+pub(super) struct SupervisedBroker {
+    launch: BrokerLaunch,
+    /// The commands that have not been started. The last one is the broker.
+    pending: VecDeque<Vec<String>>,
+    /// The running command and its start time.
+    current: Option<(Child, Instant)>,
+    group: ProcessGroup,
+    // Declared before `scratch`, because NFS cannot delete a directory that holds an open file.
+    log: File,
+    scratch: ScratchDir,
+}
+
+impl SupervisedBroker {
+    /// Writes the broker's files. [`SupervisedBroker::poll`] starts its commands, which inherit the CPU affinity and the
+    /// open-file limit that this function gives the calling thread.
+    pub(super) fn new(mut launch: BrokerLaunch) -> anyhow::Result<SupervisedBroker> {
+        // If another broker had taken a port since the hosts were checked, it would receive the load.
+        let bind = probes::bind_address(&launch.address);
+        launch.ports.iter().try_for_each(|port| probes::listen(bind, *port).map(drop))?;
+        launch.placeholders.set("bind", if bind.is_ipv6() { format!("[{bind}]") } else { bind.to_string() });
+        launch.cores.as_deref().map_or(Ok(()), pin)?;
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        // If this fails, the broker runs with the login's limit.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+
+        let scratch = ScratchDir::new(&launch.parent, "broker")
+            .with_context(|| format!("cannot create a directory in {}", launch.parent.display()))?;
+        let log = write_files(&mut launch, scratch.path())
+            .with_context(|| format!("cannot write the broker's files to {}", scratch.path().display()))?;
+        let values = &launch.placeholders;
+        let broker = [values.fill_all(&launch.command), launch.setting_arguments.clone()].concat();
+        let pending = launch.prepare.iter().map(|step| values.fill_all(step)).chain([broker]).collect();
+        let group = ProcessGroup::new().context("cannot run /bin/sh")?;
+        Ok(SupervisedBroker { launch, pending, current: None, group, log, scratch })
+    }
+
+    /// Starts the next command if the previous one has finished. Returns the broker when it has just been started.
+    ///
+    /// # Errors
+    /// If a step fails, the broker has exited, or the disk is nearly full.
+    pub(super) fn poll(&mut self) -> anyhow::Result<Option<StartedBroker>> {
+        if disk_idle::free(&self.launch.parent) < self.launch.min_free_bytes {
+            bail!(PreconditionError::new(format!(
+                "the broker was stopped because {} has less than {} free; shorten the run or use a larger disk",
+                self.launch.parent.display(),
+                units::bytes(self.launch.min_free_bytes)
+            )));
+        }
+        if let Some((child, started)) = &mut self.current {
+            let (is_broker, timeout) = (self.pending.is_empty(), self.launch.prepare_timeout);
+            match child.try_wait()? {
+                None if is_broker || started.elapsed() < timeout => return Ok(None),
+                None => bail!("a prepare step did not finish within {timeout:?}"),
+                Some(status) if is_broker => bail!("the broker exited with {status}"),
+                Some(status) => ensure!(status.success(), "a prepare step exited with {status}"),
+            }
+        }
+        let command = self.pending.pop_front().unwrap_or_default();
+        let child = self.spawn(&command)?;
+        let started = StartedBroker { pid: child.id(), dir: self.scratch.path().display().to_string() };
+        self.current = Some((child, Instant::now()));
+        Ok(self.pending.is_empty().then_some(started))
+    }
+
+    fn spawn(&self, line: &[String]) -> anyhow::Result<Child> {
+        let [program, arguments @ ..] = line else { bail!("the broker definition has an empty command") };
+        let log = File::options().append(true).open(self.scratch.path().join(LOG_FILE))?;
+        let mut command = Command::new(program);
+        command
+            .args(arguments)
+            .envs(self.launch.env.iter().map(|(name, value)| (name, self.launch.placeholders.fill(value))))
+            .current_dir(self.scratch.path().join("run"))
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log);
+        self.group.spawn(&mut command).with_context(|| format!("cannot run {program}"))
+    }
+
+    /// Returns the output since the previous call, if there is any.
+    pub(super) fn new_output(&mut self) -> Option<String> {
+        let mut bytes = Vec::new();
+        (&self.log).take(LOG_CHUNK_BYTES).read_to_end(&mut bytes).ok()?;
+        (!bytes.is_empty()).then(|| String::from_utf8_lossy(&bytes).into_owned())
+    }
+}
+
+impl Drop for SupervisedBroker {
+    fn drop(&mut self) {
+        self.group.kill();
+        if let Some((child, _)) = &mut self.current {
+            // The broker may have left the group.
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+        // Delete the data before the scratch marker, so that the next deployment finishes an interrupted cleanup.
+        for name in SUBDIRECTORIES {
+            let _ = fs::remove_dir_all(self.scratch.path().join(name));
+        }
+    }
+}
+
+/// Fills the scratch directory and sets the remaining placeholders. Returns the empty log.
+fn write_files(launch: &mut BrokerLaunch, scratch: &Path) -> std::io::Result<File> {
+    let (values, run) = (&mut launch.placeholders, scratch.join("run"));
+    values.set("ringlog", std::env::current_exe()?.display());
+    values.set("cores", launch.cores.clone().unwrap_or_else(load::cpus::all_cpus));
+    for name in SUBDIRECTORIES {
+        DirBuilder::new().mode(0o700).create(scratch.join(name))?;
+        values.set(name, scratch.join(name).display());
+    }
+    if let Some(pem) = &launch.keystore {
+        let path = run.join("keystore.pem");
+        fs::write(&path, pem)?;
+        values.set("keystore", path.display());
+    }
+    for (name, template) in &launch.files {
+        fs::write(run.join(name), values.fill(template))?;
+    }
+    File::create_new(scratch.join(LOG_FILE))
+}
+
+fn pin(cores: &str) -> anyhow::Result<()> {
+    let mut set = CpuSet::new();
+    let cpus = load::cpus::listed(cores).into_iter().map(|cpu| cpu as usize);
+    cpus.filter(|cpu| *cpu < CpuSet::MAX_CPU).for_each(|cpu| set.set(cpu));
+    sched_setaffinity(None, &set)
+        .with_context(|| format!("cannot pin the broker to CPUs {cores}; check --broker-cores"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn shell(script: &str) -> Vec<String> {
+        ["sh", "-c", script].map(String::from).into()
+    }
+
+    /// Supervises a broker until it fails. Returns the error and the output.
+    fn failure(launch: BrokerLaunch) -> [String; 2] {
+        let dir = tempfile::tempdir().unwrap();
+        let launch = BrokerLaunch { parent: dir.path().into(), address: "127.0.0.1".into(), ..launch };
+        let mut broker = SupervisedBroker::new(launch).unwrap();
+        let error = loop {
+            match broker.poll() {
+                Ok(_) => std::thread::sleep(Duration::from_millis(5)),
+                Err(error) => break error.to_string(),
+            }
+        };
+        let output = broker.new_output().unwrap_or_default();
+        drop(broker);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+        [error, output]
+    }
+
+    #[test]
+    fn a_broker_runs_after_its_steps_and_receives_settings_unexpanded() {
+        let launch = BrokerLaunch {
+            files: [("config".into(), "{bind} ".into())].into(),
+            prepare: vec![shell("cp config formatted")],
+            prepare_timeout: Duration::MAX,
+            command: shell("cat formatted; echo $0; exit 3"),
+            setting_arguments: vec!["a={data}".into()],
+            ..BrokerLaunch::default()
+        };
+        assert_eq!(failure(launch), ["the broker exited with exit status: 3", "127.0.0.1 a={data}\n"]);
+    }
+
+    #[test]
+    fn a_failed_step_a_stuck_step_and_a_full_disk_prevent_the_start() {
+        for (step, prepare_timeout, min_free_bytes, expected) in [
+            ("false", Duration::MAX, 0, "step exited"),
+            ("sleep 30", Duration::ZERO, 0, "did not finish"),
+            ("true", Duration::MAX, 1 << 60, "larger disk"),
+        ] {
+            let (prepare, command) = (vec![shell(step)], shell("echo started"));
+            let [error, output] = failure(BrokerLaunch {
+                prepare,
+                prepare_timeout,
+                command,
+                min_free_bytes,
+                ..BrokerLaunch::default()
+            });
+            assert!(error.contains(expected) && output.is_empty(), "{error}: {output}");
+        }
+    }
+
+    #[test]
+    fn a_port_in_use_prevents_the_start() {
+        let (dir, other) =
+            (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let ports = vec![other.local_addr().unwrap().port()];
+        let launch = BrokerLaunch {
+            parent: dir.path().into(),
+            address: "127.0.0.1".into(),
+            ports,
+            ..BrokerLaunch::default()
+        };
+        assert!(SupervisedBroker::new(launch).unwrap_err().is::<PreconditionError>());
+    }
+}
