@@ -55,6 +55,12 @@ impl RatioKind {
         }
     }
 
+    /// Returns whether the range of the pairs replaces a confidence interval for which they are too few. Two brokers
+    /// usually differ by far more than that range, whereas the range of a small change would be mistaken for a verdict.
+    pub fn shows_range(self, comparison: &Comparison) -> bool {
+        self == Self::TimesBetter && comparison.pairs > 1 && !comparison.is_enough()
+    }
+
     /// Formats a ratio for display.
     pub fn words(self, ratio: f64) -> String {
         match self {

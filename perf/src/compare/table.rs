@@ -101,7 +101,7 @@ fn aligned(rows: &[[String; 7]], shown: impl Fn(usize) -> bool) -> String {
 }
 
 /// Escapes text so that Markdown shows it literally, on one line.
-pub(super) fn in_markdown(text: &str) -> String {
+pub(crate) fn in_markdown(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for character in text.chars() {
         match character {

@@ -7,10 +7,10 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::disk_idle::DiskIdleWait;
-use super::figures;
+pub use super::conditions::RunConditions;
 use crate::compare::metric_comparison::MetricComparison;
 use crate::compare::stats::{BetterDirection, Comparison, Finding};
+use crate::deploy::disk_idle::DiskIdleWait;
 use crate::report::data::{MachineFingerprint, WarmUpFacts};
 
 /// Schema version of `versus.json`. It is incremented when a key is removed or changes its meaning.
@@ -29,19 +29,32 @@ pub struct VersusReport {
     pub started_unix_ms: u64,
     /// The machine that ran the comparison.
     pub machine: MachineFingerprint,
-    /// The CPUs of the broker under test.
+    /// The SSH hosts of the temporary clusters. Empty if the brokers ran on `machine`, or were already running.
+    #[serde(default)]
+    pub hosts: Vec<HostDocument>,
+    /// The CPUs of the broker under test. `all` if the brokers were not pinned.
     pub broker_cores: String,
     /// The load generator's CPU, or `null` if it was not pinned.
     pub load_core: Option<usize>,
     /// The warm-up and disk-idle rules that applied to every run.
     pub rule: RuleDocument,
-    /// The brokers that stayed running between benchmark runs, with Ringlog first.
+    /// The brokers that the comparison started, with Ringlog first.
     pub brokers: Vec<BrokerDocument>,
     /// Finished rows in the order of `versus.toml`.
     pub rows: Vec<RowDocument>,
 }
 
 impl VersusReport {
+    /// Returns the marks of all figures, with repetitions.
+    pub fn marks(&self) -> Vec<&str> {
+        let results = self.rows.iter().flat_map(|row| &row.results);
+        results
+            .flat_map(ResultDocument::sides)
+            .flat_map(|(_, runs)| &runs.marks)
+            .map(String::as_str)
+            .collect()
+    }
+
     /// Returns the name and version of Ringlog, and of the other broker if any row has one. They come from the rows,
     /// because `brokers` omits brokers that were started for a single run.
     pub fn names(&self) -> Vec<&str> {
@@ -53,6 +66,15 @@ impl VersusReport {
             .find_map(|row| row.theirs.as_ref().filter(|side| side.broker != row.ours.broker));
         ours.into_iter().chain(theirs).map(|side| side.broker.as_str()).collect()
     }
+}
+
+/// A host that ran one broker of each temporary cluster.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct HostDocument {
+    /// The host's SSH destination.
+    pub host: String,
+    /// The host's hardware and kernel.
+    pub machine: MachineFingerprint,
 }
 
 /// The warm-up and disk-idle rules that applied to every run.
@@ -130,6 +152,12 @@ pub struct SideDocument {
     pub flags: Vec<String>,
     /// Topic settings.
     pub topic: BTreeMap<String, String>,
+    /// Broker settings that differ from the defaults, as `NAME=VALUE`.
+    #[serde(default)]
+    pub settings: Vec<String>,
+    /// The number of brokers, or `null` if it is unknown, as for an existing cluster.
+    #[serde(default)]
+    pub nodes: Option<usize>,
 }
 
 /// The results of one row, which is a scenario from `versus.toml`.
@@ -190,6 +218,9 @@ pub struct SlotDocument {
     /// Whether CPU steal time or late sends disturbed the run. `None` if there is no report.
     #[serde(default)]
     pub disturbed: Option<bool>,
+    /// What limited or disturbed the run.
+    #[serde(default)]
+    pub conditions: RunConditions,
     /// The run's warm-up.
     pub warm_up: Option<WarmUpFacts>,
     /// The wait for an idle disk before the run.
@@ -211,10 +242,18 @@ impl SlotDocument {
     }
 }
 
+/// Returns the pairs of runs, with Ringlog's run first in each.
+pub(super) fn pairs(slots: &[SlotDocument]) -> impl Iterator<Item = (&SlotDocument, &SlotDocument)> {
+    slots.iter().filter(|slot| slot.side == Side::Ours).filter_map(|ours| {
+        let theirs = slots.iter().find(|slot| slot.side == Side::Theirs && slot.pair == ours.pair)?;
+        Some((ours, theirs))
+    })
+}
+
 /// A breakdown of one benchmark run's duration, in seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct SlotTime {
-    /// Time to start and warm up the broker, or to resume it.
+    /// Time to start and warm up the broker.
     pub start_s: f64,
     /// Time spent waiting for an idle disk.
     pub settle_s: f64,
@@ -228,13 +267,13 @@ pub struct SlotTime {
 
 impl SlotTime {
     /// Splits a total of `seconds` into the known phases and the remainder.
-    pub(super) fn of(seconds: f64, start_s: f64, quiet: &DiskIdleWait, report: Option<&Value>) -> Self {
+    pub(super) fn of(seconds: f64, start_s: f64, settle_s: f64, report: Option<&Value>) -> Self {
         let of = |key: &str| report.and_then(|report| report[key].as_f64()).unwrap_or(0.0);
         let wall = |key: &str| report.and_then(|report| report[key]["wall_s"].as_f64()).unwrap_or(0.0);
         let measured_s = wall("throughput").max(wall("throughput_read"));
-        let known = start_s + quiet.seconds + of("warm_up_s") + measured_s;
+        let known = start_s + settle_s + of("warm_up_s") + measured_s;
         let other_s = (seconds - known).max(0.0);
-        Self { start_s, settle_s: quiet.seconds, warm_s: of("warm_up_s"), measured_s, other_s }
+        Self { start_s, settle_s, warm_s: of("warm_up_s"), measured_s, other_s }
     }
 
     /// Returns the total time in seconds.
@@ -269,6 +308,31 @@ pub struct ResultDocument {
     pub theirs: Option<f64>,
     /// The factor by which Ringlog is better: `ours / theirs` if higher is better, and `theirs / ours` otherwise.
     pub times_better: Comparison,
+    /// Why `times_better` must not be quoted. Tables and pages then omit it.
+    #[serde(default)]
+    pub no_factor: Option<String>,
+    /// The range and marks of Ringlog's runs.
+    #[serde(default)]
+    pub ours_runs: RunsSummary,
+    /// The range and marks of the other side's runs.
+    #[serde(default)]
+    pub theirs_runs: RunsSummary,
+}
+
+impl ResultDocument {
+    /// Returns each side's median and the summary of its runs, with Ringlog's first.
+    pub fn sides(&self) -> [(Option<f64>, &RunsSummary); 2] {
+        [(self.ours, &self.ours_runs), (self.theirs, &self.theirs_runs)]
+    }
+}
+
+/// What tables show next to the median of one side's runs.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct RunsSummary {
+    /// The smallest and largest value, or `null` with fewer than two values.
+    pub range: Option<(f64, f64)>,
+    /// Conditions that qualify the figure, such as `saturated in 1 of 3`.
+    pub marks: Vec<String>,
 }
 
 /// A goal of a row, and its result.
@@ -280,7 +344,7 @@ pub struct GoalDocument {
     pub figure: String,
     /// Whether the goal was reached.
     pub verdict: GoalVerdict,
-    /// Whether steal time or late sends could have caused the verdict.
+    /// Whether steal time, late sends or postponed work could have caused the verdict.
     #[serde(default)]
     pub in_doubt: bool,
     /// A human-readable comparison of the result with the target.
@@ -300,12 +364,27 @@ pub enum GoalVerdict {
 }
 
 impl RowDocument {
+    /// Returns a side's run with the median value of the headline metric, or the lower of the two middle runs.
+    pub fn median_run(&self, side: Side) -> Option<&SlotDocument> {
+        let figure = &self.results.first()?.figure;
+        let value = |slot: &SlotDocument| slot.values.get(figure).copied().flatten().unwrap_or(f64::INFINITY);
+        let mut runs: Vec<_> =
+            self.slots.iter().filter(|slot| slot.side == side && slot.verdict != "failed").collect();
+        runs.sort_by(|a, b| value(a).total_cmp(&value(b)));
+        runs.get(runs.len().checked_sub(1)? / 2).copied()
+    }
+
+    /// Returns a name for each side, with Ringlog's first. They differ even if both sides are Ringlog.
+    pub fn side_names(&self) -> [&str; 2] {
+        let theirs = self.theirs.as_ref().filter(|side| side.broker != self.ours.broker);
+        [&self.ours.broker, theirs.map_or("baseline", |side| &side.broker)]
+    }
+
     /// Converts the row's results to the common comparison format, with Ringlog as the first side.
     pub fn compared(&self) -> Vec<MetricComparison> {
         let one = |result: &ResultDocument| {
             let of = |slot: &SlotDocument| slot.values.get(&result.figure).copied().flatten();
-            let runs =
-                figures::pairs(&self.slots).filter_map(|(ours, theirs)| Some((of(ours)?, of(theirs)?)));
+            let runs = pairs(&self.slots).filter_map(|(ours, theirs)| Some((of(ours)?, of(theirs)?)));
             let compared = MetricComparison {
                 metric: result.figure.clone(),
                 label: result.label.clone(),

@@ -2,17 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::document::{ResultDocument, Side, SlotDocument};
+use super::document::{ResultDocument, RunsSummary, Side, SlotDocument, pairs};
+use super::marks;
 use super::suite::Suite;
 use crate::compare::metric::MetricSpec;
 use crate::compare::stats::{self, BetterDirection};
 
 /// Extracts the named metrics from one report.
 pub(super) fn values(lab: &Suite, figures: &[String], report: &Value) -> BTreeMap<String, Option<f64>> {
-    let of = |name: &String| Some((name.clone(), lab.figure.get(name)?.of(report)));
+    let derived = json!({ "throughput_delivered": { "mb_per_s": delivered_mb_per_s(report) } });
+    let of = |name: &String| {
+        let figure = lab.figure.get(name)?;
+        Some((name.clone(), figure.of(report).or_else(|| figure.of(&derived))))
+    };
     figures.iter().filter_map(of).collect()
+}
+
+/// The produce throughput that one consumer group kept up with, or `None` without consumers.
+fn delivered_mb_per_s(report: &Value) -> Option<f64> {
+    let rate = |key: &str| report[key]["mb_per_s"].as_f64();
+    Some(rate("throughput")?.min(rate("throughput_read")?))
 }
 
 /// Compares each of the named metrics over all pairs.
@@ -30,6 +41,20 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
             if figure.better == BetterDirection::Higher { (theirs, ours) } else { (ours, theirs) }
         })
         .collect();
+    let is_latency = matches!(figure.unit.as_str(), "µs" | "us") || figure.path.contains("_us.");
+    let summary = |side| {
+        let runs: Vec<_> = slots.iter().filter(|slot| slot.side == side).collect();
+        let mut values: Vec<f64> = runs.iter().filter_map(|slot| of(slot)).collect();
+        values.sort_by(f64::total_cmp);
+        let range = if let [low, .., high] = values[..] { Some((low, high)) } else { None };
+        RunsSummary { range, marks: marks::of(&runs, is_latency) }
+    };
+    let no_factor = if slots.iter().any(SlotDocument::failed_check) {
+        Some("a data check failed")
+    } else {
+        let is_saturated = slots.iter().any(|slot| slot.conditions.saturation.is_some());
+        (is_latency && is_saturated).then_some("a broker was saturated")
+    };
     ResultDocument {
         figure: name.to_string(),
         label: figure.label.clone(),
@@ -38,21 +63,47 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
         ours: side(Side::Ours),
         theirs: side(Side::Theirs),
         times_better: stats::pairs(&pairs),
+        no_factor: no_factor.map(str::to_string),
+        ours_runs: summary(Side::Ours),
+        theirs_runs: summary(Side::Theirs),
     }
-}
-
-/// Returns the pairs of runs, with Ringlog's run first in each.
-pub(super) fn pairs(slots: &[SlotDocument]) -> impl Iterator<Item = (&SlotDocument, &SlotDocument)> {
-    slots.iter().filter(|slot| slot.side == Side::Ours).filter_map(|ours| {
-        let theirs = slots.iter().find(|slot| slot.side == Side::Theirs && slot.pair == ours.pair)?;
-        Some((ours, theirs))
-    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::fixture::{lab, slot};
     use super::*;
+    use crate::report::backlog::BacklogGrowth;
+
+    #[test]
+    fn saturation_withholds_only_a_latency_factor_and_other_conditions_are_marks() {
+        let pair = |pair| [slot(pair, Side::Ours, f64::from(pair)), slot(pair, Side::Theirs, 9.0)];
+        let mut slots: Vec<_> = (1..=3).flat_map(pair).collect();
+        slots.iter_mut().for_each(|slot| slot.conditions.closed_loop = true);
+        slots[0].conditions.backlog = Some(BacklogGrowth { mb_per_s: 5.0, limit_in_s: Some(600) });
+        slots[2].conditions.not_steady = true;
+        slots[1].conditions.saturation = Some("busy".to_string());
+        let [latency, other] = ["p99", "share"].map(|name| result(name, &lab().figure[name], &slots));
+        assert!(latency.no_factor.is_some() && other.no_factor.is_none());
+        assert_eq!(latency.theirs_runs.marks, ["saturated in 1 of 3"]);
+        assert!(other.theirs_runs.marks.is_empty());
+        assert_eq!((other.ours, other.ours_runs.range), (Some(2.0), Some((1.0, 3.0))));
+        assert_eq!(
+            other.ours_runs.marks,
+            ["growing backlog in 1 of 3 (lasts up to 10 minutes)", "not steady in 1 of 3"]
+        );
+    }
+
+    #[test]
+    fn delivered_throughput_is_the_lower_of_produced_and_consumed() {
+        let mut lab = lab();
+        lab.figure.get_mut("share").unwrap().path = "throughput_delivered.mb_per_s".to_string();
+        for (read, delivered) in [(Some(60.0), Some(60.0)), (Some(120.0), Some(100.0)), (None, None)] {
+            let report =
+                json!({ "throughput": { "mb_per_s": 100.0 }, "throughput_read": { "mb_per_s": read } });
+            assert_eq!(values(&lab, &["share".to_string()], &report)["share"], delivered);
+        }
+    }
 
     #[test]
     fn drift_that_affects_both_sides_of_a_pair_cancels_out() {

@@ -15,6 +15,7 @@ pub(super) fn slot(pair: u32, side: Side, value: f64) -> SlotDocument {
         verdict: "valid".to_string(),
         notes: Vec::new(),
         disturbed: Some(false),
+        conditions: Default::default(),
         warm_up: None,
         quiet: None,
         time: Default::default(),

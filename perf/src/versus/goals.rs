@@ -8,6 +8,9 @@
 //! | Was missed | Ringlog's, or the other side's if the goal also sets a target for that side |
 //! | Was reached by Ringlog being better by some factor | The other side's |
 //! | Compares Ringlog with a hardware limit from the same run | Ringlog's, because the limit's measurement suffers too |
+//!
+//! A reached goal is also in doubt if at least half of Ringlog's slots postponed work to the backlog or to lagging
+//! replicas. A goal for a latency factor is not evaluated if a fixed rate saturated either broker.
 
 use std::path::Path;
 
@@ -68,6 +71,11 @@ pub(super) fn judge(
     let Some(result) = results.iter().find(|result| result.figure == goal.figure) else {
         return say(GoalVerdict::NotMeasured, format!("the row does not measure {}", goal.figure));
     };
+    // A goal on a closed loop is about the latency at saturation.
+    let needs_factor = goal.better_by.is_some() && !slots.iter().any(|slot| slot.conditions.closed_loop);
+    if let Some(reason) = result.no_factor.as_ref().filter(|_| needs_factor) {
+        return say(GoalVerdict::NotMeasured, format!("no factor, because {reason}"));
+    }
     let (mut found, mut holds, mut known) = (Vec::new(), true, slots.len() >= 2 * stats::PAIRS_MIN);
     if let Some(asked) = goal.better_by {
         let seen = &result.times_better;
@@ -104,10 +112,14 @@ pub(super) fn judge(
 
 fn is_in_doubt(lab: &Suite, goal: &Goal, verdict: GoalVerdict, slots: &[SlotDocument]) -> bool {
     // The median stays within the undisturbed values as long as fewer than half of the runs are disturbed.
-    let suffered = |side: Side| {
+    let half = |side: Side, applies: fn(&SlotDocument) -> bool| {
         let of_side = || slots.iter().filter(|slot| slot.side == side);
-        of_side().filter(|slot| slot.disturbed == Some(true)).count() * 2 >= of_side().count().max(1)
+        of_side().filter(|slot| applies(slot)).count() * 2 >= of_side().count().max(1)
     };
+    let suffered = |side| half(side, |slot| slot.disturbed == Some(true));
+    let postponed_work = half(Side::Ours, |slot| {
+        slot.conditions.backlog.is_some() || slot.conditions.replicas_behind.is_some()
+    });
     let beside_floor = lab.figure.get(&goal.figure).is_some_and(|figure| figure.path.starts_with(FLOORS));
     match verdict {
         GoalVerdict::NotMeasured => false,
@@ -115,7 +127,9 @@ fn is_in_doubt(lab: &Suite, goal: &Goal, verdict: GoalVerdict, slots: &[SlotDocu
             suffered(Side::Ours) || (goal.theirs_at_least.is_some() && suffered(Side::Theirs))
         }
         GoalVerdict::Reached => {
-            (beside_floor && suffered(Side::Ours)) || (goal.better_by.is_some() && suffered(Side::Theirs))
+            postponed_work
+                || (beside_floor && suffered(Side::Ours))
+                || (goal.better_by.is_some() && suffered(Side::Theirs))
         }
     }
 }
@@ -184,6 +198,15 @@ mod tests {
             assert!(!judged(text, &with(Side::Ours, 2)).in_doubt, "{text}: the median is undisturbed");
         }
         assert_eq!(judged("figure = 'p99'\nbetter-by = 3", &theirs).word(), "reached (in doubt)");
+    }
+
+    #[test]
+    fn goal_is_not_won_by_lagging_replicas_or_against_a_saturated_broker() {
+        let (text, mut slots) = ("figure = 'p99'\nbetter-by = 3", slots());
+        slots.iter_mut().for_each(|slot| slot.conditions.replicas_behind = Some("left the ISR".to_string()));
+        assert_eq!(judged(text, &slots).word(), "reached (in doubt)");
+        slots[1].conditions.saturation = Some("busy".to_string());
+        assert_eq!(judged(text, &slots).verdict, GoalVerdict::NotMeasured);
     }
 
     #[test]

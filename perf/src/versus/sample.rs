@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use super::disk_idle::DiskIdleWait;
 use super::document::{
-    BrokerDocument, GoalDocument, GoalVerdict, ResultDocument, RowDocument, RuleDocument, SCHEMA_VERSION,
-    Side, SideDocument, SlotDocument, SlotTime, VersusReport,
+    BrokerDocument, GoalDocument, GoalVerdict, HostDocument, ResultDocument, RowDocument, RuleDocument,
+    RunConditions, SCHEMA_VERSION, Side, SideDocument, SlotDocument, SlotTime, VersusReport,
 };
 use super::figures;
 use crate::compare::metric::MetricSpec;
 use crate::compare::stats::BetterDirection;
+use crate::deploy::disk_idle::DiskIdleWait;
+use crate::report::backlog::BacklogGrowth;
 use crate::report::data::{WarmEnd, WarmUpFacts, WarmWindowFacts};
-use crate::report::{Run, units};
+use crate::report::{Run, sample_hosts, units};
 
 /// Number of pairs per row.
 const PAIRS: u32 = 5;
@@ -58,17 +59,12 @@ fn made_of(
         }
     }
     let machine = machine.expect("a row has slots");
-    let results = [("p99", "µs", BetterDirection::Lower), ("throughput", "MB/s", BetterDirection::Higher)]
-        .map(|(name, unit, better)| {
-            let (label, unit) = (name.to_string(), unit.to_string());
-            let figure = MetricSpec { label, unit, better, path: String::new(), over: None, scale: 1.0 };
-            figures::result(name, &figure, &slots)
-        });
+    let results = compared(&slots);
     let started_unix_ms = 1_795_331_550_000;
     let row = RowDocument {
         name: "durable-tail".to_string(),
         title: "Durable tail, open loop".to_string(),
-        about: "Both brokers get 20,000 records of 1 KiB a second over 16 partitions, planned times kept."
+        about: "Both brokers get 20,000 records of 1 KiB a second over 16 partitions, on a fixed schedule."
             .to_string(),
         command: "ringlog bench versus sample --row durable-tail".to_string(),
         ours: side("Ringlog 0.1.0", "flushed", true, "written and flushed before the acknowledgement"),
@@ -107,21 +103,56 @@ fn made_of(
         goals: Vec::new(),
         ..row.clone()
     };
+    let overloaded = overloaded(&row);
     Ok(VersusReport {
         schema_version: SCHEMA_VERSION,
         tool_version: "0.1.0 (a1b2c3d)".to_string(),
         command_line: "ringlog bench versus sample --full".to_string(),
         started_unix_ms,
+        hosts: ["broker-1", "broker-2", "broker-3"]
+            .map(|host| HostDocument { host: host.to_string(), machine: machine.clone() })
+            .to_vec(),
         machine,
-        broker_cores: "0".to_string(),
-        load_core: Some(1),
+        broker_cores: "all".to_string(),
+        load_core: None,
         rule: RuleDocument { window_s: 5.0, tolerance: 0.05, warm_max_s: 90.0, quiet_max_s: 90.0 },
         brokers: vec![
             broker(Side::Ours, "Ringlog", "0.1.0", 61.0),
             broker(Side::Theirs, "Sample", "1.0", 2_710.0),
         ],
-        rows: vec![row, skipped],
+        rows: vec![row, skipped, overloaded],
     })
+}
+
+fn compared(slots: &[SlotDocument]) -> [ResultDocument; 2] {
+    [("p99", "µs", BetterDirection::Lower), ("throughput", "MB/s", BetterDirection::Higher)].map(
+        |(name, unit, better)| {
+            let (label, unit) = (name.to_string(), unit.to_string());
+            let figure = MetricSpec { label, unit, better, path: String::new(), over: None, scale: 1.0 };
+            figures::result(name, &figure, slots)
+        },
+    )
+}
+
+/// Returns the first three pairs of `row`, as if the load had been too high for both brokers.
+fn overloaded(row: &RowDocument) -> RowDocument {
+    let mut slots = row.slots[..6].to_vec();
+    for SlotDocument { side, conditions, .. } in &mut slots {
+        match side {
+            Side::Ours => conditions.backlog = Some(BacklogGrowth { mb_per_s: 12.0, limit_in_s: Some(840) }),
+            Side::Theirs => conditions.saturation = Some("the broker used 97.0 % of 8 CPUs".to_string()),
+        }
+    }
+    RowDocument {
+        name: "overload".to_string(),
+        title: "Overload, three pairs".to_string(),
+        command: "ringlog bench versus sample --row overload --pairs 3".to_string(),
+        results: compared(&slots).to_vec(),
+        slots,
+        unpinned: Vec::new(),
+        goals: Vec::new(),
+        ..row.clone()
+    }
 }
 
 fn slot(pair: u32, side: Side, folder: String, mb_per_s: f64, p99: Option<f64>) -> SlotDocument {
@@ -145,6 +176,7 @@ fn slot(pair: u32, side: Side, folder: String, mb_per_s: f64, p99: Option<f64>) 
         verdict: if settled { "valid" } else { "invalid" }.to_string(),
         notes: if settled { Vec::new() } else { vec!["the planned rate was not held".to_string()] },
         disturbed: Some(false),
+        conditions: RunConditions { hosts: sample_hosts::hosts(2, mb_per_s), ..RunConditions::default() },
         warm_up: Some(WarmUpFacts {
             end: WarmEnd::Agreed,
             untouched: 0,
@@ -185,6 +217,8 @@ fn side(broker: &str, mode: &str, flushed: bool, meaning: &str) -> SideDocument 
         workload: "tail-20k".to_string(),
         flags: Vec::new(),
         topic: BTreeMap::new(),
+        settings: vec!["log.retention.check.interval.ms=500".to_string()],
+        nodes: Some(3),
     }
 }
 

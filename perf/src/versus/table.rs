@@ -1,10 +1,9 @@
 //! Formats the results for the terminal and as a table.
 
-use super::document::{ResultDocument, RowDocument, Side, SlotTime, VersusReport};
-use crate::compare::metric_comparison::RatioKind;
-use crate::compare::stats::Comparison;
-use crate::compare::table::Table;
-use crate::report::terminal::Screen;
+use super::document::{ResultDocument, RowDocument, RunsSummary, Side, SlotTime, VersusReport};
+use super::marks;
+use crate::compare::table::in_markdown;
+use crate::report::{terminal, units};
 
 /// Formats the rows as a Markdown table, with the command that reproduces each.
 pub(super) fn markdown(document: &VersusReport) -> String {
@@ -13,38 +12,66 @@ pub(super) fn markdown(document: &VersusReport) -> String {
     let unpinned = document.rows.iter().any(|row| !row.unpinned.is_empty());
     let (head, rule) = if unpinned { (" unpinned, one run each |", "---|") } else { ("", "") };
     let mut text = format!(
-        "| row | metric | {} | {} | times better (95 %) |{head} goal | `ringlog bench versus …` \
+        "| row | metric | {} | {} | times better |{head} goal | `ringlog bench versus …` \
          |\n|---|---|---|---|---|{rule}---|---|\n",
-        names.first().unwrap_or(&"Ringlog"),
-        names.get(1).unwrap_or(&"baseline")
+        in_markdown(names.first().unwrap_or(&"Ringlog")),
+        in_markdown(names.get(1).unwrap_or(&"baseline"))
     );
     for row in &document.rows {
         let command = row.command.strip_prefix("ringlog bench versus ").unwrap_or(&row.command);
+        let (title, command) = (in_markdown(&row.title), code_span(command));
         let verdicts: Vec<&str> = row.goals.iter().map(|goal| goal.word()).collect();
         let goal = if verdicts.is_empty() { "-".to_string() } else { verdicts.join(", ") };
         if row.results.is_empty() {
-            let why = row.not_measured.as_deref().unwrap_or("no runs");
+            let why = in_markdown(row.not_measured.as_deref().unwrap_or("no runs"));
             let none = if unpinned { " - |" } else { "" };
-            text.push_str(&format!("| {} | {why} | - | - | - |{none} {goal} | `{command}` |\n", row.title));
+            text.push_str(&format!("| {title} | {why} | - | - | - |{none} {goal} | {command} |\n"));
         }
         for (index, result) in row.results.iter().enumerate() {
-            let seen = &result.times_better;
             let first = index == 0;
+            let cell = |side, median, runs: &RunsSummary| {
+                let text = with_mode(with_range(median, runs, |value| number(Some(value))), row, side, first);
+                runs.marks.iter().fold(in_markdown(&text), |text, mark| format!("{text}, *{mark}*"))
+            };
             let free = if unpinned { format!(" {} |", both_unpinned(row, result)) } else { String::new() };
             text.push_str(&format!(
                 "| {} | {}, {} | {} | {} | {} |{free} {} | {} |\n",
-                if first { row.title.as_str() } else { "" },
-                result.label,
-                result.unit,
-                with_mode(number(result.ours), row, Side::Ours, first),
-                with_mode(number(result.theirs), row, Side::Theirs, first),
-                times(seen),
+                if first { title.as_str() } else { "" },
+                in_markdown(&result.label),
+                in_markdown(&result.unit),
+                cell(Side::Ours, result.ours, &result.ours_runs),
+                cell(Side::Theirs, result.theirs, &result.theirs_runs),
+                factor(result, "**"),
                 if first { goal.as_str() } else { "" },
-                if first { format!("`{command}`") } else { String::new() },
+                if first { command.as_str() } else { "" },
             ));
         }
     }
+    text.push_str(
+        "\nFigures are medians, with the range of the runs. A factor has the range of its pairs, or from five pairs \
+         on its 95 % confidence interval.\n\n",
+    );
+    for (mark, meaning) in marks::legend(&document.marks()) {
+        text.push_str(&format!("- *{mark}*: {meaning}\n"));
+    }
     text
+}
+
+/// Formats a command for a table cell. A backtick would end a code span, so such a command becomes plain text.
+fn code_span(command: &str) -> String {
+    if command.contains(|c: char| c == '`' || c.is_control()) {
+        return in_markdown(command);
+    }
+    format!("`{}`", command.replace('|', "\\|"))
+}
+
+/// Formats a median, followed by the range if there were several runs.
+fn with_range(median: Option<f64>, runs: &RunsSummary, shown: impl Fn(f64) -> String) -> String {
+    match (median, runs.range) {
+        (None, _) => "-".to_string(),
+        (Some(median), None) => shown(median),
+        (Some(median), Some((low, high))) => format!("{} ({} to {})", shown(median), shown(low), shown(high)),
+    }
 }
 
 /// Formats both sides' values from the unpinned runs.
@@ -78,20 +105,23 @@ fn with_mode(value: String, row: &RowDocument, side: Side, show: bool) -> String
     format!("{value} (Ringlog, {apart})")
 }
 
-/// Formats the factor by which Ringlog is better and its confidence interval, or `-` if no pair has both values.
-fn times(seen: &Comparison) -> String {
-    if seen.pairs == 0 {
-        return "-".to_string();
-    }
+/// Formats the factor by which Ringlog is better, between two `emphasis` markers, and its range or interval.
+fn factor(result: &ResultDocument, emphasis: &str) -> String {
+    let seen = &result.times_better;
     let [median, low, high] = [seen.median_ratio, seen.low, seen.high].map(|v| number(Some(v)));
-    format!("**{median}** ({low} to {high})")
+    match (&result.no_factor, seen.pairs) {
+        (Some(reason), _) => format!("no factor: {reason}"),
+        (None, 0) => "-".to_string(),
+        (None, 1) => format!("{emphasis}{median}{emphasis}"),
+        (None, _) => format!("{emphasis}{median}{emphasis} ({low} to {high})"),
+    }
 }
 
 /// Formats a value with about three significant digits.
 fn number(value: Option<f64>) -> String {
     match value {
         None => "-".to_string(),
-        Some(v) if v.abs() >= 100.0 => crate::report::units::grouped(v.round() as u64),
+        Some(v) if v.abs() >= 100.0 => units::grouped(v.round() as u64),
         Some(v) if v.abs() >= 10.0 => format!("{v:.1}"),
         Some(v) => format!("{v:.2}"),
     }
@@ -103,22 +133,49 @@ pub(super) fn print(row: &RowDocument) {
     if let Some(reason) = &row.not_measured {
         println!("        not measured: {reason}");
     }
-    if let Some(theirs) = row.theirs.as_ref().filter(|_| !row.results.is_empty()) {
-        let (screen, rows) = (Screen::output(), row.compared());
-        let sides = if theirs.broker == row.ours.broker {
-            ["Ringlog", "baseline"]
-        } else {
-            [&*row.ours.broker, &*theirs.broker]
-        };
-        let (table, _) = Table { sides, says: RatioKind::TimesBetter, rows: &rows }.text(screen.width);
-        print!("{}", screen.shown(&table));
-    }
+    terminal::print(&results(row));
     for goal in &row.goals {
         println!("        goal {}: {} ({})", goal.word(), goal.text, goal.found);
     }
     if !row.slots.is_empty() {
         println!("        {}", time(row));
     }
+}
+
+/// Formats each metric as a line with the factor and a line for each side, followed by the usage of the hosts.
+fn results(row: &RowDocument) -> String {
+    let names = row.side_names();
+    let width = names.iter().map(|name| name.chars().count()).max().unwrap_or(0);
+    let mut lines = Vec::new();
+    for (result, compared) in row.results.iter().zip(row.compared()) {
+        let (seen, factor) = (&result.times_better, factor(result, ""));
+        lines.push(if result.no_factor.is_some() || seen.pairs == 0 {
+            format!("{}: {factor}", result.label)
+        } else if seen.is_enough() {
+            format!("{}: times better {factor} with 95 % confidence, {}", result.label, compared.words())
+        } else {
+            format!(
+                "{}: times better {factor} in {}",
+                result.label,
+                units::counted(seen.pairs as u64, "pair")
+            )
+        });
+        for (name, (median, runs)) in names.iter().zip(result.sides()) {
+            let figure = with_range(median, runs, |value| units::with_unit(value, &result.unit));
+            lines.push(
+                runs.marks
+                    .iter()
+                    .fold(format!("  {name:width$}  {figure}"), |line, mark| line + " · " + mark),
+            );
+        }
+    }
+    for (name, side) in names.iter().zip([Side::Ours, Side::Theirs]) {
+        if let Some(run) = row.median_run(side).filter(|run| !run.conditions.hosts.is_empty()) {
+            lines.push(format!("hosts in the median run of {name}"));
+            lines.extend(run.conditions.hosts.iter().map(|host| format!("  {}", host.sentence())));
+        }
+    }
+    lines.iter().map(|line| format!("        {line}\n")).collect()
 }
 
 /// Formats a breakdown of the time that a row took.
@@ -156,6 +213,19 @@ pub(super) fn print_unpinned(row: &RowDocument) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn terminal_and_markdown_show_ranges_and_marks_but_no_factor_for_a_saturated_broker() {
+        let mut document = crate::versus::sample::document();
+        document.rows.drain(..2);
+        document.rows[0].title = "a|<b>".to_string();
+        let table = markdown(&document);
+        assert!(table.contains(r"| a\|\<b\> |") && table.contains("- *saturated*: "), "{table}");
+        for text in [table, results(&document.rows[0])] {
+            assert_eq!(text.matches("no factor: a broker was saturated").count(), 1, "{text}");
+            assert!(text.contains("(1.92 to 2.02)") && text.contains("lasts up to 14 minutes"), "{text}");
+        }
+    }
 
     #[test]
     fn row_time_is_broken_down_by_phase() {

@@ -65,7 +65,7 @@ fn page_values_match_versus_json() {
 
 #[test]
 fn row_shows_its_runs_curves_warm_ups_goals_and_notes() {
-    let (_dir, _, page) = drawn(|_| {});
+    let (_dir, _, page) = drawn(|document| document.rows.truncate(2));
     assert!(page.contains("1 of 2 goals reached") && page.contains(">MISSED<"));
     assert!(page.contains("it has no mode that flushes"));
     assert!(page.contains("pair 5") && page.contains("MB/s while warming up"));
@@ -74,8 +74,39 @@ fn row_shows_its_runs_curves_warm_ups_goals_and_notes() {
 }
 
 #[test]
+fn saturated_row_shows_ranges_marks_histograms_and_hosts_but_no_latency_factor() {
+    let (_dir, _, page) = drawn(|document| drop(document.rows.drain(..2)));
+    assert!(page.contains("results.0.theirs") && !page.contains("results.0.times_better"));
+    assert!(page.contains("results.1.times_better.low") && page.contains("range of 3 pairs"));
+    for text in [">saturated</small>", "lasts up to 14 minutes", "bins s1", "bins s3", "Sample 1.0 · broker"]
+    {
+        assert!(page.contains(text), "{text}");
+    }
+}
+
+#[test]
+fn document_without_hosts_conditions_and_ranges_still_renders() {
+    fn strip(value: &mut Value) {
+        const OPTIONAL: [&str; 7] =
+            ["hosts", "conditions", "no_factor", "ours_runs", "theirs_runs", "settings", "nodes"];
+        match value {
+            Value::Object(object) => {
+                object.retain(|key, _| !OPTIONAL.contains(&key.as_str()));
+                object.values_mut().for_each(strip);
+            }
+            Value::Array(array) => array.iter_mut().for_each(strip),
+            _ => {}
+        }
+    }
+    let (dir, mut document, _) = drawn(|_| {});
+    strip(&mut document);
+    let page = page::versus(&serde_json::from_value(document).expect("a document"), dir.path());
+    assert!(page.contains("rows.0.results.0.times_better.median_ratio"));
+}
+
+#[test]
 fn run_with_missing_files_is_reported_and_not_plotted() {
-    let (dir, document, _) = drawn(|_| {});
+    let (dir, document, _) = drawn(|document| document.rows.truncate(2));
     let folder = document["rows"][0]["slots"][0]["folder"].as_str().expect("a folder");
     fs::remove_file(dir.path().join(folder).join("latency.hlog")).expect("removed");
     let page = page::versus(&serde_json::from_value(document.clone()).expect("a document"), dir.path());
@@ -92,6 +123,11 @@ fn page_with_many_malicious_rows_stays_self_contained_small_and_escaped() {
             *text = HOSTILE.repeat(100);
         }
         row.slots.iter_mut().for_each(|slot| slot.notes = vec![HOSTILE.repeat(100); 5]);
+        row.ours.settings = vec![HOSTILE.to_string()];
+        row.results[0].ours_runs.marks = vec![HOSTILE.to_string()];
+        row.results[0].no_factor = Some(HOSTILE.to_string());
+        row.slots.iter_mut().for_each(|slot| slot.conditions.hosts[0].host = HOSTILE.to_string());
+        document.hosts[0].host = HOSTILE.to_string();
         row.results = vec![row.results[0].clone(); 20];
         document.rows = vec![row; 40];
         document.brokers[0].title = HOSTILE.to_string();

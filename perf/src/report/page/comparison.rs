@@ -146,6 +146,7 @@ fn verdict(document: &ComparisonDocument) -> String {
         name: row.label.clone(),
         cell: format!("<td>{}</td>", escaped(&row.label)),
         compared: Ok(row.clone()),
+        no_ratio: None,
         below: Default::default(),
         more: String::new(),
     };

@@ -106,8 +106,8 @@ fn latency_axis(out: &mut String, range: (f64, f64)) {
     }
 }
 
-/// The section of a run's page; empty without samples.
-pub(super) fn section(series: &[Series<'_>]) -> String {
+/// Overlays the histograms; empty without samples.
+pub(super) fn chart(series: &[Series<'_>]) -> String {
     let mut svg = String::new();
     let Some(axes) = DistributionAxes::open(&mut svg, series.iter().map(|series| series.histogram)) else {
         return svg;
@@ -117,6 +117,15 @@ pub(super) fn section(series: &[Series<'_>]) -> String {
         |series: &Series<'_>| EndLabel { class: series.class, text: series.name.to_string(), y: BAND.top };
     frame::end_labels(&mut svg, BAND, series.iter().map(label).collect());
     frame::close(&mut svg);
+    svg
+}
+
+/// The section of a run's page; empty without samples.
+pub(super) fn section(series: &[Series<'_>]) -> String {
+    let svg = chart(series);
+    if svg.is_empty() {
+        return svg;
+    }
     format!(
         "<section>\n<h2>Latency distribution</h2>\n<p class=\"lead\">{CAPTION}</p>\n<figure>{svg}</figure>\n</section>\n"
     )

@@ -118,6 +118,8 @@ fn draw(out: &mut String, row: &Ratio, says: RatioKind, across: Scale, y: f64) {
     }
     let interval = if comparison.is_enough() {
         format!("{} … {}", says.words(comparison.low), says.words(comparison.high))
+    } else if says.shows_range(comparison) {
+        format!("range {} … {}", says.words(comparison.low), says.words(comparison.high))
     } else {
         format!("{} of 5 pairs", comparison.pairs)
     };

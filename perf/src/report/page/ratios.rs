@@ -19,6 +19,8 @@ pub(super) struct Line {
     pub(super) cell: String,
     /// The comparison, or the reason why there is none.
     pub(super) compared: Result<MetricComparison, String>,
+    /// Why the sides' values are shown without their ratio.
+    pub(super) no_ratio: Option<String>,
     /// A caption below each side's value.
     pub(super) below: [String; 2],
     /// The HTML of any additional cells.
@@ -50,7 +52,8 @@ pub(super) fn class(finding: Finding) -> &'static str {
 /// Draws the rows that have a ratio. Returns an empty string if there are none.
 pub(super) fn drawing(lines: &[Line], says: RatioKind) -> String {
     let drawn = |line: &Line| {
-        let row = line.compared.as_ref().ok().filter(|row| row.comparison.pairs > 0)?;
+        let row =
+            line.compared.as_ref().ok().filter(|row| row.comparison.pairs > 0 && line.no_ratio.is_none())?;
         Some(Ratio {
             class: class(row.finding),
             name: line.name.clone(),
@@ -69,10 +72,17 @@ pub(super) fn table(lines: &[Line], heads: TableHeadings<'_>) -> String {
     // Omit the noise floor when comparing with another broker, because it is not measured for that broker.
     let noise = if heads.says == RatioKind::Change { "<th class=\"num\">noise floor</th>" } else { "" };
     let more: String = heads.more.iter().map(|head| format!("<th>{head}</th>")).collect();
+    let has_range =
+        |line: &Line| line.compared.as_ref().is_ok_and(|row| heads.says.shows_range(&row.comparison));
+    let interval = if lines.iter().filter(|line| line.no_ratio.is_none()).any(has_range) {
+        "spread"
+    } else {
+        "95 % interval"
+    };
     let rows: String = lines.iter().map(|line| row(line, heads.says)).collect();
     format!(
         "<div class=\"card\"><table>\n<thead><tr><th>{}</th><th class=\"num\">{a}</th><th class=\"num\">{b}</th>\
-         <th class=\"num\">{}</th><th class=\"num\">95 % interval</th>{noise}<th>verdict</th>{more}</tr></thead>\n\
+         <th class=\"num\">{}</th><th class=\"num\">{interval}</th>{noise}<th>verdict</th>{more}</tr></thead>\n\
          <tbody>\n{rows}</tbody>\n</table></div>\n",
         heads.name,
         heads.says.head()
@@ -100,9 +110,20 @@ fn row(line: &Line, says: RatioKind) -> String {
         let value = value.map_or(shown.clone(), |value| figure(&format!("{}.{key}", line.at), value, &shown));
         let _ = write!(out, "<td class=\"num\">{value}{below}</td>");
     }
+    if let Some(why) = &line.no_ratio {
+        let _ = writeln!(out, "<td colspan=\"3\" class=\"none\">no factor: {}</td>{more}</tr>", escaped(why));
+        return out;
+    }
     let median = if seen.pairs == 0 { "–".to_string() } else { ratio("median_ratio", seen.median_ratio) };
     let interval = if seen.is_enough() {
         format!("{} … {}", ratio("low", seen.low), ratio("high", seen.high))
+    } else if says.shows_range(seen) {
+        format!(
+            "{} … {}<small>range of {} pairs</small>",
+            ratio("low", seen.low),
+            ratio("high", seen.high),
+            seen.pairs
+        )
     } else {
         "–".to_string()
     };

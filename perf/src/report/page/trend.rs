@@ -43,7 +43,8 @@ fn header(document: &TrendDocument) -> String {
     };
     format!(
         "<header>\n<div>\n<p class=\"over\">Ringlog trend</p>\n<h1>Runs over time</h1>\n<p class=\"sub\">Red diamonds are \
-         regressions and green dots are improvements. Shading is the range expected from earlier runs.</p>\n</div>\n\
+         regressions and green dots are improvements. Shading is the range expected from earlier runs. Hollow \
+         points are runs with a caveat, such as a partial run.</p>\n</div>\n\
          <div>{}</div>\n</header>\n",
         facts::term(
             "Verdict",

@@ -6,17 +6,15 @@ use std::path::Path;
 use super::facts::{self, shortened};
 use super::html::{escaped, figure};
 use super::ratios::{self, Line, TableHeadings};
-use super::{PAGE_BYTES_MAX, shell, versus_row};
+use super::versus_row::{self, LINE_SHOWN_MAX, LINES_SHOWN_MAX, chip, class};
+use super::{PAGE_BYTES_MAX, shell};
 use crate::compare::metric_comparison::RatioKind;
 use crate::report::{calendar, units};
-use crate::versus::document::{GoalDocument, GoalVerdict, Side, SideDocument, VersusReport};
+use crate::versus::document::{GoalVerdict, HostDocument, SideDocument, VersusReport};
+use crate::versus::marks;
 
 /// Maximum number of rows on the page.
 const ROWS_SHOWN_MAX: usize = 60;
-/// Maximum number of notes, results or goals to list per row.
-pub(super) const LINES_SHOWN_MAX: usize = 24;
-/// Maximum characters per listed line.
-pub(super) const LINE_SHOWN_MAX: usize = 400;
 /// Once the page reaches this size, further rows get no charts. One row's charts are far smaller than the remaining
 /// space.
 const DRAWN_BYTES_MAX: usize = PAGE_BYTES_MAX / 2;
@@ -55,7 +53,7 @@ pub(super) fn page(document: &VersusReport, dir: &Path) -> String {
     if !document.brokers.is_empty() {
         sections.push(brokers(document));
     }
-    sections.push(facts::machine_table(&document.machine));
+    sections.push(machines(document));
     sections.push(format!(
         "<section>\n<h2>Run it again</h2>\n<pre>{}</pre>\n</section>\n",
         facts::command(&document.command_line)
@@ -74,13 +72,6 @@ fn names(document: &VersusReport) -> String {
     shortened(&document.names().join(" and "), LINE_SHOWN_MAX)
 }
 
-pub(super) fn class(side: Side) -> &'static str {
-    match side {
-        Side::Ours => "s1",
-        Side::Theirs => "s3",
-    }
-}
-
 fn header(document: &VersusReport) -> String {
     let goals = || document.rows.iter().flat_map(|row| &row.goals);
     let count = |verdict| goals().filter(|goal| goal.verdict == verdict && !goal.in_doubt).count();
@@ -96,19 +87,52 @@ fn header(document: &VersusReport) -> String {
         0 => String::new(),
         all => format!("<span class=\"badge {badge}\">{reached} of {all} goals reached</span>"),
     };
+    let place = if !document.hosts.is_empty() {
+        format!(" · brokers on {}", host_names(&document.hosts))
+    } else if matches!(document.broker_cores.as_str(), "" | "all") {
+        String::new()
+    } else {
+        format!(
+            " · brokers on CPU {}, generator {} · machine <code>{}</code>",
+            escaped(&document.broker_cores),
+            document.load_core.map_or("not pinned".to_string(), |cpu| format!("on CPU {cpu}")),
+            escaped(&document.machine.hardware_id)
+        )
+    };
     format!(
         "<header>\n<div>\n<p class=\"over\">Ringlog versus</p>\n<h1>{}</h1>\n<p class=\"sub\">{} · \
-         interleaved runs (A B B A) on the same cores: broker on {}, generator {} · the idle broker is \
-         paused · machine <code>{}</code></p>\n</div>\n<div>{badge}</div>\n</header>\n",
+         interleaved runs (A B B A){place}</p>\n</div>\n<div>{badge}</div>\n</header>\n",
         escaped(&names(document)),
         calendar::utc(document.started_unix_ms),
-        escaped(&document.broker_cores),
-        document.load_core.map_or("not pinned".to_string(), |cpu| format!("on {cpu}")),
-        escaped(&document.machine.hardware_id)
     )
 }
 
+fn host_names(hosts: &[HostDocument]) -> String {
+    let names: Vec<_> = hosts.iter().map(|host| host.host.as_str()).collect();
+    escaped(&shortened(&names.join(", "), LINE_SHOWN_MAX))
+}
+
+/// Describes the brokers' machines. Consecutive hosts with the same hardware and kernel share a table.
+fn machines(document: &VersusReport) -> String {
+    if document.hosts.is_empty() {
+        return facts::machine_table(&document.machine);
+    }
+    let alike = |a: &HostDocument, b: &HostDocument| {
+        a.machine.hardware_id == b.machine.hardware_id && a.machine.kernel == b.machine.kernel
+    };
+    let card = |hosts: &[HostDocument]| {
+        format!(
+            "<p class=\"lead below\">{}</p>\n{}\n",
+            host_names(hosts),
+            facts::machine_card(&hosts[0].machine)
+        )
+    };
+    let cards: String = document.hosts.chunk_by(alike).take(LINES_SHOWN_MAX).map(card).collect();
+    format!("<section>\n<h2>Broker hosts</h2>\n{cards}</section>\n")
+}
+
 fn overview(document: &VersusReport) -> String {
+    let has_goals = document.rows.iter().any(|row| !row.goals.is_empty());
     let lines = document.rows.iter().enumerate().take(ROWS_SHOWN_MAX).map(|(index, row)| {
         let label = row.results.first().map(|result| escaped(&result.label)).unwrap_or_default();
         let mode = |side: Option<&SideDocument>| {
@@ -116,6 +140,7 @@ fn overview(document: &VersusReport) -> String {
         };
         let why = || shortened(row.not_measured.as_deref().unwrap_or("no runs"), LINE_SHOWN_MAX);
         let goals: String = row.goals.iter().take(LINES_SHOWN_MAX).map(chip).collect();
+        let [ours, theirs] = row.results.first().map(versus_row::captions).unwrap_or_default();
         Line {
             at: format!("rows.{index}.results.0"),
             name: shortened(&row.name, 30),
@@ -124,35 +149,32 @@ fn overview(document: &VersusReport) -> String {
                 escaped(&shortened(&row.title, LINE_SHOWN_MAX)),
             ),
             compared: row.compared().into_iter().next().ok_or_else(why),
-            below: [mode(Some(&row.ours)), mode(row.theirs.as_ref())],
-            more: format!("<td>{goals}</td>"),
+            no_ratio: row.results.first().and_then(|result| result.no_factor.clone()),
+            below: [ours + &mode(Some(&row.ours)), theirs + &mode(row.theirs.as_ref())],
+            more: if has_goals { format!("<td>{goals}</td>") } else { String::new() },
         }
     });
     let lines: Vec<Line> = lines.collect();
+    let mut baselines: Vec<_> =
+        document.rows.iter().filter(|row| row.theirs.is_some()).map(|row| row.side_names()[1]).collect();
+    baselines.dedup();
+    let drawing = ratios::drawing(&lines, RatioKind::TimesBetter);
+    let drawing =
+        if drawing.is_empty() { drawing } else { format!("<figure class=\"broad\">{drawing}</figure>\n") };
+    let explain = |(mark, meaning)| format!("<li><strong>{mark}</strong>: {meaning}</li>\n");
+    let legend: String = marks::legend(&document.marks()).into_iter().map(explain).collect();
     let heads = TableHeadings {
         name: "row",
-        sides: ["Ringlog", "baseline"],
+        sides: ["Ringlog", if let [only] = baselines[..] { only } else { "baseline" }],
         says: RatioKind::TimesBetter,
-        more: &["goal"],
+        more: if has_goals { &["goal"] } else { &[] },
     };
     format!(
-        "<section>\n<h2>How many times better</h2>\n<p class=\"lead\">The main metric of each row, as \
-         the median ratio over its pairs with a 95 % confidence interval. ×2 means twice the throughput \
-         or half the latency. Select a row's name for details.</p>\n<figure \
-         class=\"broad\">{}</figure>\n{}</section>\n",
-        ratios::drawing(&lines, heads.says),
+        "<section>\n<h2>How many times better</h2>\n<p class=\"lead\">The main metric of each row, with \
+         the median and range of its runs. ×2 means that Ringlog has twice the throughput or half the latency. \
+         Select a row's name for details.</p>\n{drawing}{}<ul class=\"notes\">{legend}</ul>\n</section>\n",
         ratios::table(&lines, heads)
     )
-}
-
-pub(super) fn chip(goal: &GoalDocument) -> String {
-    let class = match goal.verdict {
-        _ if goal.in_doubt => "plain",
-        GoalVerdict::Reached => "good",
-        GoalVerdict::Missed => "bad",
-        GoalVerdict::NotMeasured => "plain",
-    };
-    format!("<span class=\"goal {class}\">{}</span> ", goal.word())
 }
 
 fn brokers(document: &VersusReport) -> String {
@@ -160,10 +182,16 @@ fn brokers(document: &VersusReport) -> String {
     for (index, broker) in document.brokers.iter().enumerate().take(4) {
         let runs: Vec<String> =
             broker.warm_runs_mb_per_s.iter().take(12).map(|mb| units::significant(*mb)).collect();
+        let warm_up = if runs.is_empty() {
+            "none".to_string()
+        } else {
+            let end = if broker.warm_agreed { "stable" } else { "not yet stable" };
+            format!("{} MB/s in {} s, {end}", runs.join(", "), units::significant(broker.warm_s))
+        };
         let _ = writeln!(
             rows,
             "<tr><td><span class=\"key {}\"></span><strong>{} {}</strong></td><td>{}</td><td class=\"num\">{}</td>\
-             <td>{} MB/s in {} s, {}</td></tr><tr><td></td><td colspan=\"3\"><code>{}</code></td></tr>",
+             <td>{warm_up}</td></tr><tr><td></td><td colspan=\"3\"><code>{}</code></td></tr>",
             class(broker.side),
             escaped(&shortened(&broker.title, LINE_SHOWN_MAX)),
             escaped(&shortened(&broker.version, LINE_SHOWN_MAX)),
@@ -173,9 +201,6 @@ fn brokers(document: &VersusReport) -> String {
                 broker.ready_ms,
                 &super::spread::latency(broker.ready_ms * 1e3)
             ),
-            runs.join(", "),
-            units::significant(broker.warm_s),
-            if broker.warm_agreed { "stable" } else { "not yet stable" },
             escaped(&shortened(&broker.command.join(" "), 4 * LINE_SHOWN_MAX))
         );
     }
@@ -189,17 +214,17 @@ fn brokers(document: &VersusReport) -> String {
 fn method(document: &VersusReport) -> String {
     let rule = &document.rule;
     let mut entries = vec![
-        ("Interleaving", "Runs alternate in the order A B B A. The idle broker is paused with SIGSTOP and has no clients. \
-             Both brokers use the same cores, load generator and disk.".to_string()),
+        ("Interleaving", "The brokers take turns in the order A B B A, with the same load generator. Brokers that \
+             the comparison starts use the same CPUs and disks, and only one system runs at a time.".to_string()),
         ("Warm-up", format!("Measurement starts when every partition has a record and two consecutive windows of {} s agree \
              within {}, or after {} s at most. The warm-up chart shows these windows.", units::significant_trimmed(rule.window_s), units::percent(rule.tolerance), units::significant_trimmed(rule.warm_max_s))),
-        ("Between runs", format!("The topic is deleted and the broker runs until its disk space is freed. The benchmark then \
-             pauses the broker, syncs the file system and waits for the disk to become idle, for at most {} \
-             s in total.", units::significant_trimmed(rule.quiet_max_s))),
+        ("Between runs", format!("The topic is deleted. For brokers that it started, the comparison then waits up \
+             to {} s for the disks to become idle.", units::significant_trimmed(rule.quiet_max_s))),
         ("Times better", "Each pair of runs gives one ratio. The table shows the median and a 95 % bootstrap interval \
-             over pairs. With fewer than five pairs there is no interval and no verdict.".to_string()),
+             over pairs. With fewer than five pairs it shows their range, and gives no verdict.".to_string()),
         ("In doubt", "At least half of the runs that could have caused the verdict had high CPU steal time or late \
-             sends. Both make a broker look slower than it is.".to_string()),
+             sends. Both make a broker look slower than it is. A goal is also in doubt if it was reached with a \
+             growing backlog or lagging replicas.".to_string()),
         ("Durability", "Each side is labelled with whether it flushes records before acknowledging them. Results \
              without flushing measure writes to memory.".to_string()),
         ("Percentiles", "The .hlog histograms of all of a broker's runs are merged, never averaged. Response time starts \

@@ -1,0 +1,93 @@
+//! The conditions of a run that a reader must know before quoting its figures.
+
+use serde::{Deserialize, Serialize};
+
+use crate::report::backlog::BacklogGrowth;
+use crate::report::hosts::HostUsage;
+use crate::report::json::{IntervalDocument, RunReport};
+use crate::report::validity;
+
+/// A closed loop is not steady if its first and last third differ by more than this share of the larger.
+const DRIFT_MAX: f64 = 0.2;
+
+/// What limited or disturbed one run.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RunConditions {
+    /// Whether the load had no planned rate, and so was meant to saturate the broker.
+    pub closed_loop: bool,
+    /// The evidence that the broker was saturated, if there is any.
+    pub saturation: Option<String>,
+    /// Whether the load generator was the bottleneck.
+    pub generator_saturated: bool,
+    /// The growth of Ringlog's journal backlog, and how long it can last.
+    pub backlog: Option<BacklogGrowth>,
+    /// How the replicas fell behind, if they did.
+    pub replicas_behind: Option<String>,
+    /// Whether a closed loop's throughput changed by more than 20 % between its first and last third.
+    pub not_steady: bool,
+    /// Whether retention deleted records before the consumers read them.
+    pub records_expired: bool,
+    /// Whether consumers checked only some of the records.
+    pub check_incomplete: bool,
+    /// Whether the run is invalid only because of CPU steal time or late sends.
+    pub only_disturbed: bool,
+    /// What could not be monitored, such as the ISR. A condition may then have been missed.
+    pub monitoring_notes: Vec<String>,
+    /// How the workload differs from the traffic that it was captured from.
+    pub workload_approximations: Vec<String>,
+    /// The CPU, disk and network use of each monitored host. The timelines are only in the run's own report.
+    pub hosts: Vec<HostUsage>,
+}
+
+impl RunConditions {
+    /// Extracts the conditions from a run's report.
+    pub fn of(report: &RunReport) -> Self {
+        let closed_loop = report.load.arrivals.records_per_s().is_none();
+        let without_timeline = |host: &HostUsage| HostUsage { timeline: Vec::new(), ..host.clone() };
+        Self {
+            closed_loop,
+            saturation: report.saturation(),
+            generator_saturated: report.generator.bottleneck,
+            backlog: report.backlog_growth(),
+            replicas_behind: report.lagging_replicas(),
+            not_steady: closed_loop && has_drifted(&report.intervals),
+            records_expired: report.check.found.expired > 0,
+            check_incomplete: report.check.is_incomplete(),
+            only_disturbed: validity::is_only_disturbed(report),
+            monitoring_notes: report.monitoring_notes.clone(),
+            workload_approximations: report.workload_approximations.clone(),
+            hosts: report.hosts.iter().map(without_timeline).collect(),
+        }
+    }
+}
+
+fn has_drifted(intervals: &[IntervalDocument]) -> bool {
+    let third = intervals.len() / 3;
+    let has_consumers = intervals.iter().any(|interval| interval.bytes_out > 0);
+    let rate = |part: &[IntervalDocument]| {
+        let bytes = part.iter().map(|one| if has_consumers { one.bytes_out } else { one.bytes_in });
+        bytes.sum::<u64>() as f64 / part.iter().map(|one| one.length_s).sum::<f64>()
+    };
+    let (first, last) = (rate(&intervals[..third]), rate(&intervals[intervals.len() - third..]));
+    third > 0 && (last - first).abs() > DRIFT_MAX * first.max(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn drift_is_judged_on_consumed_bytes_if_the_load_has_consumers() {
+        let template = crate::report::sample::run(7).document.intervals.remove(0);
+        let drifted = |bytes: &[(u64, u64)]| {
+            let interval =
+                |&(bytes_in, bytes_out)| IntervalDocument { bytes_in, bytes_out, ..template.clone() };
+            has_drifted(&bytes.iter().map(interval).collect::<Vec<_>>())
+        };
+        assert!(drifted(&[(100, 0), (100, 0), (70, 0)]));
+        assert!(drifted(&[(100, 70), (100, 100), (100, 100)]));
+        assert!(!drifted(&[(100, 100), (10, 10), (70, 90)]));
+        assert!(!drifted(&[(100, 0), (10, 0)]), "too short to tell");
+    }
+}

@@ -1,0 +1,89 @@
+//! Summarizes the conditions of one side's runs as *marks*: a few words that stand next to the side's figure.
+
+use super::document::SlotDocument;
+use crate::report::units;
+
+/// A mark's text, the test for a run that gets it, and its explanation.
+type Mark = (&'static str, fn(&SlotDocument) -> bool, &'static str);
+
+const SATURATED: &str = "saturated";
+const BACKLOG: &str = "growing backlog";
+
+const MARKS: [Mark; 11] = [
+    ("failed", |slot| slot.verdict == "failed", "The run has no result."),
+    (
+        "DATA CHECK FAILED",
+        SlotDocument::failed_check,
+        "Records were lost, duplicated, reordered or corrupted.",
+    ),
+    (
+        SATURATED,
+        |slot| slot.conditions.saturation.is_some(),
+        "The broker missed the planned rate or used nearly all of its CPU time. Its latency measures a queue, so it \
+         gets no factor.",
+    ),
+    (
+        BACKLOG,
+        |slot| slot.conditions.backlog.is_some(),
+        "Records were durable in the journal, but copying them to segments was postponed. Throughput can halve at \
+         the backlog's limit, unless retention deletes the records first.",
+    ),
+    (
+        "replicas behind",
+        |slot| slot.conditions.replicas_behind.is_some(),
+        "Followers left the ISR or lagged increasingly, so the cluster cannot sustain this load.",
+    ),
+    (
+        "not steady",
+        |slot| slot.conditions.not_steady,
+        "Throughput differed by more than 20 % between the first and last third of the run.",
+    ),
+    (
+        "generator saturated",
+        |slot| slot.conditions.generator_saturated,
+        "The load generator was the bottleneck, so the broker may be faster.",
+    ),
+    (
+        "records expired",
+        |slot| slot.conditions.records_expired,
+        "Retention deleted some records before the consumers read them.",
+    ),
+    ("partly checked", |slot| slot.conditions.check_incomplete, "The data check did not cover every record."),
+    (
+        "disturbed",
+        |slot| slot.conditions.only_disturbed,
+        "The run is invalid because of CPU steal time or late sends, which can only worsen its figure.",
+    ),
+    (
+        "invalid",
+        |slot| slot.verdict == "invalid" && !slot.conditions.only_disturbed,
+        "The run's report gives the reason, such as a missed rate or failed requests.",
+    ),
+];
+
+/// Returns the marks for one figure of one side's runs.
+pub(super) fn of(runs: &[&SlotDocument], is_latency: bool) -> Vec<String> {
+    // Saturation is the purpose of a closed loop, and does not qualify its throughput.
+    let expects_saturation = !is_latency && runs.iter().any(|slot| slot.conditions.closed_loop);
+    let mark = |&(text, applies, _): &Mark| {
+        let count = runs.iter().filter(|slot| applies(slot)).count();
+        let share = if count < runs.len() { format!(" in {count} of {}", runs.len()) } else { String::new() };
+        let duration = if text == BACKLOG { backlog_duration(runs) } else { String::new() };
+        (count > 0 && !(text == SATURATED && expects_saturation)).then(|| format!("{text}{share}{duration}"))
+    };
+    MARKS.iter().filter_map(mark).collect()
+}
+
+fn backlog_duration(runs: &[&SlotDocument]) -> String {
+    match runs.iter().filter_map(|slot| slot.conditions.backlog?.limit_in_s).min() {
+        None => String::new(),
+        Some(0) => " (at its limit)".to_string(),
+        Some(seconds) => format!(" (lasts up to {})", units::about(seconds as f64)),
+    }
+}
+
+/// Returns each kind of mark among `used` once, with its explanation.
+pub(crate) fn legend(used: &[&str]) -> Vec<(&'static str, &'static str)> {
+    let is_used = |(text, ..): &&Mark| used.iter().any(|mark| mark.starts_with(text));
+    MARKS.iter().filter(is_used).map(|&(text, _, meaning)| (text, meaning)).collect()
+}
