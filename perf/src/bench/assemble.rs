@@ -3,14 +3,13 @@
 use load::Outcome;
 use load::plan::Plan;
 
-use super::cpu_stats::CpuInterference;
 use super::resolve::{ResolvedLoad, load_settings};
 use super::slo::{self, Slo};
 use super::{BenchArgs, cluster, describe, outcome, tail};
 use crate::report::Run;
 use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint, SCHEMA_VERSION, Verdict};
 use crate::report::identity;
-use crate::report::json::RunReport;
+use crate::report::json::{RunReport, Validity};
 use crate::report::placement::ProcessPlacement;
 
 /// Creates a report that describes the load, the broker and the machine. [`measured`] adds the results.
@@ -67,6 +66,9 @@ pub(super) fn description(
         share_groups: None,
         generator: Default::default(),
         remote: None,
+        hosts: Vec::new(),
+        monitoring_notes: Vec::new(),
+        workload_approximations: settled.approximations.clone(),
         attribution: None,
         floors: None,
         share_of_floor: Vec::new(),
@@ -79,8 +81,12 @@ pub(super) fn description(
 /// Replaces the load's results in `base` with those of `outcome`. The report's description of the run and its
 /// observations of the broker are kept.
 pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
-    let interference = base.validity.steal_share.zip(base.validity.others_share);
-    let interference = interference.map(|(steal, others)| CpuInterference { steal, others });
+    let steal = base.validity.steal_share.map(|share| {
+        let host = base.broker_hosts().find(|host| host.mean.steal_share >= share);
+        outcome::StealTime { share, host: host.map(|host| host.host.as_str()) }
+    });
+    let validity =
+        Validity { others_share: base.validity.others_share, ..outcome::validity(outcome, plan, steal) };
     let mut document = RunReport {
         started_unix_ms: u64::try_from(outcome.started_unix_ms).unwrap_or(0),
         warm_up_s: outcome.warm_up.as_ref().map_or(plan.warm_up, |warm_up| warm_up.length).as_secs_f64(),
@@ -92,7 +98,7 @@ pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
         catch_up: outcome::caught_up(outcome, plan),
         setup: outcome.setup,
         check: outcome::data_check(outcome),
-        validity: outcome::validity(outcome, plan, interference),
+        validity,
         failover: outcome::failover(outcome, None),
         transactions: outcome::transactions(outcome, plan),
         disk: base.disk.map(|disk| disk.beside(outcome.measured.counts.bytes_in)),

@@ -4,6 +4,8 @@ use std::time::Instant;
 
 use crate::admin;
 use crate::report::backlog::JournalBacklog;
+use crate::report::json::RunReport;
+use crate::report::units;
 
 /// By default, a broker limits its backlog to this multiple of the free space, and to [`FILES_MAX`] journal files
 /// per log directory.
@@ -106,6 +108,24 @@ impl BacklogReading {
     }
 }
 
+/// Returns a note if the backlog of any Ringlog broker is unknown. `unread_local` counts such brokers on this machine.
+pub(super) fn unread_note(report: &RunReport, unread_local: usize) -> Option<String> {
+    // Only Ringlog brokers have a version. If one does, a broker that did not respond runs Ringlog too.
+    let remote = report
+        .remote
+        .iter()
+        .filter(|cluster| cluster.versions().is_some())
+        .flat_map(|cluster| &cluster.brokers);
+    let unread = unread_local + remote.filter(|broker| broker.backlog.is_none()).count();
+    (unread > 0 && report.throughput.records > 0).then(|| {
+        format!(
+            "the journal backlog of {} could not be read from the admin endpoint, so the result may depend on a \
+             growing backlog",
+            units::counted(unread as u64, "broker")
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -118,6 +138,16 @@ mod tests {
             )
         };
         BacklogReading::parse(&[0, 1].map(core).concat()).unwrap()
+    }
+
+    #[test]
+    fn an_unread_backlog_is_noted_only_for_ringlog() {
+        let mut report = crate::report::sample_distributed::run(7).document;
+        assert_eq!(unread_note(&report, 0), None);
+        report.remote.as_mut().unwrap().brokers[1].backlog = None;
+        assert!(unread_note(&report, 0).unwrap().contains("of 1 broker could not be read"));
+        report.remote.as_mut().unwrap().brokers.iter_mut().for_each(|broker| broker.version = None);
+        assert_eq!(unread_note(&report, 0), None);
     }
 
     #[test]

@@ -17,13 +17,34 @@ pub(super) struct CpuSnapshot {
 
 /// One CPU's line of `/proc/stat`, in seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-struct CpuTimes {
+pub(super) struct CpuTimes {
     /// Time spent running user or kernel code.
-    busy: f64,
+    pub(super) busy: f64,
     /// Idle time, including I/O wait.
     idle: f64,
     /// Steal time: a task was runnable, but the hypervisor gave the CPU to another machine.
-    stolen: f64,
+    pub(super) stolen: f64,
+}
+
+impl CpuTimes {
+    /// The times since an earlier reading; `None` if the counters have not advanced.
+    pub(super) fn since(&self, start: &CpuTimes) -> Option<CpuTimes> {
+        let since = |of: fn(&CpuTimes) -> f64| (of(self) - of(start)).max(0.0);
+        let times =
+            CpuTimes { busy: since(|c| c.busy), idle: since(|c| c.idle), stolen: since(|c| c.stolen) };
+        (times.total() > 0.0).then_some(times)
+    }
+
+    pub(super) fn total(&self) -> f64 {
+        self.busy + self.stolen + self.idle
+    }
+}
+
+/// Averages the steal shares of the [`STEAL_CPUS`] CPUs that lost the most.
+pub(super) fn worst_steal(mut shares: Vec<f64>) -> f64 {
+    shares.sort_by(|a, b| b.total_cmp(a));
+    shares.truncate(STEAL_CPUS);
+    shares.iter().sum::<f64>() / shares.len().max(1) as f64
 }
 
 /// Fractions (0 to 1) of the time of the CPUs in use.
@@ -57,20 +78,14 @@ impl CpuSnapshot {
     pub(super) fn since(&self, start: &CpuSnapshot, broker_seconds: f64) -> Option<CpuInterference> {
         let (mut busy, mut all, mut steal) = (0.0, 0.0, Vec::new());
         for (cpu, before) in &start.cpus {
-            let Some(after) = self.cpus.get(cpu) else { continue };
-            let since = |of: fn(&CpuTimes) -> f64| (of(after) - of(before)).max(0.0);
-            let elapsed = since(|c| c.busy) + since(|c| c.stolen) + since(|c| c.idle);
-            if elapsed > 0.0 {
-                busy += since(|c| c.busy);
-                all += elapsed;
-                steal.push(since(|c| c.stolen) / elapsed);
-            }
+            let Some(times) = self.cpus.get(cpu).and_then(|after| after.since(before)) else { continue };
+            busy += times.busy;
+            all += times.total();
+            steal.push(times.stolen / times.total());
         }
-        steal.sort_by(|a, b| b.total_cmp(a));
-        steal.truncate(STEAL_CPUS);
         let known = self.own_seconds - start.own_seconds + broker_seconds;
         (all > 0.0).then(|| CpuInterference {
-            steal: steal.iter().sum::<f64>() / steal.len() as f64,
+            steal: worst_steal(steal),
             others: f64::max((busy - known) / all, 0.0),
         })
     }
@@ -90,7 +105,7 @@ pub(super) fn cpus_available(pids: &[u32]) -> Option<usize> {
 
 /// Returns the CPUs of a process, given the affinity of each thread. If any threads are pinned, they do the work, and
 /// the mostly idle helper threads are ignored.
-fn cpus_in_use(mut affinities: Vec<Vec<usize>>) -> Vec<usize> {
+pub(super) fn cpus_in_use(mut affinities: Vec<Vec<usize>>) -> Vec<usize> {
     if affinities.iter().any(|cpus| cpus.len() == 1) {
         affinities.retain(|cpus| cpus.len() == 1);
     }
@@ -98,7 +113,7 @@ fn cpus_in_use(mut affinities: Vec<Vec<usize>>) -> Vec<usize> {
 }
 
 /// Parses one CPU's line of `/proc/stat`. Guest time is already included in `user`.
-fn cpu_line(line: &str) -> Option<(usize, CpuTimes)> {
+pub(super) fn cpu_line(line: &str) -> Option<(usize, CpuTimes)> {
     let (cpu, line) = line.strip_prefix("cpu")?.split_once(' ')?;
     let ticks: Vec<f64> = line.split_ascii_whitespace().map_while(|n| n.parse().ok()).collect();
     let &[user, nice, system, idle, iowait, irq, softirq, steal, ..] = &ticks[..] else { return None };

@@ -181,7 +181,8 @@ pub struct LoadOptions {
     /// Acknowledge records before they are flushed, by setting flush.messages=N; without N, never flush by count
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "9223372036854775807")]
     pub relaxed: Option<i64>,
-    /// Replication factor of the topic; -1 uses the broker's default [default: -1, or 3 with --nodes]
+    /// Replication factor of the topic; -1 uses the broker's default [default: -1, or up to 3 with --nodes
+    /// or --broker-hosts]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub replication_factor: Option<i16>,
     /// Number of local brokers to start: 1, 3 or 5. With 3 or 5, the topic has three replicas and the report shows the
@@ -250,6 +251,10 @@ pub struct LoadOptions {
     #[arg(skip)]
     #[serde(skip)]
     pub omb_revision: Option<u32>,
+    /// How a captured workload differs from its source.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub approximations: Vec<String>,
 }
 
 /// The value of `--group-protocol`.

@@ -10,11 +10,12 @@ use anyhow::Context;
 use load::{Outcome, PartialRun, Phase, Progress};
 
 use super::attribution::StageMonitor;
-use super::backlog::BacklogSettings;
+use super::backlog::{self, BacklogSettings};
 use super::cluster::Killer;
 use super::disk::SpaceGuard;
 use super::distributed::Role;
 use super::faults::FaultInjector;
+use super::host_monitor::HostMonitor;
 use super::live_metrics::LiveMetrics;
 use super::profile::Profiler;
 use super::progress::PhaseDisplay;
@@ -27,6 +28,7 @@ use super::{BenchArgs, assemble, outcome};
 use crate::exit::sentence;
 use crate::report::Run;
 use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint};
+use crate::report::json::RunReport;
 
 /// The capacity of the queue of progress updates. Updates that do not fit are not displayed, so a blocked terminal
 /// cannot stall the load. Reports still include them.
@@ -121,6 +123,7 @@ struct RunObserver<'a> {
     target: &'a mut Target,
     local: LocalObserver,
     remote: RemoteObserver,
+    hosts: HostMonitor,
     replicas: Option<ReplicaMonitor>,
     stages: StageMonitor,
     killer: Killer<'a>,
@@ -145,6 +148,7 @@ impl<'a> RunObserver<'a> {
             target,
             local: LocalObserver::default(),
             remote: RemoteObserver::new(load.args, plan, stages.pollers()),
+            hosts: HostMonitor::connect(&load.args.monitor_hosts, &load.args.ssh.options(), load.stop),
             replicas: None,
             stages,
             killer: Killer { plan, done: None },
@@ -164,7 +168,9 @@ impl<'a> RunObserver<'a> {
         if self.load.settled.kill_one {
             self.killer.look(progress, self.target);
         }
+        self.load.stop.fetch_or(self.target.check(self.load.args).is_err(), Ordering::Relaxed);
         self.local.tick(self.target);
+        self.hosts.tick();
         if let Some(display) = &mut self.display {
             display.update(progress);
         }
@@ -174,6 +180,7 @@ impl<'a> RunObserver<'a> {
         if progress.phase == Phase::Measure {
             self.reported = Some(Instant::now());
             self.remote.window_started();
+            self.hosts.window_started(progress.length);
             if self.load.settled.replicates() || !self.load.args.brokers.is_empty() {
                 self.replicas = ReplicaMonitor::start(&self.load.settled.plan);
             }
@@ -188,6 +195,7 @@ impl<'a> RunObserver<'a> {
         self.display = None;
         if self.phase.take() == Some(Phase::Measure) {
             self.remote.window_ended();
+            self.hosts.window_ended();
             self.replicas.iter_mut().for_each(ReplicaMonitor::stop);
             let settings = self.load.args.set.iter().filter_map(|set| set.split_once('='));
             self.local.window_ended(self.target, BacklogSettings::parse(settings));
@@ -219,9 +227,11 @@ impl<'a> RunObserver<'a> {
         self.end_phase();
         self.stages.finish();
         self.remote.finish();
+        self.hosts.finish();
         let failed_commands = lock(self.faults).finish();
         let mut run = self.report(outcome);
         self.replicas.iter_mut().for_each(|replicas| replicas.annotate(&mut run.document, &run.intervals));
+        run.document.monitoring_notes = self.monitoring_notes(&run.document);
         run.document.validity.reasons.extend(failed_commands);
         self.stages.annotate(&mut run.document, &self.load.settled.plan, &run.intervals);
         if self.load.settled.kill_one && self.killer.done.flatten().is_none() && !outcome.interrupted {
@@ -229,6 +239,13 @@ impl<'a> RunObserver<'a> {
             run.document.validity.reasons.push(reason.to_string());
         }
         assemble::judged(run, outcome, &self.load.settled.slos)
+    }
+
+    /// Says what could not be observed, so that a missing warning is not mistaken for a healthy cluster.
+    fn monitoring_notes(&self, report: &RunReport) -> Vec<String> {
+        let replicas = self.replicas.as_ref().and_then(|replicas| replicas.note(report));
+        let backlog = backlog::unread_note(report, self.local.unread_backlogs);
+        replicas.into_iter().chain(backlog).chain(self.hosts.notes(report.throughput.wall_s)).collect()
     }
 
     fn report(&mut self, outcome: &Outcome) -> Run {
@@ -240,9 +257,11 @@ impl<'a> RunObserver<'a> {
         base.durability =
             self.durability.get_or_insert_with(|| self.target.durability(&settled.plan)).clone().into();
         self.local.annotate(&mut base);
+        self.hosts.annotate(&mut base);
         let mut run = assemble::measured(base, &settled.plan, outcome);
         run.document.failover = outcome::failover(outcome, self.killer.done.flatten());
         self.remote.annotate(&mut run.document);
+        self.hosts.add_broker_totals(&mut run.document);
         role.annotate(&mut run.document);
         lock(self.faults).annotate(&mut run.document);
         run

@@ -5,7 +5,6 @@ use load::interval::Counts;
 use load::plan::Plan;
 use load::warm::WarmWindow;
 
-use super::cpu_stats::CpuInterference;
 use super::in_flight;
 use crate::report::cluster::{Failover, KilledBroker};
 use crate::report::data;
@@ -143,8 +142,15 @@ pub(super) fn failover(outcome: &Outcome, killed: Option<KilledBroker>) -> Optio
     })
 }
 
+/// The highest share of steal time, and the broker host that had it unless that is this machine.
+#[derive(Clone, Copy)]
+pub(super) struct StealTime<'a> {
+    pub(super) share: f64,
+    pub(super) host: Option<&'a str>,
+}
+
 /// Determines whether the run is valid, meaning that its results reflect the broker's performance.
-pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterference>) -> Validity {
+pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'_>>) -> Validity {
     let counts = outcome.measured.counts;
     let late_share = if counts.sends == 0 { 0.0 } else { counts.late_sends as f64 / counts.sends as f64 };
     // Also count records that were never sent, because a generator that stalls until the measurement ends records no
@@ -203,10 +209,10 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
             "the broker stalled: no records were acknowledged or read during the measurement".to_string(),
         );
     }
-    let steal_share = others.map(|others| others.steal);
-    if let Some(share) = steal_share.filter(|share| is_steal_excessive(*share)) {
+    if let Some(StealTime { share, host }) = steal.filter(|steal| is_steal_excessive(steal.share)) {
+        let host = host.map(|host| format!("on broker host {host}, ")).unwrap_or_default();
         reasons.push(format!(
-            "{:.1} % of CPU time was taken by the hypervisor (steal), for other virtual machines or for \
+            "{host}{:.1} % of CPU time was taken by the hypervisor (steal), for other virtual machines or for \
              this machine's virtual disk",
             share * 100.0
         ));
@@ -225,8 +231,7 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
     if let Some(failure) = &outcome.failure {
         reasons.push(failure.to_string());
     }
-    let others_share = others.map(|others| others.others);
-    Validity { steal_share, others_share, reasons, ..validity }
+    Validity { steal_share: steal.map(|steal| steal.share), reasons, ..validity }
 }
 
 #[cfg(test)]
@@ -256,6 +261,16 @@ mod tests {
         }
         outcome.measured = recorder.finish(7_000 * MS);
         (outcome, plan)
+    }
+
+    #[test]
+    fn steal_time_on_a_broker_host_invalidates_the_run() {
+        let (outcome, plan) = simulated((2_000..7_000).step_by(100), |ms| ms + 40);
+        let mut base = crate::report::sample_distributed::run(7).document;
+        base.hosts[1].mean.steal_share = 0.05;
+        (base.validity.steal_share, base.validity.others_share) = (Some(0.05), None);
+        let reasons = crate::bench::assemble::measured(base, &plan, &outcome).document.validity.reasons;
+        assert!(reasons.concat().starts_with("on broker host broker2, 5.0 % of CPU time"), "{reasons:?}");
     }
 
     #[test]

@@ -27,14 +27,18 @@ struct Reading {
     partitions: u64,
     under_replicated: u64,
     high_watermark_sum: Option<i64>,
+    /// The time until the next reading is due.
+    period_s: u64,
 }
 
 /// Collects readings from a background thread, which is never joined because a broker may not respond.
 pub(super) struct ReplicaMonitor {
     /// Dropping the sender stops the thread.
     running: Option<Sender<()>>,
-    received: Receiver<Reading>,
+    /// Delivers `None` if the topics have no followers.
+    received: Receiver<Option<Reading>>,
     readings: Vec<Reading>,
+    may_have_followers: bool,
 }
 
 impl ReplicaMonitor {
@@ -51,7 +55,12 @@ impl ReplicaMonitor {
         let period_s = plan.duration.as_secs().div_ceil(READINGS_MAX).max(1);
         let thread = std::thread::Builder::new().name("replicas".to_string());
         thread.spawn(move || poller.run(period_s, &sender, &stopped)).ok()?;
-        Some(Self { running: Some(running), received, readings: Vec::new() })
+        Some(Self {
+            running: Some(running),
+            received,
+            readings: Vec::new(),
+            may_have_followers: plan.replication != 1,
+        })
     }
 
     pub(super) fn stop(&mut self) {
@@ -60,7 +69,10 @@ impl ReplicaMonitor {
 
     /// Adds the readings so far to a report whose load results are complete.
     pub(super) fn annotate(&mut self, report: &mut RunReport, intervals: &[Interval]) {
-        self.readings.extend(self.received.try_iter());
+        for reading in self.received.try_iter() {
+            self.may_have_followers = reading.is_some();
+            self.readings.extend(reading);
+        }
         let Some(last) = self.readings.last() else { return };
         let mut first_lag = None;
         let mut points = Vec::new();
@@ -79,6 +91,22 @@ impl ReplicaMonitor {
         }
         let rate = report.throughput.records_per_s;
         report.replicas = (!points.is_empty()).then(|| ReplicaHealth::of(last.partitions, points, rate));
+    }
+
+    /// Returns a note if the annotated final report lacks the readings to tell whether the followers kept up.
+    pub(super) fn note(&self, report: &RunReport) -> Option<String> {
+        let points = report.replicas.as_ref().map_or(&[][..], |health| &health.points);
+        // One failed poll is tolerated.
+        let period_s = self.readings.last().map_or(1, |reading| reading.period_s);
+        let gap_s_max = 2.0 * (period_s + REQUEST_TIMEOUT.as_secs()) as f64;
+        let gap = |name: &str, last: Option<&ReplicaPoint>| match last {
+            None => Some(format!("the {name} could not be read")),
+            Some(last) => (report.throughput.wall_s - last.at_s > gap_s_max)
+                .then(|| format!("the {name} could not be read after {:.0} s", last.at_s)),
+        };
+        let lag = gap("high watermarks", points.iter().rfind(|point| point.lag_change_records.is_some()));
+        let gap = gap("ISR", points.last()).or(lag.filter(|_| !matches!(report.load.acks, Acks::All)))?;
+        self.may_have_followers.then(|| format!("{gap}, so followers may have fallen behind unnoticed"))
     }
 }
 
@@ -101,22 +129,24 @@ struct Poller {
 }
 
 impl Poller {
-    fn run(mut self, mut period_s: u64, readings: &Sender<Reading>, stopped: &Receiver<()>) {
+    fn run(mut self, mut period_s: u64, readings: &Sender<Option<Reading>>, stopped: &Receiver<()>) {
         loop {
             let began = Instant::now();
             if let Some(cluster) = self.metadata() {
                 let partitions = || cluster.topics.iter().flat_map(|topic| &topic.partitions);
                 if partitions().all(|partition| partition.replicas.len() < 2) {
+                    let _ = readings.send(None);
                     return;
                 }
+                period_s = period_s.max(partitions().count() as u64 / PARTITIONS_PER_S);
                 let reading = Reading {
                     unix_ms: clock::wall_ms() as f64,
                     partitions: partitions().count() as u64,
                     under_replicated: partitions().filter(|p| p.isr.len() < p.replicas.len()).count() as u64,
                     high_watermark_sum: self.high_watermark_sum(&cluster),
+                    period_s,
                 };
-                period_s = period_s.max(reading.partitions / PARTITIONS_PER_S);
-                let _ = readings.send(reading);
+                let _ = readings.send(Some(reading));
             }
             let pause = Duration::from_secs(period_s).saturating_sub(began.elapsed());
             if stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
@@ -191,4 +221,37 @@ fn led_by(topic: &TopicInfo, leader: i32) -> Option<list_offsets::Topic<'_>> {
         })
         .collect();
     (!partitions.is_empty()).then_some(list_offsets::Topic { name: &topic.name, partitions })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The note of a 30 s run, given the second of each reading.
+    fn note(acks: Acks, seconds: &[Option<u64>]) -> Option<String> {
+        let mut report = crate::report::sample::run(7).document;
+        (report.replicas, report.throughput.wall_s, report.load.acks) = (None, 30.0, acks);
+        let reading = |second: u64| Reading {
+            unix_ms: (report.started_unix_ms + second * 1_000) as f64,
+            partitions: 1,
+            under_replicated: 0,
+            high_watermark_sum: None,
+            period_s: 1,
+        };
+        let (sender, received) = channel();
+        seconds.iter().for_each(|second| sender.send(second.map(reading)).unwrap());
+        let mut monitor =
+            ReplicaMonitor { running: None, received, readings: Vec::new(), may_have_followers: true };
+        monitor.annotate(&mut report, &[]);
+        monitor.note(&report)
+    }
+
+    #[test]
+    fn missing_readings_are_noted_unless_the_topics_have_no_followers() {
+        assert!(note(Acks::All, &[]).unwrap().starts_with("the ISR could not be read, "));
+        assert!(note(Acks::All, &[Some(4)]).unwrap().starts_with("the ISR could not be read after 4 s"));
+        assert!(note(Acks::Leader, &[Some(29)]).unwrap().starts_with("the high watermarks"));
+        assert_eq!(note(Acks::All, &[Some(29)]), None);
+        assert_eq!(note(Acks::All, &[None]), None);
+    }
 }

@@ -27,6 +27,8 @@ pub(super) struct LocalObserver {
     stages: Option<BrokerStages>,
     nodes: Vec<NodeCores>,
     backlog: Option<JournalBacklog>,
+    /// The number of brokers that `backlog` omits.
+    pub(super) unread_backlogs: usize,
     iops_shortage: Option<IopsShortage>,
     disk: Option<DiskUse>,
     profile: Option<Profile>,
@@ -95,8 +97,9 @@ impl LocalObserver {
         // Read the journal backlogs first, because a broker starts to copy its backlog to segments as soon as it is
         // idle.
         let backlogs = target.backlogs().into_iter().zip(samplers.backlogs_at_start);
-        self.backlog =
-            JournalBacklog::total(backlogs.filter_map(|(end, start)| Some(end?.since(&start?, settings))));
+        let backlogs: Vec<_> = backlogs.map(|(end, start)| Some(end?.since(&start?, settings))).collect();
+        self.unread_backlogs = backlogs.iter().filter(|backlog| backlog.is_none()).count();
+        self.backlog = JournalBacklog::total(backlogs.into_iter().flatten());
         self.stages = samplers.metrics_at_start.and_then(|start| target.metrics()?.since(&start).ok());
         if let Some((stages, events)) = self.stages.as_mut().zip(samplers.events) {
             stages.marks = events.finish();

@@ -254,7 +254,7 @@ fn without_rate(mut document: RunReport) -> Run {
 fn cpu_note(sweep: &CurveDocument, report: &RunReport) -> Option<&'static str> {
     if sweep.points.iter().all(|point| point.cpu_seconds.is_none()) {
         return Some(
-            "broker CPU was not measured; it needs --broker-pid for brokers on the same machine, or Ringlog's admin endpoint",
+            "broker CPU was not measured; it needs --broker-pid for brokers on the same machine, --monitor-hosts HOST=PID, or Ringlog's admin endpoint",
         );
     }
     (report.broker.pid.is_some() && report.remote.as_ref()?.brokers.len() > 1)

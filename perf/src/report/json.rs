@@ -24,6 +24,7 @@ use super::events::TimelineEvent;
 use super::faults::Faults;
 use super::generator::GeneratorFacts;
 use super::groups::ConsumerGroups;
+use super::hosts::{HostRole, HostUsage};
 use super::iops::IopsShortage;
 use super::placement::ProcessPlacement;
 use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
@@ -44,6 +45,9 @@ pub struct RunReport {
     pub tool_version: String,
     /// Name of the workload.
     pub workload: String,
+    /// How a captured workload differs from its source.
+    #[serde(default)]
+    pub workload_approximations: Vec<String>,
     /// Start of the measurement, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
     /// Planned duration of the measurement. [`Rates::wall_s`] has the actual duration.
@@ -115,6 +119,12 @@ pub struct RunReport {
     /// The cluster of a run with `--brokers`.
     #[serde(default)]
     pub remote: Option<RemoteCluster>,
+    /// The usage of each host; empty unless the run used SSH hosts.
+    #[serde(default)]
+    pub hosts: Vec<HostUsage>,
+    /// What could not be observed of the hosts, the replicas and the journal backlog.
+    #[serde(default)]
+    pub monitoring_notes: Vec<String>,
     /// The causes of the worst intervals; `None` unless Ringlog brokers acknowledged records.
     #[serde(default)]
     pub attribution: Option<Attribution>,
@@ -163,6 +173,11 @@ impl RunReport {
     pub fn broker_cpu_seconds(&self) -> Option<f64> {
         let remote = self.remote.as_ref().filter(|cluster| !cluster.brokers.is_empty());
         self.broker.cpu_seconds.or_else(|| remote?.brokers.iter().map(|broker| broker.cpu_seconds).sum())
+    }
+
+    /// The monitored hosts that ran a broker.
+    pub fn broker_hosts(&self) -> impl Iterator<Item = &HostUsage> {
+        self.hosts.iter().filter(|host| host.role != HostRole::Client)
     }
 
     /// Describes what a passed data check guarantees. For share groups, that excludes ordering.
@@ -218,6 +233,7 @@ impl RunReport {
             .chain(ProcessPlacement::caveat(&self.broker.placement))
             .chain(clock)
             .chain(omb)
+            .chain(self.monitoring_notes.iter().cloned())
             .collect()
     }
 }

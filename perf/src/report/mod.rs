@@ -26,6 +26,7 @@ pub(crate) mod folder;
 pub mod generator;
 pub mod groups;
 pub mod hlog;
+pub mod hosts;
 pub mod identity;
 pub mod index;
 pub mod iops;
@@ -44,6 +45,8 @@ pub mod run;
 pub mod sample;
 #[cfg(feature = "sample-reports")]
 pub mod sample_distributed;
+#[cfg(feature = "sample-reports")]
+pub mod sample_hosts;
 #[cfg(feature = "sample-reports")]
 pub mod sample_sweep;
 mod saturation;

@@ -52,6 +52,8 @@ pub struct RemoteBroker {
     pub version: Option<String>,
     /// The broker's I/O backend, such as `io_uring` or `epoll`.
     pub io_backend: Option<String>,
+    /// Whether `server.busy_poll_us` is set, so that CPU time says little about the load.
+    pub busy_polls: bool,
     /// The broker's hardware.
     pub machine: Option<MachineFingerprint>,
     /// CPU time of the broker's process during the measurement.

@@ -153,6 +153,9 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         share_groups: None,
         generator: Default::default(),
         remote: None,
+        hosts: Vec::new(),
+        monitoring_notes: Vec::new(),
+        workload_approximations: Vec::new(),
         attribution: None,
         verdict: Verdict::Valid,
         command_line: "ringlog bench --duration 30s --rate 20000 --record-size 1024 --batch-size 16384 \

@@ -14,7 +14,7 @@ use super::groups::ConsumerGroups;
 use super::json::{Produce, Rates};
 use super::remote::{RemoteBroker, RemoteCluster, TopicDurability};
 use super::tail::{BrokerLoad, ConsumerLag, SlowPartition};
-use super::{Run, sample};
+use super::{Run, sample, sample_hosts};
 
 /// [`sample::run`] with workers, both kinds of groups and three remote brokers.
 pub fn run(seed: u64) -> Run {
@@ -36,6 +36,7 @@ pub fn run(seed: u64) -> Run {
         clock_error_us: Some(120.0),
     };
     report.load.topics = 20;
+    report.hosts = sample_hosts::hosts(run.intervals.len(), report.throughput.mb_per_s);
     report.faults = Some(faults(&run.intervals));
     report.fetch_sessions =
         Some(load::FetchSessionCounts { incremental_fetches: 9_000, full_fetches: 2, resets: 2 });
@@ -88,6 +89,7 @@ pub fn run(seed: u64) -> Run {
         io_backend: report.broker.io_backend.clone(),
         machine: Some(report.machine.clone()),
         cpu_seconds: report.broker.cpu_seconds,
+        busy_polls: false,
         rss_bytes: report.broker.rss_bytes_max,
         stages: report.broker.stages.clone(),
         backlog: report.broker.backlog,

@@ -87,6 +87,10 @@ impl SampleSystem {
     /// If a file cannot be written.
     pub fn write(self, dir: &Path, rates: &[f64], limit: Option<CurveLimit>) -> io::Result<SweepInput> {
         let mut document = CurveDocument::new(&sample::run(7).document, limit);
+        document.workload_approximations = vec![
+            "Values are synthetic, and latency excludes linger time.".to_string(),
+            "The replay has a steady rate, without the source's short bursts.".to_string(),
+        ];
         for (number, &rate) in (1..).zip(rates) {
             let (run, name) = (self.run(rate), format!("{number:02}"));
             run.write(&dir.join(&name))?;

@@ -6,23 +6,52 @@ use super::units;
 /// The share of its CPUs from which a broker counts as saturated even though it reaches the planned rate.
 const CPU_SHARE_MAX: f64 = 0.9;
 
+/// The default of `max.in.flight.requests.per.connection`.
+const USUAL_DEPTH: u32 = 5;
+
 impl RunReport {
     /// Returns the evidence that the broker was saturated, if there is any.
     pub fn saturation(&self) -> Option<String> {
         if self.broker_missed_rate() {
             let share = units::percent(self.validity.achieved_share);
-            return Some(format!("the broker reached only {share} of the planned rate"));
+            let doubt =
+                self.client_limit().map(|flag| format!(", possibly because of {flag}")).unwrap_or_default();
+            return Some(format!("the broker reached only {share} of the planned rate{doubt}"));
         }
         // A broker that polls uses its whole CPU at any rate.
         let polls = self
             .settings
             .iter()
-            .any(|setting| setting.name.ends_with("busy_poll_us") && setting.value != "0");
+            .any(|setting| setting.name.ends_with("busy_poll_us") && setting.value != "0")
+            || self.remote.iter().flat_map(|cluster| &cluster.brokers).any(|broker| broker.busy_polls);
         let cpus = self.broker.cpus_available.unwrap_or(self.broker.cores.len());
-        let share = self.broker.cpu_seconds? / (cpus as f64 * self.throughput.wall_s);
-        (!polls && share.is_finite() && share >= CPU_SHARE_MAX).then(|| {
-            format!("the broker used {} of {}", units::percent(share), units::counted(cpus as u64, "CPU"))
+        let total = self
+            .broker
+            .cpu_seconds
+            .map(|seconds| ("the broker".to_string(), seconds / self.throughput.wall_s, cpus));
+        // One saturated broker determines the tail latency, even if the others are idle.
+        let hosts = self.broker_hosts().map(|host| match host.broker_process {
+            Some(process) => (
+                format!("the broker on {}", host.host),
+                process.cpu_seconds / host.window_s,
+                process.cpus_available,
+            ),
+            None => (format!("broker host {}", host.host), host.mean.cpu_share * host.cpus as f64, host.cpus),
+        });
+        let shares =
+            total.into_iter().chain(hosts).map(|(name, used, cpus)| (used / cpus as f64, name, cpus));
+        let (share, name, cpus) =
+            shares.filter(|(share, ..)| share.is_finite()).max_by(|a, b| a.0.total_cmp(&b.0))?;
+        (!polls && share >= CPU_SHARE_MAX).then(|| {
+            format!("{name} used {} of {}", units::percent(share), units::counted(cpus as u64, "CPU"))
         })
+    }
+
+    /// An option that can limit the rate even if the broker has capacity left.
+    fn client_limit(&self) -> Option<String> {
+        let depth = self.setting("load.depth").and_then(|depth| depth.parse::<u32>().ok());
+        let depth = depth.filter(|depth| *depth < USUAL_DEPTH).map(|depth| format!("--depth {depth}"));
+        depth.or_else(|| (self.load.rtt_ms > 0.0).then(|| "--rtt".to_string()))
     }
 
     /// Whether the run missed its rate by more than the load generator, the host or failed requests explain.
@@ -43,6 +72,15 @@ mod tests {
     use crate::report::summary;
 
     #[test]
+    fn busy_cpus_of_a_remote_broker_that_polls_are_no_evidence() {
+        let mut report = crate::report::sample_distributed::run(7).document;
+        report.hosts[0].broker_process.as_mut().unwrap().cpus_available = 9;
+        assert!(report.saturation().is_some());
+        report.remote.as_mut().unwrap().brokers[0].busy_polls = true;
+        assert_eq!(report.saturation(), None);
+    }
+
+    #[test]
     fn a_broker_is_saturated_by_a_missed_rate_or_by_busy_cpus() {
         let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
         assert_eq!(system.run(500.0).document.saturation(), None);
@@ -50,6 +88,8 @@ mod tests {
         let mut overloaded = system.run(2_000.0).document;
         overloaded.broker.cpu_seconds = None;
         assert!(overloaded.saturation().unwrap().contains("only 50"));
+        overloaded.load.rtt_ms = 50.0;
+        assert!(overloaded.saturation().unwrap().ends_with("possibly because of --rtt"));
         overloaded.generator.bottleneck = true;
         assert_eq!(overloaded.saturation(), None);
     }

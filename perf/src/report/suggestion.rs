@@ -28,7 +28,7 @@ const NOT_FOR_NULL_BROKER: [&str; 15] = [
 
 /// Returns whether the run tested external brokers, given with `--brokers`.
 pub fn is_remote(document: &RunReport) -> bool {
-    flags(&document.command_line).any(|(name, _)| name == "brokers")
+    flags(&document.command_line).any(|(name, _)| name == "brokers" || name == "broker-hosts")
 }
 
 /// An example of an interleaved comparison on the brokers of this run.

@@ -36,6 +36,7 @@ pub fn summary(run: &Run) -> String {
     verdict(&mut out, document);
     generator(&mut out, document);
     remote(&mut out, document);
+    document.hosts.iter().for_each(|host| line(&mut out, &format!("host {}", host.sentence())));
     cores(&mut out, document);
     document.broker.containers.iter().for_each(|container| line(&mut out, &container.sentence()));
     document.attribution.iter().flat_map(Attribution::sentences).for_each(|peak| line(&mut out, &peak));

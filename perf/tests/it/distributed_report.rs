@@ -93,6 +93,9 @@ fn page_escapes_markup_from_a_large_cluster() {
     report.slowest_partitions[0].topic.clone_from(&markup);
     report.events.iter_mut().for_each(|event| event.label.clone_from(&markup));
     report.events = report.events.iter().cycle().take(5_000).cloned().collect();
+    report.hosts[0].host.clone_from(&markup);
+    report.hosts[0].disks.push(markup.clone());
+    report.hosts = vec![report.hosts[0].clone(); 300];
     report.partial_reasons.push(markup);
     let [summary, page] = outputs(&run);
     assert!(!summary.contains('\u{1b}') && !page.contains("<img"));
@@ -122,6 +125,9 @@ fn report_without_the_optional_sections_is_readable() {
         "/share_groups",
         "/fetch_sessions",
         "/remote",
+        "/hosts",
+        "/monitoring_notes",
+        "/workload_approximations",
         "/per_broker",
         "/slowest_partitions",
         "/consumer_lag",

@@ -89,6 +89,7 @@ fn page_values_match_report_json() {
         "generator.threads.1.busy_share",
         "remote.brokers.2.stages.cores.0.busy_share",
         "remote.brokers.2.disk.written_bytes",
+        "fetch_sessions.incremental_fetches",
         "share_of_floor.0.share",
         "broker.stages.time_us.0.p99",
         "broker.stages.flush_bytes.p50",

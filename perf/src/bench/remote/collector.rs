@@ -140,6 +140,7 @@ impl Collector {
         settings: anyhow::Result<Option<discovery::AdminSettings>>,
     ) -> anyhow::Result<AdminEndpoint> {
         broker.version = matches!(settings, Ok(Some(_))).then(|| "ringlog".to_string());
+        broker.busy_polls = matches!(&settings, Ok(Some(settings)) if settings.busy_polls);
         let address = discovery::admin_address(&broker.address, settings, self.args.override_for(broker.id))?;
         AdminEndpoint::new(broker.admin.insert(address), &self.security)
     }

@@ -14,6 +14,7 @@ use crate::bench::backlog::BacklogSettings;
 use crate::report::remote::RemoteBroker;
 
 const LISTEN: &str = "admin.listen";
+const BUSY_POLL: &str = "server.busy_poll_us";
 const KEYSTORE: &str = "admin.ssl.keystore.location";
 
 /// A Ringlog broker's admin settings, and the settings needed to interpret its metrics.
@@ -22,6 +23,7 @@ pub(super) struct AdminSettings {
     listen: String,
     tls: bool,
     pub(super) backlog: BacklogSettings,
+    pub(super) busy_polls: bool,
 }
 
 /// Reads a broker's admin settings; `None` if it has no such settings and so is not Ringlog.
@@ -31,12 +33,13 @@ pub(super) fn admin_settings(
 ) -> anyhow::Result<Option<AdminSettings>> {
     // Only the broker itself knows its static settings.
     let mut client = Client::connect(&broker.address, access)?;
-    let keys = [LISTEN, KEYSTORE, BacklogSettings::LIMIT, BacklogSettings::FILE_SIZE];
+    let keys = [LISTEN, KEYSTORE, BUSY_POLL, BacklogSettings::LIMIT, BacklogSettings::FILE_SIZE];
     let mut described = configs::describe(&mut client, RESOURCE_BROKER, &[broker.id.to_string()], &keys)?;
     let mut configs = described.pop().unwrap_or_default();
     let tls = configs.get(KEYSTORE).is_some_and(|path| !path.is_empty());
     let backlog = BacklogSettings::parse(configs.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    Ok(configs.remove(LISTEN).map(|listen| AdminSettings { listen, tls, backlog }))
+    let busy_polls = configs.get(BUSY_POLL).is_some_and(|us| us != "0");
+    Ok(configs.remove(LISTEN).map(|listen| AdminSettings { listen, tls, backlog, busy_polls }))
 }
 
 /// Returns the admin address of the broker that clients reach at `advertised`.
@@ -90,7 +93,12 @@ mod tests {
     use super::*;
 
     fn discovered(advertised: &str, listen: &str, tls: bool) -> Result<String, String> {
-        let settings = AdminSettings { listen: listen.to_string(), tls, backlog: BacklogSettings::default() };
+        let settings = AdminSettings {
+            listen: listen.to_string(),
+            tls,
+            backlog: BacklogSettings::default(),
+            busy_polls: false,
+        };
         admin_address(advertised, Ok(Some(settings)), None).map_err(|error| error.to_string())
     }
 

@@ -33,6 +33,7 @@ pub fn assess(run: &Run, name: &str, planned: f64, limit: Option<&CurveLimit>, r
         end_to_end_us: report.end_to_end_us,
         consumers,
         backlog: report.backlog_growth(),
+        monitoring_notes: report.monitoring_notes.clone(),
         slo: report.slo.clone(),
         cpu_seconds,
         cpu_seconds_per_gb: cpu_seconds.filter(|_| gb > 0.0).map(|seconds| seconds / gb),

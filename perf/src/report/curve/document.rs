@@ -46,6 +46,9 @@ pub struct CurveDocument {
     pub tool_version: String,
     /// Name of the workload.
     pub workload: String,
+    /// How a captured workload differs from its source.
+    #[serde(default)]
+    pub workload_approximations: Vec<String>,
     /// Start time, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
     /// The command line that reproduces the measurement.
@@ -116,6 +119,7 @@ impl CurveDocument {
             run_id: run.run_id.clone(),
             tool_version: run.tool_version.clone(),
             workload: run.workload.clone(),
+            workload_approximations: run.workload_approximations.clone(),
             started_unix_ms: run.started_unix_ms,
             command_line: run.command_line.clone(),
             durability: run.durability.clone(),
@@ -265,6 +269,7 @@ impl CurveDocument {
             .filter(|(applies, _)| *applies)
             .map(|(_, note)| note.to_string())
             .chain(backlog)
+            .chain(self.highest_sustainable().into_iter().flat_map(CurvePoint::monitoring_gaps))
             .collect()
     }
 

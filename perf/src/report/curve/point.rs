@@ -51,6 +51,9 @@ pub struct CurvePoint {
     /// The growth of the journal backlog, if the results depend on it.
     #[serde(default)]
     pub backlog: Option<BacklogGrowth>,
+    /// What could not be observed of the hosts, the replicas and the journal backlog.
+    #[serde(default)]
+    pub monitoring_notes: Vec<String>,
     /// The result of each `--slo`.
     #[serde(default)]
     pub slo: Vec<SloResult>,

@@ -51,6 +51,26 @@ fn a_rate_that_depends_on_a_growing_journal_backlog_says_how_long_it_can_last() 
 }
 
 #[test]
+fn monitoring_gaps_and_approximations_reach_the_pages_of_runs_curves_and_capacities() {
+    use crate::compare::capacity::{CapacityDocument, SweepInput};
+    use crate::report::page;
+
+    let mut run = SYSTEM.run(500.0);
+    run.document.monitoring_notes = vec!["no <ISR>".to_string()];
+    run.document.workload_approximations = vec!["No <bursts>.".to_string()];
+    let mut curve = CurveDocument::new(&run.document, None);
+    curve.points.push(assess(&run, "01", 500.0, None, false));
+    curve.conclude();
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), &curve).unwrap();
+    let inputs = [SweepInput { dir: dir.path().to_path_buf(), name: None }];
+    let capacity = CapacityDocument::read(&inputs, String::new()).unwrap();
+    for html in [page::page(&run), page::curve(&curve), page::capacity(&capacity, dir.path())] {
+        assert!(html.contains("no &lt;ISR&gt;") && html.contains("No &lt;bursts&gt;."));
+    }
+}
+
+#[test]
 fn producers_and_the_consumers_of_every_group_must_reach_the_rate() {
     for groups in [1, 3] {
         let found = [1_000.0, 1_020.0, 2_100.0].map(|rate| {

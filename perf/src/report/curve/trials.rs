@@ -1,5 +1,6 @@
 //! Combines the repeated trials of one rate, and derives the capacity range from them.
 
+use std::collections::BTreeSet;
 use std::{iter, mem};
 
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,11 @@ impl CurvePoint {
     /// All trials of this rate, starting with the one that represents it.
     pub fn trials(&self) -> impl Iterator<Item = &CurvePoint> {
         iter::once(self).chain(&self.repeats)
+    }
+
+    /// The distinct monitoring notes of all trials.
+    pub(super) fn monitoring_gaps(&self) -> BTreeSet<String> {
+        self.trials().flat_map(|trial| trial.monitoring_notes.iter().cloned()).collect()
     }
 
     /// The number of trials with this status.

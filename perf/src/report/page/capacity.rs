@@ -1,6 +1,6 @@
 //! The page that compares the capacity of several systems.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;
 
@@ -36,6 +36,7 @@ pub fn page(document: &CapacityDocument, here: &Path) -> String {
         highlight_rules(document.systems.len()),
         header(document, &title),
         summary(document),
+        approximations(document),
         latency(document, &mut budget),
         efficiency,
         rate_histograms::section(document, here, &mut budget),
@@ -109,6 +110,22 @@ fn summary(document: &CapacityDocument) -> String {
     let notes = note_list(&document.notes());
     out + "</div>\n"
         + &if notes.is_empty() { notes } else { format!("<div class=\"why warn caveats\">{notes}</div>\n") }
+}
+
+/// Lists each approximation once, and names its systems unless it applies to all.
+fn approximations(document: &CapacityDocument) -> String {
+    let systems = &document.systems;
+    let mut seen = BTreeSet::new();
+    let distinct = systems
+        .iter()
+        .flat_map(|system| &system.sweep.workload_approximations)
+        .filter(|note| seen.insert(*note));
+    let notes = distinct.map(|note| {
+        let affected = systems.iter().filter(|system| system.sweep.workload_approximations.contains(note));
+        let ids: Vec<&str> = affected.map(|system| system.id.as_str()).collect();
+        if ids.len() == systems.len() { note.clone() } else { format!("{}: {note}", ids.join(", ")) }
+    });
+    listing::approximations(&notes.collect::<Vec<_>>())
 }
 
 fn headline(index: usize, system: &SystemCapacity) -> String {

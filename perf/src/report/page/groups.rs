@@ -1,8 +1,10 @@
-//! Offset commits, lag and rebalances of consumer groups, and deliveries of share groups.
+//! Offset commits, lag and rebalances of consumer groups, deliveries of share groups, and fetch sessions.
 
+use super::html::figure;
 use super::table::{latencies, text};
 use crate::report::groups::share_sentence;
 use crate::report::json::RunReport;
+use crate::report::units;
 
 /// Renders the section on consumer groups. It is empty unless consumers joined groups.
 pub(super) fn consumer_groups(document: &RunReport) -> String {
@@ -16,6 +18,20 @@ pub(super) fn consumer_groups(document: &RunReport) -> String {
         text(&groups.sentence()),
         latencies(rows),
         lag.unwrap_or_default(),
+    )
+}
+
+/// Renders the section on fetch sessions. It is empty unless consumers asked for them.
+pub(super) fn fetch_sessions(document: &RunReport) -> String {
+    let Some(counts) = document.fetch_sessions else { return String::new() };
+    let count = |key: &str, count| figure(&format!("fetch_sessions.{key}"), count, &units::grouped(count));
+    format!(
+        "<section>\n<h2>Fetch sessions</h2>\n<p class=\"lead\">{} incremental fetches · {} full · {} reset</p>\n<p \
+         class=\"lead below\">A full fetch lists every partition. Many of them mean that the brokers refused or \
+         evicted sessions.</p>\n</section>\n",
+        count("incremental_fetches", counts.incremental_fetches),
+        count("full_fetches", counts.full_fetches),
+        count("resets", counts.resets),
     )
 }
 

@@ -27,6 +27,18 @@ pub(super) fn note_list(notes: &[String]) -> String {
     if items.is_empty() { items } else { format!("<ul class=\"notes\">{items}</ul>\n") }
 }
 
+/// Lists how a captured workload differs from its source. Empty for other workloads.
+pub(super) fn approximations(notes: &[String]) -> String {
+    if notes.is_empty() {
+        return String::new();
+    }
+    format!(
+        "<div class=\"why warn\"><strong>The load approximates captured traffic.</strong> The capture listed these \
+         differences; later edits and flags may have changed them.{}</div>\n",
+        note_list(notes)
+    )
+}
+
 /// Links `text` to the page of the run in `dir`, if it has one.
 pub(super) fn run_link(here: &Path, dir: &str, text: &str) -> String {
     let page = Path::new(dir).join("index.html");

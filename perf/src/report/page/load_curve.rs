@@ -6,7 +6,7 @@ use std::path::Path;
 use super::budget::RATE_PAGE_BYTES_MAX;
 use super::facts::{self, shortened};
 use super::html::{address, figure};
-use super::listing::note_list;
+use super::listing::{approximations, note_list};
 use super::overlay_chart::highlight_rules;
 use super::rate_chart::{self, RateChart, RateLine, RateMetric};
 use super::rate_table::{self, RateRow, status_class};
@@ -28,6 +28,7 @@ pub(super) fn page(document: &CurveDocument) -> String {
             highlight_rules(percentiles.len()),
             header(document, &title),
             tiles(document),
+            approximations(&document.workload_approximations),
             latency(document, &percentiles),
             throughput(document),
             table(document),

@@ -14,7 +14,7 @@
 //! | `shell` | The enclosing HTML document and its size limit |
 //! | `navigation`, `controls.js`, `zoom.js`, `export.js` | Section links, zoom, and CSV and SVG export on every page |
 //! | `overlay_timeline`, `interval_values` | Several runs on one time axis, and the values per interval |
-//! | `header`, `facts`, `cluster`, `remote`, `generator`, `groups`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | Page sections |
+//! | `header`, `facts`, `cluster`, `remote`, `hosts`, `generator`, `groups`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | Page sections |
 //! | `breakdown`, `distribution`, `events` | Latency per broker and partition, the distribution chart, and timeline events |
 //! | `attribution` | The sections on the worst intervals and on container limits |
 //! | `axis`, `frame` | Chart scales, ticks and plot area |
@@ -46,6 +46,7 @@ mod generator;
 mod groups;
 mod header;
 mod heatmap;
+mod hosts;
 mod html;
 mod index;
 mod interval_values;

@@ -10,8 +10,8 @@ use super::curve::{Series, percentile_curve};
 use super::heatmap::{HeatScale, heatmap};
 use super::html::figure;
 use super::{
-    breakdown, cluster, disk, distribution, events, facts, faults, floors, generator, groups, header,
-    interval_values, profile, remote, shell, stages, timeline, transactions, warm,
+    breakdown, cluster, disk, distribution, events, facts, faults, floors, generator, groups, header, hosts,
+    interval_values, listing, profile, remote, shell, stages, timeline, transactions, warm,
 };
 use crate::report::Run;
 use crate::report::data::{Interval, LatencySet, SamplesOf};
@@ -98,6 +98,7 @@ pub(super) fn page(run: &Run) -> String {
         &title,
         &[
             header::header(document),
+            listing::approximations(&document.workload_approximations),
             percentiles(&series, document),
             timelines(&intervals, document),
             faults::faults(document),
@@ -109,6 +110,8 @@ pub(super) fn page(run: &Run) -> String {
             transactions::transactions(document),
             groups::consumer_groups(document),
             groups::share_groups(document),
+            groups::fetch_sessions(document),
+            hosts::hosts(document),
             cluster::cluster(document),
             remote::remote(document),
             containers(document),

@@ -285,6 +285,9 @@ mod tests {
         let plan =
             resolve::settle(&Default::default(), &workload::parse(&text).unwrap(), "new".to_owned()).plan;
         assert_eq!((plan.check(), plan.topics, plan.topic.as_str()), (Ok(()), TOPICS_MAX, "new"));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, &text).unwrap();
+        assert_eq!(workload::read(file.path()).unwrap().approximations, approximations::list(&seen, &model));
         for note in ["were left out", "are padded", "No records were sampled", "Idle topics"] {
             assert!(text.contains(note), "{note}");
         }

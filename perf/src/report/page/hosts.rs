@@ -1,0 +1,135 @@
+//! The CPU, disk and network usage of each host, as a table and over time.
+
+use std::fmt::Write;
+
+use super::axis::{Scale, linear_ticks};
+use super::frame::{self, Band, LEFT, RIGHT};
+use super::html::{escaped, place};
+use super::overlay_chart::{classes, elided, highlight_rules, key};
+use super::table::{number, table, titled};
+use crate::compare::overlay::source_id;
+use crate::report::hosts::{HostRates, HostUsage, TIMELINE_POINTS_MAX};
+use crate::report::json::RunReport;
+use crate::report::units;
+
+/// The number of hosts in a chart, each with its own colour.
+const CHARTED_MAX: usize = 10;
+const END_LABEL_MAX: usize = 13;
+
+type RateOf = fn(&HostRates) -> Option<f64>;
+
+const CHARTS: [(&str, RateOf); 6] = [
+    ("CPU, % of the host", |rates| Some(100.0 * rates.cpu_share)),
+    ("CPU steal time, %", |rates| Some(100.0 * rates.steal_share)),
+    ("MB/s written to disk", |rates| rates.disk_write_mb_per_s),
+    ("MB/s read from disk", |rates| rates.disk_read_mb_per_s),
+    ("MB/s received", |rates| rates.network_in_mb_per_s),
+    ("MB/s sent", |rates| rates.network_out_mb_per_s),
+];
+
+/// Renders the section on the hosts. It is empty unless hosts were monitored.
+pub(super) fn hosts(document: &RunReport) -> String {
+    let hosts = &document.hosts;
+    if hosts.is_empty() {
+        return String::new();
+    }
+    let charted = &hosts[..hosts.len().min(CHARTED_MAX)];
+    let limit =
+        (hosts.len() > CHARTED_MAX).then(|| format!(" The charts show the first {CHARTED_MAX} hosts."));
+    let mut legend = String::new();
+    for (index, host) in charted.iter().enumerate() {
+        let (classes, key) = (classes(index), key(index, &host.host));
+        let _ = write!(legend, "<label class=\"{classes}\"><input type=\"checkbox\">{key}</label>");
+    }
+    format!(
+        "<section>\n<h2>Hosts</h2>\n<p class=\"lead\">Kernel counters of all processes during the measurement. An SSD \
+         serves requests in parallel, so it can be busy all the time and still have capacity.{}</p>\n{}{}<div \
+         class=\"overlay\"><div class=\"keys aim\">{legend}</div>\n{}</div></section>\n",
+        limit.unwrap_or_default(),
+        usage_table(hosts.iter().map(|host| (host.host.clone(), host))),
+        highlight_rules(charted.len()),
+        CHARTS.map(|(name, rate)| chart(charted, name, rate, document.throughput.wall_s)).concat(),
+    )
+}
+
+/// A table of mean usage. Each row has a label in plain text.
+pub(super) fn usage_table<'a>(rows: impl IntoIterator<Item = (String, &'a HostUsage)>) -> String {
+    let heads = ["CPU", "steal", "broker process", "disk MB/s", "disk IOPS", "network MB/s"];
+    table(&["host"], &heads, rows.into_iter().map(|(label, host)| row(&label, host)))
+}
+
+fn row(label: &str, host: &HostUsage) -> String {
+    use units::{percent, significant};
+    let mean = &host.mean;
+    let cpus = units::counted(host.cpus as u64, "CPU");
+    let details = [host.role.label().to_string(), cpus, host.disks.join(", "), host.interfaces.join(", ")];
+    let details: Vec<_> =
+        details.iter().filter(|text| !text.is_empty()).map(|text| elided(text, 40)).collect();
+    let cells = [
+        Some(format!(
+            "{} <small>busiest {}</small>",
+            percent(mean.cpu_share),
+            percent(mean.busiest_cpu_share)
+        )),
+        Some(percent(mean.steal_share)),
+        host.broker_process.map(|process| {
+            let cpus = significant(process.cpu_seconds / host.window_s);
+            format!("{cpus} CPUs <small>{}</small>", units::bytes(process.rss_bytes))
+        }),
+        mean.disk_write_mb_per_s.zip(mean.disk_read_mb_per_s).map(|(written, read)| {
+            format!("{} written <small>{} read</small>", significant(written), significant(read))
+        }),
+        mean.disk_iops.zip(mean.disk_busy_share).map(|(iops, busy)| {
+            format!("{} <small>busy {}</small>", units::grouped(iops.round() as u64), percent(busy))
+        }),
+        mean.network_in_mb_per_s.zip(mean.network_out_mb_per_s).map(|(received, sent)| {
+            format!("{} in <small>{} out</small>", significant(received), significant(sent))
+        }),
+    ];
+    titled(label, &details.join(" · ")) + &cells.map(number).concat()
+}
+
+/// Draws one line per host up to `end` seconds. The chart is omitted if all values are zero.
+fn chart(hosts: &[HostUsage], name: &str, rate: RateOf, end: f64) -> String {
+    const HEIGHT: f64 = 210.0;
+    const BAND: Band = Band { top: 34.0, bottom: 182.0 };
+    let values = |host: &HostUsage| -> Vec<(f64, f64)> {
+        let intervals = host.timeline.iter().take(TIMELINE_POINTS_MAX as usize);
+        intervals.filter_map(|at| Some((at.start_s + at.length_s / 2.0, rate(&at.rates)?))).collect()
+    };
+    let largest = hosts.iter().flat_map(values).map(|(_, value)| value).fold(0.0, f64::max);
+    if largest <= 0.0 || end <= 0.0 {
+        return String::new();
+    }
+    let (top, ticks) = linear_ticks(largest.max(0.01), 4);
+    let (across, upward) =
+        (Scale::linear((0.0, end), (LEFT, RIGHT)), Scale::linear((0.0, top), BAND.upwards()));
+    let lines = hosts.iter().enumerate().filter_map(|(index, host)| {
+        let points: Vec<_> =
+            values(host).iter().map(|(at, value)| (across.at(*at), upward.at(*value))).collect();
+        Some((points.last()?.1, index, points))
+    });
+    let mut lines: Vec<_> = lines.collect();
+    lines.sort_by(|a, b| a.0.total_cmp(&b.0));
+
+    let mut out = String::from("<figure>");
+    frame::open(&mut out, HEIGHT, name);
+    frame::value_axis(&mut out, BAND, upward, &ticks, name, units::significant_trimmed);
+    frame::time_axis(&mut out, BAND, across, end, true);
+    for ((_, index, points), y) in
+        lines.iter().zip(frame::spread_labels(BAND, lines.iter().map(|line| line.0)))
+    {
+        let _ = write!(out, r#"<g class="{}">"#, classes(*index));
+        frame::line(&mut out, "own", points);
+        let _ = write!(
+            out,
+            r#"<text class="name own" x="{}" y="{}" dy=".34em">{} {}</text></g>"#,
+            RIGHT + 10.0,
+            place(y),
+            source_id(*index),
+            escaped(&elided(&hosts[*index].host, END_LABEL_MAX))
+        );
+    }
+    frame::close(&mut out);
+    out + "</figure>\n"
+}
