@@ -301,7 +301,7 @@ fn forward(from: impl BufRead, mut log: File, tell: &mpsc::Sender<ReadyLine>) {
 }
 
 /// Parses the contents of `/proc/PID/stat` and `/proc/PID/status`. Missing values are zero.
-fn usage(stat: &str, status: &str) -> ResourceUsage {
+pub(super) fn usage(stat: &str, status: &str) -> ResourceUsage {
     // The process name may contain spaces and parentheses, so skip to the last `)`. Field 3 comes next.
     let fields = stat.rsplit_once(')').map(|(_, rest)| rest.split_ascii_whitespace()).into_iter().flatten();
     let ticks: f64 = fields.skip(11).take(2).filter_map(|t| t.parse::<f64>().ok()).sum();

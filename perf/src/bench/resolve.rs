@@ -62,6 +62,8 @@ pub struct ResolvedLoad {
     pub kill_one: bool,
     /// Name of the workload.
     pub name: String,
+    /// How a captured workload differs from its source.
+    pub approximations: Vec<String>,
     /// The file that supplies record values. It still has to be loaded into the plan.
     pub payload_file: Option<PathBuf>,
     /// An earlier report whose measurement serves as the reference for the first warm-up window. It still has to be
@@ -164,6 +166,7 @@ pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> Resolve
     }
     ResolvedLoad {
         plan,
+        approximations: file.approximations.clone(),
         threads_auto: threads == Some(ThreadsArg::Auto),
         nodes,
         kill_one,
