@@ -1,153 +1,354 @@
-//! Manages both brokers of a comparison. Each is started and warmed up on first use, only one runs at a time while
-//! the other is paused, and both are stopped together.
+//! Starts, warms up and stops the clusters of a comparison, and runs loads on them. At most one temporary cluster
+//! exists at a time, so the idle system holds no memory, page cache or disk space.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::{Context, ensure};
+use serde_json::Value;
 
-use super::chain::{Peers, topic};
-use super::disk_idle::DiskIdleMonitor;
-use super::document::{BrokerDocument, Side};
-use super::process::{BrokerEnvironment, RunningBroker};
-use super::slot::Load;
-use super::suite::Suite;
+use super::args::texts;
+use super::comparison::ComparisonPlan;
+use super::document::{BrokerDocument, HostDocument, Side, SlotTime};
+use super::loads::BrokerLoad;
+use super::outcome::RunOutcome;
+use super::schedule::ScheduledRun;
+use super::slot::{BenchProcess, check_interrupt};
+use super::suite::Kind;
+use super::{flags, footprint, warm_up};
+use crate::bench::certificate::Certificate;
+use crate::bench::disk;
+use crate::deploy::disk_idle::DiskIdleWait;
+use crate::deploy::{BrokerPackage, ClusterSpec, Deployment, RunningCluster};
+use crate::exit::{PreconditionError, sentence};
+use crate::report::units;
 
-/// The workload for brokers whose definition requests an initial warm-up. The warm-up consists of runs that each last
-/// `WARM_PIECE`.
-const WARM_WORKLOAD: &str = "durable-16p";
-const WARM_PIECE: Duration = Duration::from_secs(15);
+/// Maximum number of attempts for a run that produces no report.
+const TRIES_MAX: u32 = 2;
 
-/// Maximum bytes that one warm-up run may write.
-const WARM_BYTES: u64 = 8 << 30;
+/// Disk space that a run leaves free. On a small disk, it leaves half.
+const RESERVE: u64 = 6 << 30;
 
-/// The state shared by all rows of a comparison.
-#[derive(Debug)]
-pub(super) struct Harness<'a> {
-    pub(super) lab: &'a Suite,
-    /// The directory that contains `versus.toml`.
-    pub(super) dir: &'a Path,
-    pub(super) out: &'a Path,
-    pub(super) place: BrokerEnvironment,
-    /// The load generator's CPU, or `None` if it is not pinned.
-    pub(super) load_core: Option<usize>,
-    pub(super) stop: &'a AtomicBool,
-    pub(super) watch: DiskIdleMonitor,
-    pub(super) peers: Peers,
-    /// The brokers that have been started.
-    pub(super) running: BTreeMap<Side, (RunningBroker, BrokerDocument)>,
-    /// For each broker and load, the report of the last run whose warm-up converged.
-    pub(super) warm_for: BTreeMap<(Side, String), PathBuf>,
-    /// The generator's maximum throughput for each load.
-    pub(super) ceilings: BTreeMap<String, f64>,
+/// A run is worthwhile only if it may write at least this many bytes to each disk.
+const BYTES_MIN: u64 = 1 << 30;
+
+/// The system that is being measured.
+struct ActiveSystem {
+    /// `None` for an existing cluster.
+    cluster: Option<RunningCluster>,
+    is_pinned: bool,
+    /// For each load, the report of its last run on this cluster, if that run's warm-up converged.
+    warm_references: BTreeMap<String, PathBuf>,
 }
 
-impl Harness<'_> {
-    /// Stops all brokers and disables CPU pinning for later brokers and the generator.
-    pub(super) fn unpin(&mut self) {
-        self.end();
-        self.place.cores = load::cpus::all_cpus();
-        self.load_core = None;
-    }
+/// The hosts and brokers of a comparison.
+pub(super) struct Harness<'a> {
+    plan: &'a ComparisonPlan,
+    out: &'a Path,
+    stop: &'a AtomicBool,
+    active: Option<ActiveSystem>,
+    /// `None` if both sides are existing clusters.
+    deployment: Option<Deployment>,
+    packages: BTreeMap<Side, BrokerPackage>,
+    certificate: Option<Arc<Certificate>>,
+    /// The latest start of each system.
+    pub(super) brokers: BTreeMap<Side, BrokerDocument>,
+}
 
-    /// Stops all brokers.
-    pub(super) fn end(&mut self) {
-        self.warm_for.clear();
-        for (running, _) in std::mem::take(&mut self.running).into_values() {
-            running.end();
+impl<'a> Harness<'a> {
+    /// Downloads the brokers, checks the hosts and copies what they lack.
+    pub(super) fn prepare(
+        plan: &'a ComparisonPlan,
+        out: &'a Path,
+        stop: &'a AtomicBool,
+    ) -> anyhow::Result<Self> {
+        let args = &plan.args;
+        let per_disk = |load: &BrokerLoad| (load.planned_bytes() as f64 * copies_per_disk(plan, load)) as u64;
+        let bytes = plan.loads().map(per_disk).max().unwrap_or(0);
+        if args.has_local_brokers() {
+            disk::check(&args.data, bytes)?;
         }
-    }
-
-    /// Discards a broker that no longer responds, so that the next run starts a new broker.
-    fn give_up_if_dead(&mut self, side: Side) {
-        if self.running.get_mut(&side).is_some_and(|(running, _)| running.wake().is_err()) {
-            self.running.remove(&side);
-            self.warm_for.retain(|(broker, _), _| *broker != side);
+        let mut packages = BTreeMap::new();
+        for (side, system) in plan.systems.iter().filter(|(_, system)| system.existing.is_none()) {
+            packages
+                .insert(*side, BrokerPackage::fetch(system.definition.clone(), &args.data.join("peers"))?);
         }
-    }
-
-    /// Makes `side` the active broker and pauses the other. Starts the broker if it is not running.
-    pub(super) fn activate_broker(&mut self, side: Side) -> anyhow::Result<()> {
-        self.rest(Some(side));
-        self.give_up_if_dead(side);
-        if !self.running.contains_key(&side) {
-            let started = self.start(side)?;
-            self.running.insert(side, started);
-        }
-        Ok(())
-    }
-
-    /// Pauses all brokers other than `except`.
-    pub(super) fn rest(&mut self, except: Option<Side>) {
-        for (side, (running, _)) in &mut self.running {
-            if Some(*side) != except {
-                running.sleep();
+        let deployment = if args.has_local_brokers() {
+            Some(Deployment::local(&args.data.join("versus"))?)
+        } else if args.starts_brokers() {
+            let packages: Vec<&BrokerPackage> = packages.values().collect();
+            Some(Deployment::over_ssh(&args.ssh.options(), &packages, bytes.max(BYTES_MIN), stop)?)
+        } else {
+            None
+        };
+        for key in plan.loads().map(|load| &load.cluster).collect::<BTreeSet<_>>() {
+            if let Some((deployment, package)) = deployment.as_ref().zip(packages.get(&key.system)) {
+                deployment.check(package, key.nodes, &key.settings)?;
             }
         }
+        let with_tls = deployment.as_ref().filter(|_| plan.loads().any(|load| load.tls));
+        let certificate = with_tls.map(Deployment::certificate).transpose()?.map(Arc::new);
+        Ok(Harness {
+            plan,
+            out,
+            stop,
+            active: None,
+            deployment,
+            packages,
+            certificate,
+            brokers: BTreeMap::new(),
+        })
     }
 
-    /// Starts a broker and warms it up as its definition requires.
-    fn start(&self, side: Side) -> anyhow::Result<(RunningBroker, BrokerDocument)> {
-        let (peer, home) = &self.peers[&side];
-        eprintln!("start   {} {} on CPU {}", peer.title, peer.version, self.place.cores);
-        let running = RunningBroker::start(peer, home, &self.place, side.word())?;
+    /// Describes the SSH hosts.
+    pub(super) fn hosts(&self) -> Vec<HostDocument> {
+        let remote = self.deployment.iter().filter(|_| !self.plan.args.has_local_brokers());
+        remote.flat_map(Deployment::machines).map(|(host, machine)| HostDocument { host, machine }).collect()
+    }
+
+    pub(super) fn is_started(&self) -> bool {
+        self.active.is_some()
+    }
+
+    /// Stops the temporary cluster, if there is one, and deletes its data.
+    pub(super) fn stop_cluster(&mut self) {
+        self.active = None;
+    }
+
+    /// Measures the first of `runs`, which all share a cluster. Starts that cluster unless it is running.
+    pub(super) fn measure(&mut self, runs: &[ScheduledRun<'_>]) -> anyhow::Result<RunOutcome> {
+        let (load, folder) = (runs[0].load, runs[0].folder());
+        let (mut tries, began, mut start_s) = (0, Instant::now(), 0.0);
+        loop {
+            tries += 1;
+            let starting = Instant::now();
+            let mut active = self.active.take().map_or_else(|| self.start(runs), Ok)?;
+            start_s += starting.elapsed().as_secs_f64();
+            let (quiet, bytes_max) = self.await_disks(&active, load, self.plan.suite.rule.quiet_max.0)?;
+            let out = self.out.join(&folder);
+            let run = || self.process(&active, load, bytes_max).run(&out);
+            let report = match &active.cluster {
+                Some(cluster) if load.cluster.kind == Kind::Footprint => {
+                    footprint::measure(cluster, self.stop, run)
+                }
+                _ => run(),
+            };
+            match &report {
+                Ok(report) => {
+                    active.warm_references.remove(&load.identity);
+                    if report["warm_up"]["end"] == "agreed" && report["verdict"] == "valid" {
+                        active.warm_references.insert(load.identity.clone(), out.join("report.json"));
+                    }
+                    self.active = Some(active);
+                }
+                // The cluster is dropped, because a failed run may leave it with a dead broker or a full topic.
+                Err(error) => {
+                    check_interrupt(self.stop)?;
+                    eprintln!("note    {folder}, attempt {tries} of {TRIES_MAX}: {}", sentence(error));
+                    if tries < TRIES_MAX {
+                        continue;
+                    }
+                }
+            }
+            let settle_s = quiet.map_or(0.0, |quiet| quiet.seconds);
+            let time = SlotTime::of(began.elapsed().as_secs_f64(), start_s, settle_s, report.as_ref().ok());
+            return Ok(RunOutcome {
+                tries,
+                report: report.map_err(|error| sentence(&error)),
+                quiet,
+                bytes_max,
+                time,
+            });
+        }
+    }
+
+    fn start(&mut self, runs: &[ScheduledRun<'_>]) -> anyhow::Result<ActiveSystem> {
+        let (key, is_pinned) = (&runs[0].load.cluster, runs[0].is_pinned());
+        let system = &self.plan.systems[&key.system];
+        let loads: Vec<&BrokerLoad> = runs.iter().map(|run| run.load).collect();
+        let mut cluster = None;
+        if let Some((deployment, package)) = self.deployment.as_ref().zip(self.packages.get(&key.system)) {
+            let spec = ClusterSpec {
+                nodes: key.nodes,
+                cores: self.broker_cores(is_pinned),
+                settings: key.settings.clone(),
+                certificate: self.certificate.clone().filter(|_| loads.iter().any(|load| load.tls)),
+                log_prefix: self.out.join(key.system.word()),
+            };
+            let cores = spec.cores.as_ref().map(|cores| format!(" on CPU {cores}")).unwrap_or_default();
+            eprintln!("start   {} × {}{cores}", key.nodes, system.title());
+            cluster = Some(deployment.start(package, &spec, self.stop)?);
+        }
         let mut document = BrokerDocument {
-            side,
-            peer: peer.name.clone(),
-            title: peer.title.clone(),
-            version: peer.version.clone(),
-            about: peer.about.clone(),
-            command: peer.start.command.clone(),
-            ready_ms: running.ready.as_secs_f64() * 1e3,
+            side: key.system,
+            peer: system.definition.name.clone(),
+            title: system.definition.title.clone(),
+            version: system.definition.version.clone(),
+            about: system.definition.about.clone(),
+            command: cluster.as_ref().map(|cluster| cluster.command.clone()).unwrap_or_default(),
+            ready_ms: cluster.as_ref().map_or(0.0, |cluster| cluster.ready.as_secs_f64() * 1e3),
             warm_runs_mb_per_s: Vec::new(),
             warm_s: 0.0,
             warm_agreed: true,
         };
-        let at_least = peer.warm.at_least.map_or(0.0, |span| span.0.as_secs_f64());
-        let at_most = peer.warm.at_most.map_or(at_least, |span| span.0.as_secs_f64());
-        while document.warm_s < at_least || (!document.warm_agreed && document.warm_s < at_most) {
-            self.go_on()?;
-            let piece = document.warm_runs_mb_per_s.len() + 1;
-            let load = Load {
-                workload: self.workload(WARM_WORKLOAD),
-                flags: &[],
-                topic: topic(peer, peer.mode("unflushed").unwrap_or(&peer.mode[0])).into_iter().collect(),
-                duration: WARM_PIECE,
-                warm: None,
-                like: None,
-                bytes: WARM_BYTES,
-                address: running.address.clone(),
-                certificate: None,
-                pid: running.pid(),
-                name: format!("{} {}", peer.title, peer.version),
-                flushes: false,
-                core: self.load_core,
-                data: &self.place.data,
-                broker_cores: &self.place.cores,
-            };
-            let report = load.run(&self.out.join(format!("warm/{}-{piece:02}", side.word())), self.stop)?;
+        let active = ActiveSystem { cluster, is_pinned, warm_references: BTreeMap::new() };
+        if key.kind == Kind::Load {
+            self.warm_up(&active, &loads, &mut document)
+                .with_context(|| format!("cannot warm up {}", system.title()))?;
+            self.brokers.extend(is_pinned.then_some((key.system, document)));
+        }
+        Ok(active)
+    }
+
+    /// Warms up a new cluster for as long as its definition asks, and records that in `document`.
+    fn warm_up(
+        &self,
+        active: &ActiveSystem,
+        loads: &[&BrokerLoad],
+        document: &mut BrokerDocument,
+    ) -> anyhow::Result<()> {
+        let (plan, side) = (self.plan, document.side);
+        let spec = &plan.systems[&side].definition.warm;
+        let at_least = spec.at_least.map_or(Duration::ZERO, |time| time.0);
+        let at_most = spec.at_most.map_or(at_least, |time| time.0).max(at_least);
+        let mut step = 0;
+        let mut run = |load: &BrokerLoad| -> anyhow::Result<Value> {
+            step += 1;
+            let (_, bytes_max) = self.await_disks(active, load, Duration::ZERO)?;
+            self.process(active, load, bytes_max)
+                .run(&self.out.join(format!("warm/{}-{step:02}", side.word())))
+        };
+        let mut spent = Duration::ZERO;
+        for load in warm_up::rehearsals(loads, at_least) {
+            eprintln!("warm    {}: {}, {}", document.title, load.document.workload, load.document.mode);
+            // A load that the broker cannot run fails its own row, not the whole comparison.
+            if let Err(error) = run(&load) {
+                eprintln!("note    {}", sentence(&error));
+                break;
+            }
+            spent += load.plan.duration;
+        }
+        while spent < at_least || (!document.warm_agreed && spent < at_most) {
+            let left = if spent < at_least { at_least - spent } else { at_most - spent };
+            // Steps of equal length have comparable throughput.
+            let steps = left.div_duration_f64(warm_up::STEP_MAX).ceil();
+            let (duration, began) = (left.div_f64(steps).max(warm_up::STEP_MIN), Instant::now());
+            let report = run(&warm_up::saturating(plan, loads, duration))?;
+            // A fast broker reaches the byte limit early.
+            spent += duration.min(began.elapsed());
             let mb_per_s = report["throughput"]["mb_per_s"].as_f64().unwrap_or(0.0);
-            eprintln!("warm    {} {piece}: {mb_per_s:.0} MB/s", peer.title);
-            let before = document.warm_runs_mb_per_s.last().copied();
-            document.warm_agreed = before.is_some_and(|before| {
-                (before - mb_per_s).abs() <= self.lab.rule.tolerance * before.max(mb_per_s)
-            });
+            eprintln!("warm    {}: {mb_per_s:.0} MB/s after {:.0} s", document.title, spent.as_secs_f64());
+            let agrees =
+                |before: &f64| (before - mb_per_s).abs() <= plan.suite.rule.tolerance * before.max(mb_per_s);
+            document.warm_agreed = document.warm_runs_mb_per_s.last().is_some_and(agrees);
             document.warm_runs_mb_per_s.push(mb_per_s);
-            document.warm_s += WARM_PIECE.as_secs_f64();
         }
-        Ok((running, document))
-    }
-
-    pub(super) fn workload(&self, name: &str) -> PathBuf {
-        self.dir.join("workloads").join(format!("{name}.toml"))
-    }
-
-    pub(super) fn go_on(&self) -> anyhow::Result<()> {
-        if self.stop.load(Ordering::Relaxed) {
-            bail!(super::run::Interrupted);
-        }
+        document.warm_s = spent.as_secs_f64();
         Ok(())
     }
+
+    /// Waits up to `max` for the disks of a temporary cluster to be idle. Also returns the bytes that `load` may write.
+    fn await_disks(
+        &self,
+        active: &ActiveSystem,
+        load: &BrokerLoad,
+        max: Duration,
+    ) -> anyhow::Result<(Option<DiskIdleWait>, u64)> {
+        let Some(deployment) = self.deployment.as_ref().filter(|_| active.cluster.is_some()) else {
+            return Ok((None, load.plan.bytes_max));
+        };
+        let quiet = deployment.await_idle_disks(self.plan.suite.rule.dirty_max.0, max, self.stop)?;
+        let usable = quiet.free_bytes - RESERVE.min(quiet.free_bytes / 2);
+        ensure!(
+            usable >= BYTES_MIN,
+            PreconditionError::new(format!(
+                "a broker's disk has {} free, too little for a run; free some space or choose another disk with {}",
+                units::bytes(quiet.free_bytes),
+                if self.plan.args.has_local_brokers() { "--data" } else { "--remote-dir" }
+            ))
+        );
+        let fitting = if load.fills_disk {
+            (usable as f64 / copies_per_disk(self.plan, load)) as u64
+        } else {
+            u64::MAX
+        };
+        Ok((Some(quiet), fitting.min(load.plan.bytes_max)))
+    }
+
+    /// Returns the CPUs of local brokers.
+    fn broker_cores(&self, is_pinned: bool) -> Option<String> {
+        let args = &self.plan.args;
+        args.has_local_brokers()
+            .then(|| if is_pinned { args.broker_cores.clone() } else { load::cpus::all_cpus() })
+    }
+
+    fn process<'b>(
+        &'b self,
+        active: &'b ActiveSystem,
+        load: &BrokerLoad,
+        bytes_max: u64,
+    ) -> BenchProcess<'b> {
+        let args = &self.plan.args;
+        let mut all = self.target_flags(active, load);
+        all.extend([
+            format!("--workload={}", load.workload.display()),
+            format!("--broker-name={}", load.document.broker),
+            format!("--data={}", args.data.display()),
+        ]);
+        all.extend(texts(["--no-read-back", "--json"]));
+        if load.cluster.system == Side::Ours && load.document.flushed {
+            all.push("--broker-flushes".to_string());
+        }
+        let core = args.generator_core().filter(|_| active.is_pinned);
+        if args.load_free || args.load_sleeps || !active.is_pinned {
+            all.push("--unpinned".to_string());
+        } else {
+            all.extend(core.map(|core| format!("--load-core={core}")));
+        }
+        let is_adaptive = load.flags.iter().any(|flag| flag.starts_with("--warmup-tolerance"));
+        let reference = active.warm_references.get(&load.identity).filter(|_| is_adaptive);
+        all.extend(reference.map(|report| format!("--warmup-like={}", report.display())));
+        let limit = texts((bytes_max < u64::MAX).then(|| format!("--bytes={bytes_max}")));
+        let plan = &load.plan;
+        BenchProcess {
+            flags: flags::merged(&flags::merged(&all, &load.flags), &limit),
+            duration: plan.duration
+                + plan.warm_up
+                + plan.warm_rule.as_ref().map_or(Duration::ZERO, |rule| rule.max),
+            confined_to: core.filter(|_| args.load_sleeps),
+            cluster: active.cluster.as_ref(),
+            stop: self.stop,
+        }
+    }
+
+    /// Returns the flags with which a run reaches and observes the brokers.
+    fn target_flags(&self, active: &ActiveSystem, load: &BrokerLoad) -> Vec<String> {
+        let (mut all, mut monitored) = (Vec::new(), Vec::new());
+        if let Some(cluster) = &active.cluster {
+            let addresses = if load.tls { &cluster.tls_addresses } else { &cluster.addresses };
+            all.push(format!("--brokers={}", addresses.join(",")));
+            all.extend(cluster.local_pids().iter().map(|pid| format!("--broker-pid={pid}")));
+            all.extend(cluster.admin_overrides().iter().map(|admin| format!("--broker-admin={admin}")));
+            all.extend(self.broker_cores(active.is_pinned).map(|cores| format!("--broker-cores={cores}")));
+            let certificate = self.certificate.as_ref().filter(|_| load.tls);
+            all.extend(certificate.map(|certificate| format!("--command-property={}", certificate.trust())));
+            monitored = cluster.monitored_hosts();
+        } else if let Some(existing) = &self.plan.systems[&load.cluster.system].existing {
+            all.push(format!("--brokers={}", existing.addresses.join(",")));
+            all.extend(existing.config.iter().map(|file| format!("--command-config={}", file.display())));
+            monitored.clone_from(&existing.hosts);
+        }
+        let worker_binary = self.deployment.as_ref().and_then(Deployment::worker_binary);
+        all.extend(self.plan.args.ssh.child_flags(worker_binary, &monitored));
+        all
+    }
+}
+
+/// Returns the bytes that one disk stores for each byte produced. Local brokers share a disk.
+fn copies_per_disk(plan: &ComparisonPlan, load: &BrokerLoad) -> f64 {
+    let disks = if plan.args.has_local_brokers() { 1 } else { load.cluster.nodes };
+    load.replicas() as f64 / disks as f64
 }

@@ -37,10 +37,16 @@ pub(super) struct Rule {
     pub(super) goals_against: String,
     /// Maximum bytes that a run may write, including its warm-up.
     pub(super) slot_bytes: Bytes,
+    /// `ringlog bench` flags for every row. A row's own flags override them.
+    #[serde(default)]
+    pub(super) flags: Vec<String>,
+    /// Broker settings for both systems in every row.
+    #[serde(default)]
+    pub(super) settings: Vec<String>,
 }
 
 /// The kind of benchmark that a scenario runs.
-#[derive(Deserialize, Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Deserialize, Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Kind {
     /// A load on a broker that is already running.
@@ -50,8 +56,8 @@ pub(super) enum Kind {
     Footprint,
 }
 
-/// One scenario from `versus.toml`.
-#[derive(Deserialize, Debug, Clone)]
+/// One scenario.
+#[derive(Deserialize, Debug, Clone, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct Row {
     pub(super) name: String,
@@ -61,7 +67,7 @@ pub(super) struct Row {
     pub(super) about: String,
     #[serde(default)]
     pub(super) kind: Kind,
-    /// Name of a file in `workloads`, without its extension.
+    /// Name of a file in `workloads`, without its extension, or a path relative to the `--suite` file.
     pub(super) workload: String,
     /// Additional `ringlog bench` flags.
     #[serde(default)]
@@ -69,6 +75,17 @@ pub(super) struct Row {
     /// Additional flags for Ringlog's runs only, such as `--floors`.
     #[serde(default)]
     pub(super) ours_flags: Vec<String>,
+    /// Number of brokers. Defaults to the number of broker hosts, or else the workload's `nodes`.
+    pub(super) nodes: Option<usize>,
+    /// Broker settings for both systems, as `NAME=VALUE`.
+    #[serde(default)]
+    pub(super) settings: Vec<String>,
+    /// Broker settings for Ringlog only.
+    #[serde(default)]
+    pub(super) ours_settings: Vec<String>,
+    /// Whether the row stems from `--workload`. Its own duration, warm-up and byte limit then replace the rules.
+    #[serde(skip)]
+    pub(super) is_user_workload: bool,
     /// Ringlog's durability mode: `flushed` or `unflushed`.
     #[serde(default = "flushed")]
     pub(super) ours: String,
@@ -89,20 +106,6 @@ pub(super) struct Row {
     pub(super) figures: Vec<String>,
     #[serde(default)]
     pub(super) goal: Vec<Goal>,
-}
-
-impl Row {
-    /// Returns whether any of the row's loads uses TLS.
-    pub(super) fn needs_tls(&self) -> bool {
-        has_tls(&self.flags)
-            || has_tls(&self.ours_flags)
-            || self.beside.iter().any(|beside| has_tls(&beside.flags))
-    }
-}
-
-/// Returns whether these flags enable TLS.
-pub(super) fn has_tls(flags: &[String]) -> bool {
-    flags.iter().any(|flag| flag == "--tls")
 }
 
 fn flushed() -> String {
@@ -144,22 +147,43 @@ pub(super) struct Goal {
 }
 
 impl Suite {
-    /// Reads `DIR/versus.toml`.
-    pub(super) fn read(dir: &Path) -> anyhow::Result<Suite> {
+    /// Reads `DIR/versus.toml`. The rules and figures in `overlay` override its own one by one, and the rows replace
+    /// all of its rows.
+    pub(super) fn read_with(dir: &Path, overlay: Option<&Path>) -> anyhow::Result<Suite> {
+        let read = |path: &Path| -> anyhow::Result<toml::Table> {
+            let text =
+                std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+            text.parse().with_context(|| path.display().to_string())
+        };
         let path = dir.join("versus.toml");
-        let text = std::fs::read_to_string(&path).with_context(|| {
-            format!(
-                "cannot read {}; --lab must be a directory with versus.toml, peers and workloads",
-                path.display()
-            )
-        })?;
-        let lab: Suite = toml::from_str(&text).with_context(|| path.display().to_string())?;
-        lab.check().with_context(|| path.display().to_string())?;
-        Ok(lab)
+        anyhow::ensure!(
+            path.exists(),
+            "cannot read {}; --lab must be a directory with versus.toml, peers and workloads",
+            path.display()
+        );
+        let mut table = read(&path)?;
+        if let Some(overlay) = overlay {
+            table.remove("row");
+            for (key, value) in read(overlay)? {
+                match (table.get_mut(&key), value) {
+                    (Some(toml::Value::Table(base)), toml::Value::Table(more)) => base.extend(more),
+                    (_, value) => drop(table.insert(key, value)),
+                }
+            }
+        }
+        let name = || overlay.unwrap_or(&path).display().to_string();
+        let suite: Suite = table.try_into().with_context(name)?;
+        suite.check().with_context(name)?;
+        Ok(suite)
     }
 
     fn check(&self) -> anyhow::Result<()> {
-        for row in &self.row {
+        for (index, row) in self.row.iter().enumerate() {
+            let is_repeated = self.row[..index].iter().any(|earlier| earlier.name == row.name);
+            anyhow::ensure!(!is_repeated, "two rows are named {}", row.name);
+            for setting in self.rule.settings.iter().chain(&row.settings).chain(&row.ours_settings) {
+                anyhow::ensure!(setting.contains('='), "broker setting {setting} must be NAME=VALUE");
+            }
             let named = row.figures.iter().chain(row.goal.iter().map(|goal| &goal.figure));
             for figure in named {
                 anyhow::ensure!(
@@ -197,7 +221,7 @@ mod tests {
     use crate::bench::Bench;
 
     fn lab() -> Suite {
-        Suite::read(Path::new(env!("CARGO_MANIFEST_DIR"))).expect("the lab of this repository")
+        Suite::read_with(Path::new(env!("CARGO_MANIFEST_DIR")), None).expect("the lab of this repository")
     }
 
     #[test]

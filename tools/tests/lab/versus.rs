@@ -2,7 +2,10 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Child, Command, Output};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
 
 /// A comparison suite with one tiny workload, limits that end each run quickly, and a goal that identical brokers
 /// cannot reach.
@@ -59,18 +62,18 @@ fn lab(dir: &Path) {
     fs::write(dir.join("lab/workloads/tiny.toml"), WORKLOAD).expect("the workload");
 }
 
+fn command(dir: &Path, args: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.args(["bench", "versus", "ringlog", "--pairs", "2", "--duration", "500ms"]);
+    for name in ["lab", "data", "out"] {
+        command.arg(format!("--{name}")).arg(dir.join(name));
+    }
+    command.args(args);
+    command
+}
+
 fn versus(dir: &Path, args: &[&str]) -> Output {
-    let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
-        .args(["bench", "versus", "ringlog", "--pairs", "2", "--duration", "500ms"])
-        .args(args)
-        .arg("--lab")
-        .arg(dir.join("lab"))
-        .arg("--data")
-        .arg(dir.join("data"))
-        .arg("--out")
-        .arg(dir.join("out"))
-        .output()
-        .expect("the binary runs");
+    let output = command(dir, args).output().expect("the binary runs");
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(0), "{said}");
     output
@@ -152,14 +155,71 @@ fn suite_rows_with_the_same_load_share_their_runs() {
     assert_eq!(folders(&tiny, "ours"), ["tiny/01-ours", "tiny/02-ours"]);
     assert_eq!(folders(&relaxed, "ours"), folders(&tiny, "ours"), "our load ran once for both rows");
     assert_eq!(folders(&relaxed, "theirs"), ["relaxed/01-theirs", "relaxed/02-theirs"]);
-    let ours =
-        |pair: u64| tiny.iter().find(|slot| slot["side"] == "ours" && slot["pair"] == pair).expect("a slot");
-    let settled = ours(1)["verdict"] == "valid" && ours(1)["warm_up"]["end"] == "agreed";
+    let slot = |side: &str, pair: u64| {
+        tiny.iter().find(|slot| slot["side"] == side && slot["pair"] == pair).expect("a slot")
+    };
+    let settled = slot("theirs", 1)["verdict"] == "valid" && slot("theirs", 1)["warm_up"]["end"] == "agreed";
     assert_eq!(
-        ours(2)["warm_up"]["before"].is_object(),
+        slot("theirs", 2)["warm_up"]["before"].is_object(),
         settled,
-        "held against the one before, if that had settled"
+        "the same broker ran this load before"
     );
+    assert!(slot("ours", 2)["warm_up"]["before"].is_null(), "a restarted broker has no warm-up reference");
     let measured = tiny[0]["time"]["measured_s"].as_f64().expect("its window");
     assert!(measured > 0.0 && relaxed[0]["time"]["warm_s"].is_f64(), "each slot says where its time went");
+}
+
+/// Returns the processes that have `dir` and `word` in their command line.
+fn processes(dir: &Path, word: &str) -> Vec<Pid> {
+    let matching = |entry: fs::DirEntry| {
+        let line = fs::read_to_string(entry.path().join("cmdline")).ok()?;
+        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+        (line.contains(dir.to_str()?) && line.contains(word)).then_some(pid)
+    };
+    fs::read_dir("/proc").expect("/proc").flatten().filter_map(matching).collect()
+}
+
+fn wait_for(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// A comparison in a directory. A failed test leaves none of its processes behind.
+struct RunningComparison<'a>(Child, &'a Path);
+
+impl Drop for RunningComparison<'_> {
+    fn drop(&mut self) {
+        for pid in processes(self.1, "ringlog") {
+            let _ = kill_process(pid, Signal::KILL);
+        }
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn a_killed_comparison_leaves_no_process_and_resumes_after_its_last_finished_run() {
+    let place = crate::harness::directory();
+    let dir = place.path();
+    lab(dir);
+    let args = ["--workload", "tiny", "--warmup", "2s"];
+    let mut running = RunningComparison(command(dir, &args).spawn().expect("the binary runs"), dir);
+    let log = dir.join("out/tiny-flushed/01-theirs/bench.log");
+    wait_for("the second run", || fs::metadata(&log).is_ok_and(|log| log.len() > 0));
+    // A paused load cannot end by itself when it loses its broker.
+    kill_process(processes(dir, "01-theirs")[0], Signal::STOP).expect("the load is running");
+    assert_eq!(processes(dir, "\0serve\0").len(), 1, "the idle system is stopped");
+    running.0.kill().expect("the comparison is running");
+    wait_for("the broker and the load to end", || processes(dir, "ringlog").is_empty());
+    let before = document(dir)["rows"][0]["slots"].clone();
+    assert_eq!(before.as_array().map(Vec::len), Some(1));
+
+    let refused = command(dir, &args).args(["--rate", "7"]).output().expect("the binary runs");
+    assert_eq!(refused.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("another workload"));
+    assert!(String::from_utf8_lossy(&versus(dir, &args).stderr).contains("kept    1 of 4 runs"));
+    let after = &document(dir)["rows"][0]["slots"];
+    assert_eq!((&after[0], after.as_array().map(Vec::len)), (&before[0], Some(4)));
 }

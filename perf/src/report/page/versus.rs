@@ -216,7 +216,8 @@ fn method(document: &VersusReport) -> String {
     let mut entries = vec![
         ("Interleaving", "The brokers take turns in the order A B B A, with the same load generator. Brokers that \
              the comparison starts use the same CPUs and disks, and only one system runs at a time.".to_string()),
-        ("Warm-up", format!("Measurement starts when every partition has a record and two consecutive windows of {} s agree \
+        ("Warm-up", format!("A scenario without a warm-up chart has a fixed warm-up, which each run's report states. \
+             Otherwise, measurement starts when every partition has a record and two consecutive windows of {} s agree \
              within {}, or after {} s at most. The warm-up chart shows these windows.", units::significant_trimmed(rule.window_s), units::percent(rule.tolerance), units::significant_trimmed(rule.warm_max_s))),
         ("Between runs", format!("The topic is deleted. For brokers that it started, the comparison then waits up \
              to {} s for the disks to become idle.", units::significant_trimmed(rule.quiet_max_s))),

@@ -1,0 +1,222 @@
+//! The arguments of `ringlog bench versus`, and the command lines that repeat a comparison.
+
+use std::path::PathBuf;
+
+use client::address::broker_address;
+use client::security::secrets::redacted;
+
+use crate::bench::quantity::{DurationArg, SettingArg};
+use crate::bench::shell_quoted;
+use crate::ssh::{HostArgs, MonitoredHost};
+use crate::{default_dirs, topology};
+
+const LOCAL: &str = "Brokers on this machine";
+const EXISTING: &str = "Existing clusters";
+
+/// The workload for brokers on other hosts. The rows of `versus.toml` are sized for one CPU.
+const CLUSTER_WORKLOAD: &str = "typical";
+
+/// Arguments of `ringlog bench versus`.
+#[derive(clap::Args, Clone, Debug)]
+#[command(
+    after_help = "Only one system runs at a time. To resume a comparison, or to add pairs to it, pass the same --out \
+         directory; finished runs are kept."
+)]
+pub struct VersusArgs {
+    /// Broker to compare with, such as kafka; defined by peers/NAME.toml in the --lab directory
+    #[arg(value_name = "NAME")]
+    pub peer: String,
+    /// Compare this workload, with the other broker flushing (row NAME-flushed) and at its default (NAME-default); may
+    /// be repeated [default with brokers on other hosts: typical]
+    #[arg(long, value_name = "NAME|FILE", conflicts_with_all = ["quick", "full", "suite"])]
+    pub workload: Vec<String>,
+    /// Kafka driver file for OpenMessaging Benchmark workloads
+    #[arg(long, value_name = "FILE", requires = "workload")]
+    pub driver: Option<String>,
+    /// Records per second, instead of the workload's rate; 0 sends as fast as the broker responds
+    #[arg(long, value_name = "N")]
+    pub rate: Option<String>,
+    /// Run one scenario, in about ten minutes; the default for brokers on this machine
+    #[arg(long, conflicts_with_all = ["full", "row"])]
+    pub quick: bool,
+    /// Run every scenario; this takes hours, and an estimate is printed first
+    #[arg(long, conflicts_with = "row")]
+    pub full: bool,
+    /// Run this scenario from versus.toml, --suite or --workload; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub row: Vec<String>,
+    /// Run the scenarios in this file, which takes missing rules and figures from versus.toml
+    #[arg(long, value_name = "FILE")]
+    pub suite: Option<PathBuf>,
+    /// Directory with versus.toml, peers and workloads [default: perf in a checkout, otherwise the built-in files]
+    #[arg(long, value_name = "DIR")]
+    pub lab: Option<PathBuf>,
+    /// Output directory [default: ringlog-runs/versus-NAME-DATE-ID, or under perf/runs in a checkout]
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
+    /// Pairs of runs per scenario; a confidence interval needs at least 5
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub pairs: u32,
+    /// How long to measure in each run [default: that of --workload, otherwise 10s]
+    #[arg(long, value_name = "TIME")]
+    pub duration: Option<DurationArg>,
+    /// Warm-up at the start of each run [default: that of --workload, otherwise until the results are stable]
+    #[arg(long, value_name = "TIME")]
+    pub warmup: Option<DurationArg>,
+    /// Warm-up of the other broker after each start [default: from its definition; 2m to 4m for Kafka]
+    #[arg(long, value_name = "TIME")]
+    pub broker_warmup: Option<DurationArg>,
+    /// Setting for Ringlog's brokers; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", conflicts_with = "our_brokers")]
+    pub set: Vec<SettingArg>,
+    /// Setting for the other system's brokers; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", conflicts_with = "their_brokers")]
+    pub their_set: Vec<SettingArg>,
+    /// Load options of `ringlog bench` for every run, such as `-- --partitions 50 --threads auto`
+    #[arg(last = true, value_name = "LOAD OPTIONS")]
+    pub load_flags: Vec<String>,
+    /// The hosts of the brokers and of the load generator.
+    #[command(flatten)]
+    pub ssh: HostArgs,
+    /// Use this running Ringlog cluster instead of starting one; only the benchmark's own topics are touched
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = broker_address, help_heading = EXISTING)]
+    pub our_brokers: Vec<String>,
+    /// Property file with TLS and SASL settings for --our-brokers
+    #[arg(long, value_name = "FILE", requires = "our_brokers", help_heading = EXISTING)]
+    pub our_config: Option<PathBuf>,
+    /// SSH destinations of --our-brokers, for their CPU, disk and network figures
+    #[arg(long, value_name = "[USER@]HOST", value_delimiter = ',', requires = "our_brokers", help_heading = EXISTING)]
+    pub our_hosts: Vec<MonitoredHost>,
+    /// Use this running cluster of the other system instead of starting one
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = broker_address, help_heading = EXISTING)]
+    pub their_brokers: Vec<String>,
+    /// Property file with TLS and SASL settings for --their-brokers
+    #[arg(long, value_name = "FILE", requires = "their_brokers", help_heading = EXISTING)]
+    pub their_config: Option<PathBuf>,
+    /// SSH destinations of --their-brokers, for their CPU, disk and network figures
+    #[arg(long, value_name = "[USER@]HOST", value_delimiter = ',', requires = "their_brokers", help_heading = EXISTING)]
+    pub their_hosts: Vec<MonitoredHost>,
+    /// Directory for downloads and the brokers' temporary data; must be on a real disk [default: same as `ringlog
+    /// bench`]
+    #[arg(long, value_name = "DIR", default_value_os_t = default_dirs::data(), hide_default_value = true, help_heading = LOCAL)]
+    pub data: PathBuf,
+    /// CPUs for the brokers under test
+    #[arg(long, value_name = "LIST", default_value = "0", conflicts_with = "broker_hosts", help_heading = LOCAL)]
+    pub broker_cores: String,
+    /// CPU for the load generator [default: the first CPU outside the broker's physical cores]
+    #[arg(long, value_name = "CPU", conflicts_with = "hosts", help_heading = LOCAL)]
+    pub load_core: Option<usize>,
+    /// Do not pin the load generator; use this when the broker runs on every CPU
+    #[arg(long, conflicts_with = "load_core", help_heading = LOCAL)]
+    pub load_free: bool,
+    /// Keep the load generator on its CPU, but let it sleep between sends; spinning can cause steal time on a small VM
+    #[arg(long, conflicts_with = "load_free", help_heading = LOCAL)]
+    pub load_sleeps: bool,
+    /// Add one run of each broker without CPU pinning; implied by --full
+    #[arg(long, conflicts_with_all = ["broker_hosts", "our_brokers", "their_brokers"], help_heading = LOCAL)]
+    pub unpinned: bool,
+}
+
+impl VersusArgs {
+    /// Returns whether at least one side needs a temporary cluster.
+    pub(super) fn starts_brokers(&self) -> bool {
+        self.our_brokers.is_empty() || self.their_brokers.is_empty()
+    }
+
+    /// Returns whether at least one side is started on this machine.
+    pub(super) fn has_local_brokers(&self) -> bool {
+        self.starts_brokers() && self.ssh.broker_hosts.is_empty()
+    }
+
+    /// Returns whether both sides are started on this machine.
+    pub(super) fn is_all_local(&self) -> bool {
+        self.ssh.broker_hosts.is_empty() && self.our_brokers.is_empty() && self.their_brokers.is_empty()
+    }
+
+    /// Returns the workloads to compare, or nothing if the rows come from a suite.
+    pub(super) fn workloads(&self) -> Vec<String> {
+        let selects_rows = self.quick || self.full || self.suite.is_some() || !self.row.is_empty();
+        if self.workload.is_empty() && !selects_rows && !self.is_all_local() {
+            return vec![CLUSTER_WORKLOAD.to_string()];
+        }
+        self.workload.clone()
+    }
+
+    /// Returns the load generator's CPU, or `None` if the comparison does not choose one.
+    pub(super) fn generator_core(&self) -> Option<usize> {
+        let separate = || topology::separate_cpu(&topology::parse_cpus(&self.broker_cores)).unwrap_or(1);
+        self.load_core.or_else(|| (self.has_local_brokers() && !self.load_free).then(separate))
+    }
+
+    /// Returns the command line that repeats one row, or the whole comparison. Secrets are redacted.
+    pub(super) fn command_line(&self, row: Option<&str>) -> String {
+        let path = |path: &Option<PathBuf>| texts(path.as_ref().map(|path| path.display()));
+        let options = [
+            ("--lab", path(&self.lab)),
+            ("--suite", path(&self.suite)),
+            ("--workload", self.workloads()),
+            ("--driver", texts(&self.driver)),
+            ("--row", row.map_or_else(|| self.row.clone(), |row| texts([row]))),
+            ("--rate", texts(&self.rate)),
+            ("--duration", texts(self.duration)),
+            ("--warmup", texts(self.warmup)),
+            ("--broker-warmup", texts(self.broker_warmup)),
+            ("--pairs", texts([self.pairs])),
+            ("--set", texts(&self.set)),
+            ("--their-set", texts(&self.their_set)),
+            ("--our-brokers", texts(&self.our_brokers)),
+            ("--our-config", path(&self.our_config)),
+            ("--our-hosts", texts(&self.our_hosts)),
+            ("--their-brokers", texts(&self.their_brokers)),
+            ("--their-config", path(&self.their_config)),
+            ("--their-hosts", texts(&self.their_hosts)),
+            ("--broker-cores", texts(self.has_local_brokers().then_some(&self.broker_cores))),
+            ("--load-core", texts(self.generator_core())),
+        ];
+        let switches = [
+            ("--quick", self.quick && row.is_none()),
+            ("--full", self.full && row.is_none()),
+            ("--unpinned", self.unpinned),
+            ("--load-free", self.load_free),
+            ("--load-sleeps", self.load_sleeps),
+            ("--", !self.load_flags.is_empty()),
+        ];
+        let mut words = texts(["ringlog", "bench", "versus", &self.peer]);
+        words.extend(self.ssh.flags());
+        for (flag, values) in options {
+            words.extend(values.into_iter().flat_map(|value| [flag.to_string(), value]));
+        }
+        words.extend(switches.iter().filter(|(_, is_given)| *is_given).map(|(flag, _)| flag.to_string()));
+        words.extend_from_slice(&self.load_flags);
+        texts(words.iter().map(|word| shell_quoted(&redacted(word)))).join(" ")
+    }
+
+    /// Parses the words that follow `ringlog bench versus`.
+    #[cfg(test)]
+    pub(super) fn parse(line: &str) -> VersusArgs {
+        use clap::{Args, Command, FromArgMatches};
+        let command = VersusArgs::augment_args(Command::new("versus").no_binary_name(true));
+        VersusArgs::from_arg_matches(&command.try_get_matches_from(line.split(' ')).unwrap()).unwrap()
+    }
+}
+
+pub(super) fn texts(values: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
+    values.into_iter().map(|value| value.to_string()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rows_command_selects_the_same_hosts_and_load_without_secrets() {
+        let line = "kafka --broker-hosts a,b,c --hosts d --their-brokers k:9093 --their-config k -- --keys 5";
+        let command = VersusArgs::parse(line).command_line(Some("typical-default"));
+        let again = VersusArgs::parse(command.strip_prefix("ringlog bench versus ").unwrap());
+        assert_eq!(again.command_line(None), command);
+        assert_eq!((again.workload, again.load_flags), (texts(["typical"]), texts(["--keys", "5"])));
+        assert_eq!((again.ssh.broker_hosts.len(), again.their_config), (3, Some("k".into())));
+        let command = VersusArgs::parse("kafka --their-set ssl.key.password=hunter2").command_line(None);
+        assert!(command.contains("ssl.key.password") && !command.contains("hunter2"), "{command}");
+    }
+}

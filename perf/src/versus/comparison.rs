@@ -1,0 +1,179 @@
+//! Everything that defines a comparison: its systems, rules and rows.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+
+use super::args::VersusArgs;
+use super::document::Side;
+use super::loads::{self, BrokerLoad, ResolvedRow, RowResolver};
+use super::suite::Suite;
+use super::system::{self, Systems};
+use super::workload_rows;
+use crate::exit::UsageError;
+
+/// A validated comparison.
+#[derive(Debug)]
+pub(super) struct ComparisonPlan {
+    pub(super) args: VersusArgs,
+    pub(super) suite: Suite,
+    pub(super) systems: Systems,
+    /// The selected rows.
+    pub(super) rows: Vec<ResolvedRow>,
+    /// The lab's directory of workloads.
+    pub(super) workloads: PathBuf,
+}
+
+impl ComparisonPlan {
+    /// Reads and checks the files that `args` selects in the directory `lab`.
+    pub(super) fn read(args: VersusArgs, lab: &Path) -> anyhow::Result<ComparisonPlan> {
+        let suite = Suite::read_with(lab, args.suite.as_deref()).map_err(UsageError::because)?;
+        let systems = system::read(&args, &lab.join("peers"))?;
+        let mut plan =
+            ComparisonPlan { args, suite, systems, rows: Vec::new(), workloads: lab.join("workloads") };
+        plan.resolve_rows().map_err(UsageError::because)?;
+        Ok(plan)
+    }
+
+    fn resolve_rows(&mut self) -> anyhow::Result<()> {
+        let ComparisonPlan { args, suite, systems, rows, workloads } = self;
+        loads::check_load_flags(&args.load_flags)?;
+        let named = args.workloads();
+        if !named.is_empty() {
+            workload_rows::replace_rows(suite, &named, &systems[&Side::Theirs].definition)?;
+        }
+        let has_own_rows = args.suite.is_some() || !named.is_empty();
+        let all = args.full || (has_own_rows && !args.quick && args.row.is_empty());
+        let resolver = RowResolver { args, suite, systems, workloads };
+        for row in suite.rows(all, &args.row)? {
+            let mut resolved = resolver.resolve(row).with_context(|| format!("row {}", row.name))?;
+            if row.is_user_workload {
+                resolved.row.figures = workload_rows::figures(&resolved.ours.plan);
+            }
+            rows.push(resolved);
+        }
+        ensure!(!rows.is_empty(), "no row is selected; use --row, --full or --workload");
+        Ok(())
+    }
+
+    /// Returns the loads of all rows that can be measured.
+    pub(super) fn loads(&self) -> impl Iterator<Item = &BrokerLoad> {
+        self.rows.iter().flat_map(ResolvedRow::loads).map(|(_, load)| load)
+    }
+
+    /// Returns what the user should know before the comparison starts.
+    pub(super) fn notes(&self) -> BTreeSet<String> {
+        let mut notes: BTreeSet<String> = self.loads().flat_map(|load| load.notes.clone()).collect();
+        for row in &self.rows {
+            let ours = row.ours.cluster.nodes;
+            if let Some(theirs) = row.loads().map(|(_, load)| load.cluster.nodes).find(|nodes| *nodes != ours)
+            {
+                notes.insert(format!("the clusters differ in size: {ours} against {theirs} brokers"));
+            }
+        }
+        notes
+    }
+
+    /// Plans the words that follow `ringlog bench versus`, with the built-in lab.
+    #[cfg(test)]
+    pub(super) fn parse(line: &str) -> anyhow::Result<ComparisonPlan> {
+        ComparisonPlan::read(VersusArgs::parse(line), Path::new(env!("CARGO_MANIFEST_DIR")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::exit;
+
+    fn with_file(line: &str, text: &str) -> anyhow::Result<ComparisonPlan> {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("mine.toml");
+        std::fs::write(&path, text).unwrap();
+        ComparisonPlan::parse(&format!("{line} {}", path.display()))
+    }
+
+    fn topic_setting<'a>(load: &'a BrokerLoad, wanted: &str) -> Option<&'a str> {
+        load.plan.topic_configs.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
+    }
+
+    #[test]
+    fn broker_hosts_default_to_the_typical_workload_with_three_replicas() {
+        let plan = ComparisonPlan::parse("kafka --broker-hosts a,b,c,d").unwrap();
+        let names: Vec<&str> = plan.rows.iter().map(|row| row.row.name.as_str()).collect();
+        assert_eq!(names, ["typical-flushed", "typical-default"]);
+        assert_eq!(
+            plan.loads().map(|load| load.document.flushed).collect::<Vec<_>>(),
+            [true, true, true, false]
+        );
+        for load in plan.loads() {
+            assert_eq!((load.cluster.nodes, load.plan.replication, load.plan.duration.as_secs()), (4, 3, 30));
+            assert_eq!(topic_setting(load, "min.insync.replicas"), Some("2"));
+        }
+    }
+
+    #[test]
+    fn a_workload_cannot_change_a_rows_durability_and_kafka_gets_only_its_own_settings() {
+        let text = "promise = 'relaxed'\n[broker-config]\n'memory.cache_bytes' = 9\n'log.retention.ms' = 5";
+        let plan =
+            with_file("kafka --set memory.cache_bytes=7 --their-set num.io.threads=2 --workload", text)
+                .unwrap();
+        let loads: Vec<&BrokerLoad> = plan.loads().collect();
+        for load in &loads {
+            assert_eq!(topic_setting(load, "flush.messages") == Some("1"), load.document.flushed);
+        }
+        assert_eq!(loads[0].cluster.settings, ["log.retention.ms=5", "memory.cache_bytes=7"]);
+        assert_eq!(loads[1].cluster.settings, ["log.retention.ms=5", "num.io.threads=2"]);
+        assert!(plan.notes().iter().any(|note| note.ends_with(": memory.cache_bytes")));
+    }
+
+    #[test]
+    fn a_suite_inherits_rules_and_figures_and_the_command_line_overrides_its_flags() {
+        let text = "[rule]\nflags = ['--idempotence', 'true']\nsettings = ['a=1']\n[[row]]\nname = 'r'\ntitle = 'R'\n\
+                    workload = 'durable-16p'\nflags = ['--mb-rate', '3']\ntheirs = 'flushed'\nfigures = ['p99']\n\
+                    nodes = 3\nours-settings = ['b=2']";
+        let plan = with_file("kafka --rate 100 --warmup 2s --suite", text).unwrap();
+        let settings: Vec<String> = plan.loads().map(|load| load.cluster.settings.join(" ")).collect();
+        assert_eq!(settings, ["a=1 b=2", "a=1"]);
+        let load = &plan.rows[0].ours;
+        assert!(load.plan.idempotence && load.plan.warm_rule.is_none());
+        assert_eq!((load.replicas(), load.planned_bytes()), (3, 100 * 1024 * 12));
+    }
+
+    #[test]
+    fn a_row_on_one_local_broker_is_idempotent_only_if_its_load_asks_for_it() {
+        let disables = |selection: &str| {
+            let plan = ComparisonPlan::parse(&format!("kafka {selection}")).unwrap();
+            plan.rows[0].ours.flags.join(" ").contains("--idempotence false")
+        };
+        assert_eq!(
+            ["--row depth1", "--row transactions", "--workload depth1"].map(disables),
+            [true, false, false]
+        );
+    }
+
+    #[test]
+    fn several_client_hosts_get_a_fixed_warm_up() {
+        let plan = with_file("kafka --broker-hosts a --hosts d,e --workload", "rate = 5").unwrap();
+        assert!(plan.loads().all(|load| load.plan.warm_rule.is_none() && load.plan.warm_up.as_secs() == 10));
+    }
+
+    #[test]
+    fn mistakes_are_usage_errors() {
+        for (line, expected) in [
+            ("--workload typicl", "did you mean typical"),
+            ("--workload typical --workload typical", "two workloads"),
+            ("--hosts d", "add --broker-hosts"),
+            ("--broker-hosts a --hosts d,e --workload fetch-hot", "run on one host"),
+            ("--rate fast", "records per second"),
+            ("-- --out x", "only load options"),
+            ("-- --replication-factor 3", "needs 3 brokers"),
+            ("-- --existing-topic", "its own topics"),
+        ] {
+            let error = ComparisonPlan::parse(&format!("kafka {line}")).unwrap_err();
+            assert_eq!(exit::code(&error), exit::USAGE, "{line}");
+            assert!(exit::sentence(&error).contains(expected), "{line}: {error:#}");
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Converts the outcome of a run into its entry in a row.
+
+use std::collections::BTreeMap;
+
+use load::warm::WarmEnd;
+use serde_json::Value;
+
+use super::document::{RunConditions, Side, SlotDocument, SlotTime};
+use super::schedule::ScheduledRun;
+use super::suite::{Row, Suite};
+use super::{figures, goals};
+use crate::deploy::disk_idle::DiskIdleWait;
+use crate::report::data::{GENERATOR_SHARE_MAX, WarmUpFacts};
+use crate::report::json::RunReport;
+use crate::report::units;
+
+/// The verdict of a run without a report.
+pub(super) const FAILED: &str = "failed";
+
+/// A run ended early if it measured for less than this share of its duration.
+const COMPLETE_SHARE: f64 = 0.95;
+
+/// The result of one run, before it is added to the rows that share it.
+#[derive(Debug)]
+pub(super) struct RunOutcome {
+    pub(super) tries: u32,
+    pub(super) report: Result<Value, String>,
+    /// `None` for an existing cluster.
+    pub(super) quiet: Option<DiskIdleWait>,
+    pub(super) bytes_max: u64,
+    pub(super) time: SlotTime,
+}
+
+impl RunOutcome {
+    /// Returns the entry for one side of `row`. `ceiling` is the load generator's maximum in MB/s.
+    pub(super) fn document(
+        &self,
+        suite: &Suite,
+        run: &ScheduledRun<'_>,
+        (row, side): (&Row, Side),
+        ceiling: Option<f64>,
+    ) -> SlotDocument {
+        let mut slot = SlotDocument {
+            pair: run.pair,
+            side,
+            folder: run.folder(),
+            tries: self.tries,
+            verdict: FAILED.to_string(),
+            notes: self.report.as_ref().err().into_iter().cloned().collect(),
+            disturbed: None,
+            conditions: RunConditions::default(),
+            warm_up: None,
+            quiet: self.quiet,
+            time: self.time,
+            bytes_max: self.bytes_max,
+            values: BTreeMap::new(),
+        };
+        let notes = &mut slot.notes;
+        if let Some(quiet) = self.quiet.filter(|quiet| !quiet.reached) {
+            let what = if quiet.space_back { "the disk was not idle" } else { "disk space was not freed" };
+            notes.push(format!("{what} after {:.0} s", quiet.seconds));
+        }
+        let Ok(report) = &self.report else { return slot };
+        slot.verdict = report["verdict"].as_str().unwrap_or(FAILED).to_string();
+        slot.disturbed = Some(goals::disturbed(report));
+        slot.values = figures::values(suite, &row.figures, report);
+        let reasons = report["validity"]["reasons"].as_array().into_iter().flatten();
+        notes.extend(reasons.filter_map(Value::as_str).map(str::to_string));
+        notes.extend(faults(&report["check"]));
+        if let Ok(parsed) = serde_json::from_str::<RunReport>(&report.to_string()) {
+            notes.extend(parsed.deferred_work());
+            slot.conditions = RunConditions::of(&parsed);
+        }
+        slot.warm_up = serde_json::from_value::<WarmUpFacts>(report["warm_up"].clone()).ok();
+        if let Some(warm_up) = slot.warm_up.as_ref().filter(|warm_up| warm_up.end != WarmEnd::Agreed) {
+            notes.push(format!(
+                "the warm-up did not stabilise within {} %; {} partitions had no record",
+                suite.rule.tolerance * 100.0,
+                warm_up.untouched
+            ));
+        }
+        let (plan, seconds) = (&run.load.plan, self.time.measured_s);
+        if plan.mode.produces()
+            && self.bytes_max < u64::MAX
+            && seconds < COMPLETE_SHARE * plan.duration.as_secs_f64()
+        {
+            notes.push(format!(
+                "ended early, after {seconds:.1} s; it could write {}",
+                units::bytes(self.bytes_max)
+            ));
+        }
+        notes
+            .extend(ceiling.filter(|_| run.is_pinned()).and_then(|ceiling| generator_bound(report, ceiling)));
+        slot
+    }
+}
+
+/// Summarizes the faults that a data check found, or returns `None` if there are none.
+fn faults(check: &Value) -> Option<String> {
+    let count = |name: &str| check[name].as_u64().filter(|n| *n > 0).map(|n| format!("{n} {name}"));
+    let found: Vec<String> =
+        ["lost", "duplicate", "reordered", "corrupt"].into_iter().filter_map(count).collect();
+    (!found.is_empty()).then(|| format!("acknowledged records: {}", found.join(", ")))
+}
+
+/// Returns a note if the run's throughput is so close to the load generator's maximum that the generator may have
+/// been the bottleneck.
+fn generator_bound(report: &Value, ceiling_mb_per_s: f64) -> Option<String> {
+    let rate = |key: &str| report[key]["mb_per_s"].as_f64().filter(|rate| *rate > 0.0);
+    let share = rate("throughput").or_else(|| rate("throughput_read"))? / ceiling_mb_per_s;
+    (share >= GENERATOR_SHARE_MAX).then(|| {
+        format!(
+            "generator-bound: {:.0} % of the {ceiling_mb_per_s:.0} MB/s that the generator reaches \
+             against a null broker",
+            share * 100.0
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_run_at_half_the_generators_maximum_is_marked_generator_bound() {
+        let produced = |mb: f64| json!({"throughput": {"mb_per_s": mb}, "throughput_read": null});
+        assert_eq!(generator_bound(&produced(499.0), 1_000.0), None);
+        let said = generator_bound(&produced(500.0), 1_000.0).expect("half of it");
+        assert!(said.contains("50 % of the 1000 MB/s"), "{said}");
+        let read = json!({"throughput": {"mb_per_s": 0.0}, "throughput_read": {"mb_per_s": 900.0}});
+        assert!(generator_bound(&read, 1_000.0).is_some(), "a run that only reads is judged by what it read");
+        assert_eq!(generator_bound(&json!({}), 1_000.0), None);
+    }
+}

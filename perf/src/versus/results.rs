@@ -1,0 +1,252 @@
+//! The results in a comparison's output directory. They are saved after every run.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::Context;
+use load::clock;
+
+use super::comparison::ComparisonPlan;
+use super::document::{
+    self, BrokerDocument, HostDocument, RowDocument, RuleDocument, SCHEMA_VERSION, Side, VersusReport,
+};
+use super::loads::ResolvedRow;
+use super::outcome::{FAILED, RunOutcome};
+use super::resume::RecordedInputs;
+use super::schedule::ScheduledRun;
+use super::{figures, goals, table};
+use crate::exit::UsageError;
+use crate::report::data::MachineFingerprint;
+use crate::report::{folder, identity, page};
+
+/// The rows measured so far, including those of earlier invocations.
+#[derive(Debug)]
+pub(super) struct ComparisonResults<'a> {
+    plan: &'a ComparisonPlan,
+    out: &'a Path,
+    inputs: RecordedInputs,
+    pub(super) report: VersusReport,
+}
+
+impl<'a> ComparisonResults<'a> {
+    /// Reads the results in `out`. Failed runs of the selected rows are dropped, so that they are repeated.
+    pub(super) fn open(
+        plan: &'a ComparisonPlan,
+        out: &'a Path,
+        machine: MachineFingerprint,
+    ) -> anyhow::Result<Self> {
+        folder::claim(out, "table.md").map_err(UsageError::because)?;
+        let text = std::fs::read_to_string(out.join("versus.json")).unwrap_or_default();
+        let earlier: Option<VersusReport> = serde_json::from_str(&text).ok();
+        let mut report = empty_report(plan, machine);
+        // A row's own file is authoritative, so that deleting its directory repeats the row.
+        let earlier_names = earlier.iter().flat_map(|earlier| &earlier.rows).map(|row| &row.name);
+        for name in earlier_names.chain(plan.suite.row.iter().map(|row| &row.name)) {
+            if report.rows.iter().all(|row| row.name != *name) {
+                report.rows.extend(document::read_row(&out.join(name).join("row.json"))?);
+            }
+        }
+        report.rows.retain_mut(|row| {
+            if plan.rows.iter().all(|selected| selected.row.name != row.name) {
+                return true;
+            }
+            row.slots.retain(|slot| slot.verdict != FAILED);
+            row.unpinned.retain(|slot| slot.verdict != FAILED);
+            row.not_measured = None;
+            !row.slots.is_empty()
+        });
+        let measured: Vec<&str> = report.rows.iter().map(|row| row.name.as_str()).collect();
+        let mut inputs = RecordedInputs::check(plan, out, &measured)?;
+        if let Some(earlier) = earlier {
+            inputs.require("machine", earlier.machine.hardware_id)?;
+            // A resumed comparison may not start the brokers again.
+            (report.brokers, report.hosts) = (earlier.brokers, earlier.hosts);
+        }
+        inputs.require("machine", report.machine.hardware_id.clone())?;
+        let mut results = ComparisonResults { plan, out, inputs, report };
+        for resolved in plan.rows.iter().filter(|resolved| resolved.theirs.is_err()) {
+            results.update(resolved, |_| {});
+        }
+        Ok(results)
+    }
+
+    /// Records the SSH hosts. Fails if a name now stands for other hardware.
+    pub(super) fn set_hosts(&mut self, hosts: Vec<HostDocument>) -> anyhow::Result<()> {
+        for host in &hosts {
+            self.inputs
+                .require(&format!("machine as host {}", host.host), host.machine.hardware_id.clone())?;
+        }
+        self.report.hosts = hosts;
+        Ok(())
+    }
+
+    pub(super) fn set_brokers(&mut self, started: &BTreeMap<Side, BrokerDocument>) {
+        let brokers = &mut self.report.brokers;
+        brokers.retain(|broker| !started.contains_key(&broker.side));
+        brokers.extend(started.values().cloned());
+        brokers.sort_by_key(|broker| broker.side);
+    }
+
+    pub(super) fn row(&self, name: &str) -> Option<&RowDocument> {
+        self.report.rows.iter().find(|row| row.name == name)
+    }
+
+    /// Returns whether a row already has this run, or has been given up.
+    pub(super) fn is_done(&self, name: &str, pair: u32, side: Side) -> bool {
+        self.row(name).is_some_and(|row| {
+            let mut slots = row.slots.iter().chain(&row.unpinned);
+            row.not_measured.is_some() || slots.any(|slot| (slot.pair, slot.side) == (pair, side))
+        })
+    }
+
+    /// Adds a run to its rows. `ceilings` has the load generator's maximum for each row name.
+    pub(super) fn add(
+        &mut self,
+        run: &ScheduledRun<'_>,
+        outcome: &RunOutcome,
+        ceilings: &BTreeMap<String, f64>,
+    ) {
+        let suite = &self.plan.suite;
+        for &(resolved, side) in &run.rows {
+            self.update(resolved, |row| {
+                row.ceiling_mb_per_s = row.ceiling_mb_per_s.or(ceilings.get(&row.name).copied());
+                let slot = outcome.document(suite, run, (&resolved.row, side), row.ceiling_mb_per_s);
+                if run.is_pinned() {
+                    row.slots.push(slot);
+                } else {
+                    row.unpinned.push(slot);
+                    row.unpinned.sort_by_key(|slot| slot.side);
+                }
+                // A load that fails in its first run would fail in every run, wasting minutes each time.
+                if let (Err(why), 1) = (&outcome.report, run.pair) {
+                    eprintln!("note    skipping the remaining runs of {}", row.name);
+                    row.not_measured =
+                        Some(format!("{} produced no result: {why}", run.load.document.broker));
+                }
+            });
+        }
+    }
+
+    /// Changes a row, which is created if necessary, and derives its results and goals again.
+    fn update(&mut self, resolved: &ResolvedRow, change: impl FnOnce(&mut RowDocument)) {
+        let (plan, rows, spec) = (self.plan, &mut self.report.rows, &resolved.row);
+        let index = rows.iter().position(|row| row.name == spec.name).unwrap_or_else(|| {
+            rows.push(empty_row(resolved));
+            rows.len() - 1
+        });
+        let row = &mut rows[index];
+        change(row);
+        row.command = plan.args.command_line(Some(&spec.name));
+        row.seconds = row.slots.iter().map(|slot| slot.time.seconds()).sum();
+        row.results = match row.not_measured {
+            Some(_) => Vec::new(),
+            None => figures::results(&plan.suite, &spec.figures, &row.slots),
+        };
+        let has_goals = spec.beside.is_some() || plan.args.peer == plan.suite.rule.goals_against;
+        let judge =
+            |goal| goals::judge(&plan.suite, goal, &row.results, &row.slots, row.not_measured.as_deref());
+        row.goals = spec.goal.iter().filter(|_| has_goals).map(judge).collect();
+    }
+
+    /// Writes every row, `versus.json`, the page and the table.
+    pub(super) fn save(&mut self) -> anyhow::Result<()> {
+        let (suite, out, report) = (&self.plan.suite, self.out, &mut self.report);
+        self.inputs.save()?;
+        report.rows.sort_by_key(|row| suite.row.iter().position(|known| known.name == row.name));
+        for row in &mut report.rows {
+            goals::reevaluate_goals(suite, row, out);
+            let dir = out.join(&row.name);
+            std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+            document::write(&dir.join("row.json"), row)?;
+            report.started_unix_ms = report.started_unix_ms.min(row.started_unix_ms);
+        }
+        document::write(&out.join("versus.json"), report)?;
+        folder::write_atomically(&out.join("index.html"), page::versus(report, out))
+            .context("cannot write the page")?;
+        folder::write_atomically(&out.join("table.md"), table::markdown(report))
+            .context("cannot write the table")
+    }
+}
+
+pub(super) fn now_unix_ms() -> u64 {
+    u64::try_from(clock::wall_ms()).unwrap_or(0)
+}
+
+fn empty_report(plan: &ComparisonPlan, machine: MachineFingerprint) -> VersusReport {
+    let (args, rule) = (&plan.args, &plan.suite.rule);
+    VersusReport {
+        schema_version: SCHEMA_VERSION,
+        tool_version: identity::build().to_string(),
+        command_line: args.command_line(None),
+        started_unix_ms: now_unix_ms(),
+        machine,
+        hosts: Vec::new(),
+        broker_cores: if args.has_local_brokers() { args.broker_cores.clone() } else { String::new() },
+        load_core: args.generator_core(),
+        rule: RuleDocument {
+            window_s: rule.window.0.as_secs_f64(),
+            tolerance: rule.tolerance,
+            warm_max_s: rule.warm_max.0.as_secs_f64(),
+            quiet_max_s: rule.quiet_max.0.as_secs_f64(),
+        },
+        brokers: Vec::new(),
+        rows: Vec::new(),
+    }
+}
+
+fn empty_row(ResolvedRow { row, ours, theirs }: &ResolvedRow) -> RowDocument {
+    RowDocument {
+        name: row.name.clone(),
+        title: row.title.clone(),
+        about: row.about.clone(),
+        command: String::new(),
+        ours: ours.document.clone(),
+        theirs: theirs.as_ref().ok().map(|load| load.document.clone()),
+        not_measured: theirs.as_ref().err().cloned(),
+        started_unix_ms: now_unix_ms(),
+        seconds: 0.0,
+        duration_s: ours.plan.duration.as_secs_f64(),
+        ceiling_mb_per_s: None,
+        slots: Vec::new(),
+        unpinned: Vec::new(),
+        results: Vec::new(),
+        goals: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{sample, schedule};
+    use super::*;
+
+    #[test]
+    fn output_directory_from_another_machine_is_not_resumed() {
+        let (out, plan) = (tempfile::tempdir().unwrap(), ComparisonPlan::parse("kafka").unwrap());
+        let earlier = sample::document();
+        document::write(&out.path().join("versus.json"), &earlier).unwrap();
+        ComparisonResults::open(&plan, out.path(), earlier.machine.clone()).unwrap();
+        let other = MachineFingerprint { hardware_id: "elsewhere".to_string(), ..earlier.machine.clone() };
+        let error = ComparisonResults::open(&plan, out.path(), other).unwrap_err().to_string();
+        assert!(error.contains("elsewhere") && error.contains(&earlier.machine.hardware_id), "{error}");
+    }
+
+    #[test]
+    fn a_row_whose_first_run_fails_is_given_up_until_the_comparison_is_resumed() {
+        let (out, plan) = (tempfile::tempdir().unwrap(), ComparisonPlan::parse("kafka --pairs 2").unwrap());
+        let open = || ComparisonResults::open(&plan, out.path(), sample::document().machine).unwrap();
+        let left = |results: &ComparisonResults<'_>| {
+            schedule::runs(&plan, |row, pair, side| results.is_done(row, pair, side))
+        };
+        let mut results = open();
+        let failure = RunOutcome {
+            tries: 2,
+            report: Err("refused".into()),
+            quiet: None,
+            bytes_max: 0,
+            time: Default::default(),
+        };
+        results.add(&left(&results)[0], &failure, &BTreeMap::new());
+        results.save().unwrap();
+        assert_eq!((left(&results).len(), left(&open()).len()), (0, 4));
+    }
+}

@@ -1,0 +1,97 @@
+//! The two systems of a comparison. Each is either started temporarily or an existing cluster.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use client::Client;
+use client::security::SecurityArgs;
+use wire::metadata;
+
+use super::args::{VersusArgs, texts};
+use super::document::Side;
+use crate::deploy::BrokerDefinition;
+use crate::exit::UsageError;
+use crate::ssh::MonitoredHost;
+
+/// Name of Ringlog's own broker definition.
+const OURS: &str = "ringlog";
+
+/// The system on each side.
+pub(super) type Systems = BTreeMap<Side, ComparedSystem>;
+
+/// Ringlog or the other broker.
+#[derive(Debug)]
+pub(super) struct ComparedSystem {
+    pub(super) definition: BrokerDefinition,
+    /// Broker settings from the command line.
+    pub(super) settings: Vec<String>,
+    pub(super) existing: Option<ExistingCluster>,
+}
+
+/// A cluster that the comparison neither starts, stops, configures nor warms up.
+#[derive(Debug)]
+pub(super) struct ExistingCluster {
+    pub(super) addresses: Vec<String>,
+    /// The file with its credentials. Only the path is passed on.
+    pub(super) config: Option<PathBuf>,
+    pub(super) hosts: Vec<MonitoredHost>,
+    pub(super) broker_count: usize,
+}
+
+impl ComparedSystem {
+    /// Returns the name and version for reports.
+    pub(super) fn title(&self) -> String {
+        format!("{} {}", self.definition.title, self.definition.version)
+    }
+}
+
+/// Reads both definitions from `peers`. Connects to existing clusters, so that a wrong address or password is reported
+/// before anything starts.
+pub(super) fn read(args: &VersusArgs, peers: &Path) -> anyhow::Result<Systems> {
+    ensure!(
+        args.ssh.hosts.is_empty() || !args.has_local_brokers(),
+        UsageError::new("--hosts cannot reach temporary brokers on this machine; add --broker-hosts")
+    );
+    ensure!(
+        args.ssh.broker_hosts.is_empty() || args.starts_brokers(),
+        UsageError::new("both sides are existing clusters; remove --broker-hosts")
+    );
+    let sides = [
+        (Side::Ours, OURS, &args.set, &args.our_brokers, &args.our_config, &args.our_hosts),
+        (
+            Side::Theirs,
+            &args.peer,
+            &args.their_set,
+            &args.their_brokers,
+            &args.their_config,
+            &args.their_hosts,
+        ),
+    ];
+    let mut systems = Systems::new();
+    for (side, name, settings, addresses, config, hosts) in sides {
+        let mut definition = BrokerDefinition::read(peers, name).map_err(UsageError::because)?;
+        let mut existing = None;
+        if let Some(first) = addresses.first() {
+            let broker_count = count_brokers(addresses, config.clone())
+                .with_context(|| format!("cannot use the {} cluster at {first}", definition.title))?;
+            // The definition describes the package that a comparison downloads, not the user's cluster.
+            definition.version = format!("at {first}");
+            definition.about = "an existing cluster, with its own version, hardware and settings".to_string();
+            (definition.warm.at_least, definition.warm.at_most) = (None, None);
+            let (addresses, config, hosts) = (addresses.clone(), config.clone(), hosts.clone());
+            existing = Some(ExistingCluster { addresses, config, hosts, broker_count });
+        } else if side == Side::Theirs && args.broker_warmup.is_some() {
+            (definition.warm.at_least, definition.warm.at_most) = (args.broker_warmup, args.broker_warmup);
+        }
+        systems.insert(side, ComparedSystem { definition, settings: texts(settings), existing });
+    }
+    Ok(systems)
+}
+
+fn count_brokers(addresses: &[String], command_config: Option<PathBuf>) -> anyhow::Result<usize> {
+    let security = SecurityArgs { command_config, properties: Vec::new() };
+    let mut client = Client::connect_any(addresses, &security.read().map_err(UsageError::because)?.access)?;
+    let request = metadata::Request { topics: Some(Vec::new()), ..metadata::Request::default() };
+    Ok(client.call::<_, metadata::Response<'_>>(&request)?.brokers.len())
+}

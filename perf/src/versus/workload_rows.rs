@@ -1,0 +1,65 @@
+//! Builds the rows for `--workload`, and chooses the figures that suit a load.
+
+use std::path::Path;
+
+use anyhow::ensure;
+use load::plan::{Mode, Pace, Plan};
+
+use super::args::texts;
+use super::suite::{Row, Suite};
+use crate::deploy::BrokerDefinition;
+
+/// Replaces the suite's rows with up to two for each workload: against the flushing peer, and against the peer's
+/// default mode if that does not flush. Ringlog flushes in both.
+pub(super) fn replace_rows(
+    suite: &mut Suite,
+    workloads: &[String],
+    peer: &BrokerDefinition,
+) -> anyhow::Result<()> {
+    // A user's lab need not define the figures that `figures` chooses.
+    let built_in: Suite = toml::from_str(include_str!("../../versus.toml"))?;
+    for (name, figure) in built_in.figure {
+        suite.figure.entry(name).or_insert(figure);
+    }
+    let modes = [
+        ("flushed", "both flushed", peer.mode("flushed")),
+        ("default", "only Ringlog flushed", peer.mode.first().filter(|mode| !mode.flushed)),
+    ];
+    suite.row.clear();
+    for workload in workloads {
+        let stem = Path::new(workload).file_stem().unwrap_or_default().to_string_lossy();
+        for (suffix, durability, mode) in modes {
+            let Some(mode) = mode else { continue };
+            // The name becomes a directory and part of links.
+            let name = format!("{}-{suffix}", stem.replace(|c: char| !c.is_alphanumeric() && c != '-', "_"));
+            ensure!(
+                suite.row.iter().all(|row| row.name != name),
+                "two workloads are named {stem}; rename one"
+            );
+            suite.row.push(Row {
+                name,
+                title: format!("{stem}, {durability}"),
+                workload: workload.clone(),
+                ours: "flushed".to_string(),
+                theirs: Some(mode.name.clone()),
+                warm: true,
+                is_user_workload: true,
+                ..Row::default()
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Returns the figures for a load, with the headline first: latency at a fixed rate, and otherwise throughput.
+pub(super) fn figures(plan: &Plan) -> Vec<String> {
+    let mut figures = match plan.pace {
+        _ if !plan.mode.produces() => return texts(["read", "cpu-read"]),
+        Pace::Open { .. } => vec!["p99", "p50", "p999", "held"],
+        _ if plan.mode == Mode::Both => vec!["throughput", "read", "p50", "p99"],
+        _ => vec!["throughput", "p50", "p99"],
+    };
+    figures.extend((plan.mode == Mode::Both).then_some("end-to-end"));
+    figures.push("cpu");
+    texts(figures)
+}
