@@ -29,7 +29,14 @@ pub(super) fn check(settled: &ResolvedLoad, args: &BenchArgs) -> Result<(), Usag
     let (nodes, replicas) = (*nodes, plan.replication);
     let ours = |set: &String| OURS.iter().any(|name| set.split('=').next() == Some(name));
     let refuse = |why: &str| Err(UsageError::new(why));
+    let hosts = args.ssh.broker_hosts.len();
     match () {
+        () if hosts > 0 && (nodes > 1 || *kill_one) => refuse(
+            "--nodes and --kill-one apply to local brokers; --broker-hosts starts one broker on each host",
+        ),
+        () if hosts > 0 && usize::try_from(replicas).is_ok_and(|replicas| replicas > hosts) => refuse(
+            "a topic has at most one replica on each broker; lower --replication-factor or add --broker-hosts",
+        ),
         () if ![1, 3, 5].contains(&nodes) => refuse(
             "--nodes must be 1, 3 or 5: the metadata quorum needs a majority, so an even number adds no \
              fault tolerance",

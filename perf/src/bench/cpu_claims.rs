@@ -71,7 +71,7 @@ impl CpuClaims {
         for cpu in chosen {
             self.claim(cpu);
         }
-        let nodes = if args.brokers.is_empty() && args.broker_cores.is_none() { nodes } else { 0 };
+        let nodes = if args.is_local() && args.broker_cores.is_none() { nodes } else { 0 };
         let topology = &self.topology;
         // The generator uses the first core only as a last resort, because it handles most interrupts and a broker on
         // this machine probably runs on it. The same applies to all cores before `--load-core`.
@@ -111,7 +111,7 @@ impl CpuClaims {
     /// Returns the thread count for `--threads auto`, which is the number of free CPUs outside the physical cores
     /// of local brokers, but at most `useful`.
     pub(super) fn auto_threads(&self, args: &BenchArgs, nodes: usize, useful: usize) -> usize {
-        let nodes = if args.brokers.is_empty() && args.broker_cores.is_none() { nodes } else { 0 };
+        let nodes = if args.is_local() && args.broker_cores.is_none() { nodes } else { 0 };
         // Unlike the affinity mask, this respects a container's CPU quota.
         let quota = std::thread::available_parallelism().map_or(1, usize::from);
         let threads = quota.saturating_sub(nodes).min(useful).max(1);

@@ -14,6 +14,7 @@ use crate::report::data::{BrokerFacts, MachineFingerprint, Origin, Setting};
 use crate::report::identity;
 use crate::report::placement::ProcessPlacement;
 use crate::report::terminal;
+pub use crate::ssh::shell::quoted;
 
 /// Prints the machine, broker and load to standard error.
 pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broker: &BrokerFacts) {
@@ -158,11 +159,19 @@ fn local_args(args: &BenchArgs) -> Vec<String> {
 /// The arguments that select the brokers and client hosts, and authenticate to them.
 fn target_args(args: &BenchArgs) -> Vec<String> {
     let mut words = Vec::new();
+    if !args.ssh.broker_hosts.is_empty() {
+        // The other options were derived from the temporary cluster, and would not apply to the next one.
+        words.extend(args.ssh.flags());
+        push_each(&mut words, "broker", &args.broker);
+        push_each(&mut words, "broker-warmup", args.broker_warmup);
+        return words;
+    }
     push_each(&mut words, "brokers", &args.brokers);
     push_each(&mut words, "broker-name", &args.broker_name);
     words.extend(args.broker_flushes.then(|| "--broker-flushes".to_string()));
     words.extend(args.remote.flags());
-    words.extend(args.distributed.flags());
+    words.extend(args.ssh.flags());
+    push_each(&mut words, "monitor-hosts", &args.monitor_hosts);
     push_each(&mut words, "command-config", args.security.command_config.as_deref().map(path_text));
     push_each(&mut words, "command-property", args.security.properties.iter().map(|text| redacted(text)));
     words
@@ -190,16 +199,6 @@ fn push_option(words: &mut Vec<String>, name: &str, value: &str) {
 /// Returns this process's command line, with secrets redacted.
 pub(super) fn as_typed() -> String {
     std::env::args_os().map(|word| quoted(&redacted(&word.to_string_lossy()))).collect::<Vec<_>>().join(" ")
-}
-
-/// Quotes a value for a POSIX shell.
-pub fn quoted(value: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_.,:/=%+".contains(c);
-    if !value.is_empty() && value.chars().all(plain) {
-        value.to_string()
-    } else {
-        format!("'{}'", value.replace('\'', "'\\''"))
-    }
 }
 
 #[cfg(test)]

@@ -132,13 +132,30 @@ impl SpaceGuard<'_> {
     }
 }
 
+/// The bytes that a load is certain to leave on all replicas together. An unlimited rate, compression and retention make
+/// the size unpredictable, so they count as nothing.
+pub(super) fn cluster_bytes(args: &BenchArgs, plan: &Plan) -> u64 {
+    if limits_retention(plan, &args.set) || super::topic_profile::codec_names(plan) != "none" {
+        return 0;
+    }
+    let produced = match plan.pace {
+        _ if !plan.mode.produces() => 0,
+        Pace::Open { records_per_s, .. } if plan.stages.is_empty() => {
+            let seconds = (plan.warm_up + plan.duration).as_secs_f64();
+            plan.bytes_max.min((records_per_s * plan.record_bytes_mean() * seconds) as u64)
+        }
+        _ => args.knobs.bytes.map_or(0, |bytes| bytes.0),
+    };
+    plan.preload_bytes.saturating_add(produced).saturating_mul(plan.replication.unsigned_abs().into())
+}
+
 fn free_bytes(dir: &Path) -> io::Result<u64> {
     let stat = statvfs(dir)?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Whether topic or broker settings may delete records during the run.
-fn limits_retention(plan: &Plan, sets: &[String]) -> bool {
+pub(crate) fn limits_retention(plan: &Plan, sets: &[String]) -> bool {
     let of_topic = plan.topic_configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let of_broker = sets.iter().filter_map(|set| set.strip_prefix("log.")?.split_once('='));
     of_topic.chain(of_broker).any(|(name, value)| match name {

@@ -15,10 +15,11 @@
 //! | `resolve` | Merges flags, workload file and defaults into a plan |
 //! | `disk` | Checks free space before and during a run |
 //! | `disk_stats` | Samples the kernel's disk counters |
-//! | `target` | The broker under test: local, null or external |
+//! | `target` | The broker under test: local, null, temporary or external |
 //! | `certificate` | A temporary certificate for brokers that a benchmark starts |
 //! | `child` | Starts and stops a local broker |
 //! | `cluster` | Local clusters (`--nodes`) and `--kill-one` |
+//! | `broker_hosts` | Temporary clusters on SSH hosts |
 //! | `faults` | The commands of `--at`, and the recovery from each |
 //! | `replica_monitor` | Polls the ISR and the high watermarks of any broker |
 //! | `replication` | Single-replica baseline runs that show the cost of replication |
@@ -27,6 +28,7 @@
 //! | `profile` | Profiles the broker with Linux `perf` |
 //! | `watch` | Samples the resource use of brokers on this machine |
 //! | `remote` | Settings and resource use of external brokers |
+//! | `host_monitor` | CPU, disk and network use of every host |
 //! | `cpu_claims` | Chooses CPUs that no other benchmark uses |
 //! | `progress`, `live_metrics` | The progress line and the Prometheus endpoint |
 //! | `measurement` | Runs one load, observes it and writes interim reports |
@@ -60,6 +62,7 @@ mod assemble;
 mod attribution;
 mod backlog;
 mod broker_events;
+mod broker_hosts;
 pub(crate) mod builtin;
 pub(crate) mod certificate;
 pub mod child;
@@ -74,6 +77,7 @@ pub mod distributed;
 mod faults;
 mod first_run;
 pub mod floors;
+mod host_monitor;
 mod in_flight;
 mod input_notes;
 mod io_backend;
@@ -114,10 +118,11 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::{Args, FromArgMatches};
+use clap::{ArgGroup, Args, FromArgMatches};
 use client::security::SecurityArgs;
 
 use crate::default_dirs;
+use crate::ssh::{HostArgs, MonitoredHost};
 use crate::versus::{self, VersusArgs};
 pub use describe::quoted as shell_quoted;
 pub use faults::ScheduledCommand;
@@ -160,13 +165,16 @@ pub enum BenchCommand {
     Workloads(workload::WorkloadsArgs),
     /// Measure the limits of this machine's disk, loopback network and CPU
     Floors(floors::FloorsArgs),
-    /// Start Ringlog and another broker, and compare them on the same cores
+    /// Start Ringlog and another broker, here or on SSH hosts, and compare them
     Versus(Box<VersusArgs>),
     /// Verify latency measurement by pausing a broker for a known time
     SelfCheck(self_check::SelfCheckArgs),
     /// Run a worker that --hosts controls through standard input and output
     #[command(hide = true)]
     SshWorker,
+    /// Run a temporary broker that a benchmark controls through standard input and output
+    #[command(hide = true)]
+    HostAgent,
 }
 
 impl Bench {
@@ -187,6 +195,7 @@ impl Bench {
 /// # Errors
 /// If the benchmark cannot start or its report cannot be written.
 pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
+    crate::process::follow_parent()?;
     input_notes::print_for_command_line();
     match &bench.question {
         None if workload::asks_for_search(&bench.args)? => {
@@ -204,12 +213,36 @@ pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
         Some(BenchCommand::Versus(args)) => versus::run(args),
         Some(BenchCommand::SelfCheck(args)) => self_check::run(args),
         Some(BenchCommand::SshWorker) => ssh_worker::run(),
+        Some(BenchCommand::HostAgent) => crate::deploy::run_agent(),
         Some(BenchCommand::Null(args)) => run(&BenchArgs { null: true, ..(**args).clone() }),
     }
 }
 
+/// Options for local brokers and for running ones.
+const NOT_WITH_BROKER_HOSTS: [&str; 13] = [
+    "brokers",
+    "broker_pid",
+    "broker_name",
+    "broker_flushes",
+    "broker_admin",
+    "monitor_hosts",
+    "null",
+    "floors",
+    "profile",
+    "keep_data",
+    "min_free",
+    "broker_cores",
+    "broker_binary",
+];
+
 /// The load, the broker under test and the output options.
 #[derive(clap::Args, Clone, Debug, Default)]
+#[command(
+    group = ArgGroup::new("temporary").arg("broker_hosts").conflicts_with_all(NOT_WITH_BROKER_HOSTS),
+    group = ArgGroup::new("workers").arg("hosts").conflicts_with_all(["floors", "null"]),
+    group = ArgGroup::new("any_hosts").args(["broker_hosts", "hosts", "monitor_hosts"]).multiple(true),
+    group = ArgGroup::new("ssh_options").args(["ssh_config", "ssh_timeout", "remote_binary"]).multiple(true).requires("any_hosts"),
+)]
 pub struct BenchArgs {
     /// Load options.
     #[command(flatten)]
@@ -281,7 +314,7 @@ pub struct BenchArgs {
     /// Run this ringlog binary as the broker; the current binary still generates the load
     #[arg(long, value_name = "FILE", conflicts_with_all = ["brokers", "null"], help_heading = "Local broker")]
     pub broker_binary: Option<PathBuf>,
-    /// Setting for the local broker; may be repeated
+    /// Setting for the local broker or those on --broker-hosts; may be repeated
     #[arg(long, value_name = "NAME=VALUE", help_heading = "Local broker")]
     pub set: Vec<String>,
     /// CPU for the load generator's first thread [default: a CPU that no local broker or other benchmark uses]
@@ -299,7 +332,56 @@ pub struct BenchArgs {
     /// Options for observing external brokers.
     #[command(flatten)]
     pub remote: remote::RemoteArgs,
-    /// Options for generating load from several hosts.
+    /// The SSH hosts.
+    #[command(flatten)]
+    pub ssh: HostArgs,
+    /// Broker to start on --broker-hosts, such as kafka [default: ringlog]
+    #[arg(long, value_name = "NAME", value_parser = broker_name, requires = "broker_hosts", conflicts_with = "brokers", help_heading = "SSH hosts")]
+    pub broker: Option<String>,
+    /// Run the load on the new brokers for this long before the first run [default: 2m for Kafka, 0s for Ringlog]
+    #[arg(
+        long,
+        value_name = "TIME",
+        requires = "broker_hosts",
+        conflicts_with = "brokers",
+        help_heading = "SSH hosts"
+    )]
+    pub broker_warmup: Option<quantity::DurationArg>,
+    /// Report the CPU, disk and network use of the SSH hosts that --brokers run on. HOST=PID:DIR also names the broker's
+    /// process and data directory
+    #[arg(
+        long,
+        value_name = "[USER@]HOST",
+        value_delimiter = ',',
+        requires = "brokers",
+        conflicts_with = "null",
+        help_heading = "SSH hosts"
+    )]
+    pub monitor_hosts: Vec<MonitoredHost>,
+    /// The executable that the benchmark has installed on `--hosts`.
+    #[arg(skip)]
+    pub worker_binary: Option<String>,
+    /// Options for generating one slice of the load.
     #[command(flatten)]
     pub distributed: distributed::DistributedArgs,
+}
+
+impl BenchArgs {
+    /// Whether the benchmark starts its brokers on this machine.
+    fn is_local(&self) -> bool {
+        self.brokers.is_empty() && self.ssh.broker_hosts.is_empty()
+    }
+
+    /// Whether any brokers that the benchmark starts take Ringlog's settings.
+    fn starts_ringlog(&self) -> bool {
+        self.broker.as_ref().is_none_or(|name| name.starts_with("ringlog"))
+    }
+}
+
+/// Parses `--broker`, which is an easy misspelling of `--brokers`.
+fn broker_name(text: &str) -> Result<String, &'static str> {
+    let is_name = !text.contains([':', '/']);
+    is_name
+        .then(|| text.to_owned())
+        .ok_or("expected a name such as kafka; select running brokers with --brokers")
 }

@@ -28,7 +28,8 @@ A is the baseline and B is the candidate. Quote a side that has several settings
   ringlog bench compare default 'linger=5ms batch-size=64KiB'   defaults against two changes
   ringlog bench compare /usr/bin/ringlog target/release/ringlog two broker binaries
   ringlog bench compare localhost:9092 localhost:9093           two running brokers
-Add broker-name=NAME to a side to name its running broker in the reports.
+Add broker-name=NAME to a side to name its running broker in the reports, and
+command-config=FILE to give it its own TLS and SASL settings instead of --command-config and -X.
 A single argument is compared with `default`. Flags such as --workload and --rate apply to both sides.
 
 Exit codes: 0 no regression · 5 a data check failed · 6 no verdict · 10 B is slower";
@@ -79,7 +80,7 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
     let sides = sides(args, known)?;
     let mut loads = [sides[0].of(&args.bench, known)?, sides[1].of(&args.bench, known)?];
     // Idempotence is the default only for external brokers, but both sides must run the same load.
-    let external = loads.iter().any(|load| !load.brokers.is_empty());
+    let external = loads.iter().any(|load| !load.is_local());
     loads.iter_mut().for_each(|load| load.knobs.prefer_idempotence = external);
     let hardware_id = machine::fingerprint(crate::default_dirs::split(&args.bench.data)[0]).hardware_id;
     let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &hardware_id);
@@ -92,7 +93,7 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
     let mut seconds = 0.0;
     for (session, load) in sessions.iter().zip(&loads) {
         let plan = session.settle(&load.knobs, None)?.plan;
-        seconds += (plan.warm_up + plan.duration).as_secs_f64() + AROUND_A_RUN_S;
+        seconds += (session.broker_warm_up() + plan.warm_up + plan.duration).as_secs_f64() + AROUND_A_RUN_S;
     }
     announce(&sides, args.pairs, seconds * f64::from(args.pairs));
     let mut series = Series::start(crate::default_dirs::split(&args.bench.data)[0], args.quiet_max)?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use anyhow::{Context, ensure};
 use client::Client;
 use client::connection_config::ConnectionConfig;
 use client::security::SecurityArgs;
@@ -17,6 +18,7 @@ use load::warm::WarmWindow;
 use load::{Outcome, clock, provision};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use super::broker_hosts::{ClusterLauncher, warm_up_load};
 use super::cpu_claims::CpuClaims;
 use super::distributed::Role;
 use super::live_metrics::LiveMetrics;
@@ -36,6 +38,9 @@ use crate::report::{Run, calendar, folder, machine, terminal};
 /// Maximum size of the file that supplies record values.
 const PAYLOAD_FILE_BYTES_MAX: u64 = 64 << 20;
 
+/// The warm-up of a temporary cluster deletes its topics this often, to limit its disk usage.
+const WARM_UP_ROUND: Duration = Duration::from_secs(15);
+
 /// A benchmark command, from setup to cleanup.
 #[derive(Debug)]
 pub(super) struct BenchSession {
@@ -47,6 +52,7 @@ pub(super) struct BenchSession {
     out: PathBuf,
     stop: Arc<AtomicBool>,
     target: Option<Target>,
+    launcher: Option<ClusterLauncher>,
     broker: BrokerFacts,
     brokers: Vec<String>,
     access: ConnectionConfig,
@@ -66,11 +72,22 @@ impl BenchSession {
     pub(super) fn open(args: &BenchArgs) -> anyhow::Result<BenchSession> {
         raise_open_file_limit();
         let mut args = args.clone();
-        let file = workload::of(&args)?;
+        ensure!(
+            args.ssh.hosts.is_empty() || !args.is_local(),
+            exit::UsageError::new("--hosts cannot reach a local broker; add --brokers or --broker-hosts")
+        );
+        ensure!(
+            args.ssh.broker_hosts.is_empty() || !args.null,
+            exit::UsageError::new("the null broker runs on this machine; drop --broker-hosts")
+        );
+        let mut file = workload::of(&args)?;
+        let launcher = ClusterLauncher::new(&args, &mut file)?;
         args.security.properties.retain(|assignment| !client_config::is_load_property(assignment));
         let sets: Vec<String> = file.broker_config.iter().map(ToString::to_string).collect();
         if args.brokers.is_empty() && !args.null {
-            super::input_notes::print_for_local_broker();
+            if args.is_local() {
+                super::input_notes::print_for_local_broker();
+            }
             args.set.splice(0..0, sets);
         } else if !sets.is_empty() {
             eprintln!(
@@ -102,6 +119,7 @@ impl BenchSession {
             out,
             stop: crate::stop::on_signal_or_hangup()?,
             target: None,
+            launcher,
             broker,
             brokers,
             access,
@@ -176,7 +194,7 @@ impl BenchSession {
 
     /// Returns the CPUs reserved for local brokers.
     pub(super) fn broker_cpus(&self, settled: &ResolvedLoad) -> Vec<usize> {
-        if !self.args.brokers.is_empty() {
+        if !self.args.is_local() {
             return Vec::new();
         }
         self.cpus.place(&self.args, settled.nodes, settled.plan.threads).brokers
@@ -193,14 +211,50 @@ impl BenchSession {
         self.args.knobs.rate_plan.as_ref().or(self.file.rate_plan.as_ref())
     }
 
-    /// Starts local brokers, if any. `settled` is the largest load of the session.
+    /// Starts local or temporary brokers, if any. `settled` is the largest load of the session.
     pub(super) fn start(&mut self, settled: &ResolvedLoad) -> anyhow::Result<()> {
-        let cpus = self.broker_cpus(settled);
-        let target =
-            Target::start(&self.args, settled, &cpus, self.certificate.as_ref(), &self.run_id, &self.out)?;
+        let target = if let Some(launcher) = &mut self.launcher {
+            let target = launcher.start(&mut self.args, settled, &self.out, &self.stop)?;
+            self.access = access(&self.args, &self.file)?.0;
+            target
+        } else {
+            let cpus = self.broker_cpus(settled);
+            Target::start(&self.args, settled, &cpus, self.certificate.as_ref(), &self.run_id, &self.out)?
+        };
         self.brokers = target.addresses(&self.args);
         self.broker = target.facts(&self.brokers.join(","));
+        self.warm_up_brokers(&target, settled).context("the brokers' warm-up did not finish")?;
         self.target = Some(target);
+        Ok(())
+    }
+
+    /// How long the warm-up after each start of the brokers takes.
+    pub(super) fn broker_warm_up(&self) -> Duration {
+        self.launcher.as_ref().map_or(Duration::ZERO, |launcher| launcher.warm_up)
+    }
+
+    fn warm_up_brokers(&self, target: &Target, measured: &ResolvedLoad) -> anyhow::Result<()> {
+        let mut left = self.broker_warm_up();
+        while !left.is_zero() {
+            terminal::note(&format!(
+                "warm-up {}, {} left (--broker-warmup)",
+                self.broker.name,
+                DurationArg(left)
+            ));
+            let topic = format!("ringlog-warm-up-{}", left.as_secs());
+            let mut round = warm_up_load(measured, left.min(WARM_UP_ROUND), topic)?;
+            (round.plan.brokers, round.plan.access) = (self.brokers.clone(), self.access.clone());
+            round.plan.threads = measured.plan.threads;
+            let outcome = self.role.drive(&self.args, &round, &self.stop, &AtomicBool::new(false), &mut drop);
+            target.check(&self.args)?;
+            ensure!(
+                !self.stop.load(Ordering::Relaxed),
+                exit::RunFailed { message: "interrupted".to_owned(), code: exit::INTERRUPTED }
+            );
+            outcome?.failure.map_or(Ok(()), Err)?;
+            target.delete_topics(&round.plan)?;
+            left = left.saturating_sub(WARM_UP_ROUND);
+        }
         Ok(())
     }
 
@@ -241,6 +295,7 @@ impl BenchSession {
     ) -> anyhow::Result<(Run, Outcome)> {
         let target = self.target.as_mut().expect("the session was started");
         settled.plan.brokers.clone_from(&self.brokers);
+        settled.plan.access = self.access.clone();
         let (run_id, dir) = match name {
             Some(name) => (format!("{}-{name}", self.run_id), self.out.join(name)),
             None => (self.run_id.clone(), self.out.clone()),
@@ -264,6 +319,7 @@ impl BenchSession {
         let measured = load.run(target).and_then(|(run, outcome)| {
             measurement::save(&self.role, &run, &outcome, &dir).map(|()| (run, outcome))
         });
+        target.check(&self.args)?;
         // Add all known brokers for the topic deletion, because the bootstrap broker may have failed during the run.
         if let Some(cluster) = measured.as_ref().ok().and_then(|(run, _)| run.document.remote.as_ref()) {
             settled.plan.brokers.extend(cluster.brokers.iter().map(|broker| broker.address.clone()));

@@ -35,6 +35,7 @@ pub(super) struct SideOverrides {
     binary: Option<PathBuf>,
     brokers: Vec<String>,
     broker_name: Option<String>,
+    command_config: Option<PathBuf>,
 }
 
 impl SideOverrides {
@@ -70,6 +71,8 @@ impl SideOverrides {
             self.load.push((name.to_string(), value.to_string()));
         } else if name == "broker-name" {
             self.broker_name = Some(value.to_string());
+        } else if name == "command-config" {
+            self.command_config = Some(PathBuf::from(value));
         } else if (known.is_of_topics)(name) {
             self.topic.push(word.parse().map_err(|why: String| UsageError::new(why))?);
         } else {
@@ -106,14 +109,7 @@ impl SideOverrides {
         args.knobs.topic_config.retain(|old| self.topic.iter().all(|new| new.name != old.name));
         args.knobs.topic_config.extend(self.topic.iter().cloned());
         args.set.extend(self.broker.iter().cloned());
-        if !self.brokers.is_empty() {
-            args.brokers.clone_from(&self.brokers);
-        }
-        if self.broker_name.is_some() && args.brokers.is_empty() {
-            bail!(UsageError::new("broker-name names a running broker; add its HOST:PORT to the same side"));
-        }
-        args.broker_name = self.broker_name.clone().or(args.broker_name);
-        args.broker_binary = self.binary.clone().or(args.broker_binary);
+        self.select_brokers(&mut args)?;
         if !args.brokers.is_empty() && (!self.broker.is_empty() || args.broker_binary.is_some()) {
             let what = self.broker.first().map_or_else(
                 || "a binary".to_string(),
@@ -127,10 +123,36 @@ impl SideOverrides {
         }
         // Skip the validation if the broker is another binary, because that binary may support different settings and
         // validates them itself.
-        if !self.broker.is_empty() && args.broker_binary.is_none() {
+        if !self.broker.is_empty() && args.broker_binary.is_none() && args.starts_ringlog() {
             (known.check)(&self.broker).context("invalid broker setting").map_err(UsageError::because)?;
         }
         Ok(args)
+    }
+
+    fn select_brokers(&self, args: &mut BenchArgs) -> Result<(), UsageError> {
+        if !self.brokers.is_empty() {
+            args.brokers.clone_from(&self.brokers);
+            // These options describe the other side's brokers.
+            args.ssh.broker_hosts.clear();
+            args.monitor_hosts.clear();
+            (args.ssh.remote_dir, args.ssh.broker_port) = (None, None);
+        }
+        if (self.broker_name.is_some() || self.command_config.is_some()) && args.brokers.is_empty() {
+            return Err(UsageError::new(
+                "broker-name and command-config apply to a running broker; add its HOST:PORT to the same side",
+            ));
+        }
+        if self.binary.is_some() && !args.ssh.broker_hosts.is_empty() {
+            return Err(UsageError::new("a binary applies only to local brokers; drop --broker-hosts"));
+        }
+        if self.command_config.is_some() {
+            // The other side's credentials must not be sent to these brokers.
+            args.security.command_config.clone_from(&self.command_config);
+            args.security.properties.retain(|assignment| super::client_config::is_load_property(assignment));
+        }
+        args.broker_name = self.broker_name.clone().or(args.broker_name.take());
+        args.broker_binary = self.binary.clone().or(args.broker_binary.take());
+        Ok(())
     }
 }
 
@@ -199,6 +221,18 @@ mod tests {
             assert_eq!(plan.total_partitions(), partitions, "{words}");
             assert_eq!(super::super::topic_profile::codec_names(&plan), codec, "{words}");
         }
+    }
+
+    #[test]
+    fn a_side_with_its_own_credentials_does_not_get_the_shared_ones() {
+        let mut load = BenchArgs::default();
+        load.security.properties = vec!["sasl.password=shared".to_string(), "linger.ms=5".to_string()];
+        let security = |words| side(words).and_then(|side| side.of(&load, KNOWN)).map(|args| args.security);
+        let own = security("a:9092 command-config=/etc/a.properties").expect("a side");
+        assert_eq!(own.command_config, Some(PathBuf::from("/etc/a.properties")));
+        assert_eq!(own.properties, ["linger.ms=5"]);
+        assert_eq!(security("b:9092").expect("a side").properties, load.security.properties);
+        assert!(security("command-config=a.properties").is_err());
     }
 
     #[test]

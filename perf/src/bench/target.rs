@@ -23,6 +23,7 @@ use super::{cluster, cpu_stats, disk, io_backend, run_floors};
 use crate::admin::{self, AdminEndpoint};
 use crate::bench::certificate::Certificate;
 use crate::default_dirs::{self, create_unique_dir};
+use crate::deploy::RunningCluster;
 use crate::exit::{UsageError, sentence};
 use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode};
 use crate::report::folder;
@@ -39,6 +40,8 @@ pub(super) enum Target {
     Own { name: String, nodes: Vec<Node> },
     /// A null broker, for measuring the generator's maximum throughput.
     Null(NullBroker),
+    /// Brokers that the benchmark started on `--broker-hosts`.
+    Temporary { name: String, cluster: Box<RunningCluster> },
     /// External brokers given with `--brokers`. The fields come from `--broker-pid`, `--broker-name` and
     /// `--broker-flushes`.
     Foreign { pids: BTreeSet<u32>, name: Option<String>, flushes: bool },
@@ -189,7 +192,7 @@ impl Target {
         match self {
             Target::Own { nodes, .. } => nodes.iter().map(|node| node.broker.address.clone()).collect(),
             Target::Null(null) => vec![null.address()],
-            Target::Foreign { .. } => args.brokers.clone(),
+            Target::Temporary { .. } | Target::Foreign { .. } => args.brokers.clone(),
         }
     }
 
@@ -198,7 +201,7 @@ impl Target {
         match self {
             Target::Own { nodes, .. } => nodes.iter().map(|node| node.broker.pid()).collect(),
             Target::Foreign { pids, .. } => pids.iter().copied().collect(),
-            Target::Null(_) => Vec::new(),
+            Target::Null(_) | Target::Temporary { .. } => Vec::new(),
         }
     }
 
@@ -262,6 +265,14 @@ impl Target {
         BrokerEventSampler::start(self.alone()?.admin.as_deref()?)
     }
 
+    /// Fails if a broker on `--broker-hosts` has stopped or its host is lost, unless the user injects faults with `--at`.
+    pub(super) fn check(&self, args: &BenchArgs) -> anyhow::Result<()> {
+        match self {
+            Target::Temporary { cluster, .. } if args.commands.is_empty() => cluster.check(),
+            _ => Ok(()),
+        }
+    }
+
     /// Kills the local broker with the given ID, to simulate a crash.
     pub(super) fn kill(&mut self, id: i32) -> anyhow::Result<()> {
         let Target::Own { nodes, .. } = self else { bail!("only local brokers can be killed") };
@@ -307,6 +318,11 @@ impl Target {
                 let name = identity::NULL_BROKER.to_string();
                 BrokerFacts { name, ..BrokerFacts::foreign(null.address()) }
             }
+            Target::Temporary { name, cluster } => BrokerFacts {
+                name: name.clone(),
+                ready_ms: Some(cluster.ready.as_secs_f64() * 1e3),
+                ..unknown
+            },
             Target::Foreign { pids, name, .. } => {
                 let pid = pids.first().copied().filter(|_| pids.len() == 1);
                 BrokerFacts { pid, name: name.clone().unwrap_or(unknown.name), ..unknown }
@@ -325,7 +341,7 @@ impl Target {
             Ok((number("flush.messages"), number("flush.ms")))
         };
         match self {
-            Target::Own { .. } => match flush() {
+            Target::Own { .. } | Target::Temporary { .. } => match flush() {
                 Ok((messages, ms)) if messages > 1 && ms != 0 => {
                     DurabilityMode::Relaxed { acks, flush_messages: messages, flush_ms: ms }
                 }

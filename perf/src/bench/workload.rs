@@ -27,7 +27,7 @@ pub fn read(path: &Path) -> anyhow::Result<LoadOptions> {
     read_with_notes(path).map(|(options, _)| options)
 }
 
-fn read_with_notes(path: &Path) -> anyhow::Result<(LoadOptions, Vec<String>)> {
+pub(crate) fn read_with_notes(path: &Path) -> anyhow::Result<(LoadOptions, Vec<String>)> {
     let text = match builtin::workload(path) {
         Some((_, text)) if !path.exists() => text.to_string(),
         None if !path.exists() => return Err(unknown(path).into()),
@@ -38,7 +38,14 @@ fn read_with_notes(path: &Path) -> anyhow::Result<(LoadOptions, Vec<String>)> {
     if knobs.name.is_none() {
         knobs.name = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
     }
+    knobs.approximations = approximations(&text);
     Ok((knobs, input_notes::of_workload(&text)))
+}
+
+/// Reads the list of approximations from the comment that `bench capture` writes.
+fn approximations(text: &str) -> Vec<String> {
+    let list = text.lines().skip_while(|line| *line != "# Approximations:").skip(1);
+    list.map_while(|line| line.strip_prefix("# - ")).map(str::to_string).collect()
 }
 
 /// Returns the error for a workload that is neither a file nor built in.
@@ -82,7 +89,7 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
     let flags = &args.knobs;
     // Prefer idempotent producers on an external cluster, because its leaders can change at any time and only
     // idempotent producers retry.
-    file.prefer_idempotence |= !args.brokers.is_empty();
+    file.prefer_idempotence |= !args.is_local();
     for note in client_config::merge(args, &mut file).map_err(UsageError::because)? {
         eprintln!("note    {note}");
     }
@@ -121,10 +128,13 @@ fn adapt_topic_profiles(args: &BenchArgs, file: &mut LoadOptions) -> Result<(), 
     }
     // A workload captured from a cluster has that cluster's replication factor, which may exceed the number of local
     // brokers.
-    let nodes = i16::try_from(flags.nodes.or(file.nodes).unwrap_or(1)).unwrap_or(i16::MAX);
+    let nodes = i16::try_from(flags.nodes.or(file.nodes).unwrap_or(1).max(args.ssh.broker_hosts.len()))
+        .unwrap_or(i16::MAX);
     if args.brokers.is_empty() && flags.replication_factor.is_none() && file.replication_factor > Some(nodes)
     {
-        eprintln!("note    replication-factor is reduced to {nodes}, the number of local brokers (--nodes)");
+        eprintln!(
+            "note    replication-factor is reduced to {nodes}, the number of brokers (--nodes or --broker-hosts)"
+        );
         file.replication_factor = Some(nodes);
     }
     Ok(())
@@ -157,8 +167,10 @@ fn topic_creation_options(options: &LoadOptions) -> Vec<&'static str> {
 }
 
 fn read_omb(path: &Path, args: &BenchArgs) -> Result<omb::Omb, UsageError> {
-    let local_brokers = i16::try_from(args.knobs.nodes.unwrap_or(1)).ok().filter(|_| args.brokers.is_empty());
-    let replicas_max = args.knobs.replication_factor.filter(|replicas| *replicas > 0).or(local_brokers);
+    let own_brokers = i16::try_from(args.knobs.nodes.unwrap_or(1).max(args.ssh.broker_hosts.len()))
+        .ok()
+        .filter(|_| args.brokers.is_empty());
+    let replicas_max = args.knobs.replication_factor.filter(|replicas| *replicas > 0).or(own_brokers);
     omb::read(path, args.driver.as_deref(), replicas_max).map_err(UsageError::because)
 }
 

@@ -5,21 +5,32 @@ use clap::{Arg, Command, Error};
 
 /// The options that `-h` shows, with their summaries. A subcommand also shows the options that only it has.
 const COMMON_OPTIONS: [(&str, &str); 11] = [
-    ("brokers", "Cluster to test instead of a local broker"),
+    ("brokers", "Running cluster"),
     ("command-config", "Property file with TLS and SASL settings"),
     ("workload", "Built-in workload or workload file"),
     ("rate", "Records per second; 0 is unlimited"),
     ("duration", "How long to measure, such as 30s"),
     ("record-size", "Size of each value, such as 1KiB"),
     ("partitions", "Partitions per topic"),
-    ("replication-factor", "Replicas per partition"),
+    ("broker-hosts", "Start temporary brokers on these SSH hosts"),
     ("hosts", "Generate the load on these SSH hosts"),
     ("slo", "Limit to enforce, such as 'p99<10ms'"),
     ("out", "Report directory"),
 ];
 
-/// The subcommands that `-h` shows.
-const COMMON_COMMANDS: [&str; 6] = ["search", "curve", "compare", "versus", "capture", "workloads"];
+/// The subcommands that `-h` shows, with their summaries.
+const COMMON_COMMANDS: [(&str, &str); 6] = [
+    ("search", "Find the highest rate that meets a latency limit"),
+    ("curve", "Measure latency at each of several rates"),
+    ("compare", "Compare two settings, binaries or clusters"),
+    ("versus", "Start Ringlog and another broker, such as Kafka, and compare them"),
+    ("capture", "Write a workload file that imitates a running cluster's load"),
+    ("workloads", "List the built-in workloads"),
+];
+
+/// The layout of `bench -h`, which must fit a terminal of 80 by 24 characters.
+const TEMPLATE: &str = "{usage-heading} ringlog bench [COMMAND] [OPTIONS]\n\n{all-args}\n\
+                        `ringlog bench --help` lists all commands and options, with their defaults.";
 
 const NUM_RECORDS: &str = "--num-records is not supported; end the run with --duration TIME, or with \
                            --bytes SIZE --warmup 0s\n";
@@ -53,9 +64,13 @@ fn shorten(bench: Command) -> Command {
     let shared: Vec<clap::Id> = bench.get_arguments().map(|arg| arg.get_id().clone()).collect();
     let shorten_subcommand = |command: Command| {
         let has_load_options = command.get_arguments().any(|arg| arg.get_long() == Some("linger"));
-        let is_common = COMMON_COMMANDS.contains(&command.get_name());
+        let common = COMMON_COMMANDS.iter().find(|(name, _)| *name == command.get_name());
         let chooses_rates = matches!(command.get_name(), "search" | "curve");
-        command.hide(!is_common).mut_args(|arg| {
+        let command = match common {
+            Some((_, summary)) => command.about(*summary),
+            None => command.hide(true),
+        };
+        command.mut_args(|arg| {
             if chooses_rates && arg.get_long() == Some("rate") {
                 arg.hide_short_help(true)
             } else if has_load_options && shared.contains(arg.get_id()) {
@@ -69,10 +84,12 @@ fn shorten(bench: Command) -> Command {
         .mut_args(summarize)
         .mut_subcommands(shorten_subcommand)
         .disable_help_subcommand(true)
-        .after_help("`ringlog bench --help` lists all commands and options, with their defaults.")
+        .help_template(TEMPLATE)
 }
 
 fn summarize(arg: Arg) -> Arg {
+    let lists_hosts = matches!(arg.get_long(), Some("hosts" | "broker-hosts"));
+    let arg = if lists_hosts { arg.value_name("HOST,…") } else { arg };
     match COMMON_OPTIONS.iter().position(|(name, _)| arg.get_long() == Some(*name)) {
         Some(index) => {
             arg.help(COMMON_OPTIONS[index].1).help_heading(None::<&str>).hide_env(true).display_order(index)
@@ -96,7 +113,7 @@ mod tests {
     #[test]
     fn short_help_fits_one_screen_and_long_help_keeps_everything() {
         let short = response("ringlog bench -h");
-        assert!(short.lines().count() <= 35, "{short}");
+        assert!(short.lines().count() <= 24, "{short}");
         assert!(COMMON_OPTIONS.iter().all(|(name, _)| short.contains(&format!("--{name} "))), "{short}");
         let search = response("ringlog bench search -h");
         assert!(search.contains("--limit") && !search.contains("--linger"), "{search}");

@@ -1,40 +1,20 @@
-//! Command-line flags of the coordinator and of workers.
-
-use std::path::PathBuf;
-use std::time::Duration;
+//! Command-line flags of workers that the user starts.
 
 use load::plan::{Slice, WORKERS_MAX};
 
 use crate::bench::quantity::DurationArg;
 use crate::report::calendar;
 
-pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
-
-/// The shortest `--ssh-timeout`. Several heartbeats must fit into it.
-const TIMEOUT_MIN: Duration = Duration::from_secs(2);
-
 /// The maximum length of a run ID. It leaves space for the prefix and suffixes within Kafka's limit on topic names.
 const RUN_ID_BYTES_MAX: usize = 100;
 
-const HEADING: &str = "Several client hosts";
+const HEADING: &str = "Workers without SSH";
 
-/// Options for generating the load on several hosts.
+/// Options for generating one slice of the load.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct DistributedArgs {
-    /// Generate the load on these SSH destinations, one worker each, and merge the results
-    #[arg(long, value_name = "[USER@]HOST", value_delimiter = ',', value_parser = destination, requires = "brokers", conflicts_with_all = ["worker", "floors", "null"], help_heading = HEADING)]
-    pub hosts: Vec<String>,
-    /// OpenSSH configuration file for --hosts, as in `ssh -F` [default: ~/.ssh/config]
-    #[arg(long, value_name = "FILE", requires = "hosts", help_heading = HEADING)]
-    pub ssh_config: Option<PathBuf>,
-    /// Path of the ringlog executable on --hosts [default: ringlog]
-    #[arg(long, value_name = "PATH", requires = "hosts", help_heading = HEADING)]
-    pub remote_binary: Option<String>,
-    /// End the run if an SSH connection is silent for this long [default: 30s]
-    #[arg(long, value_name = "TIME", value_parser = timeout, requires = "hosts", help_heading = HEADING)]
-    pub ssh_timeout: Option<DurationArg>,
     /// Run slice I of N of the load, counting from 0, and save the result for `ringlog report merge`
-    #[arg(long, value_name = "I/N", value_parser = slice, requires_all = ["brokers", "run_id"], conflicts_with_all = ["floors", "null"], help_heading = HEADING)]
+    #[arg(long, value_name = "I/N", value_parser = slice, requires_all = ["brokers", "run_id"], conflicts_with_all = ["floors", "null", "hosts", "broker_hosts"], help_heading = HEADING)]
     pub worker: Option<Slice>,
     /// Name that all workers of a run share; use a new one for each run
     #[arg(long, value_name = "NAME", value_parser = run_id, requires = "worker", help_heading = HEADING)]
@@ -45,36 +25,6 @@ pub struct DistributedArgs {
     /// Error bound of this worker's clock, as reported by NTP or PTP [default: unknown]
     #[arg(long, value_name = "TIME", requires = "worker", help_heading = HEADING)]
     pub clock_error: Option<DurationArg>,
-}
-
-impl DistributedArgs {
-    /// The unquoted arguments that select the same hosts again.
-    #[must_use]
-    pub fn flags(&self) -> Vec<String> {
-        let flags = [
-            ("--hosts", (!self.hosts.is_empty()).then(|| self.hosts.join(","))),
-            ("--ssh-config", self.ssh_config.as_ref().map(|file| file.display().to_string())),
-            ("--remote-binary", self.remote_binary.clone()),
-            ("--ssh-timeout", self.ssh_timeout.map(|time| time.to_string())),
-        ];
-        flags.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten().collect()
-    }
-
-    pub(super) fn timeout(&self) -> Duration {
-        self.ssh_timeout.map_or(TIMEOUT_DEFAULT, |time| time.0)
-    }
-}
-
-/// Validates an SSH destination. OpenSSH may substitute it into a `ProxyCommand`, which a shell runs.
-fn destination(text: &str) -> Result<String, &'static str> {
-    let allowed = |c: char| c.is_alphanumeric() || "-_.@:/[]%+".contains(c);
-    let valid = !text.is_empty() && !text.starts_with('-') && text.chars().all(allowed);
-    valid.then(|| text.to_owned()).ok_or("expected [USER@]HOST or ssh://[USER@]HOST[:PORT]")
-}
-
-fn timeout(text: &str) -> Result<DurationArg, String> {
-    let time = text.parse().ok().filter(|time: &DurationArg| time.0 >= TIMEOUT_MIN);
-    time.ok_or_else(|| format!("expected a time of at least {}", DurationArg(TIMEOUT_MIN)))
 }
 
 fn slice(text: &str) -> Result<Slice, String> {
@@ -104,16 +54,6 @@ fn unix_ms(text: &str) -> Result<i64, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_destination_cannot_be_an_option_or_shell_syntax() {
-        for valid in ["a", "me@load-1.example", "ssh://me@[fd00::1]:2222"] {
-            assert_eq!(destination(valid).as_deref(), Ok(valid));
-        }
-        for invalid in ["", "-v", "a b", "$(a)", "a;b", "a\n"] {
-            assert!(destination(invalid).is_err(), "{invalid:?}");
-        }
-    }
 
     #[test]
     fn worker_flags_are_validated() {

@@ -8,18 +8,14 @@ use load::clock::CommonClock;
 use load::plan::{Plan, Slice};
 use load::{LoadError, Outcome, PartialRun, Phase, Progress, ProgressMerger, SliceResult};
 
-use super::args::DistributedArgs;
 use super::protocol::{CoordinatorMessage, Job, WorkerError, WorkerMessage};
 use super::remote_worker::{LinkEvent, RemoteWorker};
 use super::results::WorkerSummary;
 use crate::report::generator::WorkerFacts;
+use crate::ssh::{HostOptions, PENDING_LOGINS_MAX};
 
 /// How often the stop flag and the timeouts are checked.
 const POLL: Duration = Duration::from_millis(100);
-
-/// With OpenSSH's default `MaxStartups`, a jump host starts to drop connections at ten pending logins. This leaves room for
-/// its other users.
-const PENDING_LOGINS_MAX: usize = 8;
 
 struct WorkerState {
     /// The connection to the worker. `None` before the SSH login and after the connection has ended.
@@ -33,7 +29,7 @@ struct WorkerState {
 
 /// Controls the workers of one load. Dropping it closes their connections, which stops them.
 pub(super) struct Coordinator<'a> {
-    args: DistributedArgs,
+    options: HostOptions,
     job: Job,
     workers: Vec<WorkerState>,
     sender: Sender<(usize, LinkEvent)>,
@@ -47,14 +43,14 @@ pub(super) struct Coordinator<'a> {
 impl<'a> Coordinator<'a> {
     /// Creates a coordinator that sends `job` to each worker, with that worker's index and clock offset filled in.
     pub(super) fn new(
-        args: &DistributedArgs,
+        options: HostOptions,
         plan: &Plan,
         job: Job,
         owns_topics: &'a AtomicBool,
     ) -> Coordinator<'a> {
         let (sender, events) = channel();
         let mut workers = Vec::new();
-        for (index, host) in args.hosts.iter().enumerate() {
+        for (index, host) in options.client_hosts.iter().enumerate() {
             let facts = WorkerFacts { index: index as u32, host: host.clone(), ..WorkerFacts::default() };
             workers.push(WorkerState {
                 link: None,
@@ -66,7 +62,7 @@ impl<'a> Coordinator<'a> {
         }
         let merger = ProgressMerger::new(workers.len());
         Coordinator {
-            args: args.clone(),
+            options,
             job,
             workers,
             sender,
@@ -114,10 +110,10 @@ impl<'a> Coordinator<'a> {
         while !stop.load(Ordering::Relaxed) {
             let pending = self.links().filter(|link| link.clock_offset().is_none()).count();
             if pending < PENDING_LOGINS_MAX
-                && (self.errors.is_empty() || started.elapsed() < self.args.timeout())
+                && (self.errors.is_empty() || started.elapsed() < self.options.timeout)
                 && let Some(index) = waiting.next()
             {
-                let link = RemoteWorker::connect(&self.args, index, clock, self.sender.clone())?;
+                let link = RemoteWorker::connect(&self.options, index, clock, self.sender.clone())?;
                 self.workers[index].link = Some(link);
             } else if pending > 0 {
                 self.step();
@@ -127,7 +123,7 @@ impl<'a> Coordinator<'a> {
         }
         if let Some(error) = self.errors.last_mut().filter(|_| !waiting.is_empty()) {
             error.message +=
-                &format!("; the hosts from {} on were not tried", self.args.hosts[waiting.start]);
+                &format!("; the hosts from {} on were not tried", self.options.client_hosts[waiting.start]);
         }
         Ok(())
     }

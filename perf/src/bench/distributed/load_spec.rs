@@ -19,7 +19,7 @@ pub(in crate::bench) struct LoadSpec {
 }
 
 impl LoadSpec {
-    pub(super) fn of(settled: &ResolvedLoad) -> LoadSpec {
+    pub(in crate::bench) fn of(settled: &ResolvedLoad) -> LoadSpec {
         let is_local = |name| matches!(name, "load.payload-file" | "load.warmup-like");
         let flags =
             settled.settings.iter().filter(|s| s.origin != Origin::Derived && !is_local(s.name.as_str()));

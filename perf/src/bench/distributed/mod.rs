@@ -9,7 +9,7 @@
 //! | `results` | Result files, and the combination of workers' results |
 //! | `coordinator` | Starts and supervises the workers of one load |
 //! | `remote_worker`, `uplink` | The coordinator's and the worker's end of a connection |
-//! | `protocol`, `channel`, `ssh` | Messages, their framing, and the OpenSSH process |
+//! | `protocol` | The messages between them |
 //! | `clock_sync` | Clock offset and error |
 //!
 //! Invariants:
@@ -18,7 +18,6 @@
 //! - Each end stops the load when the connection closes or falls silent.
 
 mod args;
-mod channel;
 mod clock_sync;
 mod coordinator;
 mod load_spec;
@@ -26,10 +25,10 @@ mod protocol;
 mod remote_worker;
 pub(super) mod results;
 mod role;
-mod ssh;
 mod uplink;
 
 pub use args::DistributedArgs;
+pub(super) use load_spec::LoadSpec;
 pub(super) use protocol::{Job, WorkerError, WorkerMessage};
 pub(super) use role::Role;
 pub(super) use uplink::Uplink;

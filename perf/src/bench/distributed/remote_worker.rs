@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use load::clock::{CommonClock, now_ns};
 
-use super::args::DistributedArgs;
-use super::channel::{Liveness, MessageReader, spawn_writer};
 use super::clock_sync::{ClockOffset, ClockSync};
 use super::protocol::{CoordinatorMessage, WorkerError, WorkerMessage};
-use super::ssh::SshProcess;
 use crate::bench::quantity::DurationArg;
 use crate::exit;
 use crate::report::identity::build;
+use crate::ssh::channel::{Liveness, MessageReader, spawn_writer};
+use crate::ssh::{HostOptions, SshProcess};
 
 /// The time between clock probes once the offset is known.
 const PROBE_INTERVAL_NS: u64 = 250_000_000;
@@ -40,19 +39,21 @@ pub(super) struct RemoteWorker {
 impl RemoteWorker {
     /// Starts worker `index`. Its `events` must be passed to [`RemoteWorker::handle`].
     pub(super) fn connect(
-        args: &DistributedArgs,
+        options: &HostOptions,
         index: usize,
         clock: CommonClock,
         events: Sender<(usize, LinkEvent)>,
     ) -> anyhow::Result<RemoteWorker> {
-        let (process, stdin, stdout) = SshProcess::spawn(args, &args.hosts[index])?;
+        let binary = options.remote_binary.as_deref().unwrap_or("ringlog");
+        let (process, stdin, stdout) =
+            SshProcess::spawn_ringlog(options, &options.client_hosts[index], binary, "ssh-worker")?;
         let liveness = Liveness::new();
         let reader = MessageReader::new(stdout, &liveness);
         std::thread::Builder::new().name("ssh-read".to_owned()).spawn(move || {
             let emit = |event| drop(events.send((index, event)));
             emit(LinkEvent::Closed(read(reader, emit)));
         })?;
-        let (output, timeout) = (spawn_writer(stdin)?, args.timeout());
+        let (output, timeout) = (spawn_writer(stdin)?, options.timeout);
         Ok(RemoteWorker {
             process,
             output,
@@ -126,14 +127,8 @@ impl RemoteWorker {
 }
 
 fn read(mut reader: MessageReader<impl Read>, emit: impl Fn(LinkEvent)) -> io::Result<()> {
-    // Login scripts may print text before the version, even on the same line.
-    while let Some(line) = reader.line()? {
-        if let Some((_, version)) = String::from_utf8_lossy(&line).rsplit_once("ringlog ")
-            && version.starts_with(|c: char| c.is_ascii_digit())
-        {
-            emit(LinkEvent::Version(version.to_owned()));
-            break;
-        }
+    if let Some(version) = reader.version()? {
+        emit(LinkEvent::Version(version));
     }
     while let Some(message) = reader.message()? {
         emit(LinkEvent::Message { message, received_ns: now_ns() });

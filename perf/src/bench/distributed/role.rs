@@ -35,10 +35,10 @@ pub(in crate::bench) enum Role {
 
 impl Role {
     pub(in crate::bench) fn open(args: &BenchArgs, out: &Path) -> anyhow::Result<Role> {
-        let args = &args.distributed;
-        if !args.hosts.is_empty() {
-            return Ok(Role::Coordinator { count: args.hosts.len(), workers: Mutex::default() });
+        if !args.ssh.hosts.is_empty() {
+            return Ok(Role::Coordinator { count: args.ssh.hosts.len(), workers: Mutex::default() });
         }
+        let args = &args.distributed;
         let Some((slice, run_id)) = args.worker.zip(args.run_id.clone()) else { return Ok(Role::Local) };
         folder::claim(out, results::FILE_NAME).map_err(UsageError::because)?;
         let worker = Worker {
@@ -99,8 +99,9 @@ impl Role {
         let publish = |coordinator: &Coordinator<'_>| {
             *workers.lock().unwrap_or_else(PoisonError::into_inner) = coordinator.summaries();
         };
-        let mut coordinator =
-            Coordinator::new(&args.distributed, &settled.plan, job(args, settled)?, owns_topics);
+        let mut options = args.ssh.options();
+        options.remote_binary = args.worker_binary.clone().or(options.remote_binary);
+        let mut coordinator = Coordinator::new(options, &settled.plan, job(args, settled)?, owns_topics);
         let outcome = coordinator.run(stop, &mut |coordinator, progress| {
             publish(coordinator);
             watch(progress);
@@ -151,7 +152,7 @@ impl Role {
 fn job(args: &BenchArgs, settled: &ResolvedLoad) -> anyhow::Result<Job> {
     Ok(Job {
         run_id: uuid::Uuid::new_v4().as_fields().0,
-        slice: Slice { index: 0, count: args.distributed.hosts.len() },
+        slice: Slice { index: 0, count: args.ssh.hosts.len() },
         clock_offset_ns: 0,
         load: LoadSpec::of(settled),
         payload: match &settled.plan.payload {

@@ -8,10 +8,10 @@ use std::{io, thread};
 
 use load::clock::{CommonClock, now_ns};
 
-use super::args::TIMEOUT_DEFAULT;
-use super::channel::{Liveness, MessageReader, spawn_writer};
 use super::protocol::{CoordinatorMessage, Job, WorkerMessage};
 use crate::exit;
+use crate::ssh::TIMEOUT_DEFAULT;
+use crate::ssh::channel::{Liveness, MessageReader, spawn_writer};
 
 const SILENCE_POLL: Duration = Duration::from_millis(250);
 

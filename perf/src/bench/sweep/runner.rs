@@ -64,7 +64,7 @@ impl Sweep {
         let mut session = BenchSession::open(args)?;
         let mut knobs = args.knobs.clone();
         session.default_times(&mut knobs, POINT_WINDOW, POINT_WARM_UP);
-        let distributed = !args.distributed.hosts.is_empty();
+        let distributed = !args.ssh.hosts.is_empty();
         let largest = if distributed && matches!(largest, Rate::OfMax(_)) { CLOSED_LOOP } else { largest };
         let largest = session.settle(&at(&knobs, largest), None)?;
         if !largest.plan.mode.produces() {

@@ -20,7 +20,7 @@ const MESSAGE_BYTES_MAX: u64 = 2 << 30;
 
 /// Writes messages on a new thread, so that a stalled connection does not block the caller. The queue needs no size
 /// limit, because both ends close a silent connection after a timeout.
-pub(super) fn spawn_writer<T: Serialize + Send + 'static>(
+pub(crate) fn spawn_writer<T: Serialize + Send + 'static>(
     mut output: impl Write + Send + 'static,
 ) -> io::Result<Sender<T>> {
     let (sender, queue) = channel();
@@ -41,19 +41,24 @@ pub(super) fn spawn_writer<T: Serialize + Send + 'static>(
 /// The time at which the peer last sent a byte. Bytes are tracked instead of messages, because a large message can
 /// take long to arrive.
 #[derive(Clone, Debug)]
-pub(super) struct Liveness(Arc<AtomicU64>);
+pub(crate) struct Liveness(Arc<AtomicU64>);
 
 impl Liveness {
-    pub(super) fn new() -> Liveness {
+    pub(crate) fn new() -> Liveness {
         Liveness(Arc::new(AtomicU64::new(now_ns())))
     }
 
-    pub(super) fn silence(&self) -> Duration {
+    /// Wraps `input` so that each read from it ends the silence.
+    pub(super) fn track<R: Read>(&self, input: R) -> TrackedInput<R> {
+        TrackedInput(input, self.clone())
+    }
+
+    pub(crate) fn silence(&self) -> Duration {
         Duration::from_nanos(now_ns().saturating_sub(self.0.load(Ordering::Relaxed)))
     }
 }
 
-struct TrackedInput<R>(R, Liveness);
+pub(super) struct TrackedInput<R>(R, Liveness);
 
 impl<R: Read> Read for TrackedInput<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -64,15 +69,15 @@ impl<R: Read> Read for TrackedInput<R> {
 }
 
 /// The receiving end of a connection.
-pub(super) struct MessageReader<R>(BufReader<TrackedInput<R>>);
+pub(crate) struct MessageReader<R>(BufReader<TrackedInput<R>>);
 
 impl<R: Read> MessageReader<R> {
-    pub(super) fn new(input: R, liveness: &Liveness) -> MessageReader<R> {
-        MessageReader(BufReader::new(TrackedInput(input, liveness.clone())))
+    pub(crate) fn new(input: R, liveness: &Liveness) -> MessageReader<R> {
+        MessageReader(BufReader::new(liveness.track(input)))
     }
 
     /// The next complete line, or `None` once the connection is closed.
-    pub(super) fn line(&mut self) -> io::Result<Option<Vec<u8>>> {
+    pub(crate) fn line(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut line = Vec::new();
         if (&mut self.0).take(MESSAGE_BYTES_MAX).read_until(b'\n', &mut line)? as u64 == MESSAGE_BYTES_MAX {
             return Err(io::Error::other(format!("a message exceeds {MESSAGE_BYTES_MAX} bytes")));
@@ -80,8 +85,21 @@ impl<R: Read> MessageReader<R> {
         Ok((line.pop() == Some(b'\n')).then_some(line))
     }
 
+    /// Skips to the output of `ringlog --version` and returns the version, or `None` once the connection is closed. Login
+    /// scripts may print text before it, even on the same line.
+    pub(crate) fn version(&mut self) -> io::Result<Option<String>> {
+        while let Some(line) = self.line()? {
+            if let Some((_, version)) = String::from_utf8_lossy(&line).rsplit_once("ringlog ")
+                && version.starts_with(|c: char| c.is_ascii_digit())
+            {
+                return Ok(Some(version.to_owned()));
+            }
+        }
+        Ok(None)
+    }
+
     /// The next message, or `None` once the connection is closed.
-    pub(super) fn message<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
+    pub(crate) fn message<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
         while let Some(line) = self.line()? {
             if !line.is_empty() {
                 return Ok(Some(serde_json::from_slice(&line)?));

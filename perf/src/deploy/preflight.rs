@@ -1,0 +1,352 @@
+//! Prepares and checks the SSH hosts before any broker starts. One attempt reports the problems of all hosts.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use anyhow::{bail, ensure};
+
+use super::connection::AgentConnection;
+use super::install::{self, Bundle, UnwritableDir};
+use super::package::BrokerPackage;
+use super::probes;
+use super::protocol::{AgentRequest, HostFacts};
+use crate::bench::disk::MARGIN_BYTES;
+use crate::exit::{self, PreconditionError, RunFailed, sentence};
+use crate::report::data::MachineFingerprint;
+use crate::report::{terminal, units};
+use crate::ssh::{BrokerHost, HostOptions, PENDING_LOGINS_MAX, PORTS_PER_BROKER, REMOTE_DIR_DEFAULT};
+
+/// The ports that each kind of host connects to, as offsets from `--broker-port`: 0 is the plaintext listener, 1 the
+/// controller or inter-broker listener, 2 the TLS listener and 3 the admin endpoint.
+const PORTS_FROM_BROKERS: &[u16] = &[0, 1];
+const PORTS_FROM_CLIENTS: &[u16] = &[0, 2];
+const PORTS_FROM_COORDINATOR: &[u16] = &[0, 2, 3];
+
+const MEMORY_FILE_SYSTEMS: [&str; 2] = ["tmpfs", "ramfs"];
+const NETWORK_FILE_SYSTEMS: [&str; 9] =
+    ["nfs", "nfs4", "cifs", "smb3", "afs", "ceph", "lustre", "gpfs", "fuse.sshfs"];
+
+/// Hosts that have passed all checks.
+#[derive(Debug)]
+pub(super) struct PreparedHosts {
+    pub(super) brokers: Vec<PreparedHost>,
+    pub(super) clients: Vec<PreparedHost>,
+    /// The path of `ringlog` on the client hosts.
+    pub(super) worker_binary: String,
+}
+
+#[derive(Debug)]
+pub(super) struct PreparedHost {
+    pub(super) destination: String,
+    /// The name or IP address that others connect to. An IPv6 address has no brackets.
+    pub(super) address: String,
+    /// The path of `ringlog`, which may start with `~/`.
+    pub(super) binary: String,
+    /// The absolute path of `--remote-dir`.
+    pub(super) dir: String,
+    /// The directory of each copied package, by the name of its definition.
+    pub(super) homes: BTreeMap<String, String>,
+    pub(super) machine: MachineFingerprint,
+}
+
+/// A host whose agent is running.
+struct ConnectedHost {
+    host: PreparedHost,
+    agent: AgentConnection,
+    free_bytes: u64,
+}
+
+/// Problems, each with the hosts that have it.
+#[derive(Default)]
+struct HostProblems(Vec<(Vec<String>, String)>);
+
+impl HostProblems {
+    fn add(&mut self, host: &str, problems: anyhow::Result<Vec<String>>) {
+        for problem in problems.unwrap_or_else(|error| vec![sentence(&error)]) {
+            match self.0.iter_mut().find(|(_, known)| *known == problem) {
+                Some((hosts, _)) if hosts.iter().any(|known| known == host) => {}
+                Some((hosts, _)) => hosts.push(host.to_owned()),
+                None => self.0.push((vec![host.to_owned()], problem)),
+            }
+        }
+    }
+
+    /// Records the hosts that failed, and returns the others.
+    fn keep_connected(
+        &mut self,
+        results: Vec<(String, anyhow::Result<ConnectedHost>)>,
+    ) -> Vec<ConnectedHost> {
+        let results = results.into_iter();
+        results
+            .filter_map(|(host, result)| result.map_err(|error| self.add(&host, Err(error))).ok())
+            .collect()
+    }
+
+    fn into_result(self) -> Result<(), PreconditionError> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let lines: Vec<String> =
+            self.0.iter().map(|(hosts, text)| format!("  {}: {text}", hosts.join(", "))).collect();
+        Err(PreconditionError::new(format!("the hosts are not ready:\n{}", lines.join("\n"))))
+    }
+}
+
+/// Installs Ringlog on all hosts and `packages` on the broker hosts, and checks disks, programs and ports.
+pub(super) fn prepare(
+    options: &HostOptions,
+    packages: &[&BrokerPackage],
+    bytes_per_host: u64,
+    stop: &AtomicBool,
+) -> anyhow::Result<PreparedHosts> {
+    let count = options.broker_hosts.len() + options.client_hosts.len();
+    terminal::note(&format!("check   {}", units::counted(count as u64, "SSH host")));
+    let with_files = packages.iter().filter(|package| package.has_files());
+    let bundles = with_files.map(|package| Bundle::directory(&package.definition.name, &package.home));
+    let bundles = bundles.collect::<anyhow::Result<Vec<_>>>()?;
+    let preflight = Preflight { options, executable: &Bundle::executable()?, stop };
+    let mut problems = HostProblems::default();
+    let mut brokers = problems.keep_connected(preflight.connect_all(&options.broker_hosts, &bundles));
+    let mut clients = problems.keep_connected(preflight.connect_clients());
+    let check = |broker: &mut ConnectedHost| {
+        (broker.host.destination.clone(), preflight.check_broker(broker, packages, bytes_per_host))
+    };
+    in_parallel(&mut brokers, check).into_iter().for_each(|(host, found)| problems.add(&host, found));
+    preflight.check_network(&mut brokers, &mut clients, &mut problems);
+    if stop.load(Ordering::Relaxed) {
+        bail!(RunFailed { message: "interrupted".to_owned(), code: exit::INTERRUPTED });
+    }
+    problems.into_result()?;
+    describe(&brokers, &clients);
+    let worker_binary = clients.first().or(brokers.first()).map(|first| first.host.binary.clone());
+    let [brokers, clients] =
+        [brokers, clients].map(|hosts| hosts.into_iter().map(|each| each.host).collect());
+    Ok(PreparedHosts { brokers, clients, worker_binary: worker_binary.unwrap_or_default() })
+}
+
+#[derive(Clone, Copy)]
+struct Preflight<'a> {
+    options: &'a HostOptions,
+    executable: &'a Bundle,
+    stop: &'a AtomicBool,
+}
+
+impl Preflight<'_> {
+    fn connect_all(
+        self,
+        hosts: &[BrokerHost],
+        packages: &[Bundle],
+    ) -> Vec<(String, anyhow::Result<ConnectedHost>)> {
+        in_parallel(&mut hosts.to_vec(), |host| (host.destination.clone(), self.connect(host, packages)))
+    }
+
+    /// `--remote-dir` often names a data disk that only the broker hosts have. The client hosts then use the default.
+    fn connect_clients(self) -> Vec<(String, anyhow::Result<ConnectedHost>)> {
+        let hosts = self.options.client_hosts.iter().cloned();
+        let hosts: Vec<_> = hosts.map(|destination| BrokerHost { destination, address: None }).collect();
+        let results = self.connect_all(&hosts, &[]);
+        let dir = &self.options.remote_dir;
+        match results
+            .iter()
+            .find(|(_, result)| result.as_ref().is_err_and(anyhow::Error::is::<UnwritableDir>))
+        {
+            Some((host, _)) if dir != REMOTE_DIR_DEFAULT => {
+                terminal::note(&format!(
+                    "note    {dir} is not writable on {host}, so the client hosts use {REMOTE_DIR_DEFAULT}"
+                ));
+                let options =
+                    &HostOptions { remote_dir: REMOTE_DIR_DEFAULT.to_owned(), ..self.options.clone() };
+                Preflight { options, ..self }.connect_all(&hosts, &[])
+            }
+            _ => results,
+        }
+    }
+
+    fn connect(self, host: &BrokerHost, packages: &[Bundle]) -> anyhow::Result<ConnectedHost> {
+        let Preflight { options, executable, stop } = self;
+        let installed = install::install(options, &host.destination, executable, packages, stop)?;
+        let binary = install::binary_path(options, executable);
+        let agent = AgentConnection::over_ssh(options, &host.destination, &binary)?;
+        let facts: HostFacts =
+            agent.call(AgentRequest::Inspect { dir: Path::new(&installed.dir).join("data") }, stop)?;
+        let host = PreparedHost {
+            destination: host.destination.clone(),
+            address: host.address.clone().unwrap_or(installed.ssh_address),
+            binary,
+            homes: packages
+                .iter()
+                .map(|package| (package.name.clone(), package.home(&installed.dir)))
+                .collect(),
+            dir: installed.dir,
+            machine: facts.machine,
+        };
+        Ok(ConnectedHost { host, agent, free_bytes: facts.free_bytes })
+    }
+
+    fn check_broker(
+        self,
+        broker: &ConnectedHost,
+        packages: &[&BrokerPackage],
+        bytes: u64,
+    ) -> anyhow::Result<Vec<String>> {
+        let ConnectedHost { host, agent, free_bytes } = broker;
+        let mut problems =
+            Vec::from_iter(disk_problem(&host.dir, &host.machine.filesystem, *free_bytes, bytes));
+        for definition in packages.iter().map(|package| &package.definition) {
+            let programs = definition.host_programs().into_iter().map(str::to_owned).collect();
+            let request = AgentRequest::CheckPrograms { programs, java: definition.start.java };
+            problems.extend(agent.call::<Vec<String>>(request, self.stop)?);
+        }
+        Ok(problems)
+    }
+
+    /// Listens on the brokers' ports, and connects to them from every host that will do so during the benchmark.
+    fn check_network(
+        self,
+        brokers: &mut [ConnectedHost],
+        clients: &mut [ConnectedHost],
+        problems: &mut HostProblems,
+    ) {
+        let mut listening = Vec::new();
+        for (index, broker) in brokers.iter().enumerate() {
+            match self.listen(broker, &brokers[..index]) {
+                Ok(found) if found.is_empty() => {
+                    listening.push((broker.host.destination.clone(), broker.host.address.clone()));
+                }
+                found => problems.add(&broker.host.destination, found),
+            }
+        }
+        let local = self
+            .blocked_ports(&listening, PORTS_FROM_COORDINATOR, |addresses| Ok(probes::connect(&addresses)));
+        problems.add("this machine", local);
+        for (sources, offsets) in [(brokers, PORTS_FROM_BROKERS), (clients, PORTS_FROM_CLIENTS)] {
+            let probe = |source: &mut ConnectedHost| {
+                let connect = |addresses| source.agent.call(AgentRequest::Connect { addresses }, self.stop);
+                (source.host.destination.clone(), self.blocked_ports(&listening, offsets, connect))
+            };
+            in_parallel(sources, probe).into_iter().for_each(|(host, found)| problems.add(&host, found));
+        }
+    }
+
+    fn listen(self, broker: &ConnectedHost, earlier: &[ConnectedHost]) -> anyhow::Result<Vec<String>> {
+        let address = broker.host.address.clone();
+        ensure!(
+            !address.is_empty(),
+            "the SSH server does not report its address; use --broker-hosts HOST=ADDRESS"
+        );
+        if let Some(twin) = earlier.iter().find(|other| other.host.address == address) {
+            bail!(
+                "the address {address} is listed twice, first for {}; list each host once, or use --broker-hosts \
+                 HOST=ADDRESS",
+                twin.host.destination
+            );
+        }
+        let ports = (0..PORTS_PER_BROKER).map(|offset| self.options.first_port + offset).collect();
+        broker.agent.call(AgentRequest::Listen { address, ports }, self.stop)
+    }
+
+    /// Returns a problem for each of `brokers`, given as destination and address, with ports that `connect` cannot reach.
+    fn blocked_ports(
+        self,
+        brokers: &[(String, String)],
+        offsets: &[u16],
+        connect: impl FnOnce(Vec<String>) -> anyhow::Result<Vec<Option<String>>>,
+    ) -> anyhow::Result<Vec<String>> {
+        let ports = || offsets.iter().map(|offset| self.options.first_port + offset);
+        let endpoints =
+            brokers.iter().flat_map(|(_, address)| ports().map(move |port| host_port(address, port)));
+        let errors = connect(endpoints.collect())?;
+        let problems = brokers.iter().zip(errors.chunks(offsets.len())).filter_map(|((host, address), errors)| {
+            let reason = errors.iter().flatten().next()?;
+            let blocked = ports().zip(errors).filter(|(_, error)| error.is_some());
+            let blocked: Vec<String> = blocked.map(|(port, _)| host_port(address, port)).collect();
+            Some(format!(
+                "cannot connect to {host} at {}: {reason}; open the firewall, or change --broker-port or the \
+                 address (--broker-hosts {host}=ADDRESS)",
+                blocked.join(", ")
+            ))
+        });
+        Ok(problems.collect())
+    }
+}
+
+fn host_port(address: &str, port: u16) -> String {
+    if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") }
+}
+
+fn disk_problem(dir: &str, filesystem: &str, free_bytes: u64, data_bytes: u64) -> Option<String> {
+    let needed = data_bytes.saturating_add(MARGIN_BYTES);
+    let problem = if MEMORY_FILE_SYSTEMS.contains(&filesystem) {
+        format!("is in memory ({filesystem}), where flushes have no effect; choose a disk")
+    } else if NETWORK_FILE_SYSTEMS.contains(&filesystem) {
+        format!("is on {filesystem}, so the benchmark would measure the file server; choose a local disk")
+    } else if free_bytes < needed {
+        let [free, needed, margin] = [free_bytes, needed, MARGIN_BYTES].map(units::bytes);
+        format!(
+            "has {free} free, but the benchmark needs {needed}, including {margin} that must remain free; write \
+             less data, or choose a larger disk"
+        )
+    } else {
+        return None;
+    };
+    Some(format!("{dir} {problem} with --remote-dir"))
+}
+
+fn describe(brokers: &[ConnectedHost], clients: &[ConnectedHost]) {
+    for ConnectedHost { host, free_bytes, .. } in brokers {
+        let PreparedHost { destination, address, dir, machine, .. } = host;
+        terminal::note(&format!(
+            "host    {destination} at {address} · {} · {} · {} free in {dir} ({})",
+            units::counted(machine.cores.into(), "CPU"),
+            units::bytes(machine.memory_bytes),
+            units::bytes(*free_bytes),
+            machine.filesystem
+        ));
+        if clients
+            .iter()
+            .any(|client| client.host.destination == *destination || client.host.address == *address)
+        {
+            terminal::note(&format!(
+                "note    {destination} also generates load, which competes with its broker"
+            ));
+        }
+    }
+}
+
+/// Applies `task` to a few hosts at a time, and returns the results in order.
+fn in_parallel<H: Send, T: Send>(hosts: &mut [H], task: impl Fn(&mut H) -> T + Sync) -> Vec<T> {
+    let (mut results, task) = (Vec::new(), &task);
+    for batch in hosts.chunks_mut(PENDING_LOGINS_MAX) {
+        thread::scope(|scope| {
+            let threads: Vec<_> = batch.iter_mut().map(|host| scope.spawn(move || task(host))).collect();
+            results.extend(threads.into_iter().map(|thread| thread.join().expect("a host check panicked")));
+        });
+    }
+    results
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn broker_data_needs_a_local_disk_with_a_margin() {
+        assert_eq!(disk_problem("/d", "xfs", MARGIN_BYTES + 5, 5), None);
+        for (filesystem, bytes, expected) in
+            [("xfs", 6, "free"), ("nfs4", 0, "file server"), ("tmpfs", 0, "memory")]
+        {
+            assert!(disk_problem("/d", filesystem, MARGIN_BYTES + 5, bytes).unwrap().contains(expected));
+        }
+    }
+
+    #[test]
+    fn a_problem_is_listed_once_with_all_its_hosts() {
+        let mut problems = HostProblems::default();
+        for (host, problem) in [("a", "no java"), ("b", "full"), ("c", "no java"), ("c", "no java")] {
+            problems.add(host, Ok(vec![problem.to_owned()]));
+        }
+        assert!(problems.into_result().unwrap_err().to_string().ends_with(":\n  a, c: no java\n  b: full"));
+    }
+}
