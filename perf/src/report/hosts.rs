@@ -129,3 +129,8 @@ impl HostUsage {
         )
     }
 }
+
+/// Drops meaningless digits, which would make up much of the timelines in `report.json`.
+pub(crate) fn rounded(value: f64) -> f64 {
+    (value * 1e4).round() / 1e4
+}

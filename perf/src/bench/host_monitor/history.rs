@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::counters::{DiskCounters, HostCounters, InterfaceCounters};
 use super::devices::HostDevices;
 use crate::bench::cpu_stats::worst_steal;
-use crate::report::hosts::{BrokerProcessUsage, HostInterval, HostRates, HostRole, HostUsage};
+use crate::report::hosts::{BrokerProcessUsage, HostInterval, HostRates, HostRole, HostUsage, rounded};
 
 /// CPU time advances in ticks of 10 ms, so shorter intervals would show mostly rounding errors.
 const INTERVAL_S_MIN: f64 = 0.5;
@@ -97,9 +97,4 @@ fn increases<T>(
 ) -> impl Iterator<Item = f64> {
     let changes = start.iter().filter_map(move |(name, before)| Some(of(end.get(name)?) - of(before)));
     changes.filter(|change| *change >= 0.0)
-}
-
-/// Drops meaningless digits, which would make up much of the timelines in `report.json`.
-fn rounded(value: f64) -> f64 {
-    (value * 1e4).round() / 1e4
 }

@@ -93,6 +93,8 @@ fn row(label: &str, host: &HostUsage) -> String {
 fn chart(hosts: &[HostUsage], name: &str, rate: RateOf, end: f64) -> String {
     const HEIGHT: f64 = 210.0;
     const BAND: Band = Band { top: 34.0, bottom: 182.0 };
+    /// Keeps the labels of idle hosts clear of the time axis.
+    const LABELS: Band = Band { bottom: BAND.bottom - 8.0, ..BAND };
     let values = |host: &HostUsage| -> Vec<(f64, f64)> {
         let intervals = host.timeline.iter().take(TIMELINE_POINTS_MAX as usize);
         intervals.filter_map(|at| Some((at.start_s + at.length_s / 2.0, rate(&at.rates)?))).collect()
@@ -117,7 +119,7 @@ fn chart(hosts: &[HostUsage], name: &str, rate: RateOf, end: f64) -> String {
     frame::value_axis(&mut out, BAND, upward, &ticks, name, units::significant_trimmed);
     frame::time_axis(&mut out, BAND, across, end, true);
     for ((_, index, points), y) in
-        lines.iter().zip(frame::spread_labels(BAND, lines.iter().map(|line| line.0)))
+        lines.iter().zip(frame::spread_labels(LABELS, lines.iter().map(|line| line.0)))
     {
         let _ = write!(out, r#"<g class="{}">"#, classes(*index));
         frame::line(&mut out, "own", points);
