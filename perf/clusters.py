@@ -1,21 +1,15 @@
-"""Brokers on CPU 0 as child processes, alone or in a cluster of three: Ringlog, or Apache Kafka as peers/kafka.toml describes it."""
+"""Ringlog brokers on CPU 0 as child processes, alone or in a cluster of three."""
 
 import contextlib
 import json
 import os
-import shutil
 import socket
 import subprocess
 import time
-import tomllib
-from collections.abc import Callable
-from functools import partial
 
 import rig
 
 NODES = (1, 2, 3)
-PEERS = os.path.join(rig.ROOT, "perf", "peers")
-# Three virtual machines start on one CPU.
 WELL_SECONDS_MAX = 300
 
 
@@ -27,7 +21,7 @@ def free_ports(count):
 
 
 class Cluster:
-    """Runs within `with`. A subclass gives `commands` one for each node."""
+    """Runs within `with`. A subclass puts each node's command into `commands`."""
 
     def __init__(self, options, place):
         self.binary, self.place, self.commands, self.processes = options.binary, os.path.abspath(place), {}, {}
@@ -85,8 +79,6 @@ class Cluster:
 
 
 class Ringlog(Cluster):
-    title = "Ringlog"
-
     def __init__(self, options, place, *overrides):
         super().__init__(options, place)
         for node, admin in zip(NODES, self.admin):
@@ -106,60 +98,3 @@ def standalone(binary: str, data: str, *settings: str) -> rig.Broker:
         return rig.Broker(binary, data, "--cores", "0", *(f"--set={setting}" for setting in settings))
     finally:
         os.sched_setaffinity(0, cpus)
-
-
-class KafkaPackage:
-    """Kafka's jars, in the cache of `ringlog bench versus`. They are downloaded if they are missing."""
-
-    def __init__(self, data: str) -> None:
-        with open(os.path.join(PEERS, "kafka.toml"), "rb") as file:
-            peer = tomllib.load(file)
-        self.title, self.start = f"{peer['title']} {peer['version']}", peer["start"]
-        if missing := [program for program in peer["needs"] if not shutil.which(program)]:
-            rig.refuse(f"{self.title} needs {' and '.join(missing)} on the path")
-        self.home = os.path.abspath(f"{data}/peers/kafka-{peer['version']}")
-        if not os.path.exists(os.path.join(self.home, peer["fetch"]["proof"])):
-            for step in peer["fetch"]["steps"]:
-                _run(step, {"here": PEERS, "home": self.home})
-
-    def prepare(self, run: str, port: int, quorum_port: int, clustered: Callable[[str], str] | None = None) -> list[str]:
-        """Formats a node in the new directory `run` and returns its command. `clustered` adapts server.properties to a cluster."""
-        words = {"here": PEERS, "home": self.home, "run": run, "data": f"{run}/data", "port": port, "port2": quorum_port}
-        os.mkdir(run)
-        for name, source in self.start["files"].items():
-            with open(os.path.join(PEERS, source)) as template, open(os.path.join(run, name), "w") as file:
-                text = _filled(template.read(), words)
-                file.write(clustered(text) if clustered and name == "server.properties" else text)
-        for step in self.start["prepare"]:
-            _run([word for word in step if not (clustered and word == "--standalone")], words)
-        return [_filled(word, words) for word in self.start["command"]]
-
-
-class Kafka(Cluster):
-    """Each node is broker and controller."""
-
-    def __init__(self, options, place, *overrides):
-        super().__init__(options, place)
-        package = KafkaPackage(options.data)
-        self.title = package.title
-        for node in NODES:
-            clustered = partial(self._one_of_three, node=node)
-            self.commands[node] = package.prepare(f"{self.place}/{node}", self.ports[node], self.quorum_ports[node], clustered)
-            self.commands[node] += [word for setting in overrides for word in ("--override", setting)]
-
-    def _one_of_three(self, properties, node):
-        dropped = ("node.id=", "controller.quorum.bootstrap.servers=")
-        kept = [line for line in properties.splitlines() if not line.startswith(dropped)]
-        return "\n".join([*kept, f"node.id={node}", f"controller.quorum.voters={self.voters}", ""])
-
-
-def _filled(text, words):
-    for name, value in words.items():
-        text = text.replace(f"{{{name}}}", str(value))
-    return text
-
-
-def _run(step, words):
-    done = subprocess.run([_filled(word, words) for word in step], stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise RuntimeError(f"{' '.join(done.args)} exited {done.returncode}: {(done.stdout + done.stderr)[-800:]}")
