@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, bail};
 use serde::Deserialize;
 
+use super::probes::find_program;
 use crate::bench::quantity::DurationArg;
 use crate::exit::UsageError;
 
@@ -133,7 +135,15 @@ impl BrokerDefinition {
         peer.name = name.to_string();
         // Make the path absolute, because the broker's commands run in another directory.
         peer.here = std::path::absolute(dir)?;
+        if let Some(program) = peer.installed_program() {
+            peer.version = version_of(&program)?;
+        }
         Ok(peer)
+    }
+
+    /// Returns the program in `PATH` that replaces the download.
+    pub(super) fn installed_program(&self) -> Option<PathBuf> {
+        find_program(self.fetch.as_ref()?.program.as_ref()?)
     }
 
     /// Returns the programs that must be in `PATH` on the brokers' hosts.
@@ -163,6 +173,16 @@ impl BrokerDefinition {
             _ => None,
         })
     }
+}
+
+fn version_of(program: &Path) -> anyhow::Result<String> {
+    let output = Command::new(program).arg("--version").output();
+    let output = output.with_context(|| format!("cannot run {}", program.display()))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let version = text.split_whitespace().find(|word| word.starts_with(|c: char| c.is_ascii_digit()));
+    version
+        .map(str::to_owned)
+        .with_context(|| format!("`{} --version` printed no version", program.display()))
 }
 
 fn known(dir: &Path) -> String {

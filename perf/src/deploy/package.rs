@@ -21,11 +21,8 @@ pub(crate) struct BrokerPackage {
 
 impl BrokerPackage {
     /// Downloads the broker to a directory in `cache_dir`, unless it is already there.
-    pub(crate) fn fetch(mut definition: BrokerDefinition, cache_dir: &Path) -> anyhow::Result<BrokerPackage> {
-        let installed = definition.fetch.as_ref().and_then(|fetch| find_program(fetch.program.as_ref()?));
-        if let Some(program) = &installed {
-            definition.version = version_of(program)?;
-        }
+    pub(crate) fn fetch(definition: BrokerDefinition, cache_dir: &Path) -> anyhow::Result<BrokerPackage> {
+        let installed = definition.installed_program();
         let variant = if installed.is_some() { "path" } else { &definition.version };
         let home = std::path::absolute(cache_dir.join(format!("{}-{variant}", definition.name)))?;
         let fetched = match (&definition.fetch, installed) {
@@ -41,16 +38,6 @@ impl BrokerPackage {
     pub(crate) fn has_files(&self) -> bool {
         self.definition.fetch.is_some()
     }
-}
-
-fn version_of(program: &Path) -> anyhow::Result<String> {
-    let output = Command::new(program).arg("--version").output();
-    let output = output.with_context(|| format!("cannot run {}", program.display()))?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    let version = text.split_whitespace().find(|word| word.starts_with(|c: char| c.is_ascii_digit()));
-    version
-        .map(str::to_owned)
-        .with_context(|| format!("`{} --version` printed no version", program.display()))
 }
 
 /// Replaces `target` by renaming, because another benchmark may be running it.
