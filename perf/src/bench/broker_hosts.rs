@@ -138,7 +138,7 @@ pub(super) fn warm_up_load(
     topic: String,
 ) -> anyhow::Result<ResolvedLoad> {
     let plan = &measured.plan;
-    let options = LoadOptions {
+    let mut options = LoadOptions {
         mode: Some(if plan.mode.produces() { plan.mode } else { Mode::Both }),
         rate: Some(if let Pace::Open { records_per_s, .. } = plan.pace { records_per_s } else { 0.0 }),
         duration: Some(DurationArg(duration)),
@@ -153,6 +153,10 @@ pub(super) fn warm_up_load(
         topic: None,
         ..LoadSpec::of(measured).options()?.unpaced()
     };
+    if options.rate == Some(0.0) {
+        // These options need a fixed rate.
+        (options.batch_records, options.key_spread) = (None, None);
+    }
     let mut load = settle(&options, &LoadOptions::default(), topic);
     load.plan.read_back = false;
     Ok(load)

@@ -318,11 +318,7 @@ impl Target {
                 let name = identity::NULL_BROKER.to_string();
                 BrokerFacts { name, ..BrokerFacts::foreign(null.address()) }
             }
-            Target::Temporary { name, cluster } => BrokerFacts {
-                name: name.clone(),
-                ready_ms: Some(cluster.ready.as_secs_f64() * 1e3),
-                ..unknown
-            },
+            Target::Temporary { name, .. } => BrokerFacts { name: name.clone(), ..unknown },
             Target::Foreign { pids, name, .. } => {
                 let pid = pids.first().copied().filter(|_| pids.len() == 1);
                 BrokerFacts { pid, name: name.clone().unwrap_or(unknown.name), ..unknown }
