@@ -15,6 +15,7 @@ import yaml
 from brokers import BOOTSTRAP
 from testbed import (
     BINARY,
+    COMPLETED,
     HOSTS,
     SASL_PORT,
     SHELL_TEXT,
@@ -26,8 +27,6 @@ from testbed import (
 )
 
 JOB = Path(__file__).parents[3] / "packaging/kubernetes/bench-job.yaml"
-# Exit code 6 means that the generator was late, which is expected on a busy machine.
-COMPLETED = (0, 6)
 LOAD = "rate = 300\narrivals = 'fixed'\nwarmup = '0s'\nduration = '2s'\nrecord-size = 100\npartitions = 2\n"
 
 
