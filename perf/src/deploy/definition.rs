@@ -89,9 +89,9 @@ pub(crate) struct StartSpec {
     pub(crate) env: BTreeMap<String, String>,
     /// Timeout for each `prepare` step, and for Metadata responses to list every broker.
     pub(crate) ready_within: DurationArg,
-    /// Ignored: a broker is killed, because its data is deleted anyway.
-    #[serde(rename = "stop-within")]
-    _stop_within: Option<DurationArg>,
+    /// Time between SIGTERM and SIGKILL, for a command such as `docker run` that must pass the signal on. Without this
+    /// key, the broker is killed at once, because its data is deleted anyway.
+    pub(crate) stop_within: Option<DurationArg>,
 }
 
 /// The initial warm-up that a broker needs after startup, in addition to each run's own warm-up.

@@ -80,17 +80,12 @@ impl Deployment {
         self.ssh.as_ref().map(|(_, hosts)| hosts.brokers.len())
     }
 
-    /// Returns the name and fingerprint of each broker host, followed by those of the client hosts.
+    /// Returns the name and fingerprint of each broker host.
     pub(crate) fn machines(&self) -> Vec<(String, MachineFingerprint)> {
         let Some((_, hosts)) = &self.ssh else {
             return vec![(LOCAL_HOST.to_owned(), self.disks[0].facts.machine.clone())];
         };
-        hosts
-            .brokers
-            .iter()
-            .chain(&hosts.clients)
-            .map(|host| (host.destination.clone(), host.machine.clone()))
-            .collect()
+        hosts.brokers.iter().map(|host| (host.destination.clone(), host.machine.clone())).collect()
     }
 
     /// Returns the value of `--remote-binary` for the client hosts.

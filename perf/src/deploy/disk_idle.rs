@@ -105,7 +105,8 @@ impl DiskIdleMonitor {
             let now = self.written();
             let quiet = self.look(waited(), now.saturating_sub(written));
             written = now;
-            if quiet.reached {
+            // Without a wait, the broker had no time to free the space, so the baseline stays.
+            if quiet.reached || self.max.is_zero() {
                 return quiet;
             }
             if waited() >= self.max {
@@ -180,6 +181,15 @@ mod tests {
         let quiet = watch.wait(Duration::from_secs(7));
         assert!(!quiet.reached && !quiet.space_back && quiet.seconds > 7.0, "{quiet:?}");
         assert!(watch.free_before < u64::MAX, "it is not waited for again");
+    }
+
+    #[test]
+    fn a_check_without_a_wait_keeps_the_baseline() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut watch = DiskIdleMonitor::new(dir.path(), u64::MAX, Duration::ZERO);
+        watch.free_before = u64::MAX;
+        watch.wait(Duration::ZERO);
+        assert_eq!(watch.free_before, u64::MAX);
     }
 
     #[test]

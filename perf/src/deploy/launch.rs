@@ -132,6 +132,7 @@ fn common_launch(definition: &BrokerDefinition, spec: &ClusterSpec) -> anyhow::R
     let mut launch = BrokerLaunch {
         prepare: start.prepare.clone(),
         prepare_timeout: start.ready_within.0,
+        stop_timeout: start.stop_within.map(|time| time.0),
         command: start.command.clone(),
         env: start.env.clone(),
         min_free_bytes: MIN_FREE_BYTES,

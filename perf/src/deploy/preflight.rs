@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::thread;
 
 use anyhow::{bail, ensure};
+use client::host_port;
 
-use super::connection::AgentConnection;
+use super::connection::{AgentConnection, check_interrupt};
 use super::install::{self, Bundle, UnwritableDir};
 use super::package::BrokerPackage;
 use super::probes;
 use super::protocol::{AgentRequest, HostFacts};
 use crate::bench::disk::MARGIN_BYTES;
-use crate::exit::{self, PreconditionError, RunFailed, sentence};
+use crate::exit::{PreconditionError, sentence};
 use crate::report::data::MachineFingerprint;
 use crate::report::{terminal, units};
 use crate::ssh::{BrokerHost, HostOptions, PENDING_LOGINS_MAX, PORTS_PER_BROKER, REMOTE_DIR_DEFAULT};
@@ -32,7 +33,6 @@ const NETWORK_FILE_SYSTEMS: [&str; 9] =
 #[derive(Debug)]
 pub(super) struct PreparedHosts {
     pub(super) brokers: Vec<PreparedHost>,
-    pub(super) clients: Vec<PreparedHost>,
     /// The path of `ringlog` on the client hosts.
     pub(super) worker_binary: String,
 }
@@ -115,15 +115,12 @@ pub(super) fn prepare(
     };
     in_parallel(&mut brokers, check).into_iter().for_each(|(host, found)| problems.add(&host, found));
     preflight.check_network(&mut brokers, &mut clients, &mut problems);
-    if stop.load(Ordering::Relaxed) {
-        bail!(RunFailed { message: "interrupted".to_owned(), code: exit::INTERRUPTED });
-    }
+    check_interrupt(stop)?;
     problems.into_result()?;
     describe(&brokers, &clients);
     let worker_binary = clients.first().or(brokers.first()).map(|first| first.host.binary.clone());
-    let [brokers, clients] =
-        [brokers, clients].map(|hosts| hosts.into_iter().map(|each| each.host).collect());
-    Ok(PreparedHosts { brokers, clients, worker_binary: worker_binary.unwrap_or_default() })
+    let brokers = brokers.into_iter().map(|each| each.host).collect();
+    Ok(PreparedHosts { brokers, worker_binary: worker_binary.unwrap_or_default() })
 }
 
 #[derive(Clone, Copy)]
@@ -254,7 +251,7 @@ impl Preflight<'_> {
         offsets: &[u16],
         connect: impl FnOnce(Vec<String>) -> anyhow::Result<Vec<Option<String>>>,
     ) -> anyhow::Result<Vec<String>> {
-        let ports = || offsets.iter().map(|offset| self.options.first_port + offset);
+        let ports = || offsets.iter().map(|offset| i32::from(self.options.first_port + offset));
         let endpoints =
             brokers.iter().flat_map(|(_, address)| ports().map(move |port| host_port(address, port)));
         let errors = connect(endpoints.collect())?;
@@ -270,10 +267,6 @@ impl Preflight<'_> {
         });
         Ok(problems.collect())
     }
-}
-
-fn host_port(address: &str, port: u16) -> String {
-    if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") }
 }
 
 fn disk_problem(dir: &str, filesystem: &str, free_bytes: u64, data_bytes: u64) -> Option<String> {

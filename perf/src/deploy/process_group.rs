@@ -27,15 +27,15 @@ impl ProcessGroup {
         command.process_group(self.leader.id().cast_signed()).spawn()
     }
 
-    pub(super) fn kill(&self) {
+    pub(super) fn signal(&self, signal: Signal) {
         // The group's ID cannot have been reused, because the leader is reaped only on drop.
-        let _ = kill_process_group(Pid::from_child(&self.leader), Signal::KILL);
+        let _ = kill_process_group(Pid::from_child(&self.leader), signal);
     }
 }
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        self.kill();
+        self.signal(Signal::KILL);
         let _ = self.leader.wait();
     }
 }

@@ -72,6 +72,8 @@ pub(super) struct BrokerLaunch {
     pub(super) keystore: Option<String>,
     pub(super) prepare: Vec<Vec<String>>,
     pub(super) prepare_timeout: Duration,
+    /// Time between SIGTERM and SIGKILL, or `None` to kill at once.
+    pub(super) stop_timeout: Option<Duration>,
     pub(super) command: Vec<String>,
     /// Arguments that follow `command`. They contain the user's text, so they are not expanded.
     pub(super) setting_arguments: Vec<String>,

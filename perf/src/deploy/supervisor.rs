@@ -9,13 +9,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, bail, ensure};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use rustix::thread::{CpuSet, sched_setaffinity};
 
 use super::process_group::ProcessGroup;
 use super::protocol::{BrokerLaunch, StartedBroker};
 use super::{disk_idle, probes};
 use crate::exit::PreconditionError;
+use crate::process::end_within;
 use crate::report::units;
 use crate::scratch::ScratchDir;
 
@@ -115,7 +116,11 @@ impl SupervisedBroker {
 
 impl Drop for SupervisedBroker {
     fn drop(&mut self) {
-        self.group.kill();
+        if let Some(((child, _), timeout)) = self.current.as_mut().zip(self.launch.stop_timeout) {
+            self.group.signal(Signal::TERM);
+            let _ = end_within(child, timeout);
+        }
+        self.group.signal(Signal::KILL);
         if let Some((child, _)) = &mut self.current {
             // The broker may have left the group.
             let _ = child.kill();
@@ -213,6 +218,25 @@ mod tests {
             });
             assert!(error.contains(expected) && output.is_empty(), "{error}: {output}");
         }
+    }
+
+    #[test]
+    fn a_command_with_a_stop_timeout_can_clean_up() {
+        let dir = tempfile::tempdir().unwrap();
+        let launch = BrokerLaunch {
+            parent: dir.path().into(),
+            address: "127.0.0.1".into(),
+            command: shell("trap ': >../../stopped; exit' TERM; sleep 60 & echo ready; wait"),
+            stop_timeout: Some(Duration::from_secs(60)),
+            ..BrokerLaunch::default()
+        };
+        let mut broker = SupervisedBroker::new(launch).unwrap();
+        while broker.new_output().is_none() {
+            broker.poll().unwrap();
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        drop(broker);
+        assert!(dir.path().join("stopped").exists());
     }
 
     #[test]

@@ -103,7 +103,7 @@ impl<'a> Harness<'a> {
         })
     }
 
-    /// Describes the SSH hosts.
+    /// Describes the brokers' SSH hosts.
     pub(super) fn hosts(&self) -> Vec<HostDocument> {
         let remote = self.deployment.iter().filter(|_| !self.plan.args.has_local_brokers());
         remote.flat_map(Deployment::machines).map(|(host, machine)| HostDocument { host, machine }).collect()
