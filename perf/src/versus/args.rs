@@ -142,6 +142,11 @@ impl VersusArgs {
         self.workload.clone()
     }
 
+    /// Returns whether the rows are those of the lab's `versus.toml`.
+    pub(super) fn uses_lab_rows(&self) -> bool {
+        self.suite.is_none() && self.workloads().is_empty()
+    }
+
     /// Returns the load generator's CPU, or `None` if the comparison does not choose one.
     pub(super) fn generator_core(&self) -> Option<usize> {
         let separate = || topology::separate_cpu(&topology::parse_cpus(&self.broker_cores)).unwrap_or(1);

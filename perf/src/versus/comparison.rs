@@ -43,8 +43,7 @@ impl ComparisonPlan {
         if !named.is_empty() {
             workload_rows::replace_rows(suite, &named, &systems[&Side::Theirs].definition)?;
         }
-        let has_own_rows = args.suite.is_some() || !named.is_empty();
-        let all = args.full || (has_own_rows && !args.quick && args.row.is_empty());
+        let all = args.full || (!args.uses_lab_rows() && !args.quick && args.row.is_empty());
         let resolver = RowResolver { args, suite, systems, workloads };
         for row in suite.rows(all, &args.row)? {
             let mut resolved = resolver.resolve(row).with_context(|| format!("row {}", row.name))?;
@@ -65,6 +64,12 @@ impl ComparisonPlan {
     /// Returns what the user should know before the comparison starts.
     pub(super) fn notes(&self) -> BTreeSet<String> {
         let mut notes: BTreeSet<String> = self.loads().flat_map(|load| load.notes.clone()).collect();
+        if self.args.has_local_brokers() && !self.args.is_all_local() {
+            notes.insert(format!(
+                "one side runs on CPU {} of this machine and the other on its own hardware; see --broker-hosts",
+                self.args.broker_cores
+            ));
+        }
         for row in &self.rows {
             let ours = row.ours.cluster.nodes;
             if let Some(theirs) = row.loads().map(|(_, load)| load.cluster.nodes).find(|nodes| *nodes != ours)

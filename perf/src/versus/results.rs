@@ -13,7 +13,7 @@ use super::document::{
 use super::loads::ResolvedRow;
 use super::outcome::{FAILED, RunOutcome};
 use super::resume::RecordedInputs;
-use super::schedule::ScheduledRun;
+use super::schedule::{ScheduledRun, UNPINNED};
 use super::{figures, goals, table};
 use crate::exit::UsageError;
 use crate::report::data::MachineFingerprint;
@@ -46,17 +46,21 @@ impl<'a> ComparisonResults<'a> {
                 report.rows.extend(document::read_row(&out.join(name).join("row.json"))?);
             }
         }
-        report.rows.retain_mut(|row| {
-            if plan.rows.iter().all(|selected| selected.row.name != row.name) {
-                return true;
+        let is_selected = |row: &RowDocument| plan.rows.iter().any(|selected| selected.row.name == row.name);
+        report.rows.retain(|row| !is_selected(row) || row.slots.iter().any(|slot| slot.verdict != FAILED));
+        let mut inputs = RecordedInputs::check(plan, out, &Vec::from_iter(&report.rows))?;
+        for row in report.rows.iter_mut().filter(|row| is_selected(row)) {
+            if inputs.closed_rows.contains(&row.name) {
+                eprintln!(
+                    "note    row {} is from another --duration or release; delete its directory to repeat it",
+                    row.name
+                );
+                continue;
             }
             row.slots.retain(|slot| slot.verdict != FAILED);
             row.unpinned.retain(|slot| slot.verdict != FAILED);
             row.not_measured = None;
-            !row.slots.is_empty()
-        });
-        let measured: Vec<&str> = report.rows.iter().map(|row| row.name.as_str()).collect();
-        let mut inputs = RecordedInputs::check(plan, out, &measured)?;
+        }
         if let Some(earlier) = earlier {
             inputs.require("machine", earlier.machine.hardware_id)?;
             // A resumed comparison may not start the brokers again.
@@ -91,11 +95,13 @@ impl<'a> ComparisonResults<'a> {
         self.report.rows.iter().find(|row| row.name == name)
     }
 
-    /// Returns whether a row already has this run, or has been given up.
+    /// Returns whether a row already has this run, or takes no more runs.
     pub(super) fn is_done(&self, name: &str, pair: u32, side: Side) -> bool {
         self.row(name).is_some_and(|row| {
             let mut slots = row.slots.iter().chain(&row.unpinned);
-            row.not_measured.is_some() || slots.any(|slot| (slot.pair, slot.side) == (pair, side))
+            row.not_measured.is_some()
+                || (pair != UNPINNED && self.inputs.closed_rows.contains(name))
+                || slots.any(|slot| (slot.pair, slot.side) == (pair, side))
         })
     }
 

@@ -15,6 +15,7 @@ use super::outcome::FAILED;
 use super::results::{ComparisonResults, now_unix_ms};
 use super::schedule::{self, ScheduledRun};
 use super::slot::check_interrupt;
+use super::suite::Kind;
 use super::{estimate, flags, table};
 use crate::bench::{Bench, builtin, generator_ceiling};
 use crate::exit;
@@ -109,8 +110,8 @@ fn print_finished_rows(run: &ScheduledRun<'_>, next: &[ScheduledRun<'_>], result
     rows.filter(|row| pending().all(|(resolved, _)| resolved.row.name != row.name)).for_each(print);
 }
 
-/// Measures the local load generator's maximum in MB/s against a null broker, for each new row without a fixed rate.
-/// At a fixed rate, the run's own send delay shows whether the generator kept up.
+/// Measures the local load generator's maximum in MB/s against a null broker, for each new row. A fixed rate from
+/// `--workload` or `--suite` is skipped, because the run's own send delay shows whether the generator kept up.
 fn generator_ceilings(
     plan: &ComparisonPlan,
     results: &ComparisonResults<'_>,
@@ -123,7 +124,8 @@ fn generator_ceilings(
         let load = &resolved.ours;
         let has_fixed_rate = load.plan.mode.produces() && matches!(load.plan.pace, Pace::Open { .. });
         // The null broker has no TLS, and a plaintext maximum would be too high.
-        if has_fixed_rate
+        if (has_fixed_rate && !plan.args.uses_lab_rows())
+            || resolved.row.kind != Kind::Load
             || !load.warm
             || load.tls
             || load.flags.iter().any(|flag| flag == "--share-of-limit")

@@ -13,7 +13,7 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde_json::Value;
 
 use crate::deploy::RunningCluster;
-use crate::process::{last_output_line, signal, tie_to_this_thread};
+use crate::process::{end_within, last_output_line, signal, tie_to_this_thread};
 
 /// Polling interval for the cluster's health and the stop flag.
 const POLL: Duration = Duration::from_millis(100);
@@ -21,6 +21,9 @@ const POLL: Duration = Duration::from_millis(100);
 /// Time allowed beyond a run's warm-up and measurement before the run is terminated. It covers topic creation,
 /// preload and topic deletion.
 const OVERTIME: Duration = Duration::from_secs(600);
+
+/// Time for a terminated run to delete its topics before it is killed.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The error for a comparison that was interrupted with Ctrl-C.
 #[derive(Debug, thiserror::Error)]
@@ -59,6 +62,8 @@ impl BenchProcess<'_> {
         let mut child = self.spawn(out, File::create(&log)?).context("cannot start the load")?;
         let status = self.wait(&mut child).inspect_err(|_| {
             signal(&child, self.stop_signal());
+            let _ = end_within(&mut child, CLEANUP_TIMEOUT);
+            let _ = child.kill();
             let _ = child.wait();
         })?;
         let text = fs::read_to_string(&document).map_err(|_| {
