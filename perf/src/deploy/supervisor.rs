@@ -18,7 +18,7 @@ use super::{disk_idle, probes};
 use crate::exit::PreconditionError;
 use crate::process::end_within;
 use crate::report::units;
-use crate::scratch::ScratchDir;
+use crate::scratch::{ScratchDir, remove_abandoned};
 
 const SUBDIRECTORIES: [&str; 2] = ["run", "data"];
 const LOG_FILE: &str = "broker.log";
@@ -53,6 +53,8 @@ impl SupervisedBroker {
         // If this fails, the broker runs with the login's limit.
         let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 
+        // A killed agent leaves its broker's data, which would take space from later runs.
+        remove_abandoned(&launch.parent);
         let scratch = ScratchDir::new(&launch.parent, "broker")
             .with_context(|| format!("cannot create a directory in {}", launch.parent.display()))?;
         let log = write_files(&mut launch, scratch.path())
