@@ -149,6 +149,14 @@ pub(super) struct StealTime<'a> {
     pub(super) host: Option<&'a str>,
 }
 
+/// Returns the largest share of the planned rate that late sends can have cost. At worst, the longest delay was added
+/// to every round trip.
+fn lost_share_max(outcome: &Outcome, delay: &SendDelay) -> f64 {
+    let round_trips = outcome.measured.latency.produce_service.as_ref().filter(|_| !is_saturated(outcome));
+    let delayed = round_trips.map_or(1.0, |times| delay.max_us * 1e3 / times.mean().max(1.0));
+    delayed + outcome.records_missed as f64 / outcome.records_planned.max(1) as f64
+}
+
 /// Determines whether the run is valid, meaning that its results reflect the broker's performance.
 pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'_>>) -> Validity {
     let counts = outcome.measured.counts;
@@ -171,7 +179,9 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
     validity.send_delay = outcome.send_delay.as_ref().map(|delays| {
         let delay = SendDelay::of(delays, &outcome.measured.latency);
         // The error bounds cover only latency, but late sends may also explain a missed rate.
-        SendDelay { material: delay.material || !validity.kept_up(), ..delay }
+        let explains_rate =
+            !validity.kept_up() && validity.shortfall_is_within(lost_share_max(outcome, &delay));
+        SendDelay { material: delay.material || explains_rate, ..delay }
     });
     let mut reasons = Vec::from_iter(missing_workers(outcome));
     let was_late = open && validity.blames_generator(is_saturated(outcome));
@@ -309,6 +319,19 @@ mod tests {
         outcome.unanswered = 100;
         let reasons = validity(&outcome, &plan, None).reasons;
         assert!(reasons[0].ends_with("records were rejected or received no response"), "{reasons:?}");
+    }
+
+    #[test]
+    fn delays_far_below_the_round_trip_do_not_explain_a_missed_rate() {
+        for (round_trip_ms, cause) in [(500, "the broker could not keep up"), (5, "may account for this")] {
+            let (mut outcome, plan) = simulated(0..7_000, |ms| ms + ms / 10 + 500);
+            outcome.measured.counts.late_sends = 1_000;
+            outcome.send_delay.insert(load::interval::latency_histogram()).record(3 * MS).unwrap();
+            let service = &mut outcome.measured.latency.produce_service;
+            service.insert(load::interval::latency_histogram()).record(round_trip_ms * MS).unwrap();
+            let reasons = validity(&outcome, &plan, None).reasons;
+            assert!(reasons.concat().ends_with(cause), "{reasons:?}");
+        }
     }
 
     #[test]
