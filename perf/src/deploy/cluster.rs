@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow};
 use client::Client;
 use client::connection_config::ConnectionConfig;
+use wire::describe_configs::{self, ConfigType, RESOURCE_BROKER};
 use wire::metadata;
 
 use super::connection::{AgentConnection, POLL, check_interrupt};
@@ -77,6 +78,10 @@ impl RunningCluster {
         }
         cluster.await_processes(stop)?;
         cluster.ready = cluster.await_metadata(definition.start.ready_within.0, stop)?;
+        // Not an error, because a plug-in may read such a setting.
+        for name in unknown_settings(&cluster.addresses[0], &spec.settings).unwrap_or_default() {
+            eprintln!("note    {} does not know the setting {name}; check its spelling", definition.title);
+        }
         Ok(cluster)
     }
 
@@ -186,6 +191,28 @@ impl ClusterMember {
 fn last_message(log: &str) -> String {
     let line = log.lines().rfind(|line| !line.trim().is_empty() && !line.starts_with('\t'));
     line.unwrap_or_else(|| last_output_line(log)).replace(char::is_control, " ")
+}
+
+/// Returns the names among `settings` that broker 1 does not define. Kafka starts with a misspelt setting, and
+/// describes it as a sensitive one without a type.
+fn unknown_settings(address: &str, settings: &[String]) -> Option<Vec<String>> {
+    let names: Vec<_> =
+        settings.iter().filter_map(|setting| Some(setting.split_once('=')?.0.trim())).collect();
+    if names.is_empty() {
+        return None;
+    }
+    let resource = describe_configs::Resource {
+        resource_type: RESOURCE_BROKER,
+        resource_name: "1",
+        configuration_keys: Some(names),
+    };
+    let request = describe_configs::Request { resources: vec![resource], ..Default::default() };
+    let mut client = Client::connect(address, &ConnectionConfig::default()).ok()?;
+    let response: describe_configs::Response<'_> = client.call(&request).ok()?;
+    let configs = response.results.into_iter().flat_map(|result| result.configs);
+    let unknown =
+        configs.filter(|config| config.is_sensitive && config.config_type == ConfigType::Unknown as i8);
+    Some(unknown.map(|config| config.name.into_owned()).collect())
 }
 
 fn listed_brokers(address: &str) -> Option<usize> {
