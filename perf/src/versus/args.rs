@@ -135,7 +135,10 @@ impl VersusArgs {
 
     /// Returns the workloads to compare, or nothing if the rows come from a suite.
     pub(super) fn workloads(&self) -> Vec<String> {
-        let selects_rows = self.quick || self.full || self.suite.is_some() || !self.row.is_empty();
+        let is_suite_row =
+            |row: &String| !matches!(row.strip_prefix(CLUSTER_WORKLOAD), Some("-flushed" | "-default"));
+        let selects_rows =
+            self.quick || self.full || self.suite.is_some() || self.row.iter().any(is_suite_row);
         if self.workload.is_empty() && !selects_rows && !self.is_all_local() {
             return vec![CLUSTER_WORKLOAD.to_string()];
         }
@@ -212,6 +215,13 @@ pub(super) fn texts(values: impl IntoIterator<Item = impl ToString>) -> Vec<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_row_of_the_default_workload_needs_no_workload_option() {
+        let workloads = |row| VersusArgs::parse(&format!("kafka --broker-hosts a --row {row}")).workloads();
+        assert_eq!(workloads("typical-flushed"), ["typical"]);
+        assert!(workloads("depth1-flushed").is_empty());
+    }
 
     #[test]
     fn a_rows_command_selects_the_same_hosts_and_load_without_secrets() {

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::document::{ResultDocument, RunsSummary, Side, SlotDocument, pairs};
 use super::marks;
+use super::outcome::FAILED;
 use super::suite::Suite;
 use crate::compare::metric::MetricSpec;
 use crate::compare::stats::{self, BetterDirection};
@@ -49,8 +50,15 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
         let range = if let [low, .., high] = values[..] { Some((low, high)) } else { None };
         RunsSummary { range, marks: marks::of(&runs, is_latency) }
     };
+    let is_percentile = figure.path.contains("_us.p") && !figure.path.ends_with(".ratio");
+    let lacks_samples = |side| {
+        let mut runs = slots.iter().filter(|slot| slot.side == side && slot.verdict != FAILED).peekable();
+        runs.peek().is_some() && runs.all(|slot| of(slot).is_none())
+    };
     let no_factor = if slots.iter().any(SlotDocument::failed_check) {
         Some("a data check failed")
+    } else if is_percentile && (lacks_samples(Side::Ours) || lacks_samples(Side::Theirs)) {
+        Some("the runs have too few samples")
     } else {
         let is_saturated = slots.iter().any(|slot| slot.conditions.saturation.is_some());
         (is_latency && is_saturated).then_some("a broker was saturated")
@@ -92,6 +100,18 @@ mod tests {
             other.ours_runs.marks,
             ["growing backlog in 1 of 3 (lasts up to 10 minutes)", "not steady in 1 of 3"]
         );
+    }
+
+    #[test]
+    fn a_missing_percentile_is_explained_unless_the_runs_failed() {
+        let mut figure = lab().figure.remove("p99").unwrap();
+        figure.path = "produce.response_us.p99".to_string();
+        let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 2.0)];
+        assert_eq!(result("p99", &figure, &slots[..1]).no_factor, None);
+        slots[1].values.clear();
+        assert!(result("p99", &figure, &slots).no_factor.unwrap().contains("too few samples"));
+        slots[1].verdict = FAILED.to_string();
+        assert_eq!(result("p99", &figure, &slots).no_factor, None);
     }
 
     #[test]
