@@ -6,6 +6,9 @@ use super::units;
 /// The share of its CPUs from which a broker counts as saturated even though it reaches the planned rate.
 const CPU_SHARE_MAX: f64 = 0.9;
 
+/// The share of the planned rate above which the excess is a queue, even if it is within the records in flight.
+const ACHIEVED_SHARE_MAX: f64 = 1.05;
+
 /// The default of `max.in.flight.requests.per.connection`.
 const USUAL_DEPTH: u32 = 5;
 
@@ -17,6 +20,12 @@ impl RunReport {
             let doubt =
                 self.client_limit().map(|flag| format!(", possibly because of {flag}")).unwrap_or_default();
             return Some(format!("the broker reached only {share} of the planned rate{doubt}"));
+        }
+        if self.broker_drained_queue() {
+            let share = units::percent(self.validity.achieved_share);
+            return Some(format!(
+                "the broker drained a queue from the warm-up, at {share} of the planned rate"
+            ));
         }
         // A broker that polls uses its whole CPU at any rate.
         let polls = self
@@ -54,6 +63,13 @@ impl RunReport {
         depth.or_else(|| (self.load.rtt_ms > 0.0).then(|| "--rtt".to_string()))
     }
 
+    /// Whether the broker was still acknowledging a queue of records that were due before the measurement.
+    fn broker_drained_queue(&self) -> bool {
+        let share_max = if self.validity.kept_up() { ACHIEVED_SHARE_MAX } else { 1.0 };
+        let explained = self.partial || self.generator.bottleneck;
+        self.load.arrivals.records_per_s().is_some() && self.validity.achieved_share > share_max && !explained
+    }
+
     /// Whether the run missed its rate by more than the load generator, the host or failed requests explain.
     fn broker_missed_rate(&self) -> bool {
         let validity = &self.validity;
@@ -70,6 +86,18 @@ impl RunReport {
 mod tests {
     use crate::report::sample_sweep::SampleSystem;
     use crate::report::summary;
+
+    #[test]
+    fn a_broker_that_drains_a_queue_from_the_warm_up_is_saturated() {
+        let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
+        let mut report = system.run(500.0).document;
+        for (share, in_flight, saturated) in
+            [(1.17, true, true), (1.03, false, true), (1.03, true, false), (1.005, false, false)]
+        {
+            (report.validity.achieved_share, report.validity.explained_by_in_flight) = (share, in_flight);
+            assert_eq!(report.saturation().is_some(), saturated, "{share}, {in_flight}");
+        }
+    }
 
     #[test]
     fn busy_cpus_of_a_remote_broker_that_polls_are_no_evidence() {

@@ -36,9 +36,12 @@ pub(super) fn results(lab: &Suite, figures: &[String], slots: &[SlotDocument]) -
 pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) -> ResultDocument {
     let of = |slot: &SlotDocument| slot.values.get(name).copied().flatten();
     let side = |side| stats::median(slots.iter().filter(|slot| slot.side == side).filter_map(of));
+    // Exceeding the planned rate only makes up for an earlier delay, so it is no better than reaching it.
+    let limit = if figure.path == "validity.achieved_share" { 1.0 } else { f64::INFINITY };
+    let score = |slot: &SlotDocument| of(slot).map_or(f64::NAN, |value| value.min(limit));
     let pairs: Vec<(f64, f64)> = pairs(slots)
         .map(|(ours, theirs)| {
-            let (ours, theirs) = (of(ours).unwrap_or(f64::NAN), of(theirs).unwrap_or(f64::NAN));
+            let (ours, theirs) = (score(ours), score(theirs));
             if figure.better == BetterDirection::Higher { (theirs, ours) } else { (ours, theirs) }
         })
         .collect();
@@ -59,9 +62,11 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
         Some("a data check failed")
     } else if is_percentile && (lacks_samples(Side::Ours) || lacks_samples(Side::Theirs)) {
         Some("the runs have too few samples")
+    } else if is_latency && slots.iter().any(|slot| slot.conditions.saturation.is_some()) {
+        Some("a broker was saturated")
     } else {
-        let is_saturated = slots.iter().any(|slot| slot.conditions.saturation.is_some());
-        (is_latency && is_saturated).then_some("a broker was saturated")
+        let is_lagging = slots.iter().any(|slot| slot.conditions.replicas_behind.is_some());
+        (is_latency && is_lagging).then_some("replicas fell behind")
     };
     ResultDocument {
         figure: name.to_string(),
@@ -82,6 +87,28 @@ mod tests {
     use super::super::fixture::{lab, slot};
     use super::*;
     use crate::report::backlog::BacklogGrowth;
+
+    #[test]
+    fn lagging_replicas_on_either_side_withhold_only_a_latency_factor() {
+        for lagging in 0..2 {
+            let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 2.0)];
+            slots[lagging].conditions.replicas_behind = Some("left the ISR".to_string());
+            let reasons = ["p99", "share"].map(|name| result(name, &lab().figure[name], &slots).no_factor);
+            assert_eq!(reasons, [Some("replicas fell behind".to_string()), None]);
+        }
+    }
+
+    #[test]
+    fn exceeding_the_planned_rate_is_no_advantage() {
+        let mut figure = lab().figure.remove("share").unwrap();
+        (figure.path, figure.better) = ("validity.achieved_share".to_string(), BetterDirection::Higher);
+        for (theirs, factor) in [(1.17, 1.0), (0.5, 2.0)] {
+            let result =
+                result("share", &figure, &[slot(1, Side::Ours, 1.01), slot(1, Side::Theirs, theirs)]);
+            assert!((result.times_better.median_ratio - factor).abs() < 1e-9, "{result:?}");
+            assert_eq!(result.theirs, Some(theirs));
+        }
+    }
 
     #[test]
     fn saturation_withholds_only_a_latency_factor_and_other_conditions_are_marks() {

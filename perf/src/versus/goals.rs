@@ -10,7 +10,8 @@
 //! | Compares Ringlog with a hardware limit from the same run | Ringlog's, because the limit's measurement suffers too |
 //!
 //! A reached goal is also in doubt if at least half of Ringlog's slots postponed work to the backlog or to lagging
-//! replicas. A goal for a latency factor is not evaluated if a fixed rate saturated either broker.
+//! replicas. A goal for a latency factor is not evaluated if a fixed rate saturated either broker or made its
+//! replicas lag.
 
 use std::path::Path;
 
@@ -204,7 +205,9 @@ mod tests {
     fn goal_is_not_won_by_lagging_replicas_or_against_a_saturated_broker() {
         let (text, mut slots) = ("figure = 'p99'\nbetter-by = 3", slots());
         slots.iter_mut().for_each(|slot| slot.conditions.replicas_behind = Some("left the ISR".to_string()));
-        assert_eq!(judged(text, &slots).word(), "reached (in doubt)");
+        assert_eq!(judged(text, &slots).verdict, GoalVerdict::NotMeasured);
+        assert_eq!(judged("figure = 'p99'\nours-at-most = 1e9", &slots).word(), "reached (in doubt)");
+        slots.iter_mut().for_each(|slot| slot.conditions.replicas_behind = None);
         slots[1].conditions.saturation = Some("busy".to_string());
         assert_eq!(judged(text, &slots).verdict, GoalVerdict::NotMeasured);
     }

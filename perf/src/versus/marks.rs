@@ -19,8 +19,8 @@ const MARKS: [Mark; 11] = [
     (
         SATURATED,
         |slot| slot.conditions.saturation.is_some(),
-        "The broker missed the planned rate or used nearly all of its CPU time. Its latency measures a queue, so it \
-         gets no factor.",
+        "The broker missed the planned rate, drained a queue from the warm-up or used nearly all of its CPU time. \
+         Its latency measures a queue, so it gets no factor.",
     ),
     (
         BACKLOG,
@@ -31,7 +31,8 @@ const MARKS: [Mark; 11] = [
     (
         "replicas behind",
         |slot| slot.conditions.replicas_behind.is_some(),
-        "Followers left the ISR or lagged increasingly, so the cluster cannot sustain this load.",
+        "Followers left the ISR or lagged increasingly, so the cluster cannot sustain this load. Its latency gets \
+         no factor.",
     ),
     (
         "not steady",
