@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use super::data::Origin;
+use super::data::{Origin, Setting};
 use super::json::RunReport;
 use crate::bench::builtin;
-use crate::bench::load_options::PACES;
+use crate::bench::load_options::{LoadOptions, PACES};
+use crate::bench::resolve::settle;
 
 /// Flags that do not apply to the null broker.
 const NOT_FOR_NULL_BROKER: [&str; 15] = [
@@ -40,7 +41,7 @@ pub fn compare_command(document: &RunReport) -> String {
 
 /// The shortest `ringlog bench SUBCOMMAND` for the load of this run, with the flags in `changed` appended.
 pub fn command(document: &RunReport, subcommand: &str, changed: &[(&str, String)]) -> String {
-    let builtin = builtin::workload(Path::new(&document.workload)).map(|(name, _)| name);
+    let builtin = unedited_builtin(document);
     let is_implied = |name: &str| {
         let key = format!("load.{name}");
         // A repeatable option lists the workload's values before those from flags, so the origin of its last value
@@ -74,6 +75,25 @@ pub fn command(document: &RunReport, subcommand: &str, changed: &[(&str, String)
     line
 }
 
+/// The built-in workload that the run used. An edited copy keeps the name, so the options are compared too.
+fn unedited_builtin(document: &RunReport) -> Option<&'static str> {
+    let (name, text) = builtin::workload(Path::new(&document.workload))?;
+    let original = settle(&LoadOptions::default(), &toml::from_str(text).ok()?, String::new()).settings;
+    let is_missing = |setting: &Setting, from: &[Setting]| {
+        setting.origin == Origin::Workload
+            && !from.iter().any(|other| other.name == setting.name && other.value == setting.value)
+    };
+    let is_pace = |setting: &Setting| PACES.contains(&setting.name.trim_start_matches("load."));
+    let is_overridden = |setting: &Setting| {
+        let mut given =
+            document.settings.iter().filter(|other| matches!(other.origin, Origin::Flag | Origin::File));
+        given.any(|other| other.name == setting.name || (is_pace(other) && is_pace(setting)))
+    };
+    let is_edited = document.settings.iter().any(|setting| is_missing(setting, &original))
+        || original.iter().any(|setting| is_missing(setting, &document.settings) && !is_overridden(setting));
+    (!is_edited).then_some(name)
+}
+
 /// The name and the whole text (` --name value`) of each flag. Single-quoted values are never split.
 fn flags(command_line: &str) -> impl Iterator<Item = (&str, &str)> {
     let mut bounds = Vec::new();
@@ -97,8 +117,28 @@ fn flags(command_line: &str) -> impl Iterator<Item = (&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::data::Setting;
     use crate::report::sample;
+
+    #[test]
+    fn an_edited_copy_is_not_taken_for_the_built_in_workload() {
+        let (_, text) = builtin::workload(Path::new("typical")).unwrap();
+        let suggested = |flags: &str, edit: fn(&mut LoadOptions)| {
+            let mut file: LoadOptions = toml::from_str(text).unwrap();
+            edit(&mut file);
+            let load = settle(&toml::from_str(flags).unwrap(), &file, String::new());
+            let mut document = sample::run(7).document;
+            document.command_line = format!("ringlog bench --partitions {}", load.plan.partitions);
+            (document.workload, document.settings) = (load.name, load.settings);
+            command(&document, "", &[])
+        };
+        assert_eq!(suggested("", |_| ()), "ringlog bench --workload typical");
+        assert_eq!(
+            suggested("partitions = 7\nmb-rate = 1", |_| ()),
+            "ringlog bench --workload typical --partitions 7"
+        );
+        assert_eq!(suggested("", |file| file.partitions = Some(7)), "ringlog bench --partitions 7");
+        assert_eq!(suggested("", |file| file.partitions = None), "ringlog bench");
+    }
 
     #[test]
     fn suggestions_keep_the_target_and_its_quoting() {
