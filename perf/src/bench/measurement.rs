@@ -227,7 +227,7 @@ impl<'a> RunObserver<'a> {
         self.end_phase();
         self.stages.finish();
         self.remote.finish();
-        self.hosts.finish();
+        self.hosts.finish(outcome.measured.wall);
         let failed_commands = lock(self.faults).finish();
         let mut run = self.report(outcome);
         self.replicas.iter_mut().for_each(|replicas| replicas.annotate(&mut run.document, &run.intervals));

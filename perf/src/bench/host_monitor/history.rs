@@ -27,6 +27,15 @@ impl HostHistory {
         self.samples.push(sample);
     }
 
+    /// Drops the samples after the one that is nearest to the end of a measurement of `wall_s` seconds.
+    pub(super) fn truncate(&mut self, wall_s: f64) {
+        while let [first, .., previous, last] = &self.samples[..]
+            && f64::midpoint(previous.uptime_s, last.uptime_s) > first.uptime_s + wall_s
+        {
+            self.samples.pop();
+        }
+    }
+
     /// Returns `None` until two samples span some time.
     pub(super) fn usage(&self, host: &str, role: HostRole) -> Option<HostUsage> {
         let (first, last) = (self.samples.first()?, self.samples.last()?);

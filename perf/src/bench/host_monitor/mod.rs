@@ -76,10 +76,14 @@ impl HostMonitor {
         self.samplers.iter_mut().for_each(HostSampler::request);
     }
 
-    /// Waits for the final samples, also after Ctrl-C.
-    pub(super) fn finish(&mut self) {
+    /// Waits for the final samples, also after Ctrl-C, and keeps those of the measurement, which lasted `wall`. The last
+    /// sample can be seconds later, if the load generator had to wait for outstanding responses.
+    pub(super) fn finish(&mut self, wall: Duration) {
         let deadline = Instant::now() + FINISH_TIMEOUT;
         self.samplers.iter_mut().for_each(|sampler| sampler.await_samples(deadline, &AtomicBool::new(false)));
+        for history in self.samplers.iter_mut().filter_map(|sampler| sampler.history.as_mut()) {
+            history.truncate(wall.as_secs_f64());
+        }
     }
 
     /// Adds the hosts' usage and steal time to a report whose validity has not been assessed yet.

@@ -49,7 +49,8 @@ fn usage(devices: &str) -> HostUsage {
 fn report(samplers: Vec<HostSampler>) -> RunReport {
     let mut report = sample::run(7).document;
     (report.throughput.wall_s, report.broker.cpu_seconds, report.validity.steal_share) = (10.0, None, None);
-    let monitor = HostMonitor { samplers, ..HostMonitor::default() };
+    let mut monitor = HostMonitor { samplers, ..HostMonitor::default() };
+    monitor.finish(Duration::from_secs(10));
     monitor.annotate(&mut report);
     monitor.add_broker_totals(&mut report);
     report.monitoring_notes = monitor.notes(10.0).collect();
@@ -91,6 +92,12 @@ fn the_busiest_broker_decides_saturation() {
     assert_eq!(report.saturation().unwrap(), "the broker on a used 100.0 % of 4 CPUs");
     (report.hosts[1].broker_process, report.hosts[1].mean.cpu_share) = (None, 0.95);
     assert_eq!(report.saturation().unwrap(), "broker host a used 95.0 % of 96 CPUs");
+}
+
+#[test]
+fn samples_after_the_measurement_are_ignored() {
+    let report = report(vec![sampler("", HostRole::Broker, 14)]);
+    assert_eq!((report.hosts[0].window_s, report.broker.cpu_seconds), (10.0, Some(40.0)));
 }
 
 #[test]
