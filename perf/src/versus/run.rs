@@ -20,6 +20,7 @@ use super::{estimate, flags, table};
 use crate::bench::{Bench, builtin, generator_ceiling};
 use crate::exit;
 use crate::report::{calendar, folder, machine, units};
+use crate::ssh::shell::quoted;
 
 /// Runs a comparison and returns its exit code.
 ///
@@ -42,6 +43,9 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
     if out.join("versus.json").exists() {
         println!("report  {}", out.join("index.html").display());
         println!("table   {}", out.join("table.md").display());
+    }
+    if measured.is_err() && check_interrupt(&stop).is_err() {
+        eprintln!("note    to resume, repeat the command with --out {}", quoted(&out.to_string_lossy()));
     }
     // An interruption makes other steps fail too, but it is the cause.
     measured.or_else(|error| check_interrupt(&stop).and(Err(error)))?;

@@ -27,7 +27,7 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The error for a comparison that was interrupted with Ctrl-C.
 #[derive(Debug, thiserror::Error)]
-#[error("interrupted; to resume, repeat the command with the same --out")]
+#[error("interrupted")]
 pub struct Interrupted;
 
 pub(super) fn check_interrupt(stop: &AtomicBool) -> anyhow::Result<()> {

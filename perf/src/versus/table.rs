@@ -30,15 +30,16 @@ pub(super) fn markdown(document: &VersusReport) -> String {
         for (index, result) in row.results.iter().enumerate() {
             let first = index == 0;
             let cell = |side, median, runs: &RunsSummary| {
-                let text = with_mode(with_range(median, runs, |value| number(Some(value))), row, side, first);
+                let text =
+                    with_mode(with_range(median, runs, |value| in_cell(value, result)), row, side, first);
                 runs.marks.iter().fold(in_markdown(&text), |text, mark| format!("{text}, *{mark}*"))
             };
             let free = if unpinned { format!(" {} |", both_unpinned(row, result)) } else { String::new() };
             text.push_str(&format!(
-                "| {} | {}, {} | {} | {} | {} |{free} {} | {} |\n",
+                "| {} | {}{} | {} | {} | {} |{free} {} | {} |\n",
                 if first { title.as_str() } else { "" },
                 in_markdown(&result.label),
-                in_markdown(&result.unit),
+                if is_duration(result) { String::new() } else { format!(", {}", in_markdown(&result.unit)) },
                 cell(Side::Ours, result.ours, &result.ours_runs),
                 cell(Side::Theirs, result.theirs, &result.theirs_runs),
                 factor(result, "**"),
@@ -55,6 +56,15 @@ pub(super) fn markdown(document: &VersusReport) -> String {
         text.push_str(&format!("- *{mark}*: {meaning}\n"));
     }
     text
+}
+
+fn is_duration(result: &ResultDocument) -> bool {
+    matches!(result.unit.as_str(), "µs" | "us")
+}
+
+/// Formats a value of `result`. Durations range from microseconds to seconds, so each has its own unit.
+fn in_cell(value: f64, result: &ResultDocument) -> String {
+    if is_duration(result) { units::with_unit(value, &result.unit) } else { number(Some(value)) }
 }
 
 /// Formats a command for a table cell. A backtick would end a code span, so such a command becomes plain text.
@@ -76,7 +86,10 @@ fn with_range(median: Option<f64>, runs: &RunsSummary, shown: impl Fn(f64) -> St
 
 /// Formats both sides' values from the unpinned runs.
 fn both_unpinned(row: &RowDocument, result: &ResultDocument) -> String {
-    let of = |side| number(row.unpinned_value(side, &result.figure).map(|(_, value)| value));
+    let of = |side| {
+        row.unpinned_value(side, &result.figure)
+            .map_or_else(|| "-".to_string(), |(_, value)| in_cell(value, result))
+    };
     if row.unpinned.is_empty() {
         return "-".to_string();
     }
@@ -201,18 +214,23 @@ fn time(row: &RowDocument) -> String {
 pub(super) fn print_unpinned(row: &RowDocument) {
     println!("row     {}: {}, unpinned, one run each", row.name, row.title);
     for result in &row.results {
-        println!(
-            "        {:<28} Ringlog and baseline: {} {}",
-            result.label,
-            both_unpinned(row, result),
-            result.unit
-        );
+        let unit = if is_duration(result) { String::new() } else { format!(" {}", result.unit) };
+        println!("        {:<28} Ringlog and baseline: {}{unit}", result.label, both_unpinned(row, result));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_latency_is_shown_in_seconds() {
+        let mut document = crate::versus::sample::document();
+        let result = &mut document.rows[0].results[0];
+        (result.label, result.unit, result.ours) = ("p99".to_string(), "µs".to_string(), Some(10_980_688.0));
+        let table = markdown(&document);
+        assert!(table.contains(&format!("| p99 | {}", units::latency(10_980_688_000))), "{table}");
+    }
 
     #[test]
     fn terminal_and_markdown_show_ranges_and_marks_but_no_factor_for_a_saturated_broker() {

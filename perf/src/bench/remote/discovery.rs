@@ -54,10 +54,13 @@ pub(super) fn admin_address(
     let scheme = if matches!(settings, Ok(Some(AdminSettings { tls: true, .. }))) { HTTPS } else { "" };
     let host = advertised.rsplit_once(':').map_or(advertised, |(host, _)| host);
     match chosen {
-        Some(AdminOverride::Disabled) => bail!("disabled by --broker-admin none"),
+        Some(AdminOverride::Disabled) if !matches!(settings, Ok(None)) => {
+            bail!("disabled by --broker-admin none")
+        }
         Some(AdminOverride::Broker(_, address)) => return Ok(address.clone()),
         Some(AdminOverride::Port(port)) => return Ok(format!("{scheme}{host}:{port}")),
-        None => {}
+        // A run that starts another broker than Ringlog sets `none` itself, so the flag is not the reason.
+        Some(AdminOverride::Disabled) | None => {}
     }
     let settings = settings.context("cannot read admin.listen (for Ringlog, pass --broker-admin)")?;
     let bound = bound_address(&settings.context("only Ringlog brokers provide them")?.listen)?;
@@ -100,6 +103,12 @@ mod tests {
             busy_polls: false,
         };
         admin_address(advertised, Ok(Some(settings)), None).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn the_flag_is_not_blamed_for_a_broker_without_an_admin_endpoint() {
+        let error = admin_address("127.0.0.1:9092", Ok(None), Some(&AdminOverride::Disabled)).unwrap_err();
+        assert_eq!(error.to_string(), "only Ringlog brokers provide them");
     }
 
     #[test]
