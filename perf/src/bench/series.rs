@@ -8,9 +8,9 @@ use super::load_options::LoadOptions;
 use super::quantity::DurationArg;
 use super::run::exit_code;
 use super::session::BenchSession;
+use crate::deploy::disk_idle::DiskIdleMonitor;
 use crate::report::json::RunReport;
 use crate::report::{terminal, units};
-use crate::deploy::disk_idle::DiskIdleMonitor;
 
 /// The next run waits until dirty memory is below this size, the disk is idle and the previous run's space has been
 /// freed.
