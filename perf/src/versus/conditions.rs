@@ -18,6 +18,8 @@ pub struct RunConditions {
     pub closed_loop: bool,
     /// The evidence that the broker was saturated, if there is any.
     pub saturation: Option<String>,
+    /// Whether the run missed its planned rate, even if steal time or the load generator could explain that.
+    pub missed_rate: bool,
     /// Whether the load generator was the bottleneck.
     pub generator_saturated: bool,
     /// The growth of Ringlog's journal backlog, and how long it can last.
@@ -48,6 +50,7 @@ impl RunConditions {
         Self {
             closed_loop,
             saturation: report.saturation(),
+            missed_rate: !closed_loop && !report.validity.kept_up(),
             generator_saturated: report.generator.bottleneck,
             backlog: report.backlog_growth(),
             replicas_behind: report.lagging_replicas(),

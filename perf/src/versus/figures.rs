@@ -64,6 +64,8 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
         Some("the runs have too few samples")
     } else if is_latency && slots.iter().any(|slot| slot.conditions.saturation.is_some()) {
         Some("a broker was saturated")
+    } else if is_latency && slots.iter().any(|slot| slot.conditions.missed_rate) {
+        Some("a run missed the planned rate")
     } else {
         let is_lagging = slots.iter().any(|slot| slot.conditions.replicas_behind.is_some());
         (is_latency && is_lagging).then_some("replicas fell behind")
@@ -87,6 +89,21 @@ mod tests {
     use super::super::fixture::{lab, slot};
     use super::*;
     use crate::report::backlog::BacklogGrowth;
+    use crate::report::sample_sweep::SampleSystem;
+    use crate::versus::conditions::RunConditions;
+
+    #[test]
+    fn a_missed_rate_withholds_the_latency_factor_even_if_steal_time_explains_it() {
+        for (achieved_share, has_factor) in [(1.0, true), (0.9, false)] {
+            let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
+            let mut report = system.run(500.0).document;
+            (report.validity.achieved_share, report.validity.steal_share) = (achieved_share, Some(0.1));
+            assert_eq!(report.saturation(), None);
+            let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 60.0)];
+            slots[1].conditions = RunConditions::of(&report);
+            assert_eq!(result("p99", &lab().figure["p99"], &slots).no_factor.is_none(), has_factor);
+        }
+    }
 
     #[test]
     fn lagging_replicas_on_either_side_withhold_only_a_latency_factor() {
