@@ -12,9 +12,11 @@
 //! | [`report`] | Terminal summary, `report.json`, histogram logs and HTML pages |
 //! | [`admin`] | HTTP client for a broker's admin endpoint |
 //! | [`exit`] | Exit codes and the errors that map to them |
+//! | `certificate` | A temporary certificate for brokers that a benchmark starts |
 //! | `color` | Coloured terminal output |
 //! | `default_dirs` | Default directories for reports, data and noise floors |
 //! | `process` | Signalling and waiting for child processes |
+//! | [`quantity`] | Parsing of durations, sizes and other option values |
 //! | `scratch` | Temporary data directories and their cleanup |
 //! | `stdio` | `println!` and related macros that tolerate a closed terminal |
 //! | [`stop`] | Ctrl-C, SIGTERM and SIGHUP handling |
@@ -37,6 +39,7 @@ mod stdio;
 
 pub mod admin;
 pub mod bench;
+mod certificate;
 pub mod color;
 pub mod compare;
 pub mod default_dirs;
@@ -44,6 +47,7 @@ pub mod deploy;
 pub mod exit;
 pub mod floors;
 mod process;
+pub mod quantity;
 pub mod report;
 mod scratch;
 pub mod ssh;

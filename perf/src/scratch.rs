@@ -12,6 +12,9 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::default_dirs;
 
+/// The default of `--min-free`. It covers what a fast disk writes between two checks and while the run stops.
+pub(crate) const MARGIN_BYTES: u64 = 2 << 30;
+
 const MARKER: &str = ".ringlog-scratch";
 
 /// The file that a running broker keeps locked in its data directory.

@@ -9,13 +9,13 @@ use anyhow::ensure;
 use client::security::SecurityArgs;
 use load::plan::{Mode, Pace};
 
-use super::certificate::Certificate;
 use super::distributed::LoadSpec;
 use super::load_options::LoadOptions;
 use super::quantity::{DurationArg, SettingArg};
 use super::resolve::{ResolvedLoad, settle};
 use super::target::Target;
 use super::{BenchArgs, builtin, disk};
+use crate::certificate::Certificate;
 use crate::default_dirs;
 use crate::deploy::{BrokerDefinition, BrokerPackage, ClusterSpec, Deployment};
 use crate::exit::UsageError;

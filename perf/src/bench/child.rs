@@ -14,7 +14,7 @@ use load::cpus::cpus_of;
 use rustix::process::{Pid, Signal};
 use rustix::thread::{sched_getaffinity, sched_setaffinity};
 
-use crate::bench::certificate::Certificate;
+use crate::certificate::Certificate;
 use crate::process::{end_within, last_output_line, signal};
 
 /// Timeout for a broker to print its `ready` line.

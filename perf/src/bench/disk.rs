@@ -13,9 +13,7 @@ use super::BenchArgs;
 use super::quantity::Bytes;
 use super::resolve::ResolvedLoad;
 use crate::report::{terminal, units};
-
-/// The default of `--min-free`. It covers what a fast disk writes between two checks and while the run stops.
-pub const MARGIN_BYTES: u64 = 2 << 30;
+use crate::scratch::MARGIN_BYTES;
 
 /// The magic numbers of tmpfs and ramfs, from linux/magic.h.
 const MEMORY_FILE_SYSTEMS: [u64; 2] = [0x0102_1994, 0x8584_58f6];

@@ -10,13 +10,11 @@
 //! | `builtin` | Workloads and broker definitions embedded in the binary |
 //! | `omb` | OpenMessaging Benchmark workload and driver files |
 //! | `properties`, `client_config` | Producer and consumer properties, and `--apply-properties` |
-//! | `quantity` | Parsing of durations, sizes and other option values |
 //! | `input_notes` | Notes about times without a unit, empty workloads and ignored variables |
 //! | `resolve` | Merges flags, workload file and defaults into a plan |
 //! | `disk` | Checks free space before and during a run |
 //! | `disk_stats` | Samples the kernel's disk counters |
 //! | `target` | The broker under test: local, null, temporary or external |
-//! | `certificate` | A temporary certificate for brokers that a benchmark starts |
 //! | `child` | Starts and stops a local broker |
 //! | `cluster` | Local clusters (`--nodes`) and `--kill-one` |
 //! | `broker_hosts` | Temporary clusters on SSH hosts |
@@ -64,7 +62,6 @@ mod backlog;
 mod broker_events;
 mod broker_hosts;
 pub(crate) mod builtin;
-pub(crate) mod certificate;
 pub mod child;
 mod client_config;
 mod cluster;
@@ -93,7 +90,6 @@ pub mod pairs;
 mod profile;
 mod progress;
 mod properties;
-pub mod quantity;
 pub mod remote;
 mod replica_monitor;
 mod replication;
@@ -122,6 +118,7 @@ use clap::{ArgGroup, Args, FromArgMatches};
 use client::security::SecurityArgs;
 
 use crate::default_dirs;
+pub use crate::quantity;
 use crate::ssh::{HostArgs, MonitoredHost};
 use crate::versus::{self, VersusArgs};
 pub use describe::quoted as shell_quoted;

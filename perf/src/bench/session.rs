@@ -29,7 +29,7 @@ use super::quantity::{DurationArg, RatePlan};
 use super::resolve::{ResolvedLoad, settle};
 use super::target::Target;
 use super::{BenchArgs, client_config, cluster, describe, workload};
-use crate::bench::certificate::Certificate;
+use crate::certificate::Certificate;
 use crate::exit;
 use crate::report::data::{BrokerFacts, MachineFingerprint};
 use crate::report::json::RunReport;

@@ -21,7 +21,7 @@ use super::resolve::ResolvedLoad;
 use super::stages::{self, BrokerMetricsSnapshot};
 use super::{cluster, cpu_stats, disk, io_backend, run_floors};
 use crate::admin::{self, AdminEndpoint};
-use crate::bench::certificate::Certificate;
+use crate::certificate::Certificate;
 use crate::default_dirs::{self, create_unique_dir};
 use crate::deploy::RunningCluster;
 use crate::exit::{UsageError, sentence};

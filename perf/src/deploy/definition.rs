@@ -9,8 +9,8 @@ use anyhow::{Context, bail};
 use serde::Deserialize;
 
 use super::probes::find_program;
-use crate::bench::quantity::DurationArg;
 use crate::exit::UsageError;
+use crate::quantity::DurationArg;
 
 /// A broker definition from `perf/peers/NAME.toml`.
 #[derive(Deserialize, Debug, Clone)]

@@ -16,7 +16,7 @@ use super::package::BrokerPackage;
 use super::preflight::{self, PreparedHosts};
 use super::probes;
 use super::protocol::{AgentRequest, HostFacts};
-use crate::bench::certificate::Certificate;
+use crate::certificate::Certificate;
 use crate::exit::{PreconditionError, UsageError};
 use crate::report::data::MachineFingerprint;
 use crate::ssh::{HostOptions, PORTS_PER_BROKER};

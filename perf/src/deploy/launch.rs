@@ -9,7 +9,7 @@ use client::host_port;
 
 use super::definition::BrokerDefinition;
 use super::protocol::BrokerLaunch;
-use crate::bench::certificate::Certificate;
+use crate::certificate::Certificate;
 use crate::exit::UsageError;
 
 /// Indexes into a broker's ports.

@@ -13,10 +13,10 @@ use super::install::{self, Bundle, UnwritableDir};
 use super::package::BrokerPackage;
 use super::probes;
 use super::protocol::{AgentRequest, HostFacts};
-use crate::bench::disk::MARGIN_BYTES;
 use crate::exit::{PreconditionError, sentence};
 use crate::report::data::MachineFingerprint;
 use crate::report::{terminal, units};
+use crate::scratch::MARGIN_BYTES;
 use crate::ssh::{BrokerHost, HostOptions, PENDING_LOGINS_MAX, PORTS_PER_BROKER, REMOTE_DIR_DEFAULT};
 
 /// The ports that each kind of host connects to, as offsets from `--broker-port`: 0 is the plaintext listener, 1 the

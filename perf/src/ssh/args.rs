@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::host::{BrokerHost, MonitoredHost, destination};
-use crate::bench::quantity::DurationArg;
+use crate::quantity::DurationArg;
 
 pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 

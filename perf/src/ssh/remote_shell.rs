@@ -12,7 +12,7 @@ use anyhow::{bail, ensure};
 use super::args::HostOptions;
 use super::channel::{Liveness, MessageReader};
 use super::process::SshProcess;
-use crate::bench::quantity::DurationArg;
+use crate::quantity::DurationArg;
 
 /// How often the stop flag and the timeout are checked.
 const POLL: Duration = Duration::from_millis(100);

@@ -432,7 +432,7 @@ deserialize_as_text!(
 );
 
 /// Deserializes a workload file's table of settings, sorted by name.
-pub(super) fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<SettingArg>, D::Error> {
+pub(crate) fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<SettingArg>, D::Error> {
     let table = toml::Table::deserialize(deserializer)?;
     let mut pairs: Vec<SettingArg> = table
         .into_iter()
