@@ -134,6 +134,20 @@ mod tests {
     }
 
     #[test]
+    fn neither_broker_defaults_nor_load_options_contradict_a_rows_durability() {
+        for plan in [
+            with_file("kafka --workload", "[broker-config]\n'log.flush.interval.messages' = 1000"),
+            with_file("kafka --workload", "[broker-config]\n'log.flush.interval.messages' = 1"),
+            ComparisonPlan::parse("kafka --row depth1-flushed -- --promise relaxed"),
+        ] {
+            for load in plan.unwrap().loads() {
+                let flushes = topic_setting(load, "flush.messages").map(|messages| messages == "1");
+                assert_eq!(flushes, Some(load.document.flushed), "{}", load.identity);
+            }
+        }
+    }
+
+    #[test]
     fn a_suite_inherits_rules_and_figures_and_the_command_line_overrides_its_flags() {
         let text = "[rule]\nflags = ['--idempotence', 'true']\nsettings = ['a=1']\n[[row]]\nname = 'r'\ntitle = 'R'\n\
                     workload = 'durable-16p'\nflags = ['--mb-rate', '3']\ntheirs = 'flushed'\nfigures = ['p99']\n\

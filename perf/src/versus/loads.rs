@@ -173,13 +173,16 @@ impl RowResolver<'_> {
             topic.iter().flat_map(|(name, value)| texts(["--topic-config", &format!("{name}={value}")])),
         );
         let mut flags = flags::merged(&implied, &shown);
-        // Neither a user's workload nor the defaults of a user's brokers may contradict the row's durability mode.
-        let sets_flush = row.is_user_workload && has_topic_setting(&asked.plan, "flush.messages");
+        // Neither the load nor the brokers' defaults may contradict the row's durability mode.
+        let sets_flush = topic_setting(&asked.plan, "flush.messages")
+            .is_some_and(|messages| row.is_user_workload || (messages == "1") != mode.flushed);
         if sets_flush {
             notes.push(format!("workload {name}: its durability is ignored, because each row sets its own"));
         }
-        let has_own_defaults = system.existing.is_some() || !system.settings.is_empty();
-        if sets_flush || (mode.flushed && mode.topic.is_empty() && has_own_defaults) {
+        let settings = self.settings(row, side, &file, &mut notes);
+        let has_own_defaults =
+            system.existing.is_some() || settings.iter().any(|setting| setting.contains("log.flush."));
+        if sets_flush || (mode.topic.is_empty() && has_own_defaults) {
             flags = flags::without(&flags, &["promise", "relaxed"]);
             flags.extend(texts(["--promise", if mode.flushed { "durable" } else { "relaxed" }]));
         }
@@ -189,7 +192,6 @@ impl RowResolver<'_> {
         let worker = Worker { slice, run_id: 0, start_unix_ms: None, clock_offset_ns: 0 };
         Plan { worker: (slice.count > 1).then_some(worker), ..plan.clone() }.check()?;
 
-        let settings = self.settings(row, side, &file, &mut notes);
         let document = SideDocument {
             broker: system.title(),
             mode: mode.name.clone(),
@@ -326,14 +328,14 @@ fn replication_flags(plan: &Plan, brokers: [usize; 2]) -> anyhow::Result<Vec<Str
     if brokers != [1, 1] {
         flags.extend(["--replication-factor".to_string(), replicas.to_string()]);
     }
-    if replicas >= REPLICAS && !has_topic_setting(plan, "min.insync.replicas") {
+    if replicas >= REPLICAS && topic_setting(plan, "min.insync.replicas").is_none() {
         flags.extend(texts(["--topic-config", "min.insync.replicas=2"]));
     }
     Ok(flags)
 }
 
-fn has_topic_setting(plan: &Plan, wanted: &str) -> bool {
-    plan.topic_configs.iter().any(|(name, _)| name == wanted)
+fn topic_setting<'a>(plan: &'a Plan, wanted: &str) -> Option<&'a str> {
+    plan.topic_configs.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
 }
 
 fn parse(flags: &[String]) -> anyhow::Result<BenchArgs> {
