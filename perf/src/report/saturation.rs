@@ -1,6 +1,6 @@
 //! Decides whether a run saturated its broker. Its latency then measures a queue, and a ratio to it means little.
 
-use super::json::RunReport;
+use super::json::{Produce, RunReport};
 use super::units;
 
 /// The share of its CPUs from which a broker counts as saturated even though it reaches the planned rate.
@@ -9,22 +9,31 @@ const CPU_SHARE_MAX: f64 = 0.9;
 /// The share of the planned rate above which the excess is a queue, even if it is within the records in flight.
 const ACHIEVED_SHARE_MAX: f64 = 1.05;
 
+/// A shorter wait in the producers is not a queue. Bursts cause it, and so do partitions that take turns on a connection.
+const QUEUE_US_MIN: f64 = 50_000.0;
+
 /// The default of `max.in.flight.requests.per.connection`.
 const USUAL_DEPTH: u32 = 5;
 
 impl RunReport {
     /// Returns the evidence that the broker was saturated, if there is any.
     pub fn saturation(&self) -> Option<String> {
+        let doubt =
+            self.client_limit().map(|flag| format!(", possibly because of {flag}")).unwrap_or_default();
         if self.broker_missed_rate() {
             let share = units::percent(self.validity.achieved_share);
-            let doubt =
-                self.client_limit().map(|flag| format!(", possibly because of {flag}")).unwrap_or_default();
             return Some(format!("the broker reached only {share} of the planned rate{doubt}"));
         }
         if self.broker_drained_queue() {
             let share = units::percent(self.validity.achieved_share);
             return Some(format!(
                 "the broker drained a queue from the warm-up, at {share} of the planned rate"
+            ));
+        }
+        if let Some(wait_us) = self.standing_queue_us() {
+            let wait = units::with_unit(wait_us, "us");
+            return Some(format!(
+                "most records for a broker queued in the producers for about {wait}{doubt}"
             ));
         }
         // A broker that polls uses its whole CPU at any rate.
@@ -70,6 +79,27 @@ impl RunReport {
         self.load.arrivals.records_per_s().is_some() && self.validity.achieved_share > share_max && !explained
     }
 
+    /// The median wait in the producers, if a broker reached the planned rate but never worked off its queue. A broker
+    /// that is merely slow frees a connection within one round trip, and the next request takes the waiting records.
+    fn standing_queue_us(&self) -> Option<f64> {
+        let own_us = self.load.linger_ms * 1e3 + self.validity.send_delay.as_ref()?.p99_us;
+        // Records also wait for a commit or a new leader.
+        let has_other_cause = self.load.transaction.is_some()
+            || self.failover.is_some()
+            || self.faults.is_some()
+            || self.generator.bottleneck;
+        if has_other_cause || !self.validity.kept_up() {
+            return None;
+        }
+        let wait_us = |produce: &Produce| {
+            let round_trip_us = produce.service_us.map(|service| service.p90.unwrap_or(service.max))?;
+            let wait_us = produce.response_us?.p50? - own_us - round_trip_us;
+            (wait_us > round_trip_us.max(QUEUE_US_MIN)).then_some(wait_us)
+        };
+        let brokers = self.per_broker.iter().map(|broker| &broker.produce);
+        brokers.chain([&self.produce]).filter_map(wait_us).reduce(f64::max)
+    }
+
     /// Whether the run missed its rate by more than the load generator, the host or failed requests explain.
     fn broker_missed_rate(&self) -> bool {
         let validity = &self.validity;
@@ -84,6 +114,7 @@ impl RunReport {
 
 #[cfg(test)]
 mod tests {
+    use crate::report::json::{Percentiles, Produce};
     use crate::report::sample_sweep::SampleSystem;
     use crate::report::summary;
 
@@ -96,6 +127,27 @@ mod tests {
         {
             (report.validity.achieved_share, report.validity.explained_by_in_flight) = (share, in_flight);
             assert_eq!(report.saturation().is_some(), saturated, "{share}, {in_flight}");
+        }
+    }
+
+    #[test]
+    fn a_standing_queue_at_one_broker_is_saturation_but_a_slow_broker_is_not() {
+        let mut report = crate::report::sample_distributed::run(7).document;
+        (report.faults, report.failover, report.load.transaction) = (None, None, None);
+        let healthy = report.produce.response_us.unwrap();
+        let all = |ms: f64| Some(Percentiles { p50: Some(ms * 1e3), p90: Some(ms * 1e3), ..healthy });
+        for (response_ms, service_ms, linger_ms, send_delay_ms, saturated) in [
+            (2_000.0, 100.0, 5.0, 0.0, true),
+            (2_000.0, 1_100.0, 5.0, 0.0, false),
+            (2_000.0, 100.0, 1_900.0, 0.0, false),
+            (2_000.0, 100.0, 5.0, 1_900.0, false),
+            (20.0, 1.0, 0.0, 0.0, false),
+        ] {
+            report.per_broker[1].produce =
+                Produce { response_us: all(response_ms), service_us: all(service_ms) };
+            report.load.linger_ms = linger_ms;
+            report.validity.send_delay.get_or_insert_default().p99_us = send_delay_ms * 1e3;
+            assert_eq!(report.saturation().is_some(), saturated, "{service_ms} {linger_ms} {send_delay_ms}");
         }
     }
 

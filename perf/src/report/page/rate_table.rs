@@ -23,7 +23,7 @@ pub(super) const TERMS: [(&str, &str); 6] = [
     ),
     (
         "Saturated",
-        "The broker missed the planned rate or had no CPU time to spare, so its latency is mostly queueing time.",
+        "The broker missed the planned rate, had a lasting queue or had no CPU time to spare, so its latency is mostly queueing time.",
     ),
     (
         "Not assessed",
