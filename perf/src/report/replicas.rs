@@ -60,7 +60,7 @@ impl ReplicaHealth {
     }
 
     /// Describes replicas that fell behind at any time.
-    pub(super) fn caveat(&self) -> Option<String> {
+    pub(crate) fn caveat(&self) -> Option<String> {
         let recovered = (self.under_replicated_max > 0).then(|| {
             format!(
                 "up to {} became under-replicated, and the ISR recovered",

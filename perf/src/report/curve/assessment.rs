@@ -7,6 +7,7 @@ use super::point::{CurvePoint, LimitingFactor, PointLatency, rate_text};
 use crate::report::data::{CheckVerdict, Interval, latency_histogram};
 use crate::report::json::RunReport;
 use crate::report::percentile::Percentile;
+use crate::report::replicas::ReplicaHealth;
 use crate::report::{Run, units, validity};
 
 /// Why a rate does not pass, with the measured values as text.
@@ -33,6 +34,7 @@ pub fn assess(run: &Run, name: &str, planned: f64, limit: Option<&CurveLimit>, r
         end_to_end_us: report.end_to_end_us,
         consumers,
         backlog: report.backlog_growth(),
+        replicas_note: report.replicas.as_ref().and_then(ReplicaHealth::caveat),
         monitoring_notes: report.monitoring_notes.clone(),
         slo: report.slo.clone(),
         cpu_seconds,

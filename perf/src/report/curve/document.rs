@@ -264,11 +264,16 @@ impl CurveDocument {
                     point.backlog_growth()?.sentence()
                 ))
             });
+        let replicas = self.highest_sustainable().and_then(|point| {
+            let note = point.trials().find_map(|trial| trial.replicas_note.as_ref())?;
+            Some(format!("at {} records/s, {note}", rate_text(point.records_per_s)))
+        });
         notes
             .iter()
             .filter(|(applies, _)| *applies)
             .map(|(_, note)| note.to_string())
             .chain(backlog)
+            .chain(replicas)
             .chain(self.highest_sustainable().into_iter().flat_map(CurvePoint::monitoring_gaps))
             .collect()
     }

@@ -51,6 +51,9 @@ pub struct CurvePoint {
     /// The growth of the journal backlog, if the results depend on it.
     #[serde(default)]
     pub backlog: Option<BacklogGrowth>,
+    /// How the replicas fell behind, even if they recovered and the rate passed.
+    #[serde(default)]
+    pub replicas_note: Option<String>,
     /// What could not be observed of the hosts, the replicas and the journal backlog.
     #[serde(default)]
     pub monitoring_notes: Vec<String>,

@@ -30,6 +30,15 @@ fn a_rate_fails_if_replicas_fall_behind() {
 }
 
 #[test]
+fn the_result_names_an_isr_drop_that_recovered() {
+    let mut run = SYSTEM.run(500.0);
+    run.document.replicas.as_mut().unwrap().under_replicated_max = 2;
+    let mut curve = CurveDocument::new(&run.document, None);
+    curve.points.push(assess(&run, "01", 500.0, None, false));
+    assert!(curve.points[0].held && curve.notes().concat().contains("the ISR recovered"));
+}
+
+#[test]
 fn a_rate_that_depends_on_a_growing_journal_backlog_says_how_long_it_can_last() {
     let mut run = SYSTEM.run(500.0);
     for (start_bytes, grows) in [(0, true), (1 << 30, false)] {
