@@ -3,8 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use crate::report::backlog::BacklogGrowth;
+use crate::report::curve::ConsumerProgress;
+use crate::report::data::Arrivals;
 use crate::report::hosts::HostUsage;
 use crate::report::json::{IntervalDocument, RunReport};
+use crate::report::replicas::ReplicaHealth;
 use crate::report::validity;
 
 /// A closed loop is not steady if its first and last third differ by more than this share of the larger.
@@ -16,6 +19,9 @@ const DRIFT_MAX: f64 = 0.2;
 pub struct RunConditions {
     /// Whether the load had no planned rate, and so was meant to saturate the broker.
     pub closed_loop: bool,
+    /// Whether the latency was measured at the broker's own maximum rate, or at a share of it. A closed loop of depth 1
+    /// does not count, because its requests never wait for each other on a connection.
+    pub own_rate: bool,
     /// The evidence that the broker was saturated, if there is any.
     pub saturation: Option<String>,
     /// Whether the run missed its planned rate, even if steal time or the load generator could explain that.
@@ -24,8 +30,11 @@ pub struct RunConditions {
     pub generator_saturated: bool,
     /// The growth of Ringlog's journal backlog, and how long it can last.
     pub backlog: Option<BacklogGrowth>,
-    /// How the replicas fell behind, if they did.
+    /// How the replicas fell behind, even if they recovered. While a follower is outside the ISR, no request waits
+    /// for it.
     pub replicas_behind: Option<String>,
+    /// Whether the consumers' backlog grew.
+    pub consumers_behind: bool,
     /// Whether a closed loop's throughput changed by more than 20 % between its first and last third.
     pub not_steady: bool,
     /// Whether retention deleted records before the consumers read them.
@@ -49,11 +58,14 @@ impl RunConditions {
         let without_timeline = |host: &HostUsage| HostUsage { timeline: Vec::new(), ..host.clone() };
         Self {
             closed_loop,
+            own_rate: report.load.max_records_per_s.is_some()
+                || matches!(report.load.arrivals, Arrivals::Closed { depth: 2.. }),
             saturation: report.saturation(),
             missed_rate: !closed_loop && !report.validity.kept_up(),
             generator_saturated: report.generator.bottleneck,
             backlog: report.backlog_growth(),
-            replicas_behind: report.lagging_replicas(),
+            replicas_behind: report.replicas.as_ref().and_then(ReplicaHealth::caveat),
+            consumers_behind: ConsumerProgress::of(report).is_some_and(|consumers| !consumers.kept_up),
             not_steady: closed_loop && has_drifted(&report.intervals),
             records_expired: report.check.found.expired > 0,
             check_incomplete: report.check.is_incomplete(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::document::{ResultDocument, RunsSummary, Side, SlotDocument, pairs};
+use super::document::{ResultDocument, RunConditions, RunsSummary, Side, SlotDocument, pairs};
 use super::marks;
 use super::outcome::FAILED;
 use super::suite::Suite;
@@ -58,18 +58,22 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
         let mut runs = slots.iter().filter(|slot| slot.side == side && slot.verdict != FAILED).peekable();
         runs.peek().is_some() && runs.all(|slot| of(slot).is_none())
     };
-    let no_factor = if slots.iter().any(SlotDocument::failed_check) {
-        Some("a data check failed")
-    } else if is_percentile && (lacks_samples(Side::Ours) || lacks_samples(Side::Theirs)) {
-        Some("the runs have too few samples")
-    } else if is_latency && slots.iter().any(|slot| slot.conditions.saturation.is_some()) {
-        Some("a broker was saturated")
-    } else if is_latency && slots.iter().any(|slot| slot.conditions.missed_rate) {
-        Some("a run missed the planned rate")
-    } else {
-        let is_lagging = slots.iter().any(|slot| slot.conditions.replicas_behind.is_some());
-        (is_latency && is_lagging).then_some("replicas fell behind")
-    };
+    let any = |applies: fn(&RunConditions) -> bool| slots.iter().any(|slot| applies(&slot.conditions));
+    // Like latency, CPU time per byte is comparable only if both sides did the same work.
+    let needs_same_work = is_latency || figure.path == "broker.cpu_seconds";
+    let reasons = [
+        (slots.iter().any(SlotDocument::failed_check), "a data check failed"),
+        (
+            is_percentile && (lacks_samples(Side::Ours) || lacks_samples(Side::Theirs)),
+            "the runs have too few samples",
+        ),
+        (is_latency && any(|run| run.saturation.is_some()), "a broker was saturated"),
+        (is_latency && any(|run| run.own_rate), "each side ran at its own rate"),
+        (needs_same_work && any(|run| run.missed_rate), "a run missed the planned rate"),
+        (needs_same_work && any(|run| run.replicas_behind.is_some()), "replicas fell behind"),
+        (needs_same_work && any(|run| run.consumers_behind), "consumers fell behind"),
+    ];
+    let no_factor = reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason));
     ResultDocument {
         figure: name.to_string(),
         label: figure.label.clone(),
@@ -89,8 +93,39 @@ mod tests {
     use super::super::fixture::{lab, slot};
     use super::*;
     use crate::report::backlog::BacklogGrowth;
+    use crate::report::data::Arrivals;
+    use crate::report::json::RunReport;
     use crate::report::sample_sweep::SampleSystem;
-    use crate::versus::conditions::RunConditions;
+
+    /// Whether latency, CPU time and another figure get a factor if the other side's run at `rate` has `change`.
+    fn factors(rate: f64, change: impl FnOnce(&mut RunReport)) -> [bool; 3] {
+        let system = SampleSystem { produce_max: 2_000.0, consume_max: 1_000.0, idle_us: 500.0 };
+        let mut report = system.run(rate).document;
+        change(&mut report);
+        let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 60.0)];
+        slots[1].conditions = RunConditions::of(&report);
+        let [latency, other] = ["p99", "share"].map(|name| lab().figure[name].clone());
+        let cpu = MetricSpec { path: "broker.cpu_seconds".to_string(), ..other.clone() };
+        [latency, cpu, other].map(|figure| result("p99", &figure, &slots).no_factor.is_none())
+    }
+
+    #[test]
+    fn latency_and_cpu_have_no_factor_unless_both_sides_did_the_same_work() {
+        let slow_consumers = factors(1_500.0, |_| {});
+        let missed_rate = factors(500.0, |report| report.validity.achieved_share = 0.5);
+        let isr_recovered =
+            factors(500.0, |report| report.replicas.as_mut().unwrap().under_replicated_max = 1);
+        assert_eq!([slow_consumers, missed_rate, isr_recovered], [[false, false, true]; 3]);
+        assert_eq!(factors(500.0, |_| {}), [true; 3]);
+    }
+
+    #[test]
+    fn latency_at_each_sides_own_rate_has_no_factor_even_with_idle_cpus() {
+        let closed = |depth| factors(500.0, |report| report.load.arrivals = Arrivals::Closed { depth });
+        let share_of_max = factors(500.0, |report| report.load.max_records_per_s = Some(1e3));
+        assert_eq!([closed(5), share_of_max], [[false, true, true]; 2]);
+        assert_eq!(closed(1), [true; 3]);
+    }
 
     #[test]
     fn a_missed_rate_withholds_the_latency_factor_even_if_steal_time_explains_it() {

@@ -1,6 +1,7 @@
 //! Summarizes the conditions of one side's runs as *marks*: a few words that stand next to the side's figure.
 
 use super::document::SlotDocument;
+use super::outcome::{ENDED_EARLY, FAILED};
 use crate::report::units;
 
 /// A mark's text, the test for a run that gets it, and its explanation.
@@ -9,8 +10,13 @@ type Mark = (&'static str, fn(&SlotDocument) -> bool, &'static str);
 const SATURATED: &str = "saturated";
 const BACKLOG: &str = "growing backlog";
 
-const MARKS: [Mark; 11] = [
-    ("failed", |slot| slot.verdict == "failed", "The run has no result."),
+const MARKS: [Mark; 15] = [
+    (FAILED, |slot| slot.verdict == FAILED, "The run has no result."),
+    (
+        "retried",
+        |slot| slot.tries > 1 && slot.verdict != FAILED,
+        "The first attempt gave no result, for example because a broker crashed.",
+    ),
     (
         "DATA CHECK FAILED",
         SlotDocument::failed_check,
@@ -19,8 +25,8 @@ const MARKS: [Mark; 11] = [
     (
         SATURATED,
         |slot| slot.conditions.saturation.is_some(),
-        "The broker missed the planned rate, drained a queue from the warm-up or used nearly all of its CPU time. \
-         Its latency measures a queue, so it gets no factor.",
+        "The broker missed the planned rate, kept or drained a queue from the warm-up, or used nearly all of its CPU \
+         time. Its latency measures a queue, so it gets no factor.",
     ),
     (
         BACKLOG,
@@ -31,8 +37,17 @@ const MARKS: [Mark; 11] = [
     (
         "replicas behind",
         |slot| slot.conditions.replicas_behind.is_some(),
-        "Followers left the ISR or lagged increasingly, so the cluster cannot sustain this load. Its latency gets \
-         no factor.",
+        "Followers left the ISR or lagged increasingly, so latency and CPU time get no factor.",
+    ),
+    (
+        "consumers behind",
+        |slot| slot.conditions.consumers_behind,
+        "The consumers' backlog grew, so latency and CPU time get no factor.",
+    ),
+    (
+        ENDED_EARLY,
+        |slot| slot.notes.iter().any(|note| note.starts_with(ENDED_EARLY)),
+        "The run reached its limit of written bytes, so its figures cover a shorter time.",
     ),
     (
         "not steady",
@@ -50,6 +65,11 @@ const MARKS: [Mark; 11] = [
         "Retention deleted some records before the consumers read them.",
     ),
     ("partly checked", |slot| slot.conditions.check_incomplete, "The data check did not cover every record."),
+    (
+        "partly monitored",
+        |slot| !slot.conditions.monitoring_notes.is_empty(),
+        "The ISR, the journal backlog or a host could not be observed, so another mark may be missing.",
+    ),
     (
         "disturbed",
         |slot| slot.conditions.only_disturbed,

@@ -17,6 +17,9 @@ use crate::report::units;
 /// The verdict of a run without a report.
 pub(super) const FAILED: &str = "failed";
 
+/// The start of the note on a run that its byte limit cut short.
+pub(super) const ENDED_EARLY: &str = "ended early";
+
 /// A run ended early if it measured for less than this share of its duration.
 const COMPLETE_SHARE: f64 = 0.95;
 
@@ -67,9 +70,12 @@ impl RunOutcome {
         let reasons = report["validity"]["reasons"].as_array().into_iter().flatten();
         notes.extend(reasons.filter_map(Value::as_str).map(str::to_string));
         notes.extend(faults(&report["check"]));
-        if let Ok(parsed) = serde_json::from_str::<RunReport>(&report.to_string()) {
-            notes.extend(parsed.deferred_work());
-            slot.conditions = RunConditions::of(&parsed);
+        match serde_json::from_str::<RunReport>(&report.to_string()) {
+            Ok(parsed) => {
+                notes.extend(parsed.deferred_work());
+                slot.conditions = RunConditions::of(&parsed);
+            }
+            Err(error) => slot.conditions.monitoring_notes.push(format!("cannot assess the report: {error}")),
         }
         slot.warm_up = serde_json::from_value::<WarmUpFacts>(report["warm_up"].clone()).ok();
         if let Some(warm_up) = slot.warm_up.as_ref().filter(|warm_up| warm_up.end != WarmEnd::Agreed) {
@@ -85,7 +91,7 @@ impl RunOutcome {
             && seconds < COMPLETE_SHARE * plan.duration.as_secs_f64()
         {
             notes.push(format!(
-                "ended early, after {seconds:.1} s; it could write {}",
+                "{ENDED_EARLY}, after {seconds:.1} s; it could write {}",
                 units::bytes(self.bytes_max)
             ));
         }
@@ -121,7 +127,24 @@ fn generator_bound(report: &Value, ceiling_mb_per_s: f64) -> Option<String> {
 mod tests {
     use serde_json::json;
 
+    use super::super::comparison::ComparisonPlan;
+    use super::super::{marks, schedule};
     use super::*;
+
+    #[test]
+    fn a_retry_an_early_end_and_unknown_conditions_are_marked_beside_the_figure() {
+        let plan = ComparisonPlan::parse("kafka --row depth1").unwrap();
+        let outcome = RunOutcome {
+            tries: 2,
+            report: Ok(json!({ "verdict": "valid" })),
+            quiet: None,
+            bytes_max: 1 << 30,
+            time: SlotTime { measured_s: 2.0, ..SlotTime::default() },
+        };
+        let runs = schedule::runs(&plan, |_, _, _| false);
+        let slot = outcome.document(&plan.suite, &runs[0], (&plan.rows[0].row, Side::Ours), None);
+        assert_eq!(marks::of(&[&slot], false), ["retried", "ended early", "partly monitored"]);
+    }
 
     #[test]
     fn a_run_at_half_the_generators_maximum_is_marked_generator_bound() {

@@ -29,7 +29,7 @@ pub struct ConsumerProgress {
 
 impl ConsumerProgress {
     /// `None` for a run without consumers.
-    pub(super) fn of(report: &RunReport) -> Option<Self> {
+    pub(crate) fn of(report: &RunReport) -> Option<Self> {
         let groups = f64::from(report.load.groups.max(1));
         let capacity = queue_capacity(report).unwrap_or(f64::INFINITY);
         let records_per_s = (report.throughput_read?.records_per_s / groups).min(capacity);
