@@ -10,14 +10,14 @@
 //! | Compares Ringlog with a hardware limit from the same run | Ringlog's, because the limit's measurement suffers too |
 //!
 //! A reached goal is also in doubt if at least half of Ringlog's slots postponed work to the backlog or to lagging
-//! replicas. A goal for a latency factor is not evaluated if a fixed rate saturated either broker or made its
-//! replicas lag.
+//! replicas. At a fixed rate, a goal for a factor is not evaluated if that factor is withheld.
 
 use std::path::Path;
 
 use serde_json::Value;
 
 use super::document::{GoalDocument, GoalVerdict, ResultDocument, RowDocument, Side, SlotDocument};
+use super::outcome::FAILED;
 use super::suite::{Goal, Suite};
 use crate::compare::stats;
 use crate::report::validity::{is_late, is_steal_excessive};
@@ -77,7 +77,8 @@ pub(super) fn judge(
     if let Some(reason) = result.no_factor.as_ref().filter(|_| needs_factor) {
         return say(GoalVerdict::NotMeasured, format!("no factor, because {reason}"));
     }
-    let (mut found, mut holds, mut known) = (Vec::new(), true, slots.len() >= 2 * stats::PAIRS_MIN);
+    let measured = slots.iter().filter(|slot| slot.verdict != FAILED).count();
+    let (mut found, mut holds, mut known) = (Vec::new(), true, measured >= 2 * stats::PAIRS_MIN);
     if let Some(asked) = goal.better_by {
         let seen = &result.times_better;
         let (ratio, low, high) = (seen.median_ratio, seen.low, seen.high);
@@ -173,6 +174,15 @@ mod tests {
         let absent = judge(&lab(), &goal("figure = 'p99'\nbetter-by = 1"), &[], &[], Some("no such mode"));
         assert_eq!((absent.verdict, absent.found.as_str()), (GoalVerdict::NotMeasured, "no such mode"));
         assert!(!absent.in_doubt);
+    }
+
+    #[test]
+    fn failed_runs_do_not_count_towards_a_verdict() {
+        let mut slots = slots();
+        for slot in slots.iter_mut().filter(|slot| slot.side == Side::Ours && slot.pair > 1) {
+            (slot.verdict, slot.values) = (FAILED.to_string(), Default::default());
+        }
+        assert_eq!(judged("figure = 'p99'\nours-at-most = 20", &slots).verdict, GoalVerdict::NotMeasured);
     }
 
     #[test]
