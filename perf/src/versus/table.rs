@@ -118,14 +118,18 @@ fn with_mode(value: String, row: &RowDocument, side: Side, show: bool) -> String
     format!("{value} (Ringlog, {apart})")
 }
 
-/// Formats the factor by which Ringlog is better, between two `emphasis` markers, and its range or interval.
+/// Formats the factor by which Ringlog is better, between two `emphasis` markers, and its range or interval. A range
+/// names its number of pairs, because an interrupted comparison has fewer than its command asks for.
 fn factor(result: &ResultDocument, emphasis: &str) -> String {
     let seen = &result.times_better;
     let [median, low, high] = [seen.median_ratio, seen.low, seen.high].map(|v| number(Some(v)));
     match (&result.no_factor, seen.pairs) {
         (Some(reason), _) => format!("no factor: {reason}"),
         (None, 0) => "-".to_string(),
-        (None, 1) => format!("{emphasis}{median}{emphasis}"),
+        (None, 1) => format!("{emphasis}{median}{emphasis} in 1 pair"),
+        (None, pairs) if !seen.is_enough() => {
+            format!("{emphasis}{median}{emphasis} ({low} to {high}) in {pairs} pairs")
+        }
         (None, _) => format!("{emphasis}{median}{emphasis} ({low} to {high})"),
     }
 }
@@ -167,11 +171,7 @@ fn results(row: &RowDocument) -> String {
         } else if seen.is_enough() {
             format!("{}: times better {factor} with 95 % confidence, {}", result.label, compared.words())
         } else {
-            format!(
-                "{}: times better {factor} in {}",
-                result.label,
-                units::counted(seen.pairs as u64, "pair")
-            )
+            format!("{}: times better {factor}", result.label)
         });
         for (name, (median, runs)) in names.iter().zip(result.sides()) {
             let figure = with_range(median, runs, |value| units::with_unit(value, &result.unit));
@@ -242,6 +242,14 @@ mod tests {
         for text in [table, results(&document.rows[0])] {
             assert_eq!(text.matches("no factor: a broker was saturated").count(), 1, "{text}");
             assert!(text.contains("(1.92 to 2.02)") && text.contains("lasts up to 14 minutes"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_range_of_few_pairs_is_not_mistaken_for_a_confidence_interval() {
+        let document = crate::versus::sample::document();
+        for text in [markdown(&document), results(&document.rows[2])] {
+            assert_eq!(text.matches("(1.92 to 2.02) in 3 pairs").count(), 1, "{text}");
         }
     }
 
