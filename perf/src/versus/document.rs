@@ -45,6 +45,11 @@ pub struct VersusReport {
 }
 
 impl VersusReport {
+    /// Returns whether any run lost, duplicated, reordered or corrupted records.
+    pub fn data_check_failed(&self) -> bool {
+        self.rows.iter().flat_map(|row| row.slots.iter().chain(&row.unpinned)).any(SlotDocument::failed_check)
+    }
+
     /// Returns the marks of all figures, with repetitions.
     pub fn marks(&self) -> Vec<&str> {
         let results = self.rows.iter().flat_map(|row| &row.results);

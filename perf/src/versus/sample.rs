@@ -33,7 +33,7 @@ pub fn write(dir: &Path, run: impl FnMut(u64, f64) -> Run) -> io::Result<VersusR
 
 /// Returns a report of identical runs without writing any files.
 #[cfg(test)]
-pub(super) fn document() -> VersusReport {
+pub(crate) fn document() -> VersusReport {
     made_of(|_, _| crate::report::sample::run(7), |_, _| Ok(())).expect("nothing is written")
 }
 

@@ -189,7 +189,9 @@ impl IndexEntry {
         let goals = || versus.rows.iter().flat_map(|row| &row.goals);
         let count = |verdict| goals().filter(|goal| goal.verdict == verdict && !goal.in_doubt).count();
         let (reached, all) = (count(GoalVerdict::Reached), goals().count());
-        let badge = if count(GoalVerdict::Missed) > 0 {
+        let badge = if versus.data_check_failed() {
+            ("bad", "DATA CHECK FAILED")
+        } else if count(GoalVerdict::Missed) > 0 {
             ("bad", "GOAL MISSED")
         } else if reached == all && all > 0 && versus.rows.iter().all(|row| row.not_measured.is_none()) {
             ("good", "GOALS REACHED")
@@ -219,6 +221,17 @@ fn rate_badge(point: &CurvePoint) -> Badge {
 mod tests {
     use super::*;
     use crate::report::sample;
+
+    #[test]
+    fn a_comparison_that_lost_records_is_not_listed_as_having_reached_its_goals() {
+        let mut versus = crate::versus::sample::document();
+        versus.rows.truncate(1);
+        versus.rows[0].goals.truncate(1);
+        versus.rows[0].unpinned[0].verdict = "data_check_failed".to_string();
+        assert_eq!(IndexEntry::of_versus(&versus).badges[0].label, "DATA CHECK FAILED");
+        let html = page::versus(&versus, tempfile::tempdir().unwrap().path());
+        assert!(html.contains("badge bad\">DATA CHECK FAILED") && !html.contains("1 of 1 goals"));
+    }
 
     #[test]
     fn a_curve_is_listed_with_the_rate_that_its_page_names() {

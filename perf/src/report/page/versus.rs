@@ -84,6 +84,7 @@ fn header(document: &VersusReport) -> String {
         "good"
     };
     let badge = match goals().count() {
+        _ if document.data_check_failed() => "<span class=\"badge bad\">DATA CHECK FAILED</span>".to_string(),
         0 => String::new(),
         all => format!("<span class=\"badge {badge}\">{reached} of {all} goals reached</span>"),
     };
