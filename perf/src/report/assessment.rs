@@ -42,6 +42,7 @@ impl RunReport {
             self.backlog_growth().map(|_| (Severity::Warn, GROWING_BACKLOG)),
             has_slo(Severity::Bad).then_some((Severity::Bad, "SLO VIOLATED")),
             has_slo(Severity::Warn).then_some((Severity::Warn, "SLO NOT ASSESSED")),
+            self.slo.iter().find_map(|slo| self.uncounted_s(slo)).map(|_| (Severity::Warn, "LATER SPIKES")),
         ];
         let severity = match self.verdict {
             Verdict::Valid if qualifiers.iter().all(Option::is_none) => Severity::Good,
@@ -69,8 +70,18 @@ impl RunReport {
                 Some(value) => value.to_string(),
             };
             let partial = if self.partial { " in a partial run" } else { "" };
-            format!("{result}: {} {} · actual: {actual}{partial}", slo.key, slo.limit)
+            let spikes = self
+                .uncounted_s(slo)
+                .map(|seconds| format!(", without {seconds:.1} s of later spikes"))
+                .unwrap_or_default();
+            format!("{result}: {} {} · actual: {actual}{partial}{spikes}", slo.key, slo.limit)
         })
+    }
+
+    /// If `slo` is a limit on the recovery time that held, the abnormal time that it disregards. A fault can have a
+    /// delayed effect, such as the election after a hung broker is fenced.
+    fn uncounted_s(&self, slo: &SloResult) -> Option<f64> {
+        self.faults.as_ref().filter(|_| slo.held && slo.key == "faults.recovery_s")?.unattributed_s()
     }
 
     fn slo_severity(&self, slo: &SloResult) -> Severity {
@@ -80,6 +91,23 @@ impl RunReport {
             Severity::Good
         } else {
             Severity::Bad
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovery_limit_that_disregards_a_later_outage_says_so_and_is_not_green() {
+        let mut report = crate::report::sample_distributed::run(7).document;
+        let (key, limit) = ("faults.recovery_s".to_string(), "< 10s".to_string());
+        report.slo = vec![SloResult { key, limit, value: Some(0.0), held: true }];
+        for (seconds, is_named) in [(0.0, false), (3.0, true)] {
+            report.faults.as_mut().unwrap().commands[0].effect.unattributed_s = Some(seconds);
+            assert_eq!(report.badges().contains(&(Severity::Warn, "LATER SPIKES")), is_named);
+            assert_eq!(report.slo_lines().any(|line| line.ends_with("s of later spikes")), is_named);
         }
     }
 }

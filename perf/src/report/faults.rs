@@ -116,6 +116,12 @@ impl Faults {
         Some(last.start_s + last.length_s - first.started_s?)
     }
 
+    /// The abnormal time that no recovery time includes; `None` if there was none.
+    pub(super) fn unattributed_s(&self) -> Option<f64> {
+        let seconds: f64 = self.commands.iter().filter_map(|command| command.effect.unattributed_s).sum();
+        (seconds > 0.0).then_some(seconds)
+    }
+
     /// Every period with its name, in order of time.
     pub(super) fn periods(&self) -> impl Iterator<Item = (String, FaultPeriod)> {
         let later = (1..).zip(&self.commands).flat_map(|(number, FaultCommand { effect, .. })| {
@@ -164,6 +170,7 @@ impl FaultCommand {
         let FaultEffect { during, after, recovery_s, onset_s, disturbed_s, unattributed_s } = self.effect;
         let outcome = match (during, after, recovery_s) {
             (None, None, _) => "not assessed".to_string(),
+            (None, Some(_), _) if unattributed_s > Some(0.0) => "no immediate effect".to_string(),
             (None, Some(_), _) => "no measurable effect".to_string(),
             (Some(_), _, None) => "did not recover".to_string(),
             (Some(_), Some(_), Some(seconds)) => format!("recovered in {seconds:.1} s"),
