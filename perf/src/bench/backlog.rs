@@ -140,6 +140,30 @@ mod tests {
         BacklogReading::parse(&[0, 1].map(core).concat()).unwrap()
     }
 
+    /// This crate must build without the broker's crates, so the test reads their source.
+    #[test]
+    fn the_default_limits_are_those_of_the_broker() {
+        let files_max = units::grouped(FILES_MAX as u64).replace(',', "_");
+        for (path, name, value) in [
+            (
+                "storage/src/shard/write/backlog/limit.rs",
+                "const WASTE_DIVISOR:",
+                format!("= {FREE_SPACE_FACTOR};"),
+            ),
+            ("storage/src/shard/context/settings.rs", "const BACKLOG_FILES_MAX:", format!("= {files_max};")),
+            (
+                "metadata/src/config/ringlog_defs.rs",
+                "\"journal.file_bytes\"",
+                format!("\"{DEFAULT_FILE_BYTES}\""),
+            ),
+        ] {
+            let source = std::fs::read_to_string(format!("{}/../engine/{path}", env!("CARGO_MANIFEST_DIR")));
+            let is_same =
+                source.expect(path).lines().any(|line| line.contains(name) && line.contains(&value));
+            assert!(is_same, "engine/{path} no longer has {name} {value}; update this file's constants");
+        }
+    }
+
     #[test]
     fn an_unread_backlog_is_noted_only_for_ringlog() {
         let mut report = crate::report::sample_distributed::run(7).document;
