@@ -4,16 +4,20 @@
 //! Offsets and leader epochs identify records only within one metadata history. Restored controllers reuse both, and a
 //! broker cannot always detect the restore. An entry's last batch is therefore compared with the leader's too, and
 //! all its batches are if there is a sign of another history.
+//!
+//! A removed replica can also be the only intact copy, so the leader's log and the uploaded records are read first.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::{DiskResult, FileName, Runtime};
 use base::record::BatchHeader;
-use base::{CoreId, Offset};
+use base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
 use cluster::controller::{LogReport, may_truncate_acknowledged, spans_quorum_recovery};
-use metadata::{Image, PartitionState};
+use cluster::replica::OFFSET_MAX;
+use metadata::{Image, PartitionState, RemoteLog};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 
 use super::core::Core;
@@ -22,16 +26,22 @@ use super::core::Core;
 /// runs.
 const SCAN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The largest offset that brokers accept in each other's messages.
-const UNBOUNDED_END: Offset = Offset(i64::MAX / 2 - 1);
+/// The progress of the checks that take more than one scan.
+#[derive(Default)]
+struct ExpiryProgress {
+    /// The entries that agree with the log of the leader of this epoch. A comparison reads a whole segment.
+    compared: BTreeMap<FileName, LeaderEpoch>,
+    /// The leaders that are still verifying a log in this scan. Asking for no second one limits the load on their disks.
+    busy_leaders: BTreeSet<NodeId>,
+}
 
 impl<R: Runtime> Core<R> {
     /// Periodically counts the set-aside entries and deletes the redundant ones. Runs on one core of each log
     /// directory until its task is cancelled.
     pub(super) async fn expire_set_aside(self: Rc<Self>) {
-        let mut has_warned = false;
+        let (mut has_warned, mut progress) = (false, ExpiryProgress::default());
         loop {
-            match self.expire_entries().await {
+            match self.expire_entries(&mut progress).await {
                 Ok(()) => has_warned = false,
                 Err(error) if !std::mem::replace(&mut has_warned, true) => {
                     tracing::warn!(%error, "failed to check the records that were set aside; retrying");
@@ -42,8 +52,11 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    async fn expire_entries(self: &Rc<Self>) -> DiskResult<()> {
+    async fn expire_entries(self: &Rc<Self>, progress: &mut ExpiryProgress) -> DiskResult<()> {
         let entries = self.shard.set_aside().scan().await?;
+        let names: BTreeSet<_> = entries.iter().map(|(directory, _)| directory).collect();
+        progress.compared.retain(|directory, _| names.contains(directory));
+        progress.busy_leaders.clear();
         if entries.is_empty() || self.node.read_only || self.context.is_stopping() {
             return Ok(());
         }
@@ -63,10 +76,11 @@ impl<R: Runtime> Core<R> {
                 log.is_some_and(|log| leader_has_copy(&image, &manifest, state, log))
             });
             if has_copy && self.shard.set_aside().has_segments(&directory).await? {
-                let Some(agrees) = self.agrees_with_leader(&image, &directory, &manifest).await else {
+                let Some(is_redundant) = self.is_redundant(&image, &directory, &manifest, progress).await
+                else {
                     continue;
                 };
-                if !agrees {
+                if !is_redundant {
                     // Store the result, because retention or compaction will remove the leader's batch.
                     self.shard.set_aside().mark_orphaned(&directory, manifest).await?;
                     continue;
@@ -79,6 +93,57 @@ impl<R: Runtime> Core<R> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the partition has readable copies of an entry's records, or `None` if the check must be repeated.
+    async fn is_redundant(
+        &self,
+        image: &Image,
+        entry: &FileName,
+        manifest: &SetAsideManifest,
+        progress: &mut ExpiryProgress,
+    ) -> Option<bool> {
+        let state = image.partition(manifest.key)?;
+        if progress.compared.get(entry) != Some(&state.leader_epoch) {
+            if !self.agrees_with_leader(image, entry, manifest).await? {
+                return Some(false);
+            }
+            progress.compared.insert(entry.clone(), state.leader_epoch);
+        }
+        if manifest.reason != SetAsideReason::Reassigned || !image.records_history() {
+            return Some(true);
+        }
+        // A local leader has copied its log since the entry was made, which checked every batch.
+        let leader = state.leader?;
+        if leader != self.node.id {
+            if !progress.busy_leaders.insert(leader) {
+                return None;
+            }
+            let is_intact = self.repair.is_leader_intact(image, manifest.key, manifest.end).await?;
+            progress.busy_leaders.remove(&leader);
+            if !is_intact {
+                return None;
+            }
+        }
+        self.is_upload_readable(manifest).await
+    }
+
+    /// Returns whether the bucket has the entry's uploaded records, or `None` if the check must be repeated. Once this
+    /// replica is removed, the leader no longer waits for it at a corrupt range. It uploads a placeholder and deletes
+    /// the segment, after which its own log is intact again.
+    async fn is_upload_readable(&self, manifest: &SetAsideManifest) -> Option<bool> {
+        let (key, catalog) = (manifest.key, self.catalog());
+        if catalog.image().remote().generation(key.topic).is_none() {
+            return Some(true);
+        }
+        let remote_end = catalog.image().remote().log(key).map_or(Offset::ZERO, RemoteLog::end);
+        // This broker's metadata may lag, so the leader must still have the first record that seems not to be uploaded.
+        let log_start = self.groups.offsets_after(&[(key, manifest.first)]).await.pop()??.start;
+        let local = remote_end.max(log_start).max(manifest.first)..manifest.end;
+        if !local.is_empty() {
+            self.repair.sample_leader(key, local).await?;
+        }
+        self.remote_reads.is_readable(key, manifest.first..manifest.end).await
     }
 
     /// Returns whether an entry's batches are consistent with the leader's log, or `None` if the check must be
@@ -97,16 +162,8 @@ impl<R: Runtime> Core<R> {
             let is_last_identical = batches.is_some_and(|(_, last)| is_identical(&last, &sample));
             return Some(is_last_identical && self.all_batches_agree(entry, manifest).await?);
         }
-        let readable = self.groups.offsets_after(&[(key, offset)]).await.pop().flatten();
-        if readable.is_some_and(|readable| readable.start > offset) {
+        let Some(sample) = self.leader_batch(image, key, offset..manifest.end).await? else {
             return Some(true);
-        }
-        let compacts =
-            self.catalog().topic_by_id(key.topic).is_some_and(|topic| topic.settings.cleanup.compacts());
-        let end = if compacts { UNBOUNDED_END } else { manifest.end };
-        let Some(sample) = self.repair.sample_leader(key, offset..end).await else {
-            // The leader does not provide batches that are only in the bucket.
-            return image.remote().log(key).is_some_and(|log| log.end() > offset).then_some(true);
         };
         let batches = self.shard.set_aside().last_batches(entry, manifest.end).await.ok()?;
         let Some((epoch_start, last)) = batches else { return Some(false) };
@@ -122,8 +179,29 @@ impl<R: Runtime> Core<R> {
         if !may_be_uncommitted {
             return Some(false);
         }
-        let sample = self.repair.sample_leader(key, earlier).await;
-        Some(sample.is_some_and(|sample| is_same_or_compacted(&epoch_start, &sample)))
+        let sample = self.leader_batch(image, key, earlier).await?;
+        Some(sample.is_none_or(|sample| is_same_or_compacted(&epoch_start, &sample)))
+    }
+
+    /// Returns the leader's first batch in `offsets`, or a later one if compaction has removed them. The inner `None`
+    /// means that the leader no longer stores the first offset, and the outer one that the request must be repeated.
+    async fn leader_batch(
+        &self,
+        image: &Image,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+    ) -> Option<Option<BatchHeader>> {
+        let first = offsets.start;
+        let readable = self.groups.offsets_after(&[(key, first)]).await.pop().flatten();
+        if readable.is_some_and(|readable| readable.start > first) {
+            return Some(None);
+        }
+        let compacts =
+            self.catalog().topic_by_id(key.topic).is_some_and(|topic| topic.settings.cleanup.compacts());
+        let end = if compacts { OFFSET_MAX } else { offsets.end };
+        let sample = self.repair.sample_leader(key, first..end).await;
+        // The leader does not provide batches that are only in the bucket.
+        (sample.is_some() || image.remote().log(key).is_some_and(|log| log.end() > first)).then_some(sample)
     }
 
     /// Compares every batch of an entry from the leader's log start offset on, because a producer can send the same

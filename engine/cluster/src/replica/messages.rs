@@ -280,10 +280,12 @@ pub fn take_key(r: &mut Reader<'_>) -> Result<PartitionKey, Malformed> {
     Ok(PartitionKey { topic: TopicId(r.uuid()?), index: r.i32()? })
 }
 
+/// The largest offset that brokers accept in each other's messages. It keeps offset arithmetic from overflowing.
+pub const OFFSET_MAX: Offset = Offset(i64::MAX / 2 - 1);
+
 /// Reads an offset, rejecting negative and implausibly large values.
 pub fn take_offset(r: &mut Reader<'_>) -> Result<Offset, Malformed> {
-    // The upper bound keeps later offset arithmetic from overflowing.
-    Some(r.i64()?).filter(|offset| (0..i64::MAX / 2).contains(offset)).map(Offset).ok_or(Malformed::Range)
+    Some(r.i64()?).filter(|offset| (0..=OFFSET_MAX.0).contains(offset)).map(Offset).ok_or(Malformed::Range)
 }
 
 #[cfg(test)]

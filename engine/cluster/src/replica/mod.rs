@@ -32,7 +32,7 @@ pub use messages::{
     ENTRY_HEADER_BYTES_MAX, LeaderProducers, ReplicateMode, ReplicatePartition, ReplicatePartitionResponse,
     ReplicateRequest, ReplicateResponse, ReplicateResult,
 };
-pub use messages::{put_key, take_key, take_offset};
+pub use messages::{OFFSET_MAX, put_key, take_key, take_offset};
 pub use repair_messages::{RepairRequest, RepairResponse};
 pub use repair_tracker::RepairTracker;
 pub use request_builder::{LentBuffers, ReplicateRequestBuilder, ReplicatedBytes};

@@ -87,19 +87,23 @@ fn elect_lagging_replica(cluster: &mut Cluster) {
     cluster.universe.pass(SETTLED / 4);
 }
 
+fn delete_below(cluster: &Cluster, leader: usize, offset: i64) {
+    let error = cluster.ask(leader, async move |connection| {
+        let partitions = vec![delete_records::Partition { partition_index: 0, offset }];
+        let topics = vec![delete_records::Topic { name: TOPIC, partitions }];
+        let request = delete_records::Request { topics, timeout_ms: 1_000 };
+        let bytes = connection.call(2, &request).await.expect("a response");
+        let response = delete_records::Response::decode(2, &mut Reader::new(&bytes)).expect("it parses");
+        response.topics[0].partitions[0].error_code
+    });
+    assert_eq!(error, ErrorCode::None);
+}
+
 #[test]
 fn a_confirmed_deletion_survives_the_election_of_a_replica_that_missed_it() {
     for (offset, next) in [(1, 2), (3, 3)] {
         let mut cluster = with_lagging_replica();
-        let error = cluster.ask(0, async move |connection| {
-            let partitions = vec![delete_records::Partition { partition_index: 0, offset }];
-            let topics = vec![delete_records::Topic { name: TOPIC, partitions }];
-            let request = delete_records::Request { topics, timeout_ms: 1_000 };
-            let bytes = connection.call(2, &request).await.expect("a response");
-            let response = delete_records::Response::decode(2, &mut Reader::new(&bytes)).expect("it parses");
-            response.topics[0].partitions[0].error_code
-        });
-        assert_eq!(error, ErrorCode::None);
+        delete_below(&cluster, 0, offset);
         elect_lagging_replica(&mut cluster);
         assert_eq!(cluster.ends_on(1, TOPIC).expect("a replica").log_start, Offset(offset));
         assert_eq!(produce(&cluster, "other"), next);
@@ -188,23 +192,28 @@ fn a_stray_replica_is_deleted_only_after_the_leader_confirms_that_it_has_the_rec
 
 #[test]
 fn a_reassigned_replica_expires_although_it_has_an_uncommitted_tail() {
-    let mut cluster = Cluster::start(3);
-    create(&cluster, TOPIC, &[0, 1, 2], &[]);
-    produce(&cluster, "first");
-    (1..BROKERS).for_each(|machine| cluster.universe.net().block(0, machine, true));
-    cluster.send(TOPIC, 0, "never committed", 100);
-    cluster.crash(0);
-    cluster.universe.pass(SETTLED);
-    cluster.universe.net().heal();
-    cluster.universe.pass(WHOLE);
-    assert_eq!(cluster.reassign(1, TOPIC, Some(&[1, 2])), ErrorCode::None);
-    cluster.universe.pass(SETTLED);
-    lose_metadata(&cluster, 0);
-    start_and_settle(&mut cluster, 0);
-    assert_eq!(set_aside(&cluster, 0), ["first", "never committed"]);
-    assert_eq!(produce(&cluster, "second"), 1);
-    cluster.universe.pass(2 * WHOLE);
-    assert!(set_aside(&cluster, 0).is_empty());
+    for is_start_deleted in [false, true] {
+        let mut cluster = Cluster::start(3);
+        create(&cluster, TOPIC, &[0, 1, 2], &[]);
+        produce(&cluster, "first");
+        (1..BROKERS).for_each(|machine| cluster.universe.net().block(0, machine, true));
+        cluster.send(TOPIC, 0, "never committed", 100);
+        cluster.crash(0);
+        cluster.universe.pass(SETTLED);
+        cluster.universe.net().heal();
+        cluster.universe.pass(WHOLE);
+        assert_eq!(cluster.reassign(1, TOPIC, Some(&[1, 2])), ErrorCode::None);
+        cluster.universe.pass(SETTLED);
+        lose_metadata(&cluster, 0);
+        start_and_settle(&mut cluster, 0);
+        assert_eq!(set_aside(&cluster, 0), ["first", "never committed"]);
+        if is_start_deleted {
+            delete_below(&cluster, 1, 1);
+        }
+        assert_eq!(produce(&cluster, "second"), 1);
+        cluster.universe.pass(2 * WHOLE);
+        assert!(set_aside(&cluster, 0).is_empty(), "start deleted: {is_start_deleted}");
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{LeaderEpoch, Offset, PartitionKey};
+use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use cluster::controller::{
     is_quorum_recovery, leader_may_lack, may_truncate_acknowledged, spans_quorum_recovery,
 };
@@ -62,15 +62,16 @@ impl<R: Runtime> PartitionMover<R> {
         }
         // A replica that was following the leader is safe to delete however old its last record is, because its log
         // is a prefix of the leader's log.
-        let node = self.context.node.id;
-        let was_following = (before.isr.contains(&node) || before.adding().contains(&node))
+        let (node, adding) = (self.context.node.id, before.adding());
+        let was_following = (before.isr.contains(&node) || adding.contains(&node))
             && before.last_risky_election() == after.last_risky_election();
         // A new replica waits at the leader's corrupt ranges, but without one nothing has checked for them. This may be
-        // the only intact copy, so it is kept until the leader reports no corruption.
-        let is_shrink =
-            before.adding().is_empty() && after.replicas.iter().all(|node| before.replicas.contains(node));
+        // the only intact copy, so it is kept until the leader has verified its log.
+        let is_original = |node: &NodeId| before.replicas.contains(node) && !adding.contains(node);
+        let is_shrink = is_original(&node) && after.replicas.iter().all(is_original);
         // A follower that was compacted differently cannot repair the leader, and a new replica may pass the range first.
-        let may_be_blocked = !before.isr.contains(&node)
+        let may_be_blocked = is_original(&node)
+            && !before.isr.contains(&node)
             && self.context.catalog().topic_by_id(key.topic).is_some_and(|t| t.settings.cleanup.compacts());
         // A snapshot does not show whether the replica was moved away, or was never assigned in its history.
         let is_at_risk = is_recovery

@@ -47,4 +47,27 @@ impl<R: Runtime> RemoteReads<R> {
         }
         Ok(first)
     }
+
+    /// Reads the retained `offsets` that are uploaded, and returns whether consumers can read all of them. Returns
+    /// `None` if the bucket is unavailable.
+    pub(in crate::node) async fn is_readable(
+        &self,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+    ) -> Option<bool> {
+        let mut next = offsets.start;
+        // Retention can release objects while this reads.
+        while let Some(remote) = self.context.catalog().image().remote_partition(key) {
+            next = next.max(remote.offsets().start);
+            if next >= offsets.end.min(remote.log.end()) {
+                break;
+            }
+            match self.reader()?.read_block(&remote, next).await {
+                Ok(block) if !block.has_unknown_outcomes => next = block.next.max(next.plus(1)),
+                Err(error) if error.is_transient() => return None,
+                _ => return Some(false),
+            }
+        }
+        Some(true)
+    }
 }

@@ -8,9 +8,11 @@
 //! | `handover` | replacing a corrupt leader whose followers cannot catch up |
 //! | `lost_ranges` | replication and rebuilds past ranges that no replica can repair |
 //! | `other_history` | finding different records with the same leader epoch |
+//! | `leader_check` | verifying the leader's log before a removed replica is deleted |
 //! | `sample` | reading one batch header from a partition's leader |
 
 mod handover;
+mod leader_check;
 mod lost_ranges;
 mod other_history;
 mod ranges;

@@ -37,6 +37,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             self.seen_lost_ranges
                 .borrow_mut()
                 .retain(|(key, epoch, _)| self.shard.table().leader_epoch(*key) == Some(*epoch));
+            self.expire_leader_checks();
             for key in self.blocked_truncations.borrow().keys() {
                 corrupt.entry(*key).or_default();
             }

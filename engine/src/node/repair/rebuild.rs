@@ -19,7 +19,8 @@ use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use cluster::controller::{ReplicaRebuild, may_truncate_acknowledged, metadata_version};
 use cluster::peer::ProtocolVersions;
 use cluster::replica::{
-    Continuity, LogCondition, ReplicatePartition, ReplicateResult, VerifyLogRequest, VerifyLogResponse,
+    Continuity, LogCondition, OFFSET_MAX, ReplicatePartition, ReplicateResult, VerifyLogRequest,
+    VerifyLogResponse,
 };
 use metadata::{HEALING_LEVEL, MetadataRecord};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
@@ -168,7 +169,7 @@ impl<R: Runtime> ReplicaRepair<R> {
                 self.request_verification(peer, key, epoch, corrupt_offset);
             } else if self.supports_lost_ranges() {
                 // No log reaches the largest valid offset, so the peer reads one batch instead of its whole log.
-                let high_watermark = Offset(i64::MAX / 2 - 1);
+                let high_watermark = OFFSET_MAX;
                 let request =
                     VerifyLogRequest { key, epoch, corrupt_offset, high_watermark, accepts_lost: false };
                 self.send_verification_message(peer, &RpcMessage::VerifyLog(request));
@@ -193,7 +194,7 @@ impl<R: Runtime> ReplicaRepair<R> {
 
     /// Sends a log verification request or response to a peer. A lost message only delays the rebuild, because the
     /// request is repeated.
-    fn send_verification_message(&self, peer: PeerCore, message: &RpcMessage) {
+    pub(super) fn send_verification_message(&self, peer: PeerCore, message: &RpcMessage) {
         self.peers.connect_to_peer(peer);
         if self.peers.protocol_to(peer) >= ProtocolVersions::REPLICA_RECOVERY {
             let _ = self.peers.send_to(peer, message.encode());
@@ -273,6 +274,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         response: &VerifyLogResponse,
     ) {
         let VerifyLogRequest { key, epoch, corrupt_offset, .. } = response.request;
+        self.record_leader_check(source, response);
         if let LogCondition::IntactOutside(lost) = &response.condition {
             self.context.runtime.spawn(self.clone().prepare_lossy_rebuild(
                 source,

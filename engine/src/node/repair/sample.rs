@@ -15,9 +15,9 @@ use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
 
 /// The request is repeated because both brokers drop messages until their connections are open.
-const ATTEMPTS: usize = 12;
-const POLLS_PER_ATTEMPT: usize = 25;
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub(super) const ATTEMPTS: usize = 12;
+pub(super) const POLLS_PER_ATTEMPT: usize = 25;
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl<R: Runtime> ReplicaRepair<R> {
     /// Returns the header of the leader's first batch that overlaps `offsets`, or `None` if the leader does not

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use base::io::{DiskFault, DiskOp, Runtime};
 use base::record::BatchHeader;
 use base::{LeaderEpoch, Offset, PartitionKey};
-use cluster::replica::RepairTracker;
+use cluster::replica::{RepairTracker, VerifyLogRequest};
 use storage::shard::{Shard, TruncateError};
 
 use crate::node::context::CoreContext;
@@ -34,6 +34,8 @@ pub(in crate::node) struct ReplicaRepair<R: Runtime> {
     pub(super) sampling: LocalLock,
     /// The followers that have compared their last batch, with the epoch of the leader.
     pub(super) comparisons: RefCell<BTreeMap<PartitionKey, (LeaderEpoch, BatchComparison)>>,
+    /// The requests that leaders verify their logs for set-aside entries, and whether each log is intact.
+    pub(super) leader_checks: RefCell<BTreeMap<PartitionKey, (VerifyLogRequest, Option<bool>)>>,
 }
 
 /// How a follower's last batch compares with the leader's batch at the same offset.
@@ -65,6 +67,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             sample: Cell::new(None),
             sampling: LocalLock::default(),
             comparisons: RefCell::default(),
+            leader_checks: RefCell::default(),
         })
     }
 

@@ -404,6 +404,56 @@ fn a_shrink_keeps_the_removed_replica_until_the_leader_is_intact() {
     eventually(&cluster, "expiry", || (!stores(&cluster, 1, "set-aside/", "flipped")).then_some(()));
 }
 
+/// Returns a cluster whose leader, machine 0, has not yet read its corrupt batch, which machine 1 has intact.
+fn with_undetected_corruption() -> Cluster {
+    let cluster = start(&[0, 1], "delete");
+    write_records(&cluster);
+    roll(&cluster);
+    let (shard, _) = replica(&cluster, 0, TOPIC);
+    let taken = cluster.universe.run_until(0, async move { shard.checkpointer().checkpoint_both().await });
+    assert_eq!(taken, Ok(true));
+    flip_bit(&cluster, 0, "flipped");
+    cluster
+}
+
+#[test]
+fn a_shrink_keeps_the_only_intact_copy_although_the_leader_has_not_found_its_corruption() {
+    for replaces_reassignment in [false, true] {
+        let mut cluster = with_undetected_corruption();
+        if replaces_reassignment {
+            stop(&mut cluster, 2);
+            assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
+            cluster.universe.pass(SETTLED);
+        }
+        assert_eq!(cluster.reassign(0, TOPIC, Some(&[0])), ErrorCode::None);
+        eventually(&cluster, "the removal", || cluster.ends_on(1, TOPIC).is_none().then_some(()));
+        cluster.universe.pass(3 * WHOLE);
+        assert!(
+            stores(&cluster, 1, "set-aside/", "flipped"),
+            "replaces a reassignment: {replaces_reassignment}"
+        );
+    }
+}
+
+#[test]
+fn a_cancelled_reassignment_does_not_set_aside_its_partial_copy() {
+    let cluster = start(&[0], "compact");
+    // Machine 2 copies a part of the log. The broker deletes its ballast file when the disk first fills.
+    for _ in 0..300 {
+        write(&cluster, "unreplicated", None);
+    }
+    let disk = cluster.universe.machine(2);
+    for _ in 0..2 {
+        disk.capacity(Some(disk.used() + (1 << 20)));
+        cluster.universe.pass(WHOLE);
+    }
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
+    eventually(&cluster, "a copy", || cluster.ends_on(2, TOPIC).filter(|ends| ends.log_end > Offset::ZERO));
+    assert_eq!(cluster.reassign(0, TOPIC, None), ErrorCode::None);
+    eventually(&cluster, "the removal", || cluster.ends_on(2, TOPIC).is_none().then_some(()));
+    assert!(!stores(&cluster, 2, "set-aside/", "replicated"));
+}
+
 #[test]
 fn a_replaced_follower_outside_the_isr_is_set_aside_only_if_its_topic_is_compacted() {
     for (cleanup_policy, is_kept) in [("compact", true), ("delete", false)] {

@@ -211,6 +211,39 @@ fn the_wait_for_a_replica_ends_with_its_removal_or_the_expiry_of_the_batch() {
 }
 
 #[test]
+fn a_removed_replica_is_kept_if_the_leader_uploads_a_placeholder_for_its_records() {
+    let (mut cluster, records) = waiting_for_a_replica();
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0])), ErrorCode::None);
+    assert_only_lost(&cluster, &records, 5);
+    cluster.start_all();
+    cluster.universe.pass(3 * WHOLE);
+    assert!(is_set_aside(&cluster, 2, &records[5]));
+}
+
+#[test]
+fn a_removed_replica_expires_once_its_records_are_read_from_the_leader_or_the_bucket() {
+    for is_uploaded in [false, true] {
+        let (mut cluster, records) = stopped_with_records(&[0, 2]);
+        cluster.start_some(vec![0, 1]);
+        cluster.universe.pass(WHOLE);
+        assert_eq!(cluster.reassign(0, TOPIC, Some(&[0])), ErrorCode::None);
+        if is_uploaded {
+            start_uploads(&mut cluster, &[]);
+            wait_until_tiered(&cluster, TOPIC);
+        }
+        cluster.start_all();
+        wait_for(&cluster, "the removal", || is_set_aside(&cluster, 2, &records[5]));
+        wait_for(&cluster, "expiry", || !is_set_aside(&cluster, 2, &records[5]));
+    }
+}
+
+fn is_set_aside(cluster: &Cluster, machine: usize, (_, text): &Record) -> bool {
+    let is_segment = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
+    let segments = cluster.universe.machine(machine).visible_files(is_segment);
+    segments.iter().any(|(_, bytes)| bytes.windows(text.len()).any(|window| window == text.as_bytes()))
+}
+
+#[test]
 fn an_upload_waits_while_a_replica_has_the_end_of_the_corrupt_range() {
     let (mut cluster, records) = stopped_with_records(&[0, 2]);
     [(0, 5), (0, 6), (2, 5)].into_iter().for_each(|(machine, at)| flip_bit(&cluster, machine, &records[at]));
