@@ -8,7 +8,9 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 /// The group's leader waits on a pipe, which the kernel closes however this process ends. Unlike `PR_SET_PDEATHSIG`,
 /// this also reaches the children of a start script.
-const LEADER_SCRIPT: &str = "trap '' HUP INT TERM; read -r line; kill -s KILL 0";
+///
+/// Hardened hosts export `TMOUT`, which limits `read` where `/bin/sh` is bash.
+const LEADER_SCRIPT: &str = "unset TMOUT; trap '' HUP INT TERM; read -r line; kill -s KILL 0";
 
 /// The members are killed on drop, or when this process dies.
 #[derive(Debug)]
@@ -45,6 +47,14 @@ mod tests {
     use std::io::Read;
 
     use super::*;
+
+    #[test]
+    fn the_idle_timeout_of_login_shells_does_not_kill_the_group() {
+        let mut bash = Command::new("bash");
+        bash.args(["--posix", "-c", LEADER_SCRIPT]).env("TMOUT", "0.01").stdin(Stdio::piped());
+        let group = ProcessGroup { leader: bash.process_group(0).spawn().unwrap() };
+        assert!(group.spawn(Command::new("sleep").arg("0.5")).unwrap().wait().unwrap().success());
+    }
 
     #[test]
     fn closing_the_pipe_kills_members_and_their_children() {

@@ -2,6 +2,8 @@
 # Prints the host's devices and a sample, then another sample for each line of input. Ends when the input does.
 # Arguments: the broker's process ID and its data directory. Either may be empty.
 export LC_ALL=C
+# In bash, an inherited TMOUT would end the wait for the next request.
+unset TMOUT
 pid=${1:-none}
 # The output of a login script may lack its final newline.
 echo
