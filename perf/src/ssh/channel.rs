@@ -18,6 +18,9 @@ const HEARTBEAT: Duration = Duration::from_millis(500);
 /// partitions.
 const MESSAGE_BYTES_MAX: u64 = 2 << 30;
 
+/// Ends the output of login scripts, which could otherwise be mistaken for a version.
+pub(super) const LOGIN_END: &str = "ringlog-login-end";
+
 /// Writes messages on a new thread, so that a stalled connection does not block the caller. The queue needs no size
 /// limit, because both ends close a silent connection after a timeout.
 pub(crate) fn spawn_writer<T: Serialize + Send + 'static>(
@@ -85,9 +88,10 @@ impl<R: Read> MessageReader<R> {
         Ok((line.pop() == Some(b'\n')).then_some(line))
     }
 
-    /// Skips to the output of `ringlog --version` and returns the version, or `None` once the connection is closed. Login
-    /// scripts may print text before it, even on the same line.
+    /// Skips to the output of `ringlog --version` and returns the version, or `None` once the connection is closed. A
+    /// wrapper script may print text before it, even on the same line.
     pub(crate) fn version(&mut self) -> io::Result<Option<String>> {
+        while self.line()?.is_some_and(|line| !line.ends_with(LOGIN_END.as_bytes())) {}
         while let Some(line) = self.line()? {
             if let Some((_, version)) = String::from_utf8_lossy(&line).rsplit_once("ringlog ")
                 && version.starts_with(|c: char| c.is_ascii_digit())
@@ -112,6 +116,14 @@ impl<R: Read> MessageReader<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_login_banner_is_not_mistaken_for_the_version() {
+        let output = format!("Reserved for ringlog 2 tests\nWelcome{LOGIN_END}\nringlog 0.2.0 (abc)\n12\n");
+        let mut reader = MessageReader::new(output.as_bytes(), &Liveness::new());
+        assert_eq!(reader.version().unwrap().as_deref(), Some("0.2.0 (abc)"));
+        assert_eq!(reader.message().unwrap(), Some(12));
+    }
 
     #[test]
     fn heartbeats_are_skipped_and_a_truncated_message_is_not_delivered() {

@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use super::args::HostOptions;
+use super::channel::LOGIN_END;
 use super::shell::{login_command, quoted_path};
 use crate::exit::{self, PreconditionError};
 use crate::process;
@@ -38,7 +39,8 @@ impl SshProcess {
         subcommand: &str,
     ) -> anyhow::Result<(SshProcess, ChildStdin, ChildStdout)> {
         let binary = quoted_path(binary);
-        SshProcess::spawn(options, host, &format!("{binary} --version && exec {binary} bench {subcommand}"))
+        let script = format!("echo {LOGIN_END}; {binary} --version && exec {binary} bench {subcommand}");
+        SshProcess::spawn(options, host, &script)
     }
 
     /// Runs a POSIX shell script on `host`. Text from login scripts may precede its output.
@@ -54,6 +56,9 @@ impl SshProcess {
         // A separate process group lets ssh survive Ctrl-C and deliver the partial result. ssh cannot prompt the user
         // from such a group, so use batch mode.
         command.process_group(0).args(["-T", "-o", "BatchMode=yes", "-o", "RemoteCommand=none"]);
+        // A shared connection that this process owned would take other sessions with it when it is killed. An existing one
+        // is still used. Forwarded ports are for the user's own sessions, and only one connection could bind them.
+        command.args(["-o", "ControlMaster=no", "-o", "ClearAllForwardings=yes"]);
         // Keepalives make ssh exit by itself if the coordinator has died and the network is down.
         command.args(["-o", &format!("ServerAliveInterval={}", options.timeout.as_secs())]);
         command.args(["--", host, &login_command(script)]);

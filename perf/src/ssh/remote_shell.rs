@@ -106,7 +106,8 @@ impl<'a> RemoteShell<'a> {
                 Err(RecvTimeoutError::Disconnected) => bail!(self.process.diagnose().1),
                 Err(RecvTimeoutError::Timeout) => ensure!(
                     self.liveness.silence().min(started.elapsed()) < self.timeout,
-                    "no response for {} (--ssh-timeout)",
+                    "no response for {} (--ssh-timeout); check that `ssh HOST true` returns without a prompt, also \
+                     from a jump host",
                     DurationArg(self.timeout)
                 ),
             }
