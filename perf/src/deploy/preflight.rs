@@ -26,8 +26,22 @@ const PORTS_FROM_CLIENTS: &[u16] = &[0, 2];
 const PORTS_FROM_COORDINATOR: &[u16] = &[0, 2, 3];
 
 const MEMORY_FILE_SYSTEMS: [&str; 2] = ["tmpfs", "ramfs"];
-const NETWORK_FILE_SYSTEMS: [&str; 9] =
-    ["nfs", "nfs4", "cifs", "smb3", "afs", "ceph", "lustre", "gpfs", "fuse.sshfs"];
+const NETWORK_FILE_SYSTEMS: [&str; 14] = [
+    "nfs",
+    "nfs4",
+    "cifs",
+    "smb3",
+    "afs",
+    "ceph",
+    "lustre",
+    "gpfs",
+    "beegfs",
+    "panfs",
+    "wekafs",
+    "fuse.sshfs",
+    "fuse.glusterfs",
+    "fuse.ceph-fuse",
+];
 
 /// Hosts that have passed all checks.
 #[derive(Debug)]
@@ -65,6 +79,8 @@ struct HostProblems(Vec<(Vec<String>, String)>);
 impl HostProblems {
     fn add(&mut self, host: &str, problems: anyhow::Result<Vec<String>>) {
         for problem in problems.unwrap_or_else(|error| vec![sentence(&error)]) {
+            // The errors of an agent already name its host.
+            let problem = problem.strip_prefix(&format!("{host}: ")).unwrap_or(&problem).to_owned();
             match self.0.iter_mut().find(|(_, known)| *known == problem) {
                 Some((hosts, _)) if hosts.iter().any(|known| known == host) => {}
                 Some((hosts, _)) => hosts.push(host.to_owned()),
@@ -337,7 +353,7 @@ mod tests {
     #[test]
     fn a_problem_is_listed_once_with_all_its_hosts() {
         let mut problems = HostProblems::default();
-        for (host, problem) in [("a", "no java"), ("b", "full"), ("c", "no java"), ("c", "no java")] {
+        for (host, problem) in [("a", "no java"), ("b", "full"), ("c", "c: no java"), ("c", "no java")] {
             problems.add(host, Ok(vec![problem.to_owned()]));
         }
         assert!(problems.into_result().unwrap_err().to_string().ends_with(":\n  a, c: no java\n  b: full"));
