@@ -74,9 +74,12 @@ pub(crate) struct StartSpec {
     pub(crate) tls: Vec<String>,
     /// Extra arguments for each broker of a cluster. Without this key, only a single broker can be started.
     pub(crate) cluster: Option<Vec<String>>,
-    /// Extra arguments for each of the user's settings, with `{setting}` for its `NAME=VALUE`.
+    /// Extra arguments for each of the user's settings. `{setting}` becomes `NAME=${env:VARIABLE}`, because a value may
+    /// be a password and other users can read a command line.
     #[serde(default)]
     pub(crate) setting: Vec<String>,
+    /// Instead of `setting`, the Java properties file among `files` to which the user's settings are appended.
+    pub(crate) settings_file: Option<String>,
     /// Whether the broker can run on an SSH host: it listens on `{bind}`, advertises `{host}` and needs no `{here}`.
     #[serde(default)]
     pub(crate) remote: bool,
@@ -153,9 +156,10 @@ impl BrokerDefinition {
 
     /// Checks that the definition says how to start `nodes` brokers, with settings and on SSH hosts if requested.
     pub(crate) fn check(&self, nodes: usize, has_settings: bool, remote: bool) -> anyhow::Result<()> {
+        let takes_settings = !self.start.setting.is_empty() || self.start.settings_file.is_some();
         let (action, key) = match () {
             () if nodes > 1 && self.start.cluster.is_none() => ("run as a cluster", "cluster"),
-            () if has_settings && self.start.setting.is_empty() => ("take settings", "setting"),
+            () if has_settings && !takes_settings => ("take settings", "setting"),
             () if remote && !self.start.remote => ("run on --broker-hosts", "remote"),
             () => return Ok(()),
         };

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use client::host_port;
+use client::security::secrets;
 
-use super::definition::BrokerDefinition;
+use super::definition::{BrokerDefinition, StartSpec};
 use super::protocol::BrokerLaunch;
 use crate::certificate::Certificate;
 use crate::exit::UsageError;
@@ -25,13 +26,16 @@ const MIN_FREE_BYTES: u64 = 1 << 30;
 const HEAP_MIN_BYTES: u64 = 1 << 30;
 const HEAP_MAX_BYTES: u64 = 6 << 30;
 
-/// Settings that would move data out of the scratch directory, or the broker away from its checked address.
-const RESERVED_SETTINGS: [&str; 8] = [
+/// Settings that would move data out of the scratch directory, or change the listeners that the benchmark connects to.
+const RESERVED_SETTINGS: [&str; 11] = [
     "log.dir",
     "log.dirs",
     "metadata.log.dir",
     "listeners",
     "advertised.listeners",
+    "listener.security.protocol.map",
+    "ssl.keystore.type",
+    "ssl.keystore.location",
     "interbroker.listen",
     "node.id",
     "controller.quorum.voters",
@@ -120,7 +124,15 @@ pub(super) fn launches(
         for (name, port) in ["port", "port2", "port3", "port4"].into_iter().zip(&ports) {
             placeholders.set(name, port);
         }
-        BrokerLaunch { parent: data_dir, address, ports, cores, placeholders, ..common.clone() }
+        BrokerLaunch {
+            parent: data_dir,
+            address,
+            ports,
+            cores,
+            placeholders,
+            ignores_login_settings: broker.destination.is_some(),
+            ..common.clone()
+        }
     };
     Ok((1..).zip(placements).map(launch).collect())
 }
@@ -152,16 +164,41 @@ fn common_launch(definition: &BrokerDefinition, spec: &ClusterSpec) -> anyhow::R
             Some(fs::read_to_string(certificate.path()).context("cannot read the certificate")?);
         launch.command.extend_from_slice(&start.tls);
     }
-    for setting in &spec.settings {
-        launch
-            .setting_arguments
-            .extend(start.setting.iter().map(|argument| argument.replace("{setting}", setting)));
-    }
+    add_settings(&mut launch, start, &spec.settings)?;
     launch.placeholders.set("here", definition.here.display());
     launch.placeholders.set("secret", uuid::Uuid::new_v4());
     launch.placeholders.set("replicas", spec.nodes.min(3));
     launch.placeholders.set("min-isr", if spec.nodes < 3 { 1 } else { 2 });
     Ok(launch)
+}
+
+/// Passes the user's settings to the broker without putting their values on its command line.
+fn add_settings(launch: &mut BrokerLaunch, start: &StartSpec, settings: &[String]) -> anyhow::Result<()> {
+    // The coordinator has moved its secret arguments to its own environment, which the brokers' hosts do not have.
+    let settings: Vec<String> = settings.iter().map(|setting| secrets::as_typed(setting)).collect();
+    for (index, (name, value)) in settings.iter().filter_map(|setting| setting.split_once('=')).enumerate() {
+        if let Some(file) = &start.settings_file {
+            let text = launch.files.get_mut(file).context("start.settings-file is not one of start.files")?;
+            text.extend(["\n", &escape_property(name.trim()), "=", &escape_property(value), "\n"]);
+        } else {
+            let (setting, variable) = secrets::setting_from_environment(name, index);
+            launch
+                .setting_arguments
+                .extend(start.setting.iter().map(|word| word.replace("{setting}", &setting)));
+            launch.setting_env.insert(variable, value.to_owned());
+        }
+    }
+    Ok(())
+}
+
+/// Escapes text for a Java properties file, which Kafka reads as Latin-1. Braces are escaped too, so that the agent does
+/// not take them for placeholders.
+fn escape_property(text: &str) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii_alphanumeric() || b"-_.,/".contains(&byte) => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    text.encode_utf16().map(escape).collect()
 }
 
 #[cfg(test)]
@@ -170,24 +207,43 @@ mod tests {
 
     use super::*;
 
+    const PASSWORD: &str = "hunter2 {node}=\\ #é😀\nlog.dirs=/srv";
+
+    fn definition(name: &str) -> BrokerDefinition {
+        BrokerDefinition::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("peers"), name).unwrap()
+    }
+
+    fn spec(nodes: usize, settings: Vec<String>) -> ClusterSpec {
+        ClusterSpec { nodes, cores: None, settings, certificate: None, log_prefix: PathBuf::new() }
+    }
+
+    #[test]
+    fn a_setting_reaches_the_broker_unchanged_but_not_on_its_command_line() {
+        let [kafka, ringlog] = ["kafka", "ringlog"].map(|name| {
+            let placement = BrokerPlacement { ports: vec![1, 2, 3, 4], ..BrokerPlacement::default() };
+            let spec = spec(1, vec![format!("ssl.key.password={PASSWORD}")]);
+            let launch = launches(&definition(name), &spec, &[placement]).unwrap().remove(0);
+            let words = [launch.prepare.concat(), launch.command.clone(), launch.setting_arguments.clone()];
+            assert!(!words.concat().concat().contains("hunter2"), "{words:?}");
+            launch
+        });
+        let text = kafka.placeholders.fill(&kafka.files["server.properties"]);
+        let entries = auth::config_file::parse_properties(Path::new(""), &text).unwrap();
+        assert_eq!(entries.last(), Some(&("ssl.key.password".to_owned(), PASSWORD.to_owned())));
+        let (variable, value) = ringlog.setting_env.first_key_value().unwrap();
+        assert_eq!(ringlog.setting_arguments, ["--set", &format!("ssl.key.password=${{env:{variable}}}")]);
+        assert_eq!(value, PASSWORD);
+    }
+
     #[test]
     fn kafka_brokers_get_one_quorum_replicated_internal_topics_and_a_heap_for_their_host() {
-        let kafka =
-            BrokerDefinition::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("peers"), "kafka").unwrap();
         let placements = [("a", 2), ("fd00::2", 16), ("c", 384)].map(|(address, gib)| BrokerPlacement {
             address: address.to_owned(),
             ports: vec![1, 2, 3, 4],
             memory_bytes: gib << 30,
             ..BrokerPlacement::default()
         });
-        let spec = ClusterSpec {
-            nodes: 3,
-            cores: None,
-            settings: Vec::new(),
-            certificate: None,
-            log_prefix: PathBuf::new(),
-        };
-        let launches = launches(&kafka, &spec, &placements).unwrap();
+        let launches = launches(&definition("kafka"), &spec(3, Vec::new()), &placements).unwrap();
         let properties = launches[1].placeholders.fill(&launches[1].files["server.properties"]);
         for expected in [
             "node.id=2",

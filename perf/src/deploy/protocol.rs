@@ -77,7 +77,12 @@ pub(super) struct BrokerLaunch {
     pub(super) command: Vec<String>,
     /// Arguments that follow `command`. They contain the user's text, so they are not expanded.
     pub(super) setting_arguments: Vec<String>,
+    /// The variables that `setting_arguments` refer to. They are not expanded either.
+    pub(super) setting_env: BTreeMap<String, String>,
     pub(super) env: BTreeMap<String, String>,
+    /// Whether to withhold the agent's variables that configure a broker. On an SSH host they come from login scripts,
+    /// and belong to another installation.
+    pub(super) ignores_login_settings: bool,
     /// The broker is stopped when its disk has less free space than this.
     pub(super) min_free_bytes: u64,
 }

@@ -1,6 +1,7 @@
 //! Runs one broker in a scratch directory: first its `prepare` steps, then the broker itself.
 
 use std::collections::VecDeque;
+use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
 use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
@@ -98,9 +99,15 @@ impl SupervisedBroker {
         let [program, arguments @ ..] = line else { bail!("the broker definition has an empty command") };
         let log = File::options().append(true).open(self.scratch.path().join(LOG_FILE))?;
         let mut command = Command::new(program);
+        if self.launch.ignores_login_settings {
+            for (name, _) in std::env::vars_os().filter(|(name, _)| is_broker_setting(name)) {
+                command.env_remove(name);
+            }
+        }
         command
             .args(arguments)
             .envs(self.launch.env.iter().map(|(name, value)| (name, self.launch.placeholders.fill(value))))
+            .envs(&self.launch.setting_env)
             .current_dir(self.scratch.path().join("run"))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
@@ -133,6 +140,12 @@ impl Drop for SupervisedBroker {
             let _ = fs::remove_dir_all(self.scratch.path().join(name));
         }
     }
+}
+
+/// Whether a broker would read this environment variable as a setting.
+fn is_broker_setting(variable: &OsStr) -> bool {
+    let name = variable.to_string_lossy();
+    name.starts_with("RINGLOG_") || name.starts_with("KAFKA_") || name == "CLUSTER_ID"
 }
 
 /// Fills the scratch directory and sets the remaining placeholders. Returns the empty log.
@@ -196,11 +209,12 @@ mod tests {
             files: [("config".into(), "{bind} ".into())].into(),
             prepare: vec![shell("cp config formatted")],
             prepare_timeout: Duration::MAX,
-            command: shell("cat formatted; echo $0; exit 3"),
+            command: shell("cat formatted; echo $0 $B; exit 3"),
             setting_arguments: vec!["a={data}".into()],
+            setting_env: [("B".into(), "{run}".into())].into(),
             ..BrokerLaunch::default()
         };
-        assert_eq!(failure(launch), ["the broker exited with exit status: 3", "127.0.0.1 a={data}\n"]);
+        assert_eq!(failure(launch), ["the broker exited with exit status: 3", "127.0.0.1 a={data} {run}\n"]);
     }
 
     #[test]

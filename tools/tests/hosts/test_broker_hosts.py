@@ -85,6 +85,41 @@ class BrokerHosts(BrokerHostsCase):
         self.assert_measured(".", brokers=["bench@a"], clients=["local"])
         self.assertEqual(list(self.bed.root.rglob("expanded")), [])
 
+    def test_secret_settings_reach_only_the_brokers(self):
+        secret = uuid.uuid4().hex
+        # A broker starts only if it can resolve its settings, and Kafka logs those that it applies.
+        names = ("ssl.truststore.password", "sasl.oauthbearer.assertion.private.key.passphrase")
+        settings = [f"{flag}={name}={secret} \\é" for flag in ("--set", "--their-set") for name in names]
+        hosts = ("--broker-hosts=a", "--broker-warmup=0s")
+        versus = self.versus("kafka", *hosts, *ONE_PAIR, *settings, "--their-set=num.io.threads=11")
+        self.run_until(versus, lambda: self.pids("host-agent"), "the command to hide its arguments")
+        output = self.finish(versus, 0, observe=lambda: self.assertNotIn(secret, str(command_lines())))
+        self.assertNotIn(secret, output)
+        self.assertEqual([it for it in snapshot(self.out) if secret.encode() in (self.out / it).read_bytes()], [])
+        for applied in ("num.io.threads = 11", "ssl.truststore.password = [hidden]"):
+            self.assertIn(applied, (self.out / "theirs.log").read_text())
+        self.assert_only_the_cache_remains()
+
+    def test_kafka_with_tls_in_a_directory_with_non_ascii_text(self):
+        self.addCleanup(shutil.rmtree, self.bed.home("a") / "my données")
+        kafka = ("--broker=kafka", "--broker-warmup=0s", "--tls")
+        self.finish(self.bench("--broker-hosts=a", "--remote-dir=my données", *kafka, "--unpinned"), *COMPLETED)
+        self.assert_measured(".", brokers=["a"], clients=["local"])
+
+    def append(self, path, text):
+        self.addCleanup(path.write_text, path.read_text())
+        path.write_text(path.read_text() + text)
+
+    def test_login_scripts_and_ssh_settings_for_other_work(self):
+        login = "echo Reserved for ringlog 2 tests\nexport RINGLOG_METADATA_LOG_DIR=~/production\n"
+        self.append(self.bed.home("a") / ".bashrc", login)
+        sharing = "ControlMaster auto\nControlPath /tmp/ssh-%h\nControlPersist 1h\n"
+        tunnel = "LocalForward 3000 localhost:3000\nExitOnForwardFailure yes\n"
+        self.append(self.bed.home(COORDINATOR) / ".ssh/config", f"Host d\n{sharing}Host a\n{tunnel}")
+        self.finish(self.bench("--broker-hosts=a", "--hosts=d", "--unpinned"), *COMPLETED)
+        self.assert_measured(".", brokers=["a"], clients=["d"])
+        self.assert_only_the_cache_remains()
+
     def test_curve(self):
         self.finish(self.bench("curve", *ALL_HOSTS, "--rates=50,100", "--repeats=1", "--unpinned"), 0)
         self.assertEqual([point["records_per_s"] for point in self.read("curve.json")["points"]], [50, 100])

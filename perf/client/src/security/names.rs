@@ -124,8 +124,10 @@ pub(super) fn is_secret(name: &str) -> bool {
     let endings = [
         "pass",
         "password",
+        "passphrase",
         "secret",
         "secret.key",
+        "secret.access.key",
         "secret_access_key",
         "token",
         "jaas.config",

@@ -17,6 +17,9 @@ use super::names::is_secret;
 /// brokers read as settings.
 const MOVED: &str = "HIDDEN_ARGUMENT_";
 
+/// The flags whose value is `NAME=VALUE`.
+const SETTING_FLAGS: [&str; 4] = ["-X", "--command-property", "--set", "--their-set"];
+
 /// Reads the settings of a Java properties file, in file order.
 pub(super) fn properties(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
     // Cache the settings that are read from a pipe, as in `--command-config <(...)`, because a second read would find
@@ -59,6 +62,14 @@ pub fn as_typed(setting: &str) -> String {
     typed.unwrap_or_else(|| setting.to_owned())
 }
 
+/// Prepares `NAME=VALUE` for the command line of another `ringlog`, which restores it with [`as_typed`]. Returns the
+/// argument, and the name of the environment variable that must hold the value.
+#[must_use]
+pub fn setting_from_environment(name: &str, index: usize) -> (String, String) {
+    let variable = format!("{MOVED}SETTING_{index}");
+    (format!("{name}=${{env:{variable}}}"), variable)
+}
+
 /// Returns the provider and its argument if `text` is exactly one reference.
 fn reference(text: &str) -> Option<(ConfigProvider, &str)> {
     split_provider(text.strip_prefix("${")?.strip_suffix('}')?).filter(|(_, place)| !place.contains('}'))
@@ -97,8 +108,8 @@ pub fn redacted(word: &str) -> String {
 }
 
 /// Hides command-line secrets from the process list by re-executing this program with them in its environment, which
-/// other users cannot read. This covers the secret values of `-X` and `--set`, and the values of `password_flags`.
-/// Returns normally only if there are no secrets.
+/// other users cannot read. This covers the secret values of `-X`, `--set` and `--their-set`, and the values of
+/// `password_flags`. Returns normally only if there are no secrets.
 ///
 /// # Errors
 /// If the program cannot be re-executed.
@@ -113,8 +124,7 @@ pub fn hide_secret_arguments(password_flags: &[&str]) -> std::io::Result<()> {
             Some(rest) if !rest.is_empty() && !flag.starts_with("--") => Some(flag.len()),
             _ => None,
         };
-        let setting =
-            ["-X", "--command-property", "--set"].iter().find_map(value_at).and_then(|_| secret_at(word));
+        let setting = SETTING_FLAGS.iter().find_map(value_at).and_then(|_| secret_at(word));
         let password =
             password_flags.iter().find_map(value_at).filter(|at| reference(&word[*at..]).is_none());
         if let Some(at) = setting.or(password) {
