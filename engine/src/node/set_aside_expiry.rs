@@ -17,7 +17,7 @@ use base::record::BatchHeader;
 use base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
 use cluster::controller::{LogReport, may_truncate_acknowledged, spans_quorum_recovery};
 use cluster::replica::OFFSET_MAX;
-use metadata::{Image, PartitionState, RemoteLog};
+use metadata::{Image, PartitionState};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 
 use super::core::Core;
@@ -26,12 +26,17 @@ use super::core::Core;
 /// runs.
 const SCAN_INTERVAL: Duration = Duration::from_secs(10);
 
+/// How long a scan reads one entry's records from the bucket, so that a large entry does not delay the others.
+const UPLOAD_CHECK_TIME: Duration = Duration::from_secs(5);
+
 /// The progress of the checks that take more than one scan.
 #[derive(Default)]
 struct ExpiryProgress {
     /// The entries that agree with the log of the leader of this epoch. A comparison reads a whole segment.
     compared: BTreeMap<FileName, LeaderEpoch>,
-    /// The leaders that are still verifying a log in this scan. Asking for no second one limits the load on their disks.
+    /// The offset up to which an entry's records have been read from the bucket.
+    next_uploaded: BTreeMap<FileName, Offset>,
+    /// The leaders with a check that this scan has not finished. Starting no second one limits the load on their disks.
     busy_leaders: BTreeSet<NodeId>,
 }
 
@@ -56,6 +61,7 @@ impl<R: Runtime> Core<R> {
         let entries = self.shard.set_aside().scan().await?;
         let names: BTreeSet<_> = entries.iter().map(|(directory, _)| directory).collect();
         progress.compared.retain(|directory, _| names.contains(directory));
+        progress.next_uploaded.retain(|directory, _| names.contains(directory));
         progress.busy_leaders.clear();
         if entries.is_empty() || self.node.read_only || self.context.is_stopping() {
             return Ok(());
@@ -113,37 +119,40 @@ impl<R: Runtime> Core<R> {
         if manifest.reason != SetAsideReason::Reassigned || !image.records_history() {
             return Some(true);
         }
-        // A local leader has copied its log since the entry was made, which checked every batch.
-        let leader = state.leader?;
-        if leader != self.node.id {
-            if !progress.busy_leaders.insert(leader) {
-                return None;
-            }
-            let is_intact = self.repair.is_leader_intact(image, manifest.key, manifest.end).await?;
-            progress.busy_leaders.remove(&leader);
-            if !is_intact {
-                return None;
-            }
-        }
-        self.is_upload_readable(manifest).await
-    }
-
-    /// Returns whether the bucket has the entry's uploaded records, or `None` if the check must be repeated. Once this
-    /// replica is removed, the leader no longer waits for it at a corrupt range. It uploads a placeholder and deletes
-    /// the segment, after which its own log is intact again.
-    async fn is_upload_readable(&self, manifest: &SetAsideManifest) -> Option<bool> {
-        let (key, catalog) = (manifest.key, self.catalog());
-        if catalog.image().remote().generation(key.topic).is_none() {
+        let (key, leader) = (manifest.key, state.leader?);
+        let log_start = self.groups.offsets_after(&[(key, manifest.first)]).await.pop()??.start;
+        if log_start >= manifest.end {
             return Some(true);
         }
-        let remote_end = catalog.image().remote().log(key).map_or(Offset::ZERO, RemoteLog::end);
-        // This broker's metadata may lag, so the leader must still have the first record that seems not to be uploaded.
-        let log_start = self.groups.offsets_after(&[(key, manifest.first)]).await.pop()??.start;
-        let local = remote_end.max(log_start).max(manifest.first)..manifest.end;
-        if !local.is_empty() {
-            self.repair.sample_leader(key, local).await?;
+        if !progress.busy_leaders.insert(leader) {
+            return None;
         }
-        self.remote_reads.is_readable(key, manifest.first..manifest.end).await
+        // A local leader has copied its log since the entry was made, which checked every batch.
+        let is_intact =
+            leader == self.node.id || self.repair.is_leader_intact(image, key, manifest.end).await?;
+        let mut is_redundant = is_intact.then_some(true);
+        if is_intact && self.catalog().image().remote().generation(key.topic).is_some() {
+            let next = progress.next_uploaded.entry(entry.clone()).or_insert(manifest.first);
+            *next = log_start.max(*next);
+            is_redundant = Some(self.is_upload_readable(key, next, manifest.end).await?);
+        }
+        progress.busy_leaders.remove(&leader);
+        is_redundant
+    }
+
+    /// Returns whether the bucket has the records from `next` to `end` that the leader has deleted from its disk, or
+    /// `None` if the check must continue at `next`. The leader does not wait for a removed replica at a corrupt range.
+    /// It uploads a placeholder and deletes the segment, after which its own log is intact again.
+    async fn is_upload_readable(&self, key: PartitionKey, next: &mut Offset, end: Offset) -> Option<bool> {
+        if *next >= end || self.repair.sample_leader(key, *next..end).await.is_some() {
+            return Some(true);
+        }
+        let Some(verified) = self.remote_reads.verify_uploaded(key, *next..end, UPLOAD_CHECK_TIME).await
+        else {
+            return Some(false);
+        };
+        *next = verified;
+        (verified >= end).then_some(true)
     }
 
     /// Returns whether an entry's batches are consistent with the leader's log, or `None` if the check must be

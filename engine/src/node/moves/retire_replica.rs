@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
+use base::{LeaderEpoch, Offset, PartitionKey};
 use cluster::controller::{
     is_quorum_recovery, leader_may_lack, may_truncate_acknowledged, spans_quorum_recovery,
 };
@@ -18,6 +18,10 @@ use super::remove_replica::RETRY_BACKOFF;
 use super::state::PartitionMover;
 
 const UNKNOWN_EPOCH: LeaderEpoch = LeaderEpoch(-1);
+
+/// The changes that end a reassignment: its last replica joins the ISR, and the old ones are removed. If a broker has
+/// missed more, its replica may have been removed before the new one copied the log.
+const COMPLETION_CHANGES: i32 = 2;
 
 impl<R: Runtime> PartitionMover<R> {
     /// Starts removing a replica that `old` assigns to this core and `new` does not.
@@ -65,18 +69,19 @@ impl<R: Runtime> PartitionMover<R> {
         let (node, adding) = (self.context.node.id, before.adding());
         let was_following = (before.isr.contains(&node) || adding.contains(&node))
             && before.last_risky_election() == after.last_risky_election();
-        // A new replica waits at the leader's corrupt ranges, but without one nothing has checked for them. This may be
-        // the only intact copy, so it is kept until the leader has verified its log.
-        let is_original = |node: &NodeId| before.replicas.contains(node) && !adding.contains(node);
-        let is_shrink = is_original(&node) && after.replicas.iter().all(is_original);
+        // A new replica waits at the leader's corrupt ranges while this one may repair them. Otherwise nothing has
+        // checked for them, so this copy is kept until the leader has verified its log.
+        let is_replaced = after.replicas.iter().any(|replica| adding.contains(replica))
+            && after.adding().is_empty()
+            && after.partition_epoch - before.partition_epoch <= COMPLETION_CHANGES;
+        let is_partial = adding.contains(&node) && !before.isr.contains(&node);
         // A follower that was compacted differently cannot repair the leader, and a new replica may pass the range first.
-        let may_be_blocked = is_original(&node)
-            && !before.isr.contains(&node)
+        let may_be_blocked = !before.isr.contains(&node)
             && self.context.catalog().topic_by_id(key.topic).is_some_and(|t| t.settings.cleanup.compacts());
         // A snapshot does not show whether the replica was moved away, or was never assigned in its history.
         let is_at_risk = is_recovery
             || new.replaces(old)
-            || (is_shrink || may_be_blocked) && new.records_history()
+            || (!is_replaced || may_be_blocked) && !is_partial && new.records_history()
             || !was_following && may_truncate_acknowledged(new, after, log.last_epoch);
         is_at_risk.then_some(SetAsideReason::Reassigned)
     }

@@ -3,6 +3,7 @@
 //! Two logs are equal up to any record that has the same leader epoch in both.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use base::io::Runtime;
 use base::{Offset, PartitionKey};
@@ -48,26 +49,30 @@ impl<R: Runtime> RemoteReads<R> {
         Ok(first)
     }
 
-    /// Reads the retained `offsets` that are uploaded, and returns whether consumers can read all of them. Returns
-    /// `None` if the bucket is unavailable.
-    pub(in crate::node) async fn is_readable(
+    /// Reads `offsets` from the bucket for about `duration`. Returns the offset at which to continue, or `None` if
+    /// consumers cannot read some of them. It stops early at the end of the remote log, or if the bucket is unavailable.
+    pub(in crate::node) async fn verify_uploaded(
         &self,
         key: PartitionKey,
         offsets: Range<Offset>,
-    ) -> Option<bool> {
-        let mut next = offsets.start;
+        duration: Duration,
+    ) -> Option<Offset> {
+        let (mut next, began) = (offsets.start, self.context.monotonic());
         // Retention can release objects while this reads.
-        while let Some(remote) = self.context.catalog().image().remote_partition(key) {
+        while let Some((remote, reader)) =
+            self.context.catalog().image().remote_partition(key).zip(self.reader())
+        {
             next = next.max(remote.offsets().start);
-            if next >= offsets.end.min(remote.log.end()) {
+            if next >= offsets.end.min(remote.log.end()) || self.context.monotonic().since(began) >= duration
+            {
                 break;
             }
-            match self.reader()?.read_block(&remote, next).await {
+            match reader.read_block(&remote, next).await {
                 Ok(block) if !block.has_unknown_outcomes => next = block.next.max(next.plus(1)),
-                Err(error) if error.is_transient() => return None,
-                _ => return Some(false),
+                Err(error) if error.is_transient() => break,
+                _ => return None,
             }
         }
-        Some(true)
+        Some(next)
     }
 }

@@ -408,12 +408,16 @@ fn a_shrink_keeps_the_removed_replica_until_the_leader_is_intact() {
 fn with_undetected_corruption() -> Cluster {
     let cluster = start(&[0, 1], "delete");
     write_records(&cluster);
-    roll(&cluster);
-    let (shard, _) = replica(&cluster, 0, TOPIC);
+    corrupt_running_leader(&cluster);
+    cluster
+}
+
+fn corrupt_running_leader(cluster: &Cluster) {
+    roll(cluster);
+    let (shard, _) = replica(cluster, 0, TOPIC);
     let taken = cluster.universe.run_until(0, async move { shard.checkpointer().checkpoint_both().await });
     assert_eq!(taken, Ok(true));
-    flip_bit(&cluster, 0, "flipped");
-    cluster
+    flip_bit(cluster, 0, "flipped");
 }
 
 #[test]
@@ -433,6 +437,43 @@ fn a_shrink_keeps_the_only_intact_copy_although_the_leader_has_not_found_its_cor
             "replaces a reassignment: {replaces_reassignment}"
         );
     }
+}
+
+#[test]
+fn a_broker_that_missed_a_shrink_keeps_its_copy_although_the_partition_has_grown_again() {
+    for saw_reassignment in [false, true] {
+        let mut cluster = with_undetected_corruption();
+        if saw_reassignment {
+            stop(&mut cluster, 2);
+            assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
+            cluster.universe.pass(SETTLED);
+        }
+        stop(&mut cluster, 1);
+        // A restart empties the leader's cache, which still has the intact batch.
+        stop(&mut cluster, 0);
+        cluster.start_some(if saw_reassignment { vec![0, 2] } else { vec![0] });
+        cluster.universe.pass(WHOLE);
+        for replicas in [&[0][..], &[0, 2]] {
+            assert_eq!(cluster.reassign(0, TOPIC, Some(replicas)), ErrorCode::None);
+            await_isr(&cluster, replicas.len());
+        }
+        cluster.start_all();
+        cluster.universe.pass(3 * WHOLE);
+        assert!(stores(&cluster, 1, "set-aside/", "flipped"), "saw a reassignment: {saw_reassignment}");
+    }
+}
+
+#[test]
+fn a_cancelled_reassignment_keeps_an_added_replica_that_is_the_only_intact_copy() {
+    let mut cluster = start(&[0], "delete");
+    write_records(&cluster);
+    stop(&mut cluster, 2);
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 1, 2])), ErrorCode::None);
+    await_isr(&cluster, 2);
+    corrupt_running_leader(&cluster);
+    assert_eq!(cluster.reassign(0, TOPIC, None), ErrorCode::None);
+    cluster.universe.pass(3 * WHOLE);
+    assert!(stores(&cluster, 1, "set-aside/", "flipped"));
 }
 
 #[test]
