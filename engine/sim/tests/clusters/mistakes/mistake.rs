@@ -90,7 +90,7 @@ impl Mistake {
             match self.action {
                 Action::Remove => disk.remove_file(path),
                 Action::Shorten => disk.edit_file(path, |bytes| {
-                    bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).unwrap_or(bytes.len()) / 2);
+                    bytes.truncate(last_nonzero(bytes).unwrap_or(bytes.len()) / 2);
                 }),
                 Action::Empty => disk.edit_file(path, Vec::clear),
                 Action::RestoreOlder => disk.restore_path(older, path),
@@ -121,4 +121,11 @@ impl Mistake {
             |path: &String| message.contains(path.rsplit_once('/').map_or(path.as_str(), |(dir, _)| dir));
         self.paths.iter().any(is_named) || (self.paths.is_empty() && message.contains("director"))
     }
+}
+
+/// Compares whole blocks first, because unoptimised code is slow to scan the zeros of a preallocated file.
+fn last_nonzero(bytes: &[u8]) -> Option<usize> {
+    const ZEROS: [u8; 4096] = [0; 4096];
+    let block = bytes.chunks(ZEROS.len()).rposition(|block| block != &ZEROS[..block.len()])?;
+    bytes[..bytes.len().min((block + 1) * ZEROS.len())].iter().rposition(|byte| *byte != 0)
 }
