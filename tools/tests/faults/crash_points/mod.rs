@@ -29,8 +29,8 @@ const WARM: u64 = 120;
 /// How long to wait for the broker to reach the failpoint.
 const HIT_WITHIN: Duration = Duration::from_secs(120);
 
-/// The number of brokers that run concurrently. They spend most of their time waiting for the disk.
-const AT_A_TIME: usize = 6;
+/// The number of brokers that run concurrently. More only add the CPU time of their background work.
+const AT_A_TIME: usize = 3;
 
 /// A file of this size is deleted in several steps.
 const LARGE_FILE_BYTES: u64 = 3 << 20;
