@@ -137,19 +137,26 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
 /// The steps that do not modify the disk.
 const READS: [&str; 3] = ["read", "list", "open"];
 
-/// Returns all crash points to test.
+/// Returns all crash points to test. With `CRASH_SAMPLE=1`, each step has one moment in each of its phases.
 pub(crate) fn cases() -> Vec<Case> {
     let mut cases = Vec::new();
     let mut random = 0x2545_f491_4f6c_dd1d_u64;
+    let mut turn = 0;
     for (step, phases) in STEPS {
         assert!(!phases.is_empty(), "no case crashes at `{step}`");
         for &(phase, hits) in *phases {
-            for moment in moments(step) {
+            let (first, moments) = (cases.len(), moments(step));
+            for moment in moments {
                 // Use xorshift to pick an occurrence that varies between cases but is the same in every run.
                 random ^= random << 13;
                 random ^= random >> 7;
                 random ^= random << 17;
                 cases.push(Case { phase, step: format!("{moment} {step}"), hit: 1 + random % hits });
+            }
+            if std::env::var_os("CRASH_SAMPLE").is_some() {
+                turn += 1;
+                cases.swap(first, first + turn % moments.len());
+                cases.truncate(first + 1);
             }
         }
     }

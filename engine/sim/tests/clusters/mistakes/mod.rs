@@ -6,7 +6,7 @@
 //!
 //! `bucket` has the mistakes that concern the object store.
 //!
-//! `MISTAKE=TEXT` runs only the mistakes whose description contains the text.
+//! `MISTAKE=TEXT` runs only the mistakes whose description contains the text. `MISTAKE_SAMPLE=1` runs every other one.
 
 mod bucket;
 mod deployment;
@@ -67,13 +67,17 @@ fn for_each_mistake(
     check: impl Fn(&Mistake, &History, &mut Deployment) -> Result<(), String>,
 ) {
     let filter = std::env::var("MISTAKE").unwrap_or_default();
+    let is_sample = std::env::var_os("MISTAKE_SAMPLE").is_some();
     let (mut runs, mut failures) = (0, 0);
-    for stop in [Stop::Clean, Stop::Crash] {
+    for (parity, stop) in (0..).zip([Stop::Clean, Stop::Crash]) {
         let history = History::record(layout, stop);
         for (seed, mistake) in (1..).zip(mistake::enumerate(&history)) {
             let Mistake { action, disk, paths, kind } = &mistake;
             let description = format!("{stop:?} {action:?} {kind} of disk {disk}: {}", paths.join(" "));
             if !applies(&mistake) || !description.contains(&filter) || is_undetectable(&mistake, &history) {
+                continue;
+            }
+            if is_sample && seed % 2 != parity {
                 continue;
             }
             warnings::take();
