@@ -26,7 +26,7 @@ use super::core::Core;
 /// runs.
 const SCAN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a scan reads one entry's records from the bucket, so that a large entry does not delay the others.
+/// How long a scan reads one entry's records from the bucket, so that other entries and the metrics do not wait.
 const UPLOAD_CHECK_TIME: Duration = Duration::from_secs(5);
 
 /// The progress of the checks that take more than one scan.
@@ -38,6 +38,8 @@ struct ExpiryProgress {
     next_uploaded: BTreeMap<FileName, Offset>,
     /// The leaders with a check that this scan has not finished. Starting no second one limits the load on their disks.
     busy_leaders: BTreeSet<NodeId>,
+    /// Whether this scan has an unfinished read of the bucket. Starting no second one keeps the scan short.
+    is_bucket_busy: bool,
 }
 
 impl<R: Runtime> Core<R> {
@@ -63,6 +65,7 @@ impl<R: Runtime> Core<R> {
         progress.compared.retain(|directory, _| names.contains(directory));
         progress.next_uploaded.retain(|directory, _| names.contains(directory));
         progress.busy_leaders.clear();
+        progress.is_bucket_busy = false;
         if entries.is_empty() || self.node.read_only || self.context.is_stopping() {
             return Ok(());
         }
@@ -130,21 +133,26 @@ impl<R: Runtime> Core<R> {
         // A local leader has copied its log since the entry was made, which checked every batch.
         let is_intact =
             leader == self.node.id || self.repair.is_leader_intact(image, key, manifest.end).await?;
-        let mut is_redundant = is_intact.then_some(true);
-        if is_intact && self.catalog().image().remote().generation(key.topic).is_some() {
-            let next = progress.next_uploaded.entry(entry.clone()).or_insert(manifest.first);
-            *next = log_start.max(*next);
-            is_redundant = Some(self.is_upload_readable(key, next, manifest.end).await?);
-        }
         progress.busy_leaders.remove(&leader);
-        is_redundant
+        if !is_intact || self.catalog().image().remote().generation(key.topic).is_none() {
+            return is_intact.then_some(true);
+        }
+        if std::mem::replace(&mut progress.is_bucket_busy, true) {
+            return None;
+        }
+        let next = progress.next_uploaded.entry(entry.clone()).or_insert(manifest.first);
+        *next = log_start.max(*next);
+        let is_readable = self.is_upload_readable(key, next, manifest.end).await?;
+        progress.is_bucket_busy = false;
+        Some(is_readable)
     }
 
     /// Returns whether the bucket has the records from `next` to `end` that the leader has deleted from its disk, or
     /// `None` if the check must continue at `next`. The leader does not wait for a removed replica at a corrupt range.
     /// It uploads a placeholder and deletes the segment, after which its own log is intact again.
     async fn is_upload_readable(&self, key: PartitionKey, next: &mut Offset, end: Offset) -> Option<bool> {
-        if *next >= end || self.repair.sample_leader(key, *next..end).await.is_some() {
+        // Asking for one offset keeps a late response about the entry's last batch from being accepted.
+        if *next >= end || self.repair.sample_leader(key, *next..next.plus(1)).await.is_some() {
             return Some(true);
         }
         let Some(verified) = self.remote_reads.verify_uploaded(key, *next..end, UPLOAD_CHECK_TIME).await

@@ -69,12 +69,14 @@ impl<R: Runtime> PartitionMover<R> {
         let (node, adding) = (self.context.node.id, before.adding());
         let was_following = (before.isr.contains(&node) || adding.contains(&node))
             && before.last_risky_election() == after.last_risky_election();
+        let changes = after.partition_epoch - before.partition_epoch;
         // A new replica waits at the leader's corrupt ranges while this one may repair them. Otherwise nothing has
         // checked for them, so this copy is kept until the leader has verified its log.
         let is_replaced = after.replicas.iter().any(|replica| adding.contains(replica))
             && after.adding().is_empty()
-            && after.partition_epoch - before.partition_epoch <= COMPLETION_CHANGES;
-        let is_partial = adding.contains(&node) && !before.isr.contains(&node);
+            && changes <= COMPLETION_CHANGES;
+        // The partition never relied on this copy, unless its reassignment completed in a change that this broker missed.
+        let is_partial = adding.contains(&node) && !before.isr.contains(&node) && changes == 1;
         // A follower that was compacted differently cannot repair the leader, and a new replica may pass the range first.
         let may_be_blocked = !before.isr.contains(&node)
             && self.context.catalog().topic_by_id(key.topic).is_some_and(|t| t.settings.cleanup.compacts());

@@ -440,27 +440,17 @@ fn a_shrink_keeps_the_only_intact_copy_although_the_leader_has_not_found_its_cor
 }
 
 #[test]
-fn a_broker_that_missed_a_shrink_keeps_its_copy_although_the_partition_has_grown_again() {
-    for saw_reassignment in [false, true] {
-        let mut cluster = with_undetected_corruption();
-        if saw_reassignment {
-            stop(&mut cluster, 2);
-            assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
-            cluster.universe.pass(SETTLED);
-        }
-        stop(&mut cluster, 1);
-        // A restart empties the leader's cache, which still has the intact batch.
-        stop(&mut cluster, 0);
-        cluster.start_some(if saw_reassignment { vec![0, 2] } else { vec![0] });
-        cluster.universe.pass(WHOLE);
-        for replicas in [&[0][..], &[0, 2]] {
-            assert_eq!(cluster.reassign(0, TOPIC, Some(replicas)), ErrorCode::None);
-            await_isr(&cluster, replicas.len());
-        }
-        cluster.start_all();
-        cluster.universe.pass(3 * WHOLE);
-        assert!(stores(&cluster, 1, "set-aside/", "flipped"), "saw a reassignment: {saw_reassignment}");
+fn a_broker_that_missed_a_shrink_sets_its_copy_aside_although_the_partition_has_grown_again() {
+    let mut cluster = start(&[0, 1], "delete");
+    write_records(&cluster);
+    stop(&mut cluster, 1);
+    for replicas in [&[0][..], &[0, 2]] {
+        assert_eq!(cluster.reassign(0, TOPIC, Some(replicas)), ErrorCode::None);
+        await_isr(&cluster, replicas.len());
     }
+    cluster.start_all();
+    eventually(&cluster, "the removal", || stores(&cluster, 1, "set-aside/", "flipped").then_some(()));
+    eventually(&cluster, "expiry", || (!stores(&cluster, 1, "set-aside/", "flipped")).then_some(()));
 }
 
 #[test]
@@ -476,13 +466,13 @@ fn a_cancelled_reassignment_keeps_an_added_replica_that_is_the_only_intact_copy(
     assert!(stores(&cluster, 1, "set-aside/", "flipped"));
 }
 
-#[test]
-fn a_cancelled_reassignment_does_not_set_aside_its_partial_copy() {
+/// Returns a cluster in which a reassignment waits for machine 2, whose disk holds only a part of the log.
+fn with_partial_copy() -> Cluster {
     let cluster = start(&[0], "compact");
-    // Machine 2 copies a part of the log. The broker deletes its ballast file when the disk first fills.
     for _ in 0..300 {
         write(&cluster, "unreplicated", None);
     }
+    // The broker deletes its ballast file when the disk first fills.
     let disk = cluster.universe.machine(2);
     for _ in 0..2 {
         disk.capacity(Some(disk.used() + (1 << 20)));
@@ -490,6 +480,26 @@ fn a_cancelled_reassignment_does_not_set_aside_its_partial_copy() {
     }
     assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
     eventually(&cluster, "a copy", || cluster.ends_on(2, TOPIC).filter(|ends| ends.log_end > Offset::ZERO));
+    cluster
+}
+
+#[test]
+fn a_partial_copy_is_set_aside_if_its_broker_cannot_know_that_the_reassignment_never_completed() {
+    let mut cluster = with_partial_copy();
+    cluster.universe.pass(SETTLED);
+    stop(&mut cluster, 2);
+    assert_eq!(cluster.reassign(0, TOPIC, None), ErrorCode::None);
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 1])), ErrorCode::None);
+    await_isr(&cluster, 2);
+    cluster.universe.machine(2).capacity(None);
+    cluster.start_all();
+    eventually(&cluster, "the removal", || stores(&cluster, 2, "set-aside/", "replicated").then_some(()));
+    eventually(&cluster, "expiry", || (!stores(&cluster, 2, "set-aside/", "replicated")).then_some(()));
+}
+
+#[test]
+fn a_cancelled_reassignment_does_not_set_aside_its_partial_copy() {
+    let cluster = with_partial_copy();
     assert_eq!(cluster.reassign(0, TOPIC, None), ErrorCode::None);
     eventually(&cluster, "the removal", || cluster.ends_on(2, TOPIC).is_none().then_some(()));
     assert!(!stores(&cluster, 2, "set-aside/", "replicated"));
