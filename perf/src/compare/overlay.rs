@@ -120,9 +120,12 @@ impl OverlayDocument {
         self.sources.iter().flat_map(|entry| entry.latency_us.keys().copied()).collect()
     }
 
-    /// The ratio of a source's p99 to the baseline's. `None` for the baseline itself.
+    /// The ratio of a source's p99 to the baseline's. `None` for the baseline itself, or if either broker was saturated.
     pub fn p99_ratio(&self, index: usize, operation: Operation) -> Option<f64> {
-        let p99 = |index: usize| self.sources[index].latency_us.get(&operation)?.p99;
+        let p99 = |index: usize| {
+            let source = &self.sources[index];
+            source.latency_us.get(&operation)?.p99.filter(|_| !source.facts.saturated)
+        };
         Some(p99(index)? / p99(0)?).filter(|ratio| index > 0 && ratio.is_finite())
     }
 

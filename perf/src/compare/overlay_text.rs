@@ -71,21 +71,40 @@ mod tests {
     use crate::compare::runs::RunSet;
     use crate::compare::source::Source;
     use crate::report::data::BrokerFacts;
+    use crate::report::run::Run;
     use crate::report::sample;
 
-    #[test]
-    fn an_unnamed_run_on_an_unknown_broker_is_listed_by_its_address() {
-        let mut run = sample::run(7);
-        (run.document.broker.name, run.document.broker.address) =
-            (BrokerFacts::UNKNOWN.into(), "b1:9092".into());
-        let source = Source::from(RunSet {
+    fn source_of(run: Run) -> Source {
+        Source::from(RunSet {
             path: "run".into(),
             label: None,
             latency: run.latency.clone(),
             runs: vec![run],
             dirs: vec!["run".into()],
             intervals: Vec::new(),
-        });
+        })
+    }
+
+    #[test]
+    fn an_unnamed_run_on_an_unknown_broker_is_listed_by_its_address() {
+        let mut run = sample::run(7);
+        (run.document.broker.name, run.document.broker.address) =
+            (BrokerFacts::UNKNOWN.into(), "b1:9092".into());
+        let source = source_of(run);
         assert_eq!(fact_cells(&source.facts)[..2], ["b1:9092", "Unnamed workload"]);
+    }
+
+    #[test]
+    fn p99_has_no_ratio_if_either_broker_was_saturated() {
+        for saturated in [[false, false], [true, false], [false, true]] {
+            let sources = saturated.map(|saturated| {
+                let mut source = source_of(sample::run(7));
+                source.facts.saturated = saturated;
+                source
+            });
+            let ratio =
+                OverlayDocument::new(&sources, String::new()).p99_ratio(1, Operation::ProduceResponse);
+            assert_eq!(ratio, (saturated == [false, false]).then_some(1.0));
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Decides whether a run saturated its broker. Its latency then measures a queue, and a ratio to it means little.
 
+use super::hosts::HostRole;
 use super::json::{Produce, RunReport};
 use super::units;
 
@@ -48,16 +49,26 @@ impl RunReport {
             .cpu_seconds
             .map(|seconds| ("the broker".to_string(), seconds / self.throughput.wall_s, cpus));
         // One saturated broker determines the tail latency, even if the others are idle.
-        let hosts = self.broker_hosts().map(|host| match host.broker_process {
-            Some(process) => (
+        let processes = self.broker_hosts().filter_map(|host| {
+            let process = host.broker_process?;
+            Some((
                 format!("the broker on {}", host.host),
                 process.cpu_seconds / host.window_s,
                 process.cpus_available,
-            ),
-            None => (format!("broker host {}", host.host), host.mean.cpu_share * host.cpus as f64, host.cpus),
+            ))
         });
-        let shares =
-            total.into_iter().chain(hosts).map(|(name, used, cpus)| (used / cpus as f64, name, cpus));
+        // The kernel and other processes also take CPU time from a broker, but a local generator has its own CPUs.
+        let hosts = self
+            .broker_hosts()
+            .filter(|host| host.role == HostRole::Broker || host.broker_process.is_none())
+            .map(|host| {
+                (format!("broker host {}", host.host), host.mean.cpu_share * host.cpus as f64, host.cpus)
+            });
+        let shares = total
+            .into_iter()
+            .chain(processes)
+            .chain(hosts)
+            .map(|(name, used, cpus)| (used / cpus as f64, name, cpus));
         let (share, name, cpus) =
             shares.filter(|(share, ..)| share.is_finite()).max_by(|a, b| a.0.total_cmp(&b.0))?;
         (!polls && share >= CPU_SHARE_MAX).then(|| {
@@ -149,6 +160,15 @@ mod tests {
             report.validity.send_delay.get_or_insert_default().p99_us = send_delay_ms * 1e3;
             assert_eq!(report.saturation().is_some(), saturated, "{service_ms} {linger_ms} {send_delay_ms}");
         }
+    }
+
+    #[test]
+    fn a_busy_broker_host_is_saturation_although_the_broker_gets_little_of_it() {
+        let mut report = crate::report::sample_distributed::run(7).document;
+        assert_eq!(report.saturation(), None);
+        report.hosts[1].mean.cpu_share = 0.998;
+        assert!(report.hosts[1].broker_process.is_some());
+        assert!(report.saturation().unwrap().starts_with("broker host"));
     }
 
     #[test]
