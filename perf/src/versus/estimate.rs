@@ -1,8 +1,11 @@
 //! Estimates how long the remaining runs take.
 
+use std::collections::BTreeMap;
+
 use load::CALIBRATION;
 use load::plan::Pace;
 
+use super::document::{Side, SlotTime};
 use super::loads::BrokerLoad;
 use super::schedule::ScheduledRun;
 use super::suite::Kind;
@@ -21,19 +24,51 @@ const FLOORS_S: f64 = 8.0;
 /// Assumed write speed for estimating the duration of a preload.
 const PRELOAD_BYTES_PER_S: f64 = 400e6;
 
-/// Estimates the seconds for `runs`, assuming the shortest warm-ups. `is_started` says whether the first run's cluster
-/// is already running.
-pub(super) fn seconds(runs: &[ScheduledRun<'_>], systems: &Systems, is_started: bool) -> f64 {
-    let starts = runs.chunk_by(ScheduledRun::shares_cluster).skip(usize::from(is_started)).map(|runs| {
-        let cluster = &runs[0].load.cluster;
-        let system = &systems[&cluster.system];
-        match cluster.kind {
-            _ if system.existing.is_some() => 0.0,
-            Kind::Footprint => START_S + super::footprint::IDLE.as_secs_f64(),
-            Kind::Load => START_S + system.definition.warm.at_least.map_or(0.0, |time| time.0.as_secs_f64()),
+/// Estimates durations, and corrects them by how much longer each system's latest start and run took than planned.
+#[derive(Default)]
+pub(super) struct TimeEstimator {
+    start_excess_s: BTreeMap<Side, f64>,
+    run_excess_s: BTreeMap<Side, f64>,
+}
+
+impl TimeEstimator {
+    /// Estimates the seconds for `runs`. `is_started` says whether the first run's cluster is already running.
+    pub(super) fn seconds(&self, runs: &[ScheduledRun<'_>], systems: &Systems, is_started: bool) -> f64 {
+        let excess = |of: &BTreeMap<Side, f64>, load: &BrokerLoad| {
+            of.get(&load.cluster.system).copied().unwrap_or(0.0)
+        };
+        let clusters = runs.chunk_by(ScheduledRun::shares_cluster).skip(usize::from(is_started));
+        let starts = clusters
+            .map(|runs| start_seconds(runs[0].load, systems) + excess(&self.start_excess_s, runs[0].load));
+        starts
+            .chain(runs.iter().map(|run| run_seconds(run.load) + excess(&self.run_excess_s, run.load)))
+            .sum()
+    }
+
+    /// Records a finished run. `has_started_cluster` says whether its time includes the start of its cluster.
+    pub(super) fn record(
+        &mut self,
+        load: &BrokerLoad,
+        systems: &Systems,
+        time: &SlotTime,
+        has_started_cluster: bool,
+    ) {
+        let side = load.cluster.system;
+        if has_started_cluster {
+            self.start_excess_s.insert(side, (time.start_s - start_seconds(load, systems)).max(0.0));
         }
-    });
-    starts.chain(runs.iter().map(|run| run_seconds(run.load))).sum()
+        self.run_excess_s.insert(side, (time.seconds() - time.start_s - run_seconds(load)).max(0.0));
+    }
+}
+
+/// The time to start the cluster of `load`, with its shortest warm-up.
+fn start_seconds(load: &BrokerLoad, systems: &Systems) -> f64 {
+    let system = &systems[&load.cluster.system];
+    match load.cluster.kind {
+        _ if system.existing.is_some() => 0.0,
+        Kind::Footprint => START_S + super::footprint::IDLE.as_secs_f64(),
+        Kind::Load => START_S + system.definition.warm.at_least.map_or(0.0, |time| time.0.as_secs_f64()),
+    }
 }
 
 fn run_seconds(load: &BrokerLoad) -> f64 {
@@ -69,7 +104,18 @@ mod tests {
     fn every_start_of_the_peer_adds_its_warm_up() {
         let plan = ComparisonPlan::parse("kafka --workload typical --pairs 3 --broker-warmup 100s").unwrap();
         let runs = schedule::runs(&plan, |_, _, _| false);
-        assert_eq!(seconds(&runs, &plan.systems, false), 9.0 * (35.0 + OVERHEAD_S) + 4.0 * START_S + 200.0);
-        assert_eq!(seconds(&runs[8..], &plan.systems, true), 35.0 + OVERHEAD_S);
+        let mut estimator = TimeEstimator::default();
+        assert_eq!(
+            estimator.seconds(&runs, &plan.systems, false),
+            9.0 * (35.0 + OVERHEAD_S) + 4.0 * START_S + 200.0
+        );
+        assert_eq!(estimator.seconds(&runs[8..], &plan.systems, true), 35.0 + OVERHEAD_S);
+
+        // Kafka has two starts and six runs, of which one start took 50 s longer and one run 3 s.
+        let planned = estimator.seconds(&runs, &plan.systems, false);
+        let theirs = runs.iter().find(|run| run.load.cluster.system == Side::Theirs).unwrap().load;
+        let time = SlotTime { start_s: START_S + 150.0, other_s: 38.0 + OVERHEAD_S, ..SlotTime::default() };
+        estimator.record(theirs, &plan.systems, &time, true);
+        assert_eq!(estimator.seconds(&runs, &plan.systems, false), planned + 2.0 * 50.0 + 6.0 * 3.0);
     }
 }

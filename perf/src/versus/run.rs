@@ -10,13 +10,14 @@ use load::plan::Pace;
 use super::args::{VersusArgs, texts};
 use super::comparison::ComparisonPlan;
 use super::document::{Side, VersusReport};
+use super::estimate::TimeEstimator;
 use super::harness::Harness;
 use super::outcome::FAILED;
 use super::results::{ComparisonResults, now_unix_ms};
 use super::schedule::{self, ScheduledRun};
 use super::slot::check_interrupt;
 use super::suite::Kind;
-use super::{estimate, flags, table};
+use super::{flags, table};
 use crate::bench::{Bench, builtin, generator_ceiling};
 use crate::exit;
 use crate::report::{calendar, folder, machine, units};
@@ -67,7 +68,7 @@ fn announce(plan: &ComparisonPlan, earlier: &VersusReport, runs: &[ScheduledRun<
         eprintln!("kept    {kept} of {} runs", kept + runs.len());
     }
     if !runs.is_empty() {
-        let time = units::about(estimate::seconds(runs, &plan.systems, false));
+        let time = units::about(TimeEstimator::default().seconds(runs, &plan.systems, false));
         eprintln!("time    about {time}, or longer if the warm-up or the disk is slow");
     }
 }
@@ -82,18 +83,21 @@ fn measure(
     results.set_hosts(harness.hosts())?;
     let ceilings = generator_ceilings(plan, results, stop)?;
     let (mut runs, mut finished) = (remaining(plan, results), 0);
+    let mut estimator = TimeEstimator::default();
     while let Some(on_cluster) = runs.chunk_by(ScheduledRun::shares_cluster).next() {
-        let run = &on_cluster[0];
+        let (run, is_started) = (&on_cluster[0], harness.is_started());
         eprintln!(
             "run     {} of {}, about {} left: {}, {} {}",
             finished + 1,
             finished + runs.len(),
-            units::about(estimate::seconds(&runs, &plan.systems, harness.is_started())),
+            units::about(estimator.seconds(&runs, &plan.systems, is_started)),
             run.folder(),
             run.load.document.broker,
             run.load.document.mode
         );
-        results.add(run, &harness.measure(on_cluster)?, &ceilings);
+        let outcome = harness.measure(on_cluster)?;
+        estimator.record(run.load, &plan.systems, &outcome.time, !is_started);
+        results.add(run, &outcome, &ceilings);
         results.set_brokers(&harness.brokers);
         results.save()?;
         let next = remaining(plan, results);
