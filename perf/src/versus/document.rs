@@ -120,6 +120,15 @@ pub struct BrokerDocument {
     pub warm_agreed: bool,
 }
 
+impl BrokerDocument {
+    /// Returns a sentence if the warm-up ended before the broker's throughput was stable.
+    pub(super) fn warm_up_caveat(&self) -> Option<String> {
+        (!self.warm_agreed && !self.warm_runs_mb_per_s.is_empty()).then(|| {
+            format!("{} was not yet stable after its warm-up, so a longer --broker-warmup may improve its figures", self.title)
+        })
+    }
+}
+
 /// A side of the comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -13,12 +13,22 @@ use crate::compare::stats::{self, BetterDirection};
 
 /// Extracts the named metrics from one report.
 pub(super) fn values(lab: &Suite, figures: &[String], report: &Value) -> BTreeMap<String, Option<f64>> {
-    let derived = json!({ "throughput_delivered": { "mb_per_s": delivered_mb_per_s(report) } });
+    let derived = json!({
+        "throughput_delivered": { "mb_per_s": delivered_mb_per_s(report) },
+        "broker": { "cpu_seconds": remote_cpu_seconds(report) },
+        "throughput": { "bytes": report["throughput"]["bytes"] },
+    });
     let of = |name: &String| {
         let figure = lab.figure.get(name)?;
         Some((name.clone(), figure.of(report).or_else(|| figure.of(&derived))))
     };
     figures.iter().filter_map(of).collect()
+}
+
+/// The CPU time that the brokers of an existing cluster report, if all of them do.
+fn remote_cpu_seconds(report: &Value) -> Option<f64> {
+    let brokers = report["remote"]["brokers"].as_array().filter(|brokers| !brokers.is_empty())?;
+    brokers.iter().map(|broker| broker["cpu_seconds"].as_f64()).sum()
 }
 
 /// The produce throughput that one consumer group kept up with, or `None` without consumers.
@@ -191,6 +201,17 @@ mod tests {
         assert!(result("p99", &figure, &slots).no_factor.unwrap().contains("too few samples"));
         slots[1].verdict = FAILED.to_string();
         assert_eq!(result("p99", &figure, &slots).no_factor, None);
+    }
+
+    #[test]
+    fn an_existing_cluster_has_a_cpu_figure_if_every_broker_reports_its_time() {
+        let suite = Suite::read_with(env!("CARGO_MANIFEST_DIR").as_ref(), None).unwrap();
+        let cpu = |second: Option<f64>| {
+            let brokers = json!([{ "cpu_seconds": 1.0 }, { "cpu_seconds": second }]);
+            let report = json!({ "throughput": { "bytes": 2e9 }, "remote": { "brokers": brokers } });
+            values(&suite, &["cpu".to_string()], &report)["cpu"]
+        };
+        assert_eq!([Some(5.0), None].map(cpu), [Some(3.0), None]);
     }
 
     #[test]

@@ -240,13 +240,17 @@ impl<'a> Harness<'a> {
             // A fast broker reaches the byte limit early.
             spent += duration.min(began.elapsed());
             let mb_per_s = report["throughput"]["mb_per_s"].as_f64().unwrap_or(0.0);
-            eprintln!("warm    {}: {mb_per_s:.0} MB/s after {:.0} s", document.title, spent.as_secs_f64());
+            let rate = units::significant(mb_per_s);
+            eprintln!("warm    {}: {rate} MB/s after {:.0} s", document.title, spent.as_secs_f64());
             let agrees =
                 |before: &f64| (before - mb_per_s).abs() <= plan.suite.rule.tolerance * before.max(mb_per_s);
             document.warm_agreed = document.warm_runs_mb_per_s.last().is_some_and(agrees);
             document.warm_runs_mb_per_s.push(mb_per_s);
         }
         document.warm_s = spent.as_secs_f64();
+        if let Some(caveat) = document.warm_up_caveat() {
+            eprintln!("note    {caveat}");
+        }
         Ok(())
     }
 

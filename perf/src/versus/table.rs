@@ -55,6 +55,9 @@ pub(super) fn markdown(document: &VersusReport) -> String {
     for (mark, meaning) in marks::legend(&document.marks()) {
         text.push_str(&format!("- *{mark}*: {meaning}\n"));
     }
+    for caveat in document.brokers.iter().filter_map(|broker| broker.warm_up_caveat()) {
+        text.push_str(&format!("\n{}.\n", in_markdown(&caveat)));
+    }
     text
 }
 
@@ -242,6 +245,16 @@ mod tests {
         for text in [table, results(&document.rows[0])] {
             assert_eq!(text.matches("no factor: a broker was saturated").count(), 1, "{text}");
             assert!(text.contains("(1.92 to 2.02)") && text.contains("lasts up to 14 minutes"), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_table_names_a_broker_whose_warm_up_was_too_short() {
+        let mut document = crate::versus::sample::document();
+        for is_stable in [true, false] {
+            (document.brokers[1].warm_runs_mb_per_s, document.brokers[1].warm_agreed) =
+                (vec![1.0], is_stable);
+            assert_eq!(markdown(&document).contains("not yet stable"), !is_stable);
         }
     }
 
