@@ -29,11 +29,11 @@ pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broke
     terminal::note(&format!("broker  {}{place}{pinned}{generator}", identity::target(broker)));
     let way = if plan.rtt.is_zero() { String::new() } else { format!(" · rtt +{}", DurationArg(plan.rtt)) };
     terminal::note(&format!(
-        "load    {} · {} · {} · {} producers · {} · acks={}{way}{} · warm-up {}",
+        "load    {} · {} · {} · {} · {} · acks={}{way}{} · warm-up {}",
         pace_label(settled),
         report::units::bytes(plan.value_bytes_mean() as u64),
         load_settings(plan).layout(),
-        plan.producers,
+        report::units::counted(plan.producers as u64, "producer"),
         consumers_label(plan),
         super::quantity::AcksArg(plan.acks),
         load_settings(plan).extras(),
@@ -43,7 +43,11 @@ pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broke
     if let Some(caveat) = ProcessPlacement::caveat(&placement) {
         terminal::note(&format!("note    {caveat}"));
     }
-    if broker.pid.is_some() && usable_cpus().len() < 2 {
+    // A generator that is confined to one CPU may still have it to itself.
+    let usable = usable_cpus();
+    let is_apart = !broker.placement.is_empty()
+        && ProcessPlacement::caveat(&ProcessPlacement::with_generator(&broker.placement, &usable)).is_none();
+    if broker.pid.is_some() && usable.len() < 2 && !is_apart {
         eprintln!(
             "note    the broker and the load generator share one CPU; treat the results as a smoke test"
         );

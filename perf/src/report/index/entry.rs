@@ -200,8 +200,8 @@ impl IndexEntry {
         };
         IndexEntry {
             started_unix_ms: Some(versus.started_unix_ms),
-            workload: units::counted(versus.rows.len() as u64, "workload"),
-            detail: format!("{reached} of {all} goals reached"),
+            workload: units::counted(versus.rows.len() as u64, "row"),
+            detail: if all == 0 { String::new() } else { format!("{reached} of {all} goals reached") },
             target: versus.names().join(" and "),
             ..IndexEntry::new(ReportKind::Versus, [badge])
         }
