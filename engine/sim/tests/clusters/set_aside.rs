@@ -177,6 +177,36 @@ fn a_replica_that_is_reassigned_after_an_unclean_election_is_kept() {
 }
 
 #[test]
+fn a_cancelled_reassignment_keeps_a_new_replica_that_led_before_an_unclean_election() {
+    // The replicas are not voters, and machine 5 keeps the reassignment from completing.
+    let mut cluster = Cluster::found(1, BROKERS, 6);
+    (BROKERS..6).for_each(|machine| cluster.give_directory(machine));
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+    create(&cluster, TOPIC, &[3], &[("min.insync.replicas", "1")]);
+    assert_eq!(produce(&cluster, "first"), 0);
+    cluster.kill(5);
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[3, 4, 5])), ErrorCode::None);
+    cluster.universe.pass(SETTLED);
+    cluster.kill(3);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(produce(&cluster, "second"), 1);
+    cluster.kill(4);
+    start_and_settle(&mut cluster, 3);
+    assert_eq!(cluster.elect(0), ErrorCode::None);
+    cluster.universe.net().block(3, 4, true);
+    start_and_settle(&mut cluster, 4);
+    assert_eq!(cluster.ends_on(4, TOPIC).expect("a replica").log_end, Offset(2));
+
+    assert_eq!(cluster.reassign(0, TOPIC, None), ErrorCode::None);
+    cluster.universe.pass(SETTLED);
+    cluster.universe.net().heal();
+    assert_eq!(produce(&cluster, "other"), 1);
+    cluster.universe.pass(3 * WHOLE);
+    assert_eq!(set_aside(&cluster, 4), ["first", "second"]);
+}
+
+#[test]
 fn a_stray_replica_is_deleted_only_after_the_leader_confirms_that_it_has_the_records() {
     let mut cluster = with_lagging_replica();
     assert_eq!(cluster.reassign(0, TOPIC, Some(&[0])), ErrorCode::None);

@@ -67,7 +67,10 @@ impl<R: Runtime> PartitionMover<R> {
         // A replica that was following the leader is safe to delete however old its last record is, because its log
         // is a prefix of the leader's log.
         let (node, adding) = (self.context.node.id, before.adding());
-        let was_following = (before.isr.contains(&node) || adding.contains(&node))
+        // A new replica may have led the partition and lost an unclean election since, without truncating yet.
+        let is_copying =
+            adding.contains(&node) && self.shard.replica_log().is_copied_from(key, before.leader_epoch);
+        let was_following = (before.isr.contains(&node) || is_copying)
             && before.last_risky_election() == after.last_risky_election();
         let changes = after.partition_epoch - before.partition_epoch;
         // A new replica waits at the leader's corrupt ranges while this one may repair them. Otherwise nothing has
@@ -75,7 +78,7 @@ impl<R: Runtime> PartitionMover<R> {
         let is_replaced = after.replicas.iter().any(|replica| adding.contains(replica))
             && after.adding().is_empty()
             && changes <= COMPLETION_CHANGES;
-        // The partition never relied on this copy, unless its reassignment completed in a change that this broker missed.
+        // The partition does not rely on this copy, unless its reassignment completed in a change that this broker missed.
         let is_partial = adding.contains(&node) && !before.isr.contains(&node) && changes == 1;
         // A follower that was compacted differently cannot repair the leader, and a new replica may pass the range first.
         let may_be_blocked = !before.isr.contains(&node)

@@ -29,14 +29,15 @@ impl<R: Runtime> ReplicaRepair<R> {
             high_watermark: end,
             accepts_lost: false,
         };
+        let check = (key, end);
         // A positive result is kept, so that the leader reads its log once even if the deletion has to wait.
-        if self.leader_checks.borrow().get(&key).is_none_or(|(earlier, _)| *earlier != request) {
-            self.leader_checks.borrow_mut().insert(key, (request, None));
+        if self.leader_checks.borrow().get(&check).is_none_or(|(earlier, _)| *earlier != request) {
+            self.leader_checks.borrow_mut().insert(check, (request, None));
         }
         for poll in 0..ATTEMPTS * POLLS_PER_ATTEMPT {
-            let result = self.leader_checks.borrow().get(&key)?.1;
+            let result = self.leader_checks.borrow().get(&check)?.1;
             if result == Some(false) {
-                self.leader_checks.borrow_mut().remove(&key);
+                self.leader_checks.borrow_mut().remove(&check);
             }
             if result.is_some() {
                 return result;
@@ -52,8 +53,8 @@ impl<R: Runtime> ReplicaRepair<R> {
 
     /// Stores the response if [`Self::is_leader_intact`] has asked for it.
     pub(super) fn record_leader_check(&self, source: NodeId, response: &VerifyLogResponse) {
-        let key = response.request.key;
-        if let Some((request, result)) = self.leader_checks.borrow_mut().get_mut(&key)
+        let (key, end) = (response.request.key, response.request.high_watermark);
+        if let Some((request, result)) = self.leader_checks.borrow_mut().get_mut(&(key, end))
             && *request == response.request
             && self.context.catalog().image().partition(key).is_some_and(|state| state.leader == Some(source))
         {
@@ -64,7 +65,7 @@ impl<R: Runtime> ReplicaRepair<R> {
     /// Forgets the checks of leaders that have been replaced.
     pub(super) fn expire_leader_checks(&self) {
         let catalog = self.context.catalog();
-        self.leader_checks.borrow_mut().retain(|key, (request, _)| {
+        self.leader_checks.borrow_mut().retain(|(key, _), (request, _)| {
             catalog.image().partition(*key).is_some_and(|state| state.leader_epoch == request.epoch)
         });
     }

@@ -34,9 +34,12 @@ pub(in crate::node) struct ReplicaRepair<R: Runtime> {
     pub(super) sampling: LocalLock,
     /// The followers that have compared their last batch, with the epoch of the leader.
     pub(super) comparisons: RefCell<BTreeMap<PartitionKey, (LeaderEpoch, BatchComparison)>>,
-    /// The requests that leaders verify their logs for set-aside entries, and whether each log is intact.
-    pub(super) leader_checks: RefCell<BTreeMap<PartitionKey, (VerifyLogRequest, Option<bool>)>>,
+    /// The checks for set-aside entries, by partition and end offset, because a partition can have several entries.
+    pub(super) leader_checks: RefCell<BTreeMap<(PartitionKey, Offset), LeaderCheck>>,
 }
+
+/// A request that a leader verifies its log, and whether that log is intact.
+type LeaderCheck = (VerifyLogRequest, Option<bool>);
 
 /// How a follower's last batch compares with the leader's batch at the same offset.
 #[derive(Clone, Copy, PartialEq, Eq)]
