@@ -17,6 +17,8 @@ from broker import Broker  # noqa: E402
 
 # Clients wait for time-outs and disks more than they compute.
 SIDE_BY_SIDE = 4
+# These require followers to catch up under load, which a broker cannot do while other checks take most of its CPU.
+ALONE = ("chaos", "chaos-smoke")
 # Longer than the longest check takes beside three others.
 SECONDS_MAX = 1500
 COLOUR = re.compile(r"\x1b\[[0-9;]*m")
@@ -161,9 +163,9 @@ def main():
     if brokers and (other := wanted - set(ONE_BROKER)):
         return f"{', '.join(sorted(other))} start brokers of their own"
     lanes = [Lane(name, binary, scratch, built) for name in CHECKS if name in wanted]
-    waiting, talking = iter(lanes), threading.Lock()
+    talking = threading.Lock()
 
-    def work():
+    def work(waiting):
         while True:
             with talking:
                 lane = next(waiting, None)
@@ -173,7 +175,9 @@ def main():
             with talking:
                 print("\n".join(lane.lines), flush=True)
 
-    workers = [threading.Thread(target=work) for _ in range(SIDE_BY_SIDE)]
+    work(lane for lane in lanes if lane.name in ALONE)
+    others = (lane for lane in lanes if lane.name not in ALONE)
+    workers = [threading.Thread(target=work, args=(others,)) for _ in range(SIDE_BY_SIDE)]
     for worker in workers:
         worker.start()
     for worker in workers:
