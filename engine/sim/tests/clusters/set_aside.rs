@@ -2,6 +2,7 @@
 
 use base::record::{BatchHeader, Records, crc_matches, payload};
 use base::{NodeId, Offset, Site, decide};
+use cluster::controller::accept_loss_record;
 use metadata::MetadataRecord;
 use sim::node::log_dir_path;
 use sim_machine::World;
@@ -204,6 +205,43 @@ fn a_cancelled_reassignment_keeps_a_new_replica_that_led_before_an_unclean_elect
     assert_eq!(produce(&cluster, "other"), 1);
     cluster.universe.pass(3 * WHOLE);
     assert_eq!(set_aside(&cluster, 4), ["first", "second"]);
+}
+
+/// Records an unclean election of machine 0, which leads already. The ISR stays.
+fn accept_loss(cluster: &Cluster) {
+    let (key, image) = (replica(cluster, 0, TOPIC).1, image(cluster, 0));
+    let epoch = image.partition(key).expect("the partition exists").leader_epoch;
+    let core = cluster.nodes[0].as_ref().expect("the broker is running").cores[0].clone();
+    let accepted = cluster.universe.run_until(0, async move {
+        core.metadata
+            .change_metadata(move |catalog| {
+                (Vec::from_iter(accept_loss_record(catalog.image(), key, epoch)), ())
+            })
+            .await
+    });
+    accepted.expect("the record is committed");
+    cluster.universe.pass(SETTLED);
+}
+
+#[test]
+fn a_replaced_follower_is_set_aside_unless_it_has_copied_a_record_since_its_leader_lost_some() {
+    for has_copied in [false, true] {
+        let cluster = Cluster::start(1);
+        create(&cluster, TOPIC, &[0, 1], &[]);
+        produce(&cluster, "first");
+        accept_loss(&cluster);
+        if has_copied {
+            produce(&cluster, "second");
+        }
+        assert_eq!(cluster.reassign(0, TOPIC, Some(&[0, 2])), ErrorCode::None);
+        let was_set_aside = (0..200).any(|_| {
+            cluster.universe.pass(SETTLED / 100);
+            !set_aside(&cluster, 1).is_empty()
+        });
+        assert_eq!(was_set_aside, !has_copied);
+        cluster.universe.pass(3 * WHOLE);
+        assert_eq!((cluster.ends_on(1, TOPIC), set_aside(&cluster, 1)), (None, vec![]));
+    }
 }
 
 #[test]

@@ -48,9 +48,9 @@ impl TombstoneGuard {
         if self.replicated.0 == epoch { self.replicated.1 } else { Offset::ZERO }
     }
 
-    /// Whether the whole log was copied from the leader of `epoch`.
-    pub(crate) fn is_copied_from(&self, epoch: LeaderEpoch) -> bool {
-        self.source == Some(epoch)
+    /// The epoch of the leader that started to fill the log when it was empty.
+    pub(crate) fn source_epoch(&self) -> Option<LeaderEpoch> {
+        self.source
     }
 
     /// Records that tombstones or markers below `end` may be missing.

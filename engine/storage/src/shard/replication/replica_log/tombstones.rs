@@ -50,6 +50,11 @@ impl<D: Disk> ReplicaLog<D> {
 
     /// Whether the whole log was copied from the leader of `epoch`.
     pub fn is_copied_from(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
-        self.table.borrow().by_key(key).is_some_and(|p| p.tombstones().is_copied_from(epoch))
+        self.source_epoch(key) == Some(epoch)
+    }
+
+    /// The epoch of the leader that started to fill the log when it was empty. A restart or truncation forgets it.
+    pub fn source_epoch(&self, key: PartitionKey) -> Option<LeaderEpoch> {
+        self.table.borrow().by_key(key)?.tombstones().source_epoch()
     }
 }
