@@ -67,12 +67,11 @@ impl<R: Runtime> PartitionMover<R> {
         let (node, adding) = (self.context.node.id, before.adding());
         // A leader that reports lost records keeps its ISR, whose other members may not have truncated yet.
         let is_in_sync = before.isr.contains(&node)
-            && (before.leader == Some(node) || before.last_risky_election() != Some(before.leader_epoch));
+            && (before.leader == Some(node) || before.last_risky_election() <= Some(log.last_epoch));
         // A new replica may have led the partition and lost an unclean election since, without truncating yet.
         let source = self.shard.replica_log().source_epoch(key).filter(|_| adding.contains(&node));
         let is_copying = source.is_some_and(|epoch| !may_truncate_acknowledged(old, before, epoch));
-        // A replica that was following the leader is safe to delete however old its last record is, because its log
-        // is a prefix of the leader's log.
+        // A replica that was following the leader is safe to delete, because its log is a prefix of the leader's log.
         let was_following =
             (is_in_sync || is_copying) && before.last_risky_election() == after.last_risky_election();
         let changes = after.partition_epoch - before.partition_epoch;
