@@ -3,18 +3,22 @@
 //!
 //! The suite takes minutes on two cores, so it runs only by name: `cargo test-sim --test planted -- --nocapture`.
 //! `SIM_BASES=1` uses a single starting seed, as `.ci/run` does. `SIM_BUG=Name` tests
-//! only that bug, and `SIM_BUG_EVERY=n` one in every `n` bugs.
+//! only that bug, and `CI_SAMPLE=n` one of the [`SAMPLES`] samples.
 
 #![cfg(debug_assertions)]
 
 #[path = "scenarios/allocator.rs"]
 mod allocator;
+mod sample;
 #[path = "scenarios/silent_faults.rs"]
 mod silent_faults;
 
+use std::cmp::Reverse;
 use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
 
 use base::{Bug, plant};
+use sample::Sample;
 use silent_faults::{BASES, SEEDS_MAX};
 use sim::quorum;
 use sim::run::cluster::features::{Feature, FeatureOverrides};
@@ -22,10 +26,14 @@ use sim::run::plan::Plan;
 use sim::run::search::cores;
 use sim::run::{SimulationPlan, broker, cluster, transactions};
 
-/// The result of one search: the bug, the number of seeds needed to detect it, and the failure.
+/// The number of samples into which the bugs are divided for the short CI run.
+const SAMPLES: usize = 20;
+
+/// The result of one search: the bug, the seeds and the time needed to detect it, and the failure.
 struct Found {
     bug: Bug,
     seeds: Option<u64>,
+    seconds: f64,
     failure: String,
 }
 
@@ -40,6 +48,17 @@ const SCRIPTED: [Bug; 9] = [
     Bug::IgnoreReplacedDisk,
     Bug::RelaxTransactionLog,
     Bug::IgnoreForeignClaim,
+];
+
+/// The bugs that need a whole broker, but no cluster.
+const BROKER_BUGS: [Bug; 7] = [
+    Bug::CommitTooEarly,
+    Bug::LoseCommits,
+    Bug::ForgetCommitEnds,
+    Bug::ForgetGenerations,
+    Bug::ForgetHoldings,
+    Bug::AnswerForMoved,
+    Bug::MoveWithoutGeneration,
 ];
 
 /// Returns the simulation features that are needed to trigger a cluster bug. With only these enabled, the search
@@ -120,13 +139,7 @@ fn plan(bug: Bug, seed: u64) -> Box<dyn SimulationPlan> {
         | Bug::OmitRelaxedMark => Box::new(Plan::relaxed(seed)),
         Bug::AcknowledgeUnwritten => Box::new(Plan::relaxed(seed).with_kills()),
         Bug::TrimTooSoon => Box::new(Plan::tight(seed)),
-        Bug::CommitTooEarly
-        | Bug::LoseCommits
-        | Bug::ForgetCommitEnds
-        | Bug::ForgetGenerations
-        | Bug::ForgetHoldings
-        | Bug::AnswerForMoved
-        | Bug::MoveWithoutGeneration => Box::new(broker::plan::Plan::of(seed)),
+        _ if BROKER_BUGS.contains(&bug) => Box::new(broker::plan::Plan::of(seed)),
         Bug::ForgetVote
         | Bug::AnswerBeforeWriting
         | Bug::ApplyUncommitted
@@ -164,29 +177,77 @@ fn seeds_max(bug: Bug) -> u64 {
     if is_rare { 2 * SEEDS_MAX } else { SEEDS_MAX }
 }
 
+/// Returns whether the search for `bug` simulates whole brokers. Such a run takes as long as dozens of storage runs.
+fn has_slow_runs(bug: Bug) -> bool {
+    BROKER_BUGS.contains(&bug) || cluster_features(bug).is_some()
+}
+
+/// Returns the bugs of a sample. They are drawn in the order of their expected cost, which spreads the expensive
+/// searches evenly over the samples.
+fn sampled_bugs(sample: Sample) -> Vec<Bug> {
+    let mut bugs: Vec<Bug> = Bug::ALL.iter().copied().filter(|bug| !SCRIPTED.contains(bug)).collect();
+    bugs.sort_by_key(|&bug| {
+        Reverse((has_slow_runs(bug), seeds_max(bug), cluster_features(bug).map(<[_]>::len)))
+    });
+    sample.draw(bugs, SAMPLES, 0)
+}
+
+/// Prints the search time of each sample whose bugs were all searched.
+fn print_sample_times(found: &[Found]) {
+    for number in 0..SAMPLES {
+        let bugs = sampled_bugs(Sample::Numbered(number));
+        if bugs.iter().all(|bug| found.iter().any(|f| f.bug == *bug)) {
+            let seconds: f64 = found.iter().filter(|f| bugs.contains(&f.bug)).map(|f| f.seconds).sum();
+            println!("sample {number} took {seconds:.1} s: {bugs:?}");
+        }
+    }
+}
+
 fn find(bug: Bug, base: u64) -> Found {
+    let started = Instant::now();
     plant(Some(bug));
     let shown = silent_faults::find(base, seeds_max(bug), |seed| plan(bug, seed));
     plant(None);
+
     let (seeds, failure) = shown.map_or((None, String::new()), |(seeds, failure)| (Some(seeds), failure));
-    Found { bug, seeds, failure }
+    Found { bug, seeds, seconds: started.elapsed().as_secs_f64(), failure }
+}
+
+#[test]
+fn every_searched_bug_is_in_exactly_one_sample() {
+    let all = sampled_bugs(Sample::All);
+    let drawn: Vec<Bug> = (0..SAMPLES).map(Sample::Numbered).flat_map(sampled_bugs).collect();
+
+    for bug in Bug::ALL {
+        let count = |bugs: &[Bug]| bugs.iter().filter(|other| *other == bug).count();
+        let expected = usize::from(!SCRIPTED.contains(bug));
+        assert_eq!((count(&all), count(&drawn)), (expected, expected), "{bug:?}");
+    }
+}
+
+#[test]
+fn no_sample_has_more_than_its_share_of_slow_searches() {
+    let slow_searches = |sample| sampled_bugs(sample).into_iter().filter(|bug| has_slow_runs(*bug)).count();
+    let share = slow_searches(Sample::All).div_ceil(SAMPLES);
+
+    for sample in (0..SAMPLES).map(Sample::Numbered) {
+        assert!(slow_searches(sample) <= share, "{sample:?}: {:?}", sampled_bugs(sample));
+    }
 }
 
 #[test]
 fn every_planted_bug_is_detected() {
-    // Failed assertions are expected here, so suppress their messages.
-    std::panic::set_hook(Box::new(|_| {}));
-    let only = std::env::var("SIM_BUG").ok();
-    let every: usize = std::env::var("SIM_BUG_EVERY").map_or(1, |n| n.parse().unwrap());
-    let wanted = |bug: &&Bug| {
-        !SCRIPTED.contains(bug)
-            && (**bug as usize).is_multiple_of(every)
-            && only.as_ref().is_none_or(|name| format!("{bug:?}") == *name)
-    };
+    let mut bugs = sampled_bugs(Sample::from_env());
+    if let Ok(name) = std::env::var("SIM_BUG") {
+        bugs.retain(|bug| format!("{bug:?}") == name);
+        assert!(!bugs.is_empty(), "SIM_BUG={name} is unknown, scripted or not in the sample");
+    }
     let bases: usize = std::env::var("SIM_BASES").map_or(BASES.len(), |n| n.parse().unwrap());
     assert!((1..=BASES.len()).contains(&bases), "SIM_BASES is 1 to {}", BASES.len());
-    let pairs =
-        Bug::ALL.iter().filter(wanted).flat_map(|bug| BASES[..bases].iter().map(|base| (*bug, *base)));
+
+    // Failed assertions are expected here, so suppress their messages.
+    std::panic::set_hook(Box::new(|_| {}));
+    let pairs = bugs.iter().flat_map(|bug| BASES[..bases].iter().map(|base| (*bug, *base)));
     let (pairs, found) = (Mutex::new(pairs), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
         for _ in 0..cores() {
@@ -195,17 +256,19 @@ fn every_planted_bug_is_detected() {
                     let pair = pairs.lock().unwrap_or_else(PoisonError::into_inner).next();
                     let Some((bug, base)) = pair else { return };
                     let result = find(bug, base);
-                    println!("{bug:?} from {base}: {:?}", result.seeds);
+                    println!("{bug:?} from {base}: {:?} in {:.1} s", result.seeds, result.seconds);
                     found.lock().unwrap_or_else(PoisonError::into_inner).push(result);
                 }
             });
         }
     });
     drop(std::panic::take_hook());
+
     let found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
+    print_sample_times(&found);
     println!("| planted bug | median seeds to find | most | as |\n|---|---|---|---|");
     let mut missed = Vec::new();
-    for bug in Bug::ALL.iter().filter(wanted) {
+    for bug in &bugs {
         let mut of: Vec<&Found> = found.iter().filter(|f| f.bug == *bug).collect();
         of.sort_by_key(|f| f.seeds.unwrap_or(u64::MAX));
         let told = |f: &Found| f.seeds.map_or("never".to_owned(), |n| n.to_string());
@@ -216,6 +279,7 @@ fn every_planted_bug_is_detected() {
             missed.push(bug);
         }
     }
+
     assert!(Bug::ALL.len() >= 20, "too few bugs to prove anything");
     assert!(missed.is_empty(), "not found from every base within its seeds: {missed:?}");
 }

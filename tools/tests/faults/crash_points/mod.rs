@@ -4,8 +4,11 @@
 //! Run it with `cargo test --workspace --test faults crash_points`. The steps are the failpoints in
 //! `runtime::failpoint`, and the `steps` module selects which to try in each phase. A case fails if its step is never
 //! reached. `ONLY="write journal,swap"` runs only the cases whose name contains either string.
+//! `CI_SAMPLE=n` crashes at only one moment of each step in each phase.
 
 mod history;
+#[path = "../../../../engine/sim/tests/sample.rs"]
+mod sample;
 pub(crate) mod steps;
 
 use std::collections::BTreeSet;
@@ -20,7 +23,8 @@ use crate::harness::{Client, Gone, directory, until};
 use crate::process::{Ended, Process, serve};
 use history::{History, Seen};
 use rustix::process::Signal;
-use steps::{Case, Phase, cases};
+use sample::Sample;
+use steps::{Case, Phase, sampled_cases};
 use wire::{ApiKey, ErrorCode, create_topics, delete_topics};
 
 /// The number of acknowledged records before the failpoint is armed.
@@ -397,7 +401,7 @@ fn crash_at_any_io_step_loses_and_duplicates_no_acknowledged_records() {
     let killed = Killed::under_load();
     let full: LazyLock<Killed> = LazyLock::new(Killed::with_its_metadata_nearly_full);
     let wanted = std::env::var("ONLY").unwrap_or_default();
-    let mut cases = cases();
+    let mut cases = sampled_cases(Sample::from_env());
     cases.retain(|case| {
         case.phase != Phase::Backfill && wanted.split(',').any(|part| case.to_string().contains(part))
     });

@@ -1,6 +1,9 @@
 //! The table of I/O steps at which the broker is killed, and the phases in which each is tested.
 
+use std::collections::BTreeSet;
 use std::fmt;
+
+use super::sample::Sample;
 
 /// The activity of the broker while the failpoint is armed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -137,27 +140,30 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
 /// The steps that do not modify the disk.
 const READS: [&str; 3] = ["read", "list", "open"];
 
-/// Returns all crash points to test. With `CRASH_SAMPLE=1`, each step has one moment in each of its phases.
+/// Returns all crash points.
 pub(crate) fn cases() -> Vec<Case> {
+    sampled_cases(Sample::All)
+}
+
+/// Returns the crash points of a sample. A numbered sample has one moment of each step in each of its phases.
+pub(super) fn sampled_cases(sample: Sample) -> Vec<Case> {
     let mut cases = Vec::new();
     let mut random = 0x2545_f491_4f6c_dd1d_u64;
-    let mut turn = 0;
+
     for (step, phases) in STEPS {
         assert!(!phases.is_empty(), "no case crashes at `{step}`");
         for &(phase, hits) in *phases {
-            let (first, moments) = (cases.len(), moments(step));
+            let (moments, mut candidates) = (moments(step), Vec::new());
             for moment in moments {
                 // Use xorshift to pick an occurrence that varies between cases but is the same in every run.
                 random ^= random << 13;
                 random ^= random >> 7;
                 random ^= random << 17;
-                cases.push(Case { phase, step: format!("{moment} {step}"), hit: 1 + random % hits });
+                candidates.push(Case { phase, step: format!("{moment} {step}"), hit: 1 + random % hits });
             }
-            if std::env::var_os("CRASH_SAMPLE").is_some() {
-                turn += 1;
-                cases.swap(first, first + turn % moments.len());
-                cases.truncate(first + 1);
-            }
+
+            let offset = cases.len();
+            cases.extend(sample.draw(candidates, moments.len(), offset));
         }
     }
     cases
@@ -181,4 +187,20 @@ pub(crate) fn knows(step: &str) -> bool {
     let (_, step) = step.split_once(' ').expect("a moment and a step");
     let reads = READS.iter().any(|read| step.split(' ').next() == Some(read));
     reads || STEPS.iter().any(|(known, _)| *known == step)
+}
+
+#[test]
+fn samples_crash_once_at_each_step_and_together_at_every_crash_point() {
+    let steps: usize = STEPS.iter().map(|(_, phases)| phases.len()).sum();
+    let all: BTreeSet<String> = cases().iter().map(Case::to_string).collect();
+
+    // A step has up to three moments, so the samples repeat after six.
+    let mut drawn = BTreeSet::new();
+    for sample in (0..6).map(Sample::Numbered) {
+        let cases = sampled_cases(sample);
+        assert_eq!(cases.len(), steps, "{sample:?}");
+        drawn.extend(cases.iter().map(Case::to_string));
+    }
+
+    assert_eq!(drawn, all);
 }

@@ -6,7 +6,7 @@
 //!
 //! `bucket` has the mistakes that concern the object store.
 //!
-//! `MISTAKE=TEXT` runs only the mistakes whose description contains the text. `MISTAKE_SAMPLE=1` runs every other one.
+//! `MISTAKE=TEXT` runs only the mistakes whose description contains the text. `CI_SAMPLE=n` runs every other one.
 
 mod bucket;
 mod deployment;
@@ -14,6 +14,8 @@ mod history;
 mod ledger;
 mod mistake;
 mod salvage;
+#[path = "../../sample.rs"]
+mod sample;
 mod warnings;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,6 +24,10 @@ pub(crate) use bucket::survives_a_copy_that_deletes_a_topic;
 use deployment::{AFFECTED, Deployment, Layout, Stop};
 use history::History;
 use mistake::Mistake;
+use sample::Sample;
+
+/// The number of samples into which the mistakes are divided for the short CI run.
+const SAMPLES: usize = 2;
 
 const COMBINED: &str = "broker,controller";
 
@@ -67,19 +73,20 @@ fn for_each_mistake(
     check: impl Fn(&Mistake, &History, &mut Deployment) -> Result<(), String>,
 ) {
     let filter = std::env::var("MISTAKE").unwrap_or_default();
-    let is_sample = std::env::var_os("MISTAKE_SAMPLE").is_some();
+    let sample = Sample::from_env();
+
     let (mut runs, mut failures) = (0, 0);
-    for (parity, stop) in (0..).zip([Stop::Clean, Stop::Crash]) {
+    for (offset, stop) in (0..).zip([Stop::Clean, Stop::Crash]) {
         let history = History::record(layout, stop);
-        for (seed, mistake) in (1..).zip(mistake::enumerate(&history)) {
+        // Assign the seeds before drawing, so that a mistake has the same seed in a sample as in the whole suite.
+        let seeded = (1..).zip(mistake::enumerate(&history));
+        for (seed, mistake) in sample.draw(seeded, SAMPLES, offset) {
             let Mistake { action, disk, paths, kind } = &mistake;
             let description = format!("{stop:?} {action:?} {kind} of disk {disk}: {}", paths.join(" "));
             if !applies(&mistake) || !description.contains(&filter) || is_undetectable(&mistake, &history) {
                 continue;
             }
-            if is_sample && seed % 2 != parity {
-                continue;
-            }
+
             warnings::take();
             let run = || check(&mistake, &history, &mut Deployment::restored(layout, seed, &history.current));
             if let Err(error) =
@@ -91,6 +98,7 @@ fn for_each_mistake(
             runs += 1;
         }
     }
+
     println!("{runs} mistakes");
     assert!(runs > 0 && failures == 0, "{failures} of {runs} mistakes failed");
 }
