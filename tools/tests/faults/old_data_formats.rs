@@ -15,6 +15,12 @@
 //! The archives of ba3ef3a hold three brokers at metadata version 10, and their bucket. The topic `tiered` has an
 //! aborted record and then a transaction of 220 records. Its offsets below 122 are only in the bucket, and those from
 //! 182 on only on the brokers.
+//!
+//! The archives of 9a0f1ab hold such a cluster at metadata version 11, with a metadata snapshot. Its brokers grew
+//! from one shard to two, and moved replicas between them. Tiering was enabled after `tiered` was written. All its
+//! records are uploaded, and those from offset 122 on are local too. The bucket also has a deleted topic, whose
+//! deletion delay is running. The share group `workers` has accepted two of the ten records of `jobs`, and rejected
+//! the next two into `dlq.jobs`.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -59,6 +65,30 @@ fn check(process: &Process, case: &str) {
     let group = ringlog(process, &["group", "describe", "payments", "--format", "json"]);
     let group: serde_json::Value = serde_json::from_str(&group).expect("JSON");
     assert_eq!(group["groups"][0]["lag"], (200 - 77) + (200 - 12), "{case}: {group}");
+}
+
+/// Asserts that the broker serves the topic `tiered` from both tiers, at both isolation levels.
+fn check_tiered(broker: &Process, case: &str) {
+    let tiered =
+        |isolation| ringlog(broker, &["consume", "-t", "tiered", "-e", "--isolation-level", isolation]);
+    let committed: String = (0..220).map(|n| format!("{n} {}\n", "x".repeat(16_000))).collect();
+    assert!(tiered("committed") == committed, "{case}: the committed records differ");
+    assert!(
+        tiered("uncommitted") == format!("aborted\n{committed}"),
+        "{case}: the uncommitted records differ"
+    );
+}
+
+/// Counts the partitions that have records in a bucket. Each has a directory of its own.
+fn count_remote_partitions(directory: &Path) -> usize {
+    // A broker may remove a directory during the walk.
+    let Ok(entries) = std::fs::read_dir(directory) else { return 0 };
+    let paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
+
+    if paths.iter().any(|path| path.extension().is_some_and(|extension| extension == "seg")) {
+        return 1;
+    }
+    paths.iter().map(|path| count_remote_partitions(path)).sum()
 }
 
 /// Calls `open` twice on each archived data directory of a release. The second call checks that the current version
@@ -155,14 +185,36 @@ fn tiered_cluster_data_of_format_version_4_opens_without_loss() {
         until("every ISR is full", || brokers.iter().all(is_healthy));
         let broker = &brokers[0];
         check(broker, case);
-        let tiered =
-            |isolation| ringlog(broker, &["consume", "-t", "tiered", "-e", "--isolation-level", isolation]);
-        let committed: String = (0..220).map(|n| format!("{n} {}\n", "x".repeat(16_000))).collect();
-        assert!(tiered("committed") == committed, "{case}: the committed records differ");
-        assert!(
-            tiered("uncommitted") == format!("aborted\n{committed}"),
-            "{case}: the uncommitted records differ"
-        );
+        check_tiered(broker, case);
+        brokers.into_iter().for_each(Process::stop);
+    });
+}
+
+#[test]
+fn tiered_cluster_data_of_format_version_5_opens_without_loss() {
+    open_archives("9a0f1ab", |data, case| {
+        let bucket = data.join("bucket");
+        let settings = [
+            format!("tiering.url=file://{}", bucket.display()),
+            "tiering.delete_delay_ms=1000".to_owned(),
+            "server.shards=2".to_owned(),
+        ];
+        let brokers = start_cluster(data, &settings);
+        until("every ISR is full", || brokers.iter().all(is_healthy));
+        let broker = &brokers[0];
+        check(broker, case);
+
+        until("the deleted topic leaves the bucket", || count_remote_partitions(&bucket) == 1);
+        check_tiered(broker, case);
+
+        // The stored producer state must neither repeat an old dead letter nor drop a new one as a duplicate.
+        let is_first_start = std::fs::File::create_new(data.join("started")).is_ok();
+        let expected = if is_first_start { "3\n4\n5\n" } else { "3\n4\n5\n6\n" };
+        ringlog(broker, &["consume", "-t", "jobs", "-g", "workers", "--share", "--reject", "-n", "1"]);
+        let dead_letters = || ringlog(broker, &["consume", "-t", "dlq.jobs", "-e"]);
+        until("the dead letter is written", || dead_letters().len() >= expected.len());
+        assert_eq!(dead_letters(), expected, "{case}");
+
         brokers.into_iter().for_each(Process::stop);
     });
 }
