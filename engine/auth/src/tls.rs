@@ -30,6 +30,8 @@ pub enum TlsError {
     Key(String),
     #[error("invalid trust store configuration: {0}")]
     Trust(String),
+    #[error("cannot seed the random number generator for TLS")]
+    Random,
 }
 
 /// The enabled TLS versions and cipher suites. An empty list enables all supported ones.
@@ -52,9 +54,14 @@ impl Ciphers {
     /// Returns a crypto provider that is restricted to the enabled cipher suites.
     ///
     /// # Errors
-    /// If none of the suites is supported.
+    /// If none of the suites is supported, or the system provides no entropy.
     pub fn provider(&self) -> Result<Arc<CryptoProvider>, TlsError> {
         let mut provider = aws_lc_rs::default_provider();
+
+        // The first random bytes of a process take over 100 ms, because AWS-LC gathers entropy from CPU jitter. A first
+        // handshake would stall its shard or load thread for that long.
+        provider.secure_random.fill(&mut [0]).map_err(|_| TlsError::Random)?;
+
         if !self.suites.is_empty() {
             let name = |suite: &rustls::SupportedCipherSuite| {
                 format!("{:?}", suite.suite()).replacen("TLS13_", "TLS_", 1)

@@ -55,6 +55,7 @@ fn the_repository_is_tidy() {
     let rust = sources.iter().filter(|s| s.is_rust()).count();
     assert!(rust > 20, "the directory walk returned only {rust} Rust files");
     assert!(sources.iter().any(|s| s.path == guarantees::PAGE), "the guarantees page is missing");
+    assert!(sources.iter().any(|s| s.path == manifests::CARGO_CONFIG), "Cargo's configuration is missing");
     let mut violations = check(&sources);
     violations.extend(links::check(&sources, |path| root.join(path).exists()));
     assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
@@ -136,6 +137,14 @@ fn the_network_layer_may_import_neither_messages_nor_the_broker() {
     assert_rejected(file, "use runtime::pool::Pool;", "may not import `runtime::pool`");
     assert_accepted(file, "use runtime::executor::spawn;\nuse crate::runtime::Outbox;");
     assert_accepted(file, "use base::Instant; use wire::header::RequestHeader;");
+}
+
+#[test]
+fn cargo_configuration_may_not_change_the_binary() {
+    let config = manifests::CARGO_CONFIG;
+    assert_rejected(config, "[env]\nAWS_LC_SYS_NO_JITTER_ENTROPY = \"1\"\n", "would ignore");
+    assert_rejected(config, "[build]\nrustflags = [\"-Ctarget-cpu=native\"]\n", "would ignore");
+    assert_accepted(config, "[env]\n# a = b\nRUST_TEST_THREADS = \"4\"\n[alias]\nt = \"test\"\n");
 }
 
 #[test]

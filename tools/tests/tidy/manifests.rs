@@ -41,6 +41,11 @@ const PLANTED_LINES: &[(&str, &str)] = &[
     ("engine/sim/tests/Cargo.toml", r#"path = "planted.rs""#),
 ];
 
+pub(crate) const CARGO_CONFIG: &str = ".cargo/config.toml";
+
+/// The environment variables that affect only the test harness or the compiler's own speed.
+const TOOL_VARIABLES: &[&str] = &["RUST_TEST_THREADS", "MALLOC_CONF"];
+
 /// Reports each forbidden dependency and feature.
 pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     let mut violations = Vec::new();
@@ -51,7 +56,27 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
             check_dependencies(manifest, &mut violations);
         }
     }
+    for config in sources.iter().filter(|source| source.path == CARGO_CONFIG) {
+        check_cargo_config(config, &mut violations);
+    }
     violations
+}
+
+/// Reports settings that could change the binary. They would be missing from a build by `cargo install --git`.
+fn check_cargo_config(config: &Source, violations: &mut Vec<String>) {
+    let mut table = "";
+    for (number, line) in (1..).zip(config.text.lines()) {
+        if line.starts_with('[') {
+            table = line;
+        }
+        let Some((key, _)) = line.split_once('=').filter(|_| !line.starts_with('#')) else { continue };
+
+        let is_allowed = table == "[alias]" || table == "[env]" && TOOL_VARIABLES.contains(&key.trim());
+        if !is_allowed {
+            violations
+                .push(format!("{CARGO_CONFIG}:{number}: `cargo install --git` would ignore this setting"));
+        }
+    }
 }
 
 fn check_dependencies(manifest: &Source, violations: &mut Vec<String>) {
