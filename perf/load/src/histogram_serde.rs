@@ -5,7 +5,7 @@ use std::error::Error;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hdrhistogram::Histogram;
-use hdrhistogram::serialization::{self, Serializer as _, V2Serializer};
+use hdrhistogram::serialization::{Serializer as _, V2Serializer};
 use serde::{Deserialize, Deserializer, Serializer, de, ser};
 
 /// Writes a histogram.
@@ -28,7 +28,7 @@ fn encode(histogram: &Histogram<u64>) -> Result<String, Box<dyn Error>> {
 
 fn decode(text: &str) -> Result<Histogram<u64>, Box<dyn Error>> {
     let bytes = BASE64_STANDARD.decode(text)?;
-    let mut histogram = serialization::Deserializer::new().deserialize(&mut bytes.as_slice())?;
+    let mut histogram = crate::histogram_math::deserialize(&mut bytes.as_slice())?;
     histogram.auto(true);
     Ok(histogram)
 }

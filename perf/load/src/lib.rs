@@ -37,6 +37,7 @@
 //! | `prepare`, `phases` | The phases of a run, before and under load |
 //! | `progress`, `totals`, `timeline`, `histogram_serde` | Live and cumulative figures that merge exactly |
 //! | [`histogram_files`] | Histograms in the file formats of the HdrHistogram tools |
+//! | [`histogram_math`] | Optimised histogram operations for reports |
 //! | `slice_result`, `outcome` | The result of a slice, and of the whole run |
 //! | `null` | An in-memory broker for measuring the generator's own limit |
 //! | `floors` | Measures the limits of the disk, loopback network and CPU |
@@ -84,6 +85,7 @@ mod first_write;
 pub mod floors;
 pub mod group;
 pub mod histogram_files;
+pub mod histogram_math;
 pub mod histogram_serde;
 pub mod interval;
 mod keys;

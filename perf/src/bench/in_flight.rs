@@ -3,6 +3,7 @@
 //! A record counts as planned when it is due, but as achieved when it is acknowledged. In a short measurement, a few
 //! requests that span its start or end can therefore change the acknowledged rate by more than the tolerance.
 
+use load::histogram_math;
 use load::interval::{Interval, latency_histogram};
 use load::recorder::Measurements;
 
@@ -46,12 +47,12 @@ impl ResponseTime {
     fn of(intervals: &[Interval]) -> Option<Self> {
         let mut sum = latency_histogram();
         for histogram in intervals.iter().filter_map(|interval| interval.latency.produce_response.as_ref()) {
-            sum.add(histogram).ok()?;
+            histogram_math::add(&mut sum, histogram).ok()?;
         }
         (!sum.is_empty()).then(|| Self {
-            mean_s: sum.mean() / 1e9,
-            standard_error_s: sum.stdev() / (sum.len() as f64).sqrt() / 1e9,
-            p99_s: sum.value_at_quantile(0.99) as f64 / 1e9,
+            mean_s: histogram_math::mean(&sum) / 1e9,
+            standard_error_s: histogram_math::stdev(&sum) / (sum.len() as f64).sqrt() / 1e9,
+            p99_s: histogram_math::value_at_quantile(&sum, 0.99) as f64 / 1e9,
         })
     }
 }

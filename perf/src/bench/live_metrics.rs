@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use load::histogram_math;
 use load::interval::{Counts, latency_histogram};
 use load::{Phase, Progress};
 
@@ -161,11 +162,15 @@ fn family(
 /// Converts a latency histogram to Prometheus samples, with six buckets per decade from 10 µs to 70 s.
 fn histogram_samples(histogram: &Histogram<u64>) -> impl Iterator<Item = (String, f64)> {
     let bounds_ns = (3..10).flat_map(|power| [10, 15, 20, 30, 50, 70].map(|step| step * 10_u64.pow(power)));
-    let bucket =
-        |ns| (format!("_bucket{{le=\"{}\"}}", ns as f64 / 1e9), histogram.count_between(0, ns) as f64);
+    let bucket = |ns| {
+        (format!("_bucket{{le=\"{}\"}}", ns as f64 / 1e9), histogram_math::count_up_to(histogram, ns) as f64)
+    };
     let count = histogram.len() as f64;
-    let totals =
-        [("_bucket{le=\"+Inf\"}", count), ("_sum", histogram.mean() * count / 1e9), ("_count", count)];
+    let totals = [
+        ("_bucket{le=\"+Inf\"}", count),
+        ("_sum", histogram_math::mean(histogram) * count / 1e9),
+        ("_count", count),
+    ];
     bounds_ns.map(bucket).chain(totals.map(|(suffix, value)| (suffix.to_string(), value)))
 }
 

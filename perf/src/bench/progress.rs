@@ -62,7 +62,7 @@ impl PhaseDisplay {
             _ => return,
         }
         (self.pending, self.counts) = (Duration::ZERO, Counts::default());
-        self.response.reset();
+        self.response = latency_histogram();
     }
 
     fn log_line(&self, progress: &Progress) -> String {

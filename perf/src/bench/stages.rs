@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use anyhow::anyhow;
 use hdrhistogram::Histogram;
+use load::histogram_math;
 
 use crate::admin;
 use crate::report::hlog;
@@ -62,7 +63,7 @@ impl BrokerMetricsSnapshot {
         let taken = hlog::read(log, |tag, _, one| {
             let Some((_core, name)) = tag.split_once('.') else { return Ok(()) };
             match self.histograms.get_mut(name) {
-                Some(all) => all.add(one).map_err(|e| format!("{tag}: {e}")),
+                Some(all) => histogram_math::add(all, one).map_err(|e| format!("{tag}: {e}")),
                 None => {
                     self.histograms.insert(name.to_string(), one.clone());
                     Ok(())
@@ -129,8 +130,7 @@ impl BrokerMetricsSnapshot {
         for (name, after) in &self.histograms {
             let mut within = after.clone();
             if let Some(before) = start.histograms.get(name) {
-                within
-                    .subtract(before)
+                histogram_math::subtract(&mut within, before)
                     .map_err(|e| anyhow!("cannot compute the change in broker histogram {name}: {e}"))?;
             }
             match name.split_once('.') {

@@ -25,9 +25,9 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hdrhistogram::Histogram;
-use hdrhistogram::serialization::Deserializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
 use load::histogram_files::{IntervalEntry, append_intervals};
+use load::histogram_math;
 
 use super::Run;
 use super::data::LatencySet;
@@ -72,14 +72,13 @@ pub fn read(
     log: &[u8],
     mut take: impl FnMut(&str, Duration, &Histogram<u64>) -> Result<(), String>,
 ) -> Result<(), (usize, String)> {
-    let mut deserializer = Deserializer::new();
     for (index, entry) in IntervalLogIterator::new(log).enumerate() {
         let refuse = |reason: String| (index + 1, reason);
         let LogEntry::Interval(entry) = entry.map_err(|e| refuse(format!("{e:?}")))? else { continue };
         let Some(tag) = entry.tag() else { continue };
         let packed = BASE64_STANDARD.decode(entry.encoded_histogram()).map_err(|e| refuse(e.to_string()))?;
         let histogram =
-            deserializer.deserialize(&mut Cursor::new(packed)).map_err(|e| refuse(e.to_string()))?;
+            histogram_math::deserialize(&mut Cursor::new(packed)).map_err(|e| refuse(e.to_string()))?;
         take(tag.as_str(), entry.start_timestamp(), &histogram).map_err(refuse)?;
     }
     Ok(())

@@ -9,6 +9,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use load::check::DataCheckCounts;
 use load::group::ShareStats;
+use load::histogram_math;
 use serde::{Deserialize, Serialize};
 
 use super::attribution::Attribution;
@@ -401,7 +402,7 @@ impl Percentiles {
             .map(|rung| reportable_percentile_ns(histogram, rung).map(|value| value as f64 / unit));
         Some(Self {
             count: histogram.len(),
-            mean: (histogram.mean()).round() / unit,
+            mean: histogram_math::mean(histogram).round() / unit,
             min: histogram.min() as f64 / unit,
             p50,
             p90,

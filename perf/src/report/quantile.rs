@@ -5,6 +5,7 @@
 //! then print `-`, `report.json` has `null` and the curve shows a hollow point.
 
 use hdrhistogram::Histogram;
+use load::histogram_math;
 
 /// Minimum number of samples beyond a percentile for it to be reported.
 pub const SAMPLES_BEYOND_MIN: u64 = 10;
@@ -47,7 +48,7 @@ pub fn reportable_percentile_ns(histogram: &Histogram<u64>, rung: PercentileSpec
 /// Returns the value at a quantile in nanoseconds, regardless of the sample count. It never exceeds the largest
 /// sample.
 pub fn value_ns(histogram: &Histogram<u64>, quantile: f64) -> u64 {
-    histogram.value_at_quantile(quantile).min(histogram.max())
+    histogram_math::value_at_quantile(histogram, quantile).min(histogram.max())
 }
 
 #[cfg(test)]

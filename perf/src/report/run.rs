@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use load::histogram_math;
 
 use super::data::{CheckVerdict, Counts, Interval, LatencySet, SCHEMA_VERSION, Verdict, latency_histogram};
 use super::hlog::{self, tagged};
@@ -247,7 +248,7 @@ fn slot<'a>(set: &'a mut LatencySet, tag: &str) -> Option<&'a mut Option<Histogr
 }
 
 fn add(into: &mut Option<Histogram<u64>>, histogram: &Histogram<u64>) -> Result<(), String> {
-    into.get_or_insert_with(latency_histogram).add(histogram).map_err(|e| e.to_string())
+    histogram_math::add(into.get_or_insert_with(latency_histogram), histogram).map_err(|e| e.to_string())
 }
 
 fn agree(run: &Run, dir: &Path) -> Result<(), ReadRunError> {

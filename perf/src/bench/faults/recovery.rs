@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use load::histogram_math;
 use load::interval::Interval;
 
 use crate::report::faults::{FaultEffect, FaultPeriod, NormalRange};
@@ -31,7 +32,7 @@ const LASTING_INTERVALS: usize = 10;
 /// The figures by which an interval is judged.
 fn figures(interval: &Interval) -> NormalRange {
     let p99 = |samples: &Option<Histogram<u64>>| {
-        samples.as_ref().map_or(0.0, |samples| samples.value_at_quantile(0.99) as f64 / 1e3)
+        samples.as_ref().map_or(0.0, |samples| histogram_math::value_at_quantile(samples, 0.99) as f64 / 1e3)
     };
     let per_s = |records: u64| records as f64 / interval.length.as_secs_f64();
     NormalRange {

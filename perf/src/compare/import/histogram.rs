@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use flate2::bufread::ZlibDecoder;
 use hdrhistogram::Histogram;
-use hdrhistogram::serialization::Deserializer;
+use load::histogram_math;
 
 pub(super) const CORRUPT: &str = "the histogram is truncated or corrupt; remove this line to import the rest";
 
@@ -44,7 +44,7 @@ pub(super) fn decode(payload: &str) -> anyhow::Result<Histogram<u64>> {
     // the `hdrhistogram` crate rejects.
     header[NORMALIZING_OFFSET].fill(0);
     header[CONVERSION_RATIO].copy_from_slice(&1.0_f64.to_be_bytes());
-    Deserializer::new().deserialize(&mut header.as_slice().chain(reader)).ok().context(CORRUPT)
+    histogram_math::deserialize(&mut header.as_slice().chain(reader)).ok().context(CORRUPT)
 }
 
 #[cfg(test)]

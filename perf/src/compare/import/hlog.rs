@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
 use hdrhistogram::Histogram;
+use load::histogram_math;
 
 use super::argument::{InputArgument, TimeUnit};
 use super::histogram::{CORRUPT, decode};
@@ -117,15 +118,14 @@ fn split_interval(line: &str) -> Option<(&str, &str)> {
 }
 
 fn add_interval(total: &mut Histogram<u64>, payload: &str, unit: TimeUnit) -> anyhow::Result<()> {
-    for bucket in decode(payload)?.iter_recorded() {
-        let value = bucket.value_iterated_to();
+    for (value, count) in histogram_math::recorded(&decode(payload)?) {
         let ns = value.saturating_mul(unit.nanoseconds());
         ensure!(
             ns <= PLAUSIBLE_NS_MAX,
             "the value {value} would be a latency of more than a day; check the unit"
         );
-        total.len().checked_add(bucket.count_at_value()).context(CORRUPT)?;
-        total.record_n(ns, bucket.count_at_value())?;
+        total.len().checked_add(count).context(CORRUPT)?;
+        total.record_n(ns, count)?;
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! Decides whether a run's rate is sustainable: producers reach it, replicas and consumers keep up and
 //! every limit holds.
 
+use load::histogram_math;
+
 use super::consumers::ConsumerProgress;
 use super::document::{CurveLimit, latency_limits, limited_percentiles};
 use super::point::{CurvePoint, LimitingFactor, PointLatency, rate_text};
@@ -135,9 +137,9 @@ fn exceeded_without(run: &Run, limit: Option<&CurveLimit>, slowest_share: f64, m
         };
         let quantile = percentile.quantile() - slowest_share;
         quantile > 0.0
-            && samples
-                .as_ref()
-                .is_some_and(|samples| samples.value_at_quantile(quantile) as f64 / 1e3 > us + margin_us)
+            && samples.as_ref().is_some_and(|samples| {
+                histogram_math::value_at_quantile(samples, quantile) as f64 / 1e3 > us + margin_us
+            })
     };
     latency_limits(limit, &run.document.slo).into_iter().any(exceeded)
 }
@@ -173,7 +175,7 @@ fn exceeded(run: &Run, limit: &CurveLimit) -> Option<Objection> {
 fn response_us(intervals: &[Interval], percentile: Percentile) -> Option<f64> {
     let mut sum = latency_histogram();
     for histogram in intervals.iter().filter_map(|interval| interval.latency.produce_response.as_ref()) {
-        sum.add(histogram).ok()?;
+        histogram_math::add(&mut sum, histogram).ok()?;
     }
     percentile.us(&sum)
 }

@@ -4,6 +4,7 @@
 use std::fmt::Write;
 
 use hdrhistogram::Histogram;
+use load::histogram_math;
 
 use super::axis::{Scale, Tick, log_range, log_ticks};
 use super::curve::Series;
@@ -87,9 +88,9 @@ impl DistributionAxes {
 pub(super) fn binned(histogram: &Histogram<u64>, range: (f64, f64), bins: usize) -> Vec<u64> {
     let scale = Scale::logarithmic(range, (0.0, bins as f64));
     let mut counts = vec![0; bins];
-    for step in histogram.iter_recorded() {
-        let bin = (scale.at(step.value_iterated_to() as f64) as usize).min(bins - 1);
-        counts[bin] += step.count_since_last_iteration();
+    for (value, count) in histogram_math::recorded(histogram) {
+        let bin = (scale.at(value as f64) as usize).min(bins - 1);
+        counts[bin] += count;
     }
     counts
 }
