@@ -2,16 +2,14 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | [`cli`] | Argument parsing, the client and admin commands, and exit codes |
+//! | [`cli`] | Argument parsing, logging, the console producer and consumer, and `doctor` |
 //! | [`log`] | Offline inspection and verification of data directories |
-//! | `printable` | Escaping of untrusted text for the terminal |
 //!
-//! The `server` crate implements the broker. The `perf` crate implements `bench` and `report`. The commands use the
-//! Kafka client in the `client` crate.
+//! The `server` crate implements the broker, `perf` implements `bench` and `report`, and `commands` implements the
+//! administrative commands. All commands use the Kafka client in the `client` crate.
 
 pub mod cli;
 pub mod log;
-mod printable;
 
 /// The commit of this build, or `development` for a development build.
 const COMMIT: &str = env!("BUILD_COMMIT");

@@ -25,6 +25,7 @@ impl Signal {
     }
 
     /// Wakes all tasks that are currently waiting.
+    #[inline]
     pub fn notify(&self) {
         self.count.set(self.count.get() + 1);
         let waiting = self.wakers.borrow().len();
@@ -55,6 +56,7 @@ pub struct Wait<'a> {
 impl Future for Wait<'_> {
     type Output = ();
 
+    #[inline]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         if self.signal.count.get() != self.seen {
             return Poll::Ready(());

@@ -107,6 +107,7 @@ impl PartitionState {
     /// Returns the log directory of the replica on `node`. If the replica's last move is among the `abandoned` moves,
     /// returns that move's source directory.
     #[must_use]
+    #[inline]
     pub fn directory_on(&self, node: NodeId, abandoned: &[MoveIntent]) -> Uuid {
         let Some(entry) = self.directory_entry(node) else { return METADATA_DIRECTORY };
         abandoned
@@ -181,6 +182,7 @@ impl PartitionState {
 
     /// The number of replicas, excluding those that a reassignment is adding.
     #[must_use]
+    #[inline]
     pub fn replication_factor(&self) -> usize {
         self.reassignment.as_ref().map_or(self.replicas.len(), |r| r.from.len())
     }

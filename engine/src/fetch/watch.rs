@@ -35,6 +35,7 @@ impl Watchers {
         self.armed.borrow().is_empty()
     }
 
+    #[inline]
     pub(crate) fn fire(&self) {
         self.generation.update(|generation| generation + 1);
         for (fired, slot) in self.armed.borrow_mut().drain() {

@@ -34,6 +34,7 @@ impl TopicEntry {
     /// Whether the partition's ISR satisfies `min.insync.replicas`. As in Kafka, the minimum is capped at the
     /// replication factor.
     #[must_use]
+    #[inline]
     pub fn has_enough_in_sync(&self, partition: &Partition) -> bool {
         partition.isr.len() >= self.min_isr(partition)
     }

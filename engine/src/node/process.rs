@@ -89,6 +89,7 @@ impl Node {
     /// Returns the core that owns a partition. If the replica's log directory is not open, returns core 0, which then
     /// receives the requests although it does not host the partition.
     #[must_use]
+    #[inline]
     pub fn core_of(&self, partition: &Partition) -> CoreId {
         self.hosting_core(partition).unwrap_or_default()
     }

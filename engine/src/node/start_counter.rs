@@ -9,10 +9,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::Signal;
 use base::io::{DiskFault, Runtime};
+use base::{Signal, join_all_boxed};
 use cluster::controller::has_replicas;
-use futures_util::future::join_all;
 use metadata::{Image, Partition};
 use storage::shard::StartCounter;
 
@@ -107,7 +106,7 @@ impl<R: Runtime> StartCounterWriter<R> {
         if !self.write(0, current()).await || online.is_empty() {
             return;
         }
-        let written = join_all(online.iter().map(|&at| self.write(at, next.clone()))).await;
+        let written = join_all_boxed(online.iter().map(|&at| self.write(at, next.clone()))).await;
         for (&at, _) in online.iter().zip(written).filter(|(_, is_written)| *is_written) {
             self.counter.borrow_mut().confirm(dirs[at].id);
         }

@@ -5,10 +5,10 @@
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
-use base::NodeId;
 use base::io::Runtime;
+use base::{NodeId, join_all_boxed};
 use bytes::Bytes;
-use futures_util::future::{LocalBoxFuture, join_all};
+use futures_util::future::LocalBoxFuture;
 
 use super::context::CoreContext;
 use super::limits::STATUS_TIMEOUT;
@@ -44,7 +44,7 @@ impl<R: Runtime> StatusExchange<R> {
     /// Queries all registered brokers, including this one. A broker that does not respond has an empty report.
     pub async fn collect(&self, query: &Bytes) -> Vec<(NodeId, Bytes)> {
         let nodes: Vec<NodeId> = self.context.catalog().image().brokers().map(|(node, _)| node).collect();
-        let reports = join_all(nodes.iter().map(|node| self.report_of(*node, query.clone()))).await;
+        let reports = join_all_boxed(nodes.iter().map(|node| self.report_of(*node, query.clone()))).await;
         nodes.into_iter().zip(reports).collect()
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{Instant, Now};
+use futures_util::future::LocalBoxFuture;
 use runtime::RingDisk;
 use runtime::executor::Task;
 use runtime::lend::Loan;
@@ -39,12 +40,14 @@ impl Runtime for CoreRuntime {
         runtime::clock::is_synchronised()
     }
 
+    #[inline]
     fn spawn(&self, job: impl Future<Output = ()> + 'static) {
-        runtime::executor::spawn(job).detach();
+        spawn_boxed(Box::pin(job)).detach();
     }
 
+    #[inline]
     fn start(&self, job: impl Future<Output = ()> + 'static) -> Task<()> {
-        runtime::executor::spawn(job)
+        spawn_boxed(Box::pin(job))
     }
 
     async fn stop(&self, job: Task<()>) {
@@ -70,4 +73,9 @@ impl Runtime for CoreRuntime {
     fn random_id(&self) -> Uuid {
         Uuid::new_v4()
     }
+}
+
+/// The engine has over a hundred kinds of task. With a boxed future, the code that runs a task is compiled only once.
+fn spawn_boxed(job: LocalBoxFuture<'static, ()>) -> Task<()> {
+    runtime::executor::spawn(job)
 }

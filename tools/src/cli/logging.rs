@@ -2,10 +2,10 @@
 
 use std::io::IsTerminal;
 
+use commands::exit::UsageError;
 use tracing_subscriber::EnvFilter;
 
 use super::LogFormat;
-use super::exit::UsageError;
 
 /// Each log target of an earlier release, paired with the current target of the same code.
 const MOVED_TARGETS: [(&str, &str); 14] = [

@@ -1,69 +1,26 @@
 //! The `ringlog` command line: argument parsing, logging setup and dispatch to the subcommands.
 //!
 //! Results go to standard output and diagnostics to standard error, so that results can be piped. An error is printed
-//! as one line and mapped to an exit code by [`exit`]. Administrative commands use the Kafka protocol, so they also
-//! work with other Kafka-compatible brokers.
+//! as one line and mapped to an exit code by [`exit`]. The administrative commands are in the [`commands`] crate.
 //!
-//! Each public module other than `exit` implements top-level commands. The other modules are:
+//! Each public module implements top-level commands. The other modules are:
 //!
 //! | Modules | Purpose |
 //! |---|---|
-//! | `certs`, `init`, `placement`, `recover`, `status` | Subcommands of `ringlog cluster` |
-//! | `capture` | `ringlog bench capture` |
 //! | `bench_usage` | The short help of `ringlog bench`, and advice for mistaken options |
-//! | `elect`, `settings` | `ringlog partition elect` and `ringlog serve --list-settings` |
-//! | `connect`, `cluster` | Connection options, broker connections and cluster metadata |
-//! | `offsets`, `quorum`, `reassign`, `replica_lag`, `time_lag` | Requests that several commands share |
-//! | `escape`, `names`, `pattern`, `time_args` | Argument parsers |
-//! | `format`, `output`, `table` | Record templates, JSON output and tables |
+//! | `escape`, `format` | Delimiters and record templates |
 //! | `logging` | The filter and format of the process's own log |
 //!
 //! Doc comments on clap items are the `--help` text and the source of `docs/reference/commands.md`.
 
-pub mod acl;
-pub mod bench;
 mod bench_usage;
-pub mod broker;
-mod capture;
-mod certs;
-pub mod clock;
-mod cluster;
-pub mod config;
-pub(crate) mod connect;
 pub mod consume;
-pub mod debug;
 pub mod doctor;
-mod elect;
 mod escape;
-pub mod exit;
 mod format;
-pub mod group;
-pub mod health;
-mod init;
 mod logging;
-mod names;
-mod offsets;
-pub(crate) mod output;
-pub mod partition;
-mod pattern;
-mod placement;
 pub mod produce;
-pub mod profile;
-mod quorum;
-pub mod quota;
-mod reassign;
-mod recover;
 pub mod reference;
-mod replica_lag;
-pub mod serve;
-mod settings;
-mod status;
-mod table;
-mod time_args;
-mod time_lag;
-pub mod topic;
-pub mod txn;
-pub mod user;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -72,6 +29,10 @@ use std::sync::atomic::AtomicBool;
 
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use client::security::{self, secrets};
+use commands::{
+    acl, bench, broker, clock, config, debug, exit, group, health, partition, profile, quota, serve, topic,
+    txn, user,
+};
 use metadata::config::topic as topic_settings;
 use perf::bench::BrokerSettingChecks;
 use perf::report::command::{self as report, ReportArgs};

@@ -2,9 +2,8 @@
 
 use std::io::{self, BufWriter, Write};
 
+use commands::printable::{printable, printable_json};
 use serde_json::{Map, Value};
-
-use crate::printable::{printable, printable_json};
 
 /// A writer of text or JSON lines.
 pub(super) struct LinePrinter<W: Write> {

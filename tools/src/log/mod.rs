@@ -34,11 +34,10 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use commands::output::OutputArgs;
 pub(crate) use files::is_data_dir;
 use lines::LinePrinter;
 pub(crate) use verify::data_dir::missing_files;
-
-use crate::cli::output::OutputArgs;
 
 /// The exit code when corruption is found.
 pub const EXIT_DAMAGE: u8 = 5;

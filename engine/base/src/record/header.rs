@@ -140,12 +140,14 @@ impl BatchHeader {
     /// Returns the header at the start of `bytes`, or `None` if there are fewer than 61 bytes. The fields are not
     /// validated.
     #[must_use]
+    #[inline]
     pub fn peek(bytes: &[u8]) -> Option<&BatchHeader> {
         BatchHeader::ref_from_prefix(bytes).ok().map(|(header, _)| header)
     }
 
     /// Like [`BatchHeader::peek`], but allows modifying the header in place.
     #[must_use]
+    #[inline]
     pub fn peek_mut(bytes: &mut [u8]) -> Option<&mut BatchHeader> {
         BatchHeader::mut_from_prefix(bytes).ok().map(|(header, _)| header)
     }
@@ -188,6 +190,7 @@ impl BatchHeader {
 
     /// Returns the batch's total size, or `None` if the length field makes it shorter than a header.
     #[must_use]
+    #[inline]
     pub fn total_bytes(&self) -> Option<usize> {
         let total = i64::from(self.batch_length.get()) + LOG_OVERHEAD as i64;
         usize::try_from(total).ok().filter(|&n| n >= HEADER_BYTES)
@@ -365,6 +368,7 @@ pub const CRC_FROM: usize = 21;
 
 /// Returns whether the stored CRC matches the batch's contents from byte 21 on.
 #[must_use]
+#[inline]
 pub fn crc_matches(batch: &[u8]) -> bool {
     BatchHeader::peek(batch).is_some_and(|h| h.crc() == crc32c::crc32c(&batch[CRC_FROM..]))
 }

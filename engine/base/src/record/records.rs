@@ -167,6 +167,7 @@ pub struct Records<'a> {
 /// # Errors
 /// If the batch is shorter than a header, has an unknown codec or corrupt data, or decompresses to more than
 /// `max_out` bytes.
+#[inline]
 pub fn payload(batch: &[u8], max_out: usize) -> Result<Cow<'_, [u8]>, InflateError> {
     let header = BatchHeader::peek(batch).ok_or(InflateError::Damaged)?;
     let records = &batch[HEADER_BYTES..];

@@ -444,6 +444,7 @@ fn walk(header: &BatchHeader, records: &[u8], limits: &Limits) -> Result<i64, Ba
 }
 
 /// Returns the maximum timestamp `max`, or an error if any record lacked a required key or had an invalid timestamp.
+#[inline]
 fn verdict(max: i64, bad: Vec<BadTimestamp>, keyless: Vec<i32>) -> Result<i64, BatchError> {
     if !keyless.is_empty() {
         return Err(BatchError::Keyless { records: keyless });

@@ -123,6 +123,7 @@ impl TopicSettings {
 
     /// Returns the limits for validating a batch that is produced to this topic at `now`.
     #[must_use]
+    #[inline]
     pub fn limits(&self, produce_version: i16, now: WallMs) -> Limits {
         Limits {
             max_bytes: self.max_message_bytes,
@@ -142,6 +143,7 @@ impl TopicSettings {
     /// Returns the age at which a segment is rolled, in milliseconds. For a compacted topic it is capped at the
     /// maximum compaction lag, because only closed segments are compacted.
     #[must_use]
+    #[inline]
     pub fn roll_ms(&self) -> u64 {
         if self.cleanup.compacts() {
             self.segment_ms.min(self.max_compaction_lag_ms)

@@ -217,6 +217,7 @@ impl Image {
     /// Looks up the uploaded part of a partition. Returns `None` if the topic is not tiered, and before the first
     /// upload.
     #[must_use]
+    #[inline]
     pub fn remote_partition(&self, key: PartitionKey) -> Option<RemotePartition> {
         let remote = self.remote();
         let log = *remote.log(key)?;

@@ -193,13 +193,15 @@ impl RingDisk {
         file: &FileName,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> DiskResult<T> {
-        let work = ring::blocking(move || {
+        // With a trait object, the code that runs the call is compiled once per result type instead of per caller.
+        let work: Box<dyn FnOnce() -> io::Result<T> + Send> = Box::new(move || {
             step.reached(Moment::Before);
             let done = work();
             step.reached(Moment::After);
             done
         });
-        self.in_time(op, file, work).await
+
+        self.in_time(op, file, ring::blocking(work)).await
     }
 
     /// Syncs the whole file system, and also flushes one file to force a device cache flush.

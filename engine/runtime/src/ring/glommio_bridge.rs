@@ -61,24 +61,28 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 pub(crate) async fn run_on_glommio<T: 'static>(work: impl Future<Output = T> + 'static) -> T {
     let (tell, told) = oneshot::channel();
     let under_way = InFlightGuard::begin();
-    let job = async move {
+    start_job(Box::pin(async move {
         let value = work.await;
         drop(under_way);
         AT_WORK.set(AT_WORK.get() - 1);
         // The caller may have dropped its future.
         let _ = tell.send(value);
-    };
-    AT_WORK.set(AT_WORK.get() + 1);
-    if Ring::here().has_uring() {
-        JOBS.with_borrow_mut(|jobs| jobs.push(Box::pin(job)));
-        call();
-    } else {
-        spawn(job).detach();
-    }
+    }));
+
     match told.await {
         Ok(value) => value,
         // The executor is being torn down.
         Err(oneshot::Canceled) => pending().await,
+    }
+}
+
+fn start_job(job: Pin<Box<dyn Future<Output = ()>>>) {
+    AT_WORK.set(AT_WORK.get() + 1);
+    if Ring::here().has_uring() {
+        JOBS.with_borrow_mut(|jobs| jobs.push(job));
+        call();
+    } else {
+        spawn(job).detach();
     }
 }
 

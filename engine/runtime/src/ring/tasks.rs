@@ -111,6 +111,7 @@ pub(super) fn cut_turn(turn: Duration) {
 }
 
 /// Returns whether a task is runnable now, or will be after the next poll of the ring.
+#[inline]
 pub(super) fn are_ready() -> bool {
     READY.with_borrow(|ready| !ready.is_empty()) || YIELDED.with_borrow(|yielded| !yielded.is_empty())
 }

@@ -29,6 +29,7 @@ pub(super) struct Timers {
 
 impl Timers {
     /// Returns the earliest deadline of an active timer.
+    #[inline]
     pub(super) fn next(&self) -> Option<Instant> {
         let mut times = self.times.borrow_mut();
         while let Some(Reverse((at, number, place))) = times.peek() {

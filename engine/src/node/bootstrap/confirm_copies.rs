@@ -9,11 +9,11 @@ use std::pin::pin;
 use std::time::Duration;
 
 use base::io::{BLOCK, Link, Network, Runtime};
-use base::{CoreId, LogRateLimiter, NodeId, PartitionKey};
+use base::{CoreId, LogRateLimiter, NodeId, PartitionKey, join_all_boxed};
 use cluster::peer::{
     ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
 };
-use futures_util::future::{join_all, select};
+use futures_util::future::select;
 use metadata::{Image, MetadataProgress, ProgressFile, StartHistory};
 use storage::shard::{DISCREPANCY_REMEDY, ReplicaSurvey, record_only_copies};
 
@@ -62,9 +62,10 @@ impl<R: Runtime, N: Network> CopyCheck<'_, R, N> {
         let (own, mut image, mut logged) = (self.myself.node, self.lost.image.clone(), String::new());
         loop {
             // The ISRs and the assignments may have changed while this broker was down.
-            let newer = join_all(image.sessions().map(|(node, _)| self.newer_image(&image, node))).await;
+            let newer =
+                join_all_boxed(image.sessions().map(|(node, _)| self.newer_image(&image, node))).await;
             image = newer.into_iter().flatten().max_by_key(Image::position).unwrap_or(image);
-            let intact = join_all(image.sessions().map(|(node, _)| self.intact_on(&image, node))).await;
+            let intact = join_all_boxed(image.sessions().map(|(node, _)| self.intact_on(&image, node))).await;
             let intact: BTreeMap<_, _> = intact.into_iter().flatten().collect();
             let (mut unconfirmed, mut awaited) = (BTreeSet::new(), BTreeSet::new());
             for key in &self.lost.survey.at_risk {

@@ -5,10 +5,9 @@
 //! out of date.
 
 use base::io::{Disk, DiskError, Network, Runtime};
-use base::{CoreId, NodeId};
+use base::{CoreId, NodeId, join_all_boxed};
 use cluster::controller::{is_quorum_recovery, prepare_adoption};
 use cluster::peer::{DialTarget, LocalBroker, OutboundHandshake, ProtocolVersions};
-use futures_util::future::join_all;
 use metadata::{
     Image, MetadataProgress, OpenError, ProgressFile, QuorumMembership, ReplicaKey, StartHistory,
     StoredMetadata, read_quorum_membership,
@@ -75,7 +74,7 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
         request_newer(runtime, &link, local.position().index).await
     };
     let others = local.sessions().map(|(node, _)| node).filter(|node| *node != own.node);
-    let newer = join_all(others.map(fetch)).await.into_iter().flatten();
+    let newer = join_all_boxed(others.map(fetch)).await.into_iter().flatten();
     let Some(image) = newer.max_by_key(|image| image.position()) else { return Ok(()) };
     tracing::warn!(
         local_index = local.position().index,

@@ -13,8 +13,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{CoreId, NodeId, Offset, PartitionKey};
-use futures_util::future::join_all;
+use base::{CoreId, NodeId, Offset, PartitionKey, join_all_boxed};
 
 use super::lag_report::{CommitLag, GroupLag};
 use super::lag_selection::LagSelection;
@@ -41,7 +40,8 @@ impl<R: Runtime> Groups<R> {
         let mut report = self.list_committed_offsets(is_wanted).await;
         let by_leader = self.plan_lag_queries(&mut report, cache).await;
         let results =
-            join_all(by_leader.iter().map(|(leader, queries)| self.query_leader(*leader, queries))).await;
+            join_all_boxed(by_leader.iter().map(|(leader, queries)| self.query_leader(*leader, queries)))
+                .await;
         cache.0.clear();
         for ((query, commit), result) in by_leader.into_values().flatten().zip(results.into_iter().flatten())
         {
@@ -78,7 +78,8 @@ impl<R: Runtime> Groups<R> {
             by_leader.entry(leader.unwrap_or(self.context.node.id)).or_default().push((query, row));
         }
         let results =
-            join_all(by_leader.iter().map(|(leader, queries)| self.query_leader(*leader, queries))).await;
+            join_all_boxed(by_leader.iter().map(|(leader, queries)| self.query_leader(*leader, queries)))
+                .await;
         let mut readable = vec![None; offsets.len()];
         for ((_, row), result) in by_leader.values().flatten().zip(results.into_iter().flatten()) {
             readable[*row] = result.offsets();

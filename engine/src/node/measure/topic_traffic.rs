@@ -31,6 +31,7 @@ impl AddAssign for ClientTraffic {
 pub(in crate::node) struct TopicTraffic(RefCell<FxHashMap<TopicId, ClientTraffic>>);
 
 impl TopicTraffic {
+    #[inline]
     pub(in crate::node) fn add_produced(&self, topic: TopicId, produced_records: u64, produced_bytes: u64) {
         *self.0.borrow_mut().entry(topic).or_default() +=
             ClientTraffic { produced_records, produced_bytes, fetched_bytes: 0 };

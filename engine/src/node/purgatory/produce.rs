@@ -89,6 +89,7 @@ impl ProduceAppends {
     }
 
     /// Records an appended batch whose result starts at byte `position` of the response.
+    #[inline]
     pub(crate) fn add(&mut self, key: PartitionKey, appended: &Appended, position: usize) {
         self.ticket = Some(self.ticket().max(appended.ticket));
         if self.acks != Acks::Leader {

@@ -65,13 +65,33 @@ impl<R: Runtime> MetadataQuorum<R> {
         cause: ChangeCause,
         decide: impl Fn(&Catalog) -> (Vec<MetadataRecord>, T),
     ) -> Result<T, ControlError> {
+        let mut latest_result = None;
+        let mut decide_records = |catalog: &Catalog| {
+            let (records, result) = decide(catalog);
+            latest_result = Some(result);
+            records
+        };
+
+        self.decide_and_propose(guarantee, cause, &mut decide_records).await?;
+        Ok(latest_result.expect("a change is decided before it succeeds"))
+    }
+
+    /// Takes a trait object, so that it is compiled once for all kinds of change.
+    async fn decide_and_propose(
+        self: &Rc<Self>,
+        guarantee: ChangeGuarantee,
+        cause: ChangeCause,
+        decide: &mut dyn FnMut(&Catalog) -> Vec<MetadataRecord>,
+    ) -> Result<(), ControlError> {
         let deadline = self.change_deadline(CHANGE_TIMEOUT);
         let mut guard = self.change_lock.lock().await;
         let connect_deadline = self.context.monotonic().after(PEER_CONNECT_WAIT);
+
         loop {
             let catalog = self.context.catalog();
-            let (mut records, value) = decide(&catalog);
+            let mut records = decide(&catalog);
             normalize(&catalog, &mut records);
+
             let version_of = |node| {
                 if node == self.context.node.id {
                     Some(ProtocolVersions::SUPPORTED.last)
@@ -94,6 +114,7 @@ impl<R: Runtime> MetadataQuorum<R> {
                 }
                 Err(node) => return Err(ControlError::UnsupportedByBroker(node)),
             }
+
             let is_change = !records.is_empty();
             if !is_change && guarantee == ChangeGuarantee::Committed {
                 // No change seems necessary, but this broker's metadata may be stale. Send an empty proposal, so that
@@ -104,9 +125,10 @@ impl<R: Runtime> MetadataQuorum<R> {
                     {
                         continue;
                     }
-                    _ => return Ok(value),
+                    _ => return Ok(()),
                 }
             }
+
             if is_change && self.context.node.read_only {
                 return Err(ControlError::ReadOnly);
             }
@@ -116,14 +138,15 @@ impl<R: Runtime> MetadataQuorum<R> {
             if let Some(lost) = self.context.node.directory_status.lost_reason().filter(|_| is_change) {
                 return Err(ControlError::DirectoryLost(lost.to_owned()));
             }
+
             let can_retry = self.context.monotonic() < deadline;
             match result {
                 Ok(()) => {
                     change_log::log_partition_changes(catalog.image(), &records, cause);
-                    return Ok(value);
+                    return Ok(());
                 }
                 Err(ProposalError::NotYetApplied) if guarantee == ChangeGuarantee::Committed => {
-                    return Ok(value);
+                    return Ok(());
                 }
                 Err(ProposalError::NotYetApplied) => return Err(ControlError::InDoubt),
                 // The wait for this broker's turn must not delay its ISR changes.

@@ -5,8 +5,10 @@ use std::rc::Rc;
 use base::io::Runtime;
 use base::{CoreId, NodeId};
 use cluster::controller::{BootstrapUsers, IsrChange, ProducerIds, allocate_producer_ids, isr_records};
+use futures_util::future::LocalBoxFuture;
 use metadata::MetadataRecord;
 
+use super::boxed_change::{BoxedChange, BoxedResult, box_change};
 use super::change_log::ChangeCause;
 use super::changes::ChangeGuarantee;
 use super::error::ControlError;
@@ -49,11 +51,8 @@ impl<R: Runtime> QuorumClient<R> {
         T: Send + 'static,
         F: Fn(&Catalog) -> (Vec<MetadataRecord>, T) + Send + 'static,
     {
-        self.context
-            .call(self, CoreId(0), move |client| async move {
-                client.quorum().commit_change(ChangeCause::Requested, decide).await
-            })
-            .await
+        let (change, unbox) = box_change(decide);
+        self.forward_change(ChangeGuarantee::Committed, ChangeCause::Requested, change).await.map(unbox)
     }
 
     /// Like [`Self::change_metadata`], for callers that act on the resulting state. On success, either the active
@@ -70,11 +69,19 @@ impl<R: Runtime> QuorumClient<R> {
         T: Send + 'static,
         F: Fn(&Catalog) -> (Vec<MetadataRecord>, T) + Send + 'static,
     {
-        self.context
-            .call(self, CoreId(0), move |client| async move {
-                client.quorum().run_metadata_change(ChangeGuarantee::Confirmed, cause, decide).await
-            })
-            .await
+        let (change, unbox) = box_change(decide);
+        self.forward_change(ChangeGuarantee::Confirmed, cause, change).await.map(unbox)
+    }
+
+    fn forward_change(
+        self: &Rc<Self>,
+        guarantee: ChangeGuarantee,
+        cause: ChangeCause,
+        change: BoxedChange,
+    ) -> LocalBoxFuture<'_, Result<BoxedResult, ControlError>> {
+        Box::pin(self.context.call(self, CoreId(0), move |client| async move {
+            client.quorum().run_metadata_change(guarantee, cause, change).await
+        }))
     }
 
     /// Waits until every core has applied the metadata up to `index`.
@@ -168,6 +175,15 @@ impl<R: Runtime> QuorumClient<R> {
         T: Send + 'static,
         F: Fn(&Catalog) -> (Vec<MetadataRecord>, T) + Send + 'static,
     {
+        let (change, unbox) = box_change(decide);
+        self.forward_change_within(timeout, change).await.map(unbox)
+    }
+
+    fn forward_change_within(
+        self: &Rc<Self>,
+        timeout: ChangeTimeout,
+        decide: BoxedChange,
+    ) -> LocalBoxFuture<'_, Result<BoxedResult, ControlError>> {
         let run = move |client: Rc<Self>| async move {
             let quorum = client.quorum().clone();
             let change = move |deadline| async move {
@@ -175,7 +191,7 @@ impl<R: Runtime> QuorumClient<R> {
             };
             client.quorum().run_within(timeout, change).await
         };
-        self.context.call(self, CoreId(0), run).await
+        Box::pin(self.context.call(self, CoreId(0), run))
     }
 
     /// Whether this broker believes that it is the active controller. Always false on cores other than core 0.

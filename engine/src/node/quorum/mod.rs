@@ -18,6 +18,7 @@
 //! | `change_log` | logging leader and ISR changes with their cause |
 //! | `isr_batches` | combining the ISR changes of all cores |
 //! | `client` | metadata changes from any core |
+//! | `boxed_change` | the form in which `client` forwards a change |
 //! | `changes` | deciding and committing one change at a time |
 //! | `requested_change` | retrying a client's change until its timeout |
 //! | `error` | the errors of metadata changes |
@@ -29,6 +30,7 @@
 //! | `rollback_evidence` | the stored metadata progress of other brokers |
 //! | `voter_set` | reading and changing the voter set |
 
+mod boxed_change;
 pub(crate) mod change_log;
 pub(crate) mod changes;
 pub(crate) mod client;

@@ -6,11 +6,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, NodeId};
+use base::{CoreId, NodeId, join_all_boxed};
 use cluster::quorum::{
     QuorumMember, RaftMessage, RaftMessageBody, RaftMessageError, RestartedVoter, Voter, VoterError,
 };
-use futures_util::future::join_all;
 use metadata::Image;
 use metadata::storage::decode_snapshot;
 
@@ -106,7 +105,7 @@ impl<R: Runtime> MetadataQuorum<R> {
                 publisher.publish(image)
             })
         };
-        join_all((1..self.context.node.cores).map(apply)).await;
+        join_all_boxed((1..self.context.node.cores).map(apply)).await;
         // Newly committed metadata ends any divergence. A diverged log advances only when the quorum continues this
         // broker's history, or after a quorum recovery.
         self.context.node.is_diverged.store(false, Ordering::Relaxed);

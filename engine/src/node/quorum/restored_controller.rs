@@ -8,11 +8,10 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use base::NodeId;
 use base::io::Runtime;
+use base::{NodeId, join_all_boxed};
 use cluster::controller::prepare_adoption;
 use cluster::quorum::{CommittedMetadata, QuorumMember};
-use futures_util::future::join_all;
 use metadata::storage::decode_snapshot;
 use metadata::{Image, Position};
 
@@ -40,7 +39,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         loop {
             let pending = self.peers.connected().into_iter().filter(|node| !responded.contains(node));
             let fetches: Vec<_> = pending.map(|node| self.fetch_continuation(node, latest.clone())).collect();
-            for (node, image) in join_all(fetches).await.into_iter().flatten() {
+            for (node, image) in join_all_boxed(fetches).await.into_iter().flatten() {
                 responded.insert(node);
                 latest = std::cmp::max_by_key(latest, image, Image::position);
             }

@@ -35,6 +35,7 @@ impl Admissions {
     }
 
     /// Returns the transaction verification result for a batch in partition `key`, if the batch is transactional.
+    #[inline]
     pub(crate) fn get(&self, key: PartitionKey, batch: &[u8]) -> Option<&Admission> {
         self.0.get(&Self::key(key, BatchHeader::peek(batch)?))
     }

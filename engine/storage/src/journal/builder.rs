@@ -519,6 +519,7 @@ impl FrameEntry {
 }
 
 /// Returns the batch's header with the assigned base offset and leader epoch, both as bytes and parsed.
+#[inline]
 fn stamped(place: &BatchPlacement, batch: &[u8]) -> ([u8; HEADER_BYTES], BatchHeader) {
     let mut head = [0u8; HEADER_BYTES];
     head.copy_from_slice(&batch[..HEADER_BYTES]);

@@ -119,6 +119,7 @@ impl JournalRing {
 
     /// Returns the space that frames can use without a checkpoint or a new file.
     #[must_use]
+    #[inline]
     pub fn bytes_writable(&self) -> u64 {
         let free: u64 = self.free.iter().map(|f| f.bytes).sum();
         free + self.active.map_or(0, |u| u.file.bytes.saturating_sub(u.end))
@@ -126,6 +127,7 @@ impl JournalRing {
 
     /// Returns the size of the largest file, which limits the size of a frame.
     #[must_use]
+    #[inline]
     pub fn bytes_largest(&self) -> u64 {
         let free = self.free.iter().map(|f| f.bytes);
         free.chain(self.sealed.iter().chain(&self.active).map(|u| u.file.bytes)).max().unwrap_or(0)

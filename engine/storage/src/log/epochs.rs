@@ -73,6 +73,7 @@ impl LeaderEpochs {
 
     /// Records that a batch of `epoch` begins at `start`. Conflicting entries are removed, since the log must have
     /// been truncated there. Returns whether the cache changed, in which case the caller rewrites the file.
+    #[inline]
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if epoch.0 < 0 || start.0 < 0 {
             return false;

@@ -81,6 +81,7 @@ impl LogOffsets {
     }
 
     /// Advances the log end offset after an append.
+    #[inline]
     pub(crate) fn append_to(&mut self, end: Offset) {
         assert!(end >= self.log_end, "an append cannot move the log end back to {end}: {self}");
         self.log_end = end;
@@ -88,6 +89,7 @@ impl LogOffsets {
     }
 
     /// Marks the records below `end` as durable.
+    #[inline]
     pub(crate) fn make_durable_to(&mut self, end: Offset) {
         assert!(end >= self.durable, "the durable offset cannot move back to {end}: {self}");
         self.durable = end;
@@ -95,6 +97,7 @@ impl LogOffsets {
     }
 
     /// Advances the high watermark to `end`, capped at the durable offset. Returns whether it moved.
+    #[inline]
     pub(crate) fn advance_high_watermark(&mut self, end: Offset) -> bool {
         let before = self.high_watermark;
         self.high_watermark = before.max(end.min(self.durable));
@@ -104,6 +107,7 @@ impl LogOffsets {
 
     /// Recomputes the last stable offset. `undecided` is the first offset of the earliest transaction that is open,
     /// or whose marker is not below the high watermark yet.
+    #[inline]
     pub(crate) fn update_last_stable(&mut self, undecided: Option<Offset>) {
         let undecided = undecided.filter(|_| !planted(Bug::ReadOpenTransactions));
         let stable = undecided.map_or(self.high_watermark, |first| first.min(self.high_watermark));

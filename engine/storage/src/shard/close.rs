@@ -1,8 +1,7 @@
 //! Clean shutdown: drains the journal and truncates every segment and index file to its exact length.
 
-use base::Now;
 use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
-use futures_util::future::join_all;
+use base::{Now, join_all_boxed};
 use metadata::config::BacklogLimit;
 
 use super::components::Shard;
@@ -185,7 +184,8 @@ impl<D: Disk> Shard<D> {
             table.slots().iter().enumerate().filter_map(unsealed_slot).collect()
         };
         for group in slots.chunks(CLOSE_CONCURRENCY) {
-            for finished in join_all(group.iter().map(|&slot| self.inner.writer.finish_partition(slot))).await
+            for finished in
+                join_all_boxed(group.iter().map(|&slot| self.inner.writer.finish_partition(slot))).await
             {
                 finished?;
             }

@@ -174,6 +174,7 @@ impl<'w> ResponseWriter<'w> {
     }
 
     /// Writes the result of a partition.
+    #[inline]
     pub fn partition(&mut self, partition: &PartitionResponse<'_>) {
         partition.write(self.w, self.shape);
         self.nesting.partition(self.w);

@@ -84,6 +84,7 @@ impl<'a> Reader<'a> {
 
     /// Reads an unsigned varint of at most 32 bits. Each byte holds seven bits, least significant first, and a
     /// continuation bit.
+    #[inline]
     pub fn uvarint(&mut self) -> Result<u32, DecodeError> {
         let at = self.at;
         let mut value = 0u32;
@@ -113,12 +114,14 @@ impl<'a> Reader<'a> {
         Ok(self.string_bytes(shape)?.map(String::from_utf8_lossy))
     }
 
+    #[inline]
     fn string_bytes(&mut self, shape: Shape) -> Result<Option<&'a [u8]>, DecodeError> {
         let length = if shape.flexible { self.compact_length()? } else { self.length(i16::into, Self::i16)? };
         length.map(|n| self.take(n)).transpose()
     }
 
     /// Reads a nullable byte array.
+    #[inline]
     pub fn bytes(&mut self, shape: Shape) -> Result<Option<&'a [u8]>, DecodeError> {
         let length = if shape.flexible { self.compact_length()? } else { self.length(i32::into, Self::i32)? };
         length.map(|n| self.take(n)).transpose()
@@ -126,6 +129,7 @@ impl<'a> Reader<'a> {
 
     /// Reads the count of a nullable array whose elements take at least `size_min` bytes each. The count is
     /// validated, so it is safe to use as a capacity.
+    #[inline]
     pub fn count(&mut self, size_min: usize, shape: Shape) -> Result<Option<u32>, DecodeError> {
         let count = if shape.flexible { self.compact_length()? } else { self.length(i32::into, Self::i32)? };
         let Some(count) = count else { return Ok(None) };

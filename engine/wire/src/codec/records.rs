@@ -81,6 +81,7 @@ impl<'a> Field<'a> for Records<'a> {
         })
     }
 
+    #[inline]
     fn write(&self, w: &mut Writer, shape: Shape) {
         match *self {
             Records::Null => w.bytes_length(None, shape),

@@ -174,6 +174,7 @@ impl Writer {
     /// Writes a nullable string. Non-flexible versions allow at most 32,767 bytes, so longer text is truncated at a
     /// character boundary. Only message text that the broker generates can be that long, so names are never
     /// truncated.
+    #[inline]
     pub fn string(&mut self, value: Option<&str>, shape: Shape) {
         let Some(text) = value else {
             return if shape.flexible { self.uvarint(0) } else { self.i16(-1) };
@@ -194,6 +195,7 @@ impl Writer {
     }
 
     /// Writes the count of a nullable array. The caller then writes the elements.
+    #[inline]
     pub fn count(&mut self, count: Option<usize>, shape: Shape) {
         match (count, shape.flexible) {
             (None, true) => self.uvarint(0),

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use base::io::Runtime;
-use base::{CoreId, NodeId};
+use base::{CoreId, NodeId, join_all_boxed};
 use bytes::Bytes;
 use coordinator::group::GroupListing;
 use engine::node::limits::GROUP_SERIES_BYTES_MAX;
@@ -13,7 +13,6 @@ use engine::node::{
     ClientTraffic, GroupLag, GroupMember, LagTimestampCache, PartitionCounts, TopicLag, TopicLogs,
 };
 use futures_util::FutureExt;
-use futures_util::future::join_all;
 use metadata::Image;
 
 use super::report::{
@@ -72,7 +71,7 @@ async fn build_report(
             status
         })
     });
-    let cores = join_all(calls).await;
+    let cores = join_all_boxed(calls).await;
     let (image, node, now_ms) = (core.catalog().image().clone(), core.node.id, clock::now().wall.0);
     let mut builder = ReportBuilder { query, image, node, now_ms, report };
     let encode = move || {

@@ -16,12 +16,12 @@ use client::group::{GroupMembership, GroupProtocol, JoinOutcome, leave, requires
 use client::metadata::NamedPartition;
 use client::retry::{BACKOFF, Retry};
 use client::{CALL_TIMEOUT, ClientError, refused};
+use commands::cluster::Cluster;
+use commands::group::view::committed;
 use wire::stored::consumer_protocol::subscription_bytes;
 use wire::{ErrorCode, heartbeat, join_group, offset_commit, sync_group};
 
 use super::reader::Cursor;
-use crate::cli::cluster::Cluster;
-use crate::cli::group::view::committed;
 
 /// The session timeout.
 const SESSION: Duration = Duration::from_secs(30);

@@ -27,15 +27,15 @@ use clap::{Args, ValueEnum};
 use client::group::assignment::AssignedPartitions;
 use client::metadata::NamedPartition;
 use client::share::AcknowledgeType;
+use commands::cluster::Cluster;
+use commands::connect::ConnectionArgs;
+use commands::exit::{INTERRUPTED, UsageError};
+use commands::pattern::Pattern;
 
 use self::member::Member;
 use self::reader::{Cursor, Reader};
 use self::start_offset::{StartOffset, place};
-use super::cluster::Cluster;
-use super::connect::ConnectionArgs;
-use super::exit::{INTERRUPTED, UsageError};
 use super::format::Format;
-use super::pattern::Pattern;
 
 /// The interval between offset commits while records are being consumed.
 const COMMIT_EVERY: Duration = Duration::from_secs(1);

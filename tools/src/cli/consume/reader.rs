@@ -9,12 +9,12 @@ use base::record::{BatchHeader, EndMarker, HEADER_BYTES, Records, payload};
 use client::metadata::{NamedPartition, TopicInfo};
 use client::retry::BACKOFF;
 use client::{ClientError, refused};
+use commands::cluster::Cluster;
 use wire::list_offsets::EARLIEST;
 use wire::{ErrorCode, List, fetch};
 
 use super::topics::{InitialPartitions, look};
 use super::{ConsumeArgs, PATIENCE};
-use crate::cli::cluster::Cluster;
 use crate::cli::format::{ConsumedRecord, Format};
 
 /// The `max_wait_ms` of a fetch.
@@ -201,7 +201,7 @@ impl<'a> Reader<'a> {
     /// Reports the first error of an outage, and returns whether to keep retrying.
     pub(super) fn tolerates_outage(&mut self, error: &anyhow::Error) -> bool {
         if self.away_since.is_none() {
-            eprintln!("{}; retrying", crate::cli::exit::sentence(error));
+            eprintln!("{}; retrying", commands::exit::sentence(error));
         }
         self.away_since.get_or_insert_with(Instant::now).elapsed() < PATIENCE
     }

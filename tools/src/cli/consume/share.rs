@@ -12,14 +12,14 @@ use client::share::{
     is_transient, leave, require_support,
 };
 use client::{ClientError, granted, refused};
+use commands::cluster::Cluster;
+use commands::exit::INTERRUPTED;
 use wire::{ErrorCode, share_acknowledge, share_fetch, share_group_heartbeat};
 
 use super::reader::{Cursor, FETCH_BYTES, FETCH_WAIT_MS, Reader};
 use super::share_offsets::{group_progress, initialize};
 use super::start_offset::{StartOffset, place};
 use super::{ConsumeArgs, PAUSE};
-use crate::cli::cluster::Cluster;
-use crate::cli::exit::INTERRUPTED;
 use crate::cli::format::ConsumedRecord;
 
 /// The number of records per fetch. It is lower than the Java client's 500, so that the records can be written to a

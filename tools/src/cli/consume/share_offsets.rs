@@ -2,13 +2,13 @@
 
 use client::share::offsets::{GroupProgress, progress, progress_request, set_start_offsets};
 use client::{ClientError, refused};
+use commands::cluster::Cluster;
+use commands::config::settings::{Resource, settings};
 use wire::ErrorCode;
 use wire::describe_configs::{RESOURCE_GROUP, SOURCE_GROUP};
 
 use super::reader::Reader;
 use super::start_offset::{StartOffset, place};
-use crate::cli::cluster::Cluster;
-use crate::cli::config::settings::{Resource, settings};
 
 pub(super) fn group_progress(cluster: &mut Cluster, group: &str) -> Result<GroupProgress, ClientError> {
     let coordinator = cluster.coordinator(group)?;

@@ -4,11 +4,11 @@ use std::str::FromStr;
 
 use client::ClientError;
 use client::metadata::{NamedPartition, TopicInfo};
+use commands::cluster::Cluster;
+use commands::time_args::{TimeAgoArg, TimestampArg};
 use wire::list_offsets::{EARLIEST, LATEST};
 
 use super::reader::Cursor;
-use crate::cli::cluster::Cluster;
-use crate::cli::time_args::{TimeAgoArg, TimestampArg};
 
 /// The starting position in each partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -4,10 +4,9 @@ use std::collections::HashMap;
 
 use client::metadata::{NamedPartition, TopicInfo};
 use client::{ClientError, refused};
+use commands::cluster::Cluster;
+use commands::pattern::Pattern;
 use wire::ErrorCode;
-
-use crate::cli::cluster::Cluster;
-use crate::cli::pattern::Pattern;
 
 /// Returns the topics that currently match these names and patterns. A literal name must exist.
 pub(super) fn look(cluster: &mut Cluster, wanted: &[Pattern]) -> Result<Vec<TopicInfo>, ClientError> {

@@ -9,6 +9,9 @@ use std::path::{Path, PathBuf};
 
 use bucket::{BucketHazards, BucketLocation, ProbeStep};
 use clap::Args;
+use commands::exit;
+use commands::output::{OutputArgs, print_json};
+use commands::table::{folded, painted_table, terminal_columns};
 use metadata::config::exposure::exposures;
 use perf::color::{VerdictStyle, paint};
 use perf::report::units;
@@ -16,10 +19,6 @@ use runtime::file_system::{Mount, lacks_fallocate};
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, open, statvfs, unlink};
 use serde_json::json;
 use storage::shard::DISCREPANCY_REMEDY;
-
-use super::exit;
-use super::output::{OutputArgs, print_json};
-use super::table::{folded, painted_table, terminal_columns};
 
 /// The arguments of `ringlog doctor`.
 #[derive(Args, Clone, Debug)]

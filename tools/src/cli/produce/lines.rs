@@ -1,9 +1,8 @@
 //! Splits the input into lines. It buffers only one line at a time, regardless of the input's size.
 
 use anyhow::bail;
+use commands::exit::UsageError;
 use perf::text::{TextDecoder, unmarked_utf16};
-
-use crate::cli::exit::UsageError;
 
 /// The maximum line length. No topic accepts a larger record, and input without line endings must not exhaust memory.
 const LINE_BYTES_MAX: usize = 1 << 30;

@@ -20,6 +20,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use clap::{Args, ValueEnum};
 use client::setup::{await_topic, request_auto_creation};
+use commands::cluster::Cluster;
+use commands::connect::ConnectionArgs;
+use commands::exit::{FAILED, UsageError};
 use encoding_rs::Encoding;
 use perf::bench::quantity::{AcksArg, CodecArg};
 use perf::text::TextDecoder;
@@ -29,10 +32,7 @@ use rustix::io::retry_on_intr;
 use self::lines::{LineSplitter, RecordTerminator};
 use self::record::RecordParser;
 use self::sender::Sender;
-use super::cluster::Cluster;
-use super::connect::ConnectionArgs;
 use super::escape::Delimiter;
-use super::exit::{FAILED, UsageError};
 
 /// Buffered records are sent if no further input arrives for this long. The delay keeps the brief pauses of a bulk
 /// writer on a pipe from splitting batches.

@@ -1,9 +1,9 @@
 //! Chooses the partition for each record.
 
 use client::metadata::TopicInfo;
+use commands::exit::UsageError;
 
 use super::record::Record;
-use crate::cli::exit::UsageError;
 
 /// The `--partition` value that partitions by key, ignoring any partition in the input.
 pub(super) const BY_KEY: i32 = -1;

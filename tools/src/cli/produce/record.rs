@@ -5,12 +5,12 @@ use std::rc::Rc;
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD};
+use commands::exit::UsageError;
 use load::clock::wall_ms;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{InputFormat, ProduceArgs};
-use crate::cli::exit::UsageError;
 
 /// Record headers as names and nullable values.
 pub(super) type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;

@@ -13,14 +13,14 @@ use client::metadata::TopicInfo;
 use client::retry::{BACKOFF, Retry, until_ready};
 use client::setup::{producer_identity, topic_configs};
 use client::{ClientError, refused};
+use commands::cluster::Cluster;
+use commands::exit::UsageError;
 use load::plan::Acks;
 use wire::{ApiKey, ErrorCode, List, Records, end_txn, produce};
 
 use super::ProduceArgs;
 use super::partitioner::{BY_KEY, choose};
 use super::record::Record;
-use crate::cli::cluster::Cluster;
-use crate::cli::exit::UsageError;
 
 /// A batch is sent when it reaches this size.
 const BATCH_BYTES: usize = 512 << 10;

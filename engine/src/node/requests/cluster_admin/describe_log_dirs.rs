@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, PartitionKey};
+use base::{CoreId, PartitionKey, join_all_boxed};
 use cluster::controller::is_directory_cordoned;
-use futures_util::future::join_all;
 use metadata::Operation;
 use wire::ErrorCode;
 use wire::describe_log_dirs::{DirPartition, DirTopic, LogDir, Request, Response};
@@ -58,9 +57,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let is_listed = |&index: &usize| {
         !dirs[index].is_metadata_only || replicas.iter().any(|replica| replica.directory == index)
     };
-    let results =
-        join_all((0..dirs.len()).filter(is_listed).map(|index| describe(&core, &catalog, index, &replicas)))
-            .await;
+    let results = join_all_boxed(
+        (0..dirs.len()).filter(is_listed).map(|index| describe(&core, &catalog, index, &replicas)),
+    )
+    .await;
     call.respond(&Response { results, ..Response::default() });
     Ok(())
 }

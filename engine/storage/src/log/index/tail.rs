@@ -330,6 +330,7 @@ impl IndexTail {
 
     /// Processes the batch at `position`, and adds any index entries that are due. Returns false and does nothing if
     /// the batch was already processed, or if its length or offsets are invalid.
+    #[inline]
     pub fn on_batch(&mut self, header: &BatchHeader, position: u32, interval_bytes: u32) -> bool {
         let Some(bytes) = header.total_bytes().and_then(|n| u32::try_from(n).ok()) else { return false };
         let relative = self.relative(header.last_offset());

@@ -33,6 +33,7 @@ pub(crate) struct ProducerTally {
 }
 
 impl ProducerTally {
+    #[inline]
     pub(crate) fn of(table: &ProducerTable) -> ProducerTally {
         ProducerTally {
             producers: table.len(),
@@ -56,6 +57,7 @@ impl ProducerTally {
 
 impl ProducerTable {
     /// Returns whether a producer is known and not evicted, so that its next batch needs no more memory.
+    #[inline]
     pub(crate) fn is_resident(&self, producer: i64) -> bool {
         self.entries.is_resident(producer)
     }
@@ -66,6 +68,7 @@ impl ProducerTable {
     }
 
     /// Returns whether a leader must refuse a producer. A marker is never refused, so it does not admit its producer.
+    #[inline]
     pub(crate) fn is_full_for(&self, producer: i64) -> bool {
         self.len() >= PRODUCERS_MAX && self.get(producer).is_none_or(|entry| entry.batches.is_empty())
     }

@@ -44,6 +44,7 @@ impl ProducerTable {
     }
 
     /// Like [`ProducerTable::apply`], but also handles markers. `end` is the marker in the batch, if there is one.
+    #[inline]
     pub fn apply_with(&mut self, header: &BatchHeader, end: Option<EndMarker>) {
         match end {
             Some(end) if header.producer_id() >= 0 => self.end(header, end),
@@ -91,6 +92,7 @@ impl ProducerTable {
     ///
     /// Returns the first offset of the earliest transaction that is open, or whose marker is not below the high
     /// watermark yet.
+    #[inline]
     pub fn settle(&mut self, high_watermark: Offset, written: Offset) -> Option<Offset> {
         self.settle_batches(high_watermark, written);
         self.transactions.as_mut()?.settle(high_watermark, written)
@@ -236,6 +238,7 @@ impl ProducerTable {
 
     /// Returns whether the batch would start a transaction.
     #[must_use]
+    #[inline]
     pub fn begins(&self, header: &BatchHeader) -> bool {
         let attributes = header.attributes();
         let is_open = || self.get(header.producer_id()).is_some_and(|entry| entry.txn_first_offset.is_some());

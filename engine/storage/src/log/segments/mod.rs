@@ -181,6 +181,7 @@ impl Segments {
 
     /// Returns the active segment.
     #[must_use]
+    #[inline]
     pub fn active(&self) -> &Segment {
         self.list.back().expect("there is always an active segment")
     }
@@ -210,6 +211,7 @@ impl Segments {
 
     /// Returns the size of the whole log in bytes.
     #[must_use]
+    #[inline]
     pub fn bytes(&self) -> u64 {
         self.list.iter().map(|s| u64::from(s.bytes)).sum()
     }
@@ -238,6 +240,7 @@ impl Segments {
     ///
     /// # Errors
     /// [`BatchPlacementError::LargerThanSegment`].
+    #[inline]
     pub fn plan(
         &self,
         header: &BatchHeader,

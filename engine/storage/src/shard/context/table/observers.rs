@@ -59,6 +59,7 @@ struct ObservedLog {
 }
 
 impl ObservedLog {
+    #[inline]
     fn report(&mut self, summary: Option<LogSummary>, committed: Option<CommittedBatches<'_>>) {
         self.observers.retain(|observer| !observer.is_cancelled());
         self.observers.iter().for_each(|observer| observer.on_change(summary, committed));

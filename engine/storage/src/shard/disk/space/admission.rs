@@ -262,6 +262,7 @@ impl SpaceTracker {
     }
 
     /// Whether there is space for an append of `bytes`.
+    #[inline]
     pub(crate) fn has_space_for(&self, purpose: AppendPurpose, bytes: u64) -> bool {
         let critical = self.critical_floor();
         let (worst, reserve) = match purpose {

@@ -4,8 +4,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use base::io::{BLOCK, Disk, DiskError, DiskFault, IO_BYTES_MAX, Open, WRITER_SHARE};
-use base::{Offset, PartitionKey, Site, buggify};
-use futures_util::future::join_all;
+use base::{Offset, PartitionKey, Site, buggify, join_all_boxed};
 
 use super::page_reads::SegmentPage;
 use super::range::PAGED_READ_BYTES_MIN;
@@ -199,7 +198,7 @@ impl<D: Disk> SegmentReader<D> {
 
     /// Serves the read-ahead queue until the shard closes.
     pub(in crate::shard) async fn run_read_ahead(&self) {
-        join_all((0..READ_AHEAD_WORKERS).map(|_| self.run_read_ahead_worker())).await;
+        join_all_boxed((0..READ_AHEAD_WORKERS).map(|_| self.run_read_ahead_worker())).await;
     }
 
     async fn run_read_ahead_worker(&self) {

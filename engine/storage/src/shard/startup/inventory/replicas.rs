@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::io::{Disk, DiskFault, DiskResult, FileName};
-use base::{CoreId, Offset, PartitionKey};
-use futures_util::future::join_all;
+use base::{CoreId, Offset, PartitionKey, join_all_boxed};
 use rustc_hash::FxHashMap;
 
 use super::discrepancy::{Discrepancy, DiscrepancyKind};
@@ -144,7 +143,9 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
             }
         }
         for group in expected.chunks(FILES_PER_LOOKUP * CONCURRENT_LOOKUPS) {
-            for lost in join_all(group.chunks(FILES_PER_LOOKUP).map(|part| self.lost_segments(part))).await {
+            for lost in
+                join_all_boxed(group.chunks(FILES_PER_LOOKUP).map(|part| self.lost_segments(part))).await
+            {
                 found.extend(lost?);
             }
         }

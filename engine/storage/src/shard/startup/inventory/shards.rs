@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use base::CoreId;
 use base::io::{BLOCK, Disk, DiskResult, FileName, Open};
-use futures_util::future::join_all;
+use base::{CoreId, join_all_boxed};
 
 use super::discrepancy::{Discrepancy, DiscrepancyKind};
 use super::format::{CheckpointVersion, ListedJournal, ShardInventory};
@@ -95,7 +94,7 @@ impl ShardCheck {
             ListedJournal { number, incarnation, bytes, is_in_use: false }
         }));
         for group in retained.chunks((disk.files_max() / 2).clamp(1, CONCURRENT_HEADER_READS)) {
-            let intact = join_all(group.iter().map(|file| check.is_intact(disk, core, file))).await;
+            let intact = join_all_boxed(group.iter().map(|file| check.is_intact(disk, core, file))).await;
             for (file, _) in group.iter().zip(intact).filter(|(_, is_intact)| !is_intact) {
                 let lost = check.check_journal(disk, core, file).await?;
                 check.lost_backlog.extend(lost.map(|lost| (file.incarnation, lost)));

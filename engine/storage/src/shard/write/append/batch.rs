@@ -492,6 +492,7 @@ pub(super) enum TxnCheck {
 }
 
 /// Validates a batch on the leader against the partition's producer state.
+#[inline]
 fn check_producer_state(
     producers: &ProducerTable,
     header: &BatchHeader,

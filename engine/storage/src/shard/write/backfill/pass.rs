@@ -9,8 +9,8 @@
 //! lists, partitions take steps that read for themselves. Those steps decide which partition an error affects.
 
 use base::io::{BLOCK, Disk, DiskError, DiskResult};
-use base::{Site, buggify};
-use futures_util::future::{join, join_all};
+use base::{Site, buggify, join_all_boxed};
+use futures_util::future::join;
 
 use super::staging::{Pass, StagedBlocks};
 use super::state::Backfiller;
@@ -67,8 +67,8 @@ impl<D: Disk> Backfiller<D> {
         let actions: Vec<_> =
             writers.into_iter().filter_map(|slot| Some((slot, self.next_action(&mut pass, slot)?))).collect();
         let (chunks, results) = join(
-            join_all(reads.iter().map(|read| self.backlog.read_large(read.incarnation, &read.blocks))),
-            join_all(actions.iter().map(|(slot, action)| self.perform(*slot, action, budget))),
+            join_all_boxed(reads.iter().map(|read| self.backlog.read_large(read.incarnation, &read.blocks))),
+            join_all_boxed(actions.iter().map(|(slot, action)| self.perform(*slot, action, budget))),
         )
         .await;
         for (read, chunk) in reads.iter().zip(chunks) {

@@ -6,8 +6,7 @@
 //! the segment writer. The bytes are then written under the lock, if the range has not changed meanwhile.
 
 use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, IO_BYTES_MAX, Open};
-use base::{Bug, planted};
-use futures_util::future::join_all;
+use base::{Bug, join_all_boxed, planted};
 
 use super::state::Backfiller;
 use crate::log::names::SegmentFile;
@@ -222,7 +221,7 @@ impl<D: Disk> Backfiller<D> {
             opened => opened?,
         };
         let parts = step.bytes.chunks(IO_BYTES_MAX).zip((step.range.start..).step_by(IO_BYTES_MAX));
-        let written = join_all(parts.map(|(part, at)| self.buffer.write_padded(&file, at, part))).await;
+        let written = join_all_boxed(parts.map(|(part, at)| self.buffer.write_padded(&file, at, part))).await;
         // If several writes failed, report a timeout in preference to other errors, because a timed-out write may
         // still complete.
         if let Some(error) =

@@ -21,8 +21,8 @@
 use std::pin::pin;
 
 use base::io::{Disk, DiskResult};
-use base::{Bug, planted};
-use futures_util::future::{join, join_all};
+use base::{Bug, join_all_boxed, planted};
+use futures_util::future::join;
 use smallvec::SmallVec;
 
 use super::state::Committer;
@@ -40,7 +40,7 @@ const FRAMES_IN_FLIGHT: usize = 2;
 impl<D: Disk> Committer<D> {
     /// Writes and acknowledges frames until `Shard::close`. Spawn it once.
     pub async fn run_commits(&self) {
-        let durable = join_all((0..FRAMES_IN_FLIGHT).map(|_| self.run_commit_worker(Lane::Durable)));
+        let durable = join_all_boxed((0..FRAMES_IN_FLIGHT).map(|_| self.run_commit_worker(Lane::Durable)));
         let relaxed = async {
             if self.journal.until_work(Lane::Relaxed).await == Ok(true) {
                 // Box the worker's future, so that the relaxed lane takes no memory until it is used.

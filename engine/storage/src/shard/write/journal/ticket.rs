@@ -15,6 +15,7 @@ impl Ticket {
 
     /// The ticket of one frame.
     #[must_use]
+    #[inline]
     pub fn new(lane: Lane, sequence: u64) -> Ticket {
         let mut ticket = Ticket::default();
         ticket.0[lane] = sequence;
@@ -46,6 +47,7 @@ impl Ticket {
 
     /// Returns the ticket that has, in each lane, the higher sequence number of `self` and `other`.
     #[must_use]
+    #[inline]
     pub fn max(self, other: Ticket) -> Ticket {
         Ticket(PerLane::from_fn(|lane| self.0[lane].max(other.0[lane])))
     }

@@ -1,7 +1,7 @@
 //! Seals the active segments and writes the partition metadata files at a clean shutdown.
 
 use base::io::{Disk, DiskFault, DiskResult, FileName, Open};
-use futures_util::future::join_all;
+use base::join_all_boxed;
 use smallvec::SmallVec;
 
 use super::state::SegmentWriter;
@@ -98,7 +98,8 @@ impl<D: Disk> SegmentWriter<D> {
     async fn replace_metadata_files(&self, slots: &[u32]) -> DiskResult<()> {
         let (mut files, mut names) = (Vec::new(), Vec::new());
         for group in slots.chunks(CLOSE_CONCURRENCY) {
-            for written in join_all(group.iter().map(|&slot| self.write_temporary_metadata_files(slot))).await
+            for written in
+                join_all_boxed(group.iter().map(|&slot| self.write_temporary_metadata_files(slot))).await
             {
                 for (file, from, to) in written? {
                     files.push(file);
@@ -112,7 +113,8 @@ impl<D: Disk> SegmentWriter<D> {
         self.env.disk.sync_all(&files).await?;
         drop(files);
         for group in names.chunks(CLOSE_CONCURRENCY) {
-            for renamed in join_all(group.iter().map(|(from, to)| self.env.disk.rename(from, to))).await {
+            for renamed in join_all_boxed(group.iter().map(|(from, to)| self.env.disk.rename(from, to))).await
+            {
                 renamed?;
             }
         }

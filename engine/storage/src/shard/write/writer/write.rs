@@ -5,8 +5,7 @@
 //! rewritten: the checkpoint stores the open block, and the journal stores all later data.
 
 use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
-use base::{Bug, Now, Offset, planted};
-use futures_util::future::join_all;
+use base::{Bug, Now, Offset, join_all_boxed, planted};
 use smallvec::SmallVec;
 
 use super::state::SegmentWriter;
@@ -58,7 +57,7 @@ impl<D: Disk> SegmentWriter<D> {
     /// Returns the disk error if a partition could not be written. The journal must then be kept.
     pub(in crate::shard) async fn write_everything(&self) -> DiskResult<()> {
         self.buffer.set_force_limit(u64::MAX);
-        join_all((0..WORKERS_WHEN_LAGGING).map(|_| async {
+        join_all_boxed((0..WORKERS_WHEN_LAGGING).map(|_| async {
             let mut gathered = GatheredWrite::new();
             loop {
                 let guard = self.buffer.next_write(&mut self.table.borrow_mut());
@@ -441,6 +440,7 @@ impl<D: Disk> SegmentWriter<D> {
 
     /// Runs the segment workers until the shard closes.
     pub(in crate::shard) async fn run_segment_workers(&self) {
-        join_all((0..WORKERS_WHEN_LAGGING).map(|number| self.run_segment_worker(number >= WORKERS))).await;
+        join_all_boxed((0..WORKERS_WHEN_LAGGING).map(|number| self.run_segment_worker(number >= WORKERS)))
+            .await;
     }
 }
