@@ -72,6 +72,8 @@ impl TextDecoder {
     ///
     /// # Errors
     /// Returns a [`TextEncodingError`] for invalid input. `out` then holds the text decoded before the error.
+    // Inline, like `decode`, so that the console producer's crate optimises the work per byte.
+    #[inline]
     pub fn feed(&mut self, bytes: &[u8], last: bool, out: &mut Vec<u8>) -> Result<(), TextEncodingError> {
         match &mut self.0 {
             State::Plain => {
@@ -100,6 +102,7 @@ impl TextDecoder {
     }
 }
 
+#[inline]
 fn decode(
     decoder: &mut Decoder,
     mut bytes: &[u8],

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, Instant, LogRateLimiter, Now, PartitionKey, Signal, join_all_boxed};
+use base::{CoreId, Instant, LogRateLimiter, Now, PartitionKey, Signal};
+use futures_util::future::join_all;
 use metadata::{BrokerSession, Partition};
 use storage::shard::Shard;
 
@@ -120,7 +121,7 @@ impl<R: Runtime> CoreContext<R> {
         W: FnOnce(Rc<C>, I) -> F + Copy + Send + 'static,
     {
         let call = |(to, input)| self.call(local, to, move |component| work(component, input));
-        join_all_boxed(inputs.into_iter().map(call)).await
+        join_all(inputs.into_iter().map(call)).await
     }
 
     /// Runs `work` on the shard of core `to` and returns its result.

@@ -38,6 +38,7 @@
 //! | `progress`, `totals`, `timeline`, `histogram_serde` | Live and cumulative figures that merge exactly |
 //! | [`histogram_files`] | Histograms in the file formats of the HdrHistogram tools |
 //! | [`histogram_math`] | Optimised histogram operations for reports |
+//! | [`batch_shape`] | The record sizes of a batch that `bench capture` has sampled |
 //! | `slice_result`, `outcome` | The result of a slice, and of the whole run |
 //! | `null` | An in-memory broker for measuring the generator's own limit |
 //! | `floors` | Measures the limits of the disk, loopback network and CPU |
@@ -64,6 +65,7 @@ macro_rules! eprintln {
 mod accumulator;
 mod barrier;
 mod batch;
+pub mod batch_shape;
 mod batch_template;
 pub mod breakdown;
 mod budget;

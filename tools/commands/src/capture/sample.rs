@@ -3,7 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
-use base::record::{BatchHeader, Codec, Deflater, HEADER_BYTES, Inflater, MAGIC, Record, Records};
+use base::record::{BatchHeader, Codec, Deflater, HEADER_BYTES, Inflater, MAGIC};
+use load::batch_shape::BatchShape;
 use load::stamp::STAMP_BYTES;
 
 use super::histogram::Histogram;
@@ -85,13 +86,6 @@ pub(super) fn offsets(header: &BatchHeader) -> Range<i64> {
     start..start.saturating_add(i64::from(header.last_offset_delta().max(0)) + 1)
 }
 
-fn record_bytes(record: Record<'_>) -> usize {
-    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-    // Add two bytes for the length fields of each record header's key and value.
-    let headers: usize = record.headers.map(|header| 2 + header.key.len() + length(header.value)).sum();
-    length(record.key) + length(record.value) + headers
-}
-
 impl Sample {
     /// Adds the batches that overlap `window`, counting each offset in the window `offset_weight` times. Returns false
     /// if any data could not be decoded.
@@ -135,41 +129,42 @@ impl Sample {
     ) -> Option<()> {
         let codec = header.attributes().codec()?;
         let plain = codecs.inflater.payload(batch, INFLATED_BYTES_MAX).ok()?;
-        let (mut first_ms, mut last_ms) = (i64::MAX, i64::MIN);
-        let sizes = Records::of(header, plain).map(|record| {
-            let record = record.ok()?;
-            (first_ms, last_ms) = (first_ms.min(record.timestamp), last_ms.max(record.timestamp));
-            self.has_keys_or_headers |= record.key.is_some() || record.headers.len() > 0;
-            Some(record_bytes(record))
-        });
-        let sizes: Vec<usize> = sizes.collect::<Option<_>>()?;
-        for &size in &sizes {
+        let shape = BatchShape::of(header, plain)?;
+        self.has_keys_or_headers |= shape.has_keys_or_headers;
+
+        let (mut bytes, mut record_count) = (0, 0);
+        for (&size, &count) in &shape.sizes {
+            let weight = weight * count as f64;
             self.record_sizes.add(size.max(STAMP_BYTES), weight);
             self.record_bytes += weight * size as f64;
             self.padding_bytes += weight * STAMP_BYTES.saturating_sub(size) as f64;
+            (bytes, record_count) = (bytes + size * count, record_count + count);
         }
-        let (bytes, records) = (sizes.iter().sum::<usize>() as f64, sizes.len() as f64);
+
+        let (bytes, records) = (bytes as f64, record_count as f64);
         for (sum, product) in self.moments.iter_mut().zip([bytes * bytes, bytes * records, records * records])
         {
             *sum += weight * (weight - 1.0).max(0.0) * product;
         }
-        if sizes.len() > 1 {
+        if record_count > 1 {
             // On average, n random arrivals span (n - 1) / (n + 1) of the interval in which they arrive.
-            self.fill_ms += weight * last_ms.abs_diff(first_ms) as f64 * (records + 1.0) / (records - 1.0);
+            self.fill_ms += weight * shape.span_ms as f64 * (records + 1.0) / (records - 1.0);
             self.timed_batches += weight;
         }
-        self.batch_records.add(sizes.len(), weight);
+
+        self.batch_records.add(record_count, weight);
         self.batches_read += 1;
         self.batches += weight;
-        self.records += weight * sizes.len() as f64;
+        self.records += weight * records;
         if header.attributes().is_transactional() {
-            self.transactional_records += weight * sizes.len() as f64;
+            self.transactional_records += weight * records;
         }
         if header.producer_id() < 0 {
             self.anonymous_batches += weight;
         } else if self.producer_ids.len() < PRODUCERS_MAX {
             self.producer_ids.insert(header.producer_id());
         }
+
         let probed_bytes = if codec == Codec::None {
             let mut probe = Vec::new();
             codecs.deflater.compress(PROBE_CODEC, plain, &mut probe);
