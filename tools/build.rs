@@ -2,7 +2,6 @@
 //!
 //! No other package depends on this one, so a new commit rebuilds nothing else.
 
-use std::path::PathBuf;
 use std::process::Command;
 
 fn main() {
@@ -18,22 +17,13 @@ fn commit() -> String {
     if let Ok(commit) = std::env::var("RINGLOG_COMMIT") {
         return commit;
     }
-    if is_development_build() {
+    if cfg!(feature = "quick") || std::env::var("PROFILE").as_deref() != Ok("release") {
         return "development".to_owned();
     }
     if let Some(log) = git(&["rev-parse", "--git-path", "logs/HEAD"]) {
         println!("cargo:rerun-if-changed={log}");
     }
     git(&["rev-parse", "--short=12", "HEAD"]).unwrap_or_else(|| "unknown".to_owned())
-}
-
-fn is_development_build() -> bool {
-    // Cargo reports every profile that inherits from `release` by that name. Only the output directory, which is
-    // PROFILE/build/PACKAGE/out, tells them apart.
-    let out_dir = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
-    let is_quick = out_dir.ancestors().nth(3).is_some_and(|profile| profile.ends_with("quick"));
-
-    is_quick || std::env::var("PROFILE").as_deref() != Ok("release")
 }
 
 fn git(arguments: &[&str]) -> Option<String> {
