@@ -11,7 +11,6 @@ mod budget;
 mod buggify;
 mod clock;
 mod ids;
-mod join;
 mod log_limiter;
 mod planted;
 mod shared_map;
@@ -30,7 +29,6 @@ pub use clock::{ClockEvent, ClockGuard, ClockReport, JUMP_MS, PersistedTime, STE
 pub use ids::{
     CoreId, LeaderEpoch, NodeId, Offset, PartitionKey, ProducerEpoch, ProducerId, TopicId, VoterId,
 };
-pub use join::join_all_boxed;
 pub use log_limiter::LogRateLimiter;
 #[cfg(all(feature = "planted", debug_assertions))]
 pub use planted::plant;

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::io::{DiskFault, Runtime};
-use base::{Signal, join_all_boxed};
+use base::Signal;
+use base::io::{DiskFault, Runtime, join_all_boxed};
 use cluster::controller::has_replicas;
 use metadata::{Image, Partition};
 use storage::shard::StartCounter;

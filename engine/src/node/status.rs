@@ -5,8 +5,8 @@
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
-use base::io::Runtime;
-use base::{NodeId, join_all_boxed};
+use base::NodeId;
+use base::io::{Runtime, join_all_boxed};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 

@@ -10,6 +10,7 @@
 
 mod cache_frames;
 mod credit;
+mod join;
 mod network;
 mod object_store;
 mod path_loss;
@@ -22,6 +23,7 @@ use std::time::Duration;
 
 pub use cache_frames::FramePacker;
 pub use credit::{Credit, Credits};
+pub use join::join_all_boxed;
 pub use network::{Address, Link, LinkError, Network, Pieces};
 pub use object_store::{ObjectStore, StoreError, StoreFuture};
 pub use path_loss::{FileId, PathLoss, PathState, loss};

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
-use base::io::{BLOCK, Link, Network, Runtime};
-use base::{CoreId, LogRateLimiter, NodeId, PartitionKey, join_all_boxed};
+use base::io::{BLOCK, Link, Network, Runtime, join_all_boxed};
+use base::{CoreId, LogRateLimiter, NodeId, PartitionKey};
 use cluster::peer::{
     ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
 };

@@ -4,8 +4,8 @@
 //! The sole voter wrote every committed entry, so a broker with a later entry proves that the voter's directory is
 //! out of date.
 
-use base::io::{Disk, DiskError, Network, Runtime};
-use base::{CoreId, NodeId, join_all_boxed};
+use base::io::{Disk, DiskError, Network, Runtime, join_all_boxed};
+use base::{CoreId, NodeId};
 use cluster::controller::{is_quorum_recovery, prepare_adoption};
 use cluster::peer::{DialTarget, LocalBroker, OutboundHandshake, ProtocolVersions};
 use metadata::{

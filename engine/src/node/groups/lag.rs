@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::rc::Rc;
 
-use base::io::Runtime;
-use base::{CoreId, NodeId, Offset, PartitionKey, join_all_boxed};
+use base::io::{Runtime, join_all_boxed};
+use base::{CoreId, NodeId, Offset, PartitionKey};
 
 use super::lag_report::{CommitLag, GroupLag};
 use super::lag_selection::LagSelection;

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::io::Runtime;
-use base::{CoreId, NodeId, join_all_boxed};
+use base::io::{Runtime, join_all_boxed};
+use base::{CoreId, NodeId};
 use cluster::quorum::{
     QuorumMember, RaftMessage, RaftMessageBody, RaftMessageError, RestartedVoter, Voter, VoterError,
 };

@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use base::io::Runtime;
-use base::{NodeId, join_all_boxed};
+use base::NodeId;
+use base::io::{Runtime, join_all_boxed};
 use cluster::controller::prepare_adoption;
 use cluster::quorum::{CommittedMetadata, QuorumMember};
 use metadata::storage::decode_snapshot;

@@ -1,7 +1,7 @@
 //! Clean shutdown: drains the journal and truncates every segment and index file to its exact length.
 
-use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
-use base::{Now, join_all_boxed};
+use base::Now;
+use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, join_all_boxed};
 use metadata::config::BacklogLimit;
 
 use super::components::Shard;

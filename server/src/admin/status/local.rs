@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use base::io::Runtime;
-use base::{CoreId, NodeId, join_all_boxed};
+use base::io::{Runtime, join_all_boxed};
+use base::{CoreId, NodeId};
 use bytes::Bytes;
 use coordinator::group::GroupListing;
 use engine::node::limits::GROUP_SERIES_BYTES_MAX;

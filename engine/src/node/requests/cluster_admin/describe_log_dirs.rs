@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::io::Runtime;
-use base::{CoreId, PartitionKey, join_all_boxed};
+use base::io::{Runtime, join_all_boxed};
+use base::{CoreId, PartitionKey};
 use cluster::controller::is_directory_cordoned;
 use metadata::Operation;
 use wire::ErrorCode;

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use base::io::{BLOCK, Disk, DiskError, DiskFault, IO_BYTES_MAX, Open, WRITER_SHARE};
-use base::{Offset, PartitionKey, Site, buggify, join_all_boxed};
+use base::io::{BLOCK, Disk, DiskError, DiskFault, IO_BYTES_MAX, Open, WRITER_SHARE, join_all_boxed};
+use base::{Offset, PartitionKey, Site, buggify};
 
 use super::page_reads::SegmentPage;
 use super::range::PAGED_READ_BYTES_MIN;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::io::{Disk, DiskFault, DiskResult, FileName};
-use base::{CoreId, Offset, PartitionKey, join_all_boxed};
+use base::io::{Disk, DiskFault, DiskResult, FileName, join_all_boxed};
+use base::{CoreId, Offset, PartitionKey};
 use rustc_hash::FxHashMap;
 
 use super::discrepancy::{Discrepancy, DiscrepancyKind};

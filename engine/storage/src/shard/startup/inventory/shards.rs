@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use base::io::{BLOCK, Disk, DiskResult, FileName, Open};
-use base::{CoreId, join_all_boxed};
+use base::CoreId;
+use base::io::{BLOCK, Disk, DiskResult, FileName, Open, join_all_boxed};
 
 use super::discrepancy::{Discrepancy, DiscrepancyKind};
 use super::format::{CheckpointVersion, ListedJournal, ShardInventory};

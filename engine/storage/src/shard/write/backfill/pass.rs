@@ -8,8 +8,8 @@
 //! A pass always reads the disk, and handles only the ordinary case. After a failed read, and for batches that no map
 //! lists, partitions take steps that read for themselves. Those steps decide which partition an error affects.
 
-use base::io::{BLOCK, Disk, DiskError, DiskResult};
-use base::{Site, buggify, join_all_boxed};
+use base::io::{BLOCK, Disk, DiskError, DiskResult, join_all_boxed};
+use base::{Site, buggify};
 use futures_util::future::join;
 
 use super::staging::{Pass, StagedBlocks};

@@ -5,8 +5,8 @@
 //! The bytes are read without the partition's write lock, because slow consumers can delay a read and must not delay
 //! the segment writer. The bytes are then written under the lock, if the range has not changed meanwhile.
 
-use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, IO_BYTES_MAX, Open};
-use base::{Bug, join_all_boxed, planted};
+use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, IO_BYTES_MAX, Open, join_all_boxed};
+use base::{Bug, planted};
 
 use super::state::Backfiller;
 use crate::log::names::SegmentFile;

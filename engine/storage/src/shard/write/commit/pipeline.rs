@@ -20,8 +20,8 @@
 
 use std::pin::pin;
 
-use base::io::{Disk, DiskResult};
-use base::{Bug, join_all_boxed, planted};
+use base::io::{Disk, DiskResult, join_all_boxed};
+use base::{Bug, planted};
 use futures_util::future::join;
 use smallvec::SmallVec;
 

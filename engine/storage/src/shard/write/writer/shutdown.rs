@@ -1,7 +1,6 @@
 //! Seals the active segments and writes the partition metadata files at a clean shutdown.
 
-use base::io::{Disk, DiskFault, DiskResult, FileName, Open};
-use base::join_all_boxed;
+use base::io::{Disk, DiskFault, DiskResult, FileName, Open, join_all_boxed};
 use smallvec::SmallVec;
 
 use super::state::SegmentWriter;

@@ -4,8 +4,8 @@
 //! the remainder stays in memory as the partition's open block. A block that a checkpoint depends on is therefore never
 //! rewritten: the checkpoint stores the open block, and the journal stores all later data.
 
-use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
-use base::{Bug, Now, Offset, join_all_boxed, planted};
+use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, join_all_boxed};
+use base::{Bug, Now, Offset, planted};
 use smallvec::SmallVec;
 
 use super::state::SegmentWriter;
