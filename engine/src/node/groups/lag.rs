@@ -14,6 +14,7 @@ use std::rc::Rc;
 
 use base::io::{Runtime, join_all_boxed};
 use base::{CoreId, NodeId, Offset, PartitionKey};
+use futures_util::FutureExt;
 
 use super::lag_report::{CommitLag, GroupLag};
 use super::lag_selection::LagSelection;
@@ -94,8 +95,10 @@ impl<R: Runtime> Groups<R> {
         request_id: u64,
         queries: Vec<LagQuery>,
     ) {
-        let response =
-            RpcMessage::LagResults { request_id, results: self.query_local_replicas(&queries).await };
+        let response = RpcMessage::LagResults {
+            request_id,
+            results: self.query_local_replicas(&queries).boxed_local().await,
+        };
         self.peers.respond(from, LAG_QUERY_TIMEOUT, response.encode()).await;
     }
 
@@ -171,7 +174,7 @@ impl<R: Runtime> Groups<R> {
                 all.extend(results);
             } else {
                 asks_leader = false;
-                all.extend(self.query_local_replicas(&chunk).await);
+                all.extend(self.query_local_replicas(&chunk).boxed_local().await);
             }
         }
         all

@@ -10,6 +10,7 @@ use std::time::Duration;
 use base::io::Runtime;
 use cluster::controller::{assign_directories, prune_elr, required_upgrade};
 use cluster::peer::ProtocolVersions;
+use futures_util::FutureExt;
 use metadata::MetadataRecord;
 
 use super::change_log;
@@ -72,7 +73,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             records
         };
 
-        self.decide_and_propose(guarantee, cause, &mut decide_records).await?;
+        self.decide_and_propose(guarantee, cause, &mut decide_records).boxed_local().await?;
         Ok(latest_result.expect("a change is decided before it succeeds"))
     }
 
@@ -119,7 +120,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             if !is_change && guarantee == ChangeGuarantee::Committed {
                 // No change seems necessary, but this broker's metadata may be stale. Send an empty proposal, so that
                 // the active controller checks that.
-                match self.propose(catalog.image().position(), records).await {
+                match self.propose(catalog.image().position(), records).boxed_local().await {
                     Err(ProposalError::Stale(newest))
                         if self.wait_for_metadata_index(newest, deadline).await =>
                     {
@@ -132,7 +133,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             if is_change && self.context.node.read_only {
                 return Err(ControlError::ReadOnly);
             }
-            let result = self.propose(catalog.image().position(), records.clone()).await;
+            let result = self.propose(catalog.image().position(), records.clone()).boxed_local().await;
             // Check explicitly that the data directory still exists, because writes to an open file succeed even
             // after the directory is deleted.
             if let Some(lost) = self.context.node.directory_status.lost_reason().filter(|_| is_change) {

@@ -9,6 +9,7 @@ use base::record::BatchHeader;
 use base::{NodeId, Offset, PartitionKey};
 use bytes::Bytes;
 use cluster::replica::{RepairRequest, RepairResponse};
+use futures_util::FutureExt;
 use storage::log::CorruptRange;
 use storage::shard::{FetchError, RepairError};
 
@@ -224,7 +225,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             // Blocks that have not been flushed cannot be repaired. Flush them now, because an idle core may not take
             // a checkpoint for hours.
             Err(RepairError::Busy) => {
-                if let Err(error) = self.shard.files().flush_written().await {
+                if let Err(error) = self.shard.files().flush_written().boxed_local().await {
                     tracing::warn!(
                         topic = self.context.topic_name(key),
                         partition = %key,

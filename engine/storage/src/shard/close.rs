@@ -2,6 +2,7 @@
 
 use base::Now;
 use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, join_all_boxed};
+use futures_util::FutureExt;
 use metadata::config::BacklogLimit;
 
 use super::components::Shard;
@@ -155,7 +156,7 @@ impl<D: Disk> Shard<D> {
             return self.release_backlog_files().await;
         }
         // Take another checkpoint, because the older one must not depend on the relaxed lane's files either.
-        if !self.inner.checkpointer.take_checkpoint().await? {
+        if !self.inner.checkpointer.take_checkpoint().boxed_local().await? {
             return Ok(false);
         }
         self.inner.journal.remove_relaxed_files().await?;
@@ -191,7 +192,7 @@ impl<D: Disk> Shard<D> {
             }
         }
         if !slots.is_empty() {
-            let flushed = self.inner.files.flush_written().await;
+            let flushed = self.inner.files.flush_written().boxed_local().await;
             let healthy: Vec<u32> = {
                 let mut table = self.inner.table.borrow_mut();
                 // Free file descriptors for the metadata files.
@@ -208,7 +209,9 @@ impl<D: Disk> Shard<D> {
             self.inner.writer.write_partition_metadata_files(&healthy).await?;
             flushed?;
         }
-        if self.inner.checkpointer.take_checkpoint().await? && self.release_journal_files().await? {
+        if self.inner.checkpointer.take_checkpoint().boxed_local().await?
+            && self.release_journal_files().await?
+        {
             return Ok(());
         }
         // The data of a partition that cannot be written stays in the journal.

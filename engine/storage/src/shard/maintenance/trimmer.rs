@@ -13,6 +13,7 @@ use std::rc::Rc;
 
 use base::io::{Disk, DiskResult};
 use base::{PartitionKey, Site, buggify};
+use futures_util::FutureExt;
 
 use crate::log::names::SegmentFile;
 use crate::partition::hosted::Partition;
@@ -202,7 +203,7 @@ impl<D: Disk> Trimmer<D> {
     }
 
     async fn quiesce_and_roll(&self, key: PartitionKey) -> Result<bool, QuiesceError> {
-        let guard = self.quiescer.quiesce(key).await?;
+        let guard = self.quiescer.quiesce(key).boxed_local().await?;
         self.rolled.borrow_mut().insert(key);
         let rolled = self.roll(guard.write_guard()).await;
         guard.end();

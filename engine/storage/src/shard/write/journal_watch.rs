@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use base::io::{Disk, DiskFault, DiskResult, Runtime};
+use futures_util::FutureExt;
 
 use super::backlog::read::Unreadable;
 use crate::journal::{JournalFile, Lane};
@@ -88,6 +89,7 @@ impl<D: Disk> Shard<D> {
     }
 
     async fn checkpoint_unless_stopping(&self) -> DiskResult<bool> {
-        Ok(!self.inner.health.is_stopping() && self.inner.checkpointer.take_checkpoint().await?)
+        Ok(!self.inner.health.is_stopping()
+            && self.inner.checkpointer.take_checkpoint().boxed_local().await?)
     }
 }

@@ -2,6 +2,7 @@
 
 use base::io::{Disk, DiskFault, DiskResult, Open};
 use base::{Site, buggify};
+use futures_util::FutureExt;
 
 use super::state::{FilesState, SegmentFiles};
 use crate::log::names::SegmentFile;
@@ -50,9 +51,9 @@ impl<D: Disk> SegmentFiles<D> {
         }
         let needs_flush = self.state.borrow().handles.needs_flush();
         if needs_flush || buggify(Site::FlushWritten) {
-            self.flush_written().await?;
+            self.flush_written().boxed_local().await?;
         }
-        let file = self.open_file(key, Open::OrCreate).await?;
+        let file = self.open_file(key, Open::OrCreate).boxed_local().await?;
         Ok(self.state.borrow_mut().handles.insert(key, file))
     }
 
@@ -66,7 +67,7 @@ impl<D: Disk> SegmentFiles<D> {
         }
         match self.env.disk.open(&name, mode).await {
             Err(error) if error.fault == DiskFault::NoDescriptor => {
-                self.flush_written().await?;
+                self.flush_written().boxed_local().await?;
                 let closed = {
                     let mut state = self.state.borrow_mut();
                     let before = state.handles.count();

@@ -2,6 +2,7 @@
 
 use base::io::{Disk, DiskError, FileName, Open};
 use base::{BudgetAccount, Bug, Offset, PartitionKey, Site, WallMs, buggify, planted};
+use futures_util::FutureExt;
 use futures_util::future::{join, join3};
 
 use super::rewrite::{CleanedSegment, CleanerReadWindow, TooLarge};
@@ -150,7 +151,7 @@ impl<D: Disk> Cleaner<D> {
             if is_closed {
                 return Ok(());
             }
-            if !self.checkpointer.take_checkpoint().await? {
+            if !self.checkpointer.take_checkpoint().boxed_local().await? {
                 return Err(CleanError::Interrupted);
             }
         }

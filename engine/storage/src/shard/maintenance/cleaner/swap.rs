@@ -15,6 +15,7 @@
 
 use base::io::{Disk, DiskFault, DiskResult, FileName};
 use base::{Bug, CoreId, Offset, PartitionKey, planted};
+use futures_util::FutureExt;
 use rustc_hash::FxHashMap;
 
 use super::state::Cleaner;
@@ -245,7 +246,7 @@ impl<D: Disk> Cleaner<D> {
         }
         self.set_swap_state(slot, SwapState::Idle);
         for _ in 0..CHECKPOINTS {
-            while !matches!(self.checkpointer.take_checkpoint().await, Ok(true)) {
+            while !matches!(self.checkpointer.take_checkpoint().boxed_local().await, Ok(true)) {
                 if !self.wait_to_retry_swap(slot).await {
                     return false;
                 }

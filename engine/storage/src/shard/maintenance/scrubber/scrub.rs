@@ -8,6 +8,7 @@ use std::cell::Cell;
 
 use base::io::{Disk, DiskResult, FileName};
 use base::{Offset, WallMs};
+use futures_util::FutureExt;
 
 use super::state::{ScrubLimits, Scrubber};
 use crate::log::CorruptRange;
@@ -246,7 +247,8 @@ impl<D: Disk> Scrubber<D> {
                     // Compaction replaced the segment. The next pass verifies the new one.
                     return Ok((u64::MAX, Offset(i64::MAX)));
                 }
-                let range = self.verifier.find_corrupt_range(&whole, position, next, cause).await?;
+                let range =
+                    self.verifier.find_corrupt_range(&whole, position, next, cause).boxed_local().await?;
                 let found = self.verifier.quarantine_range(at.key, whole.revision, range);
                 self.progress.borrow_mut().damaged += u64::from(found);
                 Ok((u64::from(range.end_position), range.end))

@@ -2,6 +2,7 @@
 
 use base::io::Disk;
 use base::{LeaderEpoch, Offset, PartitionKey};
+use futures_util::FutureExt;
 
 use super::state::Scrubber;
 use crate::log::CorruptRange;
@@ -79,7 +80,8 @@ impl<D: Disk> Scrubber<D> {
                 if let Some(range) = known.filter(|range| range.end > from) {
                     return Ok(Some(range.end));
                 }
-                let range = self.verifier.find_corrupt_range(&source, position, next, cause).await?;
+                let range =
+                    self.verifier.find_corrupt_range(&source, position, next, cause).boxed_local().await?;
                 self.verifier.quarantine_range(key, source.revision, range);
                 Ok(None)
             }

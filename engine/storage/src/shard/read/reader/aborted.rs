@@ -12,6 +12,7 @@
 
 use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName};
 use base::{Bug, Offset, PartitionKey, planted};
+use futures_util::FutureExt;
 
 use super::state::LogReader;
 use crate::log::ProducerTable;
@@ -114,7 +115,7 @@ impl<D: Disk> LogReader<D> {
         while let Some(part) =
             self.next_stored_txn_index(key, found.next)?.filter(|part| seen.as_ref() != Some(part))
         {
-            if !self.scan_txn_index(key, &part, &mut found).await? {
+            if !self.scan_txn_index(key, &part, &mut found).boxed_local().await? {
                 return Ok(found.transactions);
             }
             found.next = found.next.max(part.end.unwrap_or(found.next));
@@ -167,7 +168,7 @@ impl<D: Disk> LogReader<D> {
                 let end = part.end.unwrap_or(self.table.hosted(key)?.written().end());
                 let is_lost = error.fault == DiskFault::NotFound
                     || error == DiskError::found(error.op, error.file.clone());
-                let rebuilt = self.producers_at(key, part.base, end).await;
+                let rebuilt = self.producers_at(key, part.base, end).boxed_local().await;
                 let producers = if is_lost { rebuilt } else { rebuilt.map_err(FetchError::into_temporary) }?;
                 self.restore_txn_index(key, part, &producers).await;
                 Ok(producers.aborted_from(found.next).all(|transaction| found.visit(transaction)))

@@ -3,6 +3,7 @@
 use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName, READERS_SHARE, Slice};
 use base::record::HEADER_BYTES;
 use base::{Offset, PartitionKey, Site, buggify};
+use futures_util::FutureExt;
 use smallvec::SmallVec;
 
 use super::state::LogReader;
@@ -168,7 +169,9 @@ impl<D: Disk> LogReader<D> {
             let budget = Budget { max_bytes, at_least_one, below: reader.end(&bounds) };
             let revision = self.table.hosted(key)?.revision();
             let read = self
-                .read_at_stable_revision(key, async || self.read_from_segment(key, next, budget).await)
+                .read_at_stable_revision(key, async || {
+                    self.read_from_segment(key, next, budget).boxed_local().await
+                })
                 .await;
             // Retention may have deleted the segment during the read and reused its file for another partition. The
             // data is valid only if the log start offset has not passed the offsets that were read.
@@ -246,6 +249,7 @@ impl<D: Disk> LogReader<D> {
                     if !self
                         .verifier
                         .examine_failed_read(key, from, budget.max_bytes.max(LOCATE_BYTES))
+                        .boxed_local()
                         .await?
                     {
                         // The data on disk is valid, so the failure may come from a corrupt cached page. Drop the

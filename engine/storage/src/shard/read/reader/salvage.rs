@@ -8,6 +8,7 @@ use std::ops::Range;
 use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
 use base::record::{BatchHeader, HEADER_BYTES};
 use base::{Offset, PartitionKey};
+use futures_util::FutureExt;
 
 use super::state::LogReader;
 use crate::log::CorruptionCause;
@@ -102,7 +103,7 @@ impl<D: Disk> LogReader<D> {
         {
             return Ok(after);
         }
-        let range = self.verifier.find_corrupt_range(source, position, first, cause).await?;
+        let range = self.verifier.find_corrupt_range(source, position, first, cause).boxed_local().await?;
         Ok((range.end_position.into(), range.end))
     }
 

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use base::io::{BLOCK, Disk, DiskError, DiskFault, IO_BYTES_MAX, Open, WRITER_SHARE, join_all_boxed};
 use base::{Offset, PartitionKey, Site, buggify};
+use futures_util::FutureExt;
 
 use super::page_reads::SegmentPage;
 use super::range::PAGED_READ_BYTES_MIN;
@@ -135,7 +136,7 @@ impl<D: Disk> SegmentReader<D> {
         if let Some(cached) = cached {
             return Ok(cached);
         }
-        let opened = self.files.open_file(file, Open::Existing).await?;
+        let opened = self.files.open_file(file, Open::Existing).boxed_local().await?;
         let table = self.table.borrow();
         // Cache the handle only if the revision is unchanged, because compaction may have replaced the file while it
         // was being opened.

@@ -7,6 +7,7 @@
 use std::ops::Range;
 
 use base::io::{BLOCK, Disk, DiskError, DiskResult, IO_BYTES_MAX, READERS_SHARE, Slice};
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use smallvec::SmallVec;
 
@@ -108,7 +109,10 @@ impl<D: Disk> SegmentReader<D> {
         // One lookup avoids splitting the slices at page boundaries, and needs no read memory.
         let cached = (!positions.is_empty()).then(|| self.find_cached(source, positions)).flatten();
         let Some(cached) = cached else {
-            return Ok((self.read_in_units(ReadUnit::of(want), source, position, want).await?, false));
+            return Ok((
+                self.read_in_units(ReadUnit::of(want), source, position, want).boxed_local().await?,
+                false,
+            ));
         };
         let mut range = ReadRange { slices: cached.slices.into_vec(), read_error: None };
         range.push_open(source, position, end);
@@ -128,7 +132,7 @@ impl<D: Disk> SegmentReader<D> {
         position: u64,
         want: usize,
     ) -> Result<ReadRange<D::Chunk>, FetchError> {
-        self.read_in_units(ReadUnit::Disk, source, position, want).await
+        self.read_in_units(ReadUnit::Disk, source, position, want).boxed_local().await
     }
 
     async fn read_in_units(
@@ -150,7 +154,7 @@ impl<D: Disk> SegmentReader<D> {
             let missing = planned.iter().zip(&cached).filter(|(_, cached)| cached.is_none());
             let parts: SmallVec<[ReadPart; 5]> = missing.map(|(part, _)| *part).collect();
             let chunks = if self.is_oversized_read(&parts) {
-                self.read_parts_unpooled(source, &parts).await?
+                self.read_parts_unpooled(source, &parts).boxed_local().await?
             } else {
                 let _reserved = if want >= PAGED_READ_BYTES_MIN {
                     Some(self.reserve_read_memory(memory_of(&parts)).await)
@@ -205,7 +209,7 @@ impl<D: Disk> SegmentReader<D> {
         let mut range = ReadRange { slices: Vec::new(), read_error: None };
         let parts = self.plan_read_parts(source, position, disk_end, ReadUnit::Disk);
         let mut large = match self.is_oversized_read(&parts) {
-            true => self.read_parts_unpooled(source, &parts).await?,
+            true => self.read_parts_unpooled(source, &parts).boxed_local().await?,
             false => Vec::new(),
         }
         .into_iter();

@@ -7,6 +7,7 @@
 use base::Offset;
 use base::io::{Disk, DiskError};
 use base::record::BatchHeader;
+use futures_util::FutureExt;
 
 use super::quarantine::CORRUPTIONS_PER_READ_MAX;
 use super::state::SegmentVerifier;
@@ -114,7 +115,7 @@ impl<D: Disk> SegmentVerifier<D> {
                 }
             };
             if is_corrupt {
-                self.skip_corruption(source, walk, read_error).await?;
+                self.skip_corruption(source, walk, read_error).boxed_local().await?;
             }
         }
         Ok(None)
@@ -146,7 +147,7 @@ impl<D: Disk> SegmentVerifier<D> {
             ));
         }
         walk.at = (found.position, next);
-        self.skip_corruption(source, walk, read_error).await?;
+        self.skip_corruption(source, walk, read_error).boxed_local().await?;
         Ok(None)
     }
 

@@ -7,6 +7,7 @@
 
 use base::io::{Disk, DiskError, DiskFault};
 use base::{Offset, PartitionKey};
+use futures_util::FutureExt;
 
 use super::state::SegmentVerifier;
 use crate::log::integrity::{self, Expectation, IntegrityStop, VerifiedPrefix};
@@ -178,7 +179,7 @@ impl<D: Disk> SegmentVerifier<D> {
         match self.verify_range(&source, position, next, should_stop).await? {
             RangeVerification::Valid { .. } => Ok(false),
             RangeVerification::Corrupt { position, next, cause } => {
-                let range = self.find_corrupt_range(&source, position, next, cause).await?;
+                let range = self.find_corrupt_range(&source, position, next, cause).boxed_local().await?;
                 Ok(self.quarantine_range(key, source.revision, range))
             }
         }
@@ -206,7 +207,8 @@ impl<D: Disk> SegmentVerifier<D> {
             let range = match self.quarantined_range_at(source, corrupt_at) {
                 Some(range) => range,
                 None => {
-                    let range = self.find_corrupt_range(source, corrupt_at, expected, cause).await?;
+                    let range =
+                        self.find_corrupt_range(source, corrupt_at, expected, cause).boxed_local().await?;
                     if !self.quarantine_range(source.key, source.revision, range) {
                         return Err(crate::log::scan::CorruptBatch { position: corrupt_at }.into());
                     }
@@ -343,9 +345,9 @@ impl<D: Disk> SegmentVerifier<D> {
         // The index entry may point to the corrupt batch itself. Try the previous entry in that case.
         let mut target = from;
         for _ in 0..INDEX_ATTEMPTS_MAX {
-            let entry = self.segment_reader.search_offset_index(source, target).await?;
+            let entry = self.segment_reader.search_offset_index(source, target).boxed_local().await?;
             let Some(entry) = entry.filter(|e| u64::from(e.position) > earliest.0) else { break };
-            if let Some(base) = self.verify_indexed_batch(source, entry, earliest.1).await? {
+            if let Some(base) = self.verify_indexed_batch(source, entry, earliest.1).boxed_local().await? {
                 return Ok((u64::from(entry.position), base));
             }
             target = entry.offset(source.base).plus(-1);

@@ -10,6 +10,7 @@
 use base::Offset;
 use base::io::{BLOCK, Disk, IO_BYTES_MAX};
 use base::record::HEADER_BYTES;
+use futures_util::FutureExt;
 
 use super::quarantine::VERIFY_BYTES;
 use super::state::SegmentVerifier;
@@ -91,7 +92,7 @@ impl<D: Disk> SegmentVerifier<D> {
             if !self.segment_reader.has_probes(source.key) {
                 return Ok(NextValidBatch::Unknown);
             }
-            match self.verify_indexed_batch(source, candidates[here], first).await? {
+            match self.verify_indexed_batch(source, candidates[here], first).boxed_local().await? {
                 Some(base) => (end, valid) = (here, Some(base)),
                 None => {
                     untried = here + 1;
@@ -104,7 +105,7 @@ impl<D: Disk> SegmentVerifier<D> {
         let Some(mut base) = valid else { return Ok(NextValidBatch::NotFound) };
         while untried < end && self.segment_reader.has_probes(source.key) {
             let middle = untried.midpoint(end);
-            match self.verify_indexed_batch(source, candidates[middle], first).await? {
+            match self.verify_indexed_batch(source, candidates[middle], first).boxed_local().await? {
                 Some(found) => (end, base) = (middle, found),
                 None => untried = middle + 1,
             }

@@ -14,6 +14,7 @@
 use base::io::{Disk, DiskError, DiskResult, FileName, IO_BYTES_MAX, Open};
 use base::record::{BatchHeader, EndMarker, HEADER_BYTES};
 use base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
+use futures_util::FutureExt;
 
 use super::state::SegmentCopier;
 use crate::log::index::{Entry, FileTail};
@@ -256,7 +257,7 @@ impl<D: Disk> SegmentCopier<D> {
         key: PartitionKey,
         epoch: LeaderEpoch,
     ) -> Result<Box<IncomingSegment<D>>, SegmentCopyError> {
-        let quiesced = self.quiescer.quiesce(key).await.map_err(TruncateError::from)?;
+        let quiesced = self.quiescer.quiesce(key).boxed_local().await.map_err(TruncateError::from)?;
         let slot = quiesced.slot();
         let result = async {
             self.roll_quiesced(slot, key, epoch).await?;
@@ -313,7 +314,7 @@ impl<D: Disk> SegmentCopier<D> {
         if segments.active().bytes == 0 {
             return Ok(());
         }
-        let finished = self.writer.finish_segment(slot).await;
+        let finished = self.writer.finish_segment(slot).boxed_local().await;
         finished.inspect_err(|error| self.recycler.record_if_timed_out(error))?;
         self.writer.write_snapshot(slot, segments.end()).await?;
         self.env.disk.sync_dir(&FileName::partition_dir(key)).await?;
@@ -401,7 +402,7 @@ impl<D: Disk> SegmentCopier<D> {
             self.env.disk.truncate(file, at + bytes.len() as u64).await?;
             self.env.disk.flush(file).await?;
         }
-        let quiesced = self.quiescer.quiesce(copied.key).await.map_err(TruncateError::from)?;
+        let quiesced = self.quiescer.quiesce(copied.key).boxed_local().await.map_err(TruncateError::from)?;
         let adopted = self.adopt_quiesced(quiesced.slot(), *copied).await;
         quiesced.end();
         adopted

@@ -7,6 +7,7 @@
 
 use base::io::{Disk, DiskResult, FileName};
 use base::{Bug, LeaderEpoch, PartitionKey, planted};
+use futures_util::FutureExt;
 
 use super::state::PartitionHost;
 use crate::partition::Role;
@@ -101,7 +102,7 @@ impl<D: Disk> PartitionHost<D> {
         // Copy most of the backlog while appends continue.
         let slot = self.table.borrow().slot(key).ok_or(QuiesceError::UnknownPartition)?;
         self.backfiller.backfill_partition(slot, Unreadable::Fail).await?;
-        let quiesced = self.quiescer.quiesce(key).await?;
+        let quiesced = self.quiescer.quiesce(key).boxed_local().await?;
         if let Err(error) = self.backfiller.backfill_locked(quiesced.write_guard(), Unreadable::Fail).await {
             quiesced.end();
             return Err(error.into());

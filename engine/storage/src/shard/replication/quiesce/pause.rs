@@ -12,6 +12,7 @@
 
 use base::PartitionKey;
 use base::io::Disk;
+use futures_util::FutureExt;
 
 use super::guard::QuiesceGuard;
 use super::state::Quiescer;
@@ -75,7 +76,7 @@ impl<D: Disk> Quiescer<D> {
 
     /// Flushes the partition's files so that they match its in-memory state even after a crash.
     async fn flush_quiesced(&self, slot: u32, key: PartitionKey) -> Result<(), QuiesceError> {
-        self.files.flush_written().await?;
+        self.files.flush_written().boxed_local().await?;
         if self.table.borrow_mut().partition(slot).is_none_or(|p| p.health().needs_rewrite()) {
             return Err(QuiesceError::Offline);
         }

@@ -5,6 +5,7 @@
 
 use base::PartitionKey;
 use base::io::{Disk, DiskResult, FileName};
+use futures_util::FutureExt;
 
 use super::state::{SetAside, log_entry};
 use crate::log::set_aside::{MANIFEST_FILE, SET_ASIDE_DIR, SetAsideManifest, SetAsideReason};
@@ -40,7 +41,7 @@ impl<D: Disk> SetAside<D> {
         } else if !is_sealed {
             self.writer.seal_active_files(slot).await?;
         }
-        self.files.flush_written().await?;
+        self.files.flush_written().boxed_local().await?;
         self.move_files(&manifest).await
     }
 

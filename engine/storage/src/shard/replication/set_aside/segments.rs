@@ -6,6 +6,7 @@
 
 use base::io::{Disk, DiskResult, FileName, Open};
 use base::{LeaderEpoch, Offset, PartitionKey};
+use futures_util::FutureExt;
 
 use super::replica::OPEN_BLOCK_FILE;
 use super::state::{SetAside, SetAsideError};
@@ -36,7 +37,7 @@ impl<D: Disk> SetAside<D> {
         if !self.checkpointer.checkpoint_both().await? {
             return Err(SetAsideError::NoSpace);
         }
-        let quiesced = self.quiescer.quiesce(tail.key).await?;
+        let quiesced = self.quiescer.quiesce(tail.key).boxed_local().await?;
         let moved = self.move_quiesced(quiesced.write_guard(), tail, epoch).await;
         quiesced.end();
         moved

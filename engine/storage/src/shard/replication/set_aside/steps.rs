@@ -10,6 +10,7 @@ use std::time::Duration;
 use base::io::{BLOCK, Disk, FileName};
 use base::record::BatchHeader;
 use base::{LeaderEpoch, Offset, PartitionKey};
+use futures_util::FutureExt;
 
 use super::state::{SetAside, SetAsideError};
 use crate::log::set_aside::{SET_ASIDE_DIR, SetAsideManifest};
@@ -35,7 +36,7 @@ impl<D: Disk> SetAside<D> {
         if self.is_moving(manifest).await? {
             return Ok(false);
         }
-        match self.save_in_steps(manifest.clone(), None).await {
+        match self.save_in_steps(manifest.clone(), None).boxed_local().await {
             Err(SetAsideError::NoSpace) => Ok(false),
             copied => copied.map(|()| true),
         }
@@ -48,7 +49,7 @@ impl<D: Disk> SetAside<D> {
         manifest: &SetAsideManifest,
         epoch: LeaderEpoch,
     ) -> Result<(), SetAsideError> {
-        self.save_in_steps(manifest.clone(), Some(epoch)).await
+        self.save_in_steps(manifest.clone(), Some(epoch)).boxed_local().await
     }
 
     async fn save_in_steps(
@@ -209,7 +210,7 @@ impl<D: Disk> SetAside<D> {
         }
         self.truncator.truncate(key, saved, epoch).await?;
         // The last segment's file would otherwise keep its length until the next append.
-        let quiesced = self.quiescer.quiesce(key).await?;
+        let quiesced = self.quiescer.quiesce(key).boxed_local().await?;
         let rest = current().filter(|rest| rest.end == saved);
         let may_seal = rest.is_some()
             && !self.has_backlog(key)

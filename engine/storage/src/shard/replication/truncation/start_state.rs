@@ -5,6 +5,7 @@
 
 use base::io::{Disk, FileName};
 use base::{LeaderEpoch, Offset, PartitionKey};
+use futures_util::FutureExt;
 
 use super::state::Truncator;
 use super::truncate::{TruncateError, map_read_error};
@@ -30,7 +31,7 @@ impl<D: Disk> Truncator<D> {
         let lacks_txn_history = current.has_transactions() && at < current.ends_known_from();
         if lacks_txn_history || !lost.is_empty() {
             let _reading = self.files.acquire_reader_permit().await;
-            let read = match self.reader.producers_at(key, base, at).await {
+            let read = match self.reader.producers_at(key, base, at).boxed_local().await {
                 Ok(read) => read,
                 // No replica can repair a range below the log start offset, so a retry would never succeed. The
                 // affected producers wrote again after `at`, and the follower learns their state from those batches.

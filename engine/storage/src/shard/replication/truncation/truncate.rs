@@ -17,6 +17,7 @@ use std::ops::Range;
 
 use base::io::{BLOCK, Disk, DiskError, DiskResult, FileName};
 use base::{Bug, LeaderEpoch, Now, Offset, PartitionKey, planted};
+use futures_util::FutureExt;
 
 use super::state::Truncator;
 use crate::log::index::{AbortedTxn, Entry, FileTail, NO_TIMESTAMP};
@@ -118,7 +119,7 @@ impl<D: Disk> Truncator<D> {
         // Replace both checkpoints. The rebuilt segments reuse file names, so neither checkpoint may describe the old
         // segments.
         for _ in 0..CHECKPOINTS {
-            self.checkpointer.take_checkpoint().await?;
+            self.checkpointer.take_checkpoint().boxed_local().await?;
         }
         Ok(())
     }
@@ -149,9 +150,9 @@ impl<D: Disk> Truncator<D> {
         epoch: LeaderEpoch,
         leader_producers: Option<&[u8]>,
     ) -> Result<(), TruncateError> {
-        let quiesced = self.quiescer.quiesce(key).await?;
+        let quiesced = self.quiescer.quiesce(key).boxed_local().await?;
         let slot = quiesced.slot();
-        let result = self.truncate_quiesced(slot, key, to, epoch, leader_producers).await;
+        let result = self.truncate_quiesced(slot, key, to, epoch, leader_producers).boxed_local().await;
         quiesced.end();
         result
     }
@@ -232,7 +233,7 @@ impl<D: Disk> Truncator<D> {
         epoch: LeaderEpoch,
         may_discard: impl Fn(Range<Offset>) -> bool,
     ) -> Result<(), TruncateError> {
-        let quiesced = self.quiescer.quiesce(key).await?;
+        let quiesced = self.quiescer.quiesce(key).boxed_local().await?;
         let slot = quiesced.slot();
         let result = async {
             let mut state = {
@@ -342,7 +343,7 @@ impl<D: Disk> Truncator<D> {
         }
         let _reading = self.files.acquire_reader_permit().await;
         let base = state.segments.find(to).map_or(to, |segment| segment.base);
-        let read = match self.reader.producers_at(state.key, base, to).await {
+        let read = match self.reader.producers_at(state.key, base, to).boxed_local().await {
             Ok(read) => read,
             // An empty log needs no transaction history, and no producer has a batch below offset 0.
             Err(_) if to == state.log_start && (lost.is_empty() || to == Offset::ZERO) => {
@@ -508,7 +509,7 @@ impl<D: Disk> Truncator<D> {
         if let Some(below) = self.entries_below(source, SegmentFile::TxnIndex, known, to).await? {
             return Ok(below);
         }
-        let producers = self.reader.producers_at(source.key, source.base, to).await;
+        let producers = self.reader.producers_at(source.key, source.base, to).boxed_local().await;
         let mut below = FileTail::new();
         let producers = producers.map_err(|error| map_read_error(error, to))?;
         producers.aborted_from(source.base).for_each(|aborted| below.push(aborted));

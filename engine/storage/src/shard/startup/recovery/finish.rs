@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use base::io::{Disk, DiskResult, FileName};
 use base::{CoreId, Offset, PartitionKey};
+use futures_util::FutureExt;
 use rustc_hash::FxHashMap;
 
 use super::numbering::restart_lanes;
@@ -74,7 +75,7 @@ impl<D: Disk> Recovery<D> {
         // Make all segments and their directory entries durable before writing any checkpoint. A moved partition's
         // segments are written by its new core, but the old core's checkpoint may be the first to refer to them.
         for shard in self.shards.values() {
-            shard.inner.files.flush_written().await?;
+            shard.inner.files.flush_written().boxed_local().await?;
         }
         let mut leaving: FxHashMap<CoreId, Vec<PartitionState>> = FxHashMap::default();
         let found = self.old_owner.iter().map(|(key, core)| (*key, *core));

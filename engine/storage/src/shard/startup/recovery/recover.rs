@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use base::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, WRITER_SHARE};
 use base::{CoreId, Now, PartitionKey};
+use futures_util::FutureExt;
 
 use super::apply::FrameOrigin;
 use super::error::{LossPolicy, RecoveryError};
@@ -93,7 +94,7 @@ pub async fn recover<D: Disk>(
     let mut recovery =
         Recovery::assemble(disk, own, strays, [(core, read)].into(), [core], policy, now).await?;
     recovery.kept_strays = kept_strays.into_iter().map(|key| (key, core)).collect();
-    recovery.run(policy, &incomplete).await?;
+    recovery.run(policy, &incomplete).boxed_local().await?;
     let shard = recovery.shards.remove(&core).expect("recovery creates a shard for this core");
     assert!(recovery.shards.is_empty(), "core {} recovered another core's shard", core.0);
     Ok((shard, recovery.report))
@@ -150,7 +151,7 @@ pub async fn prepare_recovery<D: Disk>(
     let mut recovery =
         Recovery::assemble(disk, hosted.iter().cloned(), strays.clone(), found, all.clone(), policy, now)
             .await?;
-    recovery.run(policy, &incomplete).await?;
+    recovery.run(policy, &incomplete).boxed_local().await?;
     let kept = &recovery.kept_strays;
     let is_damaged = recovery.report.frames_corrupt > 0;
     Ok((

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 use base::io::{Disk, DiskResult, FileName};
 use base::{CoreId, Now, Offset};
+use futures_util::FutureExt;
 use metadata::config::TopicSettings;
 
 use super::state::Recovery;
@@ -80,7 +81,7 @@ impl<D: Disk> Recovery<D> {
     /// Returns the stray replicas that have deferred ranges to the cores whose journals hold those ranges.
     pub(super) async fn keep_strays_with_backlog(&mut self) -> DiskResult<()> {
         let Some(strays) = self.shards.get(&STRAY_SHARD) else { return Ok(()) };
-        strays.inner.files.flush_written().await?;
+        strays.inner.files.flush_written().boxed_local().await?;
         for stray in strays.inner.table.borrow_mut().iter_mut().filter(|p| !p.deferred().is_empty()) {
             let (key, core) = (stray.key(), self.old_owner[&stray.key()]);
             let Some(shard) = self.shards.get(&core) else { continue };

@@ -7,6 +7,7 @@
 
 use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, IO_BYTES_MAX, Open, join_all_boxed};
 use base::{Bug, planted};
+use futures_util::FutureExt;
 
 use super::state::Backfiller;
 use crate::log::names::SegmentFile;
@@ -214,7 +215,7 @@ impl<D: Disk> Backfiller<D> {
         }
         let flush_failures = || self.table.borrow_mut().partition(slot).map(|p| p.health().flush_failures());
         let failures_before = flush_failures();
-        let file = match self.files.open_file(step.log, Open::Existing).await {
+        let file = match self.files.open_file(step.log, Open::Existing).boxed_local().await {
             // The segment file is lost, and readers will report that. Treat the step as done, so that the deferred
             // range does not retain journal files forever.
             Err(error) if error.fault == DiskFault::NotFound => return Ok(()),

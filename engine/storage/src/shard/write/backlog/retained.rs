@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use base::io::{BLOCK, Disk, DiskResult, FileName, Open};
 use base::{Bug, planted};
+use futures_util::FutureExt;
 
 use super::map::JournalMap;
 use super::state::{Backlog, BacklogFile};
@@ -222,6 +223,6 @@ impl<D: Disk> Backlog<D> {
             }
         }
         self.env.signals.files.notify();
-        self.journal.files.remove_failed_journals().await;
+        self.journal.files.remove_failed_journals().boxed_local().await;
     }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, Open};
 use base::{Bug, Instant, Site, buggify, planted};
+use futures_util::FutureExt;
 
 use super::format::{CheckpointHeader, add, add_journal_section, begin, claimed_bytes, file_name, seal};
 use super::high_watermarks;
@@ -59,7 +60,7 @@ impl<D: Disk> Checkpointer<D> {
                 wait.await;
                 continue;
             }
-            match self.take_checkpoint().await {
+            match self.take_checkpoint().boxed_local().await {
                 Ok(true) => self.health.clear_offline_cause(OfflineCause::Checkpoint),
                 // Wait for a tick and not for `writer_wakeup`. The failed attempt notified that signal itself, so
                 // waiting on it would be a busy loop.
@@ -112,7 +113,7 @@ impl<D: Disk> Checkpointer<D> {
         self.state.borrow_mut().captured_watermarks.clear();
         self.backlog.begin_checkpoint();
         let partitions = self.capture(&mut out).await;
-        self.finish_checkpoint(out, partitions, covered).await?;
+        self.finish_checkpoint(out, partitions, covered).boxed_local().await?;
         Ok(true)
     }
 
@@ -167,7 +168,7 @@ impl<D: Disk> Checkpointer<D> {
             self.journal.release_checkpointed(covered);
             self.env.signals.files.notify();
         }
-        self.files.flush_written().await?;
+        self.files.flush_written().boxed_local().await?;
         {
             let table = self.table.borrow();
             // A flush has failed since the capture, so the captured state may not be on disk.
@@ -195,8 +196,8 @@ impl<D: Disk> Checkpointer<D> {
         let version = CheckpointVersion { incarnation, generation: head.generation };
         let retained = retained.iter().map(|file| (file.number, file.incarnation)).collect();
         self.journal.inventory.list_checkpoint(version, covered, retained);
-        self.backlog.finish_checkpoint().await;
-        self.journal.files.remove_failed_journals().await;
+        self.backlog.finish_checkpoint().boxed_local().await;
+        self.journal.files.remove_failed_journals().boxed_local().await;
         self.env.signals.files.notify();
         self.env.signals.writer_wakeup.notify();
         self.journal.inventory.save().await;
@@ -332,7 +333,7 @@ impl<D: Disk> Checkpointer<D> {
     /// # Errors
     /// Returns any disk error.
     pub async fn checkpoint_both(&self) -> DiskResult<bool> {
-        Ok(self.take_checkpoint().await? && self.take_checkpoint().await?)
+        Ok(self.take_checkpoint().boxed_local().await? && self.take_checkpoint().boxed_local().await?)
     }
 
     /// Writes a checkpoint of all partitions during recovery. The checkpoint does not depend on any core's journal.
@@ -355,6 +356,6 @@ impl<D: Disk> Checkpointer<D> {
             count += 1;
         }
         self.state.borrow_mut().captured_watermarks = watermarks;
-        self.finish_checkpoint(out, count, self.journal.durable()).await
+        self.finish_checkpoint(out, count, self.journal.durable()).boxed_local().await
     }
 }

@@ -16,6 +16,7 @@ use std::cell::{Cell, OnceCell};
 
 use base::PartitionKey;
 use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use smallvec::SmallVec;
 
@@ -158,7 +159,7 @@ impl<D: Disk> Committer<D> {
         extent: &'a ExtentWrite<D>,
     ) -> DiskResult<Option<&'a SegmentHandle<D>>> {
         if extent.file.get().is_none()
-            && let Some(file) = self.writer.open_active(extent.slot).await?
+            && let Some(file) = self.writer.open_active(extent.slot).boxed_local().await?
         {
             let _ = extent.file.set(file);
         }

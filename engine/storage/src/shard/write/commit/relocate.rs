@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use base::Instant;
 use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
+use futures_util::FutureExt;
 
 use super::state::Committer;
 use crate::journal::{BatchStorage, FILE_HEADER_BYTES, Lane, reframe};
@@ -49,7 +50,7 @@ impl<D: Disk> Committer<D> {
             state.parked[lane].len() as u64 == self.journal.progress[lane].in_flight()
         };
         if all_parked && !self.health.has_lost_directory() {
-            self.relocate_journal(lane).await;
+            self.relocate_journal(lane).boxed_local().await;
         }
     }
 
@@ -62,7 +63,7 @@ impl<D: Disk> Committer<D> {
             // Never reuse a file after a timeout: the write may still complete and overwrite newer data.
             if error.fault == DiskFault::Timeout {
                 self.journal.files.discard_active_file(lane);
-                self.journal.files.remove_failed_journals().await;
+                self.journal.files.remove_failed_journals().boxed_local().await;
             } else {
                 self.journal.files.free_active_file(lane);
             }

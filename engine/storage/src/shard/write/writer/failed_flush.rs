@@ -12,6 +12,7 @@
 
 use base::Offset;
 use base::io::{Disk, DiskError, DiskOp, DiskResult, IO_BYTES_MAX};
+use futures_util::FutureExt;
 
 use super::state::SegmentWriter;
 use crate::log::CorruptionCause;
@@ -26,7 +27,7 @@ impl<D: Disk> SegmentWriter<D> {
         if !self.table.borrow_mut().partition(slot).is_some_and(|p| p.health().needs_rewrite()) {
             return Ok(());
         }
-        let Some(file) = self.open_active(slot).await? else { return Ok(()) };
+        let Some(file) = self.open_active(slot).boxed_local().await? else { return Ok(()) };
         let (log, at, end, flush_failures, dropped) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
@@ -41,7 +42,7 @@ impl<D: Disk> SegmentWriter<D> {
             )
         };
         let lost = || DiskError::found(DiskOp::Read, log.name());
-        if at < end && (dropped || !self.verify_unflushed_batches(slot, at).await?) {
+        if at < end && (dropped || !self.verify_unflushed_batches(slot, at).boxed_local().await?) {
             return Err(lost());
         }
         let written =
@@ -99,6 +100,7 @@ impl<D: Disk> SegmentWriter<D> {
                     let range = self
                         .verifier
                         .find_corrupt_range(&source, corrupt_at, expected, cause)
+                        .boxed_local()
                         .await
                         .map_err(|_| failed())?;
                     let below = u64::from(range.end_position) <= flushed;
@@ -145,7 +147,7 @@ impl<D: Disk> SegmentWriter<D> {
         let (mut low, mut high) = (source.base, source.end_offset);
         while low < high {
             let middle = Offset(i64::midpoint(low.0, high.0));
-            match self.segment_reader.search_offset_index(source, middle).await? {
+            match self.segment_reader.search_offset_index(source, middle).boxed_local().await? {
                 Some(entry) if u64::from(entry.position) >= position => high = middle,
                 _ => low = middle.plus(1),
             }

@@ -1,6 +1,7 @@
 //! Seals the active segments and writes the partition metadata files at a clean shutdown.
 
 use base::io::{Disk, DiskFault, DiskResult, FileName, Open, join_all_boxed};
+use futures_util::FutureExt;
 use smallvec::SmallVec;
 
 use super::state::SegmentWriter;
@@ -28,8 +29,8 @@ impl<D: Disk> SegmentWriter<D> {
         if self.table.borrow_mut().partition(slot).is_none_or(|p| p.segment().size() == 0) {
             return Ok(());
         }
-        self.rewrite_after_failed_flush(slot).await?;
-        let Some(file) = self.open_active(slot).await? else { return Ok(()) };
+        self.rewrite_after_failed_flush(slot).boxed_local().await?;
+        let Some(file) = self.open_active(slot).boxed_local().await? else { return Ok(()) };
         let (log, at, open, size, ends) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };

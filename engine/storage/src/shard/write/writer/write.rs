@@ -6,6 +6,7 @@
 
 use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, join_all_boxed};
 use base::{Bug, Now, Offset, planted};
+use futures_util::FutureExt;
 use smallvec::SmallVec;
 
 use super::state::SegmentWriter;
@@ -123,7 +124,7 @@ impl<D: Disk> SegmentWriter<D> {
     /// Writes one partition's batches until less than one maximum-size disk write remains and no checkpoint is
     /// waiting for the rest.
     async fn write_partition(&self, slot: u32, gathered: &mut GatheredWrite<D::Chunk>) -> DiskResult<()> {
-        self.rewrite_after_failed_flush(slot).await?;
+        self.rewrite_after_failed_flush(slot).boxed_local().await?;
         loop {
             let step = {
                 let mut table = self.table.borrow_mut();
@@ -132,7 +133,7 @@ impl<D: Disk> SegmentWriter<D> {
             };
             match step {
                 SegmentWriteStep::Idle => return Ok(()),
-                SegmentWriteStep::Open => drop(self.open_active(slot).await?),
+                SegmentWriteStep::Open => drop(self.open_active(slot).boxed_local().await?),
                 SegmentWriteStep::Buffer => {
                     gathered.keep_open_block();
                     self.buffer.record_copy(gathered.bytes as u64);
@@ -327,7 +328,7 @@ impl<D: Disk> SegmentWriter<D> {
     /// Closes the active segment: writes its last block, truncates and flushes its files, and saves the producer state
     /// as the next segment's `.snapshot`.
     async fn roll_segment(&self, slot: u32) -> DiskResult<()> {
-        self.finish_segment(slot).await?;
+        self.finish_segment(slot).boxed_local().await?;
         let next = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
@@ -346,7 +347,10 @@ impl<D: Disk> SegmentWriter<D> {
             Some(partition) => partition.roll_head(now),
             None => return Ok(()),
         }
-        self.finish_segment(slot).await.inspect_err(|error| self.recycler.record_if_timed_out(error))?;
+        self.finish_segment(slot)
+            .boxed_local()
+            .await
+            .inspect_err(|error| self.recycler.record_if_timed_out(error))?;
         // The earlier segments of a tiered partition are about to be deleted, so only a snapshot can rebuild its
         // producer state.
         let snapshot_at = self.table.borrow_mut().partition(slot).and_then(|partition| {
@@ -385,9 +389,9 @@ impl<D: Disk> SegmentWriter<D> {
         if self.table.borrow_mut().partition(slot).is_none_or(|p| p.segment().size() == 0) {
             return Ok(());
         }
-        self.rewrite_after_failed_flush(slot).await?;
+        self.rewrite_after_failed_flush(slot).boxed_local().await?;
         // After recovery the file is not open yet, and its last block exists only in memory.
-        let Some(file) = self.open_active(slot).await? else { return Ok(()) };
+        let Some(file) = self.open_active(slot).boxed_local().await? else { return Ok(()) };
         let (log, at, open, size, flush_failures) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
