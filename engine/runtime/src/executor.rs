@@ -36,7 +36,7 @@ use crate::pool::{Pool, rounded_pool_bytes};
 use crate::ring::{self, BLOCKING_THREADS, PinnedSends, Ring, Sleep};
 pub use crate::ring::{
     IoCounter, IoUringUnavailable, Readiness, RingKind, ZeroCopyMode, ZeroCopySender, probe_io_uring, spawn,
-    zero_copy_pinned_bytes,
+    spawn_with, zero_copy_pinned_bytes,
 };
 use crate::rlimit::MEMLOCK_MIN;
 pub use crate::rlimit::raise_limit;

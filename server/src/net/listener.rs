@@ -261,7 +261,7 @@ impl Net {
         conn.key.set(self.conns.borrow_mut().insert(conn.clone()));
         let net = self.clone();
         let service = service.clone();
-        spawn(async move {
+        runtime::executor::spawn_with(base::io::Priority::Client, async move {
             let end = serve(conn.clone(), encryption, received, placement, service).await;
             net.conns.borrow_mut().remove(conn.key.get());
             if end == ConnectionEnd::Closed {

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use base::io::Runtime;
+use base::io::{Priority, Runtime};
 use base::{Instant, Now};
 use futures_util::future::LocalBoxFuture;
 use runtime::RingDisk;
@@ -42,12 +42,22 @@ impl Runtime for CoreRuntime {
 
     #[inline]
     fn spawn(&self, job: impl Future<Output = ()> + 'static) {
-        spawn_boxed(Box::pin(job)).detach();
+        spawn_boxed(Priority::Normal, Box::pin(job)).detach();
     }
 
     #[inline]
     fn start(&self, job: impl Future<Output = ()> + 'static) -> Task<()> {
-        spawn_boxed(Box::pin(job))
+        spawn_boxed(Priority::Normal, Box::pin(job))
+    }
+
+    #[inline]
+    fn spawn_with(&self, priority: Priority, job: impl Future<Output = ()> + 'static) {
+        spawn_boxed(priority, Box::pin(job)).detach();
+    }
+
+    #[inline]
+    fn start_with(&self, priority: Priority, job: impl Future<Output = ()> + 'static) -> Task<()> {
+        spawn_boxed(priority, Box::pin(job))
     }
 
     async fn stop(&self, job: Task<()>) {
@@ -76,6 +86,6 @@ impl Runtime for CoreRuntime {
 }
 
 /// The engine has over a hundred kinds of task. With a boxed future, the code that runs a task is compiled only once.
-fn spawn_boxed(job: LocalBoxFuture<'static, ()>) -> Task<()> {
-    runtime::executor::spawn(job)
+fn spawn_boxed(priority: Priority, job: LocalBoxFuture<'static, ()>) -> Task<()> {
+    runtime::executor::spawn_with(priority, job)
 }

@@ -15,6 +15,7 @@ mod network;
 mod object_store;
 mod path_loss;
 mod rewrite;
+mod run_queue;
 mod runtime;
 
 use std::fmt;
@@ -28,6 +29,7 @@ pub use network::{Address, Link, LinkError, Network, Pieces};
 pub use object_store::{ObjectStore, StoreError, StoreFuture};
 pub use path_loss::{FileId, PathLoss, PathState, loss};
 pub use rewrite::rewrite_and_flush;
+pub use run_queue::{Priority, RunQueue};
 pub use runtime::{Chunk, Loan, Runtime};
 
 use crate::{CoreId, Instant, PartitionKey, TopicId};

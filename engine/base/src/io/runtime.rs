@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::run_queue::Priority;
 use super::{Disk, Slice};
 use crate::{Instant, Now};
 
@@ -45,6 +46,16 @@ pub trait Runtime: Clone + 'static {
 
     /// Spawns a task and returns a handle for cancelling it.
     fn start(&self, job: impl Future<Output = ()> + 'static) -> Self::Job;
+
+    /// Like [`Runtime::spawn`], which uses [`Priority::Normal`]. The tasks that `job` spawns do not inherit `priority`.
+    fn spawn_with(&self, _priority: Priority, job: impl Future<Output = ()> + 'static) {
+        self.spawn(job);
+    }
+
+    /// Like [`Runtime::start`], with a priority.
+    fn start_with(&self, _priority: Priority, job: impl Future<Output = ()> + 'static) -> Self::Job {
+        self.start(job)
+    }
 
     /// Cancels a task at its current await point.
     async fn stop(&self, job: Self::Job);

@@ -53,7 +53,7 @@ pub use ops::Readiness;
 pub(crate) use ops::{InFlightGuard, blocking, in_flight};
 use rustix::event::{EventfdFlags, eventfd};
 use slab::Slab;
-pub use tasks::spawn;
+pub use tasks::{spawn, spawn_with};
 pub(crate) use tasks::{take_step, turn_is_over, visit};
 pub(crate) use timers::Sleep;
 use timers::Timers;

@@ -1,7 +1,6 @@
 //! A core's task queue, and wake-ups from other threads.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,6 +9,7 @@ use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
 use async_task::{Runnable, Task};
+use base::io::{Priority, RunQueue};
 
 use super::counters::IoCounter;
 use super::glommio_bridge;
@@ -17,7 +17,7 @@ use super::glommio_bridge;
 /// The queue of this core's tasks that other threads have woken.
 struct Wakes {
     /// `None` once the core has shut down.
-    tasks: Mutex<Option<Vec<Runnable>>>,
+    tasks: Mutex<Option<Vec<(Priority, Runnable)>>>,
     /// Set while a wake-up signal is pending, so that further wakers need not signal the core again.
     told: AtomicBool,
     event: OwnedFd,
@@ -28,7 +28,7 @@ struct Wakes {
 
 thread_local! {
     static WAKES: RefCell<Option<Arc<Wakes>>> = const { RefCell::new(None) };
-    static READY: RefCell<VecDeque<Runnable>> = const { RefCell::new(VecDeque::new()) };
+    static READY: RefCell<RunQueue<Runnable>> = const { RefCell::new(RunQueue::new()) };
     /// Tasks that yielded until the next poll of the ring.
     static YIELDED: RefCell<Vec<Waker>> = const { RefCell::new(Vec::new()) };
     /// The start and end of the current time slice.
@@ -38,22 +38,22 @@ thread_local! {
 }
 
 impl Wakes {
-    fn lock(&self) -> MutexGuard<'_, Option<Vec<Runnable>>> {
+    fn lock(&self) -> MutexGuard<'_, Option<Vec<(Priority, Runnable)>>> {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn schedule(self: &Arc<Self>, task: Runnable) {
+    fn schedule(self: &Arc<Self>, priority: Priority, task: Runnable) {
         let is_here =
             WAKES.try_with(|here| here.borrow().as_ref().is_some_and(|here| Arc::ptr_eq(here, self)));
         if is_here == Ok(true) {
-            READY.with_borrow_mut(|ready| ready.push_back(task));
+            READY.with_borrow_mut(|ready| ready.push(priority, task));
             if self.is_borrowed && !glommio_bridge::is_called() {
                 glommio_bridge::call();
             }
             return;
         }
         match &mut *self.lock() {
-            Some(tasks) => tasks.push(task),
+            Some(tasks) => tasks.push((priority, task)),
             // The task's thread has exited, and no other thread may drop its `!Send` state, so leak it.
             None => return std::mem::forget(task),
         }
@@ -84,8 +84,16 @@ pub(super) fn end() {
 /// # Panics
 /// On a thread that [`crate::executor`] did not start.
 pub fn spawn<T: 'static>(job: impl Future<Output = T> + 'static) -> Task<T> {
+    spawn_with(Priority::Normal, job)
+}
+
+/// Like [`spawn`], with a priority.
+///
+/// # Panics
+/// On a thread that [`crate::executor`] did not start.
+pub fn spawn_with<T: 'static>(priority: Priority, job: impl Future<Output = T> + 'static) -> Task<T> {
     let wakes = WAKES.with_borrow(Clone::clone).expect("only an executor of crate::executor runs tasks");
-    let (runnable, task) = async_task::spawn_local(job, move |task| wakes.schedule(task));
+    let (runnable, task) = async_task::spawn_local(job, move |task| wakes.schedule(priority, task));
     runnable.schedule();
     task
 }
@@ -95,10 +103,14 @@ pub fn spawn<T: 'static>(job: impl Future<Output = T> + 'static) -> Task<T> {
 pub(super) fn run(mut now: Instant, turn: Duration) -> Instant {
     THIS_TURN.set(Some((now, now + turn)));
     STEPPED.set(false);
-    while let Some(task) = READY.with_borrow_mut(VecDeque::pop_front) {
+
+    while let Some((priority, task)) = READY.with_borrow_mut(RunQueue::pop) {
         task.run();
-        now = Instant::now();
-        if turn_is_over(now) {
+        let began = std::mem::replace(&mut now, Instant::now());
+        READY.with_borrow_mut(|ready| ready.charge(priority, now - began));
+
+        // Every slice runs at least one other task, so that a long control job does not stop the core.
+        if turn_is_over(now) && priority != Priority::Control {
             break;
         }
     }
@@ -162,5 +174,7 @@ pub(super) fn take_woken() {
         wakes.told.store(false, Ordering::Release);
         wakes.lock().as_mut().map(std::mem::take)
     });
-    READY.with_borrow_mut(|ready| ready.extend(woken.unwrap_or_default()));
+    READY.with_borrow_mut(|ready| {
+        woken.into_iter().flatten().for_each(|(priority, task)| ready.push(priority, task))
+    });
 }
