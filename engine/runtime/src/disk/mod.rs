@@ -20,7 +20,6 @@ use base::io::{
     BLOCK, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
     IO_BYTES_MAX, Open,
 };
-use futures_util::FutureExt;
 
 use crate::blocking_fs::{self, SmallFileRead};
 use crate::cache_budget::CacheBudget;
@@ -437,7 +436,7 @@ impl Disk for RingDisk {
 
     async fn flush_all(&self, files: &[File]) -> DiskResult<()> {
         if files.len() >= SYNCFS_ABOVE {
-            return self.sync_file_system(files).boxed_local().await;
+            return self.sync_file_system(files).await;
         }
         self.flush_each(files).await
     }
@@ -503,7 +502,7 @@ impl Disk for RingDisk {
     }
 
     async fn sync_all(&self, files: &[File]) -> DiskResult<()> {
-        self.sync_file_system(files).boxed_local().await
+        self.sync_file_system(files).await
     }
 
     async fn sync_dir(&self, dir: &FileName) -> DiskResult<()> {
