@@ -48,7 +48,11 @@ impl<R: Runtime> Core<R> {
             return self.append_audit(events).await;
         }
         let message = RpcMessage::Audit(events.to_vec()).encode();
-        self.call(CoreId(0), move |core| async move { core.peers.send(leader, message).is_ok() }).await
+        self.call(
+            CoreId(0),
+            move |core| async move { core.peers.send_to((leader, CoreId(0)), message).is_ok() },
+        )
+        .await
     }
 
     /// Appends audit events forwarded by another broker. The two brokers may disagree about the leader, so events that

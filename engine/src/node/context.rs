@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::io::Runtime;
+use base::io::{Priority, Runtime};
 use base::{CoreId, Instant, LogRateLimiter, Now, PartitionKey, Signal};
 use futures_util::future::join_all;
 use metadata::{BrokerSession, Partition};
@@ -84,7 +84,24 @@ impl<R: Runtime> CoreContext<R> {
     /// Runs `work` on core `to` and returns its result. `work` receives that core's instance of the component
     /// `local`, so a caller can reach only the kinds of component that it has a reference to. If `to` is the current
     /// core, no message is sent.
-    pub(super) async fn call<C, T, F, W>(&self, local: &Rc<C>, to: CoreId, work: W) -> T
+    pub(super) fn call<C, T, F, W>(&self, local: &Rc<C>, to: CoreId, work: W) -> impl Future<Output = T>
+    where
+        C: 'static,
+        T: Send + 'static,
+        F: Future<Output = T> + 'static,
+        W: FnOnce(Rc<C>) -> F + Send + 'static,
+    {
+        self.call_with(Priority::Normal, local, to, work)
+    }
+
+    /// Like [`Self::call`], with the priority that `work` has if it runs on another core.
+    pub(super) async fn call_with<C, T, F, W>(
+        &self,
+        priority: Priority,
+        local: &Rc<C>,
+        to: CoreId,
+        work: W,
+    ) -> T
     where
         C: 'static,
         T: Send + 'static,
@@ -97,7 +114,7 @@ impl<R: Runtime> CoreContext<R> {
         let (from, id) = (self.id, self.mailbox.begin_call());
         let task = move |components: &ComponentRegistry| {
             let (context, component) = (components.get::<Self>(), components.get::<C>());
-            context.runtime.clone().spawn(async move {
+            context.runtime.clone().spawn_with(priority, async move {
                 let value = work(component).await;
                 context.mailbox.send(from, CoreMessage::Return(id, Box::new(value)));
             });

@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use base::CoreId;
-use base::io::{Link, Runtime};
-use cluster::peer::ConnectingBroker;
+use base::io::{Link, Priority, Runtime};
+use cluster::peer::{ConnectingBroker, PeerChannel};
 use metadata::METADATA_DIRECTORY;
 
 use super::controller::state::VoterCandidacy;
@@ -34,16 +34,18 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Decodes and dispatches messages from other brokers until the task is stopped.
-    pub(super) async fn dispatch_peer_messages(self: Rc<Self>) {
+    /// Decodes and dispatches the messages of one channel's connections until the task is stopped. An older release
+    /// sends every kind of message on the same connection.
+    pub(super) async fn dispatch_peer_messages(self: Rc<Self>, channel: PeerChannel) {
         loop {
-            let PeerMessage { from, core, bytes, incarnation } = self.peers.receive().await;
+            let PeerMessage { from, core, bytes, incarnation, lease } = self.peers.receive(channel).await;
             match RpcMessage::decode(&bytes) {
                 Ok(
                     RpcMessage::Quorum(_)
                     | RpcMessage::Propose { .. }
                     | RpcMessage::ProposeResponse { .. }
                     | RpcMessage::DiskProblem { .. }
+                    | RpcMessage::DiskLatency { .. }
                     | RpcMessage::DiskFull
                     | RpcMessage::DirectoryFull(_)
                     | RpcMessage::Progress(_)
@@ -72,20 +74,25 @@ impl<R: Runtime> Core<R> {
                 }
                 Ok(RpcMessage::Propose { request_id, base, records }) => {
                     let quorum = self.quorum().clone();
-                    self.runtime
-                        .spawn(async move { quorum.handle_proposal(from, request_id, base, records).await });
+                    self.runtime.spawn_with(Priority::Control, async move {
+                        quorum.handle_proposal(from, request_id, base, records).await
+                    });
                 }
                 Ok(RpcMessage::DiskProblem { is_slow: false }) => {
                     self.liveness().record_failed_disk(from, incarnation)
                 }
                 Ok(RpcMessage::DiskProblem { is_slow: true }) => self.liveness().record_slow_disk(from),
+                Ok(RpcMessage::DiskLatency { millis }) => self.liveness().record_disk_latency(from, millis),
                 Ok(RpcMessage::DiskFull) => self.liveness().record_full_disk(from, METADATA_DIRECTORY),
                 Ok(RpcMessage::DirectoryFull(directory)) => self.liveness().record_full_disk(from, directory),
                 Ok(RpcMessage::Progress(report)) => self.quorum().handle_progress(from, report),
                 Ok(RpcMessage::Diverged { index }) => self.quorum().handle_diverged(from, index),
                 Ok(RpcMessage::AnnounceAddress(address)) => self.peers.record_peer_address(from, address),
                 Ok(RpcMessage::FetchMetadata { request_id, after }) => {
-                    self.runtime.spawn(self.quorum().clone().handle_fetch_metadata(from, request_id, after));
+                    self.runtime.spawn_with(
+                        Priority::Control,
+                        self.quorum().clone().handle_fetch_metadata(from, request_id, after),
+                    );
                 }
                 Ok(RpcMessage::Candidacy { may_vote, end }) => {
                     let candidacy = VoterCandidacy { incarnation, may_vote, end, at: self.monotonic() };
@@ -96,7 +103,10 @@ impl<R: Runtime> Core<R> {
                     self.quorum().handle_describe_quorum(from, request_id, is_available);
                 }
                 Ok(RpcMessage::QueryLogs { request_id, keys }) => {
-                    self.runtime.spawn(self.controller().clone().respond_with_logs(from, request_id, keys));
+                    self.runtime.spawn_with(
+                        Priority::Control,
+                        self.controller().clone().respond_with_logs(from, request_id, keys),
+                    );
                 }
                 Ok(RpcMessage::VerifyTxn { request_id, request }) => {
                     self.runtime.spawn(self.transactions.clone().handle_confirm_partitions(
@@ -162,7 +172,7 @@ impl<R: Runtime> Core<R> {
                 }
                 Ok(RpcMessage::Audit(events)) => self.runtime.spawn(self.clone().handle_audit_events(events)),
                 Ok(RpcMessage::Replicate(request)) => {
-                    self.follower.handle_replicate_request((from, core), request)
+                    self.follower.handle_replicate_request((from, core), request, lease)
                 }
                 Ok(RpcMessage::ReplicateResponse(response)) => {
                     self.replicas.handle_replicate_response((from, core), response)

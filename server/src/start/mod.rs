@@ -64,7 +64,7 @@ use std::time::{Duration, Instant};
 use base::CoreId;
 use base::io::Address;
 use bucket::BucketClient;
-use cluster::peer::Secret;
+use cluster::peer::{ProtocolVersions, Secret};
 use descriptors::DescriptorBudget;
 use directory::DataDirMonitor;
 pub use disk_limits::DiskIops;
@@ -377,6 +377,7 @@ fn peer_setup(
         bootstrap.push(address.clone());
     }
     Some(PeerSetup {
+        protocols: ProtocolVersions::SUPPORTED,
         status: Default::default(),
         secret: Secret::new(&secret),
         incarnation: Uuid::new_v4(),

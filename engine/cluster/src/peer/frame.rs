@@ -5,16 +5,23 @@
 //! | 16 | Probe | connecting broker | |
 //! | 17 | Part | connecting broker | u64 part number, u8 flag (1 for a message's last part, else 0), payload |
 //! | 18 | Ack | accepting broker | u64 number of the last consumed part |
+//! | 19 | Response | accepting broker | a whole message; from protocol version 12 |
+//! | 20 | Echo | both | u64 that the accepting broker returns unchanged; from protocol version 12 |
 
 use super::MalformedFrame;
 
 const PROBE: u8 = 16;
 const PART: u8 = 17;
 const ACK: u8 = 18;
+const RESPONSE: u8 = 19;
+const ECHO: u8 = 20;
 const VERSION: u8 = 1;
 
 /// The size of the header that precedes a part's payload, in bytes.
 pub const PART_HEADER_BYTES: usize = 11;
+
+/// The bytes that precede the message in a [`PeerFrame::Response`].
+pub const RESPONSE_HEADER: [u8; 2] = [RESPONSE, VERSION];
 
 /// The header of one part of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,6 +49,10 @@ pub enum PeerFrame<'a> {
         /// The number of the last consumed part, or 0 if there is none yet.
         through: u64,
     },
+    /// The response to a message of this connection. It needs no window, because the requests have one.
+    Response(&'a [u8]),
+    /// A liveness check that also measures the round trip. The accepting broker sends it back.
+    Echo(u64),
 }
 
 /// Encodes a part's header separately, so that the payload can be sent without copying.
@@ -61,6 +72,8 @@ impl PeerFrame<'_> {
         match self {
             PeerFrame::Probe => vec![PROBE, VERSION],
             PeerFrame::Part { header, bytes } => [&encode_part_header(*header), *bytes].concat(),
+            PeerFrame::Echo(token) => [&[ECHO, VERSION], token.to_be_bytes().as_slice()].concat(),
+            PeerFrame::Response(bytes) => [&RESPONSE_HEADER, *bytes].concat(),
             PeerFrame::Ack { through } => [&[ACK, VERSION], through.to_be_bytes().as_slice()].concat(),
         }
     }
@@ -83,6 +96,11 @@ impl PeerFrame<'_> {
                 (number, [is_last @ (0 | 1), bytes @ ..]) => {
                     Ok(PeerFrame::Part { header: PartHeader { number, is_last: *is_last == 1 }, bytes })
                 }
+                _ => Err(MalformedFrame),
+            },
+            RESPONSE => Ok(PeerFrame::Response(fields)),
+            ECHO => match number()? {
+                (token, []) => Ok(PeerFrame::Echo(token)),
                 _ => Err(MalformedFrame),
             },
             ACK => match number()? {

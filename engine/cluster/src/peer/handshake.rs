@@ -4,6 +4,7 @@
 use base::{CoreId, NodeId};
 use uuid::Uuid;
 
+use super::channel::PeerChannel;
 use super::foreign_protocol::ForeignProtocol;
 use super::handshake_frames::{
     AcceptingBroker, BrokerEpoch, CHALLENGE, ConnectingBroker, HELLO, ProtocolVersions, REFUSED, WELCOME,
@@ -12,6 +13,7 @@ use super::handshake_frames::{
 };
 use super::refusal::HandshakeRefusal;
 use super::secret::{HandshakeRole, PROOF_BYTES, Secret};
+use super::window::DATA_WINDOW_BYTES;
 
 /// The identity that this broker presents in handshakes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -91,6 +93,7 @@ impl OutboundHandshake {
             target_node: target.node,
             target_core: target.core,
             target_is_member: false,
+            is_secondary: false,
         };
         OutboundHandshake { secret, initiator, nonce, proof: [0; PROOF_BYTES] }
     }
@@ -99,6 +102,18 @@ impl OutboundHandshake {
     /// being dialled.
     pub fn expect_member(&mut self) {
         self.initiator.target_is_member = true;
+    }
+
+    /// Sets the connection's channel and the protocol versions to offer.
+    pub fn set_channel(&mut self, channel: PeerChannel, protocols: ProtocolVersions) {
+        let hello = &mut self.initiator;
+        hello.protocols = protocols;
+        hello.is_secondary = channel != PeerChannel::primary(hello.core, hello.target_core);
+
+        // A broker that was just downgraded must refuse this connection, or it would replace the primary one.
+        if hello.is_secondary {
+            hello.protocols.first = ProtocolVersions::CONTROL_CHANNEL;
+        }
     }
 
     /// Returns the Hello frame that responds to the peer's Challenge.
@@ -162,13 +177,20 @@ impl HandshakeOutcome {
 #[derive(Debug)]
 pub struct InboundHandshake {
     nonce: Uuid,
+    protocols: ProtocolVersions,
 }
 
 impl InboundHandshake {
     /// Starts a handshake. `nonce` must be random and must not be reused.
     #[must_use]
     pub fn new(nonce: Uuid) -> InboundHandshake {
-        InboundHandshake { nonce }
+        InboundHandshake { nonce, protocols: ProtocolVersions::SUPPORTED }
+    }
+
+    /// Accepts only the given protocol versions.
+    #[must_use]
+    pub fn with_protocols(self, protocols: ProtocolVersions) -> InboundHandshake {
+        InboundHandshake { protocols, ..self }
     }
 
     /// Returns the Challenge frame that opens the handshake. It reveals nothing about this broker.
@@ -178,7 +200,7 @@ impl InboundHandshake {
     }
 
     /// Validates the peer's first frame and decides whether to accept the connection. `window` is the number of
-    /// unacknowledged bytes that the peer may send.
+    /// unacknowledged bytes that the peer may send on a connection with control traffic.
     #[must_use]
     pub fn respond(
         self,
@@ -194,8 +216,8 @@ impl InboundHandshake {
             return HandshakeOutcome::NotABroker(ForeignProtocol::Unknown);
         };
         let refuse = |reason: HandshakeRefusal| HandshakeOutcome::refuse(initiator, reason);
-        let Some(protocol) = ProtocolVersions::SUPPORTED.negotiate(initiator.protocols) else {
-            return refuse(HandshakeRefusal::UnsupportedVersion(ProtocolVersions::SUPPORTED));
+        let Some(protocol) = self.protocols.negotiate(initiator.protocols) else {
+            return refuse(HandshakeRefusal::UnsupportedVersion(self.protocols));
         };
         // Authenticate the peer first, because a refusal by any later check reveals details about this broker.
         if !secret.verify(proof, HandshakeRole::Connecting, self.nonce.as_bytes(), hello) {
@@ -219,6 +241,8 @@ impl InboundHandshake {
         if initiator.target_core.0 >= identity.cores {
             return refuse(HandshakeRefusal::NoSuchCore(identity.cores));
         }
+
+        let window = if initiator.is_data_only(protocol) { DATA_WINDOW_BYTES as u32 } else { window };
         let LocalBroker { cluster, node, directory, epoch, cores, .. } = *identity;
         let acceptor = AcceptingBroker { protocol, cluster, node, directory, epoch, cores, window };
         let welcome = encode_welcome(&acceptor);
@@ -301,7 +325,7 @@ mod tests {
         let acceptor = acceptor.expect("a welcome");
         assert_eq!(
             (acceptor.node, acceptor.cores, acceptor.window, acceptor.protocol),
-            (NodeId(2), 2, 1000, ProtocolVersions::SUPPORTED.last)
+            (NodeId(2), 2, DATA_WINDOW_BYTES as u32, ProtocolVersions::SUPPORTED.last)
         );
         let Some(HandshakeOutcome::Welcome(initiator, _)) = outcome else { panic!("{outcome:?}") };
         assert_eq!(

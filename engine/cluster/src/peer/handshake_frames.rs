@@ -4,8 +4,9 @@
 //!
 //! 1. Challenge: uuid nonce.
 //! 2. Hello: 32-byte proof, u8 oldest and u8 newest protocol version, uuid cluster, i32 node, i64 broker epoch, uuid
-//!    incarnation, u64 connection, u16 core, i32 target node, u16 target core, uuid nonce, uuid directory, and an
-//!    optional u8 that is 1 if the target node is registered at the dialled address.
+//!    incarnation, u64 connection, u16 core, i32 target node, u16 target core, uuid nonce, uuid directory, an
+//!    optional u8 that is 1 if the target node is registered at the dialled address, and an optional u8 that is 1 for
+//!    a secondary connection.
 //! 3. Welcome: 32-byte proof, u8 protocol version, i32 node, i64 broker epoch, u16 cores, u32 window, uuid cluster,
 //!    uuid directory.
 //! 4. Refused: see `refusal`.
@@ -20,9 +21,10 @@ use zerocopy::byteorder::big_endian::{I32, I64, U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 use super::MalformedFrame;
+use super::channel::PeerChannel;
 use super::secret::PROOF_BYTES;
 
-/// Maximum size of a frame from an unauthenticated peer, in bytes. Current frames need at most 129 bytes, and the
+/// Maximum size of a frame from an unauthenticated peer, in bytes. Current frames need at most 130 bytes, and the
 /// rest is reserved for future versions.
 pub const HANDSHAKE_BYTES_MAX: usize = 512;
 
@@ -52,7 +54,7 @@ pub struct ProtocolVersions {
 impl ProtocolVersions {
     /// The versions that this build supports. Version 2 adds metadata for users, ACLs, quotas and delegation tokens.
     pub const SUPPORTED: ProtocolVersions =
-        ProtocolVersions { first: 1, last: ProtocolVersions::REPLICA_CORES };
+        ProtocolVersions { first: 1, last: ProtocolVersions::CONTROL_CHANNEL };
 
     /// The first version in which a follower can copy closed segments as whole files.
     pub const CLOSED_SEGMENTS: u8 = 3;
@@ -79,6 +81,10 @@ impl ProtocolVersions {
 
     /// The first version that can read metadata version 11.
     pub const REPLICA_CORES: u8 = 11;
+
+    /// The first version with a connection for each [`PeerChannel`], Response frames and disk latency reports. It adds
+    /// no metadata version, so the next metadata version must be 13.
+    pub const CONTROL_CHANNEL: u8 = 12;
 
     /// Returns the newest version in both ranges, or `None` if they do not overlap.
     pub(super) fn negotiate(self, other: ProtocolVersions) -> Option<u8> {
@@ -112,9 +118,24 @@ pub struct ConnectingBroker {
     pub target_core: CoreId,
     /// Whether the target is registered in the connecting broker's cluster, at the dialled address.
     pub target_is_member: bool,
+    /// Whether this connection is in addition to the primary one between the two cores.
+    pub is_secondary: bool,
 }
 
 impl ConnectingBroker {
+    /// The channel that this connection was opened for.
+    #[must_use]
+    pub fn channel(&self) -> PeerChannel {
+        let primary = PeerChannel::primary(self.core, self.target_core);
+        if self.is_secondary { primary.other() } else { primary }
+    }
+
+    /// Whether the connection carries no control traffic under the negotiated `protocol`.
+    #[must_use]
+    pub fn is_data_only(&self, protocol: u8) -> bool {
+        protocol >= ProtocolVersions::CONTROL_CHANNEL && self.channel() == PeerChannel::Data
+    }
+
     /// Whether this connection supersedes `other`, an existing connection between the same two cores.
     #[must_use]
     pub fn is_newer_than(&self, other: &ConnectingBroker) -> bool {
@@ -218,7 +239,11 @@ pub(super) fn encode_hello(initiator: &ConnectingBroker, nonce: Uuid) -> Vec<u8>
         directory: initiator.directory.into_bytes(),
     };
     let mut bytes = bytes.as_bytes().to_vec();
-    bytes.extend(initiator.target_is_member.then_some(1u8));
+    if initiator.is_secondary {
+        bytes.extend([u8::from(initiator.target_is_member), 1]);
+    } else if initiator.target_is_member {
+        bytes.push(1);
+    }
     bytes
 }
 
@@ -236,6 +261,7 @@ pub(super) fn decode_hello(bytes: &[u8]) -> Result<ConnectingBroker, MalformedFr
         target_node: node(hello.target_node)?,
         target_core: CoreId(hello.target_core.get()),
         target_is_member: rest.first() == Some(&1),
+        is_secondary: rest.get(1) == Some(&1),
     })
 }
 

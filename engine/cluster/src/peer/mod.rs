@@ -4,6 +4,7 @@
 //!
 //! | File | Contents |
 //! |---|---|
+//! | `channel` | the separation of control traffic from data |
 //! | `handshake` | the state machines of the connecting and the accepting broker |
 //! | `handshake_frames` | the encoding of handshake frames |
 //! | `refusal` | the reasons for refusing a connection |
@@ -19,13 +20,14 @@
 //!     │ ── Hello{identity, target, nonce, proof} ──▶ │
 //!     │ ◀─────── Welcome{identity, window, proof} ── │   or Refused{reason}, then close
 //!     │ ── Part{number, bytes}, Probe ─────────────▶ │
-//!     │ ◀─────────────────────────── Ack{through} ── │
+//!     │ ◀────────── Ack{through}, Response{bytes} ── │
 //! ```
 //!
 //! Every frame starts with one byte for its kind and one for its version. Existing handshake fields never change. Newer
 //! releases may append fields, which older releases ignore. After the handshake, both sides use the negotiated protocol
 //! version.
 
+mod channel;
 mod foreign_protocol;
 mod frame;
 mod handshake;
@@ -35,8 +37,9 @@ mod refusal;
 mod secret;
 mod window;
 
+pub use channel::PeerChannel;
 pub use foreign_protocol::ForeignProtocol;
-pub use frame::{PART_HEADER_BYTES, PartHeader, PeerFrame, encode_part_header};
+pub use frame::{PART_HEADER_BYTES, PartHeader, PeerFrame, RESPONSE_HEADER, encode_part_header};
 pub use handshake::{
     DialTarget, HandshakeError, HandshakeOutcome, InboundHandshake, LocalBroker, OutboundHandshake,
 };
@@ -46,7 +49,10 @@ pub use handshake_frames::{
 pub use message::{OutboundMessage, Pieces};
 pub use refusal::HandshakeRefusal;
 pub use secret::Secret;
-pub use window::{MESSAGE_BYTES_MAX, PART_BYTES_MAX, PeerSendError, ReceiveWindow, SendWindow, WINDOW_BYTES};
+pub use window::{
+    DATA_WINDOW_BYTES, MESSAGE_BYTES_MAX, PART_BYTES_MAX, PeerSendError, ReceiveWindow, SendWindow,
+    WINDOW_BYTES,
+};
 
 /// A frame could not be decoded or violates the inter-broker protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

@@ -13,9 +13,13 @@ use super::MalformedFrame;
 use super::frame::PartHeader;
 use super::message::OutboundMessage;
 
-/// The maximum number of unacknowledged bytes per connection. The same limit applies separately to the bytes that are
-/// queued for sending. A larger message is accepted only when the send queue is empty.
+/// The maximum number of unacknowledged bytes on a connection with control traffic. On every connection, it also limits
+/// the bytes that are queued for sending. A larger message is accepted only when the send queue is empty.
 pub const WINDOW_BYTES: usize = 4 * 1024 * 1024;
+
+/// The window of a connection that carries only data: enough for 2.5 Gbit/s at a round trip of 200 ms. These bytes are
+/// in the network. The receiver stops reading its socket while it holds [`WINDOW_BYTES`].
+pub const DATA_WINDOW_BYTES: usize = 64 * 1024 * 1024;
 
 /// Maximum message size in bytes. It lets a quorum voter send a full metadata snapshot in one message.
 pub const MESSAGE_BYTES_MAX: usize = SNAPSHOT_BYTES_MAX + 1024 * 1024;
@@ -24,17 +28,21 @@ pub const MESSAGE_BYTES_MAX: usize = SNAPSHOT_BYTES_MAX + 1024 * 1024;
 /// has arrived.
 pub const PART_BYTES_MAX: usize = 256 * 1024;
 
-/// The maximum number of queued messages, regardless of their size. The same limit applies separately to
-/// unacknowledged parts.
+/// The maximum number of queued messages, regardless of their size.
 const COUNT_MAX: usize = 4096;
+
+/// The maximum number of unacknowledged parts in a window of `bytes`.
+fn parts_max(bytes: usize) -> usize {
+    COUNT_MAX * bytes.div_ceil(WINDOW_BYTES)
+}
 
 /// The receiver sends an acknowledgement once the consumed parts reach the window's byte or count limit divided by
 /// this number. Acknowledgements only free window space, and acknowledging every message would double the sends per
 /// replicated record.
 const ACK_THRESHOLD_DIVISOR: usize = 16;
 
-/// The receiver also acknowledges consumed parts after this interval. A busy sender sends no probes, so without
-/// acknowledgements it would consider the connection dead.
+/// The receiver also acknowledges after this interval if parts have arrived, consumed or not. A busy sender sends no
+/// probes, so without acknowledgements it would consider the connection dead.
 const ACK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The reason why a message could not be queued for another broker.
@@ -124,7 +132,8 @@ impl SendWindow {
     pub fn next_part(&mut self) -> Option<(PartHeader, OutboundMessage)> {
         let message = self.queued.front_mut()?;
         let bytes = message.len().min(PART_BYTES_MAX).min(self.bytes_max);
-        if self.in_flight_bytes + bytes > self.bytes_max || self.in_flight.len() >= COUNT_MAX {
+        if self.in_flight_bytes + bytes > self.bytes_max || self.in_flight.len() >= parts_max(self.bytes_max)
+        {
             return None;
         }
         let part = message.split_to(bytes);
@@ -152,9 +161,11 @@ impl SendWindow {
 }
 
 /// The receiving side of a connection. It reassembles messages and tracks those not yet consumed. Memory use is limited
-/// to [`WINDOW_BYTES`] plus one message of the maximum size.
+/// to the window plus one message of the maximum size.
 #[derive(Debug, Default)]
 pub struct ReceiveWindow {
+    /// Whether the window is [`DATA_WINDOW_BYTES`] instead of [`WINDOW_BYTES`].
+    is_data_only: bool,
     /// The number of the last part received.
     last_received: u64,
     /// The number of the last part consumed, which may be acknowledged.
@@ -175,13 +186,20 @@ pub struct ReceiveWindow {
 }
 
 impl ReceiveWindow {
+    /// Creates the window that the handshake advertises for this kind of connection.
+    #[must_use]
+    pub fn new(is_data_only: bool) -> ReceiveWindow {
+        ReceiveWindow { is_data_only, ..ReceiveWindow::default() }
+    }
+
     /// Handles a received part. Returns the message if this part completes it.
     ///
     /// # Errors
     /// If the part is out of order or exceeds a limit. The caller must close the connection.
     pub fn receive(&mut self, header: PartHeader, bytes: Bytes) -> Result<Option<Bytes>, MalformedFrame> {
-        let exceeds_limit = self.pending.len() + self.partial_parts >= COUNT_MAX
-            || self.pending_bytes + self.partial_bytes + bytes.len() > WINDOW_BYTES
+        let window = if self.is_data_only { DATA_WINDOW_BYTES } else { WINDOW_BYTES };
+        let exceeds_limit = self.pending.len() + self.partial_parts >= parts_max(window)
+            || self.pending_bytes + self.partial_bytes + bytes.len() > window
             || self.partial.len() + bytes.len() > MESSAGE_BYTES_MAX;
         if header.number != self.last_received + 1 || exceeds_limit {
             return Err(MalformedFrame);
@@ -236,7 +254,7 @@ impl ReceiveWindow {
         let bytes = self.unacked_bytes - self.pending_bytes - self.partial_bytes;
         let reached_threshold =
             parts >= COUNT_MAX / ACK_THRESHOLD_DIVISOR || bytes >= WINDOW_BYTES / ACK_THRESHOLD_DIVISOR;
-        reached_threshold || parts > 0 && now.since(self.acked_at) >= ACK_INTERVAL
+        reached_threshold || self.last_received > self.acked && now.since(self.acked_at) >= ACK_INTERVAL
     }
 
     /// Marks all consumed parts as acknowledged, and returns the part number to send in the Ack.
@@ -375,7 +393,7 @@ mod tests {
     fn slow_traffic_is_acknowledged_after_the_interval() {
         let (mut receiver, later) = (ReceiveWindow::default(), START.after(ACK_INTERVAL));
         receiver.receive(PartHeader { number: 1, is_last: true }, bytes(10)).unwrap();
-        assert!(!receiver.is_ack_due(later), "the message is not consumed yet");
+        assert!(receiver.is_ack_due(later), "a busy receiver must show that it is alive");
         receiver.consume();
         assert_eq!((receiver.is_ack_due(START), receiver.is_ack_due(later)), (false, true));
         assert_eq!(receiver.acknowledge(later), 1);

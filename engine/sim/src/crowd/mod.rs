@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::NodeId;
-use cluster::peer::{LocalBroker, Secret};
+use cluster::peer::{LocalBroker, ProtocolVersions, Secret};
 use engine::node::PeerSetup;
 use metadata::{Image, MetadataRecord};
 pub use shape::ClusterShape;
@@ -132,6 +132,7 @@ impl LargeCluster {
         let (world, net, began) =
             (self.universe.machine(0).clone(), self.universe.net().clone(), self.universe.now());
         let peers = PeerSetup {
+            protocols: ProtocolVersions::SUPPORTED,
             status: Default::default(),
             secret: self.shared.secret.clone(),
             incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),

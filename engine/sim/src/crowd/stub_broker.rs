@@ -13,7 +13,8 @@ use base::{CoreId, LeaderEpoch, NodeId, Offset, Signal};
 use bytes::Bytes;
 use cluster::peer::{
     DialTarget, HANDSHAKE_BYTES_MAX, HandshakeOutcome, InboundHandshake, LocalBroker, OutboundHandshake,
-    PART_BYTES_MAX, PART_HEADER_BYTES, PartHeader, PeerFrame, ReceiveWindow, Secret, WINDOW_BYTES,
+    PART_BYTES_MAX, PART_HEADER_BYTES, PartHeader, PeerChannel, PeerFrame, ProtocolVersions, ReceiveWindow,
+    Secret, WINDOW_BYTES,
 };
 use cluster::quorum::CommittedMetadata;
 use cluster::replica::{ReplicatePartition, ReplicatePartitionResponse, ReplicateResponse, ReplicateResult};
@@ -26,6 +27,9 @@ use sim_machine::runtime::SimRuntime;
 /// The interval of heartbeat probes and reconnection attempts, as in a real broker.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 const DIAL_EVERY: Duration = Duration::from_millis(100);
+
+/// A stub has one connection for control traffic and data, as these versions do.
+const PROTOCOLS: ProtocolVersions = ProtocolVersions { first: 1, last: ProtocolVersions::REPLICA_CORES };
 
 /// Counts the traffic between the real broker and all stubs.
 #[derive(Clone, Copy, Default, Debug)]
@@ -169,6 +173,7 @@ impl StubBroker {
             whom,
             runtime.random_id(),
         );
+        dialling.set_channel(PeerChannel::primary(cores.stub, cores.real), PROTOCOLS);
         let hello = dialling.hello(&link.receive(HANDSHAKE_BYTES_MAX).await.ok()?).ok()?;
         link.send(&[&hello]).await.ok()?;
         dialling.finish(&link.receive(HANDSHAKE_BYTES_MAX).await.ok()?).ok()?;
@@ -210,7 +215,7 @@ impl StubBroker {
 
     /// Serves one incoming connection from the real broker until it closes.
     async fn hear(self: &Rc<Self>, link: SimLink) -> Option<()> {
-        let answering = InboundHandshake::new(self.shared.runtime.random_id());
+        let answering = InboundHandshake::new(self.shared.runtime.random_id()).with_protocols(PROTOCOLS);
         link.send(&[&answering.challenge()]).await.ok()?;
         let hello = link.receive(HANDSHAKE_BYTES_MAX).await.ok()?;
         let answer = answering.respond(&hello, &self.myself, &self.shared.secret, WINDOW_BYTES as u32);

@@ -20,7 +20,7 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::record::{BatchBuilder, BatchHeader, Codec, Records as Walk, payload};
 use base::{NodeId, PartitionKey};
-use cluster::peer::Secret;
+use cluster::peer::{ProtocolVersions, Secret};
 use engine::node::PeerSetup;
 use sim::SimNode;
 use sim::bucket::{BUCKET_SETTINGS, SimBucket};
@@ -61,6 +61,8 @@ pub(crate) struct Cluster {
     pub(crate) log_dirs: Vec<Vec<usize>>,
     /// The bucket that each machine uses from its next start on.
     pub(crate) buckets: Vec<Option<SimBucket>>,
+    /// The inter-broker protocol versions that each machine uses from its next start on.
+    pub(crate) protocols: Vec<ProtocolVersions>,
 }
 
 impl Cluster {
@@ -127,9 +129,10 @@ impl Cluster {
         // quadratic time.
         (0..machines).filter(|&m| cores[m] > 4).for_each(|m| universe.machine(m).disable_invariant_checks());
         let (nodes, directories) = ((0..machines).map(|_| None).collect(), vec![None; machines]);
+        let protocols = vec![ProtocolVersions::SUPPORTED; machines];
         let (settings, buckets) = (settings.to_vec(), vec![None; machines]);
         let mut cluster =
-            Cluster { universe, nodes, directories, founders, settings, cores, log_dirs, buckets };
+            Cluster { universe, nodes, directories, founders, settings, cores, log_dirs, buckets, protocols };
         (0..founders).for_each(|machine| cluster.give_directory(machine));
         cluster
     }
@@ -147,6 +150,7 @@ impl Cluster {
         let known = (0..self.nodes.len()).find(|other| *other != machine && self.nodes[*other].is_some());
         let bootstrap = known.filter(|_| !founds).map(Net::address);
         PeerSetup {
+            protocols: self.protocols[machine],
             status: Default::default(),
             secret: Secret::new("known to all of them"),
             incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),

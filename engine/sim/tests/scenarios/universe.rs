@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::NodeId;
 use base::io::Address;
-use cluster::peer::{PeerSendError, Secret};
-use engine::node::PeerSetup;
+use base::{CoreId, NodeId};
+use cluster::peer::{
+    DATA_WINDOW_BYTES, PART_BYTES_MAX, PeerChannel, PeerSendError, ProtocolVersions, Secret, WINDOW_BYTES,
+};
+use engine::node::{PeerRpc, PeerSetup};
 use sim::SimNode;
 use sim::node::setup;
 use sim_machine::network::NetFaultCounts;
+use sim_machine::runtime::SimRuntime;
 use sim_machine::{Net, Universe};
 use uuid::Uuid;
 
@@ -53,6 +56,7 @@ impl Cluster {
         let node = node.expect("it starts");
         let others = (0..BROKERS).filter(|other| *other != machine);
         let peers = PeerSetup {
+            protocols: ProtocolVersions::SUPPORTED,
             status: Default::default(),
             secret: Secret::new("known to all three"),
             incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),
@@ -82,7 +86,7 @@ impl Cluster {
         }
         for machine in 0..BROKERS {
             let Some(node) = &self.nodes[machine] else { continue };
-            while let Some(message) = node.cores[0].peers.try_receive() {
+            while let Some(message) = node.cores[0].peers.try_receive(PeerChannel::Control) {
                 let number = u64::from_be_bytes(message.bytes[..].try_into().expect("a number"));
                 let heard = self.heard.entry((machine, message.from, message.incarnation)).or_default();
                 assert!(
@@ -201,6 +205,7 @@ fn broker_with_the_wrong_secret_is_rejected_without_affecting_others() {
     let secret = Secret::new("another");
     let (bootstrap, address) = (Vec::new(), Net::address(0));
     let peers = PeerSetup {
+        protocols: ProtocolVersions::SUPPORTED,
         status: Default::default(),
         secret,
         incarnation: Uuid::nil(),
@@ -214,6 +219,87 @@ fn broker_with_the_wrong_secret_is_rejected_without_affecting_others() {
     assert!(node.cores[0].peers.connected().is_empty() && node.cores[0].peers.incoming_brokers().is_empty());
     let first = cluster.nodes[0].as_ref().expect("it runs");
     assert_eq!(first.cores[0].peers.connected(), [node_id(1)]);
+}
+
+/// Core 0 of the first two brokers.
+const FIRST: (NodeId, CoreId) = (NodeId(1), CoreId(0));
+const SECOND: (NodeId, CoreId) = (NodeId(2), CoreId(0));
+
+impl Cluster {
+    fn connected(seed: u64) -> Cluster {
+        let mut cluster = Cluster::start(seed);
+        cluster.until_whole();
+        cluster.universe.pass(Duration::from_secs(1));
+        cluster
+    }
+
+    fn peers(&self, machine: usize) -> &PeerRpc<SimRuntime> {
+        &self.nodes[machine].as_ref().expect("it runs").cores[0].peers
+    }
+
+    /// Keeps the first broker's data queue to the second broker full for `millis`.
+    fn flood(&self, millis: u64, mut each_step: impl FnMut()) {
+        for _ in 0..millis / 50 {
+            while self.peers(0).send_to(SECOND, vec![0; PART_BYTES_MAX]).is_ok() {}
+            self.universe.pass(Duration::from_millis(50));
+            each_step();
+        }
+    }
+
+    /// Takes the second broker's received messages, and returns their sizes.
+    fn drain(&self, channel: PeerChannel) -> Vec<usize> {
+        std::iter::from_fn(|| self.peers(1).try_receive(channel)).map(|message| message.bytes.len()).collect()
+    }
+}
+
+#[test]
+fn control_messages_and_responses_overtake_queued_data() {
+    let cluster = Cluster::connected(2);
+    cluster.universe.net().limit_bandwidth(0, 100_000);
+    cluster.flood(100, || ());
+
+    cluster.peers(0).send(SECOND.0, vec![0; 1]).expect("it has its own queue");
+    cluster.peers(0).send_data_response(SECOND, vec![0; 2].into()).expect("it has its own queue");
+    cluster.flood(100, || ());
+    assert_eq!([PeerChannel::Control, PeerChannel::Data].map(|channel| cluster.drain(channel)), [[1], [2]]);
+}
+
+#[test]
+fn a_busy_receiver_bounds_its_memory_and_disconnects_only_when_it_is_stuck() {
+    let cluster = Cluster::connected(3);
+    let connections = || (cluster.peers(0).connection(SECOND), cluster.peers(0).control_connection(SECOND.0));
+    let before = connections();
+
+    for _ in 0..3 {
+        cluster.flood(4_000, || ());
+        assert_eq!(cluster.drain(PeerChannel::Data).iter().sum::<usize>(), WINDOW_BYTES);
+        assert_eq!(connections(), before);
+    }
+
+    cluster.flood(7_000, || ());
+    assert!(connections().0 != before.0 && connections().1 == before.1);
+}
+
+#[test]
+fn a_data_connection_carries_more_than_the_receive_limit_per_round_trip() {
+    let cluster = Cluster::connected(4);
+    // No acknowledgement returns, so everything that arrives was sent within one round trip.
+    cluster.universe.net().block(1, 0, true);
+
+    let mut received = 0;
+    cluster.flood(1_200, || received += cluster.drain(PeerChannel::Data).iter().sum::<usize>());
+    assert_eq!(received, DATA_WINDOW_BYTES);
+}
+
+#[test]
+fn a_stall_of_both_brokers_does_not_close_their_connections() {
+    let cluster = Cluster::connected(5);
+    let connections = || (cluster.peers(0).connection(SECOND), cluster.peers(1).connection(FIRST));
+    let before = connections();
+
+    (0..BROKERS).for_each(|machine| cluster.universe.freeze(machine, Duration::from_secs(3)));
+    cluster.universe.pass(Duration::from_secs(6));
+    assert_eq!(connections(), before);
 }
 
 /// Leaked tasks would add up, because a seed search simulates thousands of clusters in one process.

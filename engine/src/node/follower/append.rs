@@ -15,6 +15,7 @@ use cluster::replica::{
 use storage::shard::{AppendError, AppendPurpose, SegmentCopyError, Ticket, TruncateError};
 
 use super::state::{Follower, FollowerInbox, LeaderOffsets, PendingReplicateResponse};
+use crate::node::peers::connection::ReceiveLease;
 use crate::node::peers::queues::PeerCore;
 
 /// How long a replication request with an unknown leader epoch waits for newer metadata. Later requests are blocked
@@ -27,6 +28,7 @@ impl<R: Runtime> Follower<R> {
         self: &Rc<Self>,
         peer: PeerCore,
         request: ReplicateRequest,
+        lease: Option<ReceiveLease>,
     ) {
         let known = self.inboxes.borrow().get(&peer).cloned();
         let inbox = known.unwrap_or_else(|| {
@@ -37,7 +39,7 @@ impl<R: Runtime> Follower<R> {
             self.context.runtime.spawn(self.clone().run_deferred_replication(peer, inbox.clone()));
             inbox
         });
-        inbox.waiting.borrow_mut().push_back(request);
+        inbox.waiting.borrow_mut().push_back((request, lease));
         inbox.changed.notify();
     }
 
@@ -45,7 +47,7 @@ impl<R: Runtime> Follower<R> {
         loop {
             let changed = inbox.changed.wait();
             let next = inbox.waiting.borrow_mut().pop_front();
-            let Some(ReplicateRequest { request_id, partitions }) = next else {
+            let Some((ReplicateRequest { request_id, partitions }, lease)) = next else {
                 changed.await;
                 continue;
             };
@@ -69,7 +71,7 @@ impl<R: Runtime> Follower<R> {
                 // The next request is applied while this response waits for its flush.
                 self.respond_when_durable(peer, pending);
             } else {
-                inbox.deferred.borrow_mut().push_back((pending, deferred));
+                inbox.deferred.borrow_mut().push_back((pending, deferred, lease));
                 inbox.deferred_added.notify();
             }
         }
@@ -79,7 +81,7 @@ impl<R: Runtime> Follower<R> {
         loop {
             let changed = inbox.deferred_added.wait();
             let next = inbox.deferred.borrow_mut().pop_front();
-            let Some((mut pending, partitions)) = next else {
+            let Some((mut pending, partitions, _lease)) = next else {
                 changed.await;
                 continue;
             };

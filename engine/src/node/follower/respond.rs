@@ -116,7 +116,7 @@ impl<R: Runtime> Follower<R> {
             }
         }
         let message = RpcMessage::ReplicateResponse(response);
-        if self.peers.send_to(peer, message.encode()).is_err() {
+        if self.peers.send_data_response(peer, message.encode()).is_err() {
             self.context.runtime.spawn(self.clone().retry_replicate_response(peer, message.encode()));
         }
     }
@@ -128,7 +128,9 @@ impl<R: Runtime> Follower<R> {
             // request arrived.
             self.peers.connect_to_peer(peer);
             self.context.runtime.sleep(RETRY_INTERVAL).await;
-            if self.peers.send_to(peer, bytes.clone()).is_ok() || self.context.monotonic() >= deadline {
+            if self.peers.send_data_response(peer, bytes.clone()).is_ok()
+                || self.context.monotonic() >= deadline
+            {
                 return;
             }
         }

@@ -12,6 +12,7 @@ use storage::log::set_aside::SetAsideManifest;
 use storage::shard::{Shard, Ticket};
 
 use crate::node::context::CoreContext;
+use crate::node::peers::connection::ReceiveLease;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::remote_reads::state::RemoteReads;
 use crate::node::repair::state::ReplicaRepair;
@@ -86,20 +87,22 @@ impl<R: Runtime> Follower<R> {
     }
 }
 
-/// Replication requests from one core of another broker that wait to be applied. The leader's in-flight
-/// limit bounds the queues.
+/// Replication requests from one core of another broker that wait to be applied. Their leases bound the
+/// queues.
 #[derive(Default)]
 pub(super) struct FollowerInbox {
-    pub(super) waiting: RefCell<VecDeque<ReplicateRequest>>,
+    pub(super) waiting: RefCell<VecDeque<(ReplicateRequest, Option<ReceiveLease>)>>,
     pub(super) changed: Signal,
     /// The entries of replication requests that copy closed segments. These entries wait for disk I/O, so a separate
     /// task applies them without blocking other partitions.
-    pub(super) deferred: RefCell<VecDeque<(PendingReplicateResponse, Vec<ReplicatePartition>)>>,
+    pub(super) deferred: RefCell<VecDeque<DeferredEntries>>,
     /// The number of deferred entries of each partition, including one being applied. Later entries of these partitions
     /// are deferred too, which preserves their order.
     pub(super) deferred_counts: RefCell<FxHashMap<PartitionKey, usize>>,
     pub(super) deferred_added: Signal,
 }
+
+type DeferredEntries = (PendingReplicateResponse, Vec<ReplicatePartition>, Option<ReceiveLease>);
 
 /// A replication response that is still being assembled or waits for a journal commit.
 pub(super) struct PendingReplicateResponse {

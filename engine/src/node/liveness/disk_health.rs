@@ -9,6 +9,7 @@
 //! - **Full disk:** in-sync replicas with free space take over its leaderships. It stays in each ISR until it lags,
 //!   because it still replicates offset commits.
 //!
+//! Latency that [overload](super::overload) explains does not count as slow.
 //! If all replicas are slow, leadership does not move. A recovered broker rejoins the ISRs, and regains its preferred
 //! leaderships after the same delay as a restarted broker.
 
@@ -23,6 +24,7 @@ use metadata::{HEALING_LEVEL, METADATA_DIRECTORY};
 use storage::shard::{Shard, SpaceLevel};
 use uuid::Uuid;
 
+use super::overload::REPORTED_LATENCY_MIN;
 use super::state::BrokerLiveness;
 use crate::node::catalog::Catalog;
 use crate::node::peers::rpc_message::RpcMessage;
@@ -100,7 +102,7 @@ impl SlowDiskDetector {
 pub(super) struct DirectoryProbe {
     pub(super) is_offline: bool,
     pub(super) is_full: bool,
-    /// The age of the oldest journal frame in flight.
+    /// The age of the oldest journal frame in flight, as far as overload does not explain it.
     pub(super) latency: Duration,
 }
 
@@ -114,18 +116,61 @@ impl<R: Runtime> BrokerLiveness<R> {
         SlowDiskDetector::new(slow_after)
     }
 
+    pub(super) async fn until_next_disk_check(&self) {
+        let due = self.context.monotonic().after(DISK_CHECK_INTERVAL);
+        self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
+        self.record_cpu_delay(due);
+    }
+
+    fn record_cpu_delay(&self, due: Instant) {
+        let now = self.context.monotonic();
+        self.overload.borrow_mut().record_cpu_delay(now, now.since(due));
+    }
+
+    /// Checks the shards of a log directory, and reports a high latency to the other brokers.
     pub(super) async fn probe_directory(&self, index: usize) -> DirectoryProbe {
         let mut worst = DirectoryProbe::default();
         for core in self.context.node.log_dirs.cores(index) {
             let probe = |shard: Shard<R::Disk>| async move {
                 (shard.is_offline(), shard.journal().oldest_frame_age(), shard.space().space_level())
             };
+            let asked_at = self.context.monotonic();
             let (is_offline, latency, space) = self.context.call_shard(core, probe).await;
+            self.record_cpu_delay(asked_at);
+
             worst.is_offline |= is_offline;
             worst.is_full |= space != SpaceLevel::Plenty;
             worst.latency = worst.latency.max(latency);
         }
+
+        if worst.latency >= REPORTED_LATENCY_MIN {
+            self.report_disk_latency(worst.latency);
+            let (now, peers) = (self.context.monotonic(), self.other_live_brokers());
+            worst.latency = self.overload.borrow().disk_latency(now, worst.latency, peers);
+        }
         worst
+    }
+
+    fn other_live_brokers(&self) -> usize {
+        let catalog = self.context.catalog();
+        let brokers = catalog.image().brokers().filter(|(_, broker)| !broker.is_dedicated_controller());
+        brokers.filter(|(node, _)| *node != self.context.node.id && catalog.image().is_live(*node)).count()
+    }
+
+    fn report_disk_latency(&self, latency: Duration) {
+        let report = RpcMessage::DiskLatency { millis: latency.as_millis() as u64 }.encode();
+        for other in self.peers.connected() {
+            if self.peers.protocol_to((other, CoreId(0))) >= ProtocolVersions::CONTROL_CHANNEL {
+                // Ignore a send error, because the report is repeated with the next check.
+                let _ = self.peers.send(other, report.clone());
+            }
+        }
+    }
+
+    /// Records the journal latency that another broker reported.
+    pub(in crate::node) fn record_disk_latency(&self, node: NodeId, millis: u64) {
+        let (now, latency) = (self.context.monotonic(), Duration::from_millis(millis));
+        self.overload.borrow_mut().record_peer_latency(now, node, latency);
     }
 
     /// Reports to the other brokers while a core's journal is offline, the disk is slow or full, or the metadata cannot
@@ -139,7 +184,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         };
         let (mut detector, mut has_reported) = (self.slow_disk_detector(), false);
         loop {
-            self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
+            self.until_next_disk_check().await;
             let is_stalled = |since| self.context.monotonic().since(since) > METADATA_STALL_MAX;
             let mut has_failed = self.quorum.stalled_since().is_some_and(is_stalled);
             if has_failed && self.quorum.leader() == Some(self.context.node.id) {

@@ -8,7 +8,7 @@ use cluster::controller::{DirectoryReport, directory_records};
 use metadata::{BrokerDirectory, DirectoryHealth, Image, MetadataRecord};
 use uuid::Uuid;
 
-use super::disk_health::{DISK_CHECK_INTERVAL, SlowDiskDetector};
+use super::disk_health::SlowDiskDetector;
 use super::state::BrokerLiveness;
 use crate::node::quorum::change_log::ChangeCause;
 
@@ -31,7 +31,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         let mut directories = node.log_dirs.registration();
         let mut detectors = vec![self.slow_disk_detector(); directories.len()];
         while node.uses_several_directories(self.context.catalog().image()) {
-            self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
+            self.until_next_disk_check().await;
             for (index, directory) in directories.iter_mut().enumerate().filter(|(_, dir)| dir.cores > 0) {
                 let health = self.check_directory(index, directory.id, &mut detectors[index]).await;
                 if std::mem::replace(&mut directory.health, health) != health && index > 0 {

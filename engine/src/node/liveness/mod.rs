@@ -11,12 +11,14 @@
 //! | `registration` | comparing the data directory with the previous registration |
 //! | `registration_status` | the reason that a starting node has not registered |
 //! | `disk_health` | reporting a failed, slow or full disk |
+//! | `overload` | distinguishing overload from a slow disk |
 //! | `log_dirs` | publishing the health of each log directory |
 
 pub(crate) mod disk_health;
 mod log_dirs;
 mod maintenance;
 pub(crate) mod membership_fault;
+mod overload;
 mod reachability;
 mod registration;
 mod registration_status;

@@ -8,6 +8,7 @@ use base::io::Runtime;
 use base::{Instant, NodeId};
 use uuid::Uuid;
 
+use super::overload::OverloadEvidence;
 use crate::node::context::CoreContext;
 use crate::node::peers::queues::PeerRpc;
 use crate::node::quorum::error::ControlError;
@@ -23,6 +24,7 @@ pub(in crate::node) struct BrokerLiveness<R: Runtime> {
     pub(super) replicas: Rc<ReplicaManager<R>>,
     /// When each broker last reported a failed disk, and the incarnation that did.
     pub(super) failed_disks: RefCell<BTreeMap<NodeId, (Instant, Uuid)>>,
+    pub(super) overload: RefCell<OverloadEvidence>,
     /// Whether this broker is in controlled shutdown and wants to be fenced.
     pub(super) is_shutting_down: Cell<bool>,
     /// The error of the latest failed registration.
@@ -44,6 +46,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             quorum: quorum.clone(),
             replicas: replicas.clone(),
             failed_disks: RefCell::default(),
+            overload: RefCell::default(),
             is_shutting_down: Cell::default(),
             registration_error: RefCell::default(),
         })

@@ -5,10 +5,11 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::io::{Link, Network, Runtime};
+use base::io::{Link, Network, Priority, Runtime};
 use base::{CoreId, Signal};
-use cluster::peer::{ConnectingBroker, InboundHandshake};
+use cluster::peer::{ConnectingBroker, InboundHandshake, PeerChannel};
 
+use super::connection::Incoming;
 use super::handshake::accept_handshake;
 use super::identity;
 use super::queues::{PeerRpc, PeerSetup};
@@ -22,7 +23,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const HANDSHAKES_MAX: usize = 64;
 
 /// The most incoming inter-broker connections per core.
-const INCOMING_MAX: usize = 1024;
+const INCOMING_MAX: usize = 2048;
 
 /// Counts the handshakes in progress.
 #[derive(Default)]
@@ -47,19 +48,16 @@ impl<R: Runtime> PeerRpc<R> {
         handler: Rc<impl DirectConnectionHandler>,
     ) -> Vec<R::Job> {
         let (weak, dial_network, dial_setup) = (Rc::downgrade(self), network.clone(), setup.clone());
-        let dial = move |node, core| {
+        let dial = move |peer, channel| {
             let Some(this) = weak.upgrade() else { return };
-            if this.maintained.borrow_mut().insert((node, core)) {
-                let (network, setup) = (dial_network.clone(), dial_setup.clone());
-                this.context.runtime.spawn(this.clone().keep_connected(network, setup, (node, core)));
-            }
+            let task = this.clone().keep_connected(dial_network.clone(), dial_setup.clone(), peer, channel);
+            this.context.runtime.spawn_with(priority_of(channel), task);
         };
         let _ = self.dial.set(Box::new(dial));
-        let mut tasks = vec![self.context.runtime.start(self.clone().accept_peers(
-            network.clone(),
-            setup.clone(),
-            handler,
-        ))];
+        let mut tasks = vec![self.context.runtime.start_with(
+            Priority::Control,
+            self.clone().accept_peers(network.clone(), setup.clone(), handler),
+        )];
         // Start at a random request id, so that a late response to the previous incarnation matches no new request.
         self.requests.start_ids_after(setup.incarnation.as_u64_pair().1 >> 1);
         if self.context.id == CoreId(0) {
@@ -93,10 +91,10 @@ impl<R: Runtime> PeerRpc<R> {
             handshakes.count.set(handshakes.count.get() + 1);
             let handler = handler.clone();
             let (peers, setup, handshakes) = (self.clone(), setup.clone(), handshakes.clone());
-            self.context.runtime.spawn(async move {
+            self.context.runtime.spawn_with(Priority::Control, async move {
                 let (local, acceptor) = (
                     peers.handshake_identity(&setup),
-                    InboundHandshake::new(peers.context.runtime.random_id()),
+                    InboundHandshake::new(peers.context.runtime.random_id()).with_protocols(setup.protocols),
                 );
                 let own = (&local, &setup.secret);
                 let screen = async |&peer: &ConnectingBroker| {
@@ -126,28 +124,31 @@ impl<R: Runtime> PeerRpc<R> {
                 handshakes.count.set(handshakes.count.get() - 1);
                 handshakes.ended.notify();
                 if let Some(Some(peer)) = peer {
-                    peers.route_peer_connection(peer, link, handler).await;
+                    let protocol = peer.protocols.last.min(setup.protocols.last);
+                    peers.route_peer_connection(peer, protocol, link, handler);
                 }
             });
         }
     }
 
     /// Moves an accepted connection to the core that the peer requested.
-    async fn route_peer_connection<L: Link, H: DirectConnectionHandler>(
+    fn route_peer_connection<L: Link, H: DirectConnectionHandler>(
         self: Rc<Self>,
         peer: ConnectingBroker,
+        protocol: u8,
         link: L,
         handler: Rc<H>,
     ) {
+        let serve = move |peers: Rc<Self>, link: L, handler: Rc<H>| {
+            let task = peers.clone().serve_peer_connection(peer, protocol, link, handler);
+            peers.context.runtime.spawn_with(priority_of(peer.channel()), task);
+        };
+
         if peer.target_core == self.context.id {
-            return self.serve_peer_connection(peer, link, handler).await;
-        }
-        if let Ok(detached) = link.hand_over() {
+            serve(self, link, handler);
+        } else if let Ok(detached) = link.hand_over() {
             let task = move |components: &ComponentRegistry| {
-                let (target, handler) = (components.get::<Self>(), components.get::<H>());
-                target.context.runtime.clone().spawn(async move {
-                    target.serve_peer_connection(peer, L::adopt(detached), handler).await
-                });
+                serve(components.get::<Self>(), L::adopt(detached), components.get::<H>());
             };
             self.context.mailbox.send(peer.target_core, CoreMessage::Run(Box::new(task)));
         }
@@ -156,6 +157,7 @@ impl<R: Runtime> PeerRpc<R> {
     async fn serve_peer_connection(
         self: Rc<Self>,
         peer: ConnectingBroker,
+        protocol: u8,
         link: impl Link,
         handler: Rc<impl DirectConnectionHandler>,
     ) {
@@ -163,7 +165,9 @@ impl<R: Runtime> PeerRpc<R> {
             handler.serve_direct(&peer, &link).await;
             return;
         }
-        let Some(incoming) = self.register_incoming(peer, INCOMING_MAX, self.context.monotonic()) else {
+
+        let incoming = Incoming::new(peer, protocol, self.context.monotonic());
+        let Some(incoming) = self.register_incoming(incoming, INCOMING_MAX) else {
             return;
         };
         tracing::debug!(broker = peer.node.0, core = peer.core.0, "another broker connected");
@@ -174,5 +178,12 @@ impl<R: Runtime> PeerRpc<R> {
             "incoming connection from another broker closed: {reason}"
         );
         self.unregister_incoming(&incoming);
+    }
+}
+
+fn priority_of(channel: PeerChannel) -> Priority {
+    match channel {
+        PeerChannel::Control => Priority::Control,
+        PeerChannel::Data => Priority::Normal,
     }
 }

@@ -4,17 +4,21 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::{Address, Network, Runtime};
-use base::{CoreId, NodeId};
+use base::{CoreId, Instant, NodeId};
 use cluster::peer::{
-    DialTarget, HandshakeError, HandshakeRefusal, LocalBroker, OutboundHandshake, ProtocolVersions,
+    DialTarget, HandshakeError, HandshakeRefusal, LocalBroker, OutboundHandshake, PeerChannel,
+    ProtocolVersions,
 };
 
 use super::handshake::{PeerConnectError, initiate_handshake};
 use super::identity::DuplicateRefusals;
-use super::queues::{PeerRpc, PeerSetup};
+use super::queues::{PeerCore, PeerRpc, PeerSetup};
 
 /// The time limit for connecting and completing the handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The round trips for connecting, for the Challenge and for the Hello.
+const HANDSHAKE_ROUND_TRIPS: u32 = 3;
 
 /// The initial reconnect backoff. It doubles up to the maximum, which bounds the time to notice that a broker is back.
 pub(crate) const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
@@ -23,6 +27,10 @@ const RECONNECT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// The reconnect delay after a peer has refused this process as a duplicate of a broker that is still connected. It
 /// is short so that a restarted broker can replace its previous incarnation before that incarnation is fenced.
 const DUPLICATE_RETRY: Duration = Duration::from_millis(250);
+
+/// How long a lost data connection may fail to reopen before the control connection is tested. It spans three
+/// handshakes, so that packet loss on a saturated link does not disturb the control connection.
+const DATA_OUTAGE_MAX: Duration = Duration::from_secs(5);
 
 impl<R: Runtime> PeerRpc<R> {
     /// The identity that this broker presents in a handshake.
@@ -37,24 +45,50 @@ impl<R: Runtime> PeerRpc<R> {
         }
     }
 
-    /// Starts maintaining a connection to a core of another broker, unless this core already does.
-    pub(in crate::node) fn connect_to_peer(&self, (node, core): (NodeId, CoreId)) {
-        if let Some(dial) = self.dial.get() {
-            dial(node, core);
+    /// Starts maintaining a data connection to a core of another broker, unless this core already does.
+    pub(in crate::node) fn connect_to_peer(&self, peer: PeerCore) {
+        self.connect_channel(peer, PeerChannel::Data);
+    }
+
+    /// Starts maintaining the connections that a channel to a remote core needs.
+    pub(super) fn connect_channel(&self, peer: PeerCore, channel: PeerChannel) {
+        let Some(dial) = self.dial.get() else { return };
+        for channel in [self.primary_channel(peer), channel] {
+            let outgoing = self.outgoing(peer, channel);
+            if !outgoing.is_maintained.get() && self.should_dial(peer, channel) {
+                outgoing.is_maintained.set(true);
+                dial(peer, channel);
+            }
         }
     }
 
-    /// Keeps this core connected to a core of another broker until that broker leaves the cluster or this core stops.
+    fn should_dial(&self, peer @ (node, core): PeerCore, channel: PeerChannel) -> bool {
+        let cores = self.context.catalog().image().session(node).map(|session| session.cores);
+        let is_removed = core != CoreId(0) && cores.is_some_and(|cores| core.0 >= cores);
+        if is_removed || self.is_shut_down() {
+            return false;
+        }
+
+        // Only an open primary connection shows that the peer's current release accepts a secondary one.
+        let primary = self.primary_channel(peer);
+        channel == primary
+            || self.connection_on(peer, primary) > 0
+                && self.protocol_to(peer) >= ProtocolVersions::CONTROL_CHANNEL
+    }
+
+    /// Keeps a connection to a remote core open for as long as that core exists and this core runs.
     pub(super) async fn keep_connected<N: Network>(
         self: Rc<Self>,
         network: N,
         setup: PeerSetup,
-        (node, core): (NodeId, CoreId),
+        peer: PeerCore,
+        channel: PeerChannel,
     ) {
-        let outgoing = self.outgoing((node, core));
+        let (node, outgoing) = (peer.0, self.outgoing(peer, channel));
         let (mut backoff, mut last_error, mut failures) = (RECONNECT_BACKOFF, None, 0);
-        let mut duplicate = DuplicateRefusals::default();
-        while !self.is_shut_down() {
+        let (mut duplicate, mut data_lost_at) = (DuplicateRefusals::default(), None);
+
+        while self.should_dial(peer, channel) {
             let mut addresses = self.addresses_of(&setup, node);
             if addresses.is_empty() {
                 break;
@@ -64,53 +98,20 @@ impl<R: Runtime> PeerRpc<R> {
                 self.context.runtime.sleep(RECONNECT_BACKOFF_MAX).await;
                 continue;
             }
-            let address: Address = addresses.swap_remove(failures % addresses.len());
-            let target = DialTarget { node: Some(node), core };
-            let (connection, nonce) = (self.next_connection(), self.context.runtime.random_id());
-            let secret = setup.secret.clone();
-            let mut initiator = OutboundHandshake::new(
-                &self.handshake_identity(&setup),
-                secret,
-                self.context.id,
-                connection,
-                target,
-                nonce,
-            );
-            if self.context.catalog().image().address(node) == Some(&address) {
-                initiator.expect_member();
-            }
-            let handshake = initiate_handshake(&network, &address, initiator);
-            match self
-                .context
-                .runtime
-                .run_with_timeout(HANDSHAKE_TIMEOUT, handshake)
-                .await
-                .unwrap_or(Err(PeerConnectError::TimedOut))
-            {
-                Ok((link, remote)) => {
+
+            let address = addresses.swap_remove(failures % addresses.len());
+            match self.open_connection(&network, &setup, &address, peer, channel).await {
+                Ok(link) => {
                     setup.status.clear_peer_error(&address);
-                    if (self.context.id, core) == (CoreId(0), CoreId(0)) {
-                        tracing::info!(broker = node.0, %address, "connected to another broker");
-                    }
-                    let connected_at = self.context.monotonic();
-                    outgoing.opened.set(outgoing.opened.get() + 1);
-                    outgoing.protocol.set(remote.protocol);
-                    outgoing.window.borrow_mut().open(remote.window);
-                    if core == CoreId(0)
-                        && remote.protocol >= ProtocolVersions::REPLICA_RECOVERY
-                        && let Some(progress) = self.progress_messages.borrow().get(&node)
-                    {
-                        outgoing.window.borrow_mut().push_first(progress.clone());
-                    }
-                    if let Some(greeting) = self.address_message.get().filter(|_| core == CoreId(0)) {
-                        outgoing.window.borrow_mut().push_first(greeting.clone());
-                    }
-                    let reason = self.run_outgoing_connection(&outgoing, &link).await;
+                    let reason = self.run_outgoing_connection(peer, channel, &link).await;
                     outgoing.window.borrow_mut().close();
-                    tracing::warn!(broker = node.0, %address, "lost the connection to another broker: {reason}");
+                    tracing::warn!(broker = node.0, %address, ?channel, "lost the connection to another broker: {reason}");
+
+                    let now = self.context.monotonic();
                     last_error = None;
+                    data_lost_at = (channel == PeerChannel::Data).then_some(now);
                     // Keep backing off if connections fail right after they open.
-                    if self.context.monotonic().since(connected_at) > RECONNECT_BACKOFF_MAX {
+                    if now.since(outgoing.opened_at.get()) > RECONNECT_BACKOFF_MAX {
                         backoff = RECONNECT_BACKOFF;
                     }
                 }
@@ -131,9 +132,82 @@ impl<R: Runtime> PeerRpc<R> {
                     }
                 }
             }
+
+            if let Some(lost_at) =
+                data_lost_at.take_if(|at| self.context.monotonic().since(*at) > DATA_OUTAGE_MAX)
+            {
+                self.reopen_control_connection(node, lost_at).await;
+            }
             self.context.runtime.sleep(backoff).await;
             backoff = (backoff * 2).min(RECONNECT_BACKOFF_MAX);
         }
-        self.maintained.borrow_mut().remove(&(node, core));
+
+        outgoing.is_maintained.set(false);
+    }
+
+    /// Connects, runs the handshake and opens the send window.
+    async fn open_connection<N: Network>(
+        &self,
+        network: &N,
+        setup: &PeerSetup,
+        address: &Address,
+        peer: PeerCore,
+        channel: PeerChannel,
+    ) -> Result<N::Link, PeerConnectError> {
+        let (node, core) = peer;
+        let (identity, target) = (self.handshake_identity(setup), DialTarget { node: Some(node), core });
+        let (number, nonce) = (self.next_connection(), self.context.runtime.random_id());
+        let mut initiator =
+            OutboundHandshake::new(&identity, setup.secret.clone(), self.context.id, number, target, nonce);
+        initiator.set_channel(channel, setup.protocols);
+        if self.context.catalog().image().address(node) == Some(address) {
+            initiator.expect_member();
+        }
+
+        let began = self.context.monotonic();
+        let handshake = initiate_handshake(network, address, initiator);
+        let result = self.context.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, handshake).await;
+        let (link, remote) = result.ok_or(PeerConnectError::TimedOut)??;
+
+        let outgoing = self.outgoing(peer, channel);
+        outgoing.number.set(number);
+        outgoing.opened_at.set(self.context.monotonic());
+        outgoing.protocol.set(remote.protocol);
+        outgoing.must_reconnect.set(false);
+        outgoing.window.borrow_mut().open(remote.window);
+
+        if self.is_quorum_connection(peer, channel) {
+            tracing::info!(broker = node.0, %address, "connected to another broker");
+            self.publish_round_trip(node, outgoing.opened_at.get().since(began) / HANDSHAKE_ROUND_TRIPS);
+
+            if remote.protocol >= ProtocolVersions::REPLICA_RECOVERY
+                && let Some(progress) = self.progress_messages.borrow().get(&node)
+            {
+                outgoing.window.borrow_mut().push_first(progress.clone());
+            }
+            if let Some(greeting) = self.address_message.get() {
+                outgoing.window.borrow_mut().push_first(greeting.clone());
+            }
+        }
+
+        // A secondary connection that was requested earlier has waited for this one.
+        if self.route(peer, channel.other()).is_some() {
+            self.connect_channel(peer, channel.other());
+        }
+        Ok(link)
+    }
+
+    /// Replaces the control connection to a broker, unless it was opened after a data connection was lost.
+    ///
+    /// A firewall or a lack of descriptors can prevent new connections and spare the established ones. The affected
+    /// broker would then keep leading partitions that it cannot replicate. Without its control connection, it is fenced.
+    async fn reopen_control_connection(self: &Rc<Self>, node: NodeId, data_lost_at: Instant) {
+        let reopen = move |peers: Rc<Self>| async move {
+            let control = peers.outgoing((node, CoreId(0)), PeerChannel::Control);
+            if control.opened_at.get() < data_lost_at {
+                control.must_reconnect.set(true);
+            }
+        };
+        self.context.call(self, CoreId(0), reopen).await;
     }
 }

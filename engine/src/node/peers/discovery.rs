@@ -27,7 +27,7 @@ impl<R: Runtime> PeerRpc<R> {
         let configured =
             setup.brokers.iter().find(|(other, _)| *other == node).map(|(_, address)| address.clone());
         // A new peer may not be registered yet, and a joining broker has no metadata at all.
-        let may_be_member = self.incoming_connection((node, CoreId(0))) > 0 || image.cluster().is_none();
+        let may_be_member = self.protocol_of(node).is_some() || image.cluster().is_none();
         if !may_be_member && configured.is_none() && image.broker(node).is_none() {
             self.announced_addresses.borrow_mut().remove(&node);
             return Vec::new();

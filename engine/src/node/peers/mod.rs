@@ -3,6 +3,7 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `queues` | `PeerRpc` and its bounded message queues |
+//! | `connection` | the state of one connection, and the limit on received messages |
 //! | `handshake` | both sides of the connection handshake |
 //! | `dial` | opening and reopening outgoing connections |
 //! | `discovery` | the addresses of other brokers |
@@ -10,6 +11,7 @@
 //! | `identity` | conflicts between two processes with the same broker id |
 //! | `startup_status` | the reason that a starting node is waiting for its peers |
 //! | `transport` | framing, acknowledgements and detection of dead connections |
+//! | `round_trip` | the round trip to each broker |
 //! | `metadata_response` | encoding metadata fetch responses from shared buffers |
 //! | `request` | sending a request and waiting for its response |
 //! | `pending` | matching responses with requests by id |
@@ -21,12 +23,13 @@
 //! | `aborted_query` | queries for aborted transactions and their encoding |
 //! | `lag_query` | consumer lag queries and their encoding |
 //!
-//! Each connection carries messages in one direction: the connecting broker sends, and the accepting broker
+//! Each connection carries requests in one direction: the connecting broker sends, and the accepting broker
 //! acknowledges. Two brokers that connect to each other at the same time therefore need not agree on which connection
-//! to keep.
+//! to keep. Control traffic and data have [separate connections](cluster::peer::PeerChannel) and receive queues.
 
 pub(crate) mod aborted_query;
 pub(crate) mod accept;
+pub(crate) mod connection;
 pub(crate) mod dial;
 mod discovery;
 pub(crate) mod handshake;
@@ -39,6 +42,7 @@ pub(crate) mod pending;
 pub(crate) mod queues;
 pub(crate) mod quorum_description;
 mod request;
+mod round_trip;
 mod rpc_codec;
 pub(crate) mod rpc_message;
 mod share_codec;

@@ -1,18 +1,20 @@
 //! Message queues to and from other brokers. This layer treats messages as opaque bytes.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
+use std::time::Duration;
 
 use base::io::{Address, Runtime};
-use base::{CoreId, Instant, NodeId, Signal};
+use base::{CoreId, NodeId, Signal};
 use bytes::Bytes;
 use cluster::peer::{
-    ConnectingBroker, MalformedFrame, OutboundMessage, PartHeader, PeerSendError, ReceiveWindow, Secret,
-    SendWindow,
+    ConnectingBroker, MalformedFrame, OutboundMessage, PartHeader, PeerChannel, PeerSendError,
+    ProtocolVersions, Secret,
 };
 use uuid::Uuid;
 
+use super::connection::{Incoming, Outgoing, ReceiveLease};
 use super::pending::PendingRequests;
 use super::startup_status::StartupStatus;
 use crate::node::context::CoreContext;
@@ -35,6 +37,8 @@ pub struct PeerSetup {
     pub address: Address,
     /// Where startup publishes the reason that it is waiting for other nodes.
     pub status: StartupStatus,
+    /// The protocol versions to use. The simulator lowers them to stand in for an older release.
+    pub protocols: ProtocolVersions,
 }
 
 impl PeerSetup {
@@ -45,76 +49,47 @@ impl PeerSetup {
 }
 
 /// A message received from another broker.
-#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerMessage {
     /// The sending broker.
     pub from: NodeId,
     /// The sending core.
     pub core: CoreId,
-    /// The sender's incarnation.
+    /// The sender's incarnation. It is nil for a Response frame.
     pub incarnation: Uuid,
     /// The encoded message.
     pub bytes: Bytes,
+    /// A handler that queues the message keeps this with it. Response frames have no lease.
+    pub(crate) lease: Option<ReceiveLease>,
 }
 
-/// The send state for one core of another broker. It persists across reconnects.
+/// The received messages of one channel.
 #[derive(Default)]
-pub(crate) struct Outgoing {
-    /// The number of connections opened so far.
-    pub(crate) opened: Cell<u64>,
-    /// The protocol version negotiated on the latest connection.
-    pub(crate) protocol: Cell<u8>,
-    pub(crate) window: RefCell<SendWindow>,
-    pub(crate) changed: Signal,
-}
-
-/// The receive state of a connection from one core of another broker.
-pub(crate) struct Incoming {
-    pub(crate) peer: ConnectingBroker,
-    pub(crate) intake: RefCell<ReceiveWindow>,
-    /// When the last frame was received.
-    pub(crate) last_received: Cell<Instant>,
-    /// Notified when an acknowledgement may be due or the connection must close.
-    pub(crate) changed: Signal,
-    /// Set when a newer connection replaces this one, or this broker shuts down.
-    pub(crate) is_closed: Cell<bool>,
-}
-
-impl Incoming {
-    fn wake_if_due(&self) {
-        if self.intake.borrow().is_ack_due(self.last_received.get()) {
-            self.changed.notify();
-        }
-    }
-
-    pub(crate) fn close(&self) {
-        self.is_closed.set(true);
-        self.changed.notify();
-    }
+struct ReceiveQueue {
+    messages: RefCell<VecDeque<PeerMessage>>,
+    added: Signal,
 }
 
 /// One core's connections to other brokers, their message queues and the requests in flight.
 pub struct PeerRpc<R: Runtime> {
     pub(super) context: Rc<CoreContext<R>>,
-    outgoing: RefCell<BTreeMap<(NodeId, CoreId), Rc<Outgoing>>>,
-    incoming: RefCell<BTreeMap<(NodeId, CoreId), Rc<Incoming>>>,
-    received: RefCell<VecDeque<(Rc<Incoming>, Bytes)>>,
-    changed: Signal,
+    outgoing: RefCell<BTreeMap<(PeerCore, PeerChannel), Rc<Outgoing>>>,
+    incoming: RefCell<BTreeMap<(PeerCore, PeerChannel), Rc<Incoming>>>,
+    /// Indexed by channel.
+    received: [ReceiveQueue; 2],
     /// The number of connection attempts that this core has made.
     connect_attempts: Cell<u64>,
     is_shut_down: Cell<bool>,
     /// Starts the task that maintains a connection to a core of another broker.
-    pub(super) dial: OnceCell<Box<dyn Fn(NodeId, CoreId)>>,
-    /// The remote cores for which a connection task is running.
-    pub(super) maintained: RefCell<BTreeSet<(NodeId, CoreId)>>,
+    pub(super) dial: OnceCell<Box<dyn Fn(PeerCore, PeerChannel)>>,
     /// The inter-broker addresses that other brokers have announced to core 0.
     pub(super) announced_addresses: RefCell<BTreeMap<NodeId, Address>>,
-    /// The first message on every connection from core 0 to another broker's core 0. It announces this broker's
+    /// The first message on every control connection from core 0 to another broker's core 0. It announces this broker's
     /// address.
     pub(super) address_message: OnceCell<Bytes>,
     /// For each broker, the metadata progress that it last reported. The report is echoed to that broker on every new
     /// connection from core 0, right after `address_message`.
     pub(super) progress_messages: RefCell<BTreeMap<NodeId, Bytes>>,
+    pub(super) round_trips: RefCell<BTreeMap<NodeId, Duration>>,
     pub(super) requests: PendingRequests,
 }
 
@@ -124,15 +99,14 @@ impl<R: Runtime> PeerRpc<R> {
             context: context.clone(),
             outgoing: RefCell::default(),
             incoming: RefCell::default(),
-            received: RefCell::default(),
-            changed: Signal::default(),
+            received: Default::default(),
             connect_attempts: Cell::default(),
             is_shut_down: Cell::default(),
             dial: OnceCell::default(),
-            maintained: RefCell::default(),
             announced_addresses: RefCell::default(),
             address_message: OnceCell::default(),
             progress_messages: RefCell::default(),
+            round_trips: RefCell::default(),
             requests: PendingRequests::default(),
         })
     }
@@ -152,82 +126,98 @@ impl<R: Runtime> PeerRpc<R> {
         self.progress_messages.borrow_mut().insert(node, message);
     }
 
-    /// Sends a message of up to [`MESSAGE_BYTES_MAX`](cluster::peer::MESSAGE_BYTES_MAX) to core 0 of another broker.
+    /// Sends a control message of up to [`MESSAGE_BYTES_MAX`](cluster::peer::MESSAGE_BYTES_MAX) to core 0 of another broker.
     /// Messages arrive in order and at most once. Those in flight when a connection closes are lost.
     ///
     /// # Errors
     /// Fails if the message cannot be queued. After each disconnect, one call fails with [`PeerSendError::Disconnected`] even
     /// if a new connection is already open. That error is the only sign that earlier messages may be lost; between two
     /// such errors, delivery has no gaps.
-    pub fn send(&self, to: NodeId, message: impl Into<Bytes>) -> Result<(), PeerSendError> {
-        self.send_to((to, CoreId(0)), message.into())
+    pub fn send(&self, to: NodeId, message: impl Into<OutboundMessage>) -> Result<(), PeerSendError> {
+        self.send_on((to, CoreId(0)), PeerChannel::Control, message.into())
     }
 
-    /// Like [`PeerRpc::send`], for any remote core that this core is [connected](Self::connect_to_peer) to.
+    /// Like [`PeerRpc::send`], but on the data channel, to any remote core that this core is connected to.
     ///
     /// # Errors
     /// The errors of [`PeerRpc::send`].
-    pub(crate) fn send_to(
+    pub fn send_to(&self, to: PeerCore, message: impl Into<OutboundMessage>) -> Result<(), PeerSendError> {
+        self.send_on(to, PeerChannel::Data, message.into())
+    }
+
+    pub(super) fn send_on(
         &self,
-        to: (NodeId, CoreId),
-        message: impl Into<OutboundMessage>,
+        to: PeerCore,
+        channel: PeerChannel,
+        message: OutboundMessage,
     ) -> Result<(), PeerSendError> {
-        let outgoing = self.outgoing.borrow().get(&to).cloned().ok_or(PeerSendError::Disconnected)?;
+        let outgoing = self.route(to, channel).ok_or(PeerSendError::Disconnected)?;
         outgoing.window.borrow_mut().push(message)?;
         outgoing.changed.notify();
         Ok(())
     }
 
-    /// Waits for the next message from another broker. A message counts against its sender's flow control window
-    /// until this method returns it.
-    pub async fn receive(&self) -> PeerMessage {
+    /// Responds to a message of the data channel. Where possible, the response returns on the requester's connection.
+    /// That direction is otherwise idle, so the response does not wait behind this core's own data.
+    ///
+    /// # Errors
+    /// The errors of [`PeerRpc::send`].
+    pub fn send_data_response(&self, to: PeerCore, message: Bytes) -> Result<(), PeerSendError> {
+        // Only an accepting broker checks for duplicate broker ids, so the peer must have accepted this process.
+        let is_accepted = self.connection(to) > 0;
+        match self.incoming_on(to, PeerChannel::Data).filter(|_| is_accepted) {
+            Some(incoming) => incoming.push_response(message).or_else(|message| self.send_to(to, message)),
+            None => self.send_to(to, message),
+        }
+    }
+
+    /// Waits for the next message on a channel's connections. A message counts against its sender's flow control
+    /// window until this method returns it.
+    pub async fn receive(&self, channel: PeerChannel) -> PeerMessage {
         loop {
-            let changed = self.changed.wait();
-            if let Some(message) = self.try_receive() {
+            let added = self.received[channel as usize].added.wait();
+            if let Some(message) = self.try_receive(channel) {
                 return message;
             }
-            changed.await;
+            added.await;
         }
     }
 
     /// Like [`PeerRpc::receive`], but returns `None` if no message is queued.
-    pub fn try_receive(&self) -> Option<PeerMessage> {
-        let (incoming, bytes) = self.received.borrow_mut().pop_front()?;
-        incoming.intake.borrow_mut().consume();
-        incoming.wake_if_due();
-        let ConnectingBroker { node: from, core, incarnation, .. } = incoming.peer;
-        Some(PeerMessage { from, core, incarnation, bytes })
+    pub fn try_receive(&self, channel: PeerChannel) -> Option<PeerMessage> {
+        let message = self.received[channel as usize].messages.borrow_mut().pop_front()?;
+        if let Some(lease) = &message.lease {
+            lease.connection.intake.borrow_mut().consume();
+            lease.connection.wake_if_due();
+        }
+        Some(message)
     }
 
-    /// Returns the brokers that this core has an open connection to, sorted by id. Only connections to a broker's
-    /// core 0 count.
+    /// The brokers to whose core 0 this core has an open control connection, sorted by id.
     #[must_use]
     pub fn connected(&self) -> Vec<NodeId> {
         let outgoing = self.outgoing.borrow();
-        let open =
-            outgoing.iter().filter(|((_, core), to)| *core == CoreId(0) && to.window.borrow().is_open());
-        open.map(|((node, _), _)| *node).collect()
+        let open = outgoing.iter().filter(|(_, to)| to.is_open());
+        open.filter_map(|(key, _)| broker_of_control_connection(key)).collect()
     }
 
-    /// The brokers that have an open connection to this core, sorted by id.
+    /// The brokers whose core 0 has an open control connection to this core, sorted by id.
     #[must_use]
     pub fn incoming_brokers(&self) -> Vec<NodeId> {
-        let mut nodes: Vec<NodeId> = self.incoming.borrow().keys().map(|(node, _)| *node).collect();
-        nodes.dedup();
-        nodes
+        self.incoming.borrow().keys().filter_map(broker_of_control_connection).collect()
     }
 
     /// The highest protocol version that a broker supports, if its core 0 is connected to this core.
     pub(crate) fn protocol_of(&self, node: NodeId) -> Option<u8> {
-        self.incoming.borrow().get(&(node, CoreId(0))).map(|incoming| incoming.peer.protocols.last)
+        let from = (node, CoreId(0));
+        self.incoming_on(from, self.primary_channel(from)).map(|incoming| incoming.peer.protocols.last)
     }
 
-    /// Returns whether connections are open in both directions between this core and the given incarnation of a
-    /// broker. Each connection carries messages in only one direction, so a broker with only one connection can
-    /// neither replicate nor follow the metadata.
+    /// Returns whether control connections are open in both directions between this core and the given incarnation of
+    /// a broker. A broker with only one of them cannot follow the metadata.
     pub(crate) fn is_connected_both_ways(&self, node: NodeId, incarnation: Uuid) -> bool {
-        self.connection((node, CoreId(0))) > 0
-            && self.find_incoming(node, |peer| peer.incarnation == incarnation).is_some()
+        let incoming = self.incoming_on((node, CoreId(0)), PeerChannel::Control);
+        self.control_connection(node) > 0 && incoming.is_some_and(|from| from.peer.incarnation == incarnation)
     }
 
     /// Returns an incoming connection that comes from any core of broker `node` and matches `predicate`.
@@ -236,76 +226,100 @@ impl<R: Runtime> PeerRpc<R> {
         node: NodeId,
         predicate: impl Fn(&ConnectingBroker) -> bool,
     ) -> Option<ConnectingBroker> {
-        let incoming = self.incoming.borrow();
-        incoming
-            .range((node, CoreId(0))..=(node, CoreId(u16::MAX)))
-            .map(|(_, from)| from.peer)
-            .find(predicate)
+        let keys = ((node, CoreId(0)), PeerChannel::Control)..=((node, CoreId(u16::MAX)), PeerChannel::Data);
+        self.incoming.borrow().range(keys).map(|(_, from)| from.peer).find(predicate)
     }
 
-    /// The sequence number of the open connection to a remote core, starting at 1, or 0 if there is none.
-    pub(crate) fn connection(&self, to: (NodeId, CoreId)) -> u64 {
-        let outgoing = self.outgoing.borrow();
-        outgoing.get(&to).filter(|to| to.window.borrow().is_open()).map_or(0, |to| to.opened.get())
+    /// The number of the open data connection to a remote core, or 0 if there is none. Every reconnect raises it.
+    #[must_use]
+    pub fn connection(&self, to: PeerCore) -> u64 {
+        self.connection_on(to, PeerChannel::Data)
+    }
+
+    /// Like [`Self::connection`], for the connection that [`Self::send`] uses.
+    #[must_use]
+    pub fn control_connection(&self, to: NodeId) -> u64 {
+        self.connection_on((to, CoreId(0)), PeerChannel::Control)
+    }
+
+    pub(super) fn connection_on(&self, to: PeerCore, channel: PeerChannel) -> u64 {
+        self.route(to, channel).filter(|to| to.is_open()).map_or(0, |to| to.number.get())
     }
 
     /// The protocol version of the latest connection to a remote core, or 0 if there has been none.
-    pub(crate) fn protocol_to(&self, to: (NodeId, CoreId)) -> u8 {
-        self.outgoing.borrow().get(&to).map_or(0, |to| to.protocol.get())
+    pub(crate) fn protocol_to(&self, to: PeerCore) -> u8 {
+        self.outgoing.borrow().get(&(to, self.primary_channel(to))).map_or(0, |to| to.protocol.get())
     }
 
-    /// The sequence number of the open connection from a remote core, starting at 1, or 0 if there is none.
-    pub(crate) fn incoming_connection(&self, from: (NodeId, CoreId)) -> u64 {
-        self.incoming.borrow().get(&from).map_or(0, |incoming| incoming.peer.connection)
+    /// The number of the open data connection from a remote core, or 0 if there is none.
+    pub(crate) fn incoming_connection(&self, from: PeerCore) -> u64 {
+        self.incoming_on(from, PeerChannel::Data).map_or(0, |incoming| incoming.peer.connection)
     }
 
-    /// The incarnation of the broker whose core is connected to this one.
-    pub(crate) fn incoming_incarnation(&self, from: (NodeId, CoreId)) -> Option<Uuid> {
-        self.incoming.borrow().get(&from).map(|incoming| incoming.peer.incarnation)
+    /// The incarnation of the broker whose core has a data connection to this one.
+    pub(crate) fn incoming_incarnation(&self, from: PeerCore) -> Option<Uuid> {
+        self.incoming_on(from, PeerChannel::Data).map(|incoming| incoming.peer.incarnation)
     }
 
-    pub(crate) fn outgoing(&self, to: (NodeId, CoreId)) -> Rc<Outgoing> {
-        self.outgoing.borrow_mut().entry(to).or_default().clone()
+    pub(super) fn primary_channel(&self, (_, core): PeerCore) -> PeerChannel {
+        PeerChannel::primary(self.context.id, core)
     }
 
-    pub(crate) fn next_connection(&self) -> u64 {
+    /// Whether this is the control connection between two brokers' core 0, on which Raft and fencing depend.
+    pub(super) fn is_quorum_connection(&self, peer: PeerCore, channel: PeerChannel) -> bool {
+        channel == PeerChannel::Control && channel == self.primary_channel(peer)
+    }
+
+    /// The connection that carries a channel to a remote core. For an older release, that is always the primary one.
+    pub(super) fn route(&self, to: PeerCore, channel: PeerChannel) -> Option<Rc<Outgoing>> {
+        let primary = self.primary_channel(to);
+        let is_secondary = channel != primary && self.protocol_to(to) >= ProtocolVersions::CONTROL_CHANNEL;
+        self.outgoing.borrow().get(&(to, if is_secondary { channel } else { primary })).cloned()
+    }
+
+    /// The connection that carries a channel from a remote core.
+    fn incoming_on(&self, from: PeerCore, channel: PeerChannel) -> Option<Rc<Incoming>> {
+        let incoming = self.incoming.borrow();
+        let shared = || {
+            let other = incoming.get(&(from, channel.other()));
+            other.filter(|other| other.protocol < ProtocolVersions::CONTROL_CHANNEL)
+        };
+        incoming.get(&(from, channel)).or_else(shared).cloned()
+    }
+
+    pub(super) fn outgoing(&self, to: PeerCore, channel: PeerChannel) -> Rc<Outgoing> {
+        self.outgoing.borrow_mut().entry((to, channel)).or_default().clone()
+    }
+
+    pub(super) fn next_connection(&self) -> u64 {
         self.connect_attempts.set(self.connect_attempts.get() + 1);
         self.connect_attempts.get()
     }
 
     /// Registers an incoming connection and closes the one that it replaces. Returns `None` if a newer connection
     /// exists, the limit is reached or the broker is shutting down.
-    pub(crate) fn register_incoming(
-        &self,
-        peer: ConnectingBroker,
-        incoming_max: usize,
-        now: Instant,
-    ) -> Option<Rc<Incoming>> {
+    pub(super) fn register_incoming(&self, new: Incoming, incoming_max: usize) -> Option<Rc<Incoming>> {
         if self.is_shut_down.get() {
             return None;
         }
+
         let mut incoming = self.incoming.borrow_mut();
-        let key = (peer.node, peer.core);
+        let key = ((new.peer.node, new.peer.core), new.peer.channel());
         match incoming.get(&key) {
-            Some(older) if peer.is_newer_than(&older.peer) => older.close(),
+            Some(older) if new.peer.is_newer_than(&older.peer) => older.close(),
             Some(_) => return None,
             None if incoming.len() >= incoming_max => return None,
             None => {}
         }
-        let new = Rc::new(Incoming {
-            peer,
-            intake: RefCell::default(),
-            last_received: Cell::new(now),
-            changed: Signal::new(),
-            is_closed: Cell::new(false),
-        });
+
+        let new = Rc::new(new);
         incoming.insert(key, new.clone());
         Some(new)
     }
 
     /// Unregisters an incoming connection, unless a newer one has replaced it.
-    pub(crate) fn unregister_incoming(&self, closed: &Rc<Incoming>) {
-        let key = (closed.peer.node, closed.peer.core);
+    pub(super) fn unregister_incoming(&self, closed: &Rc<Incoming>) {
+        let key = ((closed.peer.node, closed.peer.core), closed.peer.channel());
         let mut incoming = self.incoming.borrow_mut();
         if incoming.get(&key).is_some_and(|current| Rc::ptr_eq(current, closed)) {
             incoming.remove(&key);
@@ -313,21 +327,35 @@ impl<R: Runtime> PeerRpc<R> {
     }
 
     /// Accepts one part of a message, and queues the message once it is complete.
-    pub(crate) fn receive_part(
+    pub(super) fn receive_part(
         &self,
-        from: &Rc<Incoming>,
-        place: PartHeader,
-        bytes: Bytes,
+        incoming: &Rc<Incoming>,
+        header: PartHeader,
+        part: Bytes,
     ) -> Result<(), MalformedFrame> {
-        let complete = from.intake.borrow_mut().receive(place, bytes)?;
-        match complete {
-            Some(message) => {
-                self.received.borrow_mut().push_back((from.clone(), message));
-                self.changed.notify();
-            }
-            None => from.wake_if_due(),
+        let complete = incoming.intake.borrow_mut().receive(header, part)?;
+        if let Some(bytes) = complete {
+            let ConnectingBroker { node: from, core, incarnation, .. } = incoming.peer;
+            let lease = Some(ReceiveLease::new(incoming, &bytes));
+            self.enqueue(incoming.peer.channel(), PeerMessage { from, core, incarnation, bytes, lease });
         }
+
+        incoming.wake_if_due();
         Ok(())
+    }
+
+    /// Queues the message of a Response frame.
+    pub(super) fn receive_response(&self, (from, core): PeerCore, bytes: Bytes) {
+        self.enqueue(
+            PeerChannel::Data,
+            PeerMessage { from, core, incarnation: Uuid::nil(), bytes, lease: None },
+        );
+    }
+
+    fn enqueue(&self, channel: PeerChannel, message: PeerMessage) {
+        let queue = &self.received[channel as usize];
+        queue.messages.borrow_mut().push_back(message);
+        queue.added.notify();
     }
 
     /// Closes all incoming connections and rejects new ones.
@@ -339,6 +367,10 @@ impl<R: Runtime> PeerRpc<R> {
     pub(crate) fn is_shut_down(&self) -> bool {
         self.is_shut_down.get()
     }
+}
+
+fn broker_of_control_connection(&((node, core), channel): &(PeerCore, PeerChannel)) -> Option<NodeId> {
+    (core == CoreId(0) && channel == PeerChannel::Control).then_some(node)
 }
 
 /// A core of another broker.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::{CoreId, NodeId};
 use bytes::Bytes;
-use cluster::peer::ProtocolVersions;
+use cluster::peer::{PeerChannel, ProtocolVersions};
 
 use super::pending::PendingRequest;
 use super::queues::{PeerCore, PeerRpc};
@@ -41,43 +41,43 @@ impl<R: Runtime> PeerRpc<R> {
     /// Sends a transaction request and waits for the response. Returns `None` after a timeout or if the connection is
     /// lost; the other broker may still have handled the request.
     ///
-    /// A core sends all its requests for a broker over one connection, so a retry cannot overtake the original. It
-    /// shares that connection with replication, which keeps the number of connections linear in the core count.
+    /// A core sends all its requests for a broker over one control connection, so a retry cannot overtake the original.
     pub(in crate::node) async fn request(
         self: &Rc<Self>,
         to: NodeId,
         timeout: Duration,
         build: impl FnOnce(u64) -> RpcMessage + Send + 'static,
     ) -> Option<RpcMessage> {
-        let peer = self.counterpart(to)?;
-        if self.connected_protocol(peer).await? >= ProtocolVersions::PER_CORE_TRANSACTIONS {
-            return self.exchange(peer, timeout, build).await;
+        let (peer, channel) = (self.counterpart(to)?, PeerChannel::Control);
+        if self.connected_protocol(peer, channel).await? >= ProtocolVersions::PER_CORE_TRANSACTIONS {
+            return self.exchange(peer, channel, timeout, build).await;
         }
-        let relay =
-            move |peers: Rc<Self>| async move { peers.exchange((to, CoreId(0)), timeout, build).await };
+        let relay = move |peers: Rc<Self>| async move {
+            peers.exchange((to, CoreId(0)), channel, timeout, build).await
+        };
         self.context.call(self, CoreId(0), relay).await
     }
 
-    /// Like [`Self::request`], for monitoring and share group requests. Also returns `None` if the other broker is
-    /// too old to support monitoring queries. Share group requests need no further check, because the metadata
-    /// version guarantees that every broker supports them.
+    /// Like [`Self::request`], for monitoring and share group requests. They can be large, so they use the data channel.
+    /// Also returns `None` if the other broker is too old to support monitoring queries. Share group requests need no
+    /// further check, because the metadata version guarantees that every broker supports them.
     pub(in crate::node) async fn query(
         &self,
         to: NodeId,
         timeout: Duration,
         build: impl FnOnce(u64) -> RpcMessage,
     ) -> Option<RpcMessage> {
-        let peer = self.counterpart(to)?;
-        if self.connected_protocol(peer).await? < ProtocolVersions::CLUSTER_OPERATIONS {
+        let (peer, channel) = (self.counterpart(to)?, PeerChannel::Data);
+        if self.connected_protocol(peer, channel).await? < ProtocolVersions::CLUSTER_OPERATIONS {
             return None;
         }
-        self.exchange(peer, timeout, build).await
+        self.exchange(peer, channel, timeout, build).await
     }
 
     /// Sends a message that has no response, if the broker is reachable and supports the `protocol` version.
     pub(in crate::node) async fn notify(&self, to: NodeId, protocol: u8, message: Bytes) {
         if let Some(peer) = self.counterpart(to)
-            && self.connected_protocol(peer).await >= Some(protocol)
+            && self.connected_protocol(peer, PeerChannel::Data).await >= Some(protocol)
         {
             let _ = self.send_to(peer, message);
         }
@@ -90,29 +90,35 @@ impl<R: Runtime> PeerRpc<R> {
     }
 
     /// Connects to a remote core if necessary, and returns the protocol version of the open connection.
-    async fn connected_protocol(&self, peer: PeerCore) -> Option<u8> {
-        self.connect_to_peer(peer);
+    async fn connected_protocol(&self, peer: PeerCore, channel: PeerChannel) -> Option<u8> {
+        self.connect_channel(peer, channel);
+
         let deadline = self.context.monotonic().after(FIRST_CONNECTION_WAIT);
-        while self.protocol_to(peer) == 0 && self.context.monotonic() < deadline {
+        let is_first = || self.route(peer, channel).is_none_or(|outgoing| outgoing.number.get() == 0);
+        while is_first() && self.context.monotonic() < deadline {
             self.context.runtime.sleep(CONNECT_POLL_INTERVAL).await;
         }
-        (self.connection(peer) > 0).then(|| self.protocol_to(peer))
+
+        (self.connection_on(peer, channel) > 0).then(|| self.protocol_to(peer))
     }
 
     async fn exchange(
         &self,
         peer: PeerCore,
+        channel: PeerChannel,
         timeout: Duration,
         build: impl FnOnce(u64) -> RpcMessage,
     ) -> Option<RpcMessage> {
-        let (connection, request) = (self.connection(peer), self.begin_request());
+        let (connection, request) = (self.connection_on(peer, channel), self.begin_request());
         let message = build(request.id()).encode();
         // Retry once, because the first send after a reconnect always fails in order to report the earlier
         // disconnect.
-        self.send_to(peer, message.clone()).or_else(|_| self.send_to(peer, message)).ok()?;
+        let send = || self.send_on(peer, channel, message.clone().into());
+        send().or_else(|_| send()).ok()?;
+
         let deadline = self.context.monotonic().after(timeout);
         while self.context.monotonic() < deadline
-            && self.connection(peer) == connection
+            && self.connection_on(peer, channel) == connection
             && !request.has_response()
         {
             self.context.wait_at_most(POLL_INTERVAL, request.received().wait()).await;
@@ -124,8 +130,11 @@ impl<R: Runtime> PeerRpc<R> {
     /// when the requester no longer waits for it.
     pub(in crate::node) async fn respond(&self, peer: PeerCore, timeout: Duration, response: Bytes) {
         let deadline = self.context.monotonic().after(timeout);
-        while self.send_to(peer, response.clone()).is_err() && self.context.monotonic() < deadline {
-            self.connect_to_peer(peer);
+        let channel = RpcMessage::response_channel(&response);
+        while self.send_on(peer, channel, response.clone().into()).is_err()
+            && self.context.monotonic() < deadline
+        {
+            self.connect_channel(peer, channel);
             self.context.runtime.sleep(CONNECT_POLL_INTERVAL).await;
         }
     }

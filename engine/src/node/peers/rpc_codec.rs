@@ -21,7 +21,8 @@ use super::log_report::{put_reports, take_reports};
 use super::metadata_response::{EncodedMetadataResponse, FETCH_METADATA_RESPONSE, NO_LEADER};
 use super::quorum_description::QuorumDescription;
 use super::rpc_message::{
-    INITIAL_CAPACITY, ProposalResult, REPLICATE, RpcMessage, VerifyTxnRequest, VerifyTxnResponse,
+    INITIAL_CAPACITY, ProposalResult, REPLICATE, RpcMessage, VERIFY_TXN_RESPONSE, VerifyTxnRequest,
+    VerifyTxnResponse, WRITE_MARKERS_RESPONSE,
 };
 use super::share_codec::{put_requests, put_results, take_dead_letters, take_requests, take_results};
 
@@ -137,6 +138,7 @@ impl RpcMessage {
                 progress.encode(&mut out);
             }
             RpcMessage::Diverged { index } => put(26, &[*index]),
+            RpcMessage::DiskLatency { millis } => put(62, &[*millis]),
             RpcMessage::DiskFull => put(32, &[]),
             RpcMessage::DirectoryFull(directory) => {
                 put(33, &[]);
@@ -208,7 +210,7 @@ impl RpcMessage {
                 });
             }
             RpcMessage::VerifyTxnResponse { request_id, response } => {
-                put(18, &[*request_id]);
+                put(VERIFY_TXN_RESPONSE, &[*request_id]);
                 out.extend_from_slice(&response.coordinator_epoch.to_be_bytes());
                 put_list(&mut out, &response.codes, |out, code| {
                     out.extend_from_slice(&code.code().to_be_bytes())
@@ -223,7 +225,7 @@ impl RpcMessage {
                 put_list(&mut out, keys, |out, key| put_key(out, *key));
             }
             RpcMessage::WriteMarkersResponse { request_id, results } => {
-                put(20, &[*request_id]);
+                put(WRITE_MARKERS_RESPONSE, &[*request_id]);
                 put_list(&mut out, results, |out, (key, code)| {
                     put_key(out, *key);
                     out.extend_from_slice(&code.code().to_be_bytes());
@@ -277,6 +279,7 @@ impl RpcMessage {
                 let index = r.u64()?;
                 r.end().map(|()| RpcMessage::Diverged { index })
             }
+            62 => r.u64().and_then(|millis| r.end().map(|()| RpcMessage::DiskLatency { millis })),
             32 => r.end().map(|()| RpcMessage::DiskFull),
             33 => {
                 let directory = r.uuid()?;
@@ -357,7 +360,7 @@ impl RpcMessage {
                 let request = VerifyTxnRequest { transactional_id, producer, adds, partitions };
                 Ok(RpcMessage::VerifyTxn { request_id, request })
             }
-            18 => {
+            VERIFY_TXN_RESPONSE => {
                 let (request_id, coordinator_epoch) = (r.u64()?, r.i32()?);
                 let response = VerifyTxnResponse { coordinator_epoch, codes: r.list(CODE_BYTES, take_code)? };
                 r.end().map(|()| RpcMessage::VerifyTxnResponse { request_id, response })
@@ -377,7 +380,7 @@ impl RpcMessage {
                 let keys = r.list(KEY_BYTES, take_key)?;
                 r.end().map(|()| RpcMessage::WriteMarkers { request_id, marker, keys })
             }
-            20 => {
+            WRITE_MARKERS_RESPONSE => {
                 let request_id = r.u64()?;
                 let results = r.list(KEY_BYTES + CODE_BYTES, |r| Ok((take_key(r)?, take_code(r)?)))?;
                 r.end().map(|()| RpcMessage::WriteMarkersResponse { request_id, results })
@@ -462,6 +465,7 @@ mod tests {
             RpcMessage::ShareState { request_id: 1, partition: 7, requests },
             RpcMessage::ShareStateResponse { request_id: 1, results },
             RpcMessage::AppendDeadLetters { request_id: 2, key, batch: batch.finish().into() },
+            RpcMessage::DiskLatency { millis: 700 },
             RpcMessage::DirectoryFull(Uuid::from_u128(7)),
             RpcMessage::AppendDeadLettersResponse { request_id: 2, code: ErrorCode::NotEnoughReplicas },
             RpcMessage::ResumeDeadLetters { group: "workers".to_owned(), key },

@@ -35,6 +35,7 @@
 //! | 47 | `AppendDeadLettersResponse` | u64 request id · i16 error code |
 //! | 48 | `ResumeDeadLetters` | string group · topic uuid, i32 partition; between any cores, from protocol version 11 |
 //! | 60, 61 | `QueryAborted`, `AbortedResponse` | u64 request id · [query or result](super::aborted_query); between any cores, from metadata version 11 |
+//! | 62 | `DiskLatency` | u64 milliseconds; from protocol version 12 |
 //!
 //! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
 //!
@@ -44,6 +45,7 @@ use base::io::Address;
 use base::{NodeId, PartitionKey};
 use bytes::Bytes;
 use cluster::controller::EpochAndLogEnd;
+use cluster::peer::PeerChannel;
 use cluster::quorum::{CommittedMetadata, RaftMessage};
 use cluster::replica::{
     RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest, VerifyLogResponse,
@@ -93,6 +95,8 @@ pub enum RpcMessage {
     ReplicateResponse(ReplicateResponse),
     /// Reports that the sender's disk has failed or is slow.
     DiskProblem { is_slow: bool },
+    /// Reports a high journal latency, so that the receiver can compare its own disks with the sender's.
+    DiskLatency { millis: u64 },
     /// The sender refuses producers for lack of disk space.
     DiskFull,
     /// Like `DiskFull`, for another log directory than the metadata directory.
@@ -205,11 +209,21 @@ pub(crate) type MarkerResults = Vec<(PartitionKey, ErrorCode)>;
 pub(crate) type PartitionLogEnds = Vec<(PartitionKey, EpochAndLogEnd)>;
 
 pub(super) const REPLICATE: u8 = 4;
+pub(super) const VERIFY_TXN_RESPONSE: u8 = 18;
+pub(super) const WRITE_MARKERS_RESPONSE: u8 = 20;
 
 /// Enough buffer capacity for a message about one partition, excluding its batches.
 pub(super) const INITIAL_CAPACITY: usize = 128;
 
 impl RpcMessage {
+    /// The channel for an encoded response between any two cores, which is the channel of its request.
+    pub(super) fn response_channel(response: &[u8]) -> PeerChannel {
+        match response {
+            [VERIFY_TXN_RESPONSE | WRITE_MARKERS_RESPONSE, ..] => PeerChannel::Control,
+            _ => PeerChannel::Data,
+        }
+    }
+
     /// Starts encoding a [`RpcMessage::Replicate`], for a caller that sends the batches from separate buffers.
     pub(crate) fn begin_replicate() -> Vec<u8> {
         let mut out = Vec::with_capacity(INITIAL_CAPACITY);

@@ -4,17 +4,24 @@
 //! ends of a connection apply the timeout.
 
 use std::cell::Cell;
+use std::convert::Infallible;
 use std::future::Future;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use base::Instant;
 use base::io::{Link, LinkError, Runtime};
 use bytes::Bytes;
-use cluster::peer::{MalformedFrame, PART_BYTES_MAX, PART_HEADER_BYTES, PeerFrame, encode_part_header};
+use cluster::peer::{
+    MalformedFrame, PART_BYTES_MAX, PART_HEADER_BYTES, PeerChannel, PeerFrame, ProtocolVersions,
+    RESPONSE_HEADER, encode_part_header,
+};
 
-use super::queues::{Incoming, Outgoing, PeerRpc};
+use super::connection::Incoming;
+use super::queues::{PeerCore, PeerRpc};
+use super::round_trip::RoundTripSamples;
 
 /// How often the connecting broker sends a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
@@ -23,12 +30,20 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// which leaves partitions without a leader for too long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Once a heartbeat is overdue, the accepting broker checks at a short interval whether a frame is arriving slowly.
+/// Once a heartbeat is overdue, a broker checks at a short interval whether a frame is arriving slowly.
 const PARTIAL_FRAME_AFTER: Duration = Duration::from_millis(600);
 const PARTIAL_FRAME_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The size limit for an acknowledgement frame.
-const ACK_BYTES_MAX: usize = 64;
+/// A receiver that cannot resume reading for this long closes the connection. The sender's queue holds buffers of its
+/// log, which a follower with a hung disk must not keep.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// A connection receives this many bytes before it offers to yield. Yielding after every frame would give replication
+/// no more of a busy core than one producer gets.
+const YIELD_AFTER_BYTES: usize = 512 * 1024;
+
+/// The least that a frame counts towards [`YIELD_AFTER_BYTES`].
+const FRAME_COST_MIN: usize = 8 * 1024;
 
 /// The reason that an inter-broker connection closed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -41,6 +56,10 @@ pub(crate) enum DisconnectReason {
     Malformed(#[from] MalformedFrame),
     #[error("replaced by a newer connection")]
     Replaced,
+    #[error("received messages were not processed for {PAUSE_MAX:?}")]
+    Stalled,
+    #[error("reconnecting, because a data connection to this broker cannot be reopened")]
+    DataOutage,
 }
 
 /// Returns the output of the future that completes first, and drops the other.
@@ -54,13 +73,18 @@ async fn race<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) -> T {
 }
 
 impl<R: Runtime> PeerRpc<R> {
-    /// Sends the messages queued in `outgoing` until the connection closes.
+    /// Sends a channel's queued messages until the connection closes.
     pub(super) async fn run_outgoing_connection(
         &self,
-        outgoing: &Outgoing,
+        peer: PeerCore,
+        channel: PeerChannel,
         link: &impl Link,
     ) -> DisconnectReason {
+        let outgoing = self.outgoing(peer, channel);
+        let is_timed = self.is_quorum_connection(peer, channel)
+            && outgoing.protocol.get() >= ProtocolVersions::CONTROL_CHANNEL;
         let (last_received, probe) = (Cell::new(self.context.monotonic()), Cell::new(false));
+
         let send_loop = async {
             loop {
                 let changed = outgoing.changed.wait();
@@ -68,34 +92,53 @@ impl<R: Runtime> PeerRpc<R> {
                 if let Some((place, part)) = next {
                     link.send_shared(&encode_part_header(place), part).await?;
                 } else if probe.take() {
-                    link.send(&[&PeerFrame::Probe.encode()]).await?;
+                    let frame =
+                        if is_timed { PeerFrame::Echo(self.context.monotonic().0) } else { PeerFrame::Probe };
+                    link.send(&[&frame.encode()]).await?;
                 } else {
                     changed.await;
                 }
             }
         };
+
         let receive_loop = async {
+            let (mut received_bytes, mut round_trips) = (0, RoundTripSamples::default());
             loop {
-                let frame = link.receive(ACK_BYTES_MAX).await?;
+                let frame = link.receive(RESPONSE_HEADER.len() + PART_BYTES_MAX).await?;
                 last_received.set(self.context.monotonic());
-                let PeerFrame::Ack { through } = PeerFrame::decode(&frame)? else {
-                    return Err(MalformedFrame.into());
-                };
-                outgoing.window.borrow_mut().on_ack(through)?;
-                outgoing.changed.notify();
+                received_bytes += frame.len().max(FRAME_COST_MIN);
+
+                match PeerFrame::decode(&frame)? {
+                    PeerFrame::Ack { through } => {
+                        outgoing.window.borrow_mut().on_ack(through)?;
+                        outgoing.changed.notify();
+                    }
+                    PeerFrame::Response(_) => {
+                        self.receive_response(peer, Bytes::from(frame).slice(RESPONSE_HEADER.len()..));
+                    }
+                    PeerFrame::Echo(sent) if is_timed => {
+                        let sample = last_received.get().since(Instant(sent));
+                        self.publish_round_trip(peer.0, round_trips.add(sample));
+                    }
+                    _ => return Err(MalformedFrame.into()),
+                }
+                self.yield_if_due(&mut received_bytes).await;
             }
         };
-        let watchdog = async {
+
+        let heartbeat_loop = async {
             loop {
                 self.context.runtime.sleep(HEARTBEAT_INTERVAL).await;
-                if self.context.monotonic().since(last_received.get()) > IDLE_TIMEOUT {
-                    return Err(DisconnectReason::TimedOut);
+                if outgoing.must_reconnect.get() {
+                    return Err(DisconnectReason::DataOutage);
                 }
                 probe.set(true);
                 outgoing.changed.notify();
             }
         };
-        disconnect_reason(race(watchdog, race(receive_loop, send_loop)).await)
+
+        let watchdog = self.watch_for_silence(link, &last_received, || ());
+        disconnect_reason(race(race(watchdog, heartbeat_loop), race(receive_loop, send_loop)).await)
     }
 
     /// Receives and acknowledges messages until the connection closes.
@@ -104,73 +147,132 @@ impl<R: Runtime> PeerRpc<R> {
         incoming: &Rc<Incoming>,
         link: &impl Link,
     ) -> DisconnectReason {
-        let (last_received, probed) = (&incoming.last_received, Cell::new(false));
+        let (must_ack, echo) = (Cell::new(false), Cell::new(None));
+        let acknowledge = || {
+            must_ack.set(true);
+            incoming.changed.notify();
+        };
+
         let receive_loop = async {
+            let mut received_bytes = 0;
             loop {
                 let frame = link.receive(PART_HEADER_BYTES + PART_BYTES_MAX).await?;
-                last_received.set(self.context.monotonic());
-                // A fast sender must not starve the other tasks on this core.
-                let work = self.context.begin_work();
+                incoming.last_received.set(self.context.monotonic());
+                received_bytes += frame.len().max(FRAME_COST_MIN);
+
                 match PeerFrame::decode(&frame)? {
-                    PeerFrame::Part { header: place, .. } => {
-                        let bytes = Bytes::from(frame).slice(PART_HEADER_BYTES..);
-                        self.receive_part(incoming, place, bytes)?;
+                    PeerFrame::Part { header, .. } => {
+                        self.receive_part(incoming, header, Bytes::from(frame).slice(PART_HEADER_BYTES..))?;
                     }
-                    PeerFrame::Probe => {
-                        probed.set(true);
+                    PeerFrame::Probe => acknowledge(),
+                    PeerFrame::Echo(token) => {
+                        echo.set(Some(token));
                         incoming.changed.notify();
                     }
-                    PeerFrame::Ack { .. } => return Err(MalformedFrame.into()),
+                    PeerFrame::Ack { .. } | PeerFrame::Response(_) => return Err(MalformedFrame.into()),
                 }
-                self.context.end_work(work).await;
+
+                self.yield_if_due(&mut received_bytes).await;
+                if incoming.is_paused() {
+                    self.until_resumed(incoming, acknowledge).await?;
+                }
             }
         };
-        let ack_loop = async {
+
+        let send_loop = async {
             loop {
-                let changed = incoming.changed.wait();
+                let (changed, now) = (incoming.changed.wait(), self.context.monotonic());
                 if incoming.is_closed.get() {
                     return Err(DisconnectReason::Replaced);
                 }
-                let now = self.context.monotonic();
-                if probed.take() || incoming.intake.borrow().is_ack_due(now) {
+
+                if let Some(token) = echo.take() {
+                    link.send(&[&PeerFrame::Echo(token).encode()]).await?;
+                } else if must_ack.take() || incoming.intake.borrow().is_ack_due(now) {
                     let through = incoming.intake.borrow_mut().acknowledge(now);
                     link.send(&[&PeerFrame::Ack { through }.encode()]).await?;
+                } else if let Some(response) = incoming.pop_response() {
+                    link.send(&[&RESPONSE_HEADER, &response]).await?;
                 } else {
                     changed.await;
                 }
             }
         };
-        let watchdog = async {
-            // The byte count at the previous check, and the time of the last frame before it.
-            let mut checked = None;
-            loop {
-                let (now, last) = (self.context.monotonic(), last_received.get());
-                let silence = now.since(last);
-                if silence < PARTIAL_FRAME_AFTER {
-                    self.context.runtime.sleep(PARTIAL_FRAME_AFTER - silence).await;
-                    continue;
-                }
-                let arrived = link.arrived_bytes();
-                if checked.is_some_and(|(bytes, then)| then == last && bytes != arrived) {
-                    // A large frame is arriving over a slow link. The sender's heartbeats are queued behind it, so
-                    // respond as if one had arrived.
-                    last_received.set(now);
-                    probed.set(true);
-                    incoming.changed.notify();
-                } else if silence >= IDLE_TIMEOUT {
-                    return Err(DisconnectReason::TimedOut);
-                }
-                checked = Some((arrived, last_received.get()));
-                // Do not sleep past the deadline, because any delay here adds to the failover time.
-                let remaining = IDLE_TIMEOUT - now.since(last_received.get());
-                self.context.runtime.sleep(remaining.min(PARTIAL_FRAME_CHECK_INTERVAL)).await;
+
+        // The sender's heartbeats are queued behind a slow frame, so respond as if one had arrived.
+        let watchdog = self.watch_for_silence(link, &incoming.last_received, acknowledge);
+        disconnect_reason(race(watchdog, race(send_loop, receive_loop)).await)
+    }
+
+    /// Keeps a fast sender from starving the other tasks on this core.
+    async fn yield_if_due(&self, received_bytes: &mut usize) {
+        if *received_bytes >= YIELD_AFTER_BYTES {
+            *received_bytes = 0;
+            self.context.end_work(self.context.begin_work()).await;
+        }
+    }
+
+    /// Waits until a paused connection may be read again. Heartbeats cannot arrive meanwhile, so this stands in for them.
+    async fn until_resumed(
+        &self,
+        incoming: &Incoming,
+        acknowledge: impl Fn(),
+    ) -> Result<(), DisconnectReason> {
+        let paused_at = self.context.monotonic();
+        while incoming.is_paused() {
+            let now = self.context.monotonic();
+            if now.since(paused_at) > PAUSE_MAX {
+                return Err(DisconnectReason::Stalled);
             }
-        };
-        disconnect_reason(race(watchdog, race(ack_loop, receive_loop)).await)
+
+            if now.since(incoming.last_received.get()) >= HEARTBEAT_INTERVAL {
+                incoming.last_received.set(now);
+                acknowledge();
+            }
+            self.context.wait_at_most(HEARTBEAT_INTERVAL, incoming.changed.wait()).await;
+        }
+        Ok(())
+    }
+
+    /// Fails once no byte has arrived for [`IDLE_TIMEOUT`]. Calls `on_slow_frame` while bytes arrive without completing
+    /// a frame.
+    async fn watch_for_silence(
+        &self,
+        link: &impl Link,
+        last_received: &Cell<Instant>,
+        on_slow_frame: impl Fn(),
+    ) -> Result<Infallible, DisconnectReason> {
+        // The byte count at the previous check, and the time of the last frame before it.
+        let mut checked: Option<(u64, Instant)> = None;
+        loop {
+            let (now, last) = (self.context.monotonic(), last_received.get());
+            let silence = now.since(last);
+            if silence < PARTIAL_FRAME_AFTER {
+                self.context.runtime.sleep(PARTIAL_FRAME_AFTER - silence).await;
+                continue;
+            }
+
+            let arrived = link.arrived_bytes();
+            match checked.filter(|(_, then)| *then == last) {
+                Some((bytes, _)) if bytes != arrived => {
+                    last_received.set(now);
+                    on_slow_frame();
+                }
+                Some(_) if silence >= IDLE_TIMEOUT => return Err(DisconnectReason::TimedOut),
+                // The first check never fails. If it is late, this core had no CPU, and frames may be waiting.
+                _ => {}
+            }
+            checked = Some((arrived, last_received.get()));
+
+            // Do not sleep past the deadline, because any delay here adds to the failover time.
+            let remaining = IDLE_TIMEOUT.checked_sub(now.since(last_received.get()));
+            let pause = remaining.map_or(HEARTBEAT_INTERVAL, |left| left.min(PARTIAL_FRAME_CHECK_INTERVAL));
+            self.context.runtime.sleep(pause).await;
+        }
     }
 }
 
-fn disconnect_reason(result: Result<std::convert::Infallible, DisconnectReason>) -> DisconnectReason {
+fn disconnect_reason(result: Result<Infallible, DisconnectReason>) -> DisconnectReason {
     match result {
         Err(reason) => reason,
     }

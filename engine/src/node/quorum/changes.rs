@@ -18,7 +18,7 @@ use super::change_log::ChangeCause;
 use super::error::ControlError;
 use super::propose::ProposalError;
 use super::state::MetadataQuorum;
-use super::turns::is_background;
+use super::turns::ProposalClass;
 use crate::node::catalog::Catalog;
 
 /// The pause between attempts while the quorum elects a leader.
@@ -116,11 +116,16 @@ impl<R: Runtime> MetadataQuorum<R> {
                 Err(node) => return Err(ControlError::UnsupportedByBroker(node)),
             }
 
+            let is_failover = matches!(
+                cause,
+                ChangeCause::Fenced(_) | ChangeCause::DegradedDisk(_) | ChangeCause::Leaderless
+            );
+            let class = if is_failover { ProposalClass::Immediate } else { ProposalClass::of(&records) };
             let is_change = !records.is_empty();
             if !is_change && guarantee == ChangeGuarantee::Committed {
                 // No change seems necessary, but this broker's metadata may be stale. Send an empty proposal, so that
                 // the active controller checks that.
-                match self.propose(catalog.image().position(), records).boxed_local().await {
+                match self.propose(catalog.image().position(), records, class).boxed_local().await {
                     Err(ProposalError::Stale(newest))
                         if self.wait_for_metadata_index(newest, deadline).await =>
                     {
@@ -133,7 +138,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             if is_change && self.context.node.read_only {
                 return Err(ControlError::ReadOnly);
             }
-            let result = self.propose(catalog.image().position(), records.clone()).boxed_local().await;
+            let result = self.propose(catalog.image().position(), records.clone(), class).boxed_local().await;
             // Check explicitly that the data directory still exists, because writes to an open file succeed even
             // after the directory is deleted.
             if let Some(lost) = self.context.node.directory_status.lost_reason().filter(|_| is_change) {
@@ -151,7 +156,9 @@ impl<R: Runtime> MetadataQuorum<R> {
                 }
                 Err(ProposalError::NotYetApplied) => return Err(ControlError::InDoubt),
                 // The wait for this broker's turn must not delay its ISR changes.
-                Err(ProposalError::Stale(newest)) if can_retry && is_background(&records) => {
+                Err(ProposalError::Stale(newest))
+                    if can_retry && matches!(class, ProposalClass::Ordinary | ProposalClass::Background) =>
+                {
                     drop(guard);
                     self.context.runtime.sleep(RETRY_BACKOFF).await;
                     self.wait_for_metadata_index(newest, deadline).await;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use base::io::Runtime;
+use base::io::{Priority, Runtime};
 use base::{CoreId, NodeId};
 use cluster::controller::{BootstrapUsers, IsrChange, ProducerIds, allocate_producer_ids, isr_records};
 use futures_util::future::LocalBoxFuture;
@@ -107,7 +107,7 @@ impl<R: Runtime> QuorumClient<R> {
             };
             client.isr_batcher.submit(changes, commit).await
         };
-        self.context.call(self, CoreId(0), submit).await
+        self.context.call_with(Priority::Control, self, CoreId(0), submit).await
     }
 
     /// Creates the initial SCRAM users that `ringlog cluster init` specified.

@@ -8,8 +8,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::NodeId;
 use base::io::Runtime;
-use base::{CoreId, NodeId};
 use cluster::quorum::{CommittedMetadata, ELECTION_TIMEOUT_MAX, MetadataCatchUpError, QuorumMember};
 use metadata::Position;
 use metadata::storage::decode_snapshot;
@@ -58,7 +58,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             }
             let mut reconnected = None;
             if self.is_voter() {
-                let numbered = |node| (node, self.peers.connection((node, CoreId(0))));
+                let numbered = |node| (node, self.peers.control_connection(node));
                 reconnected =
                     reconnects.next(self.peers.connected().into_iter().map(numbered), &self.voter_nodes());
                 if reconnected.is_none() && now.since(leader_seen_at) < LEADERLESS_MAX {
@@ -228,9 +228,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         // Retry for a while, because the connection to a new broker may not be open yet. If this times out, the
         // requester fetches from another broker.
         let deadline = self.context.monotonic().after(FETCH_WAIT_MAX);
-        while self.peers.send_to((to, CoreId(0)), response.clone()).is_err()
-            && self.context.monotonic() < deadline
-        {
+        while self.peers.send(to, response.clone()).is_err() && self.context.monotonic() < deadline {
             self.context.runtime.sleep(RETRY_BACKOFF).await;
         }
     }

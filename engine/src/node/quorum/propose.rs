@@ -9,22 +9,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{Bug, CoreId, Instant, NodeId, planted};
+use base::{Bug, Instant, NodeId, planted};
 use cluster::quorum::{ProposalOutcome, VoterError};
 use metadata::{AppendError, HistoryRecord, MetadataRecord, Position};
 
 use super::entry_base::with_base;
 use super::error::ControlError;
 use super::state::MetadataQuorum;
-use super::turns::is_background;
+use super::turns::ProposalClass;
 use crate::node::peers::rpc_message::{ProposalResult, RpcMessage};
 
 /// How long a proposal waits for its commit or response. A controller election takes one or two seconds.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How long the active controller delays its own metadata changes so that another broker can retry a stale proposal.
-/// A retry takes one round trip and one flush.
-const PRIORITY_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// How long a proposal waits for its turn before it is rejected, which lets its broker make other changes.
 const TURN_WAIT: Duration = Duration::from_millis(100);
@@ -57,11 +53,12 @@ impl<R: Runtime> MetadataQuorum<R> {
         self: &Rc<Self>,
         base: Position,
         records: Vec<MetadataRecord>,
+        class: ProposalClass,
     ) -> Result<(), ProposalError> {
         let index = match self.leader() {
             None => return Err(ProposalError::NoLeader),
             Some(leader) if leader == self.context.node.id => {
-                self.propose_locally(leader, base, &records).await?.index
+                self.propose_locally(leader, base, &records, class).await?.index
             }
             Some(leader) => self.forward_proposal(leader, base, records).await?,
         };
@@ -89,16 +86,24 @@ impl<R: Runtime> MetadataQuorum<R> {
         from: NodeId,
         base: Position,
         records: &[MetadataRecord],
+        class: ProposalClass,
     ) -> Result<Position, ProposalError> {
-        let may_proceed =
-            || self.turns.borrow_mut().join(from, self.context.monotonic()) || !is_background(records);
+        let is_connected = |node| node == self.context.node.id || self.peers.control_connection(node) > 0;
+        self.turns.borrow_mut().retain(is_connected, self.context.monotonic());
+        let may_proceed = || self.turns.borrow_mut().join(from, class, self.context.monotonic());
         self.wait_until(self.context.monotonic().after(TURN_WAIT), &may_proceed).await;
+
         let proposed = self
             .with_voter(|voter| {
-                if !may_proceed() || voter.last() != base && !planted(Bug::AcceptStaleProposal) {
+                if !may_proceed() {
                     return Err(ProposalError::Stale(voter.last().index));
                 }
-                self.turns.borrow_mut().leave(from, self.context.monotonic());
+                if voter.last() != base && !planted(Bug::AcceptStaleProposal) {
+                    self.turns.borrow_mut().record_conflict(from);
+                    return Err(ProposalError::Stale(voter.last().index));
+                }
+
+                self.turns.borrow_mut().leave(from, class, self.context.monotonic());
                 if records.is_empty() {
                     return Ok(None);
                 }
@@ -167,7 +172,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         let request = self.peers.send_request(leader, propose).ok_or(ProposalError::NoLeader)?;
         // Stop waiting if the controller is disconnected and no longer the leader, because it will not respond.
         // Waiting would block other metadata changes, including the change that fences that controller.
-        let is_lost = || self.leader() != Some(leader) && self.peers.connection((leader, CoreId(0))) == 0;
+        let is_lost = || self.leader() != Some(leader) && self.peers.control_connection(leader) == 0;
         self.wait_until(self.context.monotonic().after(COMMIT_TIMEOUT), || {
             request.has_response() || is_lost()
         })
@@ -207,24 +212,15 @@ impl<R: Runtime> MetadataQuorum<R> {
         }
         // Refuse proposals from a broker that this controller cannot connect to. A broker that was fenced for being
         // unreachable must not register again, or evict its followers from the ISR.
-        let is_reachable = self.peers.connection((from, CoreId(0))) > 0;
+        let is_reachable = self.peers.control_connection(from) > 0;
         let proposed = if is_reachable && self.is_confirmed() {
-            self.propose_locally(from, base, &records).await
+            self.propose_locally(from, base, &records, ProposalClass::of(&records)).await
         } else {
             Err(ProposalError::NoLeader)
         };
         let verdict = match proposed {
-            Ok(position) => {
-                let priority = &self.priority_proposer;
-                priority.set(priority.get().filter(|node| *node != from));
-                ProposalResult::Committed(position.index)
-            }
-            Err(ProposalError::Stale(newest)) => {
-                if !is_background(&records) {
-                    self.prioritize_proposer(from);
-                }
-                ProposalResult::Stale(newest)
-            }
+            Ok(position) => ProposalResult::Committed(position.index),
+            Err(ProposalError::Stale(newest)) => ProposalResult::Stale(newest),
             Err(ProposalError::NoLeader) => ProposalResult::NotLeader,
             Err(ProposalError::NotYetApplied | ProposalError::Failed(ControlError::InDoubt)) => {
                 ProposalResult::InDoubt
@@ -243,26 +239,5 @@ impl<R: Runtime> MetadataQuorum<R> {
         while self.peers.send(from, response.clone()).is_err() && self.context.monotonic() < deadline {
             self.context.runtime.sleep(RESEND_INTERVAL).await;
         }
-    }
-
-    /// Holds back this broker's next change so that another broker can retry a stale proposal. The active controller
-    /// sees every commit first, and could otherwise starve the other brokers.
-    fn prioritize_proposer(self: &Rc<Self>, to: NodeId) {
-        if self.priority_proposer.get().is_some() {
-            return;
-        }
-        self.priority_proposer.set(Some(to));
-        let quorum = self.clone();
-        self.context.runtime.spawn(async move {
-            let _guard = quorum.change_lock.lock().await;
-            let deadline = quorum.context.monotonic().after(PRIORITY_TIMEOUT);
-            while quorum.priority_proposer.get().is_some() && quorum.context.monotonic() < deadline {
-                quorum
-                    .context
-                    .wait_at_most(deadline.since(quorum.context.monotonic()), quorum.changed.wait())
-                    .await;
-            }
-            quorum.priority_proposer.set(None);
-        });
     }
 }

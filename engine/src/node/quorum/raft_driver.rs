@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::io::{Runtime, join_all_boxed};
+use base::io::{Priority, Runtime, join_all_boxed};
 use base::{CoreId, NodeId};
 use cluster::quorum::{
     QuorumMember, RaftMessage, RaftMessageBody, RaftMessageError, RestartedVoter, Voter, VoterError,
@@ -101,9 +101,12 @@ impl<R: Runtime> MetadataQuorum<R> {
         // changes thousands of partitions.
         let apply = |other| {
             let image = image.clone();
-            self.context.call(&self.publisher, CoreId(other), move |publisher| async move {
-                publisher.publish(image)
-            })
+            self.context.call_with(
+                Priority::Control,
+                &self.publisher,
+                CoreId(other),
+                move |publisher| async move { publisher.publish(image) },
+            )
         };
         join_all_boxed((1..self.context.node.cores).map(apply)).await;
         // Newly committed metadata ends any divergence. A diverged log advances only when the quorum continues this

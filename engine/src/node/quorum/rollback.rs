@@ -63,7 +63,7 @@ impl<R: Runtime> MetadataQuorum<R> {
                 let report = MetadataProgress { node, incarnation, index: self.applied_index.get() };
                 let peers = if self.is_voter() { self.peers.connected() } else { self.voter_nodes() };
                 for peer in peers {
-                    let state = (self.peers.connection((peer, CoreId(0))), report.index);
+                    let state = (self.peers.control_connection(peer), report.index);
                     if sent.get(&peer) != Some(&state)
                         && self.send_if_supported(peer, &RpcMessage::Progress(report))
                     {

@@ -77,10 +77,7 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     pub(super) unconfirmed: RefCell<Option<Image>>,
     /// Raft messages that the voter has not processed yet.
     pub(super) raft_inbox: RaftInbox,
-    /// Another broker whose proposal was rejected as stale. This broker delays its own next change so that the other
-    /// broker can retry first.
-    pub(super) priority_proposer: Cell<Option<NodeId>>,
-    /// On the active controller: the order in which changes of tiered storage are accepted.
+    /// On the active controller: the order in which competing proposals are accepted.
     pub(super) turns: RefCell<ProposalTurns>,
     /// Since when this broker has been unable to persist, and therefore to apply, committed metadata.
     pub(super) stalled_since: Cell<Option<Instant>>,
@@ -121,7 +118,6 @@ impl<R: Runtime> MetadataQuorum<R> {
             rollback: RollbackEvidence::default(),
             unconfirmed: RefCell::new(unconfirmed_image(&context.node, &member)),
             raft_inbox: RaftInbox::default(),
-            priority_proposer: Cell::new(None),
             turns: RefCell::default(),
             stalled_since: Cell::new(None),
         };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::io::Runtime;
+use base::io::{Priority, Runtime};
 use base::{Bug, LeaderEpoch, PartitionKey, TopicId, planted};
 use cluster::controller::IsrChange;
 use cluster::replica::LeaderState;
@@ -260,7 +260,9 @@ impl<R: Runtime> ReplicaManager<R> {
             }
             if !proposals.is_empty() {
                 let replicas = self.clone();
-                self.context.runtime.spawn(async move { replicas.propose_isr_changes(proposals).await });
+                self.context.runtime.spawn_with(Priority::Control, async move {
+                    replicas.propose_isr_changes(proposals).await
+                });
             }
         }
     }

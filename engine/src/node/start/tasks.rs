@@ -2,9 +2,10 @@
 
 use std::rc::Rc;
 
-use base::io::{Network, Runtime};
+use base::io::{Network, Priority, Runtime};
 use base::{CoreId, Now};
 use cluster::controller::BrokerRegistration;
+use cluster::peer::PeerChannel;
 
 use super::setup::Setup;
 use crate::node::core::Core;
@@ -42,7 +43,9 @@ impl<R: Runtime> Core<R> {
     #[must_use]
     pub(super) fn start_cluster(self: &Rc<Self>, registration: BrokerRegistration) -> Vec<R::Job> {
         let mut tasks = vec![
-            self.runtime.start(self.clone().dispatch_peer_messages()),
+            self.runtime
+                .start_with(Priority::Control, self.clone().dispatch_peer_messages(PeerChannel::Control)),
+            self.runtime.start(self.clone().dispatch_peer_messages(PeerChannel::Data)),
             self.runtime.start(self.replicas.clone().run_early_replication()),
             self.runtime.start(self.replicas.clone().run_isr_maintenance()),
             self.runtime.start(self.repair.clone().run_replica_repair()),
@@ -70,15 +73,19 @@ impl<R: Runtime> Core<R> {
             }),
             self.runtime.start(self.quorum().clone().report_progress()),
             self.runtime.start(self.quorum().clone().store_progress()),
-            self.runtime.start(self.quorum().clone().process_raft_messages()),
-            self.runtime.start(self.quorum().clone().run_raft_ticks()),
-            self.runtime.start(self.quorum().clone().run_metadata_fetcher()),
+            self.runtime.start_with(Priority::Control, self.quorum().clone().process_raft_messages()),
+            self.runtime.start_with(Priority::Control, self.quorum().clone().run_raft_ticks()),
+            self.runtime.start_with(Priority::Control, self.quorum().clone().run_metadata_fetcher()),
             self.runtime.start(self.controller().clone().maintain_voter_set()),
-            self.runtime.start(self.liveness().clone().keep_registered(registration, self.catalog())),
-            self.runtime.start(self.controller().clone().run_elections()),
+            self.runtime.start_with(
+                Priority::Control,
+                self.liveness().clone().keep_registered(registration, self.catalog()),
+            ),
+            self.runtime.start_with(Priority::Control, self.controller().clone().run_elections()),
             self.runtime.start(self.controller().clone().upgrade_metadata()),
-            self.runtime.start(self.liveness().clone().watch_brokers()),
+            self.runtime.start_with(Priority::Control, self.liveness().clone().watch_brokers()),
             self.runtime.start(self.controller().clone().run_unclean_elections()),
+            // This task has the priority of the journal, because it measures how long the journal waits for the CPU.
             self.runtime.start(self.liveness().clone().report_disk_health()),
             self.runtime.start(self.liveness().clone().watch_reachability()),
             self.runtime.start(self.liveness().clone().run_maintenance()),

@@ -73,6 +73,11 @@ impl Net {
         self.state().block(from, to, blocked);
     }
 
+    /// Silently breaks a machine's connections, except for the oldest one to and from each other machine.
+    pub fn break_later_connections(&self, machine: usize) {
+        self.state().break_later_connections(machine);
+    }
+
     /// Drops all traffic to a machine's inter-broker port, as a firewall would. Connections that the machine opens still work.
     pub fn close_port(&self, machine: usize, closed: bool) {
         self.state().close_port(machine, closed);

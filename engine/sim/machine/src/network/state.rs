@@ -149,6 +149,16 @@ impl State {
         self.look_at_all();
     }
 
+    pub(super) fn break_later_connections(&mut self, machine: usize) {
+        let mut spared = BTreeSet::new();
+        for pipes in self.connections.values_mut() {
+            let ends = [pipes[0].from, pipes[0].to];
+            if ends.contains(&machine) && !spared.insert(ends) {
+                pipes.iter_mut().for_each(|pipe| pipe.stalled_until = FOR_EVER);
+            }
+        }
+    }
+
     pub(super) fn close_port(&mut self, machine: usize, closed: bool) {
         match closed {
             true => self.closed_ports.insert(machine),

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::DiskFault;
-use cluster::peer::Secret;
+use cluster::peer::{ProtocolVersions, Secret};
 use engine::node::PeerSetup;
 use sim_machine::network::Net;
 use sim_machine::random::Random;
@@ -219,6 +219,7 @@ impl<'a> Machines<'a> {
         let others = (0..plan.founders).filter(|other| founds && *other != broker);
         let known = self.universe.random(|r| r.index(plan.founders));
         let peers = PeerSetup {
+            protocols: ProtocolVersions::SUPPORTED,
             status: Default::default(),
             secret: Secret::new("known to all three"),
             incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),

@@ -61,6 +61,8 @@ fn fuzz_inter_broker_frames() {
     let place = PartHeader { number: 7, is_last: true };
     let frames = [
         PeerFrame::Probe,
+        PeerFrame::Echo(7),
+        PeerFrame::Response(b"anything"),
         PeerFrame::Part { header: place, bytes: b"anything" },
         PeerFrame::Ack { through: 300 },
     ];

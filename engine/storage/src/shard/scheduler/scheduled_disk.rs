@@ -40,6 +40,7 @@ pub(in crate::shard) struct ScheduledDisk<D: Disk> {
     is_pacing: Cell<bool>,
     /// The total time that each class has waited.
     waited: [Cell<Duration>; IoClass::COUNT],
+    writes_paced_at: Cell<Instant>,
     commits: RefCell<CommitStats>,
 }
 
@@ -84,6 +85,7 @@ impl<D: Disk> ScheduledDisk<D> {
             scheduler: OnceCell::new(),
             is_pacing: Cell::new(true),
             waited: Default::default(),
+            writes_paced_at: Cell::default(),
             commits: RefCell::default(),
         }
     }
@@ -117,6 +119,11 @@ impl<D: Disk> ScheduledDisk<D> {
     /// The total time that `class` has waited for the budget.
     pub(in crate::shard) fn waited(&self, class: IoClass) -> Duration {
         self.waited[class as usize].get()
+    }
+
+    /// When the budget last held back a segment write or a backfill step.
+    pub(in crate::shard) fn writes_paced_at(&self) -> Instant {
+        self.writes_paced_at.get()
     }
 
     fn budget_for(&self, load: Load) -> Option<&Budget> {
@@ -156,6 +163,9 @@ impl<D: Disk> ScheduledDisk<D> {
 
     async fn sleep_for(&self, class: IoClass, delay: Duration) {
         self.waited[class as usize].set(self.waited(class) + delay);
+        if matches!(class, IoClass::SegmentWrite | IoClass::Backfill) {
+            self.writes_paced_at.set(self.disk.now());
+        }
         self.disk.sleep(delay).await;
     }
 

@@ -114,8 +114,12 @@ impl<D: Disk> Journal<D> {
     /// How long the oldest unacknowledged frame has been waiting for the disk, or zero if there is none.
     #[must_use]
     pub fn oldest_frame_age(&self) -> Duration {
-        let waiting_since =
-            |lane: Lane| self.progress[lane].oldest_sealed().or(self.placing_since[lane].get());
+        // A frame that waits for journal space depends on segment writes. While the scheduler holds those back, it is
+        // not waiting for the disk.
+        let paced_at = self.env.disk.writes_paced_at();
+        let placing_since = |lane: Lane| self.placing_since[lane].get().map(|since| since.max(paced_at));
+
+        let waiting_since = |lane: Lane| self.progress[lane].oldest_sealed().or(placing_since(lane));
         let oldest = Lane::ALL.into_iter().filter_map(waiting_since).min();
         oldest.map_or(Duration::ZERO, |oldest| self.env.disk.now().since(oldest))
     }

@@ -1,0 +1,128 @@
+//! The state of one connection at its sending end and at its receiving end.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use base::{Instant, Signal};
+use bytes::Bytes;
+use cluster::peer::{ConnectingBroker, PART_BYTES_MAX, ReceiveWindow, SendWindow, WINDOW_BYTES};
+
+/// The memory that a queued message needs in addition to its bytes, so that tiny messages are limited too.
+const MESSAGE_OVERHEAD_BYTES: usize = 256;
+
+/// The send state for one channel to a core of another broker. It persists across reconnects.
+#[derive(Default)]
+pub(super) struct Outgoing {
+    /// The number of the latest connection, which is unique on this core.
+    pub(super) number: Cell<u64>,
+    pub(super) opened_at: Cell<Instant>,
+    /// The protocol version negotiated on the latest connection.
+    pub(super) protocol: Cell<u8>,
+    pub(super) window: RefCell<SendWindow>,
+    pub(super) changed: Signal,
+    /// Whether a task is maintaining the connection.
+    pub(super) is_maintained: Cell<bool>,
+    /// Makes that task close the connection and open another.
+    pub(super) must_reconnect: Cell<bool>,
+}
+
+impl Outgoing {
+    pub(super) fn is_open(&self) -> bool {
+        self.window.borrow().is_open()
+    }
+}
+
+/// The receive state of a connection from one core of another broker.
+pub(super) struct Incoming {
+    pub(super) peer: ConnectingBroker,
+    /// The negotiated protocol version.
+    pub(super) protocol: u8,
+    pub(super) intake: RefCell<ReceiveWindow>,
+    /// When the last frame was received.
+    pub(super) last_received: Cell<Instant>,
+    /// Notified when there may be a frame to send, reading may resume, or the connection must close.
+    pub(super) changed: Signal,
+    /// Set when a newer connection replaces this one, or this broker shuts down.
+    pub(super) is_closed: Cell<bool>,
+    /// The total of this connection's [`ReceiveLease`]s.
+    leased_bytes: Cell<usize>,
+    responses: RefCell<VecDeque<Bytes>>,
+    response_bytes: Cell<usize>,
+}
+
+impl Incoming {
+    pub(super) fn new(peer: ConnectingBroker, protocol: u8, now: Instant) -> Incoming {
+        Incoming {
+            peer,
+            protocol,
+            intake: RefCell::new(ReceiveWindow::new(peer.is_data_only(protocol))),
+            last_received: Cell::new(now),
+            changed: Signal::new(),
+            is_closed: Cell::new(false),
+            leased_bytes: Cell::new(0),
+            responses: RefCell::default(),
+            response_bytes: Cell::new(0),
+        }
+    }
+
+    pub(super) fn wake_if_due(&self) {
+        if self.intake.borrow().is_ack_due(self.last_received.get()) {
+            self.changed.notify();
+        }
+    }
+
+    pub(super) fn close(&self) {
+        self.is_closed.set(true);
+        self.changed.notify();
+    }
+
+    /// Whether to stop reading until messages have been processed. A connection with control traffic never pauses,
+    /// and has a small window instead.
+    pub(super) fn is_paused(&self) -> bool {
+        self.leased_bytes.get() >= WINDOW_BYTES && self.peer.is_data_only(self.protocol)
+    }
+
+    /// Queues a Response frame, or returns the message if this connection cannot carry it.
+    pub(super) fn push_response(&self, message: Bytes) -> Result<(), Bytes> {
+        let total = self.response_bytes.get() + message.len();
+        if !self.peer.is_data_only(self.protocol) || message.len() > PART_BYTES_MAX || total > WINDOW_BYTES {
+            return Err(message);
+        }
+
+        self.response_bytes.set(total);
+        self.responses.borrow_mut().push_back(message);
+        self.changed.notify();
+        Ok(())
+    }
+
+    pub(super) fn pop_response(&self) -> Option<Bytes> {
+        let message = self.responses.borrow_mut().pop_front()?;
+        self.response_bytes.update(|bytes| bytes - message.len());
+        Some(message)
+    }
+}
+
+/// Counts a received message against its connection's memory limit until the lease is dropped.
+pub(crate) struct ReceiveLease {
+    pub(super) connection: Rc<Incoming>,
+    bytes: usize,
+}
+
+impl ReceiveLease {
+    pub(super) fn new(connection: &Rc<Incoming>, message: &Bytes) -> ReceiveLease {
+        let bytes = message.len() + MESSAGE_OVERHEAD_BYTES;
+        connection.leased_bytes.update(|leased| leased + bytes);
+        ReceiveLease { connection: connection.clone(), bytes }
+    }
+}
+
+impl Drop for ReceiveLease {
+    fn drop(&mut self) {
+        let was_paused = self.connection.is_paused();
+        self.connection.leased_bytes.update(|leased| leased - self.bytes);
+        if was_paused {
+            self.connection.changed.notify();
+        }
+    }
+}
