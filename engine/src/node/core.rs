@@ -13,6 +13,7 @@ use metadata::security::Audit;
 use storage::shard::Shard;
 use tiering::Bucket;
 
+use super::admission::state::ProduceAdmission;
 use super::catalog::Catalog;
 use super::connection::buffers::Buffers;
 use super::connection::client::MigratingConnection;
@@ -78,6 +79,7 @@ pub struct Core<R: Runtime> {
     pub status: Rc<StatusExchange<R>>,
     /// Changes the cluster metadata.
     pub metadata: Rc<QuorumClient<R>>,
+    pub(super) admission: Rc<ProduceAdmission<R>>,
     /// Delayed produce and fetch requests.
     pub purgatory: Rc<Purgatory<R>>,
     pub(super) remote_reads: Rc<RemoteReads<R>>,
@@ -161,6 +163,7 @@ impl<R: Runtime> Core<R> {
         let publisher = context.register(MetadataPublisher::default());
         let quorum = member.map(|member| MetadataQuorum::new(&context, &disk, &peers, &publisher, member));
         let metadata = QuorumClient::new(&context, quorum.clone());
+        let admission = ProduceAdmission::new(&context, &peers, shard.pool_size());
         let purgatory = Purgatory::new(&context, &shard);
         let bucket = store.map(Bucket::new);
         let remote_reads = RemoteReads::new(&context, &shard, &purgatory, bucket.clone(), sizes.tiering);
@@ -176,8 +179,9 @@ impl<R: Runtime> Core<R> {
             reader,
             sizes.tiering,
         );
-        let replicas =
-            ReplicaManager::new(&context, &shard, &peers, &metadata, &purgatory, &repair, &tiering);
+        let replicas = ReplicaManager::new(
+            &context, &shard, &peers, &metadata, &admission, &purgatory, &repair, &tiering,
+        );
         let follower = Follower::new(&context, &shard, &peers, &replicas, &repair, &tiering, &remote_reads);
         let mover = PartitionMover::new(&context, &shard, &metadata, &replicas);
         let fetch = FetchPlanner::new(
@@ -226,6 +230,7 @@ impl<R: Runtime> Core<R> {
             status: StatusExchange::new(&context, &peers),
             peers,
             metadata,
+            admission,
             purgatory,
             remote_reads,
             tiering,

@@ -15,6 +15,7 @@
 //! | `peers` | `PeerRpc` | inter-broker connections, messages and request correlation |
 //! | `status` | `StatusExchange` | status reports for the admin pages of other brokers |
 //! | `quorum` | `MetadataQuorum`*, `QuorumClient` | Raft voter or observer; metadata changes |
+//! | `admission` | `ProduceAdmission` | holding back produce requests while replication is congested |
 //! | `purgatory` | `Purgatory` | delayed produce and fetch requests |
 //! | `remote_reads` | `RemoteReads` | reading offsets below the local log start from the bucket |
 //! | `repair` | `ReplicaRepair` | repairing and rebuilding replicas |
@@ -73,6 +74,7 @@
 //! - A lent buffer stays alive until the borrowing core releases it.
 //! - An acknowledgement is sent only once its durability guarantee holds. See `purgatory`.
 
+mod admission;
 mod apply_image;
 mod audit_topic;
 mod bootstrap;

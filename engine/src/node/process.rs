@@ -11,6 +11,7 @@ use metadata::{Image, MoveIntent, Partition, ProgressFile, ReplicaKey, StartHist
 use storage::shard::StartCounter;
 use uuid::Uuid;
 
+use crate::node::admission::shared::SharedAdmission;
 use crate::node::clients::ClientSecurity;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::core_ownership::CoreOwnership;
@@ -77,6 +78,8 @@ pub struct Node {
     pub incomplete_at_start: OnceLock<BTreeSet<PartitionKey>>,
     /// The stray replicas that recovery had no space to set aside, each with the core that hosts it.
     pub strays_at_start: OnceLock<Vec<(PartitionKey, CoreId)>>,
+    /// The windows that hold back producers. They change at run time.
+    pub(super) admission: SharedAdmission,
     /// The open share sessions.
     pub share_sessions: ShareSessions,
     /// The memory budget of all group coordinators.

@@ -49,6 +49,8 @@ pub struct CoreReport {
     pub at: Instant,
     /// The total CPU time of the core's thread, in nanoseconds.
     pub busy_nanos: u64,
+    /// The time for which produce requests were held back.
+    pub produce_held_nanos: u64,
     /// The name, help text and value of each counter.
     pub counters: Vec<(&'static str, &'static str, u64)>,
     /// The number of closed connections, by reason.
@@ -172,6 +174,7 @@ impl AdminState {
         }
         report.at = clock::monotonic();
         report.busy_nanos = thread_cpu_nanos();
+        report.produce_held_nanos = core.counters.produce_held_nanos.get();
         report.counters.clear();
         report.counters.extend(core.counters.all());
         report.counters.extend(runtime::executor::IoCounter::all());

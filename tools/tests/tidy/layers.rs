@@ -26,7 +26,10 @@ const IMPORT_TABLES: &[(&str, ImportTable)] = &[
         "engine/coordinator/src",
         &[("budget", &[]), ("share", &[]), ("txn", &["budget"]), ("group", &["budget", "share"])],
     ),
-    ("engine/cluster/src", &[("controller", &[]), ("peer", &[]), ("quorum", &[]), ("replica", &["peer"])]),
+    (
+        "engine/cluster/src",
+        &[("controller", &[]), ("flow", &[]), ("peer", &[]), ("quorum", &[]), ("replica", &["peer"])],
+    ),
     ("engine/src", &[("fetch", &[]), ("memory", &[]), ("telemetry", &[]), ("node", &["fetch", "telemetry"])]),
     (
         "server/src",

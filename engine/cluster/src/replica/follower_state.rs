@@ -92,6 +92,23 @@ impl Follower {
         }
     }
 
+    /// Updates the caught-up time if the follower has reached `end` or the last sampled end.
+    pub(super) fn note_progress(&mut self, end: Offset, now: Instant) {
+        // Skip a follower that has not responded since its connection closed, because it may be down.
+        let Some(acked) = self.durable_end.filter(|_| self.is_matched) else { return };
+
+        if acked >= self.catch_up_target.1.min(end) {
+            let since = if acked >= end { now } else { self.catch_up_target.0 };
+            self.caught_up_at = self.caught_up_at.max(Some(since));
+            self.catch_up_target = (now, end);
+        }
+    }
+
+    /// For how long the follower has failed to reach its target. The caught-up time alone is up to twice as old.
+    pub(super) fn lag(&self, now: Instant) -> Duration {
+        self.caught_up_at.map_or(Duration::ZERO, |at| now.since(at.max(self.catch_up_target.0)))
+    }
+
     /// Whether the follower was caught up recently enough to continue joining the ISR.
     pub(super) fn can_join(&self, now: Instant) -> bool {
         self.caught_up_at.is_some_and(|at| now.since(at) <= JOIN_TIMEOUT)

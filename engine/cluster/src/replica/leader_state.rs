@@ -510,8 +510,8 @@ impl LeaderState {
             let acked = follower.durable_end.unwrap_or(Offset::ZERO);
             match isr.contains(&follower.node) {
                 true => {
-                    let is_recent = follower.caught_up_at.is_none_or(|at| now.since(at) <= lag_max);
-                    is_recent && follower.durable_end.is_none_or(|acked| acked >= high_watermark)
+                    follower.lag(now) <= lag_max
+                        && follower.durable_end.is_none_or(|acked| acked >= high_watermark)
                 }
                 // To join the ISR, a follower must have passed a probe, because it may have lost records while
                 // disconnected. It must also have applied all deletions, or it would serve deleted records if
@@ -555,17 +555,17 @@ impl LeaderState {
         Some(proposed)
     }
 
-    /// Updates the caught-up time of each follower that has reached the leader's current or last sampled log end.
+    /// A follower outside the ISR only has to keep up with a moving high watermark. Under overload, no follower is
+    /// closer to the log end than that.
     fn note_caught_up(&mut self, now: Instant) {
-        let end = self.durable_end;
+        let is_committing =
+            !self.is_under_min_isr() && !self.has_elr && self.high_watermark >= self.epoch_start;
         for follower in &mut self.followers {
-            let Some(acked) = follower.durable_end else { continue };
-            // Skip a follower that has not responded since its connection closed, because it may be down.
-            if follower.is_matched && acked >= follower.catch_up_target.1 {
-                let since = if acked >= end { now } else { follower.catch_up_target.0 };
-                follower.caught_up_at = follower.caught_up_at.max(Some(since));
-                follower.catch_up_target = (now, end);
-            }
+            let is_outside = follower.joining_since.is_none() && !self.isr.contains(&follower.node);
+            follower.note_progress(
+                if is_outside && is_committing { self.high_watermark } else { self.durable_end },
+                now,
+            );
         }
     }
 

@@ -74,6 +74,10 @@ impl<R: Runtime> Follower<R> {
                 inbox.deferred.borrow_mut().push_back((pending, deferred, lease));
                 inbox.deferred_added.notify();
             }
+
+            // Yield only between requests. A producer's connection also appends a whole request per turn, and would
+            // otherwise get hundreds of times the follower's share of a busy core.
+            self.context.end_work(self.context.begin_work()).await;
         }
     }
 
@@ -95,6 +99,7 @@ impl<R: Runtime> Follower<R> {
                 }
             }
             self.respond_when_durable(peer, pending);
+            self.context.end_work(self.context.begin_work()).await;
         }
     }
 
@@ -105,7 +110,6 @@ impl<R: Runtime> Follower<R> {
         pending: &mut PendingReplicateResponse,
         request: &ReplicatePartition,
     ) {
-        let work = self.context.begin_work();
         self.context.counters.replication_bytes_in.add(request.records.len() as u64);
         let (result, ticket) = self.append_from_leader(peer, request).await;
         let ReplicatePartition { key, attempt, log_start, high_watermark, .. } = *request;
@@ -120,7 +124,6 @@ impl<R: Runtime> Follower<R> {
         if lags && let ReplicateResult::Appended(_) = result {
             pending.leader_offsets.push(LeaderOffsets { key, log_start, high_watermark });
         }
-        self.context.end_work(work).await;
     }
 
     /// Validates one partition entry, truncates the log if required and appends the entry's batches. Returns the

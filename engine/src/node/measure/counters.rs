@@ -76,12 +76,14 @@ macro_rules! counters {
         #[derive(Default, Debug)]
         pub struct Counters {
             $(#[doc = $doc] pub $name: Counter,)*
+            /// The time for which produce requests were held back, summed over connections.
+            pub produce_held_nanos: Counter,
             /// Connections closed, by [`CloseReason`].
             pub closed: [Counter; CloseReason::COUNT],
         }
 
         impl Counters {
-            /// The name, description and value of every counter except `closed`.
+            /// The name, description and value of every counter except `produce_held_nanos` and `closed`.
             pub fn all(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
                 [$((stringify!($name), $doc, self.$name.get()),)*].into_iter()
             }

@@ -52,7 +52,7 @@ impl<R: Runtime> Purgatory<R> {
             None => {}
             // Only queue the response. The caller writes it to the socket together with the connection's other
             // responses.
-            Some((ProduceCompletion::Reply(outbox, slot, mut reply), errors)) => {
+            Some((ProduceCompletion::Reply(outbox, slot, mut reply, _), errors)) => {
                 self.write_ack_errors(&mut reply, &errors);
                 outbox.complete(slot, reply);
             }
@@ -121,7 +121,7 @@ impl<R: Runtime> Purgatory<R> {
             };
             if let Some(times) = self.count_frame_ack(ticket) {
                 self.context.clocks.record(Stage::ProduceCommit, appended_at, times.sealed);
-                if let ProduceCompletion::Reply(_, _, reply) = &mut completion {
+                if let ProduceCompletion::Reply(_, _, reply, _) = &mut completion {
                     reply.ready_at(times.durable);
                 }
             }
@@ -170,7 +170,10 @@ impl<R: Runtime> Purgatory<R> {
 
     fn complete_pending_produce(&self, completion: ProduceCompletion<R>, errors: &AckErrors) {
         match completion {
-            ProduceCompletion::Reply(outbox, slot, mut reply) => {
+            ProduceCompletion::Reply(outbox, slot, mut reply, permit) => {
+                if let Some(permit) = permit.filter(|_| errors.is_empty()) {
+                    permit.drained(self.context.monotonic());
+                }
                 self.write_ack_errors(&mut reply, errors);
                 outbox.complete(slot, reply);
                 self.defer_outbox_flush(outbox);

@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use storage::shard::{AppendError, Appended, FrameTimes, Ticket};
 use wire::ErrorCode;
 
+use crate::node::admission::permit::ProducePermit;
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
@@ -128,7 +129,7 @@ pub trait AppendSink {
 #[expect(clippy::large_enum_variant, reason = "boxing the reply would allocate for every produce request")]
 pub(crate) enum ProduceCompletion<R: Runtime> {
     /// Sends the prepared response to the client.
-    Reply(Rc<Outbox<RecordBytes<R>>>, ResponseSlot, Reply<RecordBytes<R>>),
+    Reply(Rc<Outbox<RecordBytes<R>>>, ResponseSlot, Reply<RecordBytes<R>>, Option<ProducePermit>),
     /// Completes the local part of a request that spans several cores.
     Part(Rc<dyn AppendSink>, u32, Appended),
     /// Sends the result to the core that received the request.

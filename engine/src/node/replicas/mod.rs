@@ -7,6 +7,8 @@
 //! | `throttle` | replication throttles for replicas that are catching up |
 //! | `role` | leader and follower transitions, and ISR maintenance |
 //! | `stream` | the leader's requests to one core of another broker |
+//! | `stream_state` | the queues and the window of such a stream |
+//! | `bottleneck` | finding a follower that is far slower than the others |
 //! | `missed_deletion` | how a new leader applies a DeleteRecords that it missed |
 //! | `remote_end` | what a new leader does if its log lacks or contradicts uploaded records |
 //! | `local_start` | how a leader starts a follower at a tiered partition's local log start offset |
@@ -25,6 +27,7 @@
 //! request is acknowledged. A follower may therefore hold records that its leader loses in a crash; `ReplicaLog`
 //! explains why that is safe.
 
+mod bottleneck;
 pub(crate) mod counts;
 pub(crate) mod data_loss;
 mod delete;
@@ -40,5 +43,6 @@ mod stale_leader;
 pub(crate) mod state;
 mod status;
 mod stream;
+mod stream_state;
 mod throttle;
 mod tiered_delete;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::time::Duration;
 
 use base::io::{Priority, Runtime};
 use base::{Bug, LeaderEpoch, PartitionKey, TopicId, planted};
 use cluster::controller::IsrChange;
+use cluster::flow::SAMPLE_INTERVAL;
 use cluster::replica::LeaderState;
 use metadata::{Image, Partition};
 use storage::partition::Role;
@@ -14,9 +14,6 @@ use storage::partition::Role;
 use super::state::ReplicaManager;
 use crate::node::catalog::TopicEntry;
 use crate::node::purgatory::produce::AckError;
-
-/// How often a leader checks the progress of its followers.
-const TICK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The number of partitions checked before yielding to other tasks.
 const PARTITIONS_PER_YIELD: usize = 256;
@@ -213,7 +210,8 @@ impl<R: Runtime> ReplicaManager<R> {
     pub(in crate::node) async fn run_isr_maintenance(self: Rc<Self>) {
         let mut next_tail_check = self.context.monotonic();
         loop {
-            self.context.runtime.sleep_until_tick(TICK_INTERVAL).await;
+            self.context.runtime.sleep_until_tick(SAMPLE_INTERVAL).await;
+            let saturated = self.sample_followers(self.context.monotonic());
             if !self.has_followers() {
                 continue;
             }
@@ -239,7 +237,9 @@ impl<R: Runtime> ReplicaManager<R> {
                         // it still has records that were deleted since the last check.
                         leader.set_log_start(ends.log_start);
                         let lag_max = self.context.node.settings.liveness.replica_lag_max;
-                        let proposal = leader.tick(now, lag_max, |node| self.is_slow(node, now));
+                        let far_slower = self.far_slower_follower(leader, &saturated);
+                        let is_slow = |node| far_slower == Some(node) || self.is_slow(node, now);
+                        let proposal = leader.tick(now, lag_max, is_slow);
                         if let Some(isr) = proposal {
                             let mut change =
                                 IsrChange::new(self.context.catalog().image(), key, leader.epoch(), &isr);

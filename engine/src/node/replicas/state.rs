@@ -14,6 +14,8 @@ use storage::shard::Shard;
 use uuid::Uuid;
 
 use super::counts::PartitionCounts;
+use super::stream_state::ReplicationStream;
+use crate::node::admission::state::ProduceAdmission;
 use crate::node::context::CoreContext;
 use crate::node::mailbox::message::CrossCoreAppend;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
@@ -26,17 +28,6 @@ use crate::node::tiering::state::RemoteLogManager;
 /// or a broker's disk may have become slow, and neither event reactivates a partition.
 const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The limit on unacknowledged request bytes in one replication stream. Requests for followers outside the ISR are
-/// sent only while less than half of it is in use.
-pub(super) const IN_FLIGHT_BYTES_MAX: usize = 4 * 1024 * 1024;
-
-/// The number of closed segments that one stream transfers concurrently. The follower keeps files open for each.
-/// Partitions that need no closed segment are not limited by this.
-const SEGMENT_TRANSFERS_MAX: usize = 8;
-
-/// A partition that has sent nothing for this long stops counting towards the limit on concurrent segment transfers.
-const TRANSFER_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Decides the role of each of this core's replicas. As the leader it appends produced batches, streams them to the
 /// followers and maintains the ISR and the high watermark.
 pub struct ReplicaManager<R: Runtime> {
@@ -44,6 +35,7 @@ pub struct ReplicaManager<R: Runtime> {
     pub(super) shard: Shard<R::Disk>,
     pub(super) peers: Rc<PeerRpc<R>>,
     pub(super) metadata: Rc<QuorumClient<R>>,
+    pub(super) admission: Rc<ProduceAdmission<R>>,
     pub(super) purgatory: Rc<Purgatory<R>>,
     pub(super) repair: Rc<ReplicaRepair<R>>,
     pub(super) tiering: Rc<RemoteLogManager<R>>,
@@ -61,6 +53,8 @@ pub struct ReplicaManager<R: Runtime> {
     pub(super) may_have_lost_records: Cell<bool>,
     /// Brokers that reported a slow disk, each with the time at which the report expires.
     slow_brokers: RefCell<BTreeMap<NodeId, Instant>>,
+    /// The earliest time for another warning about a follower that is far slower than the others.
+    pub(super) next_bottleneck_warning: Cell<Instant>,
     /// Log directories that their brokers reported as full, each with the time at which the report expires.
     pub(super) full_directories: RefCell<BTreeMap<(NodeId, Uuid), Instant>>,
     /// Cached partition counts, or `None` until they are first requested.
@@ -77,11 +71,13 @@ pub struct ReplicaManager<R: Runtime> {
 }
 
 impl<R: Runtime> ReplicaManager<R> {
+    #[expect(clippy::too_many_arguments, reason = "each dependency is passed explicitly")]
     pub(in crate::node) fn new(
         context: &Rc<CoreContext<R>>,
         shard: &Shard<R::Disk>,
         peers: &Rc<PeerRpc<R>>,
         metadata: &Rc<QuorumClient<R>>,
+        admission: &Rc<ProduceAdmission<R>>,
         purgatory: &Rc<Purgatory<R>>,
         repair: &Rc<ReplicaRepair<R>>,
         tiering: &Rc<RemoteLogManager<R>>,
@@ -91,6 +87,7 @@ impl<R: Runtime> ReplicaManager<R> {
             shard: shard.clone(),
             peers: peers.clone(),
             metadata: metadata.clone(),
+            admission: admission.clone(),
             purgatory: purgatory.clone(),
             repair: repair.clone(),
             tiering: tiering.clone(),
@@ -102,6 +99,7 @@ impl<R: Runtime> ReplicaManager<R> {
             replicated_bytes: Cell::default(),
             may_have_lost_records: Cell::default(),
             slow_brokers: RefCell::default(),
+            next_bottleneck_warning: Cell::default(),
             full_directories: RefCell::default(),
             counts: Cell::default(),
             adjusting: RefCell::default(),
@@ -113,16 +111,7 @@ impl<R: Runtime> ReplicaManager<R> {
 
     /// Asserts the invariants.
     pub(in crate::node) fn check(&self) {
-        for stream in self.streams.borrow().values() {
-            let bytes: usize = stream.in_flight.borrow().values().sum();
-            assert!(bytes == stream.in_flight_bytes.get(), "a stream miscounts its bytes in flight");
-            for queue in [&stream.in_sync, &stream.catching_up] {
-                assert!(
-                    queue.order.borrow().len() == queue.members.borrow().len(),
-                    "a partition is queued twice"
-                );
-            }
-        }
+        self.streams.borrow().values().for_each(|stream| stream.check());
     }
 
     /// Resumes periodic checks of a partition if it was quiesced. Call this before changing its leader state.
@@ -198,97 +187,6 @@ impl<R: Runtime> ReplicaManager<R> {
     #[must_use]
     pub fn has_followers(&self) -> bool {
         !self.leaders.borrow().is_empty()
-    }
-}
-
-/// The leader's state for the replication requests to one core of another broker.
-#[derive(Default)]
-pub(super) struct ReplicationStream {
-    /// Partitions with a replication request to send to a follower that is in the ISR or joining it. Producers wait
-    /// for these requests.
-    pub(super) in_sync: PartitionQueue,
-    /// Partitions with a replication request to send to a follower that is catching up outside the ISR.
-    pub(super) catching_up: PartitionQueue,
-    pub(super) changed: Signal,
-    /// The partitions that are transferring closed segments, each with the time of its last request.
-    segment_transfers: RefCell<BTreeMap<PartitionKey, Instant>>,
-    /// Counts the buffer pool buffers that this stream's requests are using.
-    pub(super) lent: LentBuffers,
-    /// The size in bytes of each unacknowledged request, by request ID.
-    pub(super) in_flight: RefCell<BTreeMap<u64, usize>>,
-    pub(super) in_flight_bytes: Cell<usize>,
-    pub(super) last_request_id: Cell<u64>,
-    /// The IDs of the outbound connection that carries the requests and the inbound one that carries the responses.
-    pub(super) connections: Cell<(u64, u64)>,
-    /// The last time at which a response arrived or no request was in flight.
-    pub(super) last_progress: Cell<Instant>,
-}
-
-/// A FIFO queue of partitions without duplicates.
-#[derive(Default)]
-pub(super) struct PartitionQueue {
-    order: RefCell<VecDeque<PartitionKey>>,
-    members: RefCell<FxHashSet<PartitionKey>>,
-}
-
-impl PartitionQueue {
-    /// Queues a partition. Returns false if it was already queued.
-    fn push(&self, key: PartitionKey) -> bool {
-        let is_new = self.members.borrow_mut().insert(key);
-        if is_new {
-            self.order.borrow_mut().push_back(key);
-        }
-        is_new
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.order.borrow().is_empty()
-    }
-
-    /// Removes the first partition that `accepts` returns true for. `skipped` counts the rejected partitions at the
-    /// front, which keep their places and are not examined again.
-    pub(super) fn pop(
-        &self,
-        skipped: &mut usize,
-        accepts: impl FnMut(PartitionKey) -> bool,
-    ) -> Option<PartitionKey> {
-        let mut order = self.order.borrow_mut();
-        *skipped += order.iter().skip(*skipped).copied().position(accepts)?;
-        let key = order.remove(*skipped)?;
-        self.members.borrow_mut().remove(&key);
-        Some(key)
-    }
-}
-
-impl ReplicationStream {
-    pub(super) fn enqueue(&self, key: PartitionKey, is_awaited: bool) {
-        let queue = if is_awaited { &self.in_sync } else { &self.catching_up };
-        if queue.push(key) {
-            self.changed.notify();
-        }
-    }
-
-    /// Whether catch-up traffic is pending and fits within its share of the in-flight limit.
-    pub(super) fn may_catch_up(&self) -> bool {
-        !self.catching_up.is_empty() && self.in_flight_bytes.get() < IN_FLIGHT_BYTES_MAX / 2
-    }
-
-    /// Whether a partition may send now. Sending from a closed segment (`is_closed`) takes or renews one of the limited
-    /// transfer slots; any other request releases the partition's slot.
-    pub(super) fn try_admit(&self, key: PartitionKey, is_closed: bool, now: Instant) -> bool {
-        let mut transfers = self.segment_transfers.borrow_mut();
-        transfers.retain(|other, sent| *other != key && now.since(*sent) < TRANSFER_IDLE_TIMEOUT);
-        let has_slot = transfers.len() < SEGMENT_TRANSFERS_MAX;
-        if is_closed && has_slot {
-            transfers.insert(key, now);
-        }
-        has_slot || !is_closed
-    }
-
-    /// Forgets all in-flight requests. Late responses to them are ignored.
-    pub(super) fn clear_in_flight(&self) {
-        self.in_flight.borrow_mut().clear();
-        self.in_flight_bytes.set(0);
     }
 }
 

@@ -5,7 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::{Disk, Runtime, Slice};
-use base::{LeaderEpoch, PartitionKey, Tombstones};
+use base::{Instant, LeaderEpoch, PartitionKey, Tombstones};
+use cluster::flow::{QueueCursor, Traffic};
 use cluster::peer::{OutboundMessage, PART_BYTES_MAX, PeerSendError, ProtocolVersions};
 use cluster::replica::{
     ENTRY_HEADER_BYTES_MAX, LeaderState, ReplicateMode, ReplicatePartition, ReplicatePlan,
@@ -14,7 +15,8 @@ use cluster::replica::{
 use smallvec::SmallVec;
 use storage::shard::FetchError;
 
-use super::state::{IN_FLIGHT_BYTES_MAX, PartitionQueue, ReplicaManager, ReplicationStream};
+use super::state::ReplicaManager;
+use super::stream_state::ReplicationStream;
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
 
@@ -52,63 +54,88 @@ impl<R: Runtime> ReplicaManager<R> {
     }
 
     async fn run_replication_stream(self: Rc<Self>, peer: PeerCore, stream: Rc<ReplicationStream>) {
-        let mut has_served_in_sync = false;
+        let mut preferred = Traffic::InSync;
         while !self.peers.is_shut_down() {
             let changed = stream.changed.wait();
-            let (now, connection) = (self.context.monotonic(), self.peers.connection(peer));
-            let connections = (connection, self.peers.incoming_connection(peer));
-            if stream.in_flight.borrow().is_empty() {
-                stream.last_progress.set(now);
-            }
-            let is_timed_out = now.since(stream.last_progress.get()) > RESPONSE_TIMEOUT;
-            if stream.connections.get() != connections || is_timed_out {
-                stream.connections.set(connections);
-                stream.last_progress.set(now);
-                stream.clear_in_flight();
-                self.reprobe_followers(peer, &stream);
-            }
-            if connection == 0 {
-                // Request the connection again, because none was opened if the broker was missing from the metadata
-                // when the stream started.
-                self.peers.connect_to_peer(peer);
-            }
-            if connection == 0 || stream.in_flight_bytes.get() >= IN_FLIGHT_BYTES_MAX {
-                self.context.wait_at_most(POLL_INTERVAL, changed).await;
-                continue;
-            }
-            if stream.in_sync.is_empty() && !stream.may_catch_up() {
-                let is_idle = stream.in_flight.borrow().is_empty();
-                has_served_in_sync = true;
+            let now = self.context.monotonic();
+            let connection = self.check_connection(peer, &stream, now);
+            self.resize_window(peer, &stream, now);
+
+            let Some(traffic) = stream.next_traffic(preferred).filter(|_| connection != 0) else {
+                let is_idle = connection != 0 && stream.window.borrow().in_flight() == 0;
                 self.context
                     .wait_at_most(if is_idle { IDLE_POLL_INTERVAL } else { POLL_INTERVAL }, changed)
                     .await;
                 continue;
-            }
+            };
+
             let request_id = stream.last_request_id.get() + 1;
-            // Drain the in-sync queue before each catch-up request. The queues never share a request: the follower
-            // responds to a request as a whole, so catch-up traffic would delay acknowledgements.
-            let catches_up = stream.may_catch_up() && (has_served_in_sync || stream.in_sync.is_empty());
-            let queue = if catches_up { &stream.catching_up } else { &stream.in_sync };
-            let request = self.build_replicate_request(peer, &stream, queue, request_id).await;
-            has_served_in_sync = !catches_up && stream.in_sync.is_empty();
+            stream.building.set(Some(traffic));
+            let request = self.build_replicate_request(peer, &stream, traffic, request_id).await;
+            stream.building.set(None);
+
+            // A catch-up request may wait for the disk, so it follows only once the in-sync queue was empty.
+            let is_drained = traffic == Traffic::InSync && !stream.has_queued(traffic);
+            preferred = if is_drained { Traffic::CatchUp } else { Traffic::InSync };
             if request.is_empty() {
                 continue;
             }
+
             stream.last_request_id.set(request_id);
             self.add_replicated_bytes(request.batch_bytes());
             let (bytes, message) = (request.bytes(), request.finish());
             if self.send_replicate_request(peer, connection, message).await {
-                stream.in_flight.borrow_mut().insert(request_id, bytes);
-                stream.in_flight_bytes.set(stream.in_flight_bytes.get() + bytes);
+                stream.window.borrow_mut().record_sent(request_id, traffic, bytes);
             } else {
                 // The request was not sent, but its batches are already recorded as sent. Simulate a reconnect, so
                 // that the leader asks those followers for their log end offsets again.
                 stream.connections.set((0, 0));
                 self.context.runtime.sleep(RETRY_INTERVAL).await;
             }
+
             // Reads from memory never suspend, so yield to let the connection's task write the request.
             self.context.end_work(self.context.begin_work()).await;
         }
+    }
+
+    /// Returns the ID of the stream's connection, or 0 if there is none. Gives up the requests in flight if they or
+    /// their responses may be lost.
+    fn check_connection(&self, peer: PeerCore, stream: &ReplicationStream, now: Instant) -> u64 {
+        if stream.window.borrow().in_flight() == 0 {
+            stream.last_progress.set(now);
+        }
+
+        let connections = (self.peers.connection(peer), self.peers.incoming_connection(peer));
+        if stream.connections.get() != connections || now.since(stream.last_progress.get()) > RESPONSE_TIMEOUT
+        {
+            stream.connections.set(connections);
+            stream.last_progress.set(now);
+            stream.window.take();
+            self.reprobe_followers(peer, stream);
+        }
+
+        if connections.0 == 0 {
+            // Request the connection again, because none was opened if the broker was missing from the metadata when
+            // the stream started.
+            self.peers.connect_to_peer(peer);
+        }
+        connections.0
+    }
+
+    /// On long links, a core's streams together may have as many bytes in flight as its buffer pool holds.
+    fn resize_window(&self, peer: PeerCore, stream: &ReplicationStream, now: Instant) {
+        if !stream.has_work() {
+            return;
+        }
+
+        let budget = || {
+            let streams = self.streams.borrow();
+            let others = streams.iter().filter(|(other, _)| **other != peer);
+            self.shard
+                .pool_size()
+                .saturating_sub(others.map(|(_, other)| other.window.borrow().in_flight()).sum())
+        };
+        stream.window.borrow_mut().resize(self.peers.round_trip(peer.0).unwrap_or_default(), now, budget);
     }
 
     /// Sends a request, waiting while the connection's queue is full. Returns false if the connection has closed.
@@ -141,7 +168,7 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
-    /// Builds the next request from the partitions in `queue`.
+    /// Builds the next request from the queued partitions.
     ///
     /// Stops before the request is likely to exceed [`PART_BYTES_MAX`], so that the receiver need not reassemble it.
     /// All its partitions use the same journal lane. The follower responds to a request as a whole, so relaxed
@@ -150,7 +177,7 @@ impl<R: Runtime> ReplicaManager<R> {
         &self,
         peer: PeerCore,
         stream: &ReplicationStream,
-        queue: &PartitionQueue,
+        traffic: Traffic,
         request_id: u64,
     ) -> ReplicateRequestBuilder<Chunk<R>> {
         let lent = (&self.lent, &stream.lent);
@@ -160,16 +187,19 @@ impl<R: Runtime> ReplicaManager<R> {
             lent,
             self.shard.pool_size(),
         );
-        let sends_closed = std::ptr::eq(queue, &stream.catching_up)
-            && self.peers.protocol_to(peer) >= ProtocolVersions::CLOSED_SEGMENTS;
-        let (mut largest, mut skipped, mut request_lane) = (0, 0, None);
+        let sends_closed =
+            traffic == Traffic::CatchUp && self.peers.protocol_to(peer) >= ProtocolVersions::CLOSED_SEGMENTS;
+
+        let (mut largest, mut cursor, mut request_lane) = (0, QueueCursor::default(), None);
         let mut shares_lane = |key| {
             let lane = self.shard.table().lane(key);
             *request_lane.get_or_insert(lane) == lane
         };
+        let mut next_partition = || stream.queue(traffic).borrow_mut().pop(&mut cursor, &mut shares_lane);
+
         while let Some(capacity) = PART_BYTES_MAX.checked_sub(request.bytes() + ENTRY_HEADER_BYTES_MAX)
             && capacity >= largest
-            && let Some(key) = queue.pop(&mut skipped, &mut shares_lane)
+            && let Some(key) = next_partition()
         {
             let planned = |leader: &LeaderState| {
                 Some((leader.epoch(), leader.next_request_to(peer)?, leader.is_in_sync(peer.0)))
@@ -179,13 +209,17 @@ impl<R: Runtime> ReplicaManager<R> {
             let closed = (sends_closed && plan.has_batches)
                 .then(|| self.shard.copier().copyable_segment_end(key, plan.from))
                 .flatten();
+
             // Skip the partition if it is throttled or cannot start a segment transfer. The next ISR maintenance tick
             // queues it again.
-            if plan.has_batches && !is_in_sync && self.is_throttled(peer.0, key)
-                || !stream.try_admit(key, closed.is_some(), self.context.monotonic())
-            {
+            if plan.has_batches && !is_in_sync && self.is_throttled(peer.0, key) {
+                stream.throttled_at.set(Some(self.context.monotonic()));
                 continue;
             }
+            if !stream.try_admit(key, closed.is_some(), self.context.monotonic()) {
+                continue;
+            }
+
             let plan = ReplicatePlan { mode: closed.map_or(plan.mode, ReplicateMode::ClosedSegment), ..plan };
             let Some(entry) = self.build_replicate_entry(peer, (key, epoch), plan, capacity).await else {
                 continue;
@@ -200,7 +234,14 @@ impl<R: Runtime> ReplicaManager<R> {
             {
                 stream.enqueue(key, leader.waits_for(peer.0));
             }
+
+            // Each further entry may wait for the disk.
+            if traffic == Traffic::CatchUp && stream.has_queued(Traffic::InSync) {
+                break;
+            }
         }
+
+        stream.queue(traffic).borrow_mut().end_turn(&cursor);
         request
     }
 
@@ -288,10 +329,18 @@ impl<R: Runtime> ReplicaManager<R> {
     ) {
         let stream = self.streams.borrow().get(&peer).cloned();
         let Some(stream) = stream else { return };
-        let Some(bytes) = stream.in_flight.borrow_mut().remove(&response.request_id) else { return };
-        stream.in_flight_bytes.set(stream.in_flight_bytes.get() - bytes);
         let now = self.context.monotonic();
+        let Some((traffic, bytes)) = stream.window.borrow_mut().acknowledge(response.request_id, now) else {
+            return;
+        };
         stream.last_progress.set(now);
+
+        let mut results = response.partitions.iter().map(|entry| entry.result);
+        if traffic == Traffic::CatchUp && results.any(|result| matches!(result, ReplicateResult::Appended(_)))
+        {
+            stream.copied.update(|copied| copied + bytes);
+        }
+
         for entry in response.partitions {
             let Some(ends) = self.shard.replica_log().replica_offsets(entry.key) else { continue };
             if let Some(leader) = self.leaders.borrow_mut().get_mut(&entry.key) {
@@ -310,8 +359,9 @@ impl<R: Runtime> ReplicaManager<R> {
             }
             self.drive_replication(entry.key);
         }
+
         // The response freed in-flight capacity for queued partitions.
-        if !stream.in_sync.is_empty() || stream.may_catch_up() {
+        if stream.has_work() {
             stream.changed.notify();
         }
     }

@@ -257,6 +257,7 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
             login: uses_sasl.then(|| Box::new(login.unwrap_or_default())),
             software,
             throttle: throttle::Throttle::default(),
+            produced: Default::default(),
             fetch: None,
             share: Default::default(),
         }

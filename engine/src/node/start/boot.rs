@@ -124,6 +124,7 @@ pub(super) async fn boot<D: Disk>(
         telemetry: Arc::default(),
         incomplete_at_start: Default::default(),
         strays_at_start: Default::default(),
+        admission: Default::default(),
         share_sessions: Default::default(),
         group_budget: state_budget(setup.sizes.group_bytes_max),
         transaction_budget: state_budget(setup.sizes.transaction_bytes_max),

@@ -60,6 +60,8 @@ pub struct ConnectionState<R: Runtime> {
     pub(crate) software: Option<Arc<ClientSoftware>>,
     /// The client's quotas and throttle deadline.
     pub(crate) throttle: Throttle,
+    /// The recent `acks=all` bytes, which tell light producers from heavy ones.
+    pub(crate) produced: cluster::flow::RecentBytes,
     /// The state that successive fetches reuse.
     pub(crate) fetch: Option<Rc<RetainedFetch<R>>>,
     /// The share sessions that end with this connection.

@@ -12,13 +12,16 @@ use metadata::Operation;
 use metadata::security::Quota;
 use storage::shard::{AppendError, Appended};
 use uuid::Uuid;
-use wire::produce::{BatchIndexAndErrorMessage, PartitionData, PartitionResponse, Request, ResponseWriter};
+use wire::produce::{
+    BatchIndexAndErrorMessage, PartitionData, PartitionResponse, Request, ResponseWriter, TopicData,
+};
 use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader};
 
 use super::produce_check::{ValidatedBatch, validate_inline, validate_offloaded};
 use super::produce_hints::{LeaderHints, VERSION_WITH_HINTS};
 use super::produce_remote::{RemoteAppends, RemotePart, log_append_time, timed};
-use crate::node::catalog::TopicEntry;
+use crate::node::admission::demand::ReplicationDemand;
+use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
@@ -44,6 +47,8 @@ struct ProduceContext<'a, R: Runtime> {
     later_max_ms: u64,
     version: i16,
     acks: i16,
+    /// The request was held back for too long, so none of its batches is appended.
+    is_expired: bool,
     /// Whether the producer has a transactional ID.
     in_transaction: bool,
     /// The transaction coordinator's verification result for each partition.
@@ -91,6 +96,11 @@ pub(crate) async fn serve<R: Runtime>(
     let id_denied =
         request.transactional_id.and_then(|id| permit.transactional_id(Operation::Write, id).err());
     core.counters.produce_requests.add(1);
+
+    let demand = replication_demand(core, version, &request);
+    let admitted = core.admission.admit(&demand, &mut session.produced, request.timeout_ms).await;
+    let (is_expired, outstanding) = (admitted.is_err(), admitted.unwrap_or_default());
+
     let admissions = match request.transactional_id {
         // Boxed so that transaction verification does not enlarge every connection's future.
         Some(id) if id_denied.is_none() => {
@@ -108,8 +118,16 @@ pub(crate) async fn serve<R: Runtime>(
     };
     let TimeEstimate { now, later_max_ms } = core.shard.clock().present(core.runtime.now());
     let in_transaction = request.transactional_id.is_some();
-    let context =
-        ProduceContext { core, now, later_max_ms, version, acks: request.acks, in_transaction, admissions };
+    let context = ProduceContext {
+        core,
+        now,
+        later_max_ms,
+        version,
+        acks: request.acks,
+        is_expired,
+        in_transaction,
+        admissions,
+    };
     let arrived = out.arrived();
     core.clocks.record(Stage::ProduceParse, arrived, context.now.mono);
     let slot = (request.acks != 0).then(|| out.reserve());
@@ -128,11 +146,7 @@ pub(crate) async fn serve<R: Runtime>(
     let mut remote = RemoteAppends::default();
     let mut hints = LeaderHints::default();
     for topic in &request.topic_data {
-        let entry = if version >= 13 {
-            catalog.topic_by_id(TopicId(topic.topic_id))
-        } else {
-            catalog.topic(topic.name)
-        };
+        let entry = find_topic(&catalog, version, &topic);
         results.topic(topic.name, topic.topic_id, topic.partition_data.len());
         let name = entry.map_or(topic.name, |entry| &entry.topic.name);
         // Skip authorization for an unknown topic ID. There is no topic name to check, and the error cannot reveal
@@ -178,7 +192,7 @@ pub(crate) async fn serve<R: Runtime>(
     core.clocks.record(Stage::ProduceAppend, context.now.mono, appended);
 
     if !remote.is_empty() {
-        remote.send(core, out, slot, version, writer, &local_appends, rejected > 0);
+        remote.send(core, out, slot, version, writer, &local_appends, rejected > 0, outstanding);
         return Ok(());
     }
     let Some(slot) = slot else {
@@ -192,10 +206,35 @@ pub(crate) async fn serve<R: Runtime>(
         core.replicas.acknowledge(
             &local_appends,
             appended,
-            ProduceCompletion::Reply(out.clone(), slot, reply),
+            ProduceCompletion::Reply(out.clone(), slot, reply, outstanding),
         );
     }
     Ok(())
+}
+
+fn find_topic<'a>(catalog: &'a Catalog, version: i16, topic: &TopicData<'_>) -> Option<&'a Rc<TopicEntry>> {
+    if version >= 13 { catalog.topic_by_id(TopicId(topic.topic_id)) } else { catalog.topic(topic.name) }
+}
+
+/// Returns the replication for which the producer waits.
+fn replication_demand<R: Runtime>(core: &Core<R>, version: i16, request: &Request<'_>) -> ReplicationDemand {
+    let (catalog, mut demand) = (core.catalog(), ReplicationDemand::default());
+    if request.acks != -1 || !core.node.has_peers(catalog.image()) {
+        return demand;
+    }
+
+    for topic in &request.topic_data {
+        let Some(entry) = find_topic(&catalog, version, &topic) else { continue };
+        for data in &topic.partition_data {
+            if let Some(partition) =
+                usize::try_from(data.index).ok().and_then(|i| entry.topic.partitions.get(i))
+                && entry.has_enough_in_sync(partition)
+            {
+                demand.add(core.node.id, partition, data.records.as_bytes().map_or(0, <[u8]>::len));
+            }
+        }
+    }
+    demand
 }
 
 impl<R: Runtime> ProduceContext<'_, R> {
@@ -247,6 +286,10 @@ impl<R: Runtime> ProduceContext<'_, R> {
             Box::pin(self.record_rejection(owner, key, batch)).await;
             let code = if is_leader { ErrorCode::NotEnoughReplicas } else { ErrorCode::NotLeaderOrFollower };
             return BatchOutcome::rejected(code);
+        }
+        if self.is_expired {
+            Box::pin(self.record_rejection(owner, key, batch)).await;
+            return BatchOutcome::rejected(ErrorCode::RequestTimedOut);
         }
         let settings = &entry.settings;
         let mut limits = settings.limits(self.version, self.now.wall);

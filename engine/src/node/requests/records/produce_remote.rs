@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 use storage::shard::{AppendError, Appended};
 use wire::{ErrorCode, Writer};
 
+use crate::node::admission::permit::ProducePermit;
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
@@ -75,6 +76,7 @@ impl RemoteAppends {
         writer: Writer,
         local_appends: &ProduceAppends,
         has_errors: bool,
+        permit: Option<ProducePermit>,
     ) {
         let parts = self.parts.len() as u32;
         let pending = Rc::new(PendingProduce {
@@ -88,6 +90,8 @@ impl RemoteAppends {
             parts: self.parts,
             remaining: Cell::new(parts + u32::from(!local_appends.is_empty())),
             has_errors: Cell::new(has_errors),
+            permit: Cell::new(permit),
+            has_replicated: Cell::new(false),
         });
         let op = core.context.mailbox.register_request(pending.clone(), parts);
         for (part, (owner, (key, batch, verification))) in (0..).zip(self.batches) {
@@ -124,6 +128,9 @@ struct PendingProduce<R: Runtime> {
     parts: SmallVec<[RemotePart; 4]>,
     remaining: Cell<u32>,
     has_errors: Cell<bool>,
+    permit: Cell<Option<ProducePermit>>,
+    /// Whether any part has succeeded.
+    has_replicated: Cell<bool>,
 }
 
 impl<R: Runtime> AppendSink for PendingProduce<R> {
@@ -145,6 +152,8 @@ impl<R: Runtime> AppendSink for PendingProduce<R> {
         }
         if result.is_err() {
             self.has_errors.set(true);
+        } else if failures.is_empty() {
+            self.has_replicated.set(true);
         }
         self.remaining.set(self.remaining.get() - 1);
         if self.remaining.get() == 0 {
@@ -182,7 +191,11 @@ impl<R: Runtime> PendingProduce<R> {
         let writer = Writer::with_buffer(self.head.take());
         match self.slot {
             Some(slot) => {
-                let timed = timed(self.arrived, self.runtime.monotonic());
+                let now = self.runtime.monotonic();
+                if let Some(permit) = self.permit.take().filter(|_| self.has_replicated.get()) {
+                    permit.drained(now);
+                }
+                let timed = timed(self.arrived, now);
                 self.out.complete(slot, Reply::new(writer).timed(timed));
             }
             None => self.out.buffers().recycle_writer(writer),

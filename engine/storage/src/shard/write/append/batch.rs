@@ -6,6 +6,7 @@ use base::io::{BLOCK, Disk, IO_BYTES_MAX};
 use base::record::{BatchHeader, EndMarker, HEADER_BYTES};
 use base::{LeaderEpoch, Now, Offset, PartitionKey, Site, Verification, buggify};
 
+use super::precedence::Work;
 use super::state::{AppendState, Appender, LargeBatch};
 use crate::journal::{BatchPlacement, FRAME_BYTES_MAX};
 use crate::log::ProducerTable;
@@ -267,11 +268,23 @@ impl<D: Disk> Appender<D> {
         let header = BatchHeader::peek(batch).expect("a validated batch has a header");
         let lane =
             self.journal.flusher.enter_lane(partition, header, now.mono).ok_or(AppendError::Backpressure)?;
+
+        let work = if matches!(origin, AppendOrigin::Local(AppendPurpose::Produce, _)) {
+            Work::New
+        } else {
+            Work::Accepted
+        };
+        // A connection that waits for memory keeps the time of its request, so read the clock.
+        if state.precedence.must_wait(work, || disk.now()) {
+            return Err(AppendError::Backpressure);
+        }
+
         // Let a large batch join a non-empty frame beyond the usual size limit. Otherwise a steady stream of small
         // batches would starve the large batch.
         let frame_bytes = if large { FRAME_BYTES_MAX } else { FRAME_BYTES_TARGET };
         let force_new_frame = !self.journal.frame(lane).is_empty() && buggify(Site::FrameAlone);
         if force_new_frame || !self.journal.frame(lane).fits(batch.len(), frame_bytes) {
+            state.precedence.record_refused(work, disk.now());
             return Err(AppendError::Backpressure);
         }
         if !large && disk.pool_free() < wanted {
@@ -392,8 +405,10 @@ impl<D: Disk> Appender<D> {
             self.journal.frame_mut(lane).push_batch(slot, &place, batch, flush, take)
         };
         if pushed.is_err() {
+            state.precedence.record_refused(work, disk.now());
             return Err(AppendError::Backpressure);
         }
+        state.precedence.record_appended(work, batch.len());
         self.space.record_admitted(batch.len() as u64);
         if extent {
             self.env.stats().extents += 1;

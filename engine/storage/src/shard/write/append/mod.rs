@@ -5,11 +5,13 @@
 //! | `state` | The `Appender` type, its state and its invariants |
 //! | `batch` | The append path: adds a validated record batch to the open journal frame |
 //! | `early_rejections` | Idempotent batches that were rejected before their partition existed on this broker or core |
+//! | `precedence` | Whether replication or a producer gets scarce memory first |
 //! | `storage_refusals` | Idempotent batches that were refused with a storage error, and that their producers will retry |
 //! | `transactions` | The partition side of transactions: verification, markers and open transactions (KIP-98) |
 
 pub(in crate::shard) mod batch;
 mod early_rejections;
+mod precedence;
 pub(in crate::shard) mod state;
 pub(in crate::shard) mod storage_refusals;
 pub(in crate::shard) mod transactions;

@@ -9,6 +9,7 @@ use base::io::Disk;
 use base::record::BatchHeader;
 
 use super::early_rejections::EarlyRejections;
+use super::precedence::MemoryPrecedence;
 use super::storage_refusals::StorageRefusals;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
@@ -47,6 +48,7 @@ pub struct Appender<D: Disk> {
 pub(super) struct AppendState {
     /// The most recent batch that was too large for the buffer pool.
     pub(super) large: Option<LargeBatch>,
+    pub(super) precedence: MemoryPrecedence,
     pub(super) storage_refusals: StorageRefusals,
     pub(super) early_rejections: EarlyRejections,
 }
@@ -110,6 +112,7 @@ impl AppendState {
     fn new() -> Self {
         AppendState {
             large: None,
+            precedence: MemoryPrecedence::default(),
             storage_refusals: StorageRefusals::default(),
             early_rejections: EarlyRejections::default(),
         }

@@ -1,0 +1,53 @@
+//! Samples the replication streams, and finds followers that hold producers back although the rest of the ISR is idle.
+
+use base::io::Runtime;
+use base::{Instant, NodeId};
+use cluster::replica::LeaderState;
+use smallvec::SmallVec;
+
+use super::state::ReplicaManager;
+
+impl<R: Runtime> ReplicaManager<R> {
+    /// Returns the follower brokers that have been saturated for `replica.lag.time.max.ms`.
+    pub(super) fn sample_followers(&self, now: Instant) -> SmallVec<[NodeId; 2]> {
+        let mut followers = SmallVec::new();
+        for (&(node, _), stream) in self.streams.borrow().iter() {
+            self.admission.add_to_sample(node, |sample| stream.add_to_sample(sample, now));
+            if followers.last() != Some(&node) {
+                followers.push(node);
+            }
+        }
+        self.admission.exchange_samples(now);
+
+        let lag_max = self.context.node.settings.liveness.replica_lag_max;
+        followers.retain(|node| self.admission.verdict(*node).saturated_for >= lag_max);
+        followers
+    }
+
+    /// Returns a `saturated` follower for which a partition waits, if another of its in-sync followers has been mostly
+    /// idle for as long.
+    pub(super) fn far_slower_follower(&self, leader: &LeaderState, saturated: &[NodeId]) -> Option<NodeId> {
+        let (slow, slow_end) = leader.follower_ends().find(|(node, _)| saturated.contains(node))?;
+
+        let lag_max = self.context.node.settings.liveness.replica_lag_max;
+        let is_idle = |node| leader.is_in_sync(node) && self.admission.verdict(node).idle_for >= lag_max;
+        let (idle, idle_end) = leader.follower_ends().find(|(node, _)| is_idle(*node))?;
+        if !leader.is_in_sync(slow) {
+            return Some(slow);
+        }
+        if slow_end >= idle_end {
+            return None;
+        }
+
+        let now = self.context.monotonic();
+        if now >= self.next_bottleneck_warning.get() {
+            self.next_bottleneck_warning.set(now.after(lag_max));
+            tracing::warn!(
+                broker = slow.0,
+                compared_with = idle.0,
+                "a follower is far slower than the rest of the ISR, and leaves it where enough replicas remain; check its disk, network and CPU"
+            );
+        }
+        Some(slow)
+    }
+}

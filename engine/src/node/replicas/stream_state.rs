@@ -1,0 +1,103 @@
+//! The leader's state for the replication requests to one core of another broker.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base::{Instant, PartitionKey, Signal};
+use cluster::flow::{FollowerSample, PartitionQueue, StreamWindow, Traffic};
+use cluster::replica::LentBuffers;
+
+/// The number of closed segments that one stream transfers concurrently. The follower keeps files open for each.
+/// Partitions that need no closed segment are not limited by this.
+const SEGMENT_TRANSFERS_MAX: usize = 8;
+
+/// A partition that has sent nothing for this long stops counting towards the limit on concurrent segment transfers.
+const TRANSFER_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// For this long after a replication throttle has held a partition back, the throttle counts as the limit of catch-up.
+const THROTTLED_TIME: Duration = Duration::from_secs(2);
+
+/// The partitions that wait for one stream, and its requests in flight.
+#[derive(Default)]
+pub(super) struct ReplicationStream {
+    /// The partitions with a request to send, indexed by [`Traffic`].
+    queues: [RefCell<PartitionQueue>; 2],
+    pub(super) changed: Signal,
+    /// The partitions that are transferring closed segments, each with the time of its last request.
+    segment_transfers: RefCell<BTreeMap<PartitionKey, Instant>>,
+    /// Counts the buffer pool buffers that this stream's requests are using.
+    pub(super) lent: LentBuffers,
+    pub(super) window: RefCell<StreamWindow>,
+    pub(super) last_request_id: Cell<u64>,
+    /// The IDs of the outbound connection that carries the requests and the inbound one that carries the responses.
+    pub(super) connections: Cell<(u64, u64)>,
+    /// The last time at which a response arrived or no request was in flight.
+    pub(super) last_progress: Cell<Instant>,
+    /// The kind of the request that is being built, which may wait for the disk.
+    pub(super) building: Cell<Option<Traffic>>,
+    /// When a replication throttle last held a partition back.
+    pub(super) throttled_at: Cell<Option<Instant>>,
+    /// The bytes of catch-up requests that the follower has accepted since the last sample.
+    pub(super) copied: Cell<usize>,
+}
+
+impl ReplicationStream {
+    pub(super) fn queue(&self, traffic: Traffic) -> &RefCell<PartitionQueue> {
+        &self.queues[traffic as usize]
+    }
+
+    pub(super) fn enqueue(&self, key: PartitionKey, is_awaited: bool) {
+        let traffic = if is_awaited { Traffic::InSync } else { Traffic::CatchUp };
+        if self.queue(traffic).borrow_mut().push(key) {
+            self.changed.notify();
+        }
+    }
+
+    pub(super) fn has_queued(&self, traffic: Traffic) -> bool {
+        !self.queue(traffic).borrow().is_empty()
+    }
+
+    /// Whether any partition has a request to send.
+    pub(super) fn has_work(&self) -> bool {
+        self.has_queued(Traffic::InSync) || self.has_queued(Traffic::CatchUp)
+    }
+
+    /// Returns the kind of the next request, or `None` if nothing can be sent now. The kinds never share a request,
+    /// because the follower responds to a request as a whole.
+    pub(super) fn next_traffic(&self, preferred: Traffic) -> Option<Traffic> {
+        let is_contended = self.has_queued(Traffic::InSync) && self.has_queued(Traffic::CatchUp);
+        let may_send =
+            |kind: &Traffic| self.has_queued(*kind) && self.window.borrow().has_room(*kind, is_contended);
+
+        [preferred, Traffic::InSync, Traffic::CatchUp].into_iter().find(may_send)
+    }
+
+    /// Whether a partition may send now. Sending from a closed segment (`is_closed`) takes or renews one of the limited
+    /// transfer slots; any other request releases the partition's slot.
+    pub(super) fn try_admit(&self, key: PartitionKey, is_closed: bool, now: Instant) -> bool {
+        let mut transfers = self.segment_transfers.borrow_mut();
+        transfers.retain(|other, sent| *other != key && now.since(*sent) < TRANSFER_IDLE_TIMEOUT);
+        let has_slot = transfers.len() < SEGMENT_TRANSFERS_MAX;
+        if is_closed && has_slot {
+            transfers.insert(key, now);
+        }
+        has_slot || !is_closed
+    }
+
+    pub(super) fn add_to_sample(&self, sample: &mut FollowerSample, now: Instant) {
+        sample.in_flight += self.window.borrow().in_flight();
+        sample.copied += self.copied.take();
+        sample.is_blocked |= self.has_work() && self.next_traffic(Traffic::InSync).is_none();
+
+        let has_backlog = self.has_queued(Traffic::CatchUp) || self.building.get() == Some(Traffic::CatchUp);
+        let is_throttled = self.throttled_at.get().is_some_and(|at| now.since(at) < THROTTLED_TIME);
+        sample.is_catching_up |= has_backlog && !is_throttled && self.connections.get().0 != 0;
+    }
+
+    /// Asserts the invariants.
+    pub(super) fn check(&self) {
+        self.window.borrow().check();
+        self.queues.iter().for_each(|queue| queue.borrow().check());
+    }
+}
