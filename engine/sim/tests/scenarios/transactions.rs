@@ -127,13 +127,13 @@ fn offset_commit_arriving_after_its_transaction_ended_is_rejected() {
     World::new(1).run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         let offsets = batch(1, 0, -1);
-        let asked = shard.appender().verification_of(key(0), 1).by(0);
+        let asked = shard.appender().verification_of(key(0), 1).expect("hosted").by(0);
         shard.appender().append_offsets(w.now(), key(0), &offsets, asked).expect("it is open");
         end(&w, &shard, 1, true).await;
         let unverified = Err(AppendError::Producer(ProducerError::Unverified { producer: 1 }));
         assert_eq!(shard.appender().append_offsets(w.now(), key(0), &offsets, asked), unverified);
         // A stale coordinator confirms the transaction, unaware that its successor has ended it.
-        let asked = shard.appender().verification_of(key(0), 1);
+        let asked = shard.appender().verification_of(key(0), 1).expect("hosted");
         assert_eq!(shard.appender().append_offsets(w.now(), key(0), &offsets, asked.by(-1)), unverified);
         shard.appender().append_offsets(w.now(), key(0), &offsets, asked.by(0)).expect("it is the next one");
     });

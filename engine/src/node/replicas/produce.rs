@@ -5,7 +5,6 @@ use std::rc::Rc;
 use base::io::Runtime;
 use base::record::BatchHeader;
 use base::{CoreId, Instant, Now, PartitionKey, Verification};
-use storage::log::producers::ProducerError;
 use storage::shard::{AppendError, Appended};
 
 use super::state::ReplicaManager;
@@ -28,19 +27,21 @@ impl<R: Runtime> ReplicaManager<R> {
             return Err(self.shard.appender().reject_for_lack_of_space(key, batch));
         }
         let header = BatchHeader::peek(batch).filter(|header| header.attributes().is_transactional());
-        // Check again whether the batch needs verification, because its transaction may have ended since the request
-        // was first checked.
-        let appended =
-            match (header.and_then(|header| self.shard.appender().verification(key, header)), verification) {
-                (None, _) => self.shard.append(now, key, batch),
-                (Some(_), Some(verification)) => {
-                    self.shard.appender().append_verified(now, key, batch, verification)
-                }
-                (Some(_), None) => {
-                    let producer = header.map_or(-1, BatchHeader::producer_id);
-                    Err(AppendError::Producer(ProducerError::Unverified { producer }))
-                }
-            };
+        let opening = header.filter(|header| self.shard.appender().verification(key, header).is_some());
+        let appended = match (opening, verification) {
+            (None, _) => self.shard.append(now, key, batch),
+            (Some(_), Some(verification)) => {
+                self.shard.appender().append_verified(now, key, batch, verification)
+            }
+            // The batch needed no verification when the request was first checked. Since then, the partition has moved
+            // or changed its leader, an earlier batch was appended, or the transaction has ended. Only the coordinator
+            // knows whether the batch is valid, and it is asked when the producer retries.
+            (Some(header), None) => {
+                self.shard.appender().record_rejected_batch(key, header);
+                Err(AppendError::NotLeader)
+            }
+        };
+
         let mut appended = appended.map_err(|error| self.client_append_error(key, error))?;
         if let Some(remote) = self.context.catalog().image().remote_partition(key) {
             appended.log_start = remote.log_start(appended.log_start);

@@ -101,10 +101,12 @@ async fn commit<R: Runtime>(
             Err(unready) => return fail_all(errors::from_unavailable(unready)),
         };
     let adds = version >= VERSION_WITH_IMPLICIT_ADD;
-    let mut verification = match adds {
-        true => Verification::ByEpoch,
+    let verification = match adds {
+        true => Some(Verification::ByEpoch),
         false => begin_verification(call.core, owner, partition, request.producer_id).await,
     };
+    let Some(mut verification) = verification else { return fail_all(ErrorCode::CoordinatorLoadInProgress) };
+
     if adds || call.core.catalog().broker().transactions.verifies_partitions {
         let confirm = VerifyTxnRequest {
             transactional_id: request.transactional_id.to_owned(),
@@ -143,15 +145,15 @@ async fn commit<R: Runtime>(
 }
 
 /// Records the producer's state on the group's `__consumer_offsets` partition before the transaction coordinator is
-/// queried, so that the append can detect a transaction that ended in between.
+/// queried, so that the append can detect a transaction that ended in between. Returns `None` if the partition has left
+/// core `owner`.
 async fn begin_verification<R: Runtime>(
     core: &Rc<Core<R>>,
     owner: CoreId,
     partition: i32,
     producer_id: i64,
-) -> Verification {
-    let topic = core.catalog().topic(OFFSETS_TOPIC).map(|entry| entry.topic.id);
-    let Some(topic) = topic else { return Verification::ByEpoch };
+) -> Option<Verification> {
+    let topic = core.catalog().topic(OFFSETS_TOPIC)?.topic.id;
     let key = PartitionKey { topic, index: partition };
     core.call(owner, move |core| async move { core.shard.appender().verification_of(key, producer_id) }).await
 }

@@ -90,12 +90,12 @@ impl<D: Disk> Appender<D> {
     }
 
     /// Captures a producer's last marker, so that a later append can detect whether its transaction has ended. Call it
-    /// before asking the transaction coordinator.
+    /// before asking the transaction coordinator. Returns `None` if the shard does not host the partition.
     #[must_use]
-    pub fn verification_of(&self, key: PartitionKey, producer_id: i64) -> Verification {
+    pub fn verification_of(&self, key: PartitionKey, producer_id: i64) -> Option<Verification> {
         let table = self.table.borrow();
-        let entry = table.by_key(key).and_then(|partition| partition.producers().get(producer_id));
-        marker_only_verification(entry.as_deref().and_then(ProducerEntry::last_marker))
+        let entry = table.by_key(key)?.producers().get(producer_id);
+        Some(marker_only_verification(entry.as_deref().and_then(ProducerEntry::last_marker)))
     }
 
     /// Appends a transaction marker. It is written even if the producer has no open transaction here, so that the
