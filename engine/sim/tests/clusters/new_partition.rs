@@ -35,7 +35,7 @@ fn later_batch_cannot_overtake_one_rejected_for_an_unknown_topic() {
     let cluster = Cluster::bootstrap_with_settings(1, (BROKERS, BROKERS), &[]);
     let connection = send(&cluster, cluster.connect(0), 0, ErrorCode::UnknownTopicOrPartition);
     create(&cluster, TOPIC, &[0, 1, 2], &[]);
-    let connection = send(&cluster, connection, 1, ErrorCode::OutOfOrderSequenceNumber);
+    let connection = send(&cluster, connection, 1, ErrorCode::UnknownTopicOrPartition);
     let connection = send(&cluster, connection, 0, ErrorCode::None);
     send(&cluster, connection, 1, ErrorCode::None);
 }

@@ -22,6 +22,7 @@
 //! | `counts` | the counts of under-replicated and offline partitions |
 //! | `status` | partition counts and log reports |
 //! | `produce` | appending produced batches, including those from other cores |
+//! | `sequence_gaps` | the error for a batch that follows a rejected one |
 //!
 //! A leader sends batches while it is still writing them, so all replicas flush concurrently before an `acks=all`
 //! request is acknowledged. A follower may therefore hold records that its leader loses in a crash; `ReplicaLog`
@@ -39,6 +40,7 @@ mod missed_deletion;
 mod produce;
 mod remote_end;
 mod role;
+pub(crate) mod sequence_gaps;
 mod stale_leader;
 pub(crate) mod state;
 mod status;

@@ -13,6 +13,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use storage::shard::Shard;
 use uuid::Uuid;
 
+use super::sequence_gaps::SequenceGaps;
 use super::counts::PartitionCounts;
 use super::stream_state::ReplicationStream;
 use crate::node::admission::state::ProduceAdmission;
@@ -68,6 +69,7 @@ pub struct ReplicaManager<R: Runtime> {
     pub(super) throttles: Throttles,
     /// The appends from other cores that wait because of backpressure, indexed by the sending core.
     pub(super) blocked_appends: Vec<BlockedAppends>,
+    pub(in crate::node) sequence_gaps: Rc<SequenceGaps>,
 }
 
 impl<R: Runtime> ReplicaManager<R> {
@@ -106,6 +108,7 @@ impl<R: Runtime> ReplicaManager<R> {
             retiring: RefCell::default(),
             throttles: Throttles::default(),
             blocked_appends: (0..context.node.cores).map(|_| BlockedAppends::default()).collect(),
+            sequence_gaps: Rc::default(),
         })
     }
 

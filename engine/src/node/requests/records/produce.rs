@@ -30,6 +30,7 @@ use crate::node::errors;
 use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::node::measure::stages::Stage;
 use crate::node::purgatory::produce::{Acks, ProduceAppends, ProduceCompletion};
+use crate::node::replicas::sequence_gaps::BatchSequence;
 use crate::node::requests::common::call::{ConnectionState, RequestError};
 use crate::node::requests::common::permit::Permit;
 use crate::node::transactions::admission::Admissions;
@@ -160,18 +161,23 @@ pub(crate) async fn serve<R: Runtime>(
                 Some(code) => BatchOutcome::rejected(code),
                 None => context.append(entry, topic.name, topic.topic_id, &partition).await,
             };
+            let sequence = || {
+                let route = (session.peer, topic.name, topic.topic_id, partition.index);
+                BatchSequence::of(route, partition.records.as_bytes()?)
+            };
             let result = match outcome {
                 BatchOutcome::Local { key, appended, append_time } => {
                     local_appends.add(key, &appended, results.position());
                     accepted(partition.index, &appended, append_time)
                 }
                 BatchOutcome::Remote { core: owner, key, batch, verification, append_time } => {
-                    let part = RemotePart { position: results.position(), append_time };
+                    let part = RemotePart { position: results.position(), append_time, sequence: sequence() };
                     remote.add(core, owner, (key, batch, verification), part).await;
                     PartitionResponse { index: partition.index, ..PartitionResponse::default() }
                 }
                 BatchOutcome::Rejected { code, error } => {
                     rejected += 1;
+ let code = core.replicas.sequence_gaps.reject(sequence(), code);
                     let mut result = error_response(partition.index, code, error.as_ref());
                     if let Some(entry) = entry.filter(|_| version >= VERSION_WITH_HINTS) {
                         hints.add(core.node.view(session.listener), &entry.topic, &mut result);

@@ -23,6 +23,7 @@ use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
 use crate::node::measure::counters::{CloseReason, Counters};
 use crate::node::measure::stages::{ResponseTiming, Stage};
 use crate::node::purgatory::produce::{AckErrors, AppendSink, ProduceAppends, ProduceCompletion};
+use crate::node::replicas::sequence_gaps::{BatchSequence, SequenceGaps};
 
 /// The part number for all batches of a request that are appended on the connection's own core. Each batch for
 /// another core has its own part number.
@@ -35,6 +36,7 @@ pub(crate) struct RemotePart {
     pub(crate) position: usize,
     /// The log append time in milliseconds, or -1 if the topic uses `CreateTime`.
     pub(crate) append_time: i64,
+    pub(crate) sequence: Option<BatchSequence>,
 }
 
 /// A partition, its batch and, if the batch is transactional, its verification.
@@ -82,6 +84,7 @@ impl RemoteAppends {
         let pending = Rc::new(PendingProduce {
             runtime: core.runtime.clone(),
             counters: core.counters.clone(),
+ sequence_gaps: core.replicas.sequence_gaps.clone(),
             out: out.clone(),
             slot,
             version,
@@ -120,6 +123,7 @@ impl RemoteAppends {
 struct PendingProduce<R: Runtime> {
     runtime: R,
     counters: Rc<Counters>,
+ sequence_gaps: Rc<SequenceGaps>,
     out: Rc<Outbox<RecordBytes<R>>>,
     slot: Option<ResponseSlot>,
     version: i16,
@@ -170,7 +174,7 @@ impl<R: Runtime> PendingProduce<R> {
     fn fill(&self, part: RemotePart, result: &Result<Appended, AppendError>) {
         let (code, base, time, start) = match result {
             Ok(a) => (ErrorCode::None, a.base_offset.0, log_append_time(a, part.append_time), a.log_start.0),
-            Err(error) => (errors::from_append_error(error), -1, -1, -1),
+            Err(error) => (self.sequence_gaps.reject(part.sequence, errors::from_append_error(error)), -1, -1, -1),
         };
         let mut at = part.position + size_of::<i32>();
         let mut put = |bytes: &[u8]| {
