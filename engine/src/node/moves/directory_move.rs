@@ -27,6 +27,7 @@ use uuid::Uuid;
 
 use super::directory_copy::{MoveError, MoveRoute, ReplicaCopy};
 use super::directory_queue::{DirectoryMoveQueue, FutureReplica};
+use super::pause::DRAIN_TIME_MAX;
 use super::state::PartitionMover;
 use crate::node::catalog::Catalog;
 use crate::node::context::CoreContext;
@@ -204,9 +205,13 @@ impl<R: Runtime> DirectoryMover<R> {
         if !planted(Bug::MoveWithoutIntent) {
             intent.store(&self.disk).await?;
         }
-        let quiesce = self
-            .context
-            .call_shard(source, move |shard| async move { shard.host().begin_move_out(key).await });
+
+        let quiesce = self.context.call(&self.mover, source, move |mover| async move {
+            // Continue even if some batches are still uncommitted. Their producers retry, which costs less than
+            // another copy of the replica.
+            mover.pause_producers(key, mover.context.monotonic().after(DRAIN_TIME_MAX)).await;
+            mover.shard.host().begin_move_out(key).await
+        });
         let (quiesced, handover) = quiesce.await.map_err(FileCopyError::from)?;
         held.source = Some(quiesced);
         if !planted(Bug::MoveWithoutLastPass) {
@@ -290,6 +295,8 @@ impl<R: Runtime> DirectoryMover<R> {
             self.back_off_quiesced(key, &error).await;
         }
         self.end_reservation(target, key, held.target, true).await;
+        self.resume_producers(source, key).await;
+
         let checkpoint = move |mover: Rc<PartitionMover<R>>| async move {
             // A failed checkpoint can be ignored: the replica's state is already in the journal, and the shard
             // reports the error.
@@ -303,12 +310,18 @@ impl<R: Runtime> DirectoryMover<R> {
 
     async fn abort(&self, MoveRoute { key, source, target, .. }: MoveRoute, held: AttemptResources) {
         self.end_reservation(source, key, held.source, true).await;
+        self.resume_producers(source, key).await;
+
         self.end_reservation(target, key, held.target, false).await;
         if let Some(intent) = held.intent {
             // A failure to remove the intent file is harmless. The file has no effect unless the metadata refers to
             // this move, and the next startup removes it.
             let _ = intent.remove(&self.disk).await;
         }
+    }
+
+    async fn resume_producers(&self, source: CoreId, key: PartitionKey) {
+        self.context.call(&self.mover, source, move |mover| async move { mover.resume_producers(key) }).await;
     }
 
     async fn end_reservation(

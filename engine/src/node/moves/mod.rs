@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `state` | the state of `PartitionMover` |
 //! | `run` | crash-safe moves between the cores of one log directory |
+//! | `pause`, `produce_gate` | holding Produce requests during a move |
 //! | `rebalance` | the moves that keep the cores evenly loaded |
 //! | `remove_replica` | deleting a replica that was reassigned to another broker or log directory |
 //! | `retire_replica` | setting such a replica aside if it may be the last copy |
@@ -18,6 +19,8 @@ mod directory_copy;
 pub(super) mod directory_move;
 pub(super) mod directory_queue;
 mod endpoints;
+mod pause;
+mod produce_gate;
 mod rebalance;
 mod remove_replica;
 mod retire_replica;

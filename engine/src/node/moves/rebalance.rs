@@ -14,14 +14,12 @@ use cluster::controller::{CoreRebalance, has_replica_cores, is_even_after_deleti
 use metadata::{Image, Partition};
 use storage::shard::SpaceLevel;
 
+use super::run::{BACKOFF_MAX, BACKOFF_MIN, CoreMoveError};
 use super::state::PartitionMover;
 use crate::node::quorum::change_log::ChangeCause;
 
 /// How often the metadata is checked for changes that affect the balance.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The time between attempts at a postponed move doubles up to this limit.
-const BACKOFF_MAX: Duration = Duration::from_secs(32);
 
 /// The pause after each move, which leaves the quorum and the disk free for other work.
 const MOVE_PAUSE: Duration = Duration::from_millis(20);
@@ -88,14 +86,16 @@ impl<R: Runtime> PartitionMover<R> {
 
     /// Retries the moves that were planned for the metadata `planned`, until each is done or obsolete.
     async fn complete_plan(self: &Rc<Self>, planned: &Image, mut moves: Vec<(PartitionKey, CoreId)>) {
-        let (node, mut pause) = (&self.context.node, CHECK_INTERVAL);
+        let (node, mut pause) = (&self.context.node, BACKOFF_MIN);
         let is_unchanged = |(old, new): (&Partition, &Partition)| {
             old.replicas == new.replicas
                 && old.directory_on(node.id, &[]) == new.directory_on(node.id, &[])
                 && node.core_of(old) == node.core_of(new)
         };
         while !self.context.is_stopping() {
-            self.execute(&moves).await;
+            let attempted = self.execute(&moves).await;
+            // A move that always times out must not block the others.
+            moves.rotate_left(attempted);
             moves.retain(|&(key, _)| {
                 let catalog = self.context.catalog();
                 planned.partition(key).zip(catalog.image().partition(key)).is_some_and(is_unchanged)
@@ -148,18 +148,24 @@ impl<R: Runtime> PartitionMover<R> {
         result
     }
 
-    /// Attempts each move once.
-    async fn execute(self: &Rc<Self>, moves: &[(PartitionKey, CoreId)]) {
-        let (mut sources, mut last_error) = (BTreeSet::new(), None);
+    /// Attempts the moves in order, and returns how many it attempted. It stops after a move that has paused producers in
+    /// vain, because the next ones would probably pause the same connections again.
+    async fn execute(self: &Rc<Self>, moves: &[(PartitionKey, CoreId)]) -> usize {
+        let (mut sources, mut last_error, mut attempted) = (BTreeSet::new(), None, 0);
         for &(key, to) in moves {
-            if self.context.is_stopping() {
-                return;
+            if self.context.is_stopping() || matches!(last_error, Some(CoreMoveError::TimedOut(_))) {
+                break;
             }
+            attempted += 1;
+
             let Some(source) = self.paced(|| self.source_if_movable(key)).await else { continue };
             let transfer = move |mover: Rc<Self>| async move {
-                // The move copies the replica's backlog to its segments, which takes additional space.
+                // Copying a backlog now would take disk bandwidth from the producers that caused it.
+                if mover.shard.host().backlog_bytes(key) > 0 {
+                    return Err(CoreMoveError::Backlog);
+                }
                 if mover.shard.space().space_level() != SpaceLevel::Plenty {
-                    return Err("the disk is low on space".to_owned());
+                    return Err(CoreMoveError::Failed("the disk is low on space".to_owned()));
                 }
                 mover.transfer_partition(key, to, || !mover.context.is_stopping()).await
             };
@@ -169,11 +175,14 @@ impl<R: Runtime> PartitionMover<R> {
             }
             self.context.runtime.sleep(MOVE_PAUSE).await;
         }
+
         if let Some(error) = last_error {
             tracing::info!(%error, "postponed some of the moves that rebalance the cores");
         }
-        let sources = Vec::from_iter(sources);
-        self.checkpoint_moves(&sources).await;
+        if !self.context.is_stopping() {
+            self.checkpoint_moves(&Vec::from_iter(sources)).await;
+        }
+        attempted
     }
 
     /// Returns the core of a replica, unless a move would disturb its partition's recovery. The new leader epoch would

@@ -2,32 +2,68 @@
 //!
 //! | step | owner after a crash that follows the step |
 //! |---|---|
-//! | 1. The old core quiesces it: appends wait, and all records are flushed to segments | the old core |
+//! | 1. Produce requests wait; the old core commits the earlier ones and flushes its segments | the old core |
 //! | 2. The new core journals its state under the next generation | the old core; both states are equal |
 //! | 3. The metadata assigns it to the new core | the new core; startup transfers it |
 //! | 4. All cores apply that change; the old core drops it and gets no more requests | the new core |
-//! | 5. The new core accepts appends | the new core, which has the higher generation |
+//! | 5. The new core accepts appends, and the waiting requests proceed | the new core, which has the higher generation |
 //! | 6. Both checkpoints of the new core include it, so the old core's can omit it | the new core |
 //!
 //! The partition is not modified until after step 4. Two cores therefore never write the same files, and no reader sees
 //! a log end that another core has already passed. If one of steps 1 to 3 fails, the old core resumes under a
 //! generation above that of step 2, so that recovery ignores the stale state in the new core's journal. If step 3
-//! is committed after that, `core_ownership` reverts it.
+//! is committed after that, `core_ownership` reverts it. Steps that exceed the limits in `pause` count as failed, and
+//! the move is retried later.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, PartitionKey};
+use base::{CoreId, Instant, PartitionKey};
 use cluster::controller::{ControllerContext, move_to_core};
+use futures_util::FutureExt;
 use metadata::{MetadataRecord, Partition};
-use storage::shard::{PartitionHandover, QuiescedPartition};
+use storage::shard::{PartitionHandover, QuiesceError, QuiescedPartition};
 
-use super::state::PartitionMover;
+use super::pause::{COMMIT_TIME_MAX, DRAIN_TIME_MAX};
+use super::state::{PartitionMover, PendingMove};
 use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC, hosted};
 use crate::node::core_ownership::MoveClaim;
 use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::node::quorum::change_log::ChangeCause;
+
+/// The time between attempts at a postponed move doubles between these limits.
+pub(super) const BACKOFF_MIN: Duration = Duration::from_secs(2);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(32);
+
+/// How often the queue is checked while all its moves are postponed.
+const QUEUE_POLL: Duration = Duration::from_millis(100);
+
+/// The largest backlog that a move tries to copy while producers wait. This takes one read and one write.
+const PAUSED_BACKLOG_BYTES_MAX: u64 = 1 << 20;
+
+const PARTITION_CHANGED: &str = "the partition changed during the move";
+
+/// Why a partition has stayed on its core.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum CoreMoveError {
+    #[error("the replica has a journal backlog")]
+    Backlog,
+    #[error("producers would have waited too long for {0}")]
+    TimedOut(&'static str),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<QuiesceError> for CoreMoveError {
+    fn from(error: QuiesceError) -> Self {
+        match error {
+            QuiesceError::TimedOut => CoreMoveError::TimedOut("the disk"),
+            error => CoreMoveError::Failed(error.to_string()),
+        }
+    }
+}
 
 /// A validated move to core `to`, which has the core number `number` in the replica's log directory.
 #[derive(Clone, Copy)]
@@ -39,10 +75,12 @@ struct CoreMove {
 }
 
 impl<R: Runtime> PartitionMover<R> {
-    /// Queues the move of a local partition to another core, replacing any earlier request for it. If the move fails,
-    /// the partition stays on this core and the cause is logged.
+    /// Queues the move of a local partition to another core, replacing any earlier request for it. A move that would
+    /// pause producers for too long is retried. If it fails otherwise, the partition stays on this core and the cause is logged.
     pub fn move_partition(self: &Rc<Self>, key: PartitionKey, to: CoreId) {
-        self.pending.borrow_mut().insert(key, to);
+        self.pending
+            .borrow_mut()
+            .insert(key, PendingMove { to, due: self.context.monotonic(), backoff: BACKOFF_MIN });
         if !self.is_running.replace(true) {
             self.context.runtime.spawn(self.clone().run_moves());
         }
@@ -56,49 +94,78 @@ impl<R: Runtime> PartitionMover<R> {
     /// This core's pending moves, each with its target core.
     #[must_use]
     pub fn pending_moves(&self) -> Vec<(PartitionKey, CoreId)> {
-        self.pending.borrow().iter().map(|(key, to)| (*key, *to)).collect()
+        self.pending.borrow().iter().map(|(key, pending)| (*key, pending.to)).collect()
     }
 
     async fn run_moves(self: Rc<Self>) {
         while !self.context.is_stopping() {
-            let next = self.pending_moves().first().copied();
-            let Some((key, to)) = next else {
-                self.checkpoint_moves(&[self.context.id]).await;
-                if self.pending.borrow().is_empty() {
-                    break;
-                }
+            if let Some((key, to)) = self.next_due_move() {
+                self.attempt_move(key, to).await;
                 continue;
-            };
-            let owner = self
-                .context
-                .catalog()
-                .image()
-                .partition(key)
-                .map(|partition| self.context.node.core_of(partition));
-            match owner {
-                Some(owner) if owner == self.context.id && to != owner => {
-                    if let Err(error) = self.transfer_partition(key, to, || self.is_pending(key, to)).await {
-                        tracing::warn!(
-                            topic = self.context.topic_name(key),
-                            partition = %key,
-                            core = self.context.id.0,
-                            %error,
-                            "failed to move a partition to another core"
-                        );
-                    }
-                }
-                // The partition moved before this request arrived, so forward the request to its owner.
-                Some(owner) if owner != self.context.id => {
-                    let forward = move |mover: &Rc<Self>| mover.move_partition(key, to);
-                    self.context.mailbox.send(owner, CoreMessage::Run(core_task(forward)));
-                }
-                _ => {}
             }
-            if self.is_pending(key, to) {
-                self.cancel_move(key);
+
+            self.checkpoint_moves(&[self.context.id]).await;
+            if self.pending.borrow().is_empty() {
+                break;
+            }
+            while self.next_due_move().is_none()
+                && !self.pending.borrow().is_empty()
+                && !self.context.is_stopping()
+            {
+                self.context.runtime.sleep(QUEUE_POLL).await;
             }
         }
         self.is_running.set(false);
+    }
+
+    fn next_due_move(&self) -> Option<(PartitionKey, CoreId)> {
+        let moves = self.pending.borrow();
+        let (key, next) = moves.iter().min_by_key(|(_, pending)| pending.due)?;
+        (next.due <= self.context.monotonic()).then_some((*key, next.to))
+    }
+
+    /// Makes one attempt at a requested move, and removes it from the queue unless it is postponed.
+    async fn attempt_move(self: &Rc<Self>, key: PartitionKey, to: CoreId) {
+        let owner =
+            self.context.catalog().image().partition(key).map(|state| self.context.node.core_of(state));
+        match owner {
+            Some(owner) if owner == self.context.id && to != owner => {
+                match self.transfer_partition(key, to, || self.is_pending(key, to)).await {
+                    Ok(()) => {}
+                    Err(CoreMoveError::Failed(error)) => tracing::warn!(
+                        topic = self.context.topic_name(key),
+                        partition = %key,
+                        core = self.context.id.0,
+                        %error,
+                        "failed to move a partition to another core"
+                    ),
+                    Err(cause) => return self.postpone_move(key, &cause).await,
+                }
+            }
+            // The partition moved before this request arrived, so forward the request to its owner.
+            Some(owner) if owner != self.context.id => {
+                let forward = move |mover: &Rc<Self>| mover.move_partition(key, to);
+                self.context.mailbox.send(owner, CoreMessage::Run(core_task(forward)));
+            }
+            _ => {}
+        }
+
+        if self.is_pending(key, to) {
+            self.cancel_move(key);
+        }
+    }
+
+    async fn postpone_move(&self, key: PartitionKey, cause: &CoreMoveError) {
+        let topic = self.context.topic_name(key);
+        tracing::info!(topic, partition = %key, %cause, "postponed the move of a partition to another core");
+
+        if let Some(pending) = self.pending.borrow_mut().get_mut(&key) {
+            pending.due = self.context.monotonic().after(pending.backoff);
+            pending.backoff = (pending.backoff * 2).min(BACKOFF_MAX);
+        }
+
+        // The next move would probably pause the same connections again.
+        self.context.runtime.sleep(BACKOFF_MIN).await;
     }
 
     /// Moves a partition to core `to` (steps 1 to 5 in the module documentation). On failure the partition resumes on
@@ -108,13 +175,22 @@ impl<R: Runtime> PartitionMover<R> {
         key: PartitionKey,
         to: CoreId,
         is_wanted: impl Fn() -> bool,
-    ) -> Result<(), String> {
-        let claim = self.context.node.ownership.claim(key).ok_or("another move of the replica is running")?;
-        let planned = self.validate_move(key, to).await?;
+    ) -> Result<(), CoreMoveError> {
+        let claim = self.context.node.ownership.claim(key);
+        let claim = claim
+            .ok_or_else(|| CoreMoveError::Failed("another move of the replica is running".to_owned()))?;
+        let planned = self.validate_move(key, to).await.map_err(CoreMoveError::Failed)?;
+
+        self.shard.host().prepare_move_out(key).await?;
+        if self.shard.host().backlog_bytes(key) > PAUSED_BACKLOG_BYTES_MAX {
+            return Err(CoreMoveError::Backlog);
+        }
+
         self.leaving.borrow_mut().insert(key);
         let result = self.hand_over(&claim, planned, is_wanted).await;
         self.leaving.borrow_mut().remove(&key);
         result?;
+
         self.unconfirmed.borrow_mut().insert(key, to);
         self.completed.set(self.completed.get() + 1);
         self.context.counters.partitions_moved.add(1);
@@ -161,43 +237,98 @@ impl<R: Runtime> PartitionMover<R> {
         claim: &MoveClaim<'_>,
         planned: CoreMove,
         is_wanted: impl Fn() -> bool,
-    ) -> Result<(), String> {
-        let CoreMove { key, to, .. } = planned;
+    ) -> Result<(), CoreMoveError> {
+        let CoreMove { key, to, number, partition_epoch } = planned;
+        let deadline = self.context.monotonic().after(DRAIN_TIME_MAX);
         let (source, state) =
-            self.shard.host().begin_move_out(key).await.map_err(|error| error.to_string())?;
-        let target = self
-            .context
-            .call(self, to, move |mover| async move { mover.adopt_partition(key, state).await })
-            .await;
-        let assigned = match &target {
-            Ok(_) if is_wanted() => self.commit_core_assignment(claim, planned).await,
-            Ok(_) => Err("the move was cancelled".to_owned()),
-            Err(error) => Err(error.clone()),
+            self.quiesce(key, deadline).await.inspect_err(|_| self.resume_producers(key))?;
+
+        // This step has no timeout. Both cores use the same disk, so the old core could not commit appends either.
+        let adopt = move |mover: Rc<Self>| async move { mover.adopt_partition(key, state).await };
+        let target = match self.context.call(self, to, adopt).await {
+            Ok(target) if is_wanted() => target,
+            target => {
+                self.abort_move(planned, source, target.clone().ok()).await;
+                return Err(CoreMoveError::Failed(
+                    target.err().unwrap_or_else(|| "the move was cancelled".to_owned()),
+                ));
+            }
         };
-        let has_moved = assigned.is_ok();
-        if let Ok(target) = target {
-            let finish = move |mover: Rc<Self>| async move {
-                if has_moved {
-                    mover.shard.host().release(target)
-                } else {
-                    mover.shard.host().abort_move_in(target)
-                }
-            };
-            self.context.call(self, to, finish).await;
+
+        claim.allow_transfer(number, partition_epoch);
+        let mut change = self.commit_core_assignment(planned).boxed_local();
+        let outcome = self.run_until(deadline.after(COMMIT_TIME_MAX), &mut change).await;
+        let transfer = claim.settle();
+        match transfer {
+            Some(index) => self.complete_move(planned, index, source, target).await,
+            None => self.abort_move(planned, source, Some(target)).await,
         }
-        if has_moved {
-            self.shard.host().release(source);
-        } else {
-            self.shard.host().abort_move_out(source).await;
+
+        let error = match outcome {
+            Some(outcome) => {
+                CoreMoveError::Failed(outcome.err().unwrap_or_else(|| PARTITION_CHANGED.to_owned()))
+            }
+            None => {
+                // A metadata change cannot be cancelled, but it no longer transfers the replica.
+                let _ = change.await;
+                CoreMoveError::TimedOut("the metadata quorum")
+            }
+        };
+        transfer.map(drop).ok_or(error)
+    }
+
+    /// Step 1 in the module documentation.
+    async fn quiesce(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        deadline: Instant,
+    ) -> Result<(QuiescedPartition, PartitionHandover), CoreMoveError> {
+        if !self.pause_producers(key, deadline).await {
+            return Err(CoreMoveError::TimedOut("earlier batches to commit"));
         }
-        assigned
+
+        let timeout = async {
+            self.context.runtime.sleep(deadline.since(self.context.monotonic())).await;
+            self.resume_producers(key);
+        };
+        Ok(self.shard.host().begin_move_out_until(key, timeout.boxed_local()).await?)
+    }
+
+    /// Resumes the partition on its new core, once every core has applied the metadata up to `index`.
+    async fn complete_move(
+        &self,
+        planned: CoreMove,
+        index: u64,
+        source: QuiescedPartition,
+        target: QuiescedPartition,
+    ) {
+        self.metadata.until_applied(index).await;
+        self.context.call_shard(planned.to, move |shard| async move { shard.host().release(target) }).await;
+        self.shard.host().release(source);
+        self.resume_producers(planned.key);
+    }
+
+    /// Resumes the partition on this core.
+    async fn abort_move(
+        &self,
+        planned: CoreMove,
+        source: QuiescedPartition,
+        target: Option<QuiescedPartition>,
+    ) {
+        if let Some(target) = target {
+            self.context
+                .call_shard(planned.to, move |shard| async move { shard.host().abort_move_in(target) })
+                .await;
+        }
+        self.shard.host().abort_move_out(source).await;
+        self.resume_producers(planned.key);
     }
 
     /// Drops a replica that the metadata has assigned to its new core (step 4 in the module documentation). `old` is
     /// the partition's previous state.
     pub(in crate::node) fn leave_core(&self, key: PartitionKey, old: &Partition) {
         if old.replicas.len() > 1 {
-            // Fail the produce requests that still wait for followers. Dropping the partition would acknowledge them.
+            // Fail any write that still waits for followers, such as a marker. Dropping the partition would acknowledge it.
             self.replicas.step_down(key, old.leader_epoch);
         }
         let has_left = self.shard.host().complete_move_out(key);
@@ -215,28 +346,20 @@ impl<R: Runtime> PartitionMover<R> {
         self.shard.host().begin_move_in(hosted, state).await.map_err(|error| error.to_string())
     }
 
-    /// Assigns the partition to the new core in the metadata. On success, every core has applied the change.
-    async fn commit_core_assignment(&self, claim: &MoveClaim<'_>, planned: CoreMove) -> Result<(), String> {
-        const CHANGED: &str = "the partition changed during the move";
-        let (CoreMove { key, to, number, partition_epoch }, cores) = (planned, self.context.node.cores);
-        claim.allow_transfer(number, partition_epoch);
+    /// Assigns the partition to the new core in the metadata.
+    async fn commit_core_assignment(&self, planned: CoreMove) -> Result<(), String> {
+        let (CoreMove { key, to, partition_epoch, .. }, cores) = (planned, self.context.node.cores);
         let change = self.metadata.change_metadata_confirmed(ChangeCause::Requested, move |catalog| {
             // An election or reassignment may have invalidated the state that the new core received.
             if catalog.image().partition(key).is_none_or(|state| state.partition_epoch != partition_epoch) {
-                return (Vec::new(), Err(CHANGED.to_owned()));
+                return (Vec::new(), Err(PARTITION_CHANGED.to_owned()));
             }
             match decide(catalog, cores, key, to) {
                 Ok(record) => (record.into_iter().collect(), Ok(())),
                 Err(refused) => (Vec::new(), Err(refused)),
             }
         });
-        let outcome = change.await;
-        let Some(index) = claim.settle() else {
-            outcome.map_err(|error| error.to_string())??;
-            return Err(CHANGED.to_owned());
-        };
-        self.metadata.until_applied(index).await;
-        Ok(())
+        change.await.map_err(|error| error.to_string())?
     }
 
     /// Writes both checkpoints on every core that has received a partition from one of the `sources` (step 6 in the

@@ -3,14 +3,26 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, PartitionKey};
+use base::{CoreId, Instant, PartitionKey};
 use storage::shard::{Shard, WithdrawnReplica};
 
+use super::produce_gate::ProduceGate;
 use crate::node::context::CoreContext;
 use crate::node::quorum::client::QuorumClient;
 use crate::node::replicas::state::ReplicaManager;
+
+/// A requested move that has not succeeded yet.
+#[derive(Clone, Copy)]
+pub(super) struct PendingMove {
+    pub(super) to: CoreId,
+    /// The earliest time for the next attempt.
+    pub(super) due: Instant,
+    /// The delay after that attempt, if it is postponed.
+    pub(super) backoff: Duration,
+}
 
 /// Moves partitions to other cores and removes reassigned replicas. The latest request for a partition replaces earlier
 /// ones.
@@ -19,8 +31,9 @@ pub struct PartitionMover<R: Runtime> {
     pub(super) shard: Shard<R::Disk>,
     pub(super) metadata: Rc<QuorumClient<R>>,
     pub(super) replicas: Rc<ReplicaManager<R>>,
-    /// The target core of each queued or running move.
-    pub(super) pending: RefCell<BTreeMap<PartitionKey, CoreId>>,
+    pub(in crate::node) gate: ProduceGate,
+    /// The queued and running moves.
+    pub(super) pending: RefCell<BTreeMap<PartitionKey, PendingMove>>,
     pub(super) is_running: Cell<bool>,
     pub(super) completed: Cell<u64>,
     /// The partitions that this core is handing over to another core.
@@ -46,6 +59,7 @@ impl<R: Runtime> PartitionMover<R> {
             shard: shard.clone(),
             metadata: metadata.clone(),
             replicas: replicas.clone(),
+            gate: ProduceGate::default(),
             pending: RefCell::default(),
             is_running: Cell::default(),
             completed: Cell::default(),
@@ -79,6 +93,6 @@ impl<R: Runtime> PartitionMover<R> {
 
     /// Whether a move of the partition to core `to` is still pending.
     pub(super) fn is_pending(&self, key: PartitionKey, to: CoreId) -> bool {
-        self.pending.borrow().get(&key) == Some(&to)
+        self.pending.borrow().get(&key).is_some_and(|pending| pending.to == to)
     }
 }

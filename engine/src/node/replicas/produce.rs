@@ -1,6 +1,7 @@
 //! Appends produced batches on the leader, and passes their requests to the purgatory.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use base::io::Runtime;
 use base::record::BatchHeader;
@@ -10,6 +11,9 @@ use storage::shard::{AppendError, Appended};
 use super::state::ReplicaManager;
 use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
 use crate::node::purgatory::produce::{AckError, AckErrors, Acks, ProduceAppends, ProduceCompletion};
+
+/// How often a move checks for blocked appends. Polling keeps a signal off the append path.
+const BLOCKED_POLL: Duration = Duration::from_millis(1);
 
 impl<R: Runtime> ReplicaManager<R> {
     /// Appends a producer's batch. The first batch of a transaction in a partition requires a `verification`.
@@ -86,6 +90,22 @@ impl<R: Runtime> ReplicaManager<R> {
             self.forward_rejection(&append);
             blocked.queue.borrow_mut().push_back(append);
             blocked.added.notify();
+        }
+    }
+
+    /// Waits until the batches that have reached this core for a partition are appended and on all in-sync followers, or
+    /// until its leader epoch ends.
+    pub(in crate::node) async fn until_appends_replicated(&self, key: PartitionKey) {
+        while self
+            .blocked_appends
+            .iter()
+            .any(|from| from.queue.borrow().iter().any(|append| append.key == key))
+        {
+            self.context.runtime.sleep(BLOCKED_POLL).await;
+        }
+
+        if self.leads_followers(key) {
+            let _ = self.shard.replica_log().until_log_committed(key).await;
         }
     }
 

@@ -13,8 +13,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use storage::shard::Shard;
 use uuid::Uuid;
 
-use super::sequence_gaps::SequenceGaps;
 use super::counts::PartitionCounts;
+use super::sequence_gaps::SequenceGaps;
 use super::stream_state::ReplicationStream;
 use crate::node::admission::state::ProduceAdmission;
 use crate::node::context::CoreContext;

@@ -25,6 +25,7 @@ use super::tail::Tail;
 use super::tombstones::TombstoneGuard;
 use super::write_queues::WriteQueueMembership;
 use crate::log::index::AbortedIndexes;
+use crate::log::producers::RefusedBatches;
 use crate::log::{CorruptRanges, LeaderEpochs, ProducerTable, Segments};
 
 /// A partition replica on the core that owns it: its log, producer state and background work.
@@ -96,6 +97,8 @@ pub(crate) struct UnstoredState {
     /// The current high watermark, and the one that was read from disk at startup. `None` if this is the only
     /// replica.
     high_watermarks: Option<(Offset, PersistedHighWatermark)>,
+    /// The rejected first batches of new producers, which later batches must not overtake on the new core either.
+    refused: RefusedBatches,
 }
 
 /// Caches the last topic settings seen. A topic's partitions arrive consecutively, so they share one allocation.
@@ -192,6 +195,7 @@ impl<D: Disk> Partition<D> {
     ) -> (Self, QuiesceLocks) {
         let mut partition = Partition::from_state(hosted, state, shared);
         partition.appends.totals = unstored.appended_totals;
+        partition.producers.refused = unstored.refused;
         partition.files = FileRevision::moved_in(partition.generation);
         if let Some((current, recovered)) = unstored.high_watermarks {
             // Start as a follower. The metadata assigns the actual role once the move is committed.
@@ -211,6 +215,7 @@ impl<D: Disk> Partition<D> {
     pub(crate) fn to_unstored_state(&self) -> UnstoredState {
         UnstoredState {
             appended_totals: self.appends.totals,
+            refused: self.producers.refused.clone(),
             high_watermarks: (self.role != Role::SoleReplica)
                 .then(|| (self.offsets.high_watermark(), self.persisted_hw.recovered)),
         }

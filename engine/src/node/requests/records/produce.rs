@@ -98,9 +98,18 @@ pub(crate) async fn serve<R: Runtime>(
         request.transactional_id.and_then(|id| permit.transactional_id(Operation::Write, id).err());
     core.counters.produce_requests.add(1);
 
+    // Wait for moves before admission too, so that a held request takes no capacity from other partitions.
+    if core.mover.gate.has_holds() {
+        Box::pin(until_moved(core, &request, out)).await;
+    }
     let demand = replication_demand(core, version, &request);
     let admitted = core.admission.admit(&demand, &mut session.produced, request.timeout_ms).await;
     let (is_expired, outstanding) = (admitted.is_err(), admitted.unwrap_or_default());
+
+    if core.mover.gate.has_holds() {
+        Box::pin(until_moved(core, &request, out)).await;
+    }
+    let _in_progress = core.mover.gate.enter();
 
     let admissions = match request.transactional_id {
         // Boxed so that transaction verification does not enlarge every connection's future.
@@ -177,7 +186,7 @@ pub(crate) async fn serve<R: Runtime>(
                 }
                 BatchOutcome::Rejected { code, error } => {
                     rejected += 1;
- let code = core.replicas.sequence_gaps.reject(sequence(), code);
+                    let code = core.replicas.sequence_gaps.reject(sequence(), code);
                     let mut result = error_response(partition.index, code, error.as_ref());
                     if let Some(entry) = entry.filter(|_| version >= VERSION_WITH_HINTS) {
                         hints.add(core.node.view(session.listener), &entry.topic, &mut result);
@@ -241,6 +250,21 @@ fn replication_demand<R: Runtime>(core: &Core<R>, version: i16, request: &Reques
         }
     }
     demand
+}
+
+/// Waits until none of the request's partitions is moving to another core.
+async fn until_moved<R: Runtime>(core: &Core<R>, request: &Request<'_>, out: &Rc<Outbox<RecordBytes<R>>>) {
+    let writes_to = |key: PartitionKey| {
+        let name = core.context.topic_name(key);
+        request.topic_data.iter().any(|topic| {
+            (topic.topic_id == key.topic.0 || Some(topic.name) == name.as_deref())
+                && topic.partition_data.iter().any(|partition| partition.index == key.index)
+        })
+    };
+
+    // The responses to earlier requests must not wait for the move.
+    out.flush();
+    core.mover.until_released(writes_to).await;
 }
 
 impl<R: Runtime> ProduceContext<'_, R> {

@@ -84,7 +84,7 @@ impl RemoteAppends {
         let pending = Rc::new(PendingProduce {
             runtime: core.runtime.clone(),
             counters: core.counters.clone(),
- sequence_gaps: core.replicas.sequence_gaps.clone(),
+            sequence_gaps: core.replicas.sequence_gaps.clone(),
             out: out.clone(),
             slot,
             version,
@@ -123,7 +123,7 @@ impl RemoteAppends {
 struct PendingProduce<R: Runtime> {
     runtime: R,
     counters: Rc<Counters>,
- sequence_gaps: Rc<SequenceGaps>,
+    sequence_gaps: Rc<SequenceGaps>,
     out: Rc<Outbox<RecordBytes<R>>>,
     slot: Option<ResponseSlot>,
     version: i16,
@@ -174,7 +174,9 @@ impl<R: Runtime> PendingProduce<R> {
     fn fill(&self, part: RemotePart, result: &Result<Appended, AppendError>) {
         let (code, base, time, start) = match result {
             Ok(a) => (ErrorCode::None, a.base_offset.0, log_append_time(a, part.append_time), a.log_start.0),
-            Err(error) => (self.sequence_gaps.reject(part.sequence, errors::from_append_error(error)), -1, -1, -1),
+            Err(error) => {
+                (self.sequence_gaps.reject(part.sequence, errors::from_append_error(error)), -1, -1, -1)
+            }
         };
         let mut at = part.position + size_of::<i32>();
         let mut put = |bytes: &[u8]| {

@@ -16,7 +16,7 @@ struct RefusedBatch {
 
 /// One rejected batch per producer. The most recently rejected producer is last.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct RefusedBatches(VecDeque<RefusedBatch>);
+pub(crate) struct RefusedBatches(VecDeque<RefusedBatch>);
 
 impl RefusedBatches {
     /// Records a rejection. If an earlier batch of the producer was rejected too, that batch is kept.

@@ -40,7 +40,7 @@ pub struct ProducerTable {
     /// The number of producers that were dropped for lack of capacity, and have not been reported yet.
     pub(super) dropped: u64,
     /// The rejected batches of unknown producers, whose retries must be appended before their later batches.
-    refused: RefusedBatches,
+    pub(crate) refused: RefusedBatches,
     /// The older batches that were displaced from the producers' entries. `None` until a producer has sent more batches
     /// than its entry holds.
     displaced: Option<Box<DisplacedBatches>>,

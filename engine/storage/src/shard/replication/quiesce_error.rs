@@ -14,6 +14,9 @@ pub enum QuiesceError {
     /// The partition's leader epoch changed, or the partition was removed, during the operation.
     #[error("the partition's leader changed during the operation")]
     Superseded,
+    /// The caller's limit on the pause has passed.
+    #[error("the partition could not be flushed in time")]
+    TimedOut,
     /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),

@@ -8,6 +8,7 @@
 use base::io::{Disk, DiskResult, FileName};
 use base::{Bug, LeaderEpoch, PartitionKey, planted};
 use futures_util::FutureExt;
+use futures_util::future::{Either, LocalBoxFuture, pending, select};
 
 use super::state::PartitionHost;
 use crate::partition::Role;
@@ -39,6 +40,22 @@ impl PartitionHandover {
 }
 
 impl<D: Disk> PartitionHost<D> {
+    /// The bytes that a move of the partition would have to copy from the journal to its segments.
+    #[must_use]
+    pub fn backlog_bytes(&self, key: PartitionKey) -> u64 {
+        self.table.borrow().by_key(key).map_or(0, |partition| partition.deferred().bytes())
+    }
+
+    /// Copies the partition's current backlog and flushes the shard's segments while appends continue, so that little is
+    /// left to do once the partition is quiesced.
+    ///
+    /// # Errors
+    /// See [`QuiesceError`].
+    pub async fn prepare_move_out(&self, key: PartitionKey) -> Result<(), QuiesceError> {
+        self.copy_backlog(key).await?;
+        Ok(self.files.flush_written().boxed_local().await?)
+    }
+
     /// Quiesces a partition and returns the state that its new core needs. Reads continue. Appends wait or are rejected
     /// until [`PartitionHost::abort_move_out`], or until [`PartitionHost::complete_move_out`] and
     /// [`PartitionHost::release`].
@@ -49,7 +66,21 @@ impl<D: Disk> PartitionHost<D> {
         &self,
         key: PartitionKey,
     ) -> Result<(QuiescedPartition, PartitionHandover), QuiesceError> {
-        let quiesced = self.quiesce_without_backlog(key).await?;
+        self.copy_backlog(key).await?;
+        self.begin_move_out_until(key, pending().boxed_local()).await
+    }
+
+    /// Like [`PartitionHost::begin_move_out`], after [`PartitionHost::prepare_move_out`]. If `timeout` completes first,
+    /// appends resume at once, and the call fails when its disk operations have ended.
+    ///
+    /// # Errors
+    /// See [`QuiesceError`].
+    pub async fn begin_move_out_until(
+        &self,
+        key: PartitionKey,
+        timeout: LocalBoxFuture<'_, ()>,
+    ) -> Result<(QuiescedPartition, PartitionHandover), QuiesceError> {
+        let quiesced = self.quiesce_without_backlog(key, timeout).await?;
         let slot = quiesced.slot();
         let handover = {
             let mut table = self.table.borrow_mut();
@@ -86,7 +117,9 @@ impl<D: Disk> PartitionHost<D> {
                 partition.health_mut().abandon_missing_files();
             }
         }
-        self.quiesce_without_backlog(key).await.map(|quiesced| self.park(quiesced))
+
+        self.copy_backlog(key).await?;
+        self.quiesce_without_backlog(key, pending().boxed_local()).await.map(|quiesced| self.park(quiesced))
     }
 
     /// Keeps the partition quiesced without its guard, and returns a token that can be sent to another core.
@@ -98,16 +131,44 @@ impl<D: Disk> PartitionHost<D> {
 
     /// Quiesces a partition and copies its deferred records to its segments, because its new core cannot read this
     /// core's journal.
-    async fn quiesce_without_backlog(&self, key: PartitionKey) -> Result<QuiesceGuard<'_, D>, QuiesceError> {
-        // Copy most of the backlog while appends continue.
-        let slot = self.table.borrow().slot(key).ok_or(QuiesceError::UnknownPartition)?;
-        self.backfiller.backfill_partition(slot, Unreadable::Fail).await?;
-        let quiesced = self.quiescer.quiesce(key).boxed_local().await?;
-        if let Err(error) = self.backfiller.backfill_locked(quiesced.write_guard(), Unreadable::Fail).await {
+    async fn quiesce_without_backlog(
+        &self,
+        key: PartitionKey,
+        mut timeout: LocalBoxFuture<'_, ()>,
+    ) -> Result<QuiesceGuard<'_, D>, QuiesceError> {
+        let Either::Left((paused, _)) = select(self.quiescer.pause(key).boxed_local(), &mut timeout).await
+        else {
+            if let Some(partition) = self.table.borrow().by_key(key) {
+                partition.quiescence().withdraw_request();
+            }
+            return Err(QuiesceError::TimedOut);
+        };
+        let quiesced = paused?;
+
+        let flush = async {
+            self.quiescer.flush_quiesced(quiesced.slot(), key).await?;
+            Ok(self.backfiller.backfill_locked(quiesced.write_guard(), Unreadable::Fail).await?)
+        };
+        let flushed = match select(flush.boxed_local(), timeout).await {
+            Either::Left((flushed, _)) => flushed,
+            // Disk operations cannot be cancelled, but they need only the locks.
+            Either::Right(((), flush)) => {
+                self.quiescer.resume_appends(quiesced.slot());
+                flush.await.and(Err(QuiesceError::TimedOut))
+            }
+        };
+
+        if let Err(error) = flushed {
             quiesced.end();
-            return Err(error.into());
+            return Err(error);
         }
         Ok(quiesced)
+    }
+
+    /// Copies the partition's current backlog to its segments while appends continue.
+    async fn copy_backlog(&self, key: PartitionKey) -> Result<(), QuiesceError> {
+        let slot = self.table.borrow().slot(key).ok_or(QuiesceError::UnknownPartition)?;
+        Ok(self.backfiller.backfill_partition(slot, Unreadable::Fail).await?)
     }
 
     /// Takes over a partition from another core. On return the partition's state is durable in this core's journal. The

@@ -30,15 +30,22 @@ impl<D: Disk> Quiescer<D> {
         &self,
         key: PartitionKey,
     ) -> Result<QuiesceGuard<'_, D>, QuiesceError> {
-        let (maintenance, pause) = self.begin_quiesce(key).await?;
-        let slot = maintenance.slot();
-        let write = self.until_written(slot).await?;
-        let guard = QuiesceGuard { pause, write, maintenance: maintenance.into_inner() };
-        if let Err(error) = self.flush_quiesced(slot, key).await {
+        let guard = self.pause(key).await?;
+        if let Err(error) = self.flush_quiesced(guard.slot(), key).await {
             guard.end();
             return Err(error);
         }
         Ok(guard)
+    }
+
+    /// The first half of [`Self::quiesce`], which blocks appends and waits for the segment writes. It is cancel-safe.
+    pub(in crate::shard) async fn pause(
+        &self,
+        key: PartitionKey,
+    ) -> Result<QuiesceGuard<'_, D>, QuiesceError> {
+        let (maintenance, pause) = self.begin_quiesce(key).await?;
+        let write = self.until_written(maintenance.slot()).await?;
+        Ok(QuiesceGuard { pause, write, maintenance: maintenance.into_inner() })
     }
 
     /// Resumes appends to a quiesced partition without releasing its locks.
@@ -75,7 +82,11 @@ impl<D: Disk> Quiescer<D> {
     }
 
     /// Flushes the partition's files so that they match its in-memory state even after a crash.
-    async fn flush_quiesced(&self, slot: u32, key: PartitionKey) -> Result<(), QuiesceError> {
+    pub(in crate::shard) async fn flush_quiesced(
+        &self,
+        slot: u32,
+        key: PartitionKey,
+    ) -> Result<(), QuiesceError> {
         self.files.flush_written().boxed_local().await?;
         if self.table.borrow_mut().partition(slot).is_none_or(|p| p.health().needs_rewrite()) {
             return Err(QuiesceError::Offline);

@@ -79,7 +79,9 @@ impl From<QuiesceError> for TruncateError {
     fn from(error: QuiesceError) -> TruncateError {
         match error {
             QuiesceError::UnknownPartition => TruncateError::UnknownPartition,
-            QuiesceError::Offline | QuiesceError::Superseded => TruncateError::Offline,
+            QuiesceError::Offline | QuiesceError::Superseded | QuiesceError::TimedOut => {
+                TruncateError::Offline
+            }
             QuiesceError::Disk(error) => TruncateError::Disk(error),
         }
     }
