@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::{CoreId, NodeId, PartitionKey};
+use base::{CoreId, NodeId, PartitionKey, Site, decide};
 use engine::node::Core;
 use metadata::Image;
 use sim_machine::runtime::SimRuntime;
@@ -13,9 +13,9 @@ use crate::cluster::{BROKERS, Cluster, SETTLED, id};
 use crate::placement::move_to;
 use crate::txn_client::create;
 
-const TOPIC: &str = "orders";
+pub(crate) const TOPIC: &str = "orders";
 
-fn cores(cluster: &Cluster, machine: usize) -> &[Rc<Core<SimRuntime>>] {
+pub(crate) fn cores(cluster: &Cluster, machine: usize) -> &[Rc<Core<SimRuntime>>] {
     &cluster.nodes[machine].as_ref().expect("the broker runs").cores
 }
 
@@ -35,13 +35,13 @@ fn hosted(cluster: &Cluster, machine: usize) -> Vec<(usize, usize)> {
 }
 
 /// The core of machine 0 that hosts the first partition, according to the metadata of `machine`.
-fn owner(cluster: &Cluster, machine: usize) -> CoreId {
+pub(crate) fn owner(cluster: &Cluster, machine: usize) -> CoreId {
     let image = image(cluster, machine);
     image.core_on(NodeId(id(0)), &image.topic(TOPIC).expect("the topic exists").partitions[0])
 }
 
 /// Asks machine 0 to move the first partition to its other core after `delay`, and returns that core.
-fn start_move(cluster: &Cluster, delay: Duration) -> CoreId {
+pub(crate) fn start_move(cluster: &Cluster, delay: Duration) -> CoreId {
     let key = PartitionKey { topic: image(cluster, 0).topic(TOPIC).expect("the topic exists").id, index: 0 };
     let (core, to) = (cores(cluster, 0)[0].clone(), CoreId(1 - owner(cluster, 0).0));
     let world = cluster.universe.machine(0).clone();
@@ -52,12 +52,19 @@ fn start_move(cluster: &Cluster, delay: Duration) -> CoreId {
     to
 }
 
-fn without_rebalancing(seed: u64, replicas: &[usize]) -> Cluster {
+pub(crate) fn without_rebalancing(seed: u64, replicas: &[usize]) -> Cluster {
     let cluster =
         Cluster::with_cores(seed, BROKERS, vec![2; BROKERS], &[("server.rebalance_cores", "false")]);
     create(&cluster, TOPIC, replicas, &[]);
     assert_eq!(cluster.produce(TOPIC, "first"), Some(0));
     cluster
+}
+
+/// Delays the flushes of a follower that the metadata quorum does not have to wait for.
+pub(crate) fn delay_follower(cluster: &Cluster, delay: Duration) {
+    let slow = (1..BROKERS).find(|machine| !cores(cluster, *machine)[0].metadata.leads_quorum());
+    let slow = cluster.universe.machine(slow.expect("only one broker is the active controller"));
+    slow.faults(|faults| faults.flushes_late = delay);
 }
 
 #[track_caller]
@@ -106,12 +113,56 @@ fn rebalancing_waits_for_an_offline_replica() {
 #[test]
 fn moving_a_leader_does_not_acknowledge_records_that_a_follower_lacks() {
     let cluster = without_rebalancing(2, &[0, 1, 2]);
-    let slow = (1..BROKERS).find(|machine| !cores(&cluster, *machine)[0].metadata.leads_quorum());
-    let slow = cluster.universe.machine(slow.expect("only one broker is the active controller"));
-    slow.faults(|faults| faults.flushes_late = Duration::from_secs(1));
+    delay_follower(&cluster, Duration::from_secs(1));
+
     let to = start_move(&cluster, Duration::from_millis(50));
     let (error, _) = cluster.send(TOPIC, 0, "second", 900).expect("a response");
-    assert_eq!((error, owner(&cluster, 0)), (ErrorCode::NotLeaderOrFollower, to));
+    assert_eq!(error, ErrorCode::RequestTimedOut);
+    assert_ne!(owner(&cluster, 0), to);
+
+    delay_follower(&cluster, Duration::ZERO);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(owner(&cluster, 0), to, "the move is retried");
+}
+
+#[test]
+fn a_move_that_waits_for_the_quorum_resumes_on_the_old_core() {
+    let cluster = without_rebalancing(2, &[0]);
+    let delay_voters = |delay| {
+        (1..BROKERS)
+            .for_each(|voter| cluster.universe.machine(voter).faults(|faults| faults.flushes_late = delay))
+    };
+    let to = start_move(&cluster, Duration::ZERO);
+    while hosted(&cluster, 0) != [(1, 1); 2] {
+        cluster.universe.pass(Duration::from_micros(10));
+    }
+
+    delay_voters(Duration::from_secs(3));
+    let began = cluster.universe.now();
+    assert_eq!(cluster.send(TOPIC, 0, "second", 5_000), Some((ErrorCode::None, 1)));
+    assert!(cluster.universe.now() - began < Duration::from_secs(2) && owner(&cluster, 0) != to);
+
+    delay_voters(Duration::ZERO);
+    cluster.universe.pass(3 * SETTLED);
+    assert_eq!((owner(&cluster, 0), owner(&cluster, 1), cluster.consume(TOPIC).len()), (to, to, 2));
+}
+
+#[test]
+fn rebalancing_waits_until_the_backlog_is_gone() {
+    let mut cluster = Cluster::with_cores(3, BROKERS, vec![1; BROKERS], &[]);
+    cluster.create_replicated(TOPIC, 2, 3);
+    decide(Some(Box::new(|site| [Site::DeferCopy, Site::WriteAtOnce, Site::HoldBackfill].contains(&site))));
+    cluster.kill(0);
+    cluster.cores[0] = 2;
+    cluster.start_all();
+    (0..8).for_each(|nth| assert!(cluster.produce_to(TOPIC, nth % 2, &"x".repeat(20_000)).is_some()));
+
+    cluster.universe.pass(3 * SETTLED);
+    assert_eq!(hosted(&cluster, 0)[1].0, 0);
+
+    decide(None);
+    cluster.universe.pass(Duration::from_secs(40));
+    assert_eq!(hosted(&cluster, 0)[1].0, 1);
 }
 
 #[test]

@@ -12,7 +12,9 @@ use sim_machine::faults::{CrashPoint, StepSide};
 use sim_machine::script::{append, journals, key, on_core, produce};
 use sim_machine::{PageCorruption, SimDisk, World, recover};
 use storage::partition::HostedPartition;
-use storage::shard::{AppendError, FetchError, KnownCorruption, PartitionHandover, QuiescedPartition, Shard};
+use storage::shard::{
+    AppendError, FetchError, KnownCorruption, PartitionHandover, QuiesceError, QuiescedPartition, Shard,
+};
 use wire::{ErrorCode, Message, Reader, find_coordinator, offset_commit, offset_fetch};
 
 use crate::node::{create, fetch_from, read_all, send, start};
@@ -108,6 +110,7 @@ fn moved_partition_continues_at_the_same_offset() {
                 to.host().release(there);
                 assert_eq!(from.bounds(key(0)), Err(FetchError::Moved));
                 assert_eq!(from.append(w.now(), key(0), &batch(end)), Err(AppendError::Moved));
+                assert_eq!(from.appender().verification_of(key(0), 9), None);
                 check(&w, to, end).await;
             }
             fill(&w, &shards[1], end..end + 7).await;
@@ -145,6 +148,35 @@ fn appends_after_an_aborted_move_survive_a_crash() {
             let shards = open(&w, cores, 0).await;
             check(&w, &shards[0], 60).await;
         });
+    }
+}
+
+#[test]
+fn appends_resume_when_a_move_times_out_during_a_disk_operation() {
+    const SLOW: Duration = Duration::from_secs(5);
+    for is_flush_slow in [false, true] {
+        let world = World::new(1);
+        world.run(async move |w| {
+            let shard = open(&w, CORES, 0).await.remove(0);
+            fill(&w, &shard, 0..5).await;
+            w.faults(|f| if is_flush_slow { f.flushes_late = SLOW } else { f.writes_late = SLOW });
+            let (source, clock) = (shard.clone(), w.clone());
+            let moving = w.start(async move {
+                source.host().begin_move_out_until(key(0), Box::pin(clock.sleep(SLOW / 20))).await.err()
+            });
+
+            w.sleep(SLOW / 50).await;
+            w.faults(|f| (f.flushes_late, f.writes_late) = (Duration::ZERO, Duration::ZERO));
+            assert_eq!(shard.append(w.now(), key(0), &batch(5)), Err(AppendError::Backpressure));
+            let began = w.now().mono;
+            fill(&w, &shard, 5..10).await;
+            assert!(w.now().mono.since(began) < SLOW / 5);
+
+            assert_eq!(moving.join().await, Some(QuiesceError::TimedOut));
+            fill(&w, &shard, 10..40).await;
+        });
+        world.crash();
+        world.run(async |w| check(&w, &open(&w, CORES, 0).await[0], 40).await);
     }
 }
 
@@ -272,13 +304,8 @@ fn crash_at_any_step_of_a_move_leaves_the_partition_on_one_core_with_all_records
             let ended = world.run_until_crash_point(async move {
                 let mut client = node.connect(1);
                 while !node.cores.iter().all(|core| core.mover.pending_moves().is_empty()) || own.get() < 8 {
-                    match send(&mut client, "orders", 0, "text").await {
-                        (ErrorCode::None, offset) => {
-                            assert_eq!(offset, own.get());
-                            own.set(offset + 1);
-                        }
-                        (error, _) => assert_eq!(error, ErrorCode::NotLeaderOrFollower),
-                    }
+                    assert_eq!(send(&mut client, "orders", 0, "text").await, (ErrorCode::None, own.get()));
+                    own.set(own.get() + 1);
                     w.sleep(Duration::from_micros(50)).await;
                 }
             });

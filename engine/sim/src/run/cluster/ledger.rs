@@ -114,6 +114,11 @@ impl Ledger {
         self.sent_bytes += batch.len() as u64;
     }
 
+    /// Records that `renumbered` has the same records as `batch`, so the log may contain only one of them.
+    pub(super) fn resend_as(&mut self, batch: &[u8], renumbered: &[u8]) {
+        self.sent.insert(content(renumbered), self.sent[&content(batch)]);
+    }
+
     /// Returns whether retention may delete any offset.
     pub(super) fn expires(&self) -> bool {
         self.deleted == i64::MAX

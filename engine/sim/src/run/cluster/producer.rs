@@ -1,11 +1,14 @@
 //! Simulated producers. Idempotent ones resend each batch until it is acknowledged.
+//!
+//! Half of the idempotent producers behave like librdkafka: they never skip an unacknowledged batch, and respond to a
+//! sequence gap by resending their unacknowledged records under a new epoch. The others behave like Kafka's producer.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::record::{BatchBuilder, BatchHeader, Codec};
+use base::record::{BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Records as BatchRecords};
 use base::{ProducerEpoch, ProducerId, Signal};
 use sim_machine::random::Random;
 use wire::{ErrorCode, List, Message, Reader, Records, init_producer_id, produce};
@@ -27,6 +30,13 @@ const LOSES_ANSWERS: usize = 6;
 /// In one out of this many send rounds, a producer that skipped unacknowledged batches goes back and resends them.
 const GOES_ON: usize = 4;
 
+/// In one out of this many send rounds, a producer that behaves like librdkafka pauses between its requests, so that a
+/// move or an election can fall between two batches in flight.
+const SPREADS_REQUESTS: usize = 2;
+
+/// The exclusive upper bound on each of those pauses, in ms.
+const REQUEST_GAP_MS: u64 = 40;
+
 /// The exclusive upper bound on the retry backoff, in ms.
 const AGAIN_MS: u64 = 150;
 
@@ -42,6 +52,9 @@ pub(super) struct Producer {
     pub(super) partition: Rc<Partition>,
     acks: i16,
     is_idempotent: bool,
+    is_librdkafka: bool,
+    /// Whether a sequence gap was reported, so that librdkafka would raise its epoch.
+    raises_epoch: Cell<bool>,
     first_sequence: i32,
     /// The exclusive upper bound on the size of ordinary values.
     value_bytes: u64,
@@ -84,6 +97,9 @@ impl Producer {
             partition,
             acks,
             is_idempotent,
+            // A new epoch must start at sequence number 0.
+            is_librdkafka: number % 4 == 2 && first_sequence == 0,
+            raises_epoch: Cell::new(false),
             first_sequence,
             value_bytes: VALUE_BYTES,
             wanted,
@@ -144,9 +160,20 @@ impl Producer {
             if self.begins_anew.take() {
                 (id, sequence, is_known) = (None, 0, false);
                 self.taken.take();
+                self.raises_epoch.set(false);
                 unanswered.clear();
                 aside.clear();
                 self.unanswered.set(0);
+                continue;
+            }
+            if self.raises_epoch.take()
+                && let Some((id, epoch)) = &mut id
+            {
+                // A successful batch also acknowledges those before it.
+                unanswered.drain(..done.iter().rposition(|is_done| *is_done).map_or(0, |last| last + 1));
+                epoch.0 += 1;
+                brokers.trace(|| format!("producer {} raises its epoch to {}", self.number, epoch.0));
+                sequence = self.renumber(&mut unanswered, *id, *epoch);
                 continue;
             }
             if self.is_idempotent && random.index(LOSES_ANSWERS) == 0 {
@@ -167,7 +194,8 @@ impl Producer {
             is_known |= answered > 0;
             // Like Kafka's producer, send later batches to the new leader before retrying those that the old leader
             // left without a response.
-            if self.is_idempotent && is_known && answered == 0 && !goes_on && random.coin() {
+            let may_skip = self.is_idempotent && !self.is_librdkafka;
+            if may_skip && is_known && answered == 0 && !goes_on && random.coin() {
                 aside.extend(unanswered.drain(..most.min(IN_FLIGHT_MAX - 1)));
             } else if goes_on && (unanswered.is_empty() || random.index(GOES_ON) == 0) {
                 aside.drain(..).rev().for_each(|batch| unanswered.push_front(batch));
@@ -177,6 +205,26 @@ impl Producer {
                 self.rest(brokers, random).await;
             }
         }
+    }
+
+    /// Rebuilds `batches` as the first ones of a new epoch, and returns the next sequence number.
+    fn renumber(&self, batches: &mut VecDeque<Vec<u8>>, id: ProducerId, epoch: ProducerEpoch) -> i32 {
+        self.taken.take();
+        let mut sequence = 0;
+        for batch in batches {
+            let header = BatchHeader::peek(batch).expect("the producer built the batch");
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.set_producer(id, epoch, sequence);
+            for record in BatchRecords::of(header, &batch[HEADER_BYTES..]) {
+                builder.push(header.base_timestamp(), None, record.expect("a valid record").value, &[]);
+            }
+            sequence += header.record_count();
+
+            let renumbered = builder.finish();
+            self.partition.ledger.borrow_mut().resend_as(batch, &renumbered);
+            *batch = renumbered;
+        }
+        sequence
     }
 
     async fn rest(&self, brokers: &Brokers, random: &mut Random) {
@@ -200,7 +248,11 @@ impl Producer {
             leader.and_then(|(leader, _)| Some((leader, brokers.connect_remotely(leader, random)?)));
         let Some((leader, mut connection)) = connection else { return Ok(Vec::new()) };
         let mut asked = Vec::new();
+        let is_spread = self.is_librdkafka && random.index(SPREADS_REQUESTS) == 0;
         for batch in batches {
+            if is_spread && !asked.is_empty() {
+                brokers.world.sleep(Duration::from_millis(random.within(0..REQUEST_GAP_MS))).await;
+            }
             self.ask_for(&mut connection, batch, random.within(1..TIMEOUT_MS) as i32);
             // If the producer's sequence numbers did not start at 0, the leader detects duplicates only among the
             // last five batches, as Kafka does. Record the batch before its response arrives, because it counts as
@@ -278,7 +330,10 @@ impl Producer {
             error if error.is_retriable() => Ok(SendResult::Again),
             ErrorCode::OutOfOrderSequenceNumber if brokers.has_lost(&self.partition) => Ok(SendResult::Lost),
             // An earlier batch was rejected or is missing.
-            ErrorCode::OutOfOrderSequenceNumber if is_refused => Ok(SendResult::Again),
+            ErrorCode::OutOfOrderSequenceNumber if is_refused => {
+                self.raises_epoch.set(self.is_librdkafka);
+                Ok(SendResult::Again)
+            }
             // The batch was appended, but five more batches followed before this retry. A leader that lacks the
             // producer's full history then no longer recognizes the retry as a duplicate.
             ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().is_acknowledged(batch) => {

@@ -1,0 +1,178 @@
+//! An idempotent producer has several batches in flight during a core move or a planned leader change.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use base::record::{BatchBuilder, BatchHeader, Codec};
+use base::{ProducerEpoch, ProducerId};
+use sim::node::Connection;
+use wire::{ApiKey, ErrorCode, List, Message, Reader, Records, produce};
+
+use crate::cluster::{Cluster, id};
+use crate::core_balance::{TOPIC, cores, delay_follower, owner, start_move, without_rebalancing};
+use crate::placement::move_to;
+use crate::transactions::elect_first;
+use crate::txn_client::replica;
+
+const VERSION: i16 = 9;
+const RECORDS: i32 = 5;
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A connection that sends one numbered record per request.
+struct Pipeline<'a> {
+    cluster: &'a Cluster,
+    machine: usize,
+    connection: Connection,
+    /// The producer epoch, and the record that has sequence number 0 in it.
+    epoch: (i16, i32),
+}
+
+fn batch((epoch, first): (i16, i32), number: i32) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Codec::None);
+    builder.set_producer(ProducerId(9), ProducerEpoch(epoch), number - first);
+    builder.push(sim_machine::world::WALL_AT_START, None, Some(number.to_string().as_bytes()), &[]);
+    builder.finish()
+}
+
+impl Pipeline<'_> {
+    fn open(cluster: &Cluster, machine: usize, core: usize) -> Pipeline<'_> {
+        let connection = cluster.nodes[machine].as_ref().expect("the broker runs").connect(core);
+        Pipeline { cluster, machine, connection, epoch: (0, 0) }
+    }
+
+    fn send(&mut self, numbers: Range<i32>, interval: Duration) {
+        for number in numbers {
+            let batch = batch(self.epoch, number);
+            let partitions = [produce::PartitionData { index: 0, records: Records::copied(&batch) }];
+            let topics = [produce::TopicData {
+                name: TOPIC,
+                partition_data: List::of(&partitions),
+                ..Default::default()
+            }];
+            let topic_data = List::of(&topics);
+            self.connection.send(
+                VERSION,
+                &produce::Request { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() },
+            );
+            self.cluster.universe.pass(interval);
+        }
+    }
+
+    fn responses(self) -> Vec<ErrorCode> {
+        let Pipeline { cluster, machine, mut connection, .. } = self;
+        cluster.universe.run_until(machine, async move {
+            let mut codes = Vec::new();
+            for correlation in 1..=connection.correlation() {
+                let body =
+                    connection.receive(ApiKey::Produce, VERSION, correlation).await.expect("a response");
+                let response =
+                    produce::Response::decode(VERSION, &mut Reader::new(&body)).expect("it parses");
+                let topic = response.responses.iter().next().expect("a topic");
+                codes.extend(topic.partition_responses.iter().map(|partition| partition.error_code));
+            }
+            codes
+        })
+    }
+}
+
+/// Retries as librdkafka does after these responses, and asserts that the log has each record once.
+#[track_caller]
+fn assert_unique_after_retry(cluster: &Cluster, machine: usize, codes: &[ErrorCode]) {
+    let acknowledged =
+        codes.iter().rposition(|code| *code == ErrorCode::None).map_or(0, |last| last as i32 + 1);
+    let mut retry = Pipeline::open(cluster, machine, 0);
+    if codes.contains(&ErrorCode::OutOfOrderSequenceNumber) {
+        retry.epoch = (1, acknowledged);
+    }
+    retry.send(acknowledged..RECORDS, Duration::ZERO);
+    assert!(retry.responses().iter().all(|code| *code == ErrorCode::None));
+
+    let stored: Vec<_> = cluster.consume(TOPIC).into_iter().map(|(_, text)| text).collect();
+    assert_eq!(stored, ["first", "0", "1", "2", "3", "4"], "after {codes:?}");
+}
+
+/// The first batch awaits a follower when the move starts, the next arrive during the move, and the last after it.
+#[test]
+fn core_move_neither_fails_nor_duplicates_batches() {
+    for core in 0..2 {
+        let cluster = without_rebalancing(2, &[0, 1, 2]);
+        delay_follower(&cluster, SECOND / 4);
+        cluster.universe.machine(0).faults(|faults| faults.flushes_late = SECOND / 100);
+        let mut pipeline = Pipeline::open(&cluster, 0, core);
+        pipeline.send(0..1, SECOND / 100);
+
+        let to = start_move(&cluster, Duration::ZERO);
+        while cores(&cluster, 0)[usize::from(to.0)].shard.stats().partitions == 0 {
+            cluster.universe.pass(SECOND / 1000);
+        }
+        pipeline.send(1..3, Duration::ZERO);
+        cluster.universe.pass(SECOND);
+        assert_eq!(owner(&cluster, 0), to);
+        pipeline.send(3..RECORDS, Duration::ZERO);
+
+        let codes = pipeline.responses();
+        assert_unique_after_retry(&cluster, 0, &codes);
+        assert_eq!(codes, [ErrorCode::None; 5]);
+    }
+}
+
+/// The old leader appends a batch without acknowledging it. The retry reaches the new leader before the metadata does.
+fn check_leader_change(change: impl Fn(&Cluster)) {
+    for core in 0..2 {
+        let cluster = without_rebalancing(2, &[0, 1, 2]);
+        Pipeline::open(&cluster, 0, core).send(0..1, SECOND / 10);
+
+        let mut pipeline = Pipeline::open(&cluster, 1, core);
+        pipeline.send(0..2, SECOND / 100);
+        change(&cluster);
+        cluster.universe.pass(SECOND);
+        assert_eq!(cluster.leader(TOPIC), Some(1));
+        pipeline.send(2..RECORDS, Duration::ZERO);
+
+        assert_unique_after_retry(&cluster, 1, &pipeline.responses());
+    }
+}
+
+#[test]
+fn preferred_election_does_not_duplicate_batches() {
+    check_leader_change(|cluster| elect_first(cluster, TOPIC, [1, 0, 2]));
+}
+
+#[test]
+fn reassignment_does_not_duplicate_batches() {
+    check_leader_change(|cluster| assert_eq!(move_to(cluster, TOPIC, &[id(1), id(2)]), ErrorCode::None));
+}
+
+#[test]
+fn controlled_shutdown_does_not_duplicate_batches() {
+    check_leader_change(|cluster| {
+        let core = cores(cluster, 0)[0].clone();
+        cluster.universe.run_until(0, async move { core.controlled_shutdown().await });
+    });
+}
+
+#[test]
+fn producer_that_gives_up_a_rejected_batch_learns_of_the_gap() {
+    let cluster = without_rebalancing(2, &[0, 1, 2]);
+    let mut pipeline = Pipeline::open(&cluster, 1, 0);
+    pipeline.send(0..1, SECOND / 100);
+    elect_first(&cluster, TOPIC, [1, 0, 2]);
+
+    (0..2).for_each(|_| pipeline.send(1..2, SECOND / 100));
+    let retriable = ErrorCode::NotLeaderOrFollower;
+    assert_eq!(pipeline.responses(), [retriable, retriable, ErrorCode::OutOfOrderSequenceNumber]);
+}
+
+/// librdkafka would take the success of the second batch as an acknowledgement of the first.
+#[test]
+fn new_producer_cannot_skip_a_batch_that_the_old_core_rejected() {
+    let cluster = without_rebalancing(2, &[0]);
+    let (shard, key) = replica(&cluster, 0, TOPIC);
+    shard.appender().record_rejected_batch(key, BatchHeader::peek(&batch((0, 0), 0)).expect("a batch"));
+    let to = start_move(&cluster, Duration::ZERO);
+    cluster.universe.pass(SECOND);
+
+    let mut pipeline = Pipeline::open(&cluster, 0, 0);
+    pipeline.send(1..2, Duration::ZERO);
+    assert_eq!((owner(&cluster, 0), pipeline.responses()), (to, vec![ErrorCode::OutOfOrderSequenceNumber]));
+}
