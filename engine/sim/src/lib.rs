@@ -4,6 +4,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | [`node`] | [`SimNode`]: a complete broker on a simulated machine, with Kafka client connections |
+//! | `connection` | both ends of a client connection |
 //! | [`bucket`] | the object store of tiered storage |
 //! | [`client_link`] | a slow link that client connections share |
 //! | [`share_session`] | the client side of a share session |
@@ -16,6 +17,7 @@
 
 pub mod bucket;
 pub mod client_link;
+mod connection;
 pub mod crowd;
 pub mod node;
 pub mod quorum;

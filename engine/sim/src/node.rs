@@ -1,35 +1,34 @@
 //! [`SimNode`] runs the same broker as `ringlog serve` in a [`World`], with its cores, cross-core messages and Kafka
 //! clients. It omits `server::net`, so only connections over a [`ClientLink`] have partial reads and writes.
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::cell::RefCell;
 use std::future::pending;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::io::DiskResult;
-use base::{CoreId, Signal};
+use base::CoreId;
+use base::io::{DiskResult, Runtime};
 use cluster::controller::BootstrapUsers;
 use engine::node::{
     BootError, Booted, Client, ClientSecurity, CloseReason, ClusterArgs, Core, CoreArgs, CoreError,
-    CoreSizes, DirectoryStatus, FrameOutcome, Inbox, InboxSocket, LastWrite, LogDir, LogDirFailure,
-    MigratingConnection, Outbox, OutboxSocket, PeerSetup, ReadMemoryPressure, RecordBytes, RequestHandler,
-    Service, Setup, StartupError, boot_broker, open_core, start_cores,
+    CoreSizes, DirectoryStatus, LastWrite, LogDir, LogDirFailure, PeerSetup, ReadMemoryPressure, Setup,
+    StartupError, boot_broker, open_core, start_cores,
 };
 use futures_util::future::LocalBoxFuture;
 use metadata::config::{BrokerSettings, Layer, Listener, Origin};
 use sim_machine::disk::SimDisk;
 use sim_machine::network::Net;
-use sim_machine::runtime::{SimRuntime, Socket};
+use sim_machine::runtime::SimRuntime;
 use sim_machine::world::World;
 use storage::shard::{DiskScheduler, ShutdownBudget, SpaceTurns};
 use uuid::Uuid;
-use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer};
 
 use crate::bucket::{SimBucket, TIERING_SIZES};
 use crate::client_link::{ClientLink, LinkSocket};
+pub use crate::connection::Connection;
+use crate::connection::{ClientChannel, ClientChannels, serve};
 
 /// The maximum delay of a cross-core message in microseconds.
 const MAIL_US_MAX: u64 = 50;
@@ -40,8 +39,6 @@ const DRAINED_WITHIN: Duration = Duration::from_secs(10);
 /// The size of each core's buffer pool in bytes.
 pub const POOL_BYTES: usize = 8 * 1024 * 1024;
 
-type Outgoing = Outbox<RecordBytes<SimRuntime>>;
-
 /// A running broker.
 pub struct SimNode {
     world: World,
@@ -49,15 +46,6 @@ pub struct SimNode {
     pub cores: Vec<Rc<Core<SimRuntime>>>,
     jobs: RefCell<Vec<Vec<u64>>>,
     lines: Rc<ClientChannels>,
-}
-
-/// The open connections, by simulated socket number.
-#[derive(Default)]
-struct ClientChannels {
-    open: RefCell<BTreeMap<u64, Rc<ClientChannel>>>,
-    last: Cell<u64>,
-    /// Whether the broker is shutting down and reads no more requests.
-    is_draining: Cell<bool>,
 }
 
 /// Returns the setup of a broker with the given core count and settings.
@@ -220,7 +208,7 @@ impl SimNode {
         let (mut opening, mut opened) = (Vec::new(), Vec::new());
         for (core, seed) in (0..).map(CoreId).zip(seeds) {
             let args = CoreArgs {
-                runtime: runtime.clone(),
+                runtime: runtime.on_core(core),
                 disk: disk.take().unwrap_or_else(|| open_disk(world, dirs.of_core(core))),
                 member: member.take(),
                 apply: Box::new(|_| {}),
@@ -249,17 +237,21 @@ impl SimNode {
                     .cloned()
                     .expect("a migrating connection is open");
                 line.requests.borrow_mut().push_front(moving.received);
-                core.runtime.world().clone().spawn(serve(core, line, moving.client));
+                core.runtime.clone().spawn(serve(core, line, moving.client));
             });
         }
         for from in &cores {
             for to in cores.iter().filter(|to| to.id != from.id) {
-                world.spawn(carry(world.clone(), from.clone(), to.clone()));
+                to.runtime.spawn(carry(world.clone(), from.clone(), to.clone()));
             }
         }
         for core in &cores {
             let checked = core.clone();
             world.check_always(move |turn| checked.check(turn));
+            let counters = core.counters.clone();
+            world.meter_core(core.id, move || {
+                counters.produce_bytes.get() + counters.replication_bytes_in.get()
+            });
         }
         let cluster = cluster.zip(registration).map(|((net, machine, peers), registration)| ClusterArgs {
             networks: cores.iter().map(|_| net.of(machine)).collect(),
@@ -297,12 +289,7 @@ impl SimNode {
     fn open(&self, core: usize, socket: Option<LinkSocket>) -> Connection {
         let number = self.lines.last.get() + 1;
         self.lines.last.set(number);
-        let line = Rc::new(ClientChannel {
-            number,
-            socket,
-            lines: Rc::downgrade(&self.lines),
-            ..ClientChannel::default()
-        });
+        let line = Rc::new(ClientChannel::new(number, socket, &self.lines));
         if self.lines.is_draining.get() {
             line.close(CloseReason::Stopping);
             return Connection { line, correlation: 0 };
@@ -310,7 +297,7 @@ impl SimNode {
         self.lines.open.borrow_mut().insert(number, line.clone());
         let peer = SocketAddr::from((Ipv4Addr::new(10, 0, 0, 1), number as u16));
         let client = Client { peer, listener: 0, migrated_at: None, identity: None, software: None };
-        self.world.spawn(serve(self.cores[core].clone(), line.clone(), client));
+        self.cores[core].runtime.spawn(serve(self.cores[core].clone(), line.clone(), client));
         Connection { line, correlation: 0 }
     }
 
@@ -348,253 +335,5 @@ async fn carry(world: World, from: Rc<Core<SimRuntime>>, to: Rc<Core<SimRuntime>
         let took = world.random(|r| r.within(0..MAIL_US_MAX));
         world.sleep(Duration::from_micros(took)).await;
         to.deliver(from.id, list).await;
-    }
-}
-
-/// Both directions of a client connection.
-#[derive(Default)]
-struct ClientChannel {
-    number: u64,
-    lines: Weak<ClientChannels>,
-    /// The queued request frames, without their length prefix.
-    requests: RefCell<VecDeque<Vec<u8>>>,
-    request_added: Signal,
-    responses: RefCell<Vec<u8>>,
-    response_added: Signal,
-    closed: Cell<Option<CloseReason>>,
-    /// Set if the connection runs over a [`ClientLink`].
-    socket: Option<LinkSocket>,
-    /// The response queue on the core that currently serves the connection.
-    out: RefCell<Weak<Outgoing>>,
-}
-
-impl ClientChannel {
-    async fn request(&self) -> Option<Vec<u8>> {
-        loop {
-            let request_added = self.request_added.wait();
-            if self.closed.get().is_some() || self.lines.upgrade().is_none_or(|all| all.is_draining.get()) {
-                return None;
-            }
-            if let Some(frame) = self.requests.borrow_mut().pop_front() {
-                return Some(frame);
-            }
-            request_added.await;
-        }
-    }
-
-    /// Moves data over the connection's link, and applies the broker's timeouts, until the connection closes.
-    async fn transfer(self: Rc<Self>) {
-        let Some(socket) = &self.socket else { return };
-        while let Some(bytes) = socket.transfer().await {
-            self.responses.borrow_mut().extend(bytes);
-            self.response_added.notify();
-            let Some(out) = self.out.borrow().upgrade() else { continue };
-            out.flush();
-            if let Some(timeout) = socket.check(out.is_sending().then(|| out.contention())) {
-                out.close(timeout.reason());
-            }
-        }
-        // The client may have closed the connection while a response was blocked.
-        let out = self.out.borrow().upgrade();
-        if let Some(out) = out {
-            out.close(CloseReason::Client);
-        }
-    }
-
-    fn close(&self, reason: CloseReason) {
-        if self.closed.get().is_none() {
-            self.closed.set(Some(reason));
-        }
-        self.responses.borrow_mut().extend(self.socket.iter().flat_map(LinkSocket::close));
-        if let Some(lines) = self.lines.upgrade() {
-            lines.open.borrow_mut().remove(&self.number);
-        }
-        self.request_added.notify();
-        self.response_added.notify();
-    }
-}
-
-/// The broker's end of a client connection, which delivers the queued responses to the client.
-struct CoreSocket {
-    out: Weak<Outgoing>,
-    line: Rc<ClientChannel>,
-    world: World,
-}
-
-impl OutboxSocket for CoreSocket {
-    fn flush(self: Rc<Self>) {
-        let Some(out) = self.out.upgrade().filter(|_| self.line.closed.get().is_none()) else { return };
-        let mut responses = self.line.responses.borrow_mut();
-        let mut taken = |parts: &[std::io::IoSlice<'_>]| {
-            match &self.line.socket {
-                Some(socket) => parts.iter().for_each(|part| socket.send(part)),
-                None => parts.iter().for_each(|part| responses.extend_from_slice(part)),
-            }
-            parts.iter().map(|part| part.len()).sum::<usize>()
-        };
-        while let capacity @ 1.. = self.line.socket.as_ref().map_or(usize::MAX, LinkSocket::send_capacity)
-            && let Some(bytes) = out.gather(capacity, &mut taken)
-        {
-            out.advance(bytes, self.world.now().mono, |_| {});
-        }
-        drop(responses);
-        self.line.response_added.notify();
-    }
-
-    fn close(&self, reason: CloseReason) {
-        self.line.close(reason);
-        // As with a closed socket, later responses are discarded.
-        if let Some(out) = self.out.upgrade().filter(|out| !out.is_closed()) {
-            out.abandon();
-        }
-    }
-
-    fn round_trip_time(&self) -> Option<Duration> {
-        self.line.socket.as_ref()?.round_trip_time()
-    }
-}
-
-/// Serves a connection on one core until it closes or migrates.
-async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, client: Client) {
-    let handler = RequestHandler::new(core.clone());
-    let mut session = handler.open(client.clone());
-    let out = Rc::new(Outgoing::new(core.buffers.clone()));
-    let link = Rc::new(CoreSocket {
-        out: Rc::downgrade(&out),
-        line: line.clone(),
-        world: core.runtime.world().clone(),
-    });
-    let weak: Weak<CoreSocket> = Rc::downgrade(&link);
-    out.attach(weak);
-    line.out.replace(Rc::downgrade(&out));
-    let mut inbox = Inbox::new(core.buffers.clone(), Vec::new());
-    while let Some(frame) = line.request().await {
-        if let Some(socket) = &line.socket {
-            if !socket.receive(&frame, &mut inbox).await {
-                break;
-            }
-            assert!(inbox.bytes() == frame, "the request changed in the receive buffer");
-        }
-        out.set_arrived(core.monotonic());
-        out.until_space().await;
-        match handler.handle(&mut session, &frame, &out).await {
-            Ok(FrameOutcome::Accepted) => out.flush(),
-            Ok(FrameOutcome::MigrateTo(home)) => {
-                out.flush();
-                out.until_empty().await;
-                let client = Client {
-                    migrated_at: Some(core.monotonic()),
-                    identity: handler.identity(&session),
-                    software: handler.software(&session),
-                    ..client
-                };
-                let (socket, received) = (Socket(line.number), frame);
-                handler.send(home, MigratingConnection { socket, client, received, placement: None });
-                return;
-            }
-            Err(reason) => {
-                out.flush();
-                out.until_empty().await;
-                line.close(reason);
-            }
-        }
-        inbox.consume(inbox.bytes().len());
-        inbox.park();
-    }
-    if line.closed.get().is_none() {
-        out.until_empty().await;
-        line.close(CloseReason::Stopping);
-    }
-    if !out.is_closed() {
-        out.abandon();
-    }
-}
-
-/// A client's end of a connection. If it is cloned, only one of the clones may send requests.
-#[derive(Clone)]
-pub struct Connection {
-    line: Rc<ClientChannel>,
-    correlation: i32,
-}
-
-impl Connection {
-    /// Sends a request without waiting for its response.
-    pub fn send<'a, M: Message<'a>>(&mut self, version: i16, body: &M) {
-        self.correlation += 1;
-        let header = RequestHeader {
-            api_key: M::KEY,
-            api_version: version,
-            correlation_id: self.correlation,
-            client_id: Some("sim".into()),
-        };
-        let mut writer = Writer::new();
-        header.frame(body, &mut writer);
-        let frame = writer.into_head();
-        self.line.requests.borrow_mut().push_back(frame[size_of::<i32>()..].to_vec());
-        self.line.request_added.notify();
-    }
-
-    /// Waits for the body of the next response.
-    ///
-    /// # Errors
-    /// Returns the reason if the broker closed the connection.
-    ///
-    /// # Panics
-    /// Panics if the response does not match the request.
-    pub async fn receive(
-        &mut self,
-        key: ApiKey,
-        version: i16,
-        correlation: i32,
-    ) -> Result<Vec<u8>, CloseReason> {
-        let frame = loop {
-            let response_added = self.line.response_added.wait();
-            if let Some(frame) = self.next_frame() {
-                break frame;
-            }
-            if let Some(reason) = self.line.closed.get() {
-                return Err(reason);
-            }
-            response_added.await;
-        };
-        let mut reader = Reader::new(&frame);
-        let header = ResponseHeader::decode(key, version, &mut reader).expect("the header of a response");
-        assert_eq!(header.correlation_id, correlation, "responses leave in request order");
-        Ok(frame[reader.position()..].to_vec())
-    }
-
-    fn next_frame(&self) -> Option<Vec<u8>> {
-        let mut responses = self.line.responses.borrow_mut();
-        let (length, rest) = responses.split_first_chunk::<4>()?;
-        let length = i32::from_be_bytes(*length) as usize;
-        let frame = rest.get(..length)?.to_vec();
-        responses.drain(..size_of::<i32>() + length);
-        Some(frame)
-    }
-
-    /// Sends a request and waits for the body of its response.
-    ///
-    /// # Errors
-    /// Returns the reason if the broker closed the connection.
-    pub async fn call<'a, M: Message<'a>>(&mut self, version: i16, body: &M) -> Result<Vec<u8>, CloseReason> {
-        self.send(version, body);
-        self.receive(M::KEY, version, self.correlation).await
-    }
-
-    /// The correlation id of the last request.
-    #[must_use]
-    pub fn correlation(&self) -> i32 {
-        self.correlation
-    }
-
-    /// Whether either side has closed the connection, or the broker is stopping or gone.
-    #[must_use]
-    pub fn is_closed(&self) -> bool {
-        self.line.closed.get().is_some() || self.line.lines.upgrade().is_none_or(|all| all.is_draining.get())
-    }
-
-    /// Closes the connection from the client's side.
-    pub fn close(self) {
-        self.line.close(CloseReason::Client);
     }
 }

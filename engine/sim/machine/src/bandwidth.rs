@@ -42,6 +42,8 @@ pub struct IoCap {
     slice_nanos: u64,
     /// How far the load may run ahead of the rate.
     burst: Duration,
+    /// A larger transfer counts as several operations.
+    op_bytes_max: u64,
 }
 
 impl IoCap {
@@ -53,6 +55,7 @@ impl IoCap {
             is_shared: false,
             slice_nanos: CGROUP_SLICE_NANOS,
             burst: Duration::ZERO,
+            op_bytes_max: u64::MAX,
         }
     }
 
@@ -72,6 +75,12 @@ impl IoCap {
     #[must_use]
     pub const fn steady(self) -> IoCap {
         IoCap { slice_nanos: 1, ..self }
+    }
+
+    /// Counts a transfer as one operation per `op_bytes_max`, as cloud volumes do.
+    #[must_use]
+    pub const fn splitting_at(self, op_bytes_max: u64) -> IoCap {
+        IoCap { op_bytes_max, ..self }
     }
 
     /// The cap, as an operator would state it to the broker.
@@ -130,6 +139,7 @@ impl Throttle {
     ) -> Duration {
         let (op_budget, byte_budget) =
             &mut self.directions[if cap.is_shared { 0 } else { direction as usize }];
+        let ops = ops + bytes.saturating_sub(1) / cap.op_bytes_max;
         let for_op = op_budget.charge(cap.rate.ops, cap.slice_nanos, now, ops);
         for_op.max(byte_budget.charge(cap.rate.bytes, cap.slice_nanos, now, bytes)).saturating_sub(cap.burst)
     }

@@ -16,6 +16,7 @@
 //! | [`file_system`], `inode` | directory entries and file contents, split into durable and cached state |
 //! | `volume` | one of a machine's disks |
 //! | `memory` | the I/O buffer pool |
+//! | `task`, `cpu` | tasks, and the CPU time that they take on a limited machine |
 //! | `timer` | a pending wake-up in virtual time |
 //! | `trace` | the event trace and its hash |
 //! | [`faults`] | disk fault configuration |
@@ -31,6 +32,7 @@
 mod bandwidth;
 mod clock_model;
 pub mod contract;
+mod cpu;
 mod descriptor;
 mod device;
 pub mod disk;
@@ -48,6 +50,7 @@ pub mod script;
 pub mod sites;
 pub mod start;
 mod tamper;
+mod task;
 mod timer;
 mod trace;
 pub mod universe;

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use base::io::{Loan, Runtime, Slice};
-use base::{Instant, Now};
+use base::{CoreId, Instant, Now};
 use storage::shard::Shard;
 use uuid::Uuid;
 
@@ -28,6 +28,7 @@ const LATE: Duration = Duration::from_millis(200);
 pub struct SimRuntime {
     world: World,
     clock_synchronised: bool,
+    core: Option<CoreId>,
 }
 
 impl SimRuntime {
@@ -35,7 +36,13 @@ impl SimRuntime {
     /// source.
     #[must_use]
     pub fn new(world: World, clock_synchronised: bool) -> SimRuntime {
-        SimRuntime { world, clock_synchronised }
+        SimRuntime { world, clock_synchronised, core: None }
+    }
+
+    /// Returns a runtime whose tasks use the CPU time of `core`. See [`World::limit_cpu`].
+    #[must_use]
+    pub fn on_core(&self, core: CoreId) -> SimRuntime {
+        SimRuntime { core: Some(core), ..self.clone() }
     }
 
     /// Returns the simulated machine that this runtime runs on.
@@ -73,11 +80,11 @@ impl Runtime for SimRuntime {
     }
 
     fn spawn(&self, job: impl Future<Output = ()> + 'static) {
-        self.world.spawn(job);
+        self.start(job);
     }
 
     fn start(&self, job: impl Future<Output = ()> + 'static) -> u64 {
-        self.world.spawn(job)
+        self.world.spawn_on(self.core, Box::pin(job))
     }
 
     async fn stop(&self, job: u64) {
@@ -172,9 +179,10 @@ impl Drop for CopiedLoan {
     }
 }
 
-/// Randomly yields to the scheduler, so that other tasks can run first.
+/// Randomly yields to the scheduler, so that other tasks can run first. With a CPU limit it always yields, so that
+/// the task pays for its work before it does more.
 pub(crate) async fn maybe_take_turns(world: &World) {
-    if world.random(|r| r.within(0..TURNS)) == 0 {
+    if world.is_cpu_limited() || world.random(|r| r.within(0..TURNS)) == 0 {
         world.sleep(Duration::from_nanos(1)).await;
     }
 }

@@ -143,13 +143,18 @@ impl Universe {
             return world.step();
         }
         let due = |world: &World| if world.is_ready() { Some(0) } else { world.next_timer() };
-        let timers = all().filter_map(|(world, thaws)| Some((due(world)?.max(thaws), Some(world))));
+        let timers = all()
+            .enumerate()
+            .filter_map(|(machine, (world, thaws))| Some((due(world)?.max(thaws), Some(machine))));
         let events = self.net.next_event().map(|time| (time, None));
         match timers.chain(events).min_by_key(|(time, _)| *time) {
             Some((time, whose)) if time <= end => {
                 self.set_clock(time.max(self.clock.get()));
                 match whose {
-                    Some(world) => world.step(),
+                    Some(machine) => {
+                        CURRENT_STEP.set((machine, self.clock.get()));
+                        self.machines[machine].step()
+                    }
                     None => {
                         self.net.advance(self.clock.get());
                         true
@@ -162,6 +167,7 @@ impl Universe {
 
     fn set_clock(&self, now: u64) {
         self.clock.set(now);
+        self.net.set_clock(now);
         self.machines.iter().for_each(|world| world.set_clock(now));
     }
 }

@@ -4,22 +4,25 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::future::Future;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Wake, Waker};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use base::io::FileName;
-use base::{Instant, Now, Signal, WallMs};
+use base::{CoreId, Instant, Now, Signal, WallMs};
 
 use crate::clock_model::ClockModel;
+use crate::cpu::Cpu;
 use crate::disk::SimDisk;
 use crate::faults::{CrashPoint, Faults};
 use crate::file_system::{Counters, Storage};
 use crate::inode::PageCorruption;
 use crate::random::Random;
+pub use crate::task::both;
+use crate::task::{Ready, Task, TaskWaker};
 use crate::timer::Timer;
 use crate::trace::Trace;
 use crate::volume::Volume;
@@ -54,10 +57,11 @@ impl Drop for World {
     }
 }
 
-type Task = Pin<Box<dyn Future<Output = ()>>>;
-
 pub(crate) struct Inner {
-    tasks: RefCell<BTreeMap<u64, (Task, Waker)>>,
+    tasks: RefCell<BTreeMap<u64, Task>>,
+    cpu: RefCell<Cpu>,
+    /// Whether `cpu` has a limit. Tasks read this while `cpu` is borrowed.
+    is_cpu_limited: Cell<bool>,
     next_task: Cell<u64>,
     ready: Ready,
     timers: RefCell<BinaryHeap<Timer>>,
@@ -86,46 +90,6 @@ pub(crate) struct Inner {
 /// An invariant check. Its argument is the number of steps so far.
 type Check = Box<dyn Fn(usize)>;
 
-type Ready = Arc<ReadyTasks>;
-
-/// The tasks that are ready to run. The simulation has only one thread, but this type must be `Sync` because wakers
-/// use it.
-#[derive(Default)]
-struct ReadyTasks {
-    tasks: Mutex<Vec<u64>>,
-    /// Whether any task is ready. This flag is read for every machine at every simulation step, where taking the lock
-    /// would be a large part of the step's cost.
-    has_any: AtomicBool,
-}
-
-impl ReadyTasks {
-    fn update<T>(&self, change: impl FnOnce(&mut Vec<u64>) -> T) -> T {
-        let mut tasks = self.tasks.lock().expect("one thread cannot poison a lock");
-        let result = change(&mut tasks);
-        self.has_any.store(!tasks.is_empty(), Ordering::Relaxed);
-        result
-    }
-}
-
-struct TaskWaker {
-    task: u64,
-    ready: Ready,
-}
-
-impl Wake for TaskWaker {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        self.ready.update(|ready| {
-            if !ready.contains(&self.task) {
-                ready.push(self.task);
-            }
-        });
-    }
-}
-
 impl World {
     /// Creates a machine with an empty disk.
     #[must_use]
@@ -133,6 +97,8 @@ impl World {
         let volume = Rc::new(Volume::new());
         let inner = Inner {
             tasks: RefCell::default(),
+            cpu: RefCell::default(),
+            is_cpu_limited: Cell::new(false),
             next_task: Cell::new(0),
             ready: Ready::default(),
             timers: RefCell::default(),
@@ -323,11 +289,32 @@ impl World {
     /// Spawns a task and returns its ID. The task runs until it completes, the machine crashes, or
     /// [`World::stop_task`] cancels it.
     pub fn spawn(&self, task: impl Future<Output = ()> + 'static) -> u64 {
+        self.spawn_on(None, Box::pin(task))
+    }
+
+    pub(crate) fn spawn_on(&self, core: Option<CoreId>, future: Pin<Box<dyn Future<Output = ()>>>) -> u64 {
         let number = self.inner.next_task.replace(self.inner.next_task.get() + 1);
         let waker = Waker::from(Arc::new(TaskWaker { task: number, ready: self.inner.ready.clone() }));
         waker.wake_by_ref();
-        self.inner.tasks.borrow_mut().insert(number, (Box::pin(task), waker));
+        self.inner.tasks.borrow_mut().insert(number, Task { future, waker, core });
         number
+    }
+
+    /// Limits the record bytes per second that all cores together handle, also after restarts.
+    pub fn limit_cpu(&self, bytes_per_second: Option<u64>) {
+        self.inner.cpu.borrow_mut().limit = bytes_per_second;
+        self.inner.is_cpu_limited.set(bytes_per_second.is_some());
+    }
+
+    /// Returns whether the tasks of cores take virtual time.
+    #[must_use]
+    pub fn is_cpu_limited(&self) -> bool {
+        self.inner.is_cpu_limited.get()
+    }
+
+    /// Subjects a core to the CPU limit until the machine stops. `meter` returns the record bytes that it has handled.
+    pub fn meter_core(&self, core: CoreId, meter: impl Fn() -> u64 + 'static) {
+        self.inner.cpu.borrow_mut().add_core(core, Box::new(meter));
     }
 
     /// Cancels a task at its current await point. A task cannot cancel itself.
@@ -436,9 +423,11 @@ impl World {
         self.inner.ready.has_any.load(Ordering::Relaxed)
     }
 
-    /// Returns the deadline of the next timer, in nanoseconds.
+    /// Returns the deadline of the next timer or turn on a limited core, in nanoseconds.
     pub(crate) fn next_timer(&self) -> Option<u64> {
-        self.inner.timers.borrow().peek().map(|timer| timer.at)
+        let timer = self.inner.timers.borrow().peek().map(|timer| timer.at);
+        let Some((turn, _)) = self.inner.cpu.borrow().next_turn() else { return timer };
+        Some(turn.min(timer.unwrap_or(u64::MAX)))
     }
 
     /// Sets the virtual time. The universe calls this to keep the clocks of its machines in step.
@@ -454,19 +443,34 @@ impl World {
             len => Some(ready.swap_remove(self.random(|r| r.index(len)))),
         });
         let Some(number) = task else { return self.pass_time() };
-        let Some((mut task, waker)) = self.inner.tasks.borrow_mut().remove(&number) else { return true };
-        let life = self.inner.life.get();
-        let poll = task.as_mut().poll(&mut Context::from_waker(&waker));
-        assert_eq!(life, self.inner.life.get(), "a task cannot cut its own power");
-        if poll.is_pending() {
-            self.inner.tasks.borrow_mut().insert(number, (task, waker));
+
+        let core = self.is_cpu_limited().then(|| self.inner.tasks.borrow().get(&number)?.core).flatten();
+        if !core.is_some_and(|core| self.inner.cpu.borrow_mut().enqueue(core, number)) {
+            self.poll(number);
         }
-        let turn = self.inner.steps.get() as usize;
-        self.inner.checks.borrow().iter().for_each(|check| check(turn));
         true
     }
 
+    fn poll(&self, number: u64) {
+        let Some(mut task) = self.inner.tasks.borrow_mut().remove(&number) else { return };
+        let life = self.inner.life.get();
+        let poll = task.future.as_mut().poll(&mut Context::from_waker(&task.waker));
+        assert_eq!(life, self.inner.life.get(), "a task cannot cut its own power");
+        if poll.is_pending() {
+            self.inner.tasks.borrow_mut().insert(number, task);
+        }
+        let turn = self.inner.steps.get() as usize;
+        self.inner.checks.borrow().iter().for_each(|check| check(turn));
+    }
+
     fn pass_time(&self) -> bool {
+        let turn = self.inner.cpu.borrow().next_turn();
+        if let Some((at, core)) = turn.filter(|(at, _)| Some(*at) == self.next_timer()) {
+            self.inner.clock.set(self.inner.clock.get().max(at));
+            self.inner.cpu.borrow_mut().run_turn(core, self.inner.clock.get(), |task| self.poll(task));
+            return true;
+        }
+
         let timer = self.inner.timers.borrow_mut().pop();
         let Some(timer) = timer else { return false };
         self.inner.clock.set(self.inner.clock.get().max(timer.at));
@@ -508,6 +512,7 @@ impl World {
         drop(tasks);
         let timers = std::mem::take(&mut *self.inner.timers.borrow_mut());
         drop(timers);
+        self.inner.cpu.borrow_mut().reset();
         self.inner.ready.update(Vec::clear);
     }
 }
@@ -563,25 +568,4 @@ impl Future for Sleep {
         }
         Poll::Pending
     }
-}
-
-/// Runs two futures concurrently in one task, and returns both results.
-pub async fn both<A, B>(a: impl Future<Output = A>, b: impl Future<Output = B>) -> (A, B) {
-    let (mut a, mut b) = (pin!(a), pin!(b));
-    let (mut first, mut second) = (None, None);
-    std::future::poll_fn(|cx| {
-        if first.is_none()
-            && let Poll::Ready(value) = a.as_mut().poll(cx)
-        {
-            first = Some(value);
-        }
-        if second.is_none()
-            && let Poll::Ready(value) = b.as_mut().poll(cx)
-        {
-            second = Some(value);
-        }
-        if first.is_some() && second.is_some() { Poll::Ready(()) } else { Poll::Pending }
-    })
-    .await;
-    (first.expect("polled to its end"), second.expect("polled to its end"))
 }

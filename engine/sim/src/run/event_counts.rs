@@ -214,6 +214,8 @@ story! {
     telemetry_pushes,
     /// Requests that a broker received over a slow link.
     slow_requests,
+    /// Periods in which a cluster without faults had more load than it could carry.
+    overloads,
     /// Group requests that did not fit into the memory budget.
     groups_refused,
     /// Producers that were evicted to stay within the memory budget.
@@ -269,7 +271,7 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// The events that occur only in `--cluster` runs.
-const BY_CLUSTER: [&str; 33] = [
+const BY_CLUSTER: [&str; 34] = [
     "failovers",
     "joined",
     "isolated",
@@ -284,6 +286,7 @@ const BY_CLUSTER: [&str; 33] = [
     "full_disk_starts",
     "stalls_on_full_disks",
     "clean_restarts",
+    "overloads",
     "share_acks",
     "redeliveries",
     "dead_letters",
@@ -501,7 +504,7 @@ impl EventCounts {
                 .contains(&name)
         };
         let least = |name: &str| match name {
-            "full_disk_starts" | "stalls_on_full_disks" | "clean_restarts" => minimum(runs, 32),
+            "full_disk_starts" | "stalls_on_full_disks" | "clean_restarts" | "overloads" => minimum(runs, 32),
             name if is_rare(name) || BY_OPTIONAL_CLIENTS.contains(&name) => minimum(runs, 8),
             _ => minimum(runs, 2),
         };

@@ -51,6 +51,17 @@ impl IoLimitPlan {
         }
     }
 
+    /// Replaces the cap and whether it is stated, if `cap` is set.
+    pub(super) fn overridden(self, cap: Option<(IoCap, bool)>) -> IoLimitPlan {
+        cap.map_or(self, |(cap, is_stated)| IoLimitPlan { cap: Some(cap), is_stated, ..self })
+    }
+
+    /// Changes the cap of a disk that is in use.
+    pub(super) fn change_cap(self, disk: &World, scheduler: &DiskScheduler) {
+        disk.faults(|faults| faults.io_cap = self.cap);
+        scheduler.set_limits(self.cap.filter(|_| self.is_stated).map(IoCap::limits).unwrap_or_default());
+    }
+
     /// Caps the disk, and returns a scheduler for the shards of one broker start.
     pub(super) fn apply(self, disk: &World) -> DiskScheduler {
         disk.faults(|faults| (faults.io_cap, faults.is_write_through) = (self.cap, self.is_write_through));

@@ -27,6 +27,7 @@ mod mistakes;
 mod monitoring;
 mod moving_transactions;
 mod new_partition;
+mod overload;
 mod pipelined_producer;
 mod placement;
 mod planted_bugs;

@@ -165,7 +165,7 @@ impl<R: Runtime> ReplicaManager<R> {
     }
 
     /// Whether a broker's disk is currently marked as slow.
-    pub(crate) fn is_slow(&self, node: NodeId, now: Instant) -> bool {
+    pub fn is_slow(&self, node: NodeId, now: Instant) -> bool {
         self.slow_brokers.borrow().get(&node).is_some_and(|until| now < *until)
     }
 

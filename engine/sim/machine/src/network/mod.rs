@@ -6,6 +6,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `pipe` | one direction of a connection, with its in-flight and delivered frames |
+//! | `shaper` | the division of a slow link between its connections |
 //! | `state` | all connections, scheduled events and fault injection |
 //! | `link` | implements `base::io::Network` |
 //! | `faults` | fault configuration and counters |
@@ -15,9 +16,11 @@
 mod faults;
 mod link;
 mod pipe;
+mod shaper;
 mod state;
 
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use base::io::Address;
 pub use faults::{NetFaultCounts, NetFaults};
@@ -85,7 +88,17 @@ impl Net {
 
     /// Puts a machine behind a slow link, which all its connections share, until [`Net::heal`].
     pub fn limit_bandwidth(&self, machine: usize, bytes_per_second: u64) {
-        self.state().bandwidths.insert(machine, bytes_per_second);
+        self.state().limit_bandwidth(machine, bytes_per_second);
+    }
+
+    /// Makes all slow links fast again.
+    pub fn lift_bandwidth_limits(&self) {
+        self.state().lift_bandwidth_limits();
+    }
+
+    /// Adds `time` to the round trip of the frames between a machine and all others.
+    pub fn add_round_trip(&self, machine: usize, time: Duration) {
+        self.state().delays.insert(machine, time.as_nanos() as u64 / 2);
     }
 
     /// Stops injecting faults and resumes stalled connections. Connections that broke silently stay broken.
@@ -101,6 +114,11 @@ impl Net {
     /// Returns the time of the next event, in nanoseconds.
     pub(crate) fn next_event(&self) -> Option<u64> {
         self.state().next_event()
+    }
+
+    /// Sets the time without processing events.
+    pub(crate) fn set_clock(&self, now: u64) {
+        self.state().clock = now;
     }
 
     /// Advances the time to `now` and processes all due events.

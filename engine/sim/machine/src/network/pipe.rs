@@ -7,10 +7,14 @@ use std::task::{Context, Waker};
 /// this is accepted only when the buffers are empty.
 const HELD_BYTES: usize = 256 * 1024;
 
+/// The size to which Linux grows the buffers of a connection with a long round trip.
+const DISTANT_HELD_BYTES: usize = 4 * 1024 * 1024;
+
+const NANO: u64 = 1_000_000_000;
+
 /// An item in flight on a connection.
 pub(super) enum PipeItem {
-    /// A frame, and the time at which its first byte arrives.
-    Frame(Vec<u8>, u64),
+    Frame(Vec<u8>),
     End,
 }
 
@@ -27,6 +31,10 @@ pub(super) enum SendOutcome {
 pub(super) struct SimPipe {
     pub(super) from: usize,
     pub(super) to: usize,
+    /// The items that wait for a slow link, with their latencies. They follow those in `under_way`.
+    queued: VecDeque<(u64, PipeItem)>,
+    /// The transmitted part of the first queued item, in billionths of a byte.
+    transmitted: u64,
     /// The in-flight items with their arrival times.
     under_way: VecDeque<(u64, PipeItem)>,
     arrived: VecDeque<Vec<u8>>,
@@ -49,6 +57,8 @@ impl SimPipe {
         SimPipe {
             from,
             to,
+            queued: VecDeque::new(),
+            transmitted: 0,
             under_way: VecDeque::new(),
             arrived: VecDeque::new(),
             arrived_bytes: 0,
@@ -75,7 +85,7 @@ impl SimPipe {
 
     /// Returns whether any frames are in flight.
     pub(super) fn is_busy(&self) -> bool {
-        self.under_way.iter().any(|(_, parcel)| matches!(parcel, PipeItem::Frame(..)))
+        self.under_way.iter().chain(&self.queued).any(|(_, parcel)| matches!(parcel, PipeItem::Frame(..)))
     }
 
     /// Returns the arrival time of the last in-flight item.
@@ -83,41 +93,63 @@ impl SimPipe {
         self.under_way.back().map_or(0, |(due, _)| *due)
     }
 
-    pub(super) fn takes(&self, bytes: usize) -> SendOutcome {
-        match (self.is_closed, self.held == 0 || self.held + bytes <= HELD_BYTES) {
+    pub(super) fn takes(&self, bytes: usize, is_distant: bool) -> SendOutcome {
+        let held_max = if is_distant { DISTANT_HELD_BYTES } else { HELD_BYTES };
+        match (self.is_closed, self.held == 0 || self.held + bytes <= held_max) {
             (true, _) => SendOutcome::Never,
             (_, true) => SendOutcome::Yes,
             _ => SendOutcome::Later,
         }
     }
 
-    /// Sends a frame whose bytes arrive evenly between `first` and `due`.
-    pub(super) fn send(&mut self, (first, due): (u64, u64), frame: Vec<u8>) {
+    /// Sends a frame that arrives at `due`.
+    pub(super) fn send(&mut self, due: u64, frame: Vec<u8>) {
         self.held += frame.len();
-        self.under_way.push_back((due, PipeItem::Frame(frame, first)));
+        self.under_way.push_back((due, PipeItem::Frame(frame)));
+    }
+
+    /// Queues a frame for a slow link. It arrives `latency` after the link has transmitted its last byte.
+    pub(super) fn queue(&mut self, latency: u64, frame: Vec<u8>) {
+        self.held += frame.len();
+        self.queued.push_back((latency, PipeItem::Frame(frame)));
+    }
+
+    /// Returns the nanoseconds that the rest of the first queued item takes at `rate` bytes per second.
+    pub(super) fn time_to_transmit(&self, rate: u64) -> Option<u64> {
+        let bytes = match self.queued.front()? {
+            (_, PipeItem::Frame(frame)) => frame.len() as u64,
+            (_, PipeItem::End) => 0,
+        };
+        Some((bytes * NANO).saturating_sub(self.transmitted).div_ceil(rate))
+    }
+
+    /// Transmits the first queued item for the `nanos` before `now`. Returns its arrival time if that completes it.
+    pub(super) fn transmit(&mut self, rate: u64, nanos: u64, now: u64) -> Option<u64> {
+        if nanos < self.time_to_transmit(rate)? {
+            self.transmitted += rate * nanos;
+            return None;
+        }
+
+        let (latency, item) = self.queued.pop_front()?;
+        let due = self.last_due().max(now + latency);
+        self.transmitted = 0;
+        self.under_way.push_back((due, item));
+        Some(due)
     }
 
     /// Returns the bytes that have arrived. A partly arrived frame counts only while the pipe is not blocked.
     pub(super) fn arrived_bytes(&self, now: u64, is_blocked: bool) -> u64 {
-        let partial = match self.under_way.front() {
-            Some((due, PipeItem::Frame(frame, first))) if (*first..*due).contains(&now) => {
-                frame.len() as u64 * (now - first) / (due - first)
-            }
-            _ => 0,
-        };
-        self.arrived_bytes + if is_blocked || self.stalled_until > now { 0 } else { partial }
-    }
-
-    /// Makes all in-flight items due by `now`.
-    pub(super) fn hurry(&mut self, now: u64) {
-        self.under_way.iter_mut().for_each(|(due, _)| *due = now.min(*due));
+        self.arrived_bytes + if is_blocked || self.stalled_until > now { 0 } else { self.transmitted / NANO }
     }
 
     /// Closes the sending side. The end of the stream arrives at `due`.
     pub(super) fn end(&mut self, due: u64) {
         if !self.is_closed {
             self.is_closed = true;
-            self.under_way.push_back((due, PipeItem::End));
+            match self.queued.is_empty() {
+                true => self.under_way.push_back((due, PipeItem::End)),
+                false => self.queued.push_back((0, PipeItem::End)),
+            }
         }
         self.wake();
     }
@@ -136,9 +168,10 @@ impl SimPipe {
         self.wake();
     }
 
-    /// Drops all in-flight items except the first `kept`. Returns the number of lost frames.
+    /// Drops all in-flight items except the first `kept`, and all queued ones. Returns the number of lost frames.
     pub(super) fn lose(&mut self, kept: usize) -> u64 {
-        let lost = self.under_way.drain(kept.min(self.under_way.len())..);
+        self.transmitted = 0;
+        let lost = self.under_way.drain(kept.min(self.under_way.len())..).chain(self.queued.drain(..));
         let frames = lost.filter(|(_, parcel)| matches!(parcel, PipeItem::Frame(..))).count();
         frames as u64
     }
@@ -152,11 +185,11 @@ impl SimPipe {
         let mut unheard = false;
         while self.stalled_until <= now && self.under_way.front().is_some_and(|(due, _)| *due <= now) {
             match self.under_way.pop_front() {
-                Some((_, PipeItem::Frame(frame, _))) if self.is_unheard => {
+                Some((_, PipeItem::Frame(frame))) if self.is_unheard => {
                     self.held -= frame.len();
                     unheard = true;
                 }
-                Some((_, PipeItem::Frame(frame, _))) => {
+                Some((_, PipeItem::Frame(frame))) => {
                     self.arrived_bytes += frame.len() as u64;
                     self.arrived.push_back(frame);
                 }

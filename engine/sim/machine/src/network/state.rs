@@ -8,6 +8,7 @@ use base::io::{Address, LinkError};
 
 use super::faults::{NetFaultCounts, NetFaults};
 use super::pipe::{ReceiveOutcome, SendOutcome, SimPipe};
+use super::shaper::fair_rates;
 use crate::random::Random;
 
 const US: u64 = 1_000;
@@ -52,7 +53,10 @@ struct SimListener {
 }
 
 pub(super) struct State {
+    /// The time of the last event. Random latencies count from here, so that a frame may also arrive at once.
     now: u64,
+    /// The current time.
+    pub(super) clock: u64,
     random: Random,
     pub(super) faults: NetFaults,
     pub(super) broken: NetFaultCounts,
@@ -60,7 +64,14 @@ pub(super) struct State {
     /// Machines whose inter-broker port drops everything sent to it.
     closed_ports: BTreeSet<usize>,
     /// The bandwidth of each machine that has a slow link, in bytes per second and direction.
-    pub(super) bandwidths: BTreeMap<usize, u64>,
+    bandwidths: BTreeMap<usize, u64>,
+    /// The extra one-way latency of each distant machine.
+    pub(super) delays: BTreeMap<usize, u64>,
+    /// The rate of each pipe that has items queued for a slow link, by connection and side.
+    rates: BTreeMap<(u64, usize), u64>,
+    /// The time up to which those pipes have transmitted, and the time at which the next item is complete.
+    transmitted_until: u64,
+    next_transmitted: Option<u64>,
     events: BinaryHeap<Reverse<(u64, u64, Event)>>,
     last: u64,
     connections: BTreeMap<u64, PipePair>,
@@ -72,12 +83,17 @@ impl State {
     pub(super) fn new(random: Random) -> State {
         State {
             now: 0,
+            clock: 0,
             random,
             faults: NetFaults::default(),
             broken: NetFaultCounts::default(),
             blocked: BTreeSet::new(),
             closed_ports: BTreeSet::new(),
             bandwidths: BTreeMap::new(),
+            delays: BTreeMap::new(),
+            rates: BTreeMap::new(),
+            transmitted_until: 0,
+            next_transmitted: None,
             events: BinaryHeap::new(),
             last: 0,
             connections: BTreeMap::new(),
@@ -97,12 +113,17 @@ impl State {
     }
 
     pub(super) fn next_event(&self) -> Option<u64> {
-        self.events.peek().map(|Reverse((time, ..))| *time)
+        let event = self.events.peek().map(|Reverse((time, ..))| *time);
+        self.next_transmitted.map_or(event, |time| Some(time.min(event.unwrap_or(FOR_EVER))))
     }
 
     pub(super) fn advance(&mut self, now: u64) {
         self.now = now;
-        while self.next_event().is_some_and(|time| time <= now) {
+        if self.next_transmitted.is_some_and(|time| time <= now) {
+            self.transmit(None);
+        }
+
+        while self.events.peek().is_some_and(|Reverse((time, ..))| *time <= now) {
             let Some(Reverse((_, _, event))) = self.events.pop() else { return };
             match event {
                 Event::Look(connection, way) => self.deliver(connection, way),
@@ -171,9 +192,7 @@ impl State {
         self.faults = NetFaults::default();
         self.blocked.clear();
         self.closed_ports.clear();
-        if !std::mem::take(&mut self.bandwidths).is_empty() {
-            self.connections.values_mut().flatten().for_each(|way| way.hurry(self.now));
-        }
+        self.lift_bandwidth_limits();
         for way in self.connections.values_mut().flatten().filter(|way| way.stalled_until < FOR_EVER) {
             way.stalled_until = 0;
         }
@@ -186,6 +205,40 @@ impl State {
                 way.stalled_until = FOR_EVER;
             }
         }
+    }
+
+    // Slow links.
+
+    pub(super) fn limit_bandwidth(&mut self, machine: usize, bytes_per_second: u64) {
+        self.bandwidths.insert(machine, bytes_per_second);
+        self.transmit(None);
+    }
+
+    pub(super) fn lift_bandwidth_limits(&mut self) {
+        self.bandwidths.clear();
+        self.transmit(None);
+    }
+
+    /// Lets the slow links transmit up to the current time, and divides their bandwidth anew. `joining` is a pipe that
+    /// was idle until now.
+    fn transmit(&mut self, joining: Option<(u64, usize)>) {
+        let nanos = self.clock - std::mem::replace(&mut self.transmitted_until, self.clock);
+        let mut busy = Vec::from_iter(joining);
+        for ((connection, side), rate) in std::mem::take(&mut self.rates) {
+            let Some(pipes) = self.connections.get_mut(&connection) else { continue };
+            let due = pipes[side].transmit(rate, nanos, self.clock);
+            busy.extend(pipes[side].time_to_transmit(rate).map(|_| (connection, side)));
+            if let Some(due) = due {
+                self.at(due, Event::Look(connection, side));
+            }
+        }
+
+        let pipes = busy.iter().map(|(connection, side)| &self.connections[connection][*side]);
+        let flows: Vec<_> = pipes.clone().map(|pipe| [pipe.from, pipe.to]).collect();
+        let rates = fair_rates(&flows, &self.bandwidths);
+        let times = pipes.zip(&rates).filter_map(|(pipe, rate)| pipe.time_to_transmit(*rate));
+        self.next_transmitted = times.min().map(|nanos| self.clock + nanos);
+        self.rates = busy.into_iter().zip(rates).collect();
     }
 
     // Outgoing connections.
@@ -290,26 +343,12 @@ impl State {
         self.connections[&connection][side].to
     }
 
-    pub(super) fn arrived_bytes(&self, connection: u64, side: usize) -> u64 {
+    pub(super) fn arrived_bytes(&mut self, connection: u64, side: usize) -> u64 {
+        self.transmit(None);
         let way = &self.connections[&connection][1 - side];
         let is_blocked =
             self.is_blocked(way.from, way.to) || side == 1 && self.closed_ports.contains(&way.to);
         way.arrived_bytes(self.now, is_blocked)
-    }
-
-    /// Returns how long the slow links at both ends take for a frame, in nanoseconds. A link's bandwidth is divided
-    /// among the connections that have frames in flight when this one is sent.
-    fn transfer_time(&self, (connection, side): (u64, usize), bytes: usize) -> u64 {
-        let this = &self.connections[&connection][side];
-        let time = |end: fn(&SimPipe) -> usize| {
-            let rate = self.bandwidths.get(&end(this))?;
-            let all = self.connections.values().flatten();
-            let shares = |way: &&SimPipe| {
-                end(way) == end(this) && way.last_due() > self.now && !std::ptr::eq(*way, this)
-            };
-            Some(bytes as u64 * (1 + all.filter(shares).count() as u64) * 1_000 * MS / rate)
-        };
-        time(|way| way.from).max(time(|way| way.to)).unwrap_or(0)
     }
 
     /// Sends the contents of `frame` once the pipe has capacity, leaving `frame` empty.
@@ -319,9 +358,9 @@ impl State {
         frame: &mut Vec<u8>,
         cx: &Context<'_>,
     ) -> Poll<Result<(), LinkError>> {
-        let transfer_time = self.transfer_time((connection, side), frame.len());
         let way = &mut self.connections.get_mut(&connection).expect("one end is open")[side];
-        match way.takes(frame.len()) {
+        let delay: u64 = [way.from, way.to].iter().filter_map(|machine| self.delays.get(machine)).sum();
+        match way.takes(frame.len(), delay > 0) {
             SendOutcome::Never => return Poll::Ready(Err(LinkError::Ended)),
             SendOutcome::Later => {
                 way.wait(cx);
@@ -329,19 +368,31 @@ impl State {
             }
             SendOutcome::Yes => {}
         }
+
         let is_slow = self.random.chance(self.faults.slow_ppm);
         self.broken.slow += u64::from(is_slow);
         let takes = self.random.within(if is_slow { SLOW } else { LATENCY });
-        let first = way.last_due().max(self.now + takes);
-        let due = first + transfer_time;
-        way.send((first, due), std::mem::take(frame));
+        let due = way.last_due().max(self.now + takes);
+        let is_transmitting = self.rates.contains_key(&(connection, side));
+        let is_limited = self.bandwidths.contains_key(&way.from) || self.bandwidths.contains_key(&way.to);
+        let is_queued = is_transmitting || is_limited || delay > 0;
+        match is_queued {
+            true => way.queue(takes + delay, std::mem::take(frame)),
+            false => way.send(due, std::mem::take(frame)),
+        }
+
         if self.random.chance(self.faults.stalled_ppm) && way.stalled_until < self.now {
             self.broken.stalled += 1;
             way.stalled_until = self.now + self.random.within(STALL);
             let until = way.stalled_until;
             self.at(until, Event::Look(connection, side));
         }
-        self.at(due, Event::Look(connection, side));
+        if !is_queued {
+            self.at(due, Event::Look(connection, side));
+        } else if !is_transmitting {
+            self.transmit(Some((connection, side)));
+        }
+
         if self.random.chance(self.faults.cut_ppm) {
             self.cut(connection);
         }

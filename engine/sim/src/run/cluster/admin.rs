@@ -40,7 +40,10 @@ pub(super) fn config<'a>(name: &'a str, value: &'a str) -> create_topics::TopicC
 }
 
 /// Builds the CreateTopics entry for a topic, with the given brokers as the replicas of each partition.
-fn assigned(name: &str, partitions: impl IntoIterator<Item = Vec<usize>>) -> create_topics::Topic<'_> {
+pub(super) fn assigned(
+    name: &str,
+    partitions: impl IntoIterator<Item = Vec<usize>>,
+) -> create_topics::Topic<'_> {
     let assignments = partitions.into_iter().zip(0..).map(|(replicas, partition_index)| {
         let broker_ids = replicas.into_iter().map(|broker| id(broker).0).collect();
         create_topics::ReplicaAssignment { partition_index, broker_ids }

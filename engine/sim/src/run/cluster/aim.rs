@@ -47,6 +47,7 @@ fn features_for(event: &str) -> Option<&'static [Feature]> {
         "tasks_revoked" | "commits_fenced" | "streams_transactions" => &[StreamsGroups, Transactions],
         "partitions_added" | "offsets_reset" | "members_expired" => &[GroupOperations],
         "telemetry_pushes" => &[Telemetry],
+        "overloads" => &[Overload],
         "slow_requests" => &[SlowLinks],
         "groups_refused" | "producers_evicted" => &[MemoryLimits],
         "uploads" | "remote_reads" | "remote_expiries" | "objects_deleted" | "bucket_faults"

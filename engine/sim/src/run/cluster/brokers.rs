@@ -295,6 +295,13 @@ impl Brokers {
         Some(node.connect_over(&self.client_link, random.index(node.cores.len())))
     }
 
+    /// Like [`Brokers::connect`], but over a fast link of its own, so that requests use the broker's receive memory.
+    pub(super) fn connect_with_socket(&self, broker: usize, random: &mut Random) -> Option<Connection> {
+        let nodes = self.nodes.borrow();
+        let node = nodes[broker].as_ref()?;
+        Some(node.connect_over(&ClientLink::new(FAST), random.index(node.cores.len())))
+    }
+
     /// Sends a request and returns the response body, or `None` on a timeout or disconnect.
     pub(super) async fn call<'a, M: Message<'a>>(
         &self,

@@ -92,6 +92,8 @@ pub enum Feature {
     ManyShards,
     /// Disks stay small, and a stalled transaction fills them. Implies tiering and transactions
     SmallDisks,
+    /// Producers offer 2 to 10 times what the links, disks or CPUs carry. Excludes small disks and many shards
+    Overload,
 }
 
 impl Feature {
@@ -114,6 +116,7 @@ impl Feature {
                 | Feature::UncleanElection
                 | Feature::Corruption
                 | Feature::Rollback
+                | Feature::Overload
         )
     }
 }
@@ -162,6 +165,8 @@ impl FeatureOverrides {
                 Feature::SmallDisks => feature.random(seed).coin(),
                 // Every shard adds its own journal, timers and connections to the cost of a run.
                 Feature::ManyShards => feature.random(seed).index(32) == 0,
+                // The load moves far more bytes than all other workloads together.
+                Feature::Overload => feature.random(seed).index(8) == 0,
                 Feature::ShareGroups | Feature::StreamsGroups | Feature::GroupOperations => {
                     feature.random(seed).coin()
                 }
@@ -176,6 +181,14 @@ impl FeatureOverrides {
             && !self.off.contains(&Feature::Transactions);
         if features.remove(&Feature::SmallDisks) && (is_possible || self.on.contains(&Feature::SmallDisks)) {
             features.extend([Feature::SmallDisks, Feature::Tiering, Feature::Transactions]);
+        }
+
+        // The load would fill small disks, and the idle work of many shards would alone exceed the scaled-down limits.
+        let excluded = [Feature::SmallDisks, Feature::ManyShards];
+        if self.on.contains(&Feature::Overload) {
+            features.retain(|feature| !excluded.contains(feature));
+        } else if excluded.iter().any(|feature| features.contains(feature)) {
+            features.remove(&Feature::Overload);
         }
         features
     }

@@ -12,7 +12,8 @@ use sim_machine::network::Net;
 use sim_machine::random::Random;
 use sim_machine::universe::Universe;
 use sim_machine::world::World;
-use sim_machine::{Corruption, DiskSnapshot};
+use sim_machine::{Corruption, DiskSnapshot, IoCap};
+use storage::shard::DiskScheduler;
 use uuid::Uuid;
 
 use super::brokers::{BROKERS, Brokers, id};
@@ -66,6 +67,10 @@ struct Machine {
     missing_disk: Option<usize>,
     /// A snapshot of each disk by number, with the value of `unclean` at that time.
     backup: Option<(BTreeMap<usize, DiskSnapshot>, bool)>,
+    /// The cap that replaces the plan's during an overload, and whether the broker knows it.
+    disk_cap: Option<(IoCap, bool)>,
+    /// The disks of the last start, with their schedulers.
+    schedulers: Vec<(World, DiskScheduler)>,
 }
 
 pub(super) struct Machines<'a> {
@@ -163,7 +168,7 @@ impl<'a> Machines<'a> {
         self.brokers.story.borrow_mut().full_disk_starts += u64::from(self.machines[broker].is_filled);
         let (plan, machine) = (self.plan, &mut self.machines[broker]);
         (machine.starts_at, machine.is_running) = (None, true);
-        let cores = self.universe.random(|r| r.within(1..plan.cores_max + 1));
+        let cores = self.universe.random(|r| r.within(plan.cores_min..plan.cores_max + 1));
         let cores = plan.small_disks.map_or(cores, |disks| disks.cores) as u16;
         self.brokers.trace(|| format!("machine {broker} starts broker {} on {cores} cores", id(broker).0));
         let mut settings = plan.broker_settings();
@@ -201,17 +206,17 @@ impl<'a> Machines<'a> {
         }
         setup.directory = Uuid::from_u128(100 * (1 + machine.disks_replaced) + broker as u128);
         with_log_dirs(&mut setup, self.universe.machine(broker), &machine.disks);
-        let mut io_limits = match plan.has(Feature::IopsLimits) {
-            true => IoLimitPlan::enabled(&mut Feature::IopsLimits.random(plan.seed).split()),
-            false => IoLimitPlan::default(),
-        };
+        let mut io_limits = io_limits_of(plan).overridden(machine.disk_cap);
         if plan.has(Feature::WriteThrough) {
             io_limits = self.universe.random(|random| io_limits.with_write_through(random));
         }
         let world = self.universe.machine(broker);
         setup.scheduler = io_limits.apply(world);
+        machine.schedulers = vec![(world.clone(), setup.scheduler.clone())];
         for dir in &mut setup.extra_dirs {
-            dir.scheduler = io_limits.apply(&world.log_dir(dir.id.as_u64_pair().1 as usize));
+            let disk = world.log_dir(dir.id.as_u64_pair().1 as usize);
+            dir.scheduler = io_limits.apply(&disk);
+            machine.schedulers.push((disk, dir.scheduler.clone()));
         }
         setup.unclean = std::mem::replace(&mut machine.unclean, true);
         setup.advertised[0].host = format!("machine-{broker}");
@@ -305,6 +310,13 @@ impl<'a> Machines<'a> {
             Err(error) if was_full && error.fault == DiskFault::NoSpace => {}
             Err(error) => self.brokers.fail(format!("broker {} does not stop: {error}", id(broker).0)),
         }
+    }
+
+    /// Caps a broker's disks, and states the cap to the broker if the flag is set. `None` restores the plan's limits.
+    pub(super) fn limit_disks(&mut self, broker: usize, cap: Option<(IoCap, bool)>) {
+        let (machine, limits) = (&mut self.machines[broker], io_limits_of(self.plan).overridden(cap));
+        machine.disk_cap = cap;
+        machine.schedulers.iter().for_each(|(disk, scheduler)| limits.change_cap(disk, scheduler));
     }
 
     /// Cuts the link between two brokers in both directions.
@@ -461,6 +473,13 @@ impl<'a> Machines<'a> {
                 }
             }
         }
+    }
+}
+
+fn io_limits_of(plan: &Plan) -> IoLimitPlan {
+    match plan.has(Feature::IopsLimits) {
+        true => IoLimitPlan::enabled(&mut Feature::IopsLimits.random(plan.seed).split()),
+        false => IoLimitPlan::default(),
     }
 }
 

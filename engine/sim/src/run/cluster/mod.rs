@@ -19,6 +19,7 @@
 //! | `streams`, `streams_commit` | a streams group and its offset commits |
 //! | `group_operations` | added partitions, offset resets and member expiry, in a group of any type |
 //! | `slow_links` | limited bandwidth for clients and between brokers |
+//! | [`overload`] | more load than the links, disks or CPUs carry, and its invariants |
 //! | `telemetry` | a client metrics subscription and its client |
 //! | [`tiering`] | tiered storage, bucket faults and their invariants |
 //! | `transactor`, `keyed_writer` | the keyed topic's transactional and non-transactional producers |
@@ -63,6 +64,7 @@ mod log_dirs;
 mod machines;
 mod members;
 mod memory_limits;
+pub mod overload;
 pub mod plan;
 mod producer;
 mod queue;

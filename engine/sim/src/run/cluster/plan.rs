@@ -12,6 +12,7 @@ use super::brokers::BROKERS;
 use super::features::{Feature, FeatureOverrides};
 use super::group_operations::{HEARTBEAT_MS, SESSION_MS};
 use super::members::MEMBERS;
+use super::overload::OverloadPlan;
 use super::slow_links::SlowLinksPlan;
 use super::small_disks::SmallDisks;
 use super::tiering::{StallEnd, TieringAct, TieringPlan};
@@ -206,13 +207,15 @@ pub struct Plan {
     pub(super) keyed: Option<Topic>,
     /// `min.insync.replicas` of the coordinators' topics.
     pub(super) internal_in_sync_min: u16,
-    /// The maximum number of cores per broker. A broker gets a random number of cores at each start.
+    /// The bounds on the number of cores per broker. A broker gets a random number of cores at each start.
+    pub(super) cores_min: u64,
     pub(super) cores_max: u64,
     /// The monotonic clock at the start of the run.
     pub(super) uptime: Duration,
     pub(super) backlog: BacklogPlan,
     pub(super) faults: NetFaults,
     pub(super) slow_links: Option<SlowLinksPlan>,
+    pub(super) overload: Option<OverloadPlan>,
     pub(super) tiering: Option<TieringPlan>,
     pub(super) small_disks: Option<SmallDisks>,
     /// A restart of the cluster after it has recovered.
@@ -277,10 +280,12 @@ impl Plan {
             topics,
             keyed: (has(Feature::Transactions) || has(Feature::Compaction)).then_some(keyed),
             internal_in_sync_min: random.within(copies_min.into()..3) as u16,
+            cores_min: 1,
             cores_max: random.within(1..4).max(if has(Feature::ManyShards) { MANY_SHARDS } else { 1 }),
             uptime: if has(Feature::Overflow) { before_wrap } else { Duration::ZERO },
             faults: if has(Feature::FlakyNetwork) { FLAKY_NETWORK } else { NetFaults::default() },
             slow_links: has(Feature::SlowLinks).then(|| SlowLinksPlan::draw(seed, first)),
+            overload: None,
             tiering: None,
             small_disks: None,
             clean_restart: None,
@@ -316,6 +321,7 @@ impl Plan {
             let late = (random.index(4) > 0).then(|| random.index(brokers));
             plan.clean_restart = Some(CleanRestart { first, pause, late });
         }
+        plan.overload = plan.has(Feature::Overload).then(|| OverloadPlan::draw(&plan));
         // These runs spend the time on their own scenarios.
         if plan.small_disks.is_some() || plan.clean_restart.is_some() {
             (plan.absent, plan.unmounted) = (None, None);

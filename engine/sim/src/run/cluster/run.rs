@@ -16,6 +16,7 @@ use super::invariants::{check_high_watermarks, check_stabilized, note_losses};
 use super::ledger::{Partition, batches};
 use super::log_dirs::{check_directories_online, check_single_copy, images_agree, move_replicas};
 use super::machines::Machines;
+use super::overload::Load;
 use super::plan::{Act, Plan, Shutdown, Tampering};
 use super::read_back::check_last_copies;
 use super::reassigner::{diverge, maintain_leader, move_to_cores, reassign, rotate_leader};
@@ -41,28 +42,10 @@ const CLIENTS: usize = BROKERS;
 pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let universe = Universe::new(plan.seed ^ 0xc1, BROKERS + 1);
     universe.pass(plan.uptime);
-    let count = plan.first + usize::from(plan.joins_at.is_some());
-    let bucket = plan.tiering.map(|tiering| {
-        let bucket = SimBucket::new(tiering.seed, universe.machine(CLIENTS));
-        if tiering.seed & 1 == 1 {
-            bucket.ignore_checksums();
-        }
-        bucket
-    });
-    let brokers = Rc::new(Brokers::new(universe.machine(CLIENTS).clone(), count, bucket, printed));
-    brokers.trace(|| format!("{:?}", Plan { ops: Vec::new(), ..plan.clone() }));
-    let mut run = Run {
-        plan,
-        universe: &universe,
-        machines: Machines::new(plan, &universe, brokers.clone()),
-        workload: Rc::new(Workload::new(plan, brokers.clone(), &mut universe.random(Random::split))),
-        brokers: brokers.clone(),
-        images: BTreeMap::new(),
-        states: BTreeMap::new(),
-        before_restart: None,
-    };
+    let mut run = Run::new(plan, &universe, printed);
+    let brokers = run.brokers.clone();
     let result = run.bootstrap().and_then(|()| run.inject(keep)).and_then(|()| run.finish());
-    (0..count).for_each(|broker| brokers.count_journal(broker, false));
+    (0..brokers.count).for_each(|broker| brokers.count_journal(broker, false));
     let mut story = *brokers.story.borrow();
     story.adopted += brokers.adopted();
     story.slow_requests += brokers.client_link.requests.get();
@@ -91,11 +74,38 @@ pub(super) struct Run<'a> {
     /// During a clean restart, the earlier set-aside entries, and the earlier leader epoch of the partition that allows
     /// unclean elections.
     pub(super) before_restart: Option<(SetAsideEntries, Option<i32>)>,
+    /// The producers of the overload in progress.
+    pub(super) loads: Vec<Rc<Load>>,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    pub(super) fn new(plan: &'a Plan, universe: &'a Universe, printed: bool) -> Run<'a> {
+        let count = plan.first + usize::from(plan.joins_at.is_some());
+        let bucket = plan.tiering.map(|tiering| {
+            let bucket = SimBucket::new(tiering.seed, universe.machine(CLIENTS));
+            if tiering.seed & 1 == 1 {
+                bucket.ignore_checksums();
+            }
+            bucket
+        });
+        let brokers = Rc::new(Brokers::new(universe.machine(CLIENTS).clone(), count, bucket, printed));
+        brokers.trace(|| format!("{:?}", Plan { ops: Vec::new(), ..plan.clone() }));
+
+        Run {
+            plan,
+            universe,
+            machines: Machines::new(plan, universe, brokers.clone()),
+            workload: Rc::new(Workload::new(plan, brokers.clone(), &mut universe.random(Random::split))),
+            brokers,
+            images: BTreeMap::new(),
+            states: BTreeMap::new(),
+            before_restart: None,
+            loads: Vec::new(),
+        }
+    }
+
     /// Forms the cluster, creates the topics and starts the clients.
-    fn bootstrap(&mut self) -> CheckResult {
+    pub(super) fn bootstrap(&mut self) -> CheckResult {
         let plan = self.plan;
         (0..plan.first).for_each(|broker| self.machines.start_after(broker, 0));
         self.until("the cluster did not form", |run| run.check_serving(0..plan.first))?;
@@ -134,9 +144,17 @@ impl Run<'_> {
 
     fn inject(&mut self, keep: Option<&ActSelection>) -> CheckResult {
         let plan = self.plan;
+        if let Some(overload) = plan.overload.filter(|overload| overload.ends_at.is_some()) {
+            self.overload(overload)?;
+        }
+
         self.start_network_faults();
         for (number, op) in plan.ops.iter().enumerate() {
             self.pass(op.after)?;
+            if plan.overload.is_some_and(|overload| overload.ends_at == Some(number)) {
+                self.end_overload();
+                self.start_network_faults();
+            }
             if plan.joins_at == Some(number) {
                 self.machines.start_after(plan.first, 0);
             }
@@ -175,6 +193,14 @@ impl Run<'_> {
         self.brokers.trace(|| "all is healed".to_owned());
         self.come_to_rest(None)?;
         self.brokers.tampered.set(None);
+        if let Some(overload) = plan.overload {
+            if overload.ends_at.is_none() {
+                self.overload(overload)?;
+                self.end_overload();
+                self.come_to_rest(None)?;
+            }
+            self.until("the cluster did not recover from overload", Run::check_isrs_full)?;
+        }
         if let Some(restart) = plan.clean_restart {
             self.restart_cleanly(restart)?;
         }
@@ -232,7 +258,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn act(&mut self, act: Act, plain: bool) -> CheckResult {
+    pub(super) fn act(&mut self, act: Act, plain: bool) -> CheckResult {
         let (plan, workload) = (self.plan, self.workload.clone());
         match act {
             Act::Send { producer, batches } => workload.send(producer, batches),
@@ -387,6 +413,7 @@ impl Run<'_> {
     }
 
     pub(super) fn heal(&mut self) {
+        self.end_overload();
         self.brokers.client_link.bytes_per_second.set(FAST);
         self.machines.heal();
         self.universe.net().heal();
@@ -492,7 +519,10 @@ impl Run<'_> {
         }
     }
 
-    fn check_created<'p>(&self, mut partitions: impl Iterator<Item = &'p Rc<Partition>>) -> CheckResult {
+    pub(super) fn check_created<'p>(
+        &self,
+        mut partitions: impl Iterator<Item = &'p Rc<Partition>>,
+    ) -> CheckResult {
         let missing = partitions.find(|partition| self.brokers.partition(partition).is_none());
         missing.map_or(Ok(()), |partition| Err(partition.told("the topic was not created")))
     }

@@ -87,7 +87,7 @@ impl Workload {
         let probes = (0..plain.len()).map(|target| producer(PRODUCERS * (target + 1), target)).collect();
         let keyed =
             plan.keyed.map_or(Vec::new(), |topic| partitions_of(TOPIC, topic.partitions, topic.in_sync_min));
-        let transacts = plan.has(Feature::Transactions);
+        let transacts = plan.has(Feature::Transactions) || plan.has(Feature::Overload);
         let has_groups = [
             Feature::Groups,
             Feature::ShareGroups,

@@ -1,0 +1,138 @@
+//! The overload of a random run. It starts in a healthy cluster, either before the faults or after the recovery from
+//! them. In the first case, it continues into the first faults.
+
+use std::time::Duration;
+
+use sim_machine::Random;
+
+use super::limit::Limit;
+use super::load::{LoadShape, Pace};
+use super::scenario::Scenario;
+use crate::run::cluster::brokers::BROKERS;
+use crate::run::cluster::features::Feature;
+use crate::run::cluster::plan::{Act, PRODUCERS, Plan};
+use crate::run::cluster::run::Run;
+use crate::run::topic::CheckResult;
+
+/// The duration of the checks, in seconds. Without backpressure, twice the capacity takes ten seconds to make a follower
+/// lag by five.
+const SECONDS: u64 = 12;
+
+/// The limit and the load of a run with [`Feature::Overload`].
+#[derive(Clone, Copy, Debug)]
+pub(in crate::run::cluster) struct OverloadPlan {
+    /// If set, the overload precedes the faults, and ends before the action with this index.
+    pub(in crate::run::cluster) ends_at: Option<usize>,
+    limit: Limit,
+    states_disk_limits: bool,
+    /// The `acks=all` load as a multiple of the capacity.
+    factor: u64,
+    partitions_per_broker: usize,
+    connections_per_partition: usize,
+    request_bytes: usize,
+    spans_partitions: bool,
+    /// Whether another topic gets twice the capacity with `acks=1`.
+    has_acks_one: bool,
+}
+
+impl OverloadPlan {
+    pub(in crate::run::cluster) fn draw(plan: &Plan) -> OverloadPlan {
+        let mut random = Feature::Overload.random(plan.seed ^ 0x10ad).split();
+        // The rates are low, because a run's cost grows with its bytes.
+        let limits = [
+            Limit::Link(random.within(400_000..1_000_000)),
+            Limit::DiskBandwidth(random.within(3_000_000..4_000_000)),
+            Limit::Iops(random.within(250..400)),
+            Limit::Cpu(random.within(600_000..1_500_000)),
+        ];
+        // Exhausted memory budgets are a fault, which lasts from the start of the run.
+        let is_early = random.coin() && !plan.has(Feature::MemoryLimits);
+
+        OverloadPlan {
+            ends_at: is_early.then_some(random.index(plan.ops.len() / 2)),
+            limit: limits[random.index(limits.len())],
+            states_disk_limits: random.coin(),
+            factor: random.within(2..11),
+            partitions_per_broker: 1 + random.index(3),
+            connections_per_partition: 1 << random.index(3),
+            request_bytes: 8 << 10 << random.index(4),
+            spans_partitions: random.coin(),
+            has_acks_one: random.index(4) == 0,
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Overloads a healthy cluster while the other workloads run. The load stays on until [`Run::end_overload`].
+    pub(in crate::run::cluster) fn overload(&mut self, plan: OverloadPlan) -> CheckResult {
+        let mut scenario = Scenario::new(self)?;
+        let partitions = plan.partitions_per_broker * scenario.brokers;
+        let capacity = plan.limit.capacity(scenario.brokers);
+        let acks_all = LoadShape {
+            topic: "heavy",
+            acks: -1,
+            connections: plan.connections_per_partition * partitions,
+            request_bytes: plan.request_bytes,
+            spans_partitions: plan.spans_partitions,
+            pace: Pace::Open(plan.factor * capacity),
+        };
+        let acks_one =
+            LoadShape { topic: "heavy-acks-1", acks: 1, pace: Pace::Open(2 * capacity), ..acks_all };
+        let shapes = &[acks_all, acks_one][..1 + usize::from(plan.has_acks_one)];
+        shapes.iter().try_for_each(|shape| scenario.create(shape.topic, partitions))?;
+
+        scenario.run.brokers.trace(|| format!("{plan:?}"));
+        scenario.states_disk_limits = plan.states_disk_limits;
+        scenario.limit_all(plan.limit);
+        for shape in shapes {
+            scenario.produce(*shape);
+        }
+
+        scenario.begin_checks();
+        for _ in 0..SECONDS {
+            let act = scenario.universe().random(|random| draw_harmless_act(scenario.run.plan, random));
+            scenario.run.act(act, false)?;
+            scenario.pass(Duration::from_secs(1))?;
+            scenario.run.brokers.trace(|| scenario.to_string());
+        }
+        scenario.run.brokers.story.borrow_mut().overloads += 1;
+        scenario.end_checks().map_err(|error| format!("{error} ({:?}; {scenario})", plan.limit))
+    }
+
+    /// Stops the loads, if there are any, and lifts their limits.
+    pub(in crate::run::cluster) fn end_overload(&mut self) {
+        if self.loads.is_empty() {
+            return;
+        }
+
+        self.brokers.trace(|| "the overload ends".to_owned());
+        self.loads.drain(..).for_each(|load| load.stop());
+        self.universe.net().lift_bandwidth_limits();
+        for broker in 0..BROKERS {
+            self.universe.machine(broker).limit_cpu(None);
+            self.machines.limit_disks(broker, None);
+        }
+    }
+
+    /// Checks every topic, including those that the other workloads do not know.
+    pub(in crate::run::cluster) fn check_isrs_full(&self) -> CheckResult {
+        let image = self.brokers.newest().ok_or("no broker serves")?;
+        for topic in image.topics() {
+            if let Some((key, state)) =
+                topic.keyed().find(|(_, state)| state.isr.len() < state.replicas.len())
+            {
+                return Err(format!("the ISR of {}-{} is {:?}", topic.name, key.index, state.isr));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Draws an action that is not a fault.
+fn draw_harmless_act(plan: &Plan, random: &mut Random) -> Act {
+    match random.index(6) {
+        0 if plan.has(Feature::CoreMoves) => Act::MoveToCores { draw: random.bits() },
+        1 if plan.has(Feature::DeleteRecords) => Act::Delete { draw: random.bits() },
+        _ => Act::Send { producer: random.index(PRODUCERS), batches: random.within(1..6) },
+    }
+}

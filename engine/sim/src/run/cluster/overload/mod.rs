@@ -1,0 +1,29 @@
+//! Overload: producers offer more than the brokers' links, disks or CPUs can carry.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `limit` | the scarce resource, and the capacity that it leaves |
+//! | `load` | pipelining producers, with their throughput and latencies |
+//! | `probes` | light clients whose requests must complete |
+//! | `monitor` | checks the invariants |
+//! | `scenario` | the steps that random runs and scripted tests share |
+//! | `episode` | the overload of a random run |
+//!
+//! Invariants while no fault is active:
+//! - No controller is elected, and no broker is fenced or reports a slow disk.
+//! - Leadership moves only to preferred leaders, and no ISR shrinks, except that of a topic with `acks=1` load.
+//! - No produce request fails, and every load makes progress.
+//! - The `acks=all` requests that brokers have read but not acknowledged are bounded by a few seconds of capacity.
+//! - Offset commits, transactions and topic creations complete, and a group member keeps its session.
+
+mod episode;
+mod limit;
+mod load;
+mod monitor;
+mod probes;
+mod scenario;
+
+pub(super) use episode::OverloadPlan;
+pub use limit::Limit;
+pub use load::{Load, LoadShape, Pace};
+pub use scenario::{Scenario, script};

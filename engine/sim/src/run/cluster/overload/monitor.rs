@@ -1,0 +1,135 @@
+//! Checks that overload does nothing to a healthy cluster but slow its producers down.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base::Instant;
+use metadata::Image;
+
+use super::load::Load;
+use crate::run::cluster::brokers::{Brokers, id};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The longest time that a light request may take, and that a load may go without an acknowledgement.
+pub(super) const PROGRESS_WITHIN: Duration = Duration::from_secs(5);
+
+/// Brokers may hold as many unacknowledged bytes as the cluster can write in this time, which is the replica lag limit.
+const PIPELINED_SECONDS_MAX: u64 = 5;
+
+/// The loads of a scenario, and what has gone wrong under them.
+#[derive(Default)]
+pub(super) struct Monitor {
+    pub(super) loads: RefCell<Vec<Rc<Load>>>,
+    /// The cluster's capacity in bytes per second, if all brokers have the same limit.
+    pub(super) capacity: Cell<Option<u64>>,
+    /// The longest time that each kind of light request took.
+    pub(super) slowest: RefCell<BTreeMap<String, Duration>>,
+    /// The first violation of each invariant. A run continues after one, because the later ones show its consequences.
+    violations: RefCell<BTreeMap<&'static str, (Instant, String)>>,
+}
+
+impl Monitor {
+    pub(super) fn report(&self, brokers: &Brokers, invariant: &'static str, details: String) {
+        self.violations.borrow_mut().entry(invariant).or_insert_with(|| {
+            brokers.trace(|| format!("overload: {details}"));
+            (brokers.world.now().mono, details)
+        });
+    }
+
+    /// Returns the violations in the order in which they occurred.
+    pub(super) fn take_violations(&self) -> Vec<String> {
+        let mut violations: Vec<_> = self.violations.take().into_values().collect();
+        violations.sort();
+        violations.iter().map(|(at, details)| format!("at {} ms, {details}", at.0 / 1_000_000)).collect()
+    }
+
+    /// Checks the cluster until the task is stopped.
+    pub(super) async fn run(self: Rc<Self>, brokers: Rc<Brokers>, mut before: Image) {
+        loop {
+            brokers.world.sleep(CHECK_INTERVAL).await;
+            self.check_brokers(&brokers);
+            self.check_loads(&brokers);
+
+            if let Some(image) = brokers.newest().filter(|image| image.position() != before.position()) {
+                self.check_change(&brokers, &before, &image);
+                before = image;
+            }
+        }
+    }
+
+    fn check_brokers(&self, brokers: &Brokers) {
+        for broker in 0..brokers.count {
+            let (Some(core), node) = (brokers.first_core(broker), id(broker)) else { continue };
+            if core.metadata.quorum_members().is_some_and(|(controller, _)| controller.is_none()) {
+                self.report(brokers, "controller", format!("broker {} has no active controller", node.0));
+            }
+            if core.replicas.is_slow(node, core.monotonic()) {
+                self.report(brokers, "disk", format!("broker {} reports a slow disk", node.0));
+            }
+        }
+    }
+
+    fn check_loads(&self, brokers: &Brokers) {
+        for load in self.loads.borrow().iter() {
+            let topic = load.shape.topic;
+            if let Some(error) = load.errors.borrow().keys().next() {
+                self.report(brokers, "produce", format!("a produce request to {topic} failed: {error}"));
+            }
+            if load.longest_pause() > PROGRESS_WITHIN {
+                self.report(
+                    brokers,
+                    "progress",
+                    format!("{topic} acknowledged nothing for {PROGRESS_WITHIN:?}"),
+                );
+            }
+
+            let bytes = load.pipelined_bytes();
+            let is_excessive = self.capacity.get().is_some_and(|rate| bytes > rate * PIPELINED_SECONDS_MAX);
+            if load.shape.acks == -1 && is_excessive {
+                self.report(
+                    brokers,
+                    "memory",
+                    format!("brokers hold {} KiB of requests to {topic}", bytes >> 10),
+                );
+            }
+        }
+    }
+
+    fn check_change(&self, brokers: &Brokers, before: &Image, image: &Image) {
+        if image.position().term != before.position().term {
+            self.report(
+                brokers,
+                "election",
+                format!("a controller was elected in term {}", image.position().term),
+            );
+        }
+        for (node, _) in before.brokers().filter(|(node, _)| before.is_live(*node) && !image.is_live(*node)) {
+            self.report(brokers, "fencing", format!("broker {} was fenced", node.0));
+        }
+
+        for topic in image.topics() {
+            let may_lag = self
+                .loads
+                .borrow()
+                .iter()
+                .any(|load| load.shape.topic == topic.name && load.shape.acks != -1);
+            for (key, state) in topic.keyed() {
+                let Some(old) = before.partition(key) else { continue };
+                let name = format!("{}-{}", topic.name, key.index);
+                if state.leader != old.leader && state.leader != state.replicas.first().copied() {
+                    self.report(
+                        brokers,
+                        "leader",
+                        format!("the leader of {name} changed to {:?}", state.leader),
+                    );
+                }
+                if !may_lag && old.isr.iter().any(|node| !state.isr.contains(node)) {
+                    self.report(brokers, "ISR", format!("the ISR of {name} shrank to {:?}", state.isr));
+                }
+            }
+        }
+    }
+}
