@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::CoreId;
-use base::io::{DiskResult, Runtime};
+use base::io::{DiskResult, Priority, Runtime};
 use cluster::controller::BootstrapUsers;
 use engine::node::{
     BootError, Booted, Client, ClientSecurity, CloseReason, ClusterArgs, Core, CoreArgs, CoreError,
@@ -237,7 +237,7 @@ impl SimNode {
                     .cloned()
                     .expect("a migrating connection is open");
                 line.requests.borrow_mut().push_front(moving.received);
-                core.runtime.clone().spawn(serve(core, line, moving.client));
+                core.runtime.clone().spawn_with(Priority::Client, serve(core, line, moving.client));
             });
         }
         for from in &cores {
@@ -297,7 +297,9 @@ impl SimNode {
         self.lines.open.borrow_mut().insert(number, line.clone());
         let peer = SocketAddr::from((Ipv4Addr::new(10, 0, 0, 1), number as u16));
         let client = Client { peer, listener: 0, migrated_at: None, identity: None, software: None };
-        self.cores[core].runtime.spawn(serve(self.cores[core].clone(), line.clone(), client));
+        self.cores[core]
+            .runtime
+            .spawn_with(Priority::Client, serve(self.cores[core].clone(), line.clone(), client));
         Connection { line, correlation: 0 }
     }
 

@@ -1,11 +1,13 @@
 //! Limits the speed of a machine's cores. Without a limit, tasks take no virtual time.
 //!
 //! A poll takes effect at once, and leaves its task with a debt of CPU time. The tasks of a core take turns to pay their
-//! debts in time slices, and a task is not polled again until it has paid.
+//! debts in time slices, in the order of the real broker's [`RunQueue`]. A task is not polled again until it has paid.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use base::CoreId;
+use base::io::{Priority, RunQueue};
 
 /// The cost of a poll that handles no records.
 const POLL_NANOS: u64 = 20_000;
@@ -18,15 +20,16 @@ const SLICE_NANOS: u64 = 2_000_000;
 pub(crate) type Meter = Box<dyn Fn() -> u64>;
 
 /// A task that waits for its core.
+#[derive(Default)]
 struct Turn {
-    task: u64,
     debt_nanos: u64,
     is_woken: bool,
 }
 
-struct RunQueue {
+struct CoreQueue {
     meter: Meter,
-    turns: VecDeque<Turn>,
+    order: RunQueue<u64>,
+    turns: BTreeMap<u64, Turn>,
     busy_until: u64,
 }
 
@@ -35,14 +38,15 @@ struct RunQueue {
 pub(crate) struct Cpu {
     /// The record bytes per second that all cores together can handle.
     pub(crate) limit: Option<u64>,
-    cores: BTreeMap<CoreId, RunQueue>,
+    cores: BTreeMap<CoreId, CoreQueue>,
     /// The number of turns in all queues.
     waiting: usize,
 }
 
 impl Cpu {
     pub(crate) fn add_core(&mut self, core: CoreId, meter: Meter) {
-        self.cores.insert(core, RunQueue { meter, turns: VecDeque::new(), busy_until: 0 });
+        self.cores
+            .insert(core, CoreQueue { meter, order: RunQueue::new(), turns: BTreeMap::new(), busy_until: 0 });
     }
 
     /// Forgets the cores and their tasks, but keeps the limit.
@@ -51,15 +55,14 @@ impl Cpu {
     }
 
     /// Queues a woken task. Returns false if the core has no limit.
-    pub(crate) fn enqueue(&mut self, core: CoreId, task: u64) -> bool {
+    pub(crate) fn enqueue(&mut self, (core, priority): (CoreId, Priority), task: u64) -> bool {
         let Some(queue) = self.limit.and_then(|_| self.cores.get_mut(&core)) else { return false };
-        match queue.turns.iter_mut().find(|turn| turn.task == task) {
-            Some(turn) => turn.is_woken = true,
-            None => {
-                queue.turns.push_back(Turn { task, debt_nanos: 0, is_woken: true });
-                self.waiting += 1;
-            }
-        }
+        let turn = queue.turns.entry(task).or_insert_with(|| {
+            queue.order.push(priority, task);
+            self.waiting += 1;
+            Turn::default()
+        });
+        turn.is_woken = true;
         true
     }
 
@@ -76,11 +79,12 @@ impl Cpu {
     pub(crate) fn run_turn(&mut self, core: CoreId, now: u64, poll: impl FnOnce(u64)) {
         let cores = self.cores.len() as u64;
         let queue = self.cores.get_mut(&core).expect("the core has a turn");
-        let mut turn = queue.turns.pop_front().expect("the core has a turn");
+        let (priority, task) = queue.order.pop().expect("the core has a turn");
+        let turn = queue.turns.get_mut(&task).expect("the task is queued");
 
         if turn.debt_nanos == 0 {
             let before = (queue.meter)();
-            poll(turn.task);
+            poll(task);
             let bytes = (queue.meter)() - before;
             turn.debt_nanos =
                 self.limit.map_or(0, |limit| POLL_NANOS + bytes * cores * 1_000_000_000 / limit);
@@ -89,10 +93,12 @@ impl Cpu {
 
         let slice = turn.debt_nanos.min(SLICE_NANOS);
         queue.busy_until = now + slice;
+        queue.order.charge(priority, Duration::from_nanos(slice));
         turn.debt_nanos -= slice;
         if turn.debt_nanos > 0 || turn.is_woken {
-            queue.turns.push_back(turn);
+            queue.order.push(priority, task);
         } else {
+            queue.turns.remove(&task);
             self.waiting -= 1;
         }
     }

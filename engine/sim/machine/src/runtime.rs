@@ -4,7 +4,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use base::io::{Loan, Runtime, Slice};
+use base::io::{Loan, Priority, Runtime, Slice};
 use base::{CoreId, Instant, Now};
 use storage::shard::Shard;
 use uuid::Uuid;
@@ -84,7 +84,15 @@ impl Runtime for SimRuntime {
     }
 
     fn start(&self, job: impl Future<Output = ()> + 'static) -> u64 {
-        self.world.spawn_on(self.core, Box::pin(job))
+        self.start_with(Priority::Normal, job)
+    }
+
+    fn spawn_with(&self, priority: Priority, job: impl Future<Output = ()> + 'static) {
+        self.start_with(priority, job);
+    }
+
+    fn start_with(&self, priority: Priority, job: impl Future<Output = ()> + 'static) -> u64 {
+        self.world.spawn_on(self.core.map(|core| (core, priority)), Box::pin(job))
     }
 
     async fn stop(&self, job: u64) {

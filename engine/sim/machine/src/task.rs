@@ -6,12 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::task::{Poll, Wake, Waker};
 
 use base::CoreId;
+use base::io::Priority;
 
 pub(crate) struct Task {
     pub(crate) future: Pin<Box<dyn Future<Output = ()>>>,
     pub(crate) waker: Waker,
-    /// The core whose CPU time the task uses. Clients and simulated hardware have none.
-    pub(crate) core: Option<CoreId>,
+    /// The core whose CPU time the task uses, and its priority there. Clients and simulated hardware have none.
+    pub(crate) core: Option<(CoreId, Priority)>,
 }
 
 pub(crate) type Ready = Arc<ReadyTasks>;

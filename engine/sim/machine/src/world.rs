@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use base::io::FileName;
+use base::io::{FileName, Priority};
 use base::{CoreId, Instant, Now, Signal, WallMs};
 
 use crate::clock_model::ClockModel;
@@ -85,6 +85,7 @@ pub(crate) struct Inner {
     /// The invariants to check after every step. See [`World::check_always`].
     checks: RefCell<Vec<Check>>,
     never_checks: Cell<bool>,
+    steps_per_check: Cell<u64>,
 }
 
 /// An invariant check. Its argument is the number of steps so far.
@@ -115,6 +116,7 @@ impl World {
             trace: Trace::new(),
             checks: RefCell::default(),
             never_checks: Cell::new(false),
+            steps_per_check: Cell::new(1),
         };
         World { inner: Rc::new(inner), volume, is_original: true }
     }
@@ -292,7 +294,11 @@ impl World {
         self.spawn_on(None, Box::pin(task))
     }
 
-    pub(crate) fn spawn_on(&self, core: Option<CoreId>, future: Pin<Box<dyn Future<Output = ()>>>) -> u64 {
+    pub(crate) fn spawn_on(
+        &self,
+        core: Option<(CoreId, Priority)>,
+        future: Pin<Box<dyn Future<Output = ()>>>,
+    ) -> u64 {
         let number = self.inner.next_task.replace(self.inner.next_task.get() + 1);
         let waker = Waker::from(Arc::new(TaskWaker { task: number, ready: self.inner.ready.clone() }));
         waker.wake_by_ref();
@@ -330,6 +336,11 @@ impl World {
         if !self.inner.never_checks.get() {
             self.inner.checks.borrow_mut().push(Box::new(check));
         }
+    }
+
+    /// Runs the invariant checks only once in `steps` steps.
+    pub fn check_every(&self, steps: u64) {
+        self.inner.steps_per_check.set(steps);
     }
 
     /// Disables all invariant checks, also after restarts, so that they do not distort measurements of the broker's
@@ -459,8 +470,11 @@ impl World {
         if poll.is_pending() {
             self.inner.tasks.borrow_mut().insert(number, task);
         }
-        let turn = self.inner.steps.get() as usize;
-        self.inner.checks.borrow().iter().for_each(|check| check(turn));
+
+        let (steps, period) = (self.inner.steps.get(), self.inner.steps_per_check.get());
+        if steps.is_multiple_of(period) {
+            self.inner.checks.borrow().iter().for_each(|check| check((steps / period) as usize));
+        }
     }
 
     fn pass_time(&self) -> bool {

@@ -7,7 +7,7 @@ use sim_machine::Random;
 
 use super::limit::Limit;
 use super::load::{LoadShape, Pace};
-use super::scenario::Scenario;
+use super::scenario::{STEPS_PER_CHECK, Scenario};
 use crate::run::cluster::brokers::BROKERS;
 use crate::run::cluster::features::Feature;
 use crate::run::cluster::plan::{Act, PRODUCERS, Plan};
@@ -40,10 +40,10 @@ impl OverloadPlan {
         let mut random = Feature::Overload.random(plan.seed ^ 0x10ad).split();
         // The rates are low, because a run's cost grows with its bytes.
         let limits = [
-            Limit::Link(random.within(400_000..1_000_000)),
+            Limit::Link(random.within(700_000..1_200_000)),
             Limit::DiskBandwidth(random.within(3_000_000..4_000_000)),
             Limit::Iops(random.within(250..400)),
-            Limit::Cpu(random.within(600_000..1_500_000)),
+            Limit::Cpu(random.within(1_000_000..1_800_000)),
         ];
         // Exhausted memory budgets are a fault, which lasts from the start of the run.
         let is_early = random.coin() && !plan.has(Feature::MemoryLimits);
@@ -65,6 +65,7 @@ impl OverloadPlan {
 impl Run<'_> {
     /// Overloads a healthy cluster while the other workloads run. The load stays on until [`Run::end_overload`].
     pub(in crate::run::cluster) fn overload(&mut self, plan: OverloadPlan) -> CheckResult {
+        (0..BROKERS).for_each(|broker| self.universe.machine(broker).check_every(STEPS_PER_CHECK));
         let mut scenario = Scenario::new(self)?;
         let partitions = plan.partitions_per_broker * scenario.brokers;
         let capacity = plan.limit.capacity(scenario.brokers);
@@ -110,6 +111,7 @@ impl Run<'_> {
         self.universe.net().lift_bandwidth_limits();
         for broker in 0..BROKERS {
             self.universe.machine(broker).limit_cpu(None);
+            self.universe.machine(broker).check_every(1);
             self.machines.limit_disks(broker, None);
         }
     }

@@ -18,6 +18,9 @@ use crate::run::cluster::plan::{Plan, Shutdown};
 use crate::run::cluster::run::{POLL_INTERVAL, Run};
 use crate::run::topic::CheckResult;
 
+/// Checking every core and all its waiting requests after every step would take most of the time under load.
+pub(super) const STEPS_PER_CHECK: u64 = 61;
+
 /// The resolution of [`Scenario::wait_for`].
 const WAIT_STEP: Duration = Duration::from_millis(50);
 
@@ -36,8 +39,7 @@ pub fn script(
     plan.topics.iter_mut().for_each(|topic| topic.replicas = REPLICAS as i16);
 
     let universe = Universe::new(seed, BROKERS + 1);
-    // Random runs check every core after every step. Here that would take most of the time.
-    (0..BROKERS).for_each(|machine| universe.machine(machine).disable_invariant_checks());
+    (0..BROKERS).for_each(|machine| universe.machine(machine).check_every(STEPS_PER_CHECK));
     let mut run = Run::new(&plan, &universe, false);
     run.bootstrap().expect("the cluster forms");
 
