@@ -98,6 +98,14 @@ def disk_cap(directories: str, direction: Literal["read", "write"], mb_per_s: fl
 
 
 @contextlib.contextmanager
+def iops_cap(directories: str, direction: Literal["read", "write"], iops: int) -> Iterator[Callable[[int], object]]:
+    """Like `disk_cap`, for operations per second."""
+    with contextlib.closing(Group()) as group:
+        _cap(group, directories, direction, "iops", iops)
+        yield group.add
+
+
+@contextlib.contextmanager
 def volume(directories: str, memory_bytes: int | None = None) -> Iterator[Group]:
     """Like `disk_cap`, with the bandwidth and IOPS of a default gp3 volume in each direction, and an optional memory limit."""
     with contextlib.closing(Group()) as group:

@@ -1,0 +1,30 @@
+"""The four bottlenecks, and a load that saturates each. The caps are low, so that a machine with two CPUs reaches them."""
+
+from dataclasses import dataclass
+
+MIB = 1 << 20
+# Journal files are scaled down with the disk. Zeroing files of the default size would take most of a run's bandwidth.
+SMALL_JOURNAL = (f"journal.file_bytes={8 * MIB}",)
+
+
+@dataclass(frozen=True)
+class Limit:
+    """The caps apply to each broker, and 0 means no cap."""
+
+    partitions: int
+    bench_flags: str
+    shares_one_cpu: bool = False
+    link_mbit_per_s: int = 0
+    disk_mb_per_s: int = 0
+    disk_iops: int = 0
+    settings: tuple[str, ...] = ()
+
+
+SMALL_BATCHES = "--producers 12 --record-size 512 --batch-size 1KiB --request-size 64KiB"
+LARGE_BATCHES = "--producers 8 --record-size 4KiB --batch-size 64KiB --request-size 256KiB"
+LIMITS = {
+    "cpu": Limit(1000, SMALL_BATCHES, shares_one_cpu=True),
+    "links": Limit(18, LARGE_BATCHES, link_mbit_per_s=40),
+    "disk": Limit(18, LARGE_BATCHES, disk_mb_per_s=10, settings=SMALL_JOURNAL),
+    "iops": Limit(18, "--producers 8 --record-size 4KiB --batch-size 16KiB", disk_iops=150, settings=SMALL_JOURNAL),
+}
