@@ -27,8 +27,8 @@ pub enum Traffic {
 /// third of it.
 #[derive(Debug)]
 pub struct StreamWindow {
-    /// The kind and size of each request, by request ID.
-    requests: BTreeMap<u64, (Traffic, usize)>,
+    /// The kind, size and sending time of each request, by request ID.
+    requests: BTreeMap<u64, (Traffic, usize, Instant)>,
     /// The bytes in flight, indexed by [`Traffic`].
     bytes: [usize; 2],
     drained: RecentBytes,
@@ -69,6 +69,13 @@ impl StreamWindow {
             || !is_contended && self.in_flight() < self.limit
     }
 
+    /// Whether requests queue on their way. Otherwise a full window has merely not grown yet.
+    #[must_use]
+    pub fn is_queueing(&self, now: Instant) -> bool {
+        let unqueued_max = self.horizon.round_trip + QUEUE_TIME / 4;
+        self.requests.values().next().is_some_and(|(_, _, sent)| now.since(*sent) > unqueued_max)
+    }
+
     /// Recomputes the limit. `budget` returns the memory that the core's other streams leave to this one, and is called
     /// only if a long link needs more than every stream is guaranteed.
     pub fn resize(&mut self, round_trip: Duration, now: Instant, budget: impl FnOnce() -> usize) {
@@ -81,14 +88,14 @@ impl StreamWindow {
     }
 
     /// Records that a request was sent.
-    pub fn record_sent(&mut self, request_id: u64, traffic: Traffic, bytes: usize) {
-        self.requests.insert(request_id, (traffic, bytes));
+    pub fn record_sent(&mut self, request_id: u64, traffic: Traffic, bytes: usize, now: Instant) {
+        self.requests.insert(request_id, (traffic, bytes, now));
         self.bytes[traffic as usize] += bytes;
     }
 
     /// Records a response. Returns the kind and size of its request, or `None` if that request was given up.
     pub fn acknowledge(&mut self, request_id: u64, now: Instant) -> Option<(Traffic, usize)> {
-        let (traffic, bytes) = self.requests.remove(&request_id)?;
+        let (traffic, bytes, _) = self.requests.remove(&request_id)?;
         self.bytes[traffic as usize] -= bytes;
         self.drained.add(bytes, now, self.horizon.time());
         Some((traffic, bytes))
@@ -99,7 +106,7 @@ impl StreamWindow {
     /// # Panics
     /// If an invariant is violated.
     pub fn check(&self) {
-        let bytes: usize = self.requests.values().map(|(_, bytes)| bytes).sum();
+        let bytes: usize = self.requests.values().map(|(_, bytes, _)| bytes).sum();
         assert!(bytes == self.in_flight(), "a stream miscounts its bytes in flight");
     }
 }
@@ -123,7 +130,7 @@ mod tests {
                 window.resize(round_trip, now, || budget);
                 window.has_room(kind, kinds.len() > 1)
             }) {
-                window.record_sent(sent, kind, MIB / 4);
+                window.record_sent(sent, kind, MIB / 4, now);
                 sent += 1;
             }
         }

@@ -38,6 +38,8 @@ pub(super) struct Follower {
     /// A sampled time, and the leader's log end offset at that time. Once the follower reaches that offset, it counts
     /// as having been caught up at the sampled time.
     pub(super) catch_up_target: (Instant, Offset),
+    /// The value of `durable_end` at the previous check of its progress.
+    noted_end: Offset,
     /// When the follower started to join the ISR. While this is set, the high watermark waits for the follower.
     pub(super) joining_since: Option<Instant>,
     /// The log start offset and high watermark that were last announced to the follower.
@@ -70,6 +72,7 @@ impl Follower {
             durable_end: None,
             caught_up_at: None,
             catch_up_target,
+            noted_end: Offset::ZERO,
             joining_since: None,
             announced: (Offset::ZERO, Offset::ZERO),
             log_start: Offset::ZERO,
@@ -92,10 +95,13 @@ impl Follower {
         }
     }
 
-    /// Updates the caught-up time if the follower has reached `end` or the last sampled end.
-    pub(super) fn note_progress(&mut self, end: Offset, now: Instant) {
+    /// Updates the caught-up time if the follower has reached `end` or the last sampled end. While the follower advances,
+    /// `committed` replaces `end`.
+    pub(super) fn note_progress(&mut self, end: Offset, committed: Option<Offset>, now: Instant) {
         // Skip a follower that has not responded since its connection closed, because it may be down.
         let Some(acked) = self.durable_end.filter(|_| self.is_matched) else { return };
+        let has_advanced = std::mem::replace(&mut self.noted_end, acked) < acked;
+        let end = committed.filter(|_| has_advanced).unwrap_or(end);
 
         if acked >= self.catch_up_target.1.min(end) {
             let since = if acked >= end { now } else { self.catch_up_target.0 };

@@ -562,10 +562,8 @@ impl LeaderState {
             !self.is_under_min_isr() && !self.has_elr && self.high_watermark >= self.epoch_start;
         for follower in &mut self.followers {
             let is_outside = follower.joining_since.is_none() && !self.isr.contains(&follower.node);
-            follower.note_progress(
-                if is_outside && is_committing { self.high_watermark } else { self.durable_end },
-                now,
-            );
+            let committed = (is_outside && is_committing).then_some(self.high_watermark);
+            follower.note_progress(self.durable_end, committed, now);
         }
     }
 

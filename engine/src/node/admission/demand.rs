@@ -61,9 +61,8 @@ impl ReplicationDemand {
         }
     }
 
-    /// Identifies the request's window. Requests whose partitions have different followers share the empty path,
-    /// because a large cluster has too many combinations.
-    pub(super) fn path(&self) -> &[NodeId] {
-        if self.in_sync.len() == self.widest { &self.in_sync } else { &[] }
+    /// Whether no single partition has all the in-sync followers of the request.
+    pub(super) fn has_mixed_followers(&self) -> bool {
+        self.in_sync.len() > self.widest
     }
 }

@@ -2,7 +2,8 @@
 //! must not be multiplied by their number.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
@@ -39,29 +40,42 @@ impl SharedAdmission {
 /// What all cores know about one follower broker.
 #[derive(Debug, Default)]
 pub(super) struct SharedFollower {
-    history: Mutex<FollowerHistory>,
-    /// The monotonic time at which the next paced request may proceed.
-    next_turn: AtomicU64,
+    /// The samples, and the time of the latest one.
+    history: Mutex<(FollowerHistory, Instant)>,
+    /// The bytes that paced requests have asked for, and those that the pace has allowed so far.
+    requested: AtomicU64,
+    allowed: AtomicU64,
 }
 
 impl SharedFollower {
     pub(super) fn record(&self, sample: FollowerSample, now: Instant) -> FollowerVerdict {
-        let verdict = lock(&self.history).record(sample, now);
-        if verdict.pace.is_none() {
-            self.next_turn.store(0, Ordering::Relaxed);
-        }
+        let (history, sampled_at) = &mut *lock(&self.history);
+        let (verdict, elapsed) = (history.record(sample, now), now.since(*sampled_at));
+        *sampled_at = now.max(*sampled_at);
+
+        let (requested, allowed) = (self.requested.load(Relaxed), self.allowed.load(Relaxed));
+        let allowed = verdict.pace.map_or(requested, |pace| {
+            let bytes_in = |time: Duration| (pace * time.as_secs_f64()) as u64;
+            (allowed + bytes_in(elapsed)).min(requested + bytes_in(PACE_BURST))
+        });
+        self.allowed.store(allowed, Relaxed);
         verdict
     }
 
-    /// Reserves the next `length` of the paced producers' time, and returns its start. Reserves nothing if that start
-    /// is after `latest`.
-    pub(super) fn take_turn(&self, length: Duration, now: Instant, latest: Instant) -> Instant {
-        let earliest = now.0.saturating_sub(PACE_BURST.as_nanos() as u64);
-        let reserve = |next: u64| (next <= latest.0).then(|| Instant(next.max(earliest)).after(length).0);
+    /// Queues a paced request, and returns its position.
+    pub(super) fn take_turn(&self, bytes: usize) -> u64 {
+        self.requested.fetch_add(bytes as u64, Relaxed)
+    }
 
-        let (Ok(start) | Err(start)) =
-            self.next_turn.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve);
-        Instant(start)
+    /// Passes the bytes of a request that has stopped waiting on to the others.
+    pub(super) fn give_up_turn(&self, bytes: usize) {
+        let _excludes_record = lock(&self.history);
+        self.allowed.fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// The bytes that must pass before the request at `position`.
+    pub(super) fn bytes_ahead(&self, position: u64) -> u64 {
+        position.saturating_sub(self.allowed.load(Relaxed))
     }
 }
 

@@ -32,12 +32,19 @@ const POOL_SHARE: usize = 4;
 /// which it waits, and Kafka does not count the time before the append.
 const HOLD_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 
-/// Pacing reserves turns only this far ahead, so that it follows a change of the catch-up rate.
-const PACE_AHEAD_MAX: Duration = Duration::from_secs(4);
+/// How often a held request checks whether it is still wanted.
+const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A request was held for so long that its client has probably given up.
+/// A light connection skips a queue of paced requests up to this length. Very many of them are paced too.
+const LIGHT_PACE_LEAD: Duration = Duration::from_secs(2);
+
+/// Beyond this many paths, requests whose partitions have different followers share one. A large cluster has too many
+/// combinations of followers, each of which would admit a request.
+const PATHS_MAX: usize = 64;
+
+/// A held request has timed out, its connection has closed, or the broker is stopping.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HoldTimedOut;
+pub(crate) struct HoldAbandoned;
 
 /// This core's view of a follower broker.
 struct FollowerView {
@@ -87,17 +94,24 @@ impl<R: Runtime> ProduceAdmission<R> {
         demand: &ReplicationDemand,
         produced: &mut RecentBytes,
         timeout_ms: i32,
-    ) -> Result<Option<ProducePermit>, HoldTimedOut> {
+        is_closed: impl Fn() -> bool,
+    ) -> Result<Option<ProducePermit>, HoldAbandoned> {
         if demand.bytes == 0 {
             return Ok(None);
         }
         let mut now = self.context.monotonic();
         let is_light = produced.add(demand.bytes, now, DRAIN_TIME) <= LIGHT_BYTES_MAX;
 
+        let began = now;
+        let is_abandoned = || {
+            let timeout = Duration::from_millis(timeout_ms.try_into().unwrap_or(0)).max(HOLD_TIMEOUT_MIN);
+            is_closed() || self.context.is_stopping() || self.context.monotonic().since(began) > timeout
+        };
+
         for lagging in &demand.lagging {
             let follower = self.follower(lagging.node);
-            if let Some(pace) = follower.pace(lagging) {
-                self.wait_for_turn(&follower, lagging, pace, is_light).boxed_local().await;
+            if follower.pace(lagging).is_some() {
+                self.wait_for_turn(&follower, lagging, is_light, &is_abandoned).boxed_local().await?;
                 now = self.context.monotonic();
             }
             follower.sample.borrow_mut().produced += lagging.bytes;
@@ -110,44 +124,56 @@ impl<R: Runtime> ProduceAdmission<R> {
         let permit = path.try_admit(demand.bytes, now);
         let permit = permit.unwrap_or_else(|| path.enter(demand.bytes, is_light, self.horizon(demand), now));
         if permit.is_held() {
-            self.hold(&permit, timeout_ms).boxed_local().await?;
+            self.hold(&permit, &is_abandoned).boxed_local().await?;
         }
         Ok(Some(permit))
     }
 
-    async fn hold(&self, permit: &ProducePermit, timeout_ms: i32) -> Result<(), HoldTimedOut> {
-        let timeout = Duration::from_millis(timeout_ms.try_into().unwrap_or(0)).max(HOLD_TIMEOUT_MIN);
+    async fn hold(
+        &self,
+        permit: &ProducePermit,
+        is_abandoned: &dyn Fn() -> bool,
+    ) -> Result<(), HoldAbandoned> {
+        loop {
+            let began = self.context.monotonic();
+            let admitted =
+                self.context.runtime.run_with_timeout(HOLD_CHECK_INTERVAL, permit.until_admitted()).await;
+            self.count_held_since(began);
 
-        let began = self.context.monotonic();
-        let admitted = self.context.runtime.run_with_timeout(timeout, permit.until_admitted()).await;
-        self.count_held_since(began);
-        admitted.ok_or(HoldTimedOut)
+            if is_abandoned() {
+                return Err(HoldAbandoned);
+            }
+            if admitted.is_some() {
+                return Ok(());
+            }
+        }
     }
 
-    /// Slows a request down to `pace` bytes per second over all connections, so that a follower can catch up.
+    /// Slows a request down, so that a follower can catch up.
     async fn wait_for_turn(
         &self,
         follower: &FollowerView,
         lagging: &LaggingDemand,
-        pace: f64,
         is_light: bool,
-    ) {
-        let began = self.context.monotonic();
-        let (length, latest) =
-            (Duration::from_secs_f64(lagging.bytes as f64 / pace), began.after(PACE_AHEAD_MAX));
-        let turn = follower.shared.take_turn(length.min(PACE_AHEAD_MAX), began, latest).min(latest);
-        if is_light || turn <= began {
-            return;
-        }
+        is_abandoned: &dyn Fn() -> bool,
+    ) -> Result<(), HoldAbandoned> {
+        let position = follower.shared.take_turn(lagging.bytes);
+        let lead = if is_light { LIGHT_PACE_LEAD.as_secs_f64() } else { 0.0 };
 
-        while follower.pace(lagging).is_some() && !self.context.is_stopping() {
-            let remaining = turn.since(self.context.monotonic());
-            if remaining.is_zero() {
-                break;
+        while follower
+            .pace(lagging)
+            .is_some_and(|pace| follower.shared.bytes_ahead(position) as f64 > pace * lead)
+        {
+            let began = self.context.monotonic();
+            self.context.runtime.sleep_until_tick(SAMPLE_INTERVAL).await;
+            self.count_held_since(began);
+
+            if is_abandoned() {
+                follower.shared.give_up_turn(lagging.bytes);
+                return Err(HoldAbandoned);
             }
-            self.context.runtime.sleep(remaining.min(SAMPLE_INTERVAL)).await;
         }
-        self.count_held_since(began);
+        Ok(())
     }
 
     fn count_held_since(&self, began: Instant) {
@@ -164,14 +190,18 @@ impl<R: Runtime> ProduceAdmission<R> {
     }
 
     fn path(&self, demand: &ReplicationDemand) -> Rc<ReplicationPath> {
-        if let Some(path) = self.paths.borrow().get(demand.path()) {
+        let mut paths = self.paths.borrow_mut();
+        if let Some(path) = paths.get(&demand.in_sync) {
             return path.clone();
         }
 
-        let shared = self.context.node.admission.window(demand.path());
-        let path = ReplicationPath::new(shared, self.horizon(demand), self.pool_bytes / POOL_SHARE);
-        self.paths.borrow_mut().insert(demand.path().into(), path.clone());
-        path
+        let is_merged = paths.len() >= PATHS_MAX && demand.has_mixed_followers();
+        let followers = if is_merged { Followers::new() } else { demand.in_sync.clone() };
+        let create = |followers: &Followers| {
+            let shared = self.context.node.admission.window(followers);
+            ReplicationPath::new(shared, self.horizon(demand), self.pool_bytes / POOL_SHARE)
+        };
+        paths.entry(followers).or_insert_with_key(create).clone()
     }
 
     fn follower(&self, node: NodeId) -> Rc<FollowerView> {

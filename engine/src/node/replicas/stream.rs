@@ -85,7 +85,7 @@ impl<R: Runtime> ReplicaManager<R> {
             self.add_replicated_bytes(request.batch_bytes());
             let (bytes, message) = (request.bytes(), request.finish());
             if self.send_replicate_request(peer, connection, message).await {
-                stream.window.borrow_mut().record_sent(request_id, traffic, bytes);
+                stream.window.borrow_mut().record_sent(request_id, traffic, bytes, self.context.monotonic());
             } else {
                 // The request was not sent, but its batches are already recorded as sent. Simulate a reconnect, so
                 // that the leader asks those followers for their log end offsets again.

@@ -88,7 +88,8 @@ impl ReplicationStream {
     pub(super) fn add_to_sample(&self, sample: &mut FollowerSample, now: Instant) {
         sample.in_flight += self.window.borrow().in_flight();
         sample.copied += self.copied.take();
-        sample.is_blocked |= self.has_work() && self.next_traffic(Traffic::InSync).is_none();
+        let is_full = self.has_work() && self.next_traffic(Traffic::InSync).is_none();
+        sample.is_blocked |= is_full && self.window.borrow().is_queueing(now);
 
         let has_backlog = self.has_queued(Traffic::CatchUp) || self.building.get() == Some(Traffic::CatchUp);
         let is_throttled = self.throttled_at.get().is_some_and(|at| now.since(at) < THROTTLED_TIME);

@@ -48,7 +48,7 @@ struct ProduceContext<'a, R: Runtime> {
     later_max_ms: u64,
     version: i16,
     acks: i16,
-    /// The request was held back for too long, so none of its batches is appended.
+    /// The request was abandoned while it was held back, so none of its batches is appended.
     is_expired: bool,
     /// Whether the producer has a transactional ID.
     in_transaction: bool,
@@ -103,7 +103,8 @@ pub(crate) async fn serve<R: Runtime>(
         Box::pin(until_moved(core, &request, out)).await;
     }
     let demand = replication_demand(core, version, &request);
-    let admitted = core.admission.admit(&demand, &mut session.produced, request.timeout_ms).await;
+    let admitted =
+        core.admission.admit(&demand, &mut session.produced, request.timeout_ms, || out.is_closed()).await;
     let (is_expired, outstanding) = (admitted.is_err(), admitted.unwrap_or_default());
 
     if core.mover.gate.has_holds() {

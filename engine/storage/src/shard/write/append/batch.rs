@@ -275,7 +275,7 @@ impl<D: Disk> Appender<D> {
             Work::Accepted
         };
         // A connection that waits for memory keeps the time of its request, so read the clock.
-        if state.precedence.must_wait(work, || disk.now()) {
+        if state.precedence.must_wait(work, lane, || disk.now()) {
             return Err(AppendError::Backpressure);
         }
 
@@ -284,7 +284,7 @@ impl<D: Disk> Appender<D> {
         let frame_bytes = if large { FRAME_BYTES_MAX } else { FRAME_BYTES_TARGET };
         let force_new_frame = !self.journal.frame(lane).is_empty() && buggify(Site::FrameAlone);
         if force_new_frame || !self.journal.frame(lane).fits(batch.len(), frame_bytes) {
-            state.precedence.record_refused(work, disk.now());
+            state.precedence.record_refused(work, Some(lane), disk.now());
             return Err(AppendError::Backpressure);
         }
         if !large && disk.pool_free() < wanted {
@@ -405,7 +405,7 @@ impl<D: Disk> Appender<D> {
             self.journal.frame_mut(lane).push_batch(slot, &place, batch, flush, take)
         };
         if pushed.is_err() {
-            state.precedence.record_refused(work, disk.now());
+            state.precedence.record_refused(work, None, disk.now());
             return Err(AppendError::Backpressure);
         }
         state.precedence.record_appended(work, batch.len());

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use base::Instant;
 
+use crate::journal::Lane;
+
 /// A waiting append is retried at least on every tick. If it has not been for this long, it was abandoned.
 const RETRY_TIME_MAX: Duration = Duration::from_millis(250);
 
@@ -16,6 +18,8 @@ const CREDIT_MAX: i64 = 1024 * 1024;
 pub(super) struct MemoryPrecedence {
     /// When an append of accepted work last found no memory, unless one has succeeded since.
     refused_at: Option<Instant>,
+    /// The lane whose frame was full, or `None` if the buffer pool was.
+    full_lane: Option<Lane>,
     producer_credit: i64,
 }
 
@@ -30,15 +34,16 @@ pub(super) enum Work {
 
 impl MemoryPrecedence {
     #[inline]
-    pub(super) fn must_wait(&self, work: Work, now: impl FnOnce() -> Instant) -> bool {
+    pub(super) fn must_wait(&self, work: Work, lane: Lane, now: impl FnOnce() -> Instant) -> bool {
         work == Work::New
             && self.producer_credit <= 0
+            && self.full_lane.is_none_or(|full| full == lane)
             && self.refused_at.is_some_and(|at| now().since(at) < RETRY_TIME_MAX)
     }
 
-    pub(super) fn record_refused(&mut self, work: Work, now: Instant) {
+    pub(super) fn record_refused(&mut self, work: Work, full_lane: Option<Lane>, now: Instant) {
         if work == Work::Accepted {
-            self.refused_at = Some(now);
+            (self.refused_at, self.full_lane) = (Some(now), full_lane);
         }
     }
 
@@ -63,8 +68,12 @@ mod tests {
     fn producers_that_always_ask_first_get_a_third_of_the_memory() {
         let (mut precedence, now, mut produced) = (MemoryPrecedence::default(), Instant(0), 0);
         for _ in 0..300 {
-            precedence.record_refused(Work::Accepted, now);
-            let work = if precedence.must_wait(Work::New, || now) { Work::Accepted } else { Work::New };
+            precedence.record_refused(Work::Accepted, None, now);
+            let work = if precedence.must_wait(Work::New, Lane::Durable, || now) {
+                Work::Accepted
+            } else {
+                Work::New
+            };
             precedence.record_appended(work, 10_000);
             produced += u32::from(work == Work::New);
         }
@@ -75,9 +84,9 @@ mod tests {
     #[test]
     fn an_abandoned_append_stops_blocking_producers() {
         let mut precedence = MemoryPrecedence::default();
-        precedence.record_refused(Work::Accepted, Instant(0));
+        precedence.record_refused(Work::Accepted, None, Instant(0));
 
-        assert!(precedence.must_wait(Work::New, || Instant(1)));
-        assert!(!precedence.must_wait(Work::New, || Instant(0).after(RETRY_TIME_MAX)));
+        assert!(precedence.must_wait(Work::New, Lane::Durable, || Instant(1)));
+        assert!(!precedence.must_wait(Work::New, Lane::Durable, || Instant(0).after(RETRY_TIME_MAX)));
     }
 }
