@@ -431,3 +431,39 @@ fn follower_that_has_moved_is_probed_only_on_its_new_core() {
     assert_eq!(leader.next_request_to((NodeId(2), CoreId(0))), None);
     assert!(leader.next_request_to((NodeId(2), CoreId(1))).is_some());
 }
+
+/// Appends a record every 50 ms for 20 s, which each follower acknowledges `delays` records later. Returns the first
+/// ISR proposal.
+fn first_proposal_with_delays(isr: &[NodeId], delays: [i64; 2]) -> Option<Vec<NodeId>> {
+    let mut leader = new_leader();
+    leader.set_isr(isr, 1, at(0));
+    [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
+
+    (1..400).find_map(|n| {
+        let ms = 50 * n as u64;
+        leader.advance_log_end(Offset(10 + n), Offset(10 + n));
+        for (node, delay) in [2, 3].into_iter().zip(delays) {
+            respond(&mut leader, node, ReplicateResult::Appended(Offset(10 + (n - delay).max(0))), None, ms);
+        }
+        leader.advance_high_watermark();
+
+        // A follower that is marked as slow does not join before the lag has built up.
+        leader.tick(at(ms), LAG_MAX, |node| n < 100 && !isr.contains(&node))
+    })
+}
+
+#[test]
+fn a_follower_joins_at_the_high_watermark_although_the_whole_isr_lags() {
+    let isr = [LEADER, NodeId(2)];
+
+    assert_eq!(first_proposal_with_delays(&isr, [30, 30]), Some(vec![LEADER, NodeId(2), NodeId(3)]));
+    assert_eq!(first_proposal_with_delays(&isr, [30, 90]), None);
+}
+
+#[test]
+fn a_steady_lag_removes_a_follower_only_above_the_limit() {
+    let isr = [LEADER, NodeId(2), NodeId(3)];
+
+    assert_eq!(first_proposal_with_delays(&isr, [60, 95]), None);
+    assert_eq!(first_proposal_with_delays(&isr, [60, 110]), Some(vec![LEADER, NodeId(2)]));
+}
