@@ -109,19 +109,20 @@ impl<R: Runtime> Core<R> {
                     );
                 }
                 Ok(RpcMessage::VerifyTxn { request_id, request }) => {
-                    self.runtime.spawn(self.transactions.clone().handle_confirm_partitions(
-                        (from, core),
-                        request_id,
-                        request,
-                    ));
+                    self.runtime.spawn_with(
+                        Priority::Control,
+                        self.transactions.clone().handle_confirm_partitions(
+                            (from, core),
+                            request_id,
+                            request,
+                        ),
+                    );
                 }
                 Ok(RpcMessage::WriteMarkers { request_id, marker, keys }) => {
-                    self.runtime.spawn(self.markers.clone().handle_write_markers(
-                        (from, core),
-                        request_id,
-                        marker,
-                        keys,
-                    ));
+                    self.runtime.spawn_with(
+                        Priority::Control,
+                        self.markers.clone().handle_write_markers((from, core), request_id, marker, keys),
+                    );
                 }
                 Ok(RpcMessage::QueryLag { request_id, queries }) => {
                     self.runtime.spawn(self.groups.clone().handle_lag_queries(

@@ -58,6 +58,8 @@ pub struct Node {
     /// Set while most voters are running but cannot connect to this broker. The broker then reports itself to clients
     /// as fenced.
     pub is_unreachable: AtomicBool,
+    /// When a core last exchanged bulk data with another broker, in monotonic nanoseconds.
+    pub(super) bulk_transfer_at: AtomicU64,
     /// Whether the broker rejects all writes (`server.read_only`).
     pub read_only: bool,
     /// Authentication and quota state.

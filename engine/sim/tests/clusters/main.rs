@@ -6,6 +6,7 @@ mod clients;
 mod cluster;
 mod cluster_acls;
 mod compaction;
+mod control_traffic;
 mod controller_defaults;
 mod core_balance;
 mod corruption;

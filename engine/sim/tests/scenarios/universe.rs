@@ -302,6 +302,20 @@ fn a_stall_of_both_brokers_does_not_close_their_connections() {
     assert_eq!(connections(), before);
 }
 
+#[test]
+fn the_round_trip_does_not_rise_during_bulk_transfers() {
+    const DELAY: Duration = Duration::from_millis(200);
+    let cluster = Cluster::connected(6);
+    cluster.universe.net().limit_bandwidth(0, 2_000_000);
+    cluster.universe.net().add_round_trip(1, DELAY);
+
+    cluster.flood(8_000, || drop(cluster.drain(PeerChannel::Data)));
+    assert!(cluster.peers(0).round_trip(SECOND.0) < Some(DELAY / 10));
+
+    cluster.universe.pass(Duration::from_secs(12));
+    assert!(cluster.peers(0).round_trip(SECOND.0) >= Some(DELAY));
+}
+
 /// Leaked tasks would add up, because a seed search simulates thousands of clusters in one process.
 #[test]
 fn dropping_a_universe_drops_its_tasks() {

@@ -71,7 +71,7 @@ impl<R: Runtime> Follower<R> {
                 // The next request is applied while this response waits for its flush.
                 self.respond_when_durable(peer, pending);
             } else {
-                inbox.deferred.borrow_mut().push_back((pending, deferred, lease));
+                inbox.deferred.borrow_mut().push_back((pending, deferred, lease.map(ReceiveLease::defer)));
                 inbox.deferred_added.notify();
             }
 

@@ -88,7 +88,7 @@ impl<R: Runtime> Follower<R> {
 }
 
 /// Replication requests from one core of another broker that wait to be applied. Their leases bound the
-/// queues.
+/// queues, as does the leader's window.
 #[derive(Default)]
 pub(super) struct FollowerInbox {
     pub(super) waiting: RefCell<VecDeque<(ReplicateRequest, Option<ReceiveLease>)>>,

@@ -119,12 +119,14 @@ impl<R: Runtime> BrokerLiveness<R> {
     pub(super) async fn until_next_disk_check(&self) {
         let due = self.context.monotonic().after(DISK_CHECK_INTERVAL);
         self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
+
+        self.overload.borrow_mut().begin_check();
         self.record_cpu_delay(due);
     }
 
     fn record_cpu_delay(&self, due: Instant) {
         let now = self.context.monotonic();
-        self.overload.borrow_mut().record_cpu_delay(now, now.since(due));
+        self.overload.borrow_mut().record_cpu_delay(now.since(due));
     }
 
     /// Checks the shards of a log directory, and reports a high latency to the other brokers.

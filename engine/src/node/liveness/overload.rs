@@ -9,9 +9,6 @@ use base::{Instant, NodeId};
 /// A commit needs its core about eight times, and a frame also waits for the commit before it.
 const WAKEUPS_PER_FRAME: u32 = 16;
 
-/// Shorter scheduling delays also occur on an idle machine.
-const CPU_DELAY_MIN: Duration = Duration::from_millis(10);
-
 /// A disk is slow only if its latency is this many times that of other brokers. Equally loaded disks differ by less.
 const SLOWER_FACTOR: u32 = 4;
 
@@ -21,36 +18,47 @@ pub(super) const REPORTED_LATENCY_MIN: Duration = Duration::from_millis(300);
 /// How long an observation counts. The stalls of saturated disks do not coincide exactly.
 const EVIDENCE_TTL: Duration = Duration::from_secs(5);
 
-/// Other brokers' latencies explain no more than this, so that disks that hang together are still detected.
-const SHARED_LATENCY_MAX: Duration = Duration::from_secs(10);
+/// Overload explains no more than this, so that a hung disk is always detected.
+const EXPLAINED_LATENCY_MAX: Duration = Duration::from_secs(10);
 
 /// Recent signs that this broker's CPUs, or the disks of the whole cluster, are saturated.
 #[derive(Default)]
 pub(super) struct OverloadEvidence {
-    cpu_delays: RecentPeak,
+    /// The longest wait for a core in each of the latest disk checks, newest first.
+    cpu_delays: [Duration; 3],
     peer_latencies: BTreeMap<NodeId, RecentPeak>,
 }
 
 impl OverloadEvidence {
+    pub(super) fn begin_check(&mut self) {
+        self.cpu_delays.rotate_right(1);
+        self.cpu_delays[0] = Duration::ZERO;
+    }
+
     /// Records how long a task that was ready had to wait for a core.
-    pub(super) fn record_cpu_delay(&mut self, now: Instant, delay: Duration) {
-        if delay >= CPU_DELAY_MIN {
-            self.cpu_delays.record(now, delay);
-        }
+    pub(super) fn record_cpu_delay(&mut self, delay: Duration) {
+        self.cpu_delays[0] = self.cpu_delays[0].max(delay);
     }
 
     pub(super) fn record_peer_latency(&mut self, now: Instant, broker: NodeId, latency: Duration) {
-        self.peer_latencies.entry(broker).or_default().record(now, latency.min(SHARED_LATENCY_MAX));
+        self.peer_latencies.entry(broker).or_default().record(now, latency.min(EXPLAINED_LATENCY_MAX));
     }
 
     /// The part of a journal latency that the disk is to blame for. `peers` is the number of other live brokers.
     pub(super) fn disk_latency(&self, now: Instant, latency: Duration, peers: usize) -> Duration {
-        let latency = latency.saturating_sub(self.cpu_delays.peak(now) * WAKEUPS_PER_FRAME);
+        if latency >= EXPLAINED_LATENCY_MAX {
+            return latency;
+        }
 
-        // Load saturates all replicas of a partition, so one other slow disk is not enough unless it is the only one.
+        // A single stall delays a frame once, and lasting starvation delays each of its steps.
+        let mut delays = self.cpu_delays;
+        delays.sort_unstable();
+        let [_, typical, longest] = delays;
+        let latency = latency.saturating_sub(longest + typical * WAKEUPS_PER_FRAME);
+
         let is_comparable = |peer: &&RecentPeak| peer.peak(now) * SLOWER_FACTOR > latency;
-        let is_shared = self.peer_latencies.values().filter(is_comparable).count() >= peers.clamp(1, 2);
-        if is_shared && latency < SHARED_LATENCY_MAX { Duration::ZERO } else { latency }
+        let is_shared = self.peer_latencies.values().filter(is_comparable).count() > peers / 2;
+        if is_shared { Duration::ZERO } else { latency }
     }
 }
 
@@ -82,15 +90,17 @@ mod tests {
     #[test]
     fn cpu_starvation_hides_a_hung_disk_only_for_a_while() {
         let mut evidence = OverloadEvidence::default();
-        evidence.record_cpu_delay(NOW, SECOND / 4);
+        evidence.record_cpu_delay(SECOND);
+        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 2), 2 * SECOND, "a single stall");
 
-        assert_eq!(evidence.disk_latency(NOW, 2 * SECOND, 2), Duration::ZERO);
-        assert_eq!(evidence.disk_latency(NOW, 6 * SECOND, 2), 2 * SECOND);
-        assert_eq!(evidence.disk_latency(NOW.after(EVIDENCE_TTL), 2 * SECOND, 2), 2 * SECOND);
+        evidence.begin_check();
+        evidence.record_cpu_delay(SECOND);
+        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 2), Duration::ZERO);
+        assert_eq!(evidence.disk_latency(NOW, 10 * SECOND, 2), 10 * SECOND);
     }
 
     #[test]
-    fn a_disk_is_slow_unless_two_other_brokers_have_a_similar_latency() {
+    fn a_disk_is_slow_unless_most_other_brokers_have_a_similar_latency() {
         let mut evidence = OverloadEvidence::default();
         evidence.record_peer_latency(NOW, NodeId(2), 20 * SECOND);
         assert_eq!(evidence.disk_latency(NOW, 2 * SECOND, 2), 2 * SECOND);
@@ -100,5 +110,6 @@ mod tests {
         evidence.record_peer_latency(NOW, NodeId(3), SECOND);
         assert_eq!(evidence.disk_latency(NOW, 2 * SECOND, 2), Duration::ZERO);
         assert_eq!(evidence.disk_latency(NOW, 5 * SECOND, 2), 5 * SECOND);
+        assert_eq!(evidence.disk_latency(NOW, 2 * SECOND, 8), 2 * SECOND, "one zone of three");
     }
 }

@@ -115,6 +115,13 @@ impl ReceiveLease {
         connection.leased_bytes.update(|leased| leased + bytes);
         ReceiveLease { connection: connection.clone(), bytes }
     }
+
+    /// Counts a message that later ones may overtake at a quarter of its size, so that it rarely blocks them.
+    pub(crate) fn defer(self) -> ReceiveLease {
+        let bytes = self.bytes / 4;
+        self.connection.leased_bytes.update(|leased| leased + bytes);
+        ReceiveLease { connection: self.connection.clone(), bytes }
+    }
 }
 
 impl Drop for ReceiveLease {

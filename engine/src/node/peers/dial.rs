@@ -18,7 +18,7 @@ use super::queues::{PeerCore, PeerRpc, PeerSetup};
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The round trips for connecting, for the Challenge and for the Hello.
-const HANDSHAKE_ROUND_TRIPS: u32 = 3;
+pub(super) const HANDSHAKE_ROUND_TRIPS: u32 = 3;
 
 /// The initial reconnect backoff. It doubles up to the maximum, which bounds the time to notice that a broker is back.
 pub(crate) const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
@@ -166,7 +166,8 @@ impl<R: Runtime> PeerRpc<R> {
 
         let began = self.context.monotonic();
         let handshake = initiate_handshake(network, address, initiator);
-        let result = self.context.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, handshake).await;
+        let timeout = HANDSHAKE_TIMEOUT + self.round_trip(node).unwrap_or_default() * HANDSHAKE_ROUND_TRIPS;
+        let result = self.context.runtime.run_with_timeout(timeout, handshake).await;
         let (link, remote) = result.ok_or(PeerConnectError::TimedOut)??;
 
         let outgoing = self.outgoing(peer, channel);

@@ -8,6 +8,7 @@ use base::{CoreId, NodeId};
 use bytes::Bytes;
 use cluster::peer::{PeerChannel, ProtocolVersions};
 
+use super::dial::HANDSHAKE_ROUND_TRIPS;
 use super::pending::PendingRequest;
 use super::queues::{PeerCore, PeerRpc};
 use super::rpc_message::RpcMessage;
@@ -93,9 +94,11 @@ impl<R: Runtime> PeerRpc<R> {
     async fn connected_protocol(&self, peer: PeerCore, channel: PeerChannel) -> Option<u8> {
         self.connect_channel(peer, channel);
 
-        let deadline = self.context.monotonic().after(FIRST_CONNECTION_WAIT);
-        let is_first = || self.route(peer, channel).is_none_or(|outgoing| outgoing.number.get() == 0);
-        while is_first() && self.context.monotonic() < deadline {
+        let handshakes = self.round_trip(peer.0).unwrap_or_default() * 2 * HANDSHAKE_ROUND_TRIPS;
+        let deadline = self.context.monotonic().after(FIRST_CONNECTION_WAIT + handshakes);
+        let is_opening =
+            || self.route(peer, channel).is_some_and(|to| to.number.get() == 0 && to.is_maintained.get());
+        while is_opening() && self.context.monotonic() < deadline {
             self.context.runtime.sleep(CONNECT_POLL_INTERVAL).await;
         }
 

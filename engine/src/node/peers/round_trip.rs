@@ -1,12 +1,16 @@
 //! Measures the round trip to each broker. Core 0 does so on its control connections, where no data is queued, and
 //! shares the result with the other cores.
+//!
+//! A saturated link delays heartbeats too. Replication windows grow with the round trip and would lengthen that delay
+//! in turn, so the estimate does not rise during bulk transfers.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, NodeId};
+use base::{CoreId, Instant, NodeId};
 
 use super::queues::PeerRpc;
 use crate::node::mailbox::message::{CoreMessage, core_task};
@@ -16,6 +20,12 @@ const SAMPLES_MAX: usize = 10;
 
 /// A smaller change is not worth a message to every core.
 const CHANGE_MIN: Duration = Duration::from_millis(2);
+
+/// A backlog on a link produces parts of at least this size.
+const BULK_PART_BYTES: usize = 16 * 1024;
+
+/// The time after a bulk transfer by which the samples include one of the idle link.
+const QUIET_TIME: Duration = Duration::from_secs(3);
 
 /// The latest round trips of one connection.
 #[derive(Default)]
@@ -36,6 +46,25 @@ impl<R: Runtime> PeerRpc<R> {
     #[must_use]
     pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
         self.round_trips.borrow().get(&node).copied()
+    }
+
+    /// Records that a part of a message was sent or received.
+    pub(super) fn record_transfer(&self, bytes: usize) {
+        // All cores share the timestamp, so write it rarely.
+        if bytes >= BULK_PART_BYTES && self.time_since_bulk_transfer() > QUIET_TIME / 10 {
+            self.context.node.bulk_transfer_at.store(self.context.monotonic().0, Ordering::Relaxed);
+        }
+    }
+
+    fn time_since_bulk_transfer(&self) -> Duration {
+        self.context.monotonic().since(Instant(self.context.node.bulk_transfer_at.load(Ordering::Relaxed)))
+    }
+
+    /// Publishes a new estimate, unless this broker's own traffic may have raised it.
+    pub(super) fn update_round_trip(&self, node: NodeId, time: Duration) {
+        if Some(time) < self.round_trip(node) || self.time_since_bulk_transfer() > QUIET_TIME {
+            self.publish_round_trip(node, time);
+        }
     }
 
     /// Sets the round trip to a broker on all cores. Call this on core 0.

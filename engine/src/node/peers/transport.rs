@@ -90,6 +90,7 @@ impl<R: Runtime> PeerRpc<R> {
                 let changed = outgoing.changed.wait();
                 let next = outgoing.window.borrow_mut().next_part();
                 if let Some((place, part)) = next {
+                    self.record_transfer(part.len());
                     link.send_shared(&encode_part_header(place), part).await?;
                 } else if probe.take() {
                     let frame =
@@ -118,7 +119,7 @@ impl<R: Runtime> PeerRpc<R> {
                     }
                     PeerFrame::Echo(sent) if is_timed => {
                         let sample = last_received.get().since(Instant(sent));
-                        self.publish_round_trip(peer.0, round_trips.add(sample));
+                        self.update_round_trip(peer.0, round_trips.add(sample));
                     }
                     _ => return Err(MalformedFrame.into()),
                 }
@@ -162,6 +163,7 @@ impl<R: Runtime> PeerRpc<R> {
 
                 match PeerFrame::decode(&frame)? {
                     PeerFrame::Part { header, .. } => {
+                        self.record_transfer(frame.len());
                         self.receive_part(incoming, header, Bytes::from(frame).slice(PART_HEADER_BYTES..))?;
                     }
                     PeerFrame::Probe => acknowledge(),

@@ -116,11 +116,7 @@ impl<R: Runtime> MetadataQuorum<R> {
                 Err(node) => return Err(ControlError::UnsupportedByBroker(node)),
             }
 
-            let is_failover = matches!(
-                cause,
-                ChangeCause::Fenced(_) | ChangeCause::DegradedDisk(_) | ChangeCause::Leaderless
-            );
-            let class = if is_failover { ProposalClass::Immediate } else { ProposalClass::of(&records) };
+            let class = ProposalClass::of_local(cause, &records);
             let is_change = !records.is_empty();
             if !is_change && guarantee == ChangeGuarantee::Committed {
                 // No change seems necessary, but this broker's metadata may be stale. Send an empty proposal, so that
@@ -155,10 +151,8 @@ impl<R: Runtime> MetadataQuorum<R> {
                     return Ok(());
                 }
                 Err(ProposalError::NotYetApplied) => return Err(ControlError::InDoubt),
-                // The wait for this broker's turn must not delay its ISR changes.
-                Err(ProposalError::Stale(newest))
-                    if can_retry && matches!(class, ProposalClass::Ordinary | ProposalClass::Background) =>
-                {
+                // The wait for a turn must not delay this broker's ISR changes, or the active controller's failovers.
+                Err(ProposalError::Stale(newest)) if can_retry && class.yields_lock(self.is_leader()) => {
                     drop(guard);
                     self.context.runtime.sleep(RETRY_BACKOFF).await;
                     self.wait_for_metadata_index(newest, deadline).await;

@@ -10,6 +10,8 @@ use std::time::Duration;
 use base::{Instant, NodeId};
 use metadata::MetadataRecord;
 
+use super::change_log::ChangeCause;
+
 /// The longest time for which a broker stays first in a queue. It may have given up its change. A broker whose round
 /// trip comes close to this cannot complete a handshake.
 const TURN_MAX: Duration = Duration::from_secs(2);
@@ -31,12 +33,36 @@ pub(super) enum ProposalClass {
 }
 
 impl ProposalClass {
+    /// Like [`Self::of`], for a change whose cause is known. The tasks that fence brokers and elect leaders never wait.
+    pub(super) fn of_local(cause: ChangeCause, records: &[MetadataRecord]) -> ProposalClass {
+        match cause {
+            ChangeCause::Fenced(_)
+            | ChangeCause::DegradedDisk(_)
+            | ChangeCause::Preferred
+            | ChangeCause::Leaderless => ProposalClass::Immediate,
+            _ => ProposalClass::of(records),
+        }
+    }
+
+    /// Whether a rejected change lets its broker's other changes go first.
+    pub(super) fn yields_lock(self, is_active_controller: bool) -> bool {
+        match self {
+            ProposalClass::Immediate => false,
+            ProposalClass::Urgent => is_active_controller,
+            ProposalClass::Ordinary | ProposalClass::Background => true,
+        }
+    }
+
     pub(super) fn of(records: &[MetadataRecord]) -> ProposalClass {
         let is_urgent = |record: &MetadataRecord| {
             matches!(record, MetadataRecord::PartitionChanged { .. } | MetadataRecord::BrokerSession { .. })
         };
+        let is_fencing = |record: &MetadataRecord| match record {
+            MetadataRecord::BrokerSession { session, .. } => session.is_fenced,
+            _ => false,
+        };
 
-        if records.is_empty() {
+        if records.is_empty() || records.iter().any(is_fencing) {
             ProposalClass::Immediate
         } else if records.iter().any(is_urgent) {
             ProposalClass::Urgent

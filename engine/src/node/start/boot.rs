@@ -115,6 +115,7 @@ pub(super) async fn boot<D: Disk>(
         settings: setup.settings.clone(),
         cores: setup.cores,
         is_unreachable: false.into(),
+        bulk_transfer_at: Default::default(),
         slots: ConnectionSlots::new(setup.cores),
         read_only: setup.read_only,
         clients: setup.clients.clone(),

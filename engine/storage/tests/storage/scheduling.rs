@@ -273,3 +273,17 @@ fn an_absurdly_low_limit_delays_commits_and_shutdown_only_briefly() {
         assert!(rig.world.now().mono.since(began) < 2 * SECOND);
     });
 }
+
+#[test]
+fn waiting_for_paced_writes_does_not_look_like_a_slow_disk() {
+    on_rig(async |rig| {
+        rig.scheduler.set_limits(IoCap::cgroup(IOPS, 500_000).limits());
+        rig.saturate();
+
+        for _ in 0..200 {
+            rig.world.sleep(SECOND / 10).await;
+            let age = rig.shard.journal().oldest_frame_age();
+            assert!(age < SECOND / 2, "{age:?}");
+        }
+    });
+}

@@ -121,7 +121,7 @@ impl<D: Disk> ScheduledDisk<D> {
         self.waited[class as usize].get()
     }
 
-    /// When the budget last held back a segment write or a backfill step.
+    /// When the budget last held back a segment write.
     pub(in crate::shard) fn writes_paced_at(&self) -> Instant {
         self.writes_paced_at.get()
     }
@@ -163,7 +163,7 @@ impl<D: Disk> ScheduledDisk<D> {
 
     async fn sleep_for(&self, class: IoClass, delay: Duration) {
         self.waited[class as usize].set(self.waited(class) + delay);
-        if matches!(class, IoClass::SegmentWrite | IoClass::Backfill) {
+        if class == IoClass::SegmentWrite {
             self.writes_paced_at.set(self.disk.now());
         }
         self.disk.sleep(delay).await;
