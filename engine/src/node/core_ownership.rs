@@ -54,6 +54,11 @@ impl CoreOwnership {
         Some(MoveClaim { ownership: self, key })
     }
 
+    /// Whether both cores of a move still wait for the metadata to transfer the replica.
+    pub(super) fn awaits_transfer(&self, key: PartitionKey) -> bool {
+        matches!(self.lock().moves.get(&key), Some(MoveStage::Ready { .. }))
+    }
+
     /// Returns the image that the cores of broker `node` apply after `old`, given the `committed` metadata.
     pub(super) fn next_image(&self, node: NodeId, old: &Image, committed: &Image) -> Image {
         // Concurrent publications reach the other cores in any order, so a repeated one needs the corrections too.

@@ -11,7 +11,7 @@ use wire::ErrorCode;
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, id};
 use crate::placement::move_to;
-use crate::txn_client::create;
+use crate::txn_client::{create, replica};
 
 pub(crate) const TOPIC: &str = "orders";
 
@@ -65,6 +65,15 @@ pub(crate) fn delay_follower(cluster: &Cluster, delay: Duration) {
     let slow = (1..BROKERS).find(|machine| !cores(cluster, *machine)[0].metadata.leads_quorum());
     let slow = cluster.universe.machine(slow.expect("only one broker is the active controller"));
     slow.faults(|faults| faults.flushes_late = delay);
+}
+
+/// Runs until both cores of a move on machine 0 hold its only partition.
+pub(crate) fn until_adopted(cluster: &Cluster) {
+    let (key, deadline) = (replica(cluster, 0, TOPIC).1, cluster.universe.now() + SETTLED);
+    while cores(cluster, 0).iter().filter(|core| core.shard.table().leader_epoch(key).is_some()).count() < 2 {
+        assert!(cluster.universe.now() < deadline, "the move does not start");
+        cluster.universe.pass(Duration::from_micros(20));
+    }
 }
 
 #[track_caller]
@@ -133,9 +142,7 @@ fn a_move_that_waits_for_the_quorum_resumes_on_the_old_core() {
             .for_each(|voter| cluster.universe.machine(voter).faults(|faults| faults.flushes_late = delay))
     };
     let to = start_move(&cluster, Duration::ZERO);
-    while hosted(&cluster, 0) != [(1, 1); 2] {
-        cluster.universe.pass(Duration::from_micros(10));
-    }
+    until_adopted(&cluster);
 
     delay_voters(Duration::from_secs(3));
     let began = cluster.universe.now();

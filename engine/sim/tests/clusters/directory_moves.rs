@@ -12,6 +12,7 @@ use wire::{
 };
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
+use crate::core_balance::until_adopted;
 use crate::txn_client::create;
 
 const TOPIC: &str = "orders";
@@ -286,8 +287,13 @@ pub(crate) fn survives_a_commit_that_the_broker_missed() -> bool {
     fixture.cluster.consume(TOPIC) == fixture.acknowledged
 }
 
-/// Pipelines the first two batches of a new producer, a few milliseconds apart, and returns their results.
-async fn first_two_batches(world: &World, mut connection: Connection, producer: i64) -> Vec<ErrorCode> {
+/// Pipelines the first two batches of a new producer, `gap` apart, and returns their results.
+async fn first_two_batches(
+    world: &World,
+    mut connection: Connection,
+    producer: i64,
+    gap: Duration,
+) -> Vec<ErrorCode> {
     let (mut correlations, mut errors) = (Vec::new(), Vec::new());
     for sequence in 0..2 {
         let mut builder = BatchBuilder::new(Codec::None);
@@ -307,7 +313,7 @@ async fn first_two_batches(world: &World, mut connection: Connection, producer: 
             },
         );
         correlations.push(connection.correlation());
-        world.sleep(Duration::from_millis(5)).await;
+        world.sleep(gap).await;
     }
     for correlation in correlations {
         let body = connection.receive(produce::Request::KEY, 9, correlation).await.expect("a response");
@@ -318,22 +324,42 @@ async fn first_two_batches(world: &World, mut connection: Connection, producer: 
     errors
 }
 
-#[test]
-fn a_new_producers_second_batch_cannot_overtake_its_first_during_a_move() {
-    let fixture = Fixture::new(1, 1, &[0], &[]);
+/// Starts 800 producers at this interval, and returns the results of those whose first batch was rejected.
+fn rejected_new_producers(fixture: &Fixture, interval: Duration) -> Vec<Vec<ErrorCode>> {
     let (node, world) =
         (fixture.cluster.nodes[0].as_ref().expect("it runs"), fixture.cluster.universe.machine(0));
     let producers = (0..800_u16).map(|producer| {
         let (connection, world) = (node.connect(usize::from(producer % 4)), world.clone());
         async move {
-            world.sleep(Duration::from_micros(250 * u64::from(producer))).await;
-            first_two_batches(&world, connection, producer.into()).await
+            world.sleep(interval * u32::from(producer)).await;
+            first_two_batches(&world, connection, producer.into(), 20 * interval).await
         }
     });
     let producers: Vec<_> = producers.collect();
-    fixture.start_move();
     let results = fixture.cluster.universe.run_until(0, futures_util::future::join_all(producers));
-    let rejected: Vec<_> = results.iter().filter(|errors| errors[0].is_err()).collect();
+    results.into_iter().filter(|errors| errors[0].is_err()).collect()
+}
+
+#[test]
+fn a_brief_move_rejects_no_batch() {
+    let fixture = Fixture::new(1, 1, &[0], &[]);
+    fixture.start_move();
+
+    assert_eq!(rejected_new_producers(&fixture, Duration::from_micros(250)).len(), 0);
+    assert_eq!(fixture.directory(0), fixture.target);
+}
+
+#[test]
+fn a_new_producers_second_batch_cannot_overtake_its_first_during_a_slow_move() {
+    let fixture = Fixture::new(1, 1, &[0], &[]);
+    fixture.start_move();
+    until_adopted(&fixture.cluster);
+    fixture.disk(0).faults(|faults| faults.flushes_late = Duration::from_secs(3));
+    fixture.cluster.universe.pass(Duration::from_secs(1));
+    fixture.disk(0).faults(|faults| faults.flushes_late = Duration::ZERO);
+
+    let rejected = rejected_new_producers(&fixture, Duration::from_millis(5));
+    assert_eq!(fixture.directory(0), fixture.target);
     assert!(!rejected.is_empty(), "no batch raced with the move");
     assert!(rejected.iter().all(|errors| errors[1].is_err()), "{rejected:?}");
 }

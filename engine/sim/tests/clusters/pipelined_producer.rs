@@ -9,7 +9,9 @@ use sim::node::Connection;
 use wire::{ApiKey, ErrorCode, List, Message, Reader, Records, produce};
 
 use crate::cluster::{Cluster, id};
-use crate::core_balance::{TOPIC, cores, delay_follower, owner, start_move, without_rebalancing};
+use crate::core_balance::{
+    TOPIC, cores, delay_follower, owner, start_move, until_adopted, without_rebalancing,
+};
 use crate::placement::move_to;
 use crate::transactions::elect_first;
 use crate::txn_client::replica;
@@ -91,7 +93,7 @@ fn assert_unique_after_retry(cluster: &Cluster, machine: usize, codes: &[ErrorCo
     assert_eq!(stored, ["first", "0", "1", "2", "3", "4"], "after {codes:?}");
 }
 
-/// The first batch awaits a follower when the move starts, the next arrive during the move, and the last after it.
+/// Batches await a follower when the move is requested and when the pause begins. More arrive during and after it.
 #[test]
 fn core_move_neither_fails_nor_duplicates_batches() {
     for core in 0..2 {
@@ -102,10 +104,10 @@ fn core_move_neither_fails_nor_duplicates_batches() {
         pipeline.send(0..1, SECOND / 100);
 
         let to = start_move(&cluster, Duration::ZERO);
-        while cores(&cluster, 0)[usize::from(to.0)].shard.stats().partitions == 0 {
-            cluster.universe.pass(SECOND / 1000);
-        }
-        pipeline.send(1..3, Duration::ZERO);
+        cluster.universe.pass(SECOND / 5);
+        pipeline.send(1..2, Duration::ZERO);
+        until_adopted(&cluster);
+        pipeline.send(2..3, Duration::ZERO);
         cluster.universe.pass(SECOND);
         assert_eq!(owner(&cluster, 0), to);
         pipeline.send(3..RECORDS, Duration::ZERO);
@@ -168,8 +170,9 @@ fn producer_that_gives_up_a_rejected_batch_learns_of_the_gap() {
 fn new_producer_cannot_skip_a_batch_that_the_old_core_rejected() {
     let cluster = without_rebalancing(2, &[0]);
     let (shard, key) = replica(&cluster, 0, TOPIC);
-    shard.appender().record_rejected_batch(key, BatchHeader::peek(&batch((0, 0), 0)).expect("a batch"));
     let to = start_move(&cluster, Duration::ZERO);
+    until_adopted(&cluster);
+    shard.appender().record_rejected_batch(key, BatchHeader::peek(&batch((0, 0), 0)).expect("a batch"));
     cluster.universe.pass(SECOND);
 
     let mut pipeline = Pipeline::open(&cluster, 0, 0);

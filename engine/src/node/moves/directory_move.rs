@@ -27,7 +27,6 @@ use uuid::Uuid;
 
 use super::directory_copy::{MoveError, MoveRoute, ReplicaCopy};
 use super::directory_queue::{DirectoryMoveQueue, FutureReplica};
-use super::pause::DRAIN_TIME_MAX;
 use super::state::PartitionMover;
 use crate::node::catalog::Catalog;
 use crate::node::context::CoreContext;
@@ -209,7 +208,7 @@ impl<R: Runtime> DirectoryMover<R> {
         let quiesce = self.context.call(&self.mover, source, move |mover| async move {
             // Continue even if some batches are still uncommitted. Their producers retry, which costs less than
             // another copy of the replica.
-            mover.pause_producers(key, mover.context.monotonic().after(DRAIN_TIME_MAX)).await;
+            mover.pause_producers(key).await;
             mover.shard.host().begin_move_out(key).await
         });
         let (quiesced, handover) = quiesce.await.map_err(FileCopyError::from)?;
@@ -294,6 +293,17 @@ impl<R: Runtime> DirectoryMover<R> {
         {
             self.back_off_quiesced(key, &error).await;
         }
+
+        let refused = self
+            .context
+            .call_shard(source, move |shard| async move { shard.host().refused_batches(key) })
+            .await;
+        self.context
+            .call_shard(
+                target,
+                move |shard| async move { shard.host().inherit_refused_batches(key, &refused) },
+            )
+            .await;
         self.end_reservation(target, key, held.target, true).await;
         self.resume_producers(source, key).await;
 

@@ -9,18 +9,25 @@ use base::{CoreId, Instant, PartitionKey};
 use super::state::PartitionMover;
 use crate::node::mailbox::message::{CoreMessage, core_task};
 
-/// How long producers may wait for the followers and the disk before a move is postponed. It allows a round trip
-/// between continents, or a dozen flushes of a hard disk.
-pub(super) const DRAIN_TIME_MAX: Duration = Duration::from_millis(500);
+/// How long producers may wait for the followers, and then for the disk, before a move is postponed. It allows a round
+/// trip between continents, or a dozen flushes of a hard disk.
+pub(super) const STEP_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// How much longer they may wait for the metadata quorum. Giving up at that point costs a second metadata change.
-pub(super) const COMMIT_TIME_MAX: Duration = Duration::from_secs(1);
+/// The limit on the whole pause, which also includes a commit of the metadata quorum.
+pub(super) const PAUSE_TIME_MAX: Duration = Duration::from_millis(1500);
 
 /// If a stalled disk keeps a move from ending, its requests proceed after this time and get a retriable error. Their
 /// connections may also carry requests for healthy disks.
 const HOLD_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl<R: Runtime> PartitionMover<R> {
+    /// Whether a move holds one of the partitions that a Produce request writes to.
+    #[inline]
+    pub(in crate::node) fn holds(&self, writes_to: impl Fn(PartitionKey) -> bool) -> bool {
+        self.gate.has_holds()
+            && self.gate.held_until(writes_to).is_some_and(|expiry| self.context.monotonic() < expiry)
+    }
+
     /// Waits while a move holds one of the partitions that a Produce request writes to.
     pub(in crate::node) async fn until_released(&self, writes_to: impl Fn(PartitionKey) -> bool) {
         // Overlapping moves of different partitions must not starve a request.
@@ -32,21 +39,37 @@ impl<R: Runtime> PartitionMover<R> {
         }
     }
 
+    /// Performs the waits of a move without holding any request, and returns whether they were short enough. This keeps
+    /// an overloaded broker from pausing producers in vain.
+    pub(super) async fn expects_brief_pause(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> bool {
+        let commit = |mover: Rc<Self>| async move {
+            let durable = mover.shard.until_durable(mover.shard.journal().last_ticket());
+            mover.context.runtime.run_with_timeout(STEP_TIME_MAX, durable).await.is_some()
+        };
+        self.context.call(self, to, commit).await && self.drain(key, None).await
+    }
+
     /// Holds the Produce requests for a local partition on all cores, until [`Self::resume_producers`]. Returns whether
-    /// all earlier batches were committed by `deadline`.
-    pub(super) async fn pause_producers(self: &Rc<Self>, key: PartitionKey, deadline: Instant) -> bool {
-        if !self.context.catalog().image().partition(key).is_some_and(|state| self.replicas.leads(key, state))
-        {
+    /// all earlier batches were committed in time.
+    pub(super) async fn pause_producers(self: &Rc<Self>, key: PartitionKey) -> bool {
+        self.drain(key, Some(self.context.monotonic().after(HOLD_TIME_MAX))).await
+    }
+
+    async fn drain(self: &Rc<Self>, key: PartitionKey, hold_until: Option<Instant>) -> bool {
+        let catalog = self.context.catalog();
+        if !catalog.image().partition(key).is_some_and(|state| self.replicas.leads(key, state)) {
             return true;
         }
 
-        let (id, expiry) = ((key, self.context.id), self.context.monotonic().after(HOLD_TIME_MAX));
-        let hold = move |mover: Rc<Self>, ()| async move {
-            mover.gate.hold(id, expiry);
-            mover.run_until(deadline, mover.gate.until_drained()).await
+        let (id, deadline) = ((key, self.context.id), self.context.monotonic().after(STEP_TIME_MAX));
+        let drain = move |mover: Rc<Self>, ()| async move {
+            if let Some(expiry) = hold_until {
+                mover.gate.hold(id, expiry);
+            }
+            mover.run_until(deadline, mover.gate.drain()).await
         };
         let cores = (0..self.context.node.cores).map(|core| (CoreId(core), ()));
-        let is_drained = self.context.call_each(self, cores, hold).await.iter().all(Option::is_some);
+        let is_drained = self.context.call_each(self, cores, drain).await.iter().all(Option::is_some);
 
         // Each core's batches have arrived before its response.
         is_drained && self.run_until(deadline, self.replicas.until_appends_replicated(key)).await.is_some()

@@ -16,9 +16,9 @@ pub(super) type HoldId = (PartitionKey, CoreId);
 pub(crate) struct ProduceGate {
     /// When each hold expires.
     holds: RefCell<BTreeMap<HoldId, Instant>>,
-    /// The number of holds so far.
+    /// The number of drains so far.
     generation: Cell<u64>,
-    /// The requests in progress that entered after the latest hold began, and those that entered before.
+    /// The requests in progress that entered after the latest drain began, and those that entered before.
     newer_requests: Cell<usize>,
     older_requests: Cell<usize>,
     /// Notified when a hold or the last of the older requests ends.
@@ -33,7 +33,7 @@ pub(crate) struct ProduceInProgress<'a> {
 
 impl ProduceGate {
     #[inline]
-    pub(crate) fn has_holds(&self) -> bool {
+    pub(super) fn has_holds(&self) -> bool {
         !self.holds.borrow().is_empty()
     }
 
@@ -46,8 +46,6 @@ impl ProduceGate {
 
     pub(super) fn hold(&self, id: HoldId, expiry: Instant) {
         self.holds.borrow_mut().insert(id, expiry);
-        self.generation.set(self.generation.get() + 1);
-        self.older_requests.set(self.older_requests.get() + self.newer_requests.take());
     }
 
     pub(super) fn release(&self, id: HoldId) {
@@ -60,8 +58,11 @@ impl ProduceGate {
         self.holds.borrow().iter().filter(|((key, _), _)| is_selected(*key)).map(|(_, expiry)| *expiry).max()
     }
 
-    /// Waits for the requests that entered before the latest hold.
-    pub(super) async fn until_drained(&self) {
+    /// Waits for the requests that are in progress now.
+    pub(super) async fn drain(&self) {
+        self.generation.set(self.generation.get() + 1);
+        self.older_requests.set(self.older_requests.get() + self.newer_requests.take());
+
         while self.older_requests.get() > 0 {
             self.changed.wait().await;
         }

@@ -2,7 +2,8 @@
 //!
 //! Nothing is stored: the plan follows from the metadata, so a restart just leads to a new plan. A running broker
 //! completes each plan before it makes the next. Moves often come in pairs, and while one of a pair is postponed, new
-//! plans could undo and repeat the other without end.
+//! plans could undo and repeat the other without end. A stalled plan is replaced only if another change affects the
+//! balance.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -92,7 +93,9 @@ impl<R: Runtime> PartitionMover<R> {
                 && old.directory_on(node.id, &[]) == new.directory_on(node.id, &[])
                 && node.core_of(old) == node.core_of(new)
         };
+        let mut at_last_progress = planned.clone();
         while !self.context.is_stopping() {
+            let count_before = moves.len();
             let attempted = self.execute(&moves).await;
             // A move that always times out must not block the others.
             moves.rotate_left(attempted);
@@ -103,6 +106,14 @@ impl<R: Runtime> PartitionMover<R> {
             if moves.is_empty() {
                 return;
             }
+
+            let image = self.context.catalog().image().clone();
+            if moves.len() < count_before {
+                (at_last_progress, pause) = (image, BACKOFF_MIN);
+            } else if pause == BACKOFF_MAX && may_unbalance_cores(&at_last_progress, &image, node.id) {
+                return;
+            }
+
             self.context.runtime.sleep(pause).await;
             pause = (pause * 2).min(BACKOFF_MAX);
         }
@@ -161,11 +172,11 @@ impl<R: Runtime> PartitionMover<R> {
             let Some(source) = self.paced(|| self.source_if_movable(key)).await else { continue };
             let transfer = move |mover: Rc<Self>| async move {
                 // Copying a backlog now would take disk bandwidth from the producers that caused it.
-                if mover.shard.host().backlog_bytes(key) > 0 {
-                    return Err(CoreMoveError::Backlog);
+                if mover.shard.host().has_overload_backlog(key) {
+                    return Err(CoreMoveError::NotReady("the replica has a journal backlog"));
                 }
                 if mover.shard.space().space_level() != SpaceLevel::Plenty {
-                    return Err(CoreMoveError::Failed("the disk is low on space".to_owned()));
+                    return Err(CoreMoveError::NotReady("the disk is low on space"));
                 }
                 mover.transfer_partition(key, to, || !mover.context.is_stopping()).await
             };

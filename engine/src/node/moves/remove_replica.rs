@@ -104,7 +104,7 @@ impl<R: Runtime> PartitionMover<R> {
     async fn delete_withdrawn(self: &Rc<Self>, replicas: &[WithdrawnReplica]) -> DiskResult<bool> {
         let keys: Vec<_> = replicas.iter().map(|replica| replica.key).collect();
         // A running move may still journal the replica on another core.
-        if keys.iter().any(|key| self.leaving.borrow().contains(key)) {
+        if keys.iter().any(|key| self.leaving.borrow().contains_key(key)) {
             return Ok(false);
         }
         let (node, id) = (&self.context.node, self.context.id);

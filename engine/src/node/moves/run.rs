@@ -23,10 +23,11 @@ use base::io::Runtime;
 use base::{CoreId, Instant, PartitionKey};
 use cluster::controller::{ControllerContext, move_to_core};
 use futures_util::FutureExt;
+use futures_util::future::join;
 use metadata::{MetadataRecord, Partition};
 use storage::shard::{PartitionHandover, QuiesceError, QuiescedPartition};
 
-use super::pause::{COMMIT_TIME_MAX, DRAIN_TIME_MAX};
+use super::pause::{PAUSE_TIME_MAX, STEP_TIME_MAX};
 use super::state::{PartitionMover, PendingMove};
 use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC, hosted};
 use crate::node::core_ownership::MoveClaim;
@@ -40,16 +41,14 @@ pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(32);
 /// How often the queue is checked while all its moves are postponed.
 const QUEUE_POLL: Duration = Duration::from_millis(100);
 
-/// The largest backlog that a move tries to copy while producers wait. This takes one read and one write.
-const PAUSED_BACKLOG_BYTES_MAX: u64 = 1 << 20;
-
 const PARTITION_CHANGED: &str = "the partition changed during the move";
 
 /// Why a partition has stayed on its core.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum CoreMoveError {
-    #[error("the replica has a journal backlog")]
-    Backlog,
+    /// A temporary obstacle was found before any producer was paused.
+    #[error("{0}")]
+    NotReady(&'static str),
     #[error("producers would have waited too long for {0}")]
     TimedOut(&'static str),
     #[error("{0}")]
@@ -139,7 +138,7 @@ impl<R: Runtime> PartitionMover<R> {
                         %error,
                         "failed to move a partition to another core"
                     ),
-                    Err(cause) => return self.postpone_move(key, &cause).await,
+                    Err(cause) => return self.postpone_move(key, to, &cause).await,
                 }
             }
             // The partition moved before this request arrived, so forward the request to its owner.
@@ -155,17 +154,19 @@ impl<R: Runtime> PartitionMover<R> {
         }
     }
 
-    async fn postpone_move(&self, key: PartitionKey, cause: &CoreMoveError) {
+    async fn postpone_move(&self, key: PartitionKey, to: CoreId, cause: &CoreMoveError) {
         let topic = self.context.topic_name(key);
         tracing::info!(topic, partition = %key, %cause, "postponed the move of a partition to another core");
 
-        if let Some(pending) = self.pending.borrow_mut().get_mut(&key) {
+        if let Some(pending) = self.pending.borrow_mut().get_mut(&key).filter(|pending| pending.to == to) {
             pending.due = self.context.monotonic().after(pending.backoff);
             pending.backoff = (pending.backoff * 2).min(BACKOFF_MAX);
         }
 
         // The next move would probably pause the same connections again.
-        self.context.runtime.sleep(BACKOFF_MIN).await;
+        if matches!(cause, CoreMoveError::TimedOut(_)) {
+            self.context.runtime.sleep(BACKOFF_MIN).await;
+        }
     }
 
     /// Moves a partition to core `to` (steps 1 to 5 in the module documentation). On failure the partition resumes on
@@ -176,19 +177,21 @@ impl<R: Runtime> PartitionMover<R> {
         to: CoreId,
         is_wanted: impl Fn() -> bool,
     ) -> Result<(), CoreMoveError> {
-        let claim = self.context.node.ownership.claim(key);
-        let claim = claim
-            .ok_or_else(|| CoreMoveError::Failed("another move of the replica is running".to_owned()))?;
+        let node = &self.context.node;
+        let claim = node
+            .ownership
+            .claim(key)
+            .ok_or(CoreMoveError::NotReady("another move of the replica is running"))?;
+        if node.has_peers(self.context.catalog().image()) {
+            let probe = self.metadata.change_metadata_confirmed(ChangeCause::Requested, |_| (Vec::new(), ()));
+            probe.await.map_err(|_| CoreMoveError::NotReady("the metadata quorum is unavailable"))?;
+        }
         let planned = self.validate_move(key, to).await.map_err(CoreMoveError::Failed)?;
 
-        self.shard.host().prepare_move_out(key).await?;
-        if self.shard.host().backlog_bytes(key) > PAUSED_BACKLOG_BYTES_MAX {
-            return Err(CoreMoveError::Backlog);
-        }
-
-        self.leaving.borrow_mut().insert(key);
+        self.leaving.borrow_mut().insert(key, to);
         let result = self.hand_over(&claim, planned, is_wanted).await;
         self.leaving.borrow_mut().remove(&key);
+        self.shard.host().end_copy_out(key);
         result?;
 
         self.unconfirmed.borrow_mut().insert(key, to);
@@ -207,10 +210,6 @@ impl<R: Runtime> PartitionMover<R> {
     /// Rejects a move that cannot succeed, before it blocks any appends.
     async fn validate_move(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<CoreMove, String> {
         let node = &self.context.node;
-        if node.has_peers(self.context.catalog().image()) {
-            let probe = self.metadata.change_metadata_confirmed(ChangeCause::Requested, |_| (Vec::new(), ()));
-            probe.await.map_err(|error| error.to_string())?;
-        }
         let catalog = self.context.catalog();
         let is_local = |state: &&Partition| node.has_replica(state) && node.core_of(state) == self.context.id;
         let old = catalog.image().partition(key).filter(is_local).ok_or("the replica has left this core")?;
@@ -238,41 +237,65 @@ impl<R: Runtime> PartitionMover<R> {
         planned: CoreMove,
         is_wanted: impl Fn() -> bool,
     ) -> Result<(), CoreMoveError> {
-        let CoreMove { key, to, number, partition_epoch } = planned;
-        let deadline = self.context.monotonic().after(DRAIN_TIME_MAX);
-        let (source, state) =
-            self.quiesce(key, deadline).await.inspect_err(|_| self.resume_producers(key))?;
+        let CoreMove { key, to, .. } = planned;
+        let check_wanted = || {
+            is_wanted()
+                .then_some(())
+                .ok_or_else(|| CoreMoveError::Failed("the move was cancelled".to_owned()))
+        };
 
-        // This step has no timeout. Both cores use the same disk, so the old core could not commit appends either.
+        self.shard.host().prepare_move_out(key).await?;
+        if !self.expects_brief_pause(key, to).await {
+            return Err(CoreMoveError::NotReady("batches are taking too long to commit"));
+        }
+        check_wanted()?;
+
+        let deadline = self.context.monotonic().after(PAUSE_TIME_MAX);
+        let (source, state) = self.quiesce(key).await.inspect_err(|_| self.resume_producers(key))?;
+
+        // This journal commit has no timeout, because the old core must not resume while the new one holds the files.
         let adopt = move |mover: Rc<Self>| async move { mover.adopt_partition(key, state).await };
-        let target = match self.context.call(self, to, adopt).await {
-            Ok(target) if is_wanted() => target,
-            target => {
-                self.abort_move(planned, source, target.clone().ok()).await;
-                return Err(CoreMoveError::Failed(
-                    target.err().unwrap_or_else(|| "the move was cancelled".to_owned()),
-                ));
+        let adopted = self.context.call(self, to, adopt).await;
+        let error = match (adopted.clone(), check_wanted()) {
+            (Err(error), _) => CoreMoveError::Failed(error),
+            (_, Err(cancelled)) => cancelled,
+            _ if self.context.monotonic() >= deadline => CoreMoveError::TimedOut("the new core's journal"),
+            (Ok(target), Ok(())) => {
+                return self.switch_cores(claim, planned, (source, target), deadline).await;
             }
         };
 
-        claim.allow_transfer(number, partition_epoch);
-        let mut change = self.commit_core_assignment(planned).boxed_local();
-        let outcome = self.run_until(deadline.after(COMMIT_TIME_MAX), &mut change).await;
-        let transfer = claim.settle();
-        match transfer {
-            Some(index) => self.complete_move(planned, index, source, target).await,
-            None => self.abort_move(planned, source, Some(target)).await,
-        }
+        self.abort_move(planned, source, adopted.ok()).await;
+        Err(error)
+    }
 
-        let error = match outcome {
-            Some(outcome) => {
-                CoreMoveError::Failed(outcome.err().unwrap_or_else(|| PARTITION_CHANGED.to_owned()))
+    /// Steps 3 to 5 in the module documentation. Resumes the partition on this core if step 3 fails or misses `deadline`.
+    async fn switch_cores(
+        &self,
+        claim: &MoveClaim<'_>,
+        planned: CoreMove,
+        (source, target): (QuiescedPartition, QuiescedPartition),
+        deadline: Instant,
+    ) -> Result<(), CoreMoveError> {
+        claim.allow_transfer(planned.number, planned.partition_epoch);
+        let mut change = self.commit_core_assignment(planned).boxed_local();
+        let outcome = self.run_until(deadline, &mut change).await;
+
+        let transfer = claim.settle();
+        let resume = async {
+            match transfer {
+                Some(index) => self.complete_move(planned, index, source, target).await,
+                None => self.abort_move(planned, source, Some(target)).await,
             }
-            None => {
-                // A metadata change cannot be cancelled, but it no longer transfers the replica.
-                let _ = change.await;
-                CoreMoveError::TimedOut("the metadata quorum")
-            }
+        };
+
+        let error = if let Some(outcome) = outcome {
+            resume.await;
+            CoreMoveError::Failed(outcome.err().unwrap_or_else(|| PARTITION_CHANGED.to_owned()))
+        } else {
+            // The change must keep running: on core 0, it holds the quorum's locks and publishes the new metadata.
+            let _ = join(resume, change).await;
+            CoreMoveError::TimedOut("the metadata quorum")
         };
         transfer.map(drop).ok_or(error)
     }
@@ -281,14 +304,13 @@ impl<R: Runtime> PartitionMover<R> {
     async fn quiesce(
         self: &Rc<Self>,
         key: PartitionKey,
-        deadline: Instant,
     ) -> Result<(QuiescedPartition, PartitionHandover), CoreMoveError> {
-        if !self.pause_producers(key, deadline).await {
+        if !self.pause_producers(key).await {
             return Err(CoreMoveError::TimedOut("earlier batches to commit"));
         }
 
         let timeout = async {
-            self.context.runtime.sleep(deadline.since(self.context.monotonic())).await;
+            self.context.runtime.sleep(STEP_TIME_MAX).await;
             self.resume_producers(key);
         };
         Ok(self.shard.host().begin_move_out_until(key, timeout.boxed_local()).await?)
@@ -331,6 +353,14 @@ impl<R: Runtime> PartitionMover<R> {
             // Fail any write that still waits for followers, such as a marker. Dropping the partition would acknowledge it.
             self.replicas.step_down(key, old.leader_epoch);
         }
+
+        // This message arrives before the one that resumes appends on the new core.
+        if let Some(&to) = self.leaving.borrow().get(&key) {
+            let refused = self.shard.host().refused_batches(key);
+            let inherit = move |mover: &Rc<Self>| mover.shard.host().inherit_refused_batches(key, &refused);
+            self.context.mailbox.send(to, CoreMessage::Run(core_task(inherit)));
+        }
+
         let has_left = self.shard.host().complete_move_out(key);
         assert!(has_left, "{key} must be quiesced during its move");
     }
@@ -348,13 +378,16 @@ impl<R: Runtime> PartitionMover<R> {
 
     /// Assigns the partition to the new core in the metadata.
     async fn commit_core_assignment(&self, planned: CoreMove) -> Result<(), String> {
-        let (CoreMove { key, to, partition_epoch, .. }, cores) = (planned, self.context.node.cores);
+        let (CoreMove { key, to, partition_epoch, .. }, node) = (planned, self.context.node.clone());
         let change = self.metadata.change_metadata_confirmed(ChangeCause::Requested, move |catalog| {
+            if !node.ownership.awaits_transfer(key) {
+                return (Vec::new(), Err("the move was abandoned".to_owned()));
+            }
             // An election or reassignment may have invalidated the state that the new core received.
             if catalog.image().partition(key).is_none_or(|state| state.partition_epoch != partition_epoch) {
                 return (Vec::new(), Err(PARTITION_CHANGED.to_owned()));
             }
-            match decide(catalog, cores, key, to) {
+            match decide(catalog, node.cores, key, to) {
                 Ok(record) => (record.into_iter().collect(), Ok(())),
                 Err(refused) => (Vec::new(), Err(refused)),
             }

@@ -36,8 +36,8 @@ pub struct PartitionMover<R: Runtime> {
     pub(super) pending: RefCell<BTreeMap<PartitionKey, PendingMove>>,
     pub(super) is_running: Cell<bool>,
     pub(super) completed: Cell<u64>,
-    /// The partitions that this core is handing over to another core.
-    pub(super) leaving: RefCell<BTreeSet<PartitionKey>>,
+    /// The partitions that this core is handing over, each with its new core.
+    pub(super) leaving: RefCell<BTreeMap<PartitionKey, CoreId>>,
     /// The partitions that have left, each with its new core, whose checkpoints may not both include it yet.
     pub(super) unconfirmed: RefCell<BTreeMap<PartitionKey, CoreId>>,
     /// Replicas that were reassigned and whose files still exist.

@@ -97,8 +97,6 @@ pub(crate) struct UnstoredState {
     /// The current high watermark, and the one that was read from disk at startup. `None` if this is the only
     /// replica.
     high_watermarks: Option<(Offset, PersistedHighWatermark)>,
-    /// The rejected first batches of new producers, which later batches must not overtake on the new core either.
-    refused: RefusedBatches,
 }
 
 /// Caches the last topic settings seen. A topic's partitions arrive consecutively, so they share one allocation.
@@ -195,7 +193,6 @@ impl<D: Disk> Partition<D> {
     ) -> (Self, QuiesceLocks) {
         let mut partition = Partition::from_state(hosted, state, shared);
         partition.appends.totals = unstored.appended_totals;
-        partition.producers.refused = unstored.refused;
         partition.files = FileRevision::moved_in(partition.generation);
         if let Some((current, recovered)) = unstored.high_watermarks {
             // Start as a follower. The metadata assigns the actual role once the move is committed.
@@ -215,10 +212,14 @@ impl<D: Disk> Partition<D> {
     pub(crate) fn to_unstored_state(&self) -> UnstoredState {
         UnstoredState {
             appended_totals: self.appends.totals,
-            refused: self.producers.refused.clone(),
             high_watermarks: (self.role != Role::SoleReplica)
                 .then(|| (self.offsets.high_watermark(), self.persisted_hw.recovered)),
         }
+    }
+
+    /// Adds the batches that the partition's previous core has rejected.
+    pub(crate) fn inherit_refused(&mut self, refused: &RefusedBatches) {
+        self.producers.refused.merge(refused);
     }
 
     /// Raises the partition's ownership generation, so that recovery ignores the partition's older state in another

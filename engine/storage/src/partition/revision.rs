@@ -50,7 +50,7 @@ impl FileRevision {
         self.swap
     }
 
-    /// Whether the files are being copied to another log directory.
+    /// Whether the files are being copied to another log directory, or prepared for another core.
     pub(crate) fn is_being_copied(&self) -> bool {
         self.is_being_copied
     }

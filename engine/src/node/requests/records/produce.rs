@@ -21,6 +21,8 @@ use super::produce_check::{ValidatedBatch, validate_inline, validate_offloaded};
 use super::produce_hints::{LeaderHints, VERSION_WITH_HINTS};
 use super::produce_remote::{RemoteAppends, RemotePart, log_append_time, timed};
 use crate::node::admission::demand::ReplicationDemand;
+use crate::node::admission::permit::ProducePermit;
+use crate::node::admission::state::HoldAbandoned;
 use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
@@ -98,18 +100,8 @@ pub(crate) async fn serve<R: Runtime>(
         request.transactional_id.and_then(|id| permit.transactional_id(Operation::Write, id).err());
     core.counters.produce_requests.add(1);
 
-    // Wait for moves before admission too, so that a held request takes no capacity from other partitions.
-    if core.mover.gate.has_holds() {
-        Box::pin(until_moved(core, &request, out)).await;
-    }
-    let demand = replication_demand(core, version, &request);
-    let admitted =
-        core.admission.admit(&demand, &mut session.produced, request.timeout_ms, || out.is_closed()).await;
+    let admitted = admit(core, version, &request, out, session).await;
     let (is_expired, outstanding) = (admitted.is_err(), admitted.unwrap_or_default());
-
-    if core.mover.gate.has_holds() {
-        Box::pin(until_moved(core, &request, out)).await;
-    }
     let _in_progress = core.mover.gate.enter();
 
     let admissions = match request.transactional_id {
@@ -253,19 +245,44 @@ fn replication_demand<R: Runtime>(core: &Core<R>, version: i16, request: &Reques
     demand
 }
 
-/// Waits until none of the request's partitions is moving to another core.
-async fn until_moved<R: Runtime>(core: &Core<R>, request: &Request<'_>, out: &Rc<Outbox<RecordBytes<R>>>) {
-    let writes_to = |key: PartitionKey| {
-        let name = core.context.topic_name(key);
-        request.topic_data.iter().any(|topic| {
-            (topic.topic_id == key.topic.0 || Some(topic.name) == name.as_deref())
-                && topic.partition_data.iter().any(|partition| partition.index == key.index)
-        })
-    };
+/// Waits until replication has capacity for the request, and none of its partitions is moving to another core.
+async fn admit<R: Runtime>(
+    core: &Core<R>,
+    version: i16,
+    request: &Request<'_>,
+    out: &Outbox<RecordBytes<R>>,
+    session: &mut ConnectionState<R>,
+) -> Result<Option<ProducePermit>, HoldAbandoned> {
+    let is_written = |key| writes_to(core, request, key);
+    let mut has_waited = false;
+    loop {
+        let demand = replication_demand(core, version, request);
+        let admitted = core
+            .admission
+            .admit(&demand, &mut session.produced, request.timeout_ms, || out.is_closed())
+            .await;
+        if !core.mover.holds(is_written) {
+            return admitted;
+        }
 
-    // The responses to earlier requests must not wait for the move.
-    out.flush();
-    core.mover.until_released(writes_to).await;
+        // Leave the admitted capacity to other partitions during the move, but only once, so that moves cannot starve
+        // the request.
+        let kept = std::mem::replace(&mut has_waited, true).then_some(admitted);
+        out.flush();
+        Box::pin(core.mover.until_released(is_written)).await;
+        if let Some(admitted) = kept {
+            return admitted;
+        }
+    }
+}
+
+fn writes_to<R: Runtime>(core: &Core<R>, request: &Request<'_>, key: PartitionKey) -> bool {
+    let catalog = core.catalog();
+    let name = catalog.topic_by_id(key.topic).map(|entry| entry.topic.name.as_str());
+    request.topic_data.iter().any(|topic| {
+        (topic.topic_id == key.topic.0 || Some(topic.name) == name)
+            && topic.partition_data.iter().any(|partition| partition.index == key.index)
+    })
 }
 
 impl<R: Runtime> ProduceContext<'_, R> {

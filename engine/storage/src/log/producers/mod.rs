@@ -46,6 +46,7 @@ pub(crate) use capacity::{EVICTION_STEP, ProducerTally, STORED_BYTES_MAX};
 pub use entries::PRODUCER_BYTES;
 pub use entry::{BATCHES_KEPT, BatchMetadata, NO_COORDINATOR_EPOCH, ProducerEntry};
 pub use error::ProducerError;
-pub(crate) use refused::{RefusedBatches, is_later};
+pub use refused::RefusedBatches;
+pub(crate) use refused::is_later;
 pub(crate) use snapshot::SNAPSHOT_BYTES_MAX;
 pub use table::{OPEN_MAX, ProducerTable, SequenceVerdict};

@@ -16,7 +16,7 @@ struct RefusedBatch {
 
 /// One rejected batch per producer. The most recently rejected producer is last.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct RefusedBatches(VecDeque<RefusedBatch>);
+pub struct RefusedBatches(VecDeque<RefusedBatch>);
 
 impl RefusedBatches {
     /// Records a rejection. If an earlier batch of the producer was rejected too, that batch is kept.
@@ -30,6 +30,10 @@ impl RefusedBatches {
             self.0.pop_front();
         }
         self.0.push_back(earlier.unwrap_or(RefusedBatch { producer, epoch, first_sequence }));
+    }
+
+    pub(crate) fn merge(&mut self, other: &RefusedBatches) {
+        other.0.iter().for_each(|batch| self.insert(batch.producer, batch.epoch, batch.first_sequence));
     }
 
     pub(super) fn remove(&mut self, producer: i64) {

@@ -11,6 +11,7 @@ use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture, pending, select};
 
 use super::state::PartitionHost;
+use crate::log::producers::RefusedBatches;
 use crate::partition::Role;
 use crate::partition::assignment::HostedPartition;
 use crate::partition::hosted::{Partition, UnstoredState};
@@ -40,18 +41,28 @@ impl PartitionHandover {
 }
 
 impl<D: Disk> PartitionHost<D> {
-    /// The bytes that a move of the partition would have to copy from the journal to its segments.
+    /// Whether the partition has a journal backlog because the disk is or was saturated. With a short local retention,
+    /// a partition also keeps a backlog on an idle disk.
     #[must_use]
-    pub fn backlog_bytes(&self, key: PartitionKey) -> u64 {
-        self.table.borrow().by_key(key).map_or(0, |partition| partition.deferred().bytes())
+    pub fn has_overload_backlog(&self, key: PartitionKey) -> bool {
+        self.table.borrow().by_key(key).is_some_and(|partition| {
+            !partition.deferred().is_empty()
+                && (!partition.settings().has_short_local_retention() || self.buffer.is_disk_saturated())
+        })
     }
 
     /// Copies the partition's current backlog and flushes the shard's segments while appends continue, so that little is
-    /// left to do once the partition is quiesced.
+    /// left to do once the partition is quiesced. The partition builds no new backlog until
+    /// [`PartitionHost::end_copy_out`].
     ///
     /// # Errors
     /// See [`QuiesceError`].
     pub async fn prepare_move_out(&self, key: PartitionKey) -> Result<(), QuiesceError> {
+        let slot = self.table.borrow().slot(key).ok_or(QuiesceError::UnknownPartition)?;
+        if let Some(partition) = self.table.borrow_mut().partition(slot) {
+            partition.files_mut().begin_copy();
+        }
+
         self.copy_backlog(key).await?;
         Ok(self.files.flush_written().boxed_local().await?)
     }
@@ -264,6 +275,25 @@ impl<D: Disk> PartitionHost<D> {
         self.remove_from_memory(key);
         self.table.borrow_mut().note_moved(key, Some(Box::new(state)), role == Role::SoleReplica);
         true
+    }
+
+    /// The rejected first batches of new producers. A move must pass them on once the metadata names the new core, so
+    /// that later batches cannot overtake the retries there.
+    #[must_use]
+    pub fn refused_batches(&self, key: PartitionKey) -> RefusedBatches {
+        self.table
+            .borrow()
+            .by_key(key)
+            .map(|partition| partition.producers().refused.clone())
+            .unwrap_or_default()
+    }
+
+    /// Takes over the old core's [`PartitionHost::refused_batches`]. Call it before [`PartitionHost::release`].
+    pub fn inherit_refused_batches(&self, key: PartitionKey, refused: &RefusedBatches) {
+        let mut table = self.table.borrow_mut();
+        if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
+            partition.inherit_refused(refused);
+        }
     }
 
     /// Resumes appends to a quiesced partition, if this shard still hosts it.
