@@ -5,7 +5,7 @@
 //! times that it is reached. Every site has its own random number generator, so that sites do not affect each other's
 //! decisions.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::rc::Rc;
 
@@ -29,6 +29,15 @@ pub type SiteRates = Vec<(Site, u32)>;
 /// Returns the buggify site with this name.
 pub fn site_named(name: &str) -> Option<Site> {
     Site::ALL.iter().copied().find(|site| format!("{site:?}") == name)
+}
+
+thread_local! {
+    static IS_SUSPENDED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Keeps all sites of the current run from firing, or lets them fire again.
+pub fn suspend(is_suspended: bool) {
+    IS_SUSPENDED.set(is_suspended);
 }
 
 const SITES: usize = Site::ALL.len();
@@ -97,6 +106,7 @@ impl Sites {
     /// Calls `world` with these buggify sites installed for the current thread. Returns the result of `world`, and
     /// how often each site took its rare code path.
     pub fn run<T>(self, world: impl FnOnce() -> T) -> (T, SiteCounts) {
+        suspend(false);
         let fired = Rc::new(RefCell::new(SiteCounts::default()));
         let _deciding = BuggifyGuard::begin(self, fired.clone());
         let result = world();
@@ -114,7 +124,7 @@ impl BuggifyGuard {
         base::decide(Some(Box::new(move |site| {
             let number = site as usize;
             let (stream, ppm) = &mut sites.rates[number];
-            let fires = stream.chance(*ppm);
+            let fires = stream.chance(*ppm) && !IS_SUSPENDED.get();
             fired.borrow_mut().0[number] += u64::from(fires);
             fires
         })));

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use sim_machine::Random;
+use sim_machine::{Random, sites};
 
 use super::limit::Limit;
 use super::load::{LoadShape, Pace};
@@ -89,6 +89,8 @@ impl Run<'_> {
             scenario.produce(*shape);
         }
 
+        // Forced segment rolls, trims and checkpoints multiply the I/O, so on a limited disk they are a fault.
+        sites::suspend(plan.limit.disk_cap().is_some());
         scenario.begin_checks();
         for _ in 0..SECONDS {
             let act = scenario.universe().random(|random| draw_harmless_act(scenario.run.plan, random));
@@ -96,6 +98,8 @@ impl Run<'_> {
             scenario.pass(Duration::from_secs(1))?;
             scenario.run.brokers.trace(|| scenario.to_string());
         }
+        sites::suspend(false);
+
         scenario.run.brokers.story.borrow_mut().overloads += 1;
         scenario.end_checks().map_err(|error| format!("{error} ({:?}; {scenario})", plan.limit))
     }

@@ -9,7 +9,7 @@ use base::{ProducerEpoch, ProducerId};
 use sim_machine::{Random, SimRuntime};
 use wire::find_coordinator::{KEY_GROUP, KEY_TRANSACTION};
 use wire::{
-    ErrorCode, List, Message, Reader, Records, consumer_group_heartbeat, create_topics, end_txn,
+    ApiKey, ErrorCode, List, Message, Reader, Records, consumer_group_heartbeat, create_topics, end_txn,
     init_producer_id, offset_commit, produce,
 };
 
@@ -180,7 +180,7 @@ impl Probe {
         }
     }
 
-    /// Sends a request, and retries it as a client would. It must succeed within [`PROGRESS_WITHIN`].
+    /// Sends a request, and retries it as a client would. It must succeed in time.
     async fn call<'a, M: Message<'a>, T>(
         &mut self,
         destination: Destination,
@@ -189,6 +189,10 @@ impl Probe {
     ) -> Result<T, String> {
         let runtime = SimRuntime::new(self.brokers.world.clone(), true);
         let (api, started, mut last_error) = (format!("{:?}", M::KEY), runtime.monotonic(), None);
+
+        // A transaction's first batch waits for four replicated writes in a row: the previous transaction's markers, its
+        // completion, the new partition and the batch itself.
+        let limit = if M::KEY == ApiKey::Produce { 2 * PROGRESS_WITHIN } else { PROGRESS_WITHIN };
 
         let attempts = async {
             loop {
@@ -203,13 +207,12 @@ impl Probe {
                 runtime.sleep(RETRY_BACKOFF).await;
             }
         };
-        let result = runtime.run_with_timeout(PROGRESS_WITHIN, attempts).await;
+        let result = runtime.run_with_timeout(limit, attempts).await;
 
         let mut slowest = self.monitor.slowest.borrow_mut();
         let slowest = slowest.entry(api.clone()).or_default();
         *slowest = runtime.monotonic().since(started).max(*slowest);
-        result
-            .ok_or_else(|| format!("{api} took more than {PROGRESS_WITHIN:?} (last error: {last_error:?})"))?
+        result.ok_or_else(|| format!("{api} took more than {limit:?} (last error: {last_error:?})"))?
     }
 
     async fn attempt<'a, M: Message<'a>>(
