@@ -46,6 +46,8 @@ pub struct FollowerSample {
     pub is_catching_up: bool,
     /// The bytes of catch-up requests that the follower has accepted since the previous sample.
     pub copied: usize,
+    /// The bytes of all requests that the follower has responded to since the previous sample.
+    pub drained: usize,
     /// The `acks=all` bytes since the previous sample, for partitions whose ISR lacks the follower.
     pub produced: usize,
 }
@@ -57,6 +59,8 @@ pub struct FollowerVerdict {
     pub saturated_for: Duration,
     /// For how long the follower has had ample spare capacity.
     pub idle_for: Duration,
+    /// The bytes of the requests that the follower responded to.
+    pub drained: usize,
     /// The bytes per second to which producers must slow down so that the follower catches up.
     pub pace: Option<f64>,
     /// The pace would cost the producers most of their throughput.
@@ -88,6 +92,7 @@ struct Period {
     /// The bytes in flight on all cores that have sampled the current interval.
     in_flight: usize,
     copied: usize,
+    drained: usize,
     produced: usize,
 }
 
@@ -121,6 +126,7 @@ impl FollowerHistory {
         }
         period.in_flight += sample.in_flight;
         period.copied += sample.copied;
+        period.drained += sample.drained;
         period.produced += sample.produced;
 
         period.sampled.record(interval, true);
@@ -139,6 +145,7 @@ impl FollowerHistory {
         let is_saturated = is_blocked && period.share(period.catching_up) <= IDLE_SHARE;
         let extend = |time, holds| if holds { time + PERIOD } else { Duration::ZERO };
         verdict.saturated_for = extend(verdict.saturated_for, is_saturated);
+        verdict.drained = period.drained;
         verdict.idle_for = extend(verdict.idle_for, period.share(period.busy) <= IDLE_SHARE);
 
         let [copied, produced] =
@@ -170,7 +177,14 @@ mod tests {
     }
 
     fn catching_up(copied: usize, produced: usize) -> FollowerSample {
-        FollowerSample { in_flight: 1 << 20, is_blocked: true, is_catching_up: true, copied, produced }
+        FollowerSample {
+            in_flight: 1 << 20,
+            is_blocked: true,
+            is_catching_up: true,
+            copied,
+            drained: copied,
+            produced,
+        }
     }
 
     #[test]

@@ -30,7 +30,12 @@ impl<R: Runtime> ReplicaManager<R> {
         let (slow, slow_end) = leader.follower_ends().find(|(node, _)| saturated.contains(node))?;
 
         let lag_max = self.context.node.settings.liveness.replica_lag_max;
-        let is_idle = |node| leader.is_in_sync(node) && self.admission.verdict(node).idle_for >= lag_max;
+        // A follower that gets much less data is idle at any speed.
+        let drained_min = self.admission.verdict(slow).drained / 2;
+        let is_idle = |node| {
+            let verdict = self.admission.verdict(node);
+            leader.is_in_sync(node) && verdict.idle_for >= lag_max && verdict.drained >= drained_min
+        };
         let (idle, idle_end) = leader.follower_ends().find(|(node, _)| is_idle(*node))?;
         if !leader.is_in_sync(slow) {
             return Some(slow);

@@ -334,6 +334,7 @@ impl<R: Runtime> ReplicaManager<R> {
             return;
         };
         stream.last_progress.set(now);
+        stream.drained.update(|drained| drained + bytes);
 
         let mut results = response.partitions.iter().map(|entry| entry.result);
         if traffic == Traffic::CatchUp && results.any(|result| matches!(result, ReplicateResult::Appended(_)))

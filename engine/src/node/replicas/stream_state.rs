@@ -40,6 +40,8 @@ pub(super) struct ReplicationStream {
     pub(super) throttled_at: Cell<Option<Instant>>,
     /// The bytes of catch-up requests that the follower has accepted since the last sample.
     pub(super) copied: Cell<usize>,
+    /// The bytes of all requests that were acknowledged since the last sample.
+    pub(super) drained: Cell<usize>,
 }
 
 impl ReplicationStream {
@@ -87,6 +89,7 @@ impl ReplicationStream {
 
     pub(super) fn add_to_sample(&self, sample: &mut FollowerSample, now: Instant) {
         sample.in_flight += self.window.borrow().in_flight();
+        sample.drained += self.drained.take();
         sample.copied += self.copied.take();
         let is_full = self.has_work() && self.next_traffic(Traffic::InSync).is_none();
         sample.is_blocked |= is_full && self.window.borrow().is_queueing(now);
