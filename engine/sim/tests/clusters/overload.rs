@@ -59,8 +59,8 @@ fn times(factor: u64, limit: Limit) -> LoadShape {
     LoadShape { pace: Pace::Open(factor * limit.capacity(BROKERS)), ..HEAVY }
 }
 
-/// Checks the invariants under a heavy and a light load. `judge` gets both, measured after a warm-up.
-fn overload(limit: Limit, shape: LoadShape, judge: impl Fn(&Load, &Load) -> Outcome) {
+/// Checks the invariants under a heavy and a light load. `judge` gets the heavy one, measured after a warm-up.
+fn overload(limit: Limit, shape: LoadShape, judge: impl Fn(&Load) -> Outcome) {
     run(|cluster| {
         cluster.create(shape.topic, PARTITIONS)?;
         cluster.create(LIGHT.topic, BROKERS)?;
@@ -74,7 +74,7 @@ fn overload(limit: Limit, shape: LoadShape, judge: impl Fn(&Load, &Load) -> Outc
         cluster.pass(9 * SECOND)?;
         cluster.end_checks()?;
 
-        judge(&heavy, &light)
+        judge(&heavy)
     });
 }
 
@@ -89,34 +89,34 @@ fn stays_responsive(light: &Load) -> Outcome {
 
 #[test]
 fn links_at_twice_their_capacity() {
-    overload(LINK, times(2, LINK), |heavy, light| reaches(heavy, 85, LINK).and(stays_responsive(light)));
+    overload(LINK, times(2, LINK), |heavy| reaches(heavy, 90, LINK));
 }
 
 #[test]
 fn links_at_ten_times_their_capacity() {
-    overload(LINK, times(10, LINK), |heavy, light| reaches(heavy, 85, LINK).and(stays_responsive(light)));
+    overload(LINK, times(10, LINK), |heavy| reaches(heavy, 90, LINK));
 }
 
 #[test]
 fn disk_bandwidth_at_ten_times_its_capacity() {
-    overload(DISK, times(10, DISK), |heavy, _| reaches(heavy, 35, DISK));
+    overload(DISK, times(10, DISK), |heavy| reaches(heavy, 35, DISK));
 }
 
 #[test]
 fn iops_at_ten_times_their_capacity() {
-    overload(IOPS, times(10, IOPS), |heavy, _| reaches(heavy, 25, IOPS));
+    overload(IOPS, times(10, IOPS), |heavy| reaches(heavy, 25, IOPS));
 }
 
 #[test]
 fn cpu_at_ten_times_its_capacity() {
     let shape = LoadShape { connections: 60, request_bytes: 8 << 10, ..times(10, CPU) };
-    overload(CPU, shape, |heavy, _| reaches(heavy, 75, CPU));
+    overload(CPU, shape, |heavy| reaches(heavy, 75, CPU));
 }
 
 #[test]
 fn many_connections_share_the_links_evenly() {
     let shape = LoadShape { connections: 300, request_bytes: 8 << 10, pace: Pace::Closed(4), ..HEAVY };
-    overload(LINK, shape, |heavy, _| {
+    overload(LINK, shape, |heavy| {
         reaches(heavy, 85, LINK)?;
         ensure(heavy.latency(99) <= 3 * heavy.latency(50), "p99 is more than three times the median")
     });
@@ -124,7 +124,23 @@ fn many_connections_share_the_links_evenly() {
 
 #[test]
 fn acks_1_overload_leaves_the_isrs_of_other_topics_whole() {
-    overload(LINK, LoadShape { acks: 1, ..times(3, LINK) }, |heavy, _| reaches(heavy, 85, LINK));
+    overload(LINK, LoadShape { acks: 1, ..times(3, LINK) }, |heavy| reaches(heavy, 85, LINK));
+}
+
+/// The links have 40 Mbit/s. On those of the other tests, one batch on each stream already takes 125 ms.
+#[test]
+fn light_producer_on_saturated_links_stays_responsive() {
+    let link = Limit::Link(5_000_000);
+    run(|cluster| {
+        cluster.create(HEAVY.topic, PARTITIONS)?;
+        cluster.create(LIGHT.topic, BROKERS)?;
+        cluster.limit_all(link);
+        let (heavy, light) = (cluster.produce(times(2, link)), cluster.produce(LIGHT));
+        cluster.pass(4 * SECOND)?;
+
+        reaches(&heavy, 85, link)?;
+        stays_responsive(&light)
+    });
 }
 
 #[test]

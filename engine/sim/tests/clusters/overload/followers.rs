@@ -15,12 +15,12 @@ fn create_with_one_leader(cluster: &mut Scenario<'_, '_>, partitions: usize) -> 
 }
 
 /// Checks that a follower leaves the ISR after `degrade`, and that the producers then regain their throughput.
-fn follower_leaves(shape: LoadShape, degrade: impl Fn(&mut Scenario<'_, '_>, usize)) {
+fn follower_leaves(degrade: impl Fn(&mut Scenario<'_, '_>, usize)) {
     run(|cluster| {
         let follower = create_with_one_leader(cluster, 2)?;
         cluster.limit(follower, LINK);
         cluster.limit((follower + 2) % BROKERS, LINK);
-        let load = cluster.produce(shape);
+        let load = cluster.produce(HEAVY);
         cluster.pass(3 * SECOND)?;
         let healthy = load.throughput();
 
@@ -42,14 +42,29 @@ fn follower_leaves(shape: LoadShape, degrade: impl Fn(&mut Scenario<'_, '_>, usi
 
 #[test]
 fn stalled_follower_leaves_the_isr() {
-    follower_leaves(HEAVY, |cluster, follower| {
+    follower_leaves(|cluster, follower| {
         cluster.universe().machine(follower).faults(|faults| faults.writes_late = 60 * SECOND);
     });
 }
 
 #[test]
 fn follower_that_is_twenty_times_slower_leaves_the_isr() {
-    follower_leaves(HEAVY, |cluster, follower| cluster.limit(follower, Limit::Link(50 << 10)));
+    follower_leaves(|cluster, follower| cluster.limit(follower, Limit::Link(50 << 10)));
+}
+
+#[test]
+fn far_slower_follower_leaves_the_isr_although_backpressure_bounds_its_lag() {
+    run(|cluster| {
+        let follower = create_with_one_leader(cluster, 2)?;
+        cluster.limit(follower, LINK);
+        cluster.limit((follower + 2) % BROKERS, Limit::Link(20 << 20));
+        let load = cluster.produce(LoadShape { pace: Pace::Closed(10), ..HEAVY });
+
+        let time = cluster
+            .wait_for(HEAVY.topic, 15 * SECOND, &|state| !state.isr.contains(&NodeId(id(follower))))?;
+        println!("the follower left after {time:?}");
+        ensure(load.latency(100) < 5 * SECOND, "the follower may have exceeded the lag limit")
+    });
 }
 
 /// Restarts a follower under load. It must rejoin without stopping the producers.
