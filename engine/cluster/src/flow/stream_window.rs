@@ -14,6 +14,11 @@ const QUEUE_TIME: Duration = Duration::from_millis(125);
 /// The most bytes in socket buffers and on the follower. They fill two journal frames.
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
+/// All streams of a broker share its link, so their minimum windows add up to a queue that nothing can overtake. A
+/// stream's minimum shrinks towards [`MINIMUM_BYTES_MIN`] while its requests spend longer than this in queues.
+const CONGESTED_TIME: Duration = Duration::from_millis(500);
+const MINIMUM_BYTES_MIN: usize = 16 * 1024;
+
 /// The kind of a replication request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Traffic {
@@ -33,6 +38,8 @@ pub struct StreamWindow {
     bytes: [usize; 2],
     drained: RecentBytes,
     horizon: Horizon,
+    /// The part of the limit that does not follow the drain rate.
+    minimum: usize,
     limit: usize,
 }
 
@@ -47,6 +54,7 @@ impl Default for StreamWindow {
                 queue_bytes_max: QUEUE_BYTES_MAX,
                 round_trip: Duration::ZERO,
             },
+            minimum: INITIAL_WINDOW_BYTES,
             limit: INITIAL_WINDOW_BYTES,
         }
     }
@@ -58,6 +66,13 @@ impl StreamWindow {
     #[inline]
     pub fn in_flight(&self) -> usize {
         self.bytes[0] + self.bytes[1]
+    }
+
+    /// The size at which a request is full.
+    #[must_use]
+    #[inline]
+    pub fn request_bytes_max(&self) -> usize {
+        self.minimum
     }
 
     /// Whether a request may be sent now. `is_contended` says that the other kind has something to send too.
@@ -84,7 +99,7 @@ impl StreamWindow {
         if window > QUEUE_BYTES_MAX && self.in_flight() >= QUEUE_BYTES_MAX / 2 {
             window = window.min(budget().max(QUEUE_BYTES_MAX));
         }
-        self.limit = INITIAL_WINDOW_BYTES + window;
+        self.limit = self.minimum + window;
     }
 
     /// Records that a request was sent.
@@ -94,10 +109,21 @@ impl StreamWindow {
     }
 
     /// Records a response. Returns the kind and size of its request, or `None` if that request was given up.
-    pub fn acknowledge(&mut self, request_id: u64, now: Instant) -> Option<(Traffic, usize)> {
-        let (traffic, bytes, _) = self.requests.remove(&request_id)?;
+    /// `commit_time` estimates the follower's journal latency, which a smaller window would not shorten.
+    pub fn acknowledge(
+        &mut self,
+        request_id: u64,
+        commit_time: Duration,
+        now: Instant,
+    ) -> Option<(Traffic, usize)> {
+        let (traffic, bytes, sent) = self.requests.remove(&request_id)?;
         self.bytes[traffic as usize] -= bytes;
         self.drained.add(bytes, now, self.horizon.time());
+
+        let is_congested = now.since(sent) > CONGESTED_TIME + 2 * (self.horizon.round_trip + commit_time);
+        let minimum =
+            if is_congested { self.minimum.saturating_sub(bytes / 2) } else { self.minimum + bytes / 8 };
+        self.minimum = minimum.clamp(MINIMUM_BYTES_MIN, INITIAL_WINDOW_BYTES);
         Some((traffic, bytes))
     }
 
@@ -124,7 +150,8 @@ mod tests {
         let mut sent = 0;
         for _ in 0..40 {
             now = now.after(round_trip);
-            (0..std::mem::take(&mut sent)).for_each(|id| assert!(window.acknowledge(id, now).is_some()));
+            (0..std::mem::take(&mut sent))
+                .for_each(|id| assert!(window.acknowledge(id, Duration::ZERO, now).is_some()));
 
             while let Some(&kind) = kinds.iter().find(|&&kind| {
                 window.resize(round_trip, now, || budget);

@@ -197,7 +197,8 @@ impl<R: Runtime> ReplicaManager<R> {
         };
         let mut next_partition = || stream.queue(traffic).borrow_mut().pop(&mut cursor, &mut shares_lane);
 
-        while let Some(capacity) = PART_BYTES_MAX.checked_sub(request.bytes() + ENTRY_HEADER_BYTES_MAX)
+        let bytes_max = stream.window.borrow().request_bytes_max().min(PART_BYTES_MAX);
+        while let Some(capacity) = bytes_max.checked_sub(request.bytes() + ENTRY_HEADER_BYTES_MAX)
             && capacity >= largest
             && let Some(key) = next_partition()
         {
@@ -330,7 +331,13 @@ impl<R: Runtime> ReplicaManager<R> {
         let stream = self.streams.borrow().get(&peer).cloned();
         let Some(stream) = stream else { return };
         let now = self.context.monotonic();
-        let Some((traffic, bytes)) = stream.window.borrow_mut().acknowledge(response.request_id, now) else {
+
+        // Brokers usually have similar disks.
+        let last_commit = self.shard.journal().frame_times(self.shard.durable()).unwrap_or_default();
+        let commit_time = last_commit.durable.since(last_commit.sealed);
+        let Some((traffic, bytes)) =
+            stream.window.borrow_mut().acknowledge(response.request_id, commit_time, now)
+        else {
             return;
         };
         stream.last_progress.set(now);
