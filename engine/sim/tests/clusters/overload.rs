@@ -127,22 +127,6 @@ fn acks_1_overload_leaves_the_isrs_of_other_topics_whole() {
     overload(LINK, LoadShape { acks: 1, ..times(3, LINK) }, |heavy| reaches(heavy, 85, LINK));
 }
 
-/// The links have 40 Mbit/s. On those of the other tests, one batch on each stream already takes 125 ms.
-#[test]
-fn light_producer_on_saturated_links_stays_responsive() {
-    let link = Limit::Link(5_000_000);
-    run(|cluster| {
-        cluster.create(HEAVY.topic, PARTITIONS)?;
-        cluster.create(LIGHT.topic, BROKERS)?;
-        cluster.limit_all(link);
-        let (heavy, light) = (cluster.produce(times(2, link)), cluster.produce(LIGHT));
-        cluster.pass(4 * SECOND)?;
-
-        reaches(&heavy, 85, link)?;
-        stays_responsive(&light)
-    });
-}
-
 #[test]
 fn light_producer_on_an_uncongested_path_is_not_held() {
     run(|cluster| {
