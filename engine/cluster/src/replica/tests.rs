@@ -127,6 +127,7 @@ fn a_stalled_follower_leaves_the_isr_and_rejoins_after_catching_up() {
     let plan = leader.next_request(NodeId(2)).expect("batches are pending");
     leader.record_sent(NodeId(2), &plan, Offset(20));
     respond(&mut leader, 2, ReplicateResult::Appended(Offset(20)), None, 11);
+    assert_eq!(leader.tick(at(60), LAG_MAX, |_| false), None);
     assert_eq!(leader.tick(at(5_000), LAG_MAX, |_| false), None, "the lag is within the limit");
     assert_eq!(leader.tick(at(6_000), LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2)]));
     assert_eq!(leader.tick(at(6_050), LAG_MAX, |_| false), None, "the proposal is in flight");
