@@ -219,7 +219,7 @@ impl State {
         self.transmit(None);
     }
 
-    /// Lets the slow links transmit up to the current time, and divides their bandwidth anew. `joining` is a pipe that
+    /// Lets the slow links transmit up to the current time, and reallocates their bandwidth. `joining` is a pipe that
     /// was idle until now.
     fn transmit(&mut self, joining: Option<(u64, usize)>) {
         let nanos = self.clock - std::mem::replace(&mut self.transmitted_until, self.clock);
