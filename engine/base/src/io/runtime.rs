@@ -48,14 +48,10 @@ pub trait Runtime: Clone + 'static {
     fn start(&self, job: impl Future<Output = ()> + 'static) -> Self::Job;
 
     /// Like [`Runtime::spawn`], which uses [`Priority::Normal`]. The tasks that `job` spawns do not inherit `priority`.
-    fn spawn_with(&self, _priority: Priority, job: impl Future<Output = ()> + 'static) {
-        self.spawn(job);
-    }
+    fn spawn_with(&self, priority: Priority, job: impl Future<Output = ()> + 'static);
 
     /// Like [`Runtime::start`], with a priority.
-    fn start_with(&self, _priority: Priority, job: impl Future<Output = ()> + 'static) -> Self::Job {
-        self.start(job)
-    }
+    fn start_with(&self, priority: Priority, job: impl Future<Output = ()> + 'static) -> Self::Job;
 
     /// Cancels a task at its current await point.
     async fn stop(&self, job: Self::Job);
