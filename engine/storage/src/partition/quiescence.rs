@@ -23,8 +23,8 @@ enum QuiesceState {
     /// Appends and changes of the log start offset wait until the partition resumes.
     Quiesced {
         since: Instant,
-        /// The move to another core was cancelled, so the partition remains on this one.
-        is_move_cancelled: bool,
+        /// The partition is being handed over or removed, so it may never resume on this core.
+        is_moving: bool,
     },
 }
 
@@ -59,9 +59,9 @@ impl Quiescence {
         self.state() == QuiesceState::Active
     }
 
-    /// Whether the partition is quiesced, and its move has not been cancelled.
-    pub(crate) fn may_complete_move(&self) -> bool {
-        matches!(self.state(), QuiesceState::Quiesced { is_move_cancelled: false, .. })
+    /// Whether the partition is quiesced for a move or removal that has not been cancelled.
+    pub(crate) fn is_moving(&self) -> bool {
+        matches!(self.state(), QuiesceState::Quiesced { is_moving: true, .. })
     }
 
     /// Asks the holder of the maintenance lock to give way. Does nothing if the partition is already quiesced.
@@ -82,14 +82,14 @@ impl Quiescence {
     /// Blocks appends until the result is dropped. The caller must have just taken the maintenance lock.
     pub(crate) fn pause(&self, now: Instant) -> AppendPause {
         assert!(self.since().is_none(), "the partition is already quiesced");
-        self.shared().set(QuiesceState::Quiesced { since: now, is_move_cancelled: false });
+        self.shared().set(QuiesceState::Quiesced { since: now, is_moving: false });
         AppendPause(Rc::clone(self.shared()))
     }
 
     /// Keeps a quiesced partition on this core even if the metadata assigns it to another.
     pub(crate) fn cancel_move(&self) {
         if let Some(since) = self.since() {
-            self.shared().set(QuiesceState::Quiesced { since, is_move_cancelled: true });
+            self.shared().set(QuiesceState::Quiesced { since, is_moving: false });
         }
     }
 
@@ -103,6 +103,15 @@ impl Quiescence {
 /// Keeps a partition quiesced until it is dropped. It must be dropped before the maintenance lock.
 #[must_use]
 pub(crate) struct AppendPause(Rc<Cell<QuiesceState>>);
+
+impl AppendPause {
+    /// Records that the end of the pause no longer depends on this core's disk alone.
+    pub(crate) fn begin_move(&self) {
+        if let QuiesceState::Quiesced { since, .. } = self.0.get() {
+            self.0.set(QuiesceState::Quiesced { since, is_moving: true });
+        }
+    }
+}
 
 impl Drop for AppendPause {
     fn drop(&mut self) {
@@ -150,11 +159,12 @@ mod tests {
     #[test]
     fn cancelled_move_stays_quiesced_but_cannot_complete() {
         let quiescence = Quiescence::default();
-        assert!(!quiescence.may_complete_move());
-        let _pause = quiescence.pause(Instant(7));
-        assert!(quiescence.may_complete_move());
+        let pause = quiescence.pause(Instant(7));
+        assert!(!quiescence.is_moving());
+        pause.begin_move();
+        assert!(quiescence.is_moving());
         quiescence.cancel_move();
-        assert!(!quiescence.may_complete_move() && quiescence.since().is_some());
+        assert!(!quiescence.is_moving() && quiescence.since().is_some());
         quiescence.resume();
         assert!(quiescence.is_active());
     }

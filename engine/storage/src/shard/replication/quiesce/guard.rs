@@ -46,6 +46,7 @@ impl<D: Disk> Quiescer<D> {
     /// Keeps the partition in `slot` quiesced until [`Self::end_parked`], even if the calling task is dropped. A
     /// partition must not resume in the middle of a move, because another core may have taken it over.
     pub(in crate::shard) fn park(&self, slot: u32, locks: QuiesceLocks) {
+        locks.pause.begin_move();
         let before = self.parked.borrow_mut().insert(slot, locks);
         assert!(before.is_none(), "the partition in slot {slot} is already quiesced for a move");
     }

@@ -2,7 +2,7 @@
 //!
 //! | operation | while the partition is quiesced |
 //! |---|---|
-//! | appends, DeleteRecords | wait, as under backpressure; appends fail if the wait is long |
+//! | appends, DeleteRecords | wait, as under backpressure; during a move or on a follower, appends fail if the wait is long |
 //! | reads | continue |
 //! | retention, repair | skip the partition until their next pass |
 //! | compaction | stops and retries later |

@@ -31,7 +31,9 @@ const POOLED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How long a batch allocated outside the pool stays cached for readers.
 const LARGE_BATCH_CACHE_TIME: Duration = Duration::from_secs(1);
 
-/// How long a partition may be quiesced before appends to it fail instead of waiting.
+/// How long a moving partition or a follower may be quiesced before appends to it fail instead of waiting. A move can
+/// depend on another disk or on the quorum, and a follower would stall the other partitions of its replication stream.
+/// Any other pause waits only for the leader's own disk, so it is backpressure however long it lasts.
 const QUIESCE_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The result of a successful append.
@@ -300,7 +302,8 @@ impl<D: Disk> Appender<D> {
             return Err(AppendError::Offline);
         }
         if let Some(since) = partition.quiescence().since() {
-            let timed_out = now.mono.since(since) > QUIESCE_WAIT_MAX;
+            let may_time_out = partition.quiescence().is_moving() || partition.role() == Role::Follower;
+            let timed_out = may_time_out && now.mono.since(since) > QUIESCE_WAIT_MAX;
             return Err(if timed_out { AppendError::Moved } else { AppendError::Backpressure });
         }
         let end = match header.attributes().is_control() {
