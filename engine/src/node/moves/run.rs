@@ -244,6 +244,9 @@ impl<R: Runtime> PartitionMover<R> {
                 .ok_or_else(|| CoreMoveError::Failed("the move was cancelled".to_owned()))
         };
 
+        if self.shard.host().is_repeating_compaction(key) {
+            return Err(CoreMoveError::NotReady("the replica is being compacted"));
+        }
         self.shard.host().prepare_move_out(key).await?;
         if !self.expects_brief_pause(key, to).await {
             return Err(CoreMoveError::NotReady("batches are taking too long to commit"));

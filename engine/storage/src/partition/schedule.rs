@@ -6,6 +6,8 @@ use base::{Instant, Offset};
 pub(crate) struct MaintenanceSchedule {
     backfill_retry_at: Instant,
     compaction_retry_at: Option<Instant>,
+    /// The latest compaction round that has ended was interrupted.
+    was_compaction_interrupted: bool,
     /// A crash or a failed deletion may have left files that belong to no segment.
     may_have_orphans: bool,
     checkpointed: CheckpointedSegments,
@@ -19,6 +21,7 @@ impl MaintenanceSchedule {
         MaintenanceSchedule {
             backfill_retry_at: Instant(0),
             compaction_retry_at: None,
+            was_compaction_interrupted: false,
             may_have_orphans: true,
             checkpointed: CheckpointedSegments::new(stored_end),
             segment_to_close: None,
@@ -43,6 +46,14 @@ impl MaintenanceSchedule {
 
     pub(crate) fn end_compaction_backoff(&mut self) {
         self.compaction_retry_at = None;
+    }
+
+    pub(crate) fn on_compaction_ended(&mut self, was_interrupted: bool) {
+        self.was_compaction_interrupted = was_interrupted;
+    }
+
+    pub(crate) fn was_compaction_interrupted(&self) -> bool {
+        self.was_compaction_interrupted
     }
 
     /// Makes the next batch start a new segment, if the one at `base` is still active then.

@@ -109,7 +109,11 @@ impl<D: Disk> Cleaner<D> {
         };
         let _cleaning = CleaningGuard::begin(self, lock);
         let result = self.run_compaction_round(target, throttle).await;
+
         self.env.stats().compaction_map_bytes = 0;
+        if let Some(partition) = self.table.borrow_mut().partition(target.slot) {
+            partition.schedule_mut().on_compaction_ended(matches!(result, Err(CleanError::Interrupted)));
+        }
         if let Err(error) = result {
             self.handle_compaction_error(target, error).await;
         }

@@ -51,8 +51,17 @@ impl<D: Disk> PartitionHost<D> {
         })
     }
 
+    /// Whether compaction may be repeating an interrupted round. Each attempt at a move interrupts compaction, so a move
+    /// leaves such a round alone. It may interrupt the next one, so neither of the two starves.
+    #[must_use]
+    pub fn is_repeating_compaction(&self, key: PartitionKey) -> bool {
+        self.table.borrow().by_key(key).is_some_and(|partition| {
+            partition.schedule().was_compaction_interrupted() && partition.locks().is_maintenance_locked()
+        })
+    }
+
     /// Copies the partition's current backlog and flushes the shard's segments while appends continue, so that little is
-    /// left to do once the partition is quiesced. The partition builds no new backlog until
+    /// left to do once the partition is quiesced. The partition builds no new backlog and is not compacted until
     /// [`PartitionHost::end_copy_out`].
     ///
     /// # Errors
