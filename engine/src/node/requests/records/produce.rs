@@ -266,8 +266,9 @@ async fn admit<R: Runtime>(
         }
 
         // Leave the admitted capacity to other partitions during the move, but only once, so that moves cannot starve
-        // the request.
-        let kept = std::mem::replace(&mut has_waited, true).then_some(admitted);
+        // the request. An abandoned request waits too, so that its rejection is recorded on the partition's new core.
+        let kept = (has_waited || admitted.is_err()).then_some(admitted);
+        has_waited = true;
         out.flush();
         Box::pin(core.mover.until_released(is_written)).await;
         if let Some(admitted) = kept {
