@@ -60,6 +60,24 @@ pub(crate) fn without_rebalancing(seed: u64, replicas: &[usize]) -> Cluster {
     cluster
 }
 
+/// Starts a cluster in which a follower stays in sync after [`disconnect`], because both sides still reach the active
+/// controller. Also returns the machines of that follower and of the controller.
+pub(crate) fn with_remote_controller(settings: &[(&'static str, &'static str)]) -> (Cluster, usize, usize) {
+    let fixed = [("server.rebalance_cores", "false"), ("replica.lag.time.max.ms", "600000")];
+    let start = |seed| {
+        let cluster = Cluster::with_cores(seed, BROKERS, vec![2; BROKERS], &[&fixed[..], settings].concat());
+        let controller = (1..BROKERS).find(|machine| cores(&cluster, *machine)[0].metadata.leads_quorum())?;
+        Some((cluster, BROKERS - controller, controller))
+    };
+    (1..20).find_map(start).expect("a seed in which machine 0 is not the active controller")
+}
+
+/// Blocks the traffic between machine 0 and `machine`.
+pub(crate) fn disconnect(cluster: &Cluster, machine: usize) {
+    cluster.universe.net().block(0, machine, true);
+    cluster.universe.net().block(machine, 0, true);
+}
+
 /// Delays the flushes of a follower that the metadata quorum does not have to wait for.
 pub(crate) fn delay_follower(cluster: &Cluster, delay: Duration) {
     let slow = (1..BROKERS).find(|machine| !cores(cluster, *machine)[0].metadata.leads_quorum());

@@ -29,6 +29,7 @@ mod monitoring;
 mod moving_transactions;
 mod new_partition;
 mod overload;
+mod paused_partitions;
 mod pipelined_producer;
 mod placement;
 mod planted_bugs;
