@@ -8,13 +8,13 @@ use base::{ProducerEpoch, ProducerId};
 use sim::node::Connection;
 use wire::{ApiKey, ErrorCode, List, Message, Reader, Records, produce};
 
-use crate::cluster::{Cluster, id};
+use crate::cluster::{Cluster, SETTLED, id};
 use crate::core_balance::{
-    TOPIC, cores, delay_follower, owner, start_move, until_adopted, without_rebalancing,
+    TOPIC, cores, delay_follower, disconnect, with_remote_controller, owner, start_move, until_adopted, without_rebalancing,
 };
 use crate::placement::move_to;
 use crate::transactions::elect_first;
-use crate::txn_client::replica;
+use crate::txn_client::{create, replica};
 
 const VERSION: i16 = 9;
 const RECORDS: i32 = 5;
@@ -151,6 +151,51 @@ fn controlled_shutdown_does_not_duplicate_batches() {
         let core = cores(cluster, 0)[0].clone();
         cluster.universe.run_until(0, async move { core.controlled_shutdown().await });
     });
+}
+
+/// Machine 0 loses the leadership, truncates its log and leads again, while records 0 and 1 are unacknowledged. It
+/// appends the first `appended` of them and rejects the others. The first `replicated` survive the truncation.
+fn check_regained_leadership(replicated: i32, appended: i32) {
+    for core in 0..2 {
+        let (cluster, other, controller) = with_remote_controller(&[]);
+        create(&cluster, TOPIC, &[0, other, controller], &[]);
+        assert_eq!(cluster.produce(TOPIC, "first"), Some(0));
+        cluster.universe.pass(SECOND);
+
+        let mut pipeline = Pipeline::open(&cluster, 0, core);
+        cluster.universe.net().block(other, 0, true);
+        pipeline.send(0..replicated, SECOND / 20);
+        disconnect(&cluster, other);
+        pipeline.send(replicated..appended, SECOND / 20);
+        cluster.send(TOPIC, 0, "truncated", 10);
+
+        elect_first(&cluster, TOPIC, [other, 0, controller]);
+        pipeline.send(appended..2, SECOND / 20);
+        cluster.universe.net().heal();
+        cluster.universe.pass(SETTLED);
+        elect_first(&cluster, TOPIC, [0, other, controller]);
+        cluster.universe.pass(SECOND);
+        pipeline.send(2..RECORDS, Duration::ZERO);
+
+        let codes = pipeline.responses();
+        assert_unique_after_retry(&cluster, 0, &codes);
+        assert_eq!(codes, [ErrorCode::NotLeaderOrFollower; 5]);
+    }
+}
+
+#[test]
+fn new_producer_cannot_skip_batches_that_were_rejected_before_a_truncation() {
+    check_regained_leadership(0, 0);
+}
+
+#[test]
+fn new_producer_cannot_skip_truncated_batches() {
+    check_regained_leadership(0, 2);
+}
+
+#[test]
+fn truncation_between_batches_does_not_duplicate_them() {
+    check_regained_leadership(1, 2);
 }
 
 #[test]

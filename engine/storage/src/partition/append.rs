@@ -69,6 +69,11 @@ impl<D: Disk> Partition<D> {
         self.producers.refuse(header);
     }
 
+    /// Returns true once if a replacement of the log may have caused a gap in this producer's sequence.
+    pub(crate) fn take_interruption(&mut self, producer: i64) -> bool {
+        self.producers.refused.take_interruption(producer)
+    }
+
     /// Updates the log state for a batch that was added to the open journal frame.
     pub(crate) fn on_appended(&mut self, batch: JournaledBatch<'_>, now: Now) {
         let JournaledBatch { header, marker, place, bytes, sequence, needs_flush } = batch;

@@ -229,13 +229,17 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Replaces the log of a quiesced partition, as after a truncation.
-    pub(crate) fn replace_log(&mut self, state: PartitionState, now: Now) {
+    pub(crate) fn replace_log(&mut self, mut state: PartitionState, now: Now) {
         assert!(
             self.is_quiesced() && self.locks.is_write_locked(),
             "{}: the log can be replaced only while it is quiesced",
             self.key
         );
+
+        let skips_records = state.segments.end() > self.log_end() || state.log_start > self.offsets.log_start();
+        state.producers.succeed(&self.producers, self.offsets.high_watermark(), skips_records);
         self.rebuild(state);
+
         // Roll, so that new batches go to a new file where a delayed write to the truncated segment cannot hit them.
         self.head.roll(now);
     }

@@ -156,6 +156,23 @@ fn producer_state_survives_a_truncation_of_any_depth() {
     }
 }
 
+/// The retry of the rejected batch may or may not be among the records that the log skips.
+#[test]
+fn log_restart_makes_a_rejected_producer_resend_from_its_oldest_batch() {
+    for oldest in [0, 1] {
+        World::new(1).run(async move |w| {
+            let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
+            let offer = |number| shard.append(w.now(), key(0), &batch(number, 0)).map(|at| at.base_offset);
+            shard.appender().record_rejected_batch(key(0), BatchHeader::peek(&batch(0, 0)).expect("a batch"));
+            shard.truncator().reset_log(key(0), Offset(100), LeaderEpoch(1)).await.expect("it restarts");
+
+            assert_eq!(offer(1), Err(AppendError::NotLeader));
+            assert!(offer(2).is_err());
+            assert_eq!(offer(oldest), Ok(Offset(100)));
+        });
+    }
+}
+
 /// Regression test: an unreadable time index was treated as empty, so the segment's maximum timestamp was lost.
 #[test]
 fn truncation_keeps_the_max_timestamp_if_the_time_index_is_unreadable() {

@@ -12,6 +12,7 @@
 //! | `packed` | the compact form of evicted producers |
 //! | `capacity` | the table's size and its limits |
 //! | `refused` | keeps an unknown producer's later batches from overtaking a rejected one |
+//! | `replaced_log` | keeps a producer's batches in order across a truncation |
 //! | `error` | reasons for rejecting a batch or marker |
 //! | `entry`, `marker` | the state of one producer |
 //! | `displaced` | older batches that are needed to roll the state back to an earlier offset |
@@ -34,6 +35,7 @@ mod error;
 mod marker;
 mod packed;
 mod refused;
+mod replaced_log;
 mod snapshot;
 mod table;
 #[cfg(test)]

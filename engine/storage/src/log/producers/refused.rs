@@ -14,35 +14,69 @@ struct RefusedBatch {
     first_sequence: i32,
 }
 
-/// One rejected batch per producer. The most recently rejected producer is last.
+/// The producers that must retry a batch before their later batches are appended.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct RefusedBatches(VecDeque<RefusedBatch>);
+pub struct RefusedBatches {
+    /// One rejected batch per producer. The most recently rejected producer is last.
+    batches: VecDeque<RefusedBatch>,
+    /// The producers that had a rejected or truncated batch when the log was replaced. See `replaced_log`.
+    interrupted: VecDeque<i64>,
+}
 
 impl RefusedBatches {
     /// Records a rejection. If an earlier batch of the producer was rejected too, that batch is kept.
     pub(super) fn insert(&mut self, producer: i64, epoch: i16, first_sequence: i32) {
-        let known = self.0.iter().copied().find(|known| known.producer == producer);
+        let known = self.batches.iter().copied().find(|known| known.producer == producer);
         let earlier = known.filter(|known| {
             known.epoch > epoch || (known.epoch == epoch && !is_later(known.first_sequence, first_sequence))
         });
         self.remove(producer);
-        if self.0.len() >= REFUSED_MAX {
-            self.0.pop_front();
+        if self.batches.len() >= REFUSED_MAX {
+            self.batches.pop_front();
         }
-        self.0.push_back(earlier.unwrap_or(RefusedBatch { producer, epoch, first_sequence }));
+        self.batches.push_back(earlier.unwrap_or(RefusedBatch { producer, epoch, first_sequence }));
     }
 
     pub(crate) fn merge(&mut self, other: &RefusedBatches) {
-        other.0.iter().for_each(|batch| self.insert(batch.producer, batch.epoch, batch.first_sequence));
+        other.batches.iter().for_each(|batch| self.insert(batch.producer, batch.epoch, batch.first_sequence));
+        other.interrupted.iter().for_each(|&producer| self.interrupt(producer));
+    }
+
+    /// Forgets the batches of the selected producers, and marks those producers as interrupted instead.
+    pub(super) fn forget_batches(&mut self, is_selected: impl Fn(i64) -> bool) {
+        for batch in std::mem::take(&mut self.batches) {
+            if is_selected(batch.producer) {
+                self.interrupt(batch.producer);
+            } else {
+                self.batches.push_back(batch);
+            }
+        }
+    }
+
+    pub(super) fn interrupt(&mut self, producer: i64) {
+        if !self.take_interruption(producer) && self.interrupted.len() >= REFUSED_MAX {
+            self.interrupted.pop_front();
+        }
+        self.interrupted.push_back(producer);
+    }
+
+    /// Returns whether a producer is marked as interrupted, and removes the mark.
+    pub(crate) fn take_interruption(&mut self, producer: i64) -> bool {
+        let position = self.interrupted.iter().position(|&known| known == producer);
+        position.and_then(|position| self.interrupted.remove(position)).is_some()
     }
 
     pub(super) fn remove(&mut self, producer: i64) {
-        self.0.retain(|known| known.producer != producer);
+        self.batches.retain(|known| known.producer != producer);
     }
 
     /// Returns whether a batch must wait for the retry of an earlier batch.
     pub(super) fn blocks(&self, producer: i64, epoch: i16, first_sequence: i32) -> bool {
-        self.0.iter().any(|known| {
+        if first_sequence > 0 && self.interrupted.contains(&producer) {
+            return true;
+        }
+
+        self.batches.iter().any(|known| {
             known.producer == producer
                 && known.epoch == epoch
                 && is_later(first_sequence, known.first_sequence)

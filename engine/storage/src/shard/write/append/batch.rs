@@ -484,6 +484,11 @@ impl AppendState {
             {
                 AppendError::Offline
             }
+            AppendError::Producer(ProducerError::OutOfOrder { producer, .. })
+                if partition.take_interruption(producer) =>
+            {
+                AppendError::NotLeader
+            }
             _ => error,
         }
     }
