@@ -241,8 +241,9 @@ impl SimNode {
             });
         }
         for from in &cores {
+            from.start_mailbox();
             for to in cores.iter().filter(|to| to.id != from.id) {
-                to.runtime.spawn(carry(world.clone(), from.clone(), to.clone()));
+                to.runtime.spawn_with(Priority::Control, carry(world.clone(), from.clone(), to.clone()));
             }
         }
         for core in &cores {

@@ -94,7 +94,7 @@ impl<R: Runtime> CoreContext<R> {
         self.call_with(Priority::Normal, local, to, work)
     }
 
-    /// Like [`Self::call`], with the priority that `work` has if it runs on another core.
+    /// Like [`Self::call`], with the priority that `work` and its messages have if it runs on another core.
     pub(super) async fn call_with<C, T, F, W>(
         &self,
         priority: Priority,
@@ -116,10 +116,10 @@ impl<R: Runtime> CoreContext<R> {
             let (context, component) = (components.get::<Self>(), components.get::<C>());
             context.runtime.clone().spawn_with(priority, async move {
                 let value = work(component).await;
-                context.mailbox.send(from, CoreMessage::Return(id, Box::new(value)));
+                context.mailbox.send_with(priority, from, CoreMessage::Return(id, Box::new(value)));
             });
         };
-        self.mailbox.send(to, CoreMessage::Run(Box::new(task)));
+        self.mailbox.send_with(priority, to, CoreMessage::Run(Box::new(task)));
         *self.mailbox.call_result(id).await.downcast().expect("the result has the return type of the call")
     }
 

@@ -14,23 +14,59 @@ use super::peers::accept::DirectConnectionHandler;
 use super::peers::queues::PeerMessage;
 use super::peers::rpc_message::RpcMessage;
 
+/// The expedited messages that a core handles before it offers to yield. Every yield lets one other task run.
+const EXPEDITED_PER_TURN: usize = 256;
+
 impl<R: Runtime> Core<R> {
-    /// Handles messages from another core in the order in which they were sent.
+    /// Starts the tasks that batch and handle cross-core messages. They run until the process exits.
+    pub fn start_mailbox(self: &Rc<Self>) {
+        for other in (0..self.node.cores).map(CoreId).filter(|&other| other != self.id) {
+            let context = self.context.clone();
+            self.runtime.spawn(async move { context.mailbox.schedule_transfers(other).await });
+            self.runtime.spawn(self.clone().dispatch_core_messages(other));
+        }
+    }
+
+    /// Queues messages from another core. If one is a control message, handles the whole queue at once. Call this with
+    /// control priority.
     pub async fn deliver(self: &Rc<Self>, from: CoreId, messages: Vec<CoreMessage>) {
-        for message in messages {
+        let is_expedited = messages.iter().any(|message| matches!(message, CoreMessage::Expedite));
+        self.context.mailbox.push_received(from, messages);
+        if !is_expedited {
+            return;
+        }
+
+        loop {
             let work = self.begin_work();
-            match message {
-                CoreMessage::Append(append) => self.replicas.handle_cross_core_append(from, append),
-                CoreMessage::Credit(bytes) => self.context.mailbox.credit(from, bytes),
-                CoreMessage::Appended { op, part, bytes, result, lacks } => {
-                    self.context.mailbox.credit(from, bytes);
-                    self.context.mailbox.appended(op, part, result, &lacks);
-                }
-                CoreMessage::Release(loan) => self.fetch.release_loan(loan),
-                CoreMessage::Run(task) => self.context.run_task(task),
-                CoreMessage::Return(id, value) => self.context.mailbox.complete_call(id, value),
+            for _ in 0..EXPEDITED_PER_TURN {
+                let Some(message) = self.context.mailbox.try_receive(from) else { return };
+                self.handle_core_message(from, message);
             }
             self.end_work(work).await;
+        }
+    }
+
+    async fn dispatch_core_messages(self: Rc<Self>, from: CoreId) {
+        loop {
+            let message = self.context.mailbox.receive(from).await;
+            let work = self.begin_work();
+            self.handle_core_message(from, message);
+            self.end_work(work).await;
+        }
+    }
+
+    fn handle_core_message(&self, from: CoreId, message: CoreMessage) {
+        match message {
+            CoreMessage::Append(append) => self.replicas.handle_cross_core_append(from, append),
+            CoreMessage::Credit(bytes) => self.context.mailbox.credit(from, bytes),
+            CoreMessage::Appended { op, part, bytes, result, lacks } => {
+                self.context.mailbox.credit(from, bytes);
+                self.context.mailbox.appended(op, part, result, &lacks);
+            }
+            CoreMessage::Release(loan) => self.fetch.release_loan(loan),
+            CoreMessage::Run(task) => self.context.run_task(task),
+            CoreMessage::Return(id, value) => self.context.mailbox.complete_call(id, value),
+            CoreMessage::Expedite => {}
         }
     }
 

@@ -4,9 +4,10 @@ use std::future::poll_fn;
 use std::rc::Rc;
 
 use base::CoreId;
+use base::io::Priority;
 use futures_channel::mpsc::{Receiver, Sender, channel};
 use futures_util::StreamExt;
-use runtime::executor::spawn;
+use runtime::executor::spawn_with;
 
 use crate::runtime::Core;
 
@@ -38,11 +39,12 @@ impl Mailboxes {
 
     /// Spawns the tasks that send and receive cross-core messages. They run until the process exits.
     pub(super) fn open(self, core: &Rc<Core>) {
+        core.start_mailbox();
         for (to, sender) in self.senders {
-            spawn(send_to(core.clone(), to, sender)).detach();
+            spawn_with(Priority::Control, send_to(core.clone(), to, sender)).detach();
         }
         for (from, receiver) in self.receivers {
-            spawn(receive_from(core.clone(), from, receiver)).detach();
+            spawn_with(Priority::Control, receive_from(core.clone(), from, receiver)).detach();
         }
     }
 }

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use base::io::Runtime;
 use base::{CoreId, NodeId};
 use cluster::peer::ProtocolVersions;
+use engine::node::CoreMessage;
 use wire::ErrorCode;
 use wire::create_topics::{Request, Topic};
 
@@ -151,4 +153,33 @@ fn a_broker_that_is_starved_of_cpu_does_not_report_a_slow_disk() {
         cluster.universe.pass(SETTLED * 2);
     }
     assert_eq!(epochs(&cluster), before);
+}
+
+#[test]
+fn metadata_reaches_busy_cores_whose_mailboxes_have_a_backlog() {
+    let cluster = with_orders(8, 2);
+    let busy = (1..BROKERS).find(|&machine| !node(&cluster, machine).cores[0].metadata.leads_quorum());
+    let busy = busy.expect("there is only one active controller");
+    let cores = &node(&cluster, busy).cores;
+    cluster.universe.machine(busy).disable_invariant_checks();
+    cluster.universe.machine(busy).limit_cpu(Some(1 << 30));
+
+    // A round of each run queue takes a millisecond, and handles one message.
+    for core in cores {
+        for runtime in vec![core.runtime.clone(); 50] {
+            core.runtime.spawn(async move {
+                loop {
+                    runtime.end_work(()).await;
+                }
+            });
+        }
+        (0..5_000).for_each(|_| core.context.mailbox.send(CoreId(1 - core.id.0), CoreMessage::Credit(0)));
+    }
+
+    // The second image is published only after core 1 has confirmed the first.
+    for name in ["first", "second"] {
+        assert_eq!(cluster.create(0, name, 1), ErrorCode::None);
+        cluster.universe.pass(SECOND / 4);
+        assert!(cores[1].catalog().image().topic(name).is_some(), "{name}");
+    }
 }

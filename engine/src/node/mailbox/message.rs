@@ -1,12 +1,18 @@
-//! Cross-core messages, their outgoing queues and the responses that are pending.
+//! Cross-core messages, their queues and the responses that are pending.
 //!
 //! Messages for another core accumulate in a list, which the I/O layer transfers with one send and one wakeup. Messages
 //! between two cores stay in order.
+//!
+//! A control message must not overtake, because a metadata image can move the partition of an earlier append. It lends
+//! its priority to the messages before it instead. The I/O layer's tasks therefore have control priority, and other
+//! messages wait for a task of normal priority on each of the two cores.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::rc::Rc;
 
+use base::io::Priority;
 use base::{CoreId, PartitionKey, Signal, Verification};
 use bytes::Bytes;
 use slab::Slab;
@@ -64,9 +70,11 @@ pub enum CoreMessage {
     Run(CoreTask),
     /// The result of the cross-core call with this id.
     Return(usize, Box<dyn Any + Send>),
+    /// Follows a control message, and makes the receiver handle all earlier messages with control priority.
+    Expedite,
 }
 
-/// One core's outgoing cross-core messages and pending responses.
+/// One core's queued cross-core messages and pending responses.
 pub struct Mailbox {
     id: CoreId,
     counters: Rc<Counters>,
@@ -79,6 +87,10 @@ pub struct Mailbox {
 struct CoreChannel {
     queue: RefCell<Vec<CoreMessage>>,
     filled: Signal,
+    transfer_due: Signal,
+    /// The messages from the other core that have not been handled yet.
+    received: RefCell<VecDeque<CoreMessage>>,
+    arrived: Signal,
     /// The bytes that were sent to the other core and that it has not acknowledged. They include batches and the
     /// tasks sent with `send_counted`.
     in_flight_bytes: Cell<usize>,
@@ -116,6 +128,15 @@ impl Mailbox {
         peer.filled.notify();
     }
 
+    /// Like [`Self::send`]. A control message waits for the earlier messages to that core, but not for other tasks.
+    pub(in crate::node) fn send_with(&self, priority: Priority, to: CoreId, message: CoreMessage) {
+        self.send(to, message);
+        if priority == Priority::Control {
+            self.send(to, CoreMessage::Expedite);
+            self.peers[usize::from(to.0)].transfer_due.notify();
+        }
+    }
+
     /// Sends a task to another core, and charges `bytes` to the in-flight budget for that core. The task must release
     /// those bytes by sending back a [`CoreMessage::Credit`].
     pub(crate) fn send_counted(&self, to: CoreId, bytes: usize, task: CoreTask) {
@@ -130,11 +151,20 @@ impl Mailbox {
         self.peers.iter().map(|peer| peer.queue.borrow().len()).sum()
     }
 
-    /// Waits until messages are queued for a core, and takes all of them.
+    /// Starts one transfer per round of the run queue, so that the messages of that round share it. Never returns.
+    pub(in crate::node) async fn schedule_transfers(&self, to: CoreId) {
+        let peer = &self.peers[usize::from(to.0)];
+        loop {
+            peer.transfer_due.notify();
+            peer.filled.wait().await;
+        }
+    }
+
+    /// Waits until messages are due for a core, and takes all of them. Call this with control priority.
     pub async fn outgoing(&self, to: CoreId) -> Vec<CoreMessage> {
         let peer = &self.peers[usize::from(to.0)];
         loop {
-            let wait = peer.filled.wait();
+            let wait = peer.transfer_due.wait();
             let list = std::mem::take(&mut *peer.queue.borrow_mut());
             if !list.is_empty() {
                 self.counters.mails_sent.add(1);
@@ -142,6 +172,30 @@ impl Mailbox {
                 return list;
             }
             wait.await;
+        }
+    }
+
+    pub(in crate::node) fn push_received(&self, from: CoreId, messages: Vec<CoreMessage>) {
+        let peer = &self.peers[usize::from(from.0)];
+        let mut received = peer.received.borrow_mut();
+        if received.is_empty() {
+            *received = messages.into();
+        } else {
+            received.extend(messages);
+        }
+        peer.arrived.notify();
+    }
+
+    pub(in crate::node) fn try_receive(&self, from: CoreId) -> Option<CoreMessage> {
+        self.peers[usize::from(from.0)].received.borrow_mut().pop_front()
+    }
+
+    pub(in crate::node) async fn receive(&self, from: CoreId) -> CoreMessage {
+        loop {
+            if let Some(message) = self.try_receive(from) {
+                return message;
+            }
+            self.peers[usize::from(from.0)].arrived.wait().await;
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `message` | message types, outgoing queues and backpressure |
+//! | `message` | message types, queues, priority and backpressure |
 //! | `registry` | finding the component that a task addresses |
 
 pub(crate) mod message;

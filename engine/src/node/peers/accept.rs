@@ -102,7 +102,7 @@ impl<R: Runtime> PeerRpc<R> {
                     // from every running broker.
                     peers
                         .context
-                        .call(&peers, CoreId(0), move |peers| async move {
+                        .call_with(Priority::Control, &peers, CoreId(0), move |peers| async move {
                             identity::screen(
                                 &peer,
                                 &peers.context.node,
@@ -150,7 +150,11 @@ impl<R: Runtime> PeerRpc<R> {
             let task = move |components: &ComponentRegistry| {
                 serve(components.get::<Self>(), L::adopt(detached), components.get::<H>());
             };
-            self.context.mailbox.send(peer.target_core, CoreMessage::Run(Box::new(task)));
+            self.context.mailbox.send_with(
+                priority_of(peer.channel()),
+                peer.target_core,
+                CoreMessage::Run(Box::new(task)),
+            );
         }
     }
 
