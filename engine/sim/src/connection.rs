@@ -152,10 +152,11 @@ pub(crate) async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, c
     let mut inbox = Inbox::new(core.buffers.clone(), Vec::new());
     while let Some(frame) = line.request().await {
         if let Some(socket) = &line.socket {
-            if !socket.receive(&frame, &mut inbox).await {
+            let prefixed = [&(frame.len() as u32).to_be_bytes()[..], &frame].concat();
+            if !socket.receive(&prefixed, &mut inbox).await {
                 break;
             }
-            assert!(inbox.bytes() == frame, "the request changed in the receive buffer");
+            assert!(inbox.bytes() == prefixed, "the request changed in the receive buffer");
         }
         out.set_arrived(core.monotonic());
         out.until_space().await;

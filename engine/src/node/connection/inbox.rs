@@ -8,12 +8,14 @@
 //! up to [`UNCHARGED_BYTES`] never wait.
 
 use std::future::poll_fn;
+use std::ops::Range;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
 use base::Instant;
+use wire::ApiKey;
 
 use super::buffers::{Buffers, RECEIVE_BYTES_MIN};
 use super::memory_share::{ContentionProbe, MemoryGrant};
@@ -33,6 +35,9 @@ const PACKED_BYTES_MAX: usize = 8 * 1024;
 
 /// The shortest and the longest time between two checks of the socket while a request waits for memory.
 const CHECK_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(500));
+
+/// The position of the API key in a frame, after the length prefix.
+const API_KEY: Range<usize> = 4..6;
 
 /// The socket that an inbox is filled from.
 #[expect(async_fn_in_trait, reason = "every implementation runs on one thread; no future needs Send")]
@@ -141,7 +146,9 @@ impl<P> Inbox<P> {
     /// first.
     pub async fn reserve(&mut self, need: usize, socket: &impl InboxSocket) -> bool {
         let (buffers, have) = (self.buffers.clone(), self.end - self.start);
-        let mut waiter = buffers.receive.enqueue(need);
+        let is_produce = self.bytes().get(API_KEY) == Some(&ApiKey::Produce.code().to_be_bytes()[..]);
+        let mut waiter = buffers.receive.enqueue(need, is_produce);
+
         let began = self.measured_from.map_or_else(|| socket.now(), |(since, _)| since);
         let mut checked_at = socket.now();
         let grant = loop {

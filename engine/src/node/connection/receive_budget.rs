@@ -1,9 +1,10 @@
-//! Divides a core's memory for incoming requests, so that slow senders cannot hold all of it.
+//! Divides a core's memory for incoming requests, so that neither slow senders nor held producers can take all of it.
 //!
 //! | Share | Size | Holds | Order |
 //! |---|---|---|---|
 //! | common | 3/8 | buffers that grow as bytes arrive | |
-//! | queued | 1/4 | any request | FIFO |
+//! | queued | 1/8 | any request | FIFO |
+//! | non-produce | 1/8 | requests other than Produce, which flow control never holds back | smallest first |
 //! | fast | 1/4 | requests that are complete in the socket, or whose client is known to be fast | fastest first |
 //! | trial | 1/8 | requests whose first bytes arrived in a burst | fastest first |
 //! | huge | separate | requests above a quarter of the budget | FIFO |
@@ -33,6 +34,7 @@ const BURST_TIME: Duration = Duration::from_millis(50);
 pub(super) struct ReceiveBudget {
     common: Rc<MemoryShare>,
     queued: Rc<MemoryShare>,
+    non_produce: Rc<MemoryShare>,
     fast: Rc<MemoryShare>,
     trial: Rc<MemoryShare>,
     huge: Rc<MemoryShare>,
@@ -44,7 +46,8 @@ impl ReceiveBudget {
         let eighths = |count: usize| MemoryShare::new(bytes / 8 * count);
         ReceiveBudget {
             common: MemoryShare::borrowing(shared.account(bytes / 8 * 3)),
-            queued: eighths(2),
+            queued: eighths(1),
+            non_produce: eighths(1),
             fast: eighths(2),
             trial: eighths(1),
             huge: MemoryShare::borrowing(huge),
@@ -58,7 +61,7 @@ impl ReceiveBudget {
     }
 
     pub(super) fn held(&self) -> usize {
-        [&self.common, &self.queued, &self.fast, &self.trial, &self.huge]
+        [&self.common, &self.queued, &self.non_produce, &self.fast, &self.trial, &self.huge]
             .map(|share| share.held())
             .iter()
             .sum()
@@ -76,16 +79,21 @@ impl ReceiveBudget {
     }
 
     /// Queues a request of `bytes` for a reservation of its whole size.
-    pub(super) fn enqueue(&self, bytes: usize) -> RequestWaiter<'_> {
+    pub(super) fn enqueue(&self, bytes: usize, is_produce: bool) -> RequestWaiter<'_> {
         let ticket = self.last_ticket.get() + 1;
         self.last_ticket.set(ticket);
+
         let join =
             |share: &Rc<MemoryShare>| Some(share.enqueue(QueueRank::oldest_first(0, ticket), bytes..=bytes));
-        let in_order = match bytes > self.queued.limit() {
+        let in_order = match bytes > self.fast.limit() {
             true => [join(&self.huge), None],
             false => [join(&self.common), join(&self.queued)],
         };
-        RequestWaiter { budget: self, bytes, ticket, in_order, fast: None, trial: None }
+
+        let by_size = QueueRank::oldest_first(bytes as u64, ticket);
+        let non_produce = (!is_produce && bytes <= self.non_produce.limit())
+            .then(|| self.non_produce.enqueue(by_size, bytes..=bytes));
+        RequestWaiter { budget: self, bytes, ticket, in_order, non_produce, fast: None, trial: None }
     }
 }
 
@@ -95,6 +103,7 @@ pub(super) struct RequestWaiter<'a> {
     bytes: usize,
     ticket: u64,
     in_order: [Option<MemoryWaiter>; 2],
+    non_produce: Option<MemoryWaiter>,
     fast: Option<MemoryWaiter>,
     trial: Option<MemoryWaiter>,
 }
@@ -129,6 +138,9 @@ impl RequestWaiter<'_> {
     }
 
     pub(super) fn poll(&self, cx: &Context<'_>) -> Poll<MemoryGrant> {
-        MemoryWaiter::poll_any(self.in_order.iter().chain([&self.fast, &self.trial]).flatten(), cx)
+        MemoryWaiter::poll_any(
+            self.in_order.iter().chain([&self.non_produce, &self.fast, &self.trial]).flatten(),
+            cx,
+        )
     }
 }
