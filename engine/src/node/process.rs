@@ -60,6 +60,8 @@ pub struct Node {
     pub is_unreachable: AtomicBool,
     /// When a core last exchanged bulk data with another broker, in monotonic nanoseconds.
     pub(super) bulk_transfer_at: AtomicU64,
+    /// The total size of that data, in both directions.
+    pub(super) bulk_bytes: AtomicU64,
     /// Whether the broker rejects all writes (`server.read_only`).
     pub read_only: bool,
     /// Authentication and quota state.

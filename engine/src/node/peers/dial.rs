@@ -179,7 +179,7 @@ impl<R: Runtime> PeerRpc<R> {
 
         if self.is_quorum_connection(peer, channel) {
             tracing::info!(broker = node.0, %address, "connected to another broker");
-            self.publish_round_trip(node, outgoing.opened_at.get().since(began) / HANDSHAKE_ROUND_TRIPS);
+            self.update_round_trip(node, outgoing.opened_at.get().since(began) / HANDSHAKE_ROUND_TRIPS);
 
             if remote.protocol >= ProtocolVersions::REPLICA_RECOVERY
                 && let Some(progress) = self.progress_messages.borrow().get(&node)

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use super::connection::{Incoming, Outgoing, ReceiveLease};
 use super::pending::PendingRequests;
+use super::route_change::RouteChangeDetector;
 use super::startup_status::StartupStatus;
 use crate::node::context::CoreContext;
 
@@ -90,6 +91,7 @@ pub struct PeerRpc<R: Runtime> {
     /// connection from core 0, right after `address_message`.
     pub(super) progress_messages: RefCell<BTreeMap<NodeId, Bytes>>,
     pub(super) round_trips: RefCell<BTreeMap<NodeId, Duration>>,
+    pub(super) route_changes: RefCell<BTreeMap<NodeId, RouteChangeDetector>>,
     pub(super) requests: PendingRequests,
 }
 
@@ -107,6 +109,7 @@ impl<R: Runtime> PeerRpc<R> {
             address_message: OnceCell::default(),
             progress_messages: RefCell::default(),
             round_trips: RefCell::default(),
+            route_changes: RefCell::default(),
             requests: PendingRequests::default(),
         })
     }

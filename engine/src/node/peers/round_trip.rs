@@ -2,7 +2,7 @@
 //! shares the result with the other cores.
 //!
 //! A saturated link delays heartbeats too. Replication windows grow with the round trip and would lengthen that delay
-//! in turn, so the estimate does not rise during bulk transfers.
+//! in turn, so during bulk transfers the estimate rises only after a [route change](super::route_change).
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -50,8 +50,12 @@ impl<R: Runtime> PeerRpc<R> {
 
     /// Records that a part of a message was sent or received.
     pub(super) fn record_transfer(&self, bytes: usize) {
-        // All cores share the timestamp, so write it rarely.
-        if bytes >= BULK_PART_BYTES && self.time_since_bulk_transfer() > QUIET_TIME / 10 {
+        if bytes < BULK_PART_BYTES {
+            return;
+        }
+        self.context.node.bulk_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+
+        if self.time_since_bulk_transfer() > QUIET_TIME / 10 {
             self.context.node.bulk_transfer_at.store(self.context.monotonic().0, Ordering::Relaxed);
         }
     }
@@ -62,13 +66,26 @@ impl<R: Runtime> PeerRpc<R> {
 
     /// Publishes a new estimate, unless this broker's own traffic may have raised it.
     pub(super) fn update_round_trip(&self, node: NodeId, time: Duration) {
-        if Some(time) < self.round_trip(node) || self.time_since_bulk_transfer() > QUIET_TIME {
+        if self.round_trip(node).is_none_or(|known| time < known)
+            || self.time_since_bulk_transfer() > QUIET_TIME
+        {
             self.publish_round_trip(node, time);
         }
     }
 
+    /// Like [`Self::update_round_trip`], for the regular estimates from heartbeats, which can show a route change.
+    pub(super) fn track_round_trip(&self, node: NodeId, time: Duration) {
+        let (known, now) = (self.round_trip(node).unwrap_or(time), self.context.monotonic());
+        let bytes = self.context.node.bulk_bytes.load(Ordering::Relaxed);
+
+        match self.route_changes.borrow_mut().entry(node).or_default().observe(known, time, bytes, now) {
+            Some(changed) => self.publish_round_trip(node, changed),
+            None => self.update_round_trip(node, time),
+        }
+    }
+
     /// Sets the round trip to a broker on all cores. Call this on core 0.
-    pub(super) fn publish_round_trip(&self, node: NodeId, time: Duration) {
+    fn publish_round_trip(&self, node: NodeId, time: Duration) {
         if self.round_trip(node).is_some_and(|known| known.abs_diff(time) < CHANGE_MIN) {
             return;
         }

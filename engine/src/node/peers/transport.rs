@@ -119,7 +119,7 @@ impl<R: Runtime> PeerRpc<R> {
                     }
                     PeerFrame::Echo(sent) if is_timed => {
                         let sample = last_received.get().since(Instant(sent));
-                        self.update_round_trip(peer.0, round_trips.add(sample));
+                        self.track_round_trip(peer.0, round_trips.add(sample));
                     }
                     _ => return Err(MalformedFrame.into()),
                 }

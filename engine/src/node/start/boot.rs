@@ -116,6 +116,7 @@ pub(super) async fn boot<D: Disk>(
         cores: setup.cores,
         is_unreachable: false.into(),
         bulk_transfer_at: Default::default(),
+        bulk_bytes: Default::default(),
         slots: ConnectionSlots::new(setup.cores),
         read_only: setup.read_only,
         clients: setup.clients.clone(),

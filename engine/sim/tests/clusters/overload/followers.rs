@@ -113,6 +113,8 @@ fn distant_follower_rejoins_under_a_load_that_it_sustained() {
     run(|cluster| {
         let follower = create_with_one_leader(cluster, 1)?;
         cluster.universe().net().add_round_trip(follower, SECOND / 5);
+        // The brokers measure the new round trip while the links are idle.
+        cluster.pass(6 * SECOND)?;
         let load = cluster.produce(LoadShape { request_bytes: 64 << 10, pace: Pace::Open(RATE), ..HEAVY });
         cluster.pass(3 * SECOND)?;
 
