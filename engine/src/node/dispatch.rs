@@ -209,7 +209,10 @@ impl<R: Runtime> Core<R> {
                 }
                 Ok(RpcMessage::Audit(events)) => self.runtime.spawn(self.clone().handle_audit_events(events)),
                 Ok(RpcMessage::Replicate(request)) => {
-                    self.follower.handle_replicate_request((from, core), request, lease)
+                    // Only Response frames have no lease, and they carry no requests.
+                    if let Some(lease) = lease {
+                        self.follower.handle_replicate_request((from, core), request, lease);
+                    }
                 }
                 Ok(RpcMessage::ReplicateResponse(response)) => {
                     self.replicas.handle_replicate_response((from, core), response)

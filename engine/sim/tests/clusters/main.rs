@@ -15,6 +15,7 @@ mod directory_failures;
 mod directory_mistakes;
 mod directory_moves;
 mod failure_detection;
+mod follower_inbox;
 mod follower_reads;
 mod health;
 mod identity;

@@ -1,6 +1,5 @@
 //! The follower side of replication: validates the leader's requests and appends their batches unchanged.
 
-use std::collections::hash_map::Entry;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,6 +7,7 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::record::{BatchHeader, crc_matches};
 use base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
+use cluster::peer::ConnectingBroker;
 use cluster::replica::{
     LeaderProducers, ReplicateMode, ReplicatePartition, ReplicatePartitionResponse, ReplicateRequest,
     ReplicateResponse, ReplicateResult,
@@ -28,7 +28,7 @@ impl<R: Runtime> Follower<R> {
         self: &Rc<Self>,
         peer: PeerCore,
         request: ReplicateRequest,
-        lease: Option<ReceiveLease>,
+        lease: ReceiveLease,
     ) {
         let known = self.inboxes.borrow().get(&peer).cloned();
         let inbox = known.unwrap_or_else(|| {
@@ -39,8 +39,7 @@ impl<R: Runtime> Follower<R> {
             self.context.runtime.spawn(self.clone().run_deferred_replication(peer, inbox.clone()));
             inbox
         });
-        inbox.waiting.borrow_mut().push_back((request, lease));
-        inbox.changed.notify();
+        inbox.push(request, lease);
     }
 
     async fn run_follower_inbox(self: Rc<Self>, peer: PeerCore, inbox: Rc<FollowerInbox>) {
@@ -64,14 +63,14 @@ impl<R: Runtime> Follower<R> {
                     *inbox.deferred_counts.borrow_mut().entry(request.key).or_default() += 1;
                     deferred.push(request);
                 } else {
-                    self.apply_replicate_entry(peer, &mut pending, &request).await;
+                    self.apply_replicate_entry(lease.sender(), &mut pending, &request).await;
                 }
             }
             if deferred.is_empty() {
                 // The next request is applied while this response waits for its flush.
                 self.respond_when_durable(peer, pending);
             } else {
-                inbox.deferred.borrow_mut().push_back((pending, deferred, lease.map(ReceiveLease::defer)));
+                inbox.deferred.borrow_mut().push_back((pending, deferred, lease.defer()));
                 inbox.deferred_added.notify();
             }
 
@@ -85,18 +84,13 @@ impl<R: Runtime> Follower<R> {
         loop {
             let changed = inbox.deferred_added.wait();
             let next = inbox.deferred.borrow_mut().pop_front();
-            let Some((mut pending, partitions, _lease)) = next else {
+            let Some((mut pending, partitions, lease)) = next else {
                 changed.await;
                 continue;
             };
             for request in partitions {
-                self.apply_replicate_entry(peer, &mut pending, &request).await;
-                if let Entry::Occupied(mut left) = inbox.deferred_counts.borrow_mut().entry(request.key) {
-                    *left.get_mut() -= 1;
-                    if *left.get() == 0 {
-                        left.remove();
-                    }
-                }
+                self.apply_replicate_entry(lease.sender(), &mut pending, &request).await;
+                inbox.finish_deferred(request.key);
             }
             self.respond_when_durable(peer, pending);
             self.context.end_work(self.context.begin_work()).await;
@@ -106,12 +100,12 @@ impl<R: Runtime> Follower<R> {
     /// Applies one partition entry of a request and adds its result to the pending response.
     async fn apply_replicate_entry(
         self: &Rc<Self>,
-        peer: PeerCore,
+        sender: &ConnectingBroker,
         pending: &mut PendingReplicateResponse,
         request: &ReplicatePartition,
     ) {
         self.context.counters.replication_bytes_in.add(request.records.len() as u64);
-        let (result, ticket) = self.append_from_leader(peer, request).await;
+        let (result, ticket) = self.append_from_leader(sender, request).await;
         let ReplicatePartition { key, attempt, log_start, high_watermark, .. } = *request;
         pending.ticket = pending.ticket.max(ticket.unwrap_or_default());
         pending.response.partitions.push(ReplicatePartitionResponse { key, attempt, result });
@@ -130,7 +124,7 @@ impl<R: Runtime> Follower<R> {
     /// result for the leader, and a ticket for the journal write that must be durable before the result is sent.
     async fn append_from_leader(
         self: &Rc<Self>,
-        peer: PeerCore,
+        sender: &ConnectingBroker,
         request: &ReplicatePartition,
     ) -> (ReplicateResult, Option<Ticket>) {
         const REFUSED: (ReplicateResult, Option<Ticket>) = (ReplicateResult::Refused, None);
@@ -158,7 +152,7 @@ impl<R: Runtime> Follower<R> {
             return REFUSED;
         }
         if self.shard.replica_log().is_incomplete(key) {
-            if self.is_registered_leader(peer, key) {
+            if self.is_registered_leader(sender, key) {
                 self.repair.rebuild_incomplete(request);
             }
             return REFUSED;
@@ -187,7 +181,7 @@ impl<R: Runtime> Follower<R> {
             return REFUSED;
         }
         if matches!(request.mode, ReplicateMode::Truncate | ReplicateMode::Reset) {
-            if !self.is_registered_leader(peer, key) && !planted(Bug::FollowOlderLeader) {
+            if !self.is_registered_leader(sender, key) && !planted(Bug::FollowOlderLeader) {
                 return REFUSED;
             }
             if let Some(offset) = self.committed_divergence(request) {
@@ -322,10 +316,10 @@ impl<R: Runtime> Follower<R> {
     /// Whether the local metadata names the sending process as the leader. The epoch alone does not
     /// prove that: a quorum that was rolled back reuses epochs, and its leaders may connect before this
     /// broker has noticed the divergence.
-    fn is_registered_leader(&self, sender: PeerCore, key: PartitionKey) -> bool {
+    fn is_registered_leader(&self, sender: &ConnectingBroker, key: PartitionKey) -> bool {
         let catalog = self.context.catalog();
-        catalog.image().partition(key).is_some_and(|state| state.leader == Some(sender.0))
-            && catalog.image().incarnation(sender.0) == self.peers.incoming_incarnation(sender)
+        catalog.image().partition(key).is_some_and(|state| state.leader == Some(sender.node))
+            && catalog.image().incarnation(sender.node) == Some(sender.incarnation)
     }
 
     /// Truncates or resets the local log as the request's mode demands.

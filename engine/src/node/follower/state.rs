@@ -1,6 +1,7 @@
 //! The state of one core's follower replicas.
 
 use std::cell::{Cell, RefCell};
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
@@ -10,6 +11,7 @@ use cluster::replica::{ReplicatePartition, ReplicateRequest, ReplicateResponse};
 use rustc_hash::FxHashMap;
 use storage::log::set_aside::SetAsideManifest;
 use storage::shard::{Shard, Ticket};
+use uuid::Uuid;
 
 use crate::node::context::CoreContext;
 use crate::node::peers::connection::ReceiveLease;
@@ -91,7 +93,9 @@ impl<R: Runtime> Follower<R> {
 /// queues, as does the leader's window.
 #[derive(Default)]
 pub(super) struct FollowerInbox {
-    pub(super) waiting: RefCell<VecDeque<(ReplicateRequest, Option<ReceiveLease>)>>,
+    /// The sender's incarnation and connection number in the latest request.
+    connection: Cell<(Uuid, u64)>,
+    pub(super) waiting: RefCell<VecDeque<(ReplicateRequest, ReceiveLease)>>,
     pub(super) changed: Signal,
     /// The entries of replication requests that copy closed segments. These entries wait for disk I/O, so a separate
     /// task applies them without blocking other partitions.
@@ -102,7 +106,45 @@ pub(super) struct FollowerInbox {
     pub(super) deferred_added: Signal,
 }
 
-type DeferredEntries = (PendingReplicateResponse, Vec<ReplicatePartition>, Option<ReceiveLease>);
+impl FollowerInbox {
+    pub(super) fn push(&self, request: ReplicateRequest, lease: ReceiveLease) {
+        let connection = (lease.sender().incarnation, lease.sender().connection);
+        if self.connection.replace(connection) != connection {
+            self.drop_probes();
+        }
+
+        self.waiting.borrow_mut().push_back((request, lease));
+        self.changed.notify();
+    }
+
+    /// Drops the requests without batches, which the leader repeats on every new connection. Batches stay and need not be
+    /// sent again. They cannot pile up, because the leader sends no more until its probe has a response.
+    fn drop_probes(&self) {
+        let has_batches =
+            |entries: &[ReplicatePartition]| entries.iter().any(|entry| !entry.records.is_empty());
+        self.waiting.borrow_mut().retain(|(request, _)| has_batches(&request.partitions));
+
+        self.deferred.borrow_mut().retain(|(_, entries, _)| {
+            let is_kept = has_batches(entries);
+            if !is_kept {
+                entries.iter().for_each(|entry| self.finish_deferred(entry.key));
+            }
+            is_kept
+        });
+    }
+
+    /// Records that a deferred entry was applied or dropped.
+    pub(super) fn finish_deferred(&self, key: PartitionKey) {
+        if let Entry::Occupied(mut left) = self.deferred_counts.borrow_mut().entry(key) {
+            *left.get_mut() -= 1;
+            if *left.get() == 0 {
+                left.remove();
+            }
+        }
+    }
+}
+
+type DeferredEntries = (PendingReplicateResponse, Vec<ReplicatePartition>, ReceiveLease);
 
 /// A replication response that is still being assembled or waits for a journal commit.
 pub(super) struct PendingReplicateResponse {

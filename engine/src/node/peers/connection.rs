@@ -116,6 +116,11 @@ impl ReceiveLease {
         ReceiveLease { connection: connection.clone(), bytes }
     }
 
+    /// The handshake of the connection on which the message arrived.
+    pub(crate) fn sender(&self) -> &ConnectingBroker {
+        &self.connection.peer
+    }
+
     /// Counts a message that later ones may overtake at a quarter of its size, so that it rarely blocks them.
     pub(crate) fn defer(self) -> ReceiveLease {
         let bytes = self.bytes / 4;

@@ -259,11 +259,6 @@ impl<R: Runtime> PeerRpc<R> {
         self.incoming_on(from, PeerChannel::Data).map_or(0, |incoming| incoming.peer.connection)
     }
 
-    /// The incarnation of the broker whose core has a data connection to this one.
-    pub(crate) fn incoming_incarnation(&self, from: PeerCore) -> Option<Uuid> {
-        self.incoming_on(from, PeerChannel::Data).map(|incoming| incoming.peer.incarnation)
-    }
-
     pub(super) fn primary_channel(&self, (_, core): PeerCore) -> PeerChannel {
         PeerChannel::primary(self.context.id, core)
     }
