@@ -70,6 +70,18 @@ fn a_broker_whose_data_connections_stay_broken_loses_its_leaderships() {
 }
 
 #[test]
+fn a_broker_whose_data_connections_never_open_loses_its_leaderships() {
+    // Only the connections of the last broker's second core are not open yet.
+    let cluster = Cluster::with_cores(7, BROKERS, vec![1, 1, 2], &[]);
+    cluster.universe.pass(SETTLED);
+    cluster.universe.net().faults(|faults| faults.refused_ppm = 1_000_000);
+    cluster.create_replicated("orders", PARTITIONS, 3);
+
+    cluster.universe.pass(2 * WHOLE);
+    assert!(!cluster.led("orders").contains(&2) && is_writable(&cluster));
+}
+
+#[test]
 fn peers_dial_only_the_cores_that_exist() {
     let mut cluster = with_orders(3, 3);
     for cores in [1, 3] {
@@ -83,6 +95,9 @@ fn peers_dial_only_the_cores_that_exist() {
         cluster.universe.pass(SETTLED);
         assert_eq!(cluster.universe.net().broken().refused, 0, "{cores} cores");
         cluster.universe.net().heal();
+
+        let mut streams = node(&cluster, 0).cores.iter().flat_map(|core| core.replicas.stream_targets());
+        assert!(streams.all(|(to, core)| to != NodeId(id(2)) || core.0 < cores), "{cores} cores");
     }
 }
 

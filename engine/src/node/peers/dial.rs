@@ -28,7 +28,7 @@ const RECONNECT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// is short so that a restarted broker can replace its previous incarnation before that incarnation is fenced.
 const DUPLICATE_RETRY: Duration = Duration::from_millis(250);
 
-/// How long a lost data connection may fail to reopen before the control connection is tested. It spans three
+/// How long a data connection may fail to open before the control connection is tested. It spans three
 /// handshakes, so that packet loss on a saturated link does not disturb the control connection.
 const DATA_OUTAGE_MAX: Duration = Duration::from_secs(5);
 
@@ -62,10 +62,14 @@ impl<R: Runtime> PeerRpc<R> {
         }
     }
 
-    fn should_dial(&self, peer @ (node, core): PeerCore, channel: PeerChannel) -> bool {
+    /// Whether a broker has registered without this core.
+    pub(in crate::node) fn is_core_removed(&self, (node, core): PeerCore) -> bool {
         let cores = self.context.catalog().image().session(node).map(|session| session.cores);
-        let is_removed = core != CoreId(0) && cores.is_some_and(|cores| core.0 >= cores);
-        if is_removed || self.is_shut_down() {
+        core != CoreId(0) && cores.is_some_and(|cores| core.0 >= cores)
+    }
+
+    fn should_dial(&self, peer: PeerCore, channel: PeerChannel) -> bool {
+        if self.is_core_removed(peer) || self.is_shut_down() {
             return false;
         }
 
@@ -86,7 +90,7 @@ impl<R: Runtime> PeerRpc<R> {
     ) {
         let (node, outgoing) = (peer.0, self.outgoing(peer, channel));
         let (mut backoff, mut last_error, mut failures) = (RECONNECT_BACKOFF, None, 0);
-        let (mut duplicate, mut data_lost_at) = (DuplicateRefusals::default(), None);
+        let (mut duplicate, mut outage_began) = (DuplicateRefusals::default(), self.context.monotonic());
 
         while self.should_dial(peer, channel) {
             let mut addresses = self.addresses_of(&setup, node);
@@ -109,7 +113,7 @@ impl<R: Runtime> PeerRpc<R> {
 
                     let now = self.context.monotonic();
                     last_error = None;
-                    data_lost_at = (channel == PeerChannel::Data).then_some(now);
+                    outage_began = now;
                     // Keep backing off if connections fail right after they open.
                     if now.since(outgoing.opened_at.get()) > RECONNECT_BACKOFF_MAX {
                         backoff = RECONNECT_BACKOFF;
@@ -133,10 +137,11 @@ impl<R: Runtime> PeerRpc<R> {
                 }
             }
 
-            if let Some(lost_at) =
-                data_lost_at.take_if(|at| self.context.monotonic().since(*at) > DATA_OUTAGE_MAX)
-            {
-                self.reopen_control_connection(node, lost_at).await;
+            let now = self.context.monotonic();
+            if channel == PeerChannel::Data && now.since(outage_began) > DATA_OUTAGE_MAX {
+                self.reopen_control_connection(node, outage_began).await;
+                // Keep testing, because the peer may return and accept only the control connection.
+                outage_began = now;
             }
             self.context.runtime.sleep(backoff).await;
             backoff = (backoff * 2).min(RECONNECT_BACKOFF_MAX);
@@ -198,14 +203,14 @@ impl<R: Runtime> PeerRpc<R> {
         Ok(link)
     }
 
-    /// Replaces the control connection to a broker, unless it was opened after a data connection was lost.
+    /// Replaces the control connection to a broker, unless it was opened during the outage of a data connection.
     ///
     /// A firewall or a lack of descriptors can prevent new connections and spare the established ones. The affected
     /// broker would then keep leading partitions that it cannot replicate. Without its control connection, it is fenced.
-    async fn reopen_control_connection(self: &Rc<Self>, node: NodeId, data_lost_at: Instant) {
+    async fn reopen_control_connection(self: &Rc<Self>, node: NodeId, outage_began: Instant) {
         let reopen = move |peers: Rc<Self>| async move {
             let control = peers.outgoing((node, CoreId(0)), PeerChannel::Control);
-            if control.opened_at.get() < data_lost_at {
+            if control.opened_at.get() <= outage_began {
                 control.must_reconnect.set(true);
             }
         };

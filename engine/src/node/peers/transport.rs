@@ -58,7 +58,7 @@ pub(crate) enum DisconnectReason {
     Replaced,
     #[error("received messages were not processed for {PAUSE_MAX:?}")]
     Stalled,
-    #[error("reconnecting, because a data connection to this broker cannot be reopened")]
+    #[error("reconnecting, because a data connection to this broker cannot be opened")]
     DataOutage,
 }
 

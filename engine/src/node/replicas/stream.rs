@@ -53,12 +53,22 @@ impl<R: Runtime> ReplicaManager<R> {
         stream
     }
 
+    /// The remote cores to which this core runs a replication stream.
+    #[must_use]
+    pub fn stream_targets(&self) -> Vec<PeerCore> {
+        self.streams.borrow().keys().copied().collect()
+    }
+
     async fn run_replication_stream(self: Rc<Self>, peer: PeerCore, stream: Rc<ReplicationStream>) {
         let mut preferred = Traffic::InSync;
         while !self.peers.is_shut_down() {
             let changed = stream.changed.wait();
             let now = self.context.monotonic();
             let connection = self.check_connection(peer, &stream, now);
+            if connection == 0 && self.peers.is_core_removed(peer) {
+                self.streams.borrow_mut().remove(&peer);
+                return;
+            }
             self.resize_window(peer, &stream, now);
 
             let Some(traffic) = stream.next_traffic(preferred).filter(|_| connection != 0) else {
