@@ -10,7 +10,8 @@ use wire::{ApiKey, ErrorCode, List, Message, Reader, Records, produce};
 
 use crate::cluster::{Cluster, SETTLED, id};
 use crate::core_balance::{
-    TOPIC, cores, delay_follower, disconnect, with_remote_controller, owner, start_move, until_adopted, without_rebalancing,
+    TOPIC, cores, delay_follower, disconnect, owner, start_move, until_adopted, with_remote_controller,
+    without_rebalancing,
 };
 use crate::placement::move_to;
 use crate::transactions::elect_first;
@@ -196,6 +197,68 @@ fn new_producer_cannot_skip_truncated_batches() {
 #[test]
 fn truncation_between_batches_does_not_duplicate_them() {
     check_regained_leadership(1, 2);
+}
+
+/// Machine 1 rejects record 0 as a follower. It leads when the others arrive, but its partition has forgotten that.
+fn check_forgotten_rejection(forget: impl Fn(&Cluster)) {
+    for core in 0..2 {
+        let cluster = without_rebalancing(2, &[0, 1, 2]);
+        let mut pipeline = Pipeline::open(&cluster, 1, core);
+        pipeline.send(0..1, SECOND / 10);
+
+        forget(&cluster);
+        elect_first(&cluster, TOPIC, [1, 0, 2]);
+        cluster.universe.pass(SECOND);
+        pipeline.send(1..RECORDS, Duration::ZERO);
+
+        assert_unique_after_retry(&cluster, 1, &pipeline.responses());
+    }
+}
+
+#[test]
+fn new_producer_cannot_skip_a_batch_that_a_removed_replica_rejected() {
+    check_forgotten_rejection(|cluster| {
+        for replicas in [&[id(0), id(2)][..], &[id(0), id(1), id(2)]] {
+            assert_eq!(move_to(cluster, TOPIC, replicas), ErrorCode::None);
+            cluster.universe.pass(SETTLED);
+        }
+    });
+}
+
+#[test]
+fn new_producer_cannot_skip_a_batch_that_was_rejected_before_many_others() {
+    check_forgotten_rejection(|cluster| {
+        let (shard, key) = replica(cluster, 1, TOPIC);
+        for producer in 100..1100 {
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.set_producer(ProducerId(producer), ProducerEpoch(0), 0);
+            builder.push(sim_machine::world::WALL_AT_START, None, None, &[]);
+            shard
+                .appender()
+                .record_rejected_batch(key, BatchHeader::peek(&builder.finish()).expect("a batch"));
+        }
+    });
+}
+
+/// The partition's core rejects the retry of record 0, which is uncommitted and has left the deduplication window. It
+/// would accept the next batches, which may be forwarded before the connection's core learns of the rejection.
+#[test]
+fn batches_in_flight_after_a_rejected_one_never_succeed() {
+    for core in 0..2 {
+        let cluster = without_rebalancing(2, &[0, 1, 2]);
+        delay_follower(&cluster, SECOND / 4);
+        let mut original = Pipeline::open(&cluster, 0, core);
+        original.send(0..6, SECOND / 1000);
+
+        let mut retry = Pipeline::open(&cluster, 0, core);
+        retry.send(0..3, Duration::ZERO);
+        cluster.universe.pass(2 * SECOND);
+        retry.send(1..8, Duration::ZERO);
+
+        let codes = retry.responses();
+        assert!(codes[..3].iter().all(|code| code.is_retriable()), "{codes:?}");
+        assert_eq!(codes[3..], [ErrorCode::None; 7]);
+    }
 }
 
 #[test]

@@ -1,9 +1,12 @@
-//! Keeps a retriable error from causing `OUT_OF_ORDER_SEQUENCE_NUMBER` for the batches in flight after it.
+//! Passes a batch's retriable error on to the batches in flight after it.
 //!
 //! When a broker rejects a batch and then recovers, for example by becoming the leader, the producer's next batch has a
 //! sequence gap. librdkafka responds to that error by raising its epoch and resending the unacknowledged batches of all
 //! partitions. Those that were already appended are then stored twice. The next batch therefore gets the same error as
 //! the rejected one.
+//!
+//! Nor may the next batch succeed, because librdkafka then reports both as delivered. The partition alone cannot prevent
+//! that: it accepts any sequence number from an unknown producer, and it may have forgotten the producer or the rejection.
 //!
 //! Each rejection covers one batch on the same connection. A producer that has given up the rejected batch thus learns
 //! of the gap on its next attempt. The state is on the connection's core, which sees every rejection.
@@ -44,7 +47,7 @@ impl BatchSequence {
 /// Retriable errors, by the stream and the sequence number of the batch after the rejected one.
 type Rejections = FxHashMap<(u64, i32), ErrorCode>;
 
-/// The sequence gaps that this core's responses have caused. Only rejected batches access it.
+/// The sequence gaps that this core's responses have caused.
 #[derive(Default)]
 pub(crate) struct SequenceGaps {
     recent: RefCell<Rejections>,
@@ -52,21 +55,45 @@ pub(crate) struct SequenceGaps {
 }
 
 impl SequenceGaps {
+    /// Returns the error with which an arriving batch must be rejected, because the batch before it awaits its retry.
+    pub(crate) fn on_arrival(&self, batch: Option<BatchSequence>) -> Option<ErrorCode> {
+        let BatchSequence { stream, first, next } = batch?;
+
+        // If this batch is a retry, its earlier rejection no longer applies to the next batch.
+        self.take(stream, next);
+        self.take(stream, first)
+    }
+
+    /// Returns the error code for a batch that another core has appended. If that core rejected the batch before it in
+    /// the meantime, this batch gets the same error although it is stored, so that the producer retries both.
+    pub(crate) fn on_remote_append(&self, batch: Option<BatchSequence>) -> ErrorCode {
+        match batch.and_then(|batch| self.take(batch.stream, batch.first)) {
+            Some(cause) => self.reject(batch, cause),
+            None => ErrorCode::None,
+        }
+    }
+
     /// Records that a batch was rejected with `code`, and returns the error for the response.
     pub(crate) fn reject(&self, batch: Option<BatchSequence>, code: ErrorCode) -> ErrorCode {
         let Some(BatchSequence { stream, first, next }) = batch else { return code };
-        let (mut recent, mut older) = (self.recent.borrow_mut(), self.older.borrow_mut());
 
-        let cause = recent.remove(&(stream, first)).or(older.remove(&(stream, first)));
+        let cause = self.take(stream, first);
         let code = cause.filter(|_| code == ErrorCode::OutOfOrderSequenceNumber).unwrap_or(code);
 
         // Some clients retry a corrupt batch, but librdkafka drops it.
         if code.is_retriable() && code != ErrorCode::CorruptMessage {
+            let mut recent = self.recent.borrow_mut();
             if recent.len() >= REJECTIONS_KEPT {
-                *older = std::mem::take(&mut *recent);
+                *self.older.borrow_mut() = std::mem::take(&mut *recent);
             }
             recent.insert((stream, next), code);
         }
         code
+    }
+
+    /// Removes and returns the error of the batch that ends just before `sequence`.
+    fn take(&self, stream: u64, sequence: i32) -> Option<ErrorCode> {
+        let key = (stream, sequence);
+        self.recent.borrow_mut().remove(&key).or(self.older.borrow_mut().remove(&key))
     }
 }

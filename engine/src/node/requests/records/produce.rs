@@ -159,13 +159,13 @@ pub(crate) async fn serve<R: Runtime>(
             false => id_denied.or(permit.topic(Operation::Write, name).err()),
         };
         for partition in &topic.partition_data {
+            let route = (session.peer, topic.name, topic.topic_id, partition.index);
+            let sequence = partition.records.as_bytes().and_then(|batch| BatchSequence::of(route, batch));
+            let gap_error = core.replicas.sequence_gaps.on_arrival(sequence);
+
             let outcome = match topic_denied {
                 Some(code) => BatchOutcome::rejected(code),
-                None => context.append(entry, topic.name, topic.topic_id, &partition).await,
-            };
-            let sequence = || {
-                let route = (session.peer, topic.name, topic.topic_id, partition.index);
-                BatchSequence::of(route, partition.records.as_bytes()?)
+                None => context.append(entry, topic.name, topic.topic_id, &partition, gap_error).await,
             };
             let result = match outcome {
                 BatchOutcome::Local { key, appended, append_time } => {
@@ -173,13 +173,13 @@ pub(crate) async fn serve<R: Runtime>(
                     accepted(partition.index, &appended, append_time)
                 }
                 BatchOutcome::Remote { core: owner, key, batch, verification, append_time } => {
-                    let part = RemotePart { position: results.position(), append_time, sequence: sequence() };
+                    let part = RemotePart { position: results.position(), append_time, sequence };
                     remote.add(core, owner, (key, batch, verification), part).await;
                     PartitionResponse { index: partition.index, ..PartitionResponse::default() }
                 }
                 BatchOutcome::Rejected { code, error } => {
                     rejected += 1;
-                    let code = core.replicas.sequence_gaps.reject(sequence(), code);
+                    let code = core.replicas.sequence_gaps.reject(sequence, code);
                     let mut result = error_response(partition.index, code, error.as_ref());
                     if let Some(entry) = entry.filter(|_| version >= VERSION_WITH_HINTS) {
                         hints.add(core.node.view(session.listener), &entry.topic, &mut result);
@@ -287,12 +287,14 @@ fn writes_to<R: Runtime>(core: &Core<R>, request: &Request<'_>, key: PartitionKe
 }
 
 impl<R: Runtime> ProduceContext<'_, R> {
+    /// `gap_error` is the error of the producer's previous batch, if that batch has not been retried yet.
     async fn append(
         &self,
         entry: Option<&Rc<TopicEntry>>,
         name: &str,
         id: Uuid,
         data: &PartitionData<'_>,
+        gap_error: Option<ErrorCode>,
     ) -> BatchOutcome {
         if !matches!(self.acks, -1..=1) {
             return BatchOutcome::rejected(ErrorCode::InvalidRequiredAcks);
@@ -336,9 +338,9 @@ impl<R: Runtime> ProduceContext<'_, R> {
             let code = if is_leader { ErrorCode::NotEnoughReplicas } else { ErrorCode::NotLeaderOrFollower };
             return BatchOutcome::rejected(code);
         }
-        if self.is_expired {
+        if let Some(code) = self.is_expired.then_some(ErrorCode::RequestTimedOut).or(gap_error) {
             Box::pin(self.record_rejection(owner, key, batch)).await;
-            return BatchOutcome::rejected(ErrorCode::RequestTimedOut);
+            return BatchOutcome::rejected(code);
         }
         let settings = &entry.settings;
         let mut limits = settings.limits(self.version, self.now.wall);

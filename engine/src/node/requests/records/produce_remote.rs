@@ -11,7 +11,7 @@ use base::{CoreId, Instant, LeaderEpoch, Offset, PartitionKey, Verification};
 use bytes::Bytes;
 use smallvec::SmallVec;
 use storage::shard::{AppendError, Appended};
-use wire::{ErrorCode, Writer};
+use wire::Writer;
 
 use crate::node::admission::permit::ProducePermit;
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
@@ -173,7 +173,10 @@ impl<R: Runtime> PendingProduce<R> {
 
     fn fill(&self, part: RemotePart, result: &Result<Appended, AppendError>) {
         let (code, base, time, start) = match result {
-            Ok(a) => (ErrorCode::None, a.base_offset.0, log_append_time(a, part.append_time), a.log_start.0),
+            Ok(a) => {
+                let code = self.sequence_gaps.on_remote_append(part.sequence);
+                (code, a.base_offset.0, log_append_time(a, part.append_time), a.log_start.0)
+            }
             Err(error) => {
                 (self.sequence_gaps.reject(part.sequence, errors::from_append_error(error)), -1, -1, -1)
             }
