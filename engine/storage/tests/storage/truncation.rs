@@ -8,7 +8,7 @@ use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use metadata::config::TopicSettings;
 use sim_machine::script::{hosted, journals, key, open, produce};
 use sim_machine::{PageCorruption, SimDisk, World, joined};
-use storage::log::producers::ProducerError;
+use storage::log::producers::{ProducerError, ProducerTable};
 use storage::partition::Role;
 use storage::shard::{
     AppendError, AppendPurpose, FetchError, Isolation, KnownCorruption, PeekPosition, Shard, TruncateError,
@@ -170,6 +170,36 @@ fn log_restart_makes_a_rejected_producer_resend_from_its_oldest_batch() {
             assert!(offer(2).is_err());
             assert_eq!(offer(oldest), Ok(Offset(100)));
         });
+    }
+}
+
+/// Another leader has accepted the retry, so the producer never sends the rejected batch again.
+#[test]
+fn storage_error_before_a_log_restart_does_not_block_the_producer() {
+    World::new(1).run(async move |w| {
+        let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
+        let offer = |number| shard.append(w.now(), key(0), &batch(number, 0)).map(|at| at.base_offset);
+        assert_eq!(shard.appender().reject_for_lack_of_space(key(0), &batch(0, 0)), AppendError::NoSpace);
+        shard.truncator().reset_log(key(0), Offset(100), LeaderEpoch(1)).await.expect("it restarts");
+
+        assert_eq!([offer(1), offer(1)], [Err(AppendError::NotLeader), Ok(Offset(100))]);
+    });
+}
+
+/// A follower replicates from a leader that forgot the producer in a log restart, and let batch 2 overtake batch 1.
+#[test]
+fn batch_in_a_replicated_sequence_gap_is_not_a_duplicate() {
+    let header = |number| *BatchHeader::peek(&batch(number, 0)).expect("a batch");
+    let mut table = ProducerTable::new();
+    for (number, offset) in [(0, 0), (2, 100), (3, 200)] {
+        let mut replicated = header(number);
+        replicated.stamp(Offset(offset), LeaderEpoch(0));
+        table.apply(&replicated);
+    }
+
+    for table in [table.snapshot_below(Offset(200)), table] {
+        let verdict = table.check(&header(1));
+        assert!(matches!(verdict, Err(ProducerError::OutOfOrder { .. })), "{verdict:?}");
     }
 }
 

@@ -5,6 +5,7 @@ use base::record::BatchHeader;
 use smallvec::SmallVec;
 
 use super::marker::{CompletedTxn, MarkerMetadata, StateBeforeMarker};
+use super::refused::is_later;
 
 /// The number of batches kept per producer, which is Kafka's limit on in-flight requests of an idempotent producer.
 pub const BATCHES_KEPT: usize = 5;
@@ -58,6 +59,11 @@ impl BatchMetadata {
         }
     }
 
+    /// Returns whether sequence numbers are missing between `previous` and this batch.
+    fn leaves_gap_after(&self, previous: &BatchMetadata) -> bool {
+        is_later(self.first_sequence(), previous.last_sequence.wrapping_add(1))
+    }
+
     /// Returns the offset of the first record.
     #[must_use]
     pub fn base_offset(&self) -> Offset {
@@ -84,7 +90,7 @@ pub struct ProducerEntry {
     /// The producer's most recent batches, oldest first. Batches of an older epoch are not compared with retries.
     /// They are kept so that the state can be rolled back to before the current epoch for a checkpoint.
     pub(super) batches: SmallVec<[BatchMetadata; BATCHES_KEPT]>,
-    /// Whether the producer's first batch in the current epoch had sequence number 0. If so, every sequence number up
+    /// Whether the current epoch's batches began at sequence number 0 and have no gap. If so, every sequence number up
     /// to the last is known to be in the log.
     pub(super) is_whole: bool,
     /// Whether the current epoch may have batches although this entry lists none, so that the last sequence
@@ -167,9 +173,12 @@ impl ProducerEntry {
 
     /// Adds a batch, and returns the batch that it evicted, if any.
     pub(super) fn remember(&mut self, batch: BatchMetadata) -> Option<BatchMetadata> {
-        if self.epoch != batch.epoch || self.last().is_none() {
-            self.is_whole = batch.first_sequence() == 0;
-        }
+        // A leader that has forgotten the producer can append a batch after a gap, which its followers then replicate.
+        self.is_whole = match self.last().filter(|last| last.epoch == batch.epoch) {
+            Some(last) => self.is_whole && !batch.leaves_gap_after(last),
+            None => batch.first_sequence() == 0,
+        };
+
         let oldest = (self.batches.len() == BATCHES_KEPT).then(|| self.batches.remove(0));
         self.epoch = batch.epoch;
         self.last_timestamp = batch.timestamp;
@@ -178,10 +187,12 @@ impl ProducerEntry {
         oldest
     }
 
-    /// Sets `is_whole` if the entry still has the current epoch's batch with sequence number 0.
+    /// Sets `is_whole` if the entry still has all batches of the current epoch, from sequence number 0 on.
     pub(super) fn infer_seen_from_zero(&mut self) {
         let begins = self.batches().next().is_some_and(|oldest| oldest.first_sequence() == 0);
-        self.is_whole |= begins;
+        let has_gap =
+            self.batches().zip(self.batches().skip(1)).any(|(last, next)| next.leaves_gap_after(last));
+        self.is_whole |= begins && !has_gap;
     }
 
     /// Copies the epoch and transaction state from `other`. The batches of `other` are copied only if this entry has

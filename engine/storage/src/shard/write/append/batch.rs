@@ -479,15 +479,16 @@ impl AppendState {
                 self.storage_refusals.note(key, partition.producers(), header);
                 error
             }
-            AppendError::Producer(ProducerError::OutOfOrder { .. })
-                if self.storage_refusals.blocks(key, partition.producers(), header) =>
-            {
-                AppendError::Offline
-            }
+            // The mark blocks its producer until it is taken, so an outdated storage refusal must not hide it.
             AppendError::Producer(ProducerError::OutOfOrder { producer, .. })
                 if partition.take_interruption(producer) =>
             {
                 AppendError::NotLeader
+            }
+            AppendError::Producer(ProducerError::OutOfOrder { .. })
+                if self.storage_refusals.blocks(key, partition.producers(), header) =>
+            {
+                AppendError::Offline
             }
             _ => error,
         }
