@@ -156,7 +156,7 @@ fn controlled_shutdown_does_not_duplicate_batches() {
 
 /// Machine 0 loses the leadership, truncates its log and leads again, while records 0 and 1 are unacknowledged. It
 /// appends the first `appended` of them and rejects the others. The first `replicated` survive the truncation.
-fn check_regained_leadership(replicated: i32, appended: i32) {
+fn check_regained_leadership(replicated: i32, appended: i32, after_truncation: impl Fn(&Cluster)) {
     for core in 0..2 {
         let (cluster, other, controller) = with_remote_controller(&[]);
         create(&cluster, TOPIC, &[0, other, controller], &[]);
@@ -174,6 +174,7 @@ fn check_regained_leadership(replicated: i32, appended: i32) {
         pipeline.send(appended..2, SECOND / 20);
         cluster.universe.net().heal();
         cluster.universe.pass(SETTLED);
+        after_truncation(&cluster);
         elect_first(&cluster, TOPIC, [0, other, controller]);
         cluster.universe.pass(SECOND);
         pipeline.send(2..RECORDS, Duration::ZERO);
@@ -186,17 +187,27 @@ fn check_regained_leadership(replicated: i32, appended: i32) {
 
 #[test]
 fn new_producer_cannot_skip_batches_that_were_rejected_before_a_truncation() {
-    check_regained_leadership(0, 0);
+    check_regained_leadership(0, 0, |_| ());
 }
 
 #[test]
 fn new_producer_cannot_skip_truncated_batches() {
-    check_regained_leadership(0, 2);
+    check_regained_leadership(0, 2, |_| ());
+}
+
+#[test]
+fn new_producer_cannot_skip_batches_that_a_removed_replica_truncated() {
+    check_regained_leadership(0, 2, |cluster| {
+        for replicas in [&[id(1), id(2)][..], &[id(1), id(2), id(0)]] {
+            assert_eq!(move_to(cluster, TOPIC, replicas), ErrorCode::None);
+            cluster.universe.pass(SETTLED);
+        }
+    });
 }
 
 #[test]
 fn truncation_between_batches_does_not_duplicate_them() {
-    check_regained_leadership(1, 2);
+    check_regained_leadership(1, 2, |_| ());
 }
 
 /// Machine 1 rejects record 0 as a follower. It leads when the others arrive, but its partition has forgotten that.

@@ -7,12 +7,14 @@
 //! | fetch | any of its partitions changes; it is woken on every change until it is removed |
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 use base::{Bug, CoreId, Instant, LeaderEpoch, Offset, PartitionKey, planted};
 use rustc_hash::FxHashMap;
 use slab::Slab;
 
 use super::produce::{AckError, AckErrors, AppendedPartition};
+use crate::node::replicas::sequence_gaps::{BatchSequence, SequenceGaps};
 
 /// Identifies a delayed fetch by the core that serves it and a sequence number on that core.
 pub(crate) type FetchId = (CoreId, u64);
@@ -30,19 +32,31 @@ pub(crate) struct WatchLists<P> {
     fetches: FxHashMap<FetchId, DelayedFetch>,
     /// Fetches that still have to be notified that one of their partitions has changed.
     woken: VecDeque<FetchId>,
+    /// Updated as soon as a batch loses its leader, because its request may still wait for other partitions.
+    pub(super) sequence_gaps: Rc<SequenceGaps>,
 }
 
 /// The delayed requests that watch one partition.
 struct PartitionWatchers {
     /// The most recently reported high watermark.
     high_watermark: Offset,
-    /// The produce requests that wait for this partition, sorted by offset. Each entry holds the high watermark to
-    /// wait for, the byte position of the partition's result in the response, and the request's slab key.
-    produces: VecDeque<(Offset, u32, u32)>,
+    /// The batches of the produce requests that wait for this partition, sorted by offset.
+    produces: VecDeque<UncommittedBatch>,
     /// Fetches in arrival order. Ended fetches are removed lazily.
     fetches: Vec<FetchId>,
     /// The number of fetches that have ended since `fetches` was last purged.
     ended: usize,
+}
+
+#[derive(Clone, Copy)]
+struct UncommittedBatch {
+    /// The high watermark to wait for.
+    end: Offset,
+    /// The byte position of the partition's result in the response.
+    position: u32,
+    /// The request's slab key.
+    slot: u32,
+    sequence: Option<BatchSequence>,
 }
 
 struct DelayedProduce<P> {
@@ -72,6 +86,7 @@ impl<P> Default for WatchLists<P> {
             last_sequence: 0,
             fetches: FxHashMap::default(),
             woken: VecDeque::new(),
+            sequence_gaps: Rc::default(),
         }
     }
 }
@@ -94,11 +109,12 @@ impl<P> WatchLists<P> {
     ) -> Option<(P, AckErrors)> {
         let slot = self.produces.vacant_key();
         let (mut remaining, mut errors) = (0, AckErrors::new());
-        for &AppendedPartition { key, end, epoch, position } in appended {
+        for &AppendedPartition { key, end, epoch, position, sequence } in appended {
             let known = lookup(key);
             // Fail the partition if its leader epoch has changed since the append, because a different batch may now
             // be at these offsets. That can happen while the request waits for buffer space for another partition.
             if known.is_some_and(|(newest, _)| newest != epoch) {
+                self.sequence_gaps.reject(sequence, AckError::NotLeader.code());
                 errors.push((position, AckError::NotLeader));
                 continue;
             }
@@ -108,8 +124,9 @@ impl<P> WatchLists<P> {
             }
             // Keep the queue sorted by offset. Search from the back, because only a retried duplicate of an earlier
             // batch does not belong at the end.
-            let after = watchers.produces.iter().rev().take_while(|(other, ..)| *other > end).count();
-            watchers.produces.insert(watchers.produces.len() - after, (end, position, slot as u32));
+            let after = watchers.produces.iter().rev().take_while(|other| other.end > end).count();
+            let batch = UncommittedBatch { end, position, slot: slot as u32, sequence };
+            watchers.produces.insert(watchers.produces.len() - after, batch);
             remaining += 1;
         }
         if remaining == 0 {
@@ -161,7 +178,7 @@ impl<P> WatchLists<P> {
     pub(crate) fn partition_changed(&mut self, key: PartitionKey, high_watermark: Option<Offset>) {
         let Some(watchers) = self.partitions.get_mut(&key) else { return };
         watchers.high_watermark = high_watermark.unwrap_or(Offset(i64::MAX));
-        while let Some(&(end, _, slot)) = watchers.produces.front()
+        while let Some(&UncommittedBatch { end, slot, .. }) = watchers.produces.front()
             && end <= watchers.high_watermark
         {
             watchers.produces.pop_front();
@@ -233,7 +250,10 @@ impl<P> WatchLists<P> {
             return false;
         }
         let waiting = std::mem::take(&mut watchers.produces);
-        for &(_, position, slot) in &waiting {
+        for &UncommittedBatch { position, slot, sequence, .. } in &waiting {
+            if error == AckError::NotLeader {
+                self.sequence_gaps.reject(sequence, error.code());
+            }
             self.record_error(slot, (position, error));
         }
         self.sort_completed();
@@ -248,10 +268,10 @@ impl<P> WatchLists<P> {
         let mut late = Vec::new();
         let is_late = |slot: u32| self.produces[slot as usize].deadline <= now;
         for watchers in self.partitions.values_mut() {
-            late.extend(watchers.produces.iter().copied().filter(|&(_, _, slot)| is_late(slot)));
-            watchers.produces.retain(|&(_, _, slot)| !is_late(slot));
+            late.extend(watchers.produces.iter().copied().filter(|batch| is_late(batch.slot)));
+            watchers.produces.retain(|batch| !is_late(batch.slot));
         }
-        for &(_, position, slot) in &late {
+        for &UncommittedBatch { position, slot, .. } in &late {
             self.record_error(slot, (position, AckError::TimedOut));
         }
         let waiting = self.produces.iter().filter(|(_, produce)| produce.remaining > 0);
@@ -294,10 +314,10 @@ impl<P> WatchLists<P> {
         let mut waits = 0;
         for (key, watchers) in &self.partitions {
             assert!(
-                watchers.produces.iter().is_sorted_by_key(|(end, ..)| end),
+                watchers.produces.iter().is_sorted_by_key(|batch| batch.end),
                 "{key}: delayed produces are not sorted by offset"
             );
-            let passed = watchers.produces.front().is_some_and(|(end, ..)| *end <= watchers.high_watermark);
+            let passed = watchers.produces.front().is_some_and(|batch| batch.end <= watchers.high_watermark);
             assert!(!passed, "{key}: a produce still waits for a committed offset");
             let ended = watchers.fetches.iter().filter(|id| !self.fetches.contains_key(id)).count();
             assert!(ended * 2 <= watchers.fetches.len(), "{key}: ended fetches were not purged");
@@ -359,7 +379,13 @@ mod tests {
     ) -> Option<Vec<(u32, AckError)>> {
         let appended: Vec<AppendedPartition> = (0..)
             .zip(ends)
-            .map(|(position, &(key, end))| AppendedPartition { key, end, epoch: EPOCH, position })
+            .map(|(position, &(key, end))| AppendedPartition {
+                key,
+                end,
+                epoch: EPOCH,
+                position,
+                sequence: None,
+            })
             .collect();
         purgatory.delay_produce(&appended, NEVER, number, lookup).map(|(_, errors)| errors.to_vec())
     }
@@ -463,6 +489,7 @@ mod tests {
                 end: Offset(5),
                 epoch: EPOCH,
                 position,
+                sequence: None,
             };
             let both = [appended(0, 7), appended(1, 8)];
             assert_eq!(purgatory.delay_produce(&both, Instant(deadline), number, at_zero), None);

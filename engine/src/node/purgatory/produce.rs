@@ -13,6 +13,7 @@ use crate::node::admission::permit::ProducePermit;
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
+use crate::node::replicas::sequence_gaps::BatchSequence;
 
 /// The condition for acknowledging a produce request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,6 +74,8 @@ pub(crate) struct AppendedPartition {
     pub(super) epoch: LeaderEpoch,
     /// The byte position of the partition's result in the encoded response.
     pub(super) position: u32,
+    /// Set if the batch is idempotent and its connection is on this core.
+    pub(super) sequence: Option<BatchSequence>,
 }
 
 /// The batches that one produce request has appended on one core.
@@ -91,11 +94,17 @@ impl ProduceAppends {
 
     /// Records an appended batch whose result starts at byte `position` of the response.
     #[inline]
-    pub(crate) fn add(&mut self, key: PartitionKey, appended: &Appended, position: usize) {
+    pub(crate) fn add(
+        &mut self,
+        key: PartitionKey,
+        appended: &Appended,
+        position: usize,
+        sequence: Option<BatchSequence>,
+    ) {
         self.ticket = Some(self.ticket().max(appended.ticket));
         if self.acks != Acks::Leader {
             let Appended { end, leader_epoch: epoch, .. } = *appended;
-            self.appended.push(AppendedPartition { key, end, epoch, position: position as u32 });
+            self.appended.push(AppendedPartition { key, end, epoch, position: position as u32, sequence });
         }
     }
 

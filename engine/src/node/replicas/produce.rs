@@ -160,9 +160,8 @@ impl<R: Runtime> ReplicaManager<R> {
                     appended,
                 };
                 let mut taken = ProduceAppends::new(append.acks);
-                // The response position is 0 because it is unused here. The sending core knows where the result goes
-                // in its response.
-                taken.add(append.key, &appended, 0);
+                // The sending core keeps the response position and the sequence numbers, so they are unused here.
+                taken.add(append.key, &appended, 0, None);
                 self.acknowledge(&taken, now.mono, then);
                 Ok(())
             }

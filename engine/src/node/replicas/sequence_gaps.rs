@@ -8,6 +8,8 @@
 //! Nor may the next batch succeed, because librdkafka then reports both as delivered. The partition alone cannot prevent
 //! that: it accepts any sequence number from an unknown producer, and it may have forgotten the producer or the rejection.
 //!
+//! An appended batch counts as rejected if the broker loses the leadership before it commits, because it may be truncated.
+//!
 //! Each rejection covers one batch on the same connection. A producer that has given up the rejected batch thus learns
 //! of the gap on its next attempt. The state is on the connection's core, which sees every rejection.
 
@@ -22,9 +24,9 @@ use wire::ErrorCode;
 const REJECTIONS_KEPT: usize = 28 * 1024;
 
 /// The position of an idempotent batch among those that one connection sends to one partition in one producer epoch.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BatchSequence {
-    /// A hash, because the name of an unknown topic may have any length. A collision can only change an error code.
+    /// A hash, because the name of an unknown topic may have any length. A collision can only cause a retry.
     stream: u64,
     first: i32,
     next: i32,
@@ -93,7 +95,11 @@ impl SequenceGaps {
 
     /// Removes and returns the error of the batch that ends just before `sequence`.
     fn take(&self, stream: u64, sequence: i32) -> Option<ErrorCode> {
-        let key = (stream, sequence);
-        self.recent.borrow_mut().remove(&key).or(self.older.borrow_mut().remove(&key))
+        // Every idempotent batch gets here, and `remove` hashes its key even if the map is empty.
+        let take_from = |rejections: &RefCell<Rejections>| {
+            let mut rejections = rejections.borrow_mut();
+            if rejections.is_empty() { None } else { rejections.remove(&(stream, sequence)) }
+        };
+        take_from(&self.recent).or(take_from(&self.older))
     }
 }

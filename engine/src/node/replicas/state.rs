@@ -108,7 +108,7 @@ impl<R: Runtime> ReplicaManager<R> {
             retiring: RefCell::default(),
             throttles: Throttles::default(),
             blocked_appends: (0..context.node.cores).map(|_| BlockedAppends::default()).collect(),
-            sequence_gaps: Rc::default(),
+            sequence_gaps: purgatory.sequence_gaps(),
         })
     }
 

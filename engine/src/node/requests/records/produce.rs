@@ -169,7 +169,7 @@ pub(crate) async fn serve<R: Runtime>(
             };
             let result = match outcome {
                 BatchOutcome::Local { key, appended, append_time } => {
-                    local_appends.add(key, &appended, results.position());
+                    local_appends.add(key, &appended, results.position(), sequence);
                     accepted(partition.index, &appended, append_time)
                 }
                 BatchOutcome::Remote { core: owner, key, batch, verification, append_time } => {

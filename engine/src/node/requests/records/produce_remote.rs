@@ -22,7 +22,7 @@ use crate::node::errors;
 use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
 use crate::node::measure::counters::{CloseReason, Counters};
 use crate::node::measure::stages::{ResponseTiming, Stage};
-use crate::node::purgatory::produce::{AckErrors, AppendSink, ProduceAppends, ProduceCompletion};
+use crate::node::purgatory::produce::{AckError, AckErrors, AppendSink, ProduceAppends, ProduceCompletion};
 use crate::node::replicas::sequence_gaps::{BatchSequence, SequenceGaps};
 
 /// The part number for all batches of a request that are appended on the connection's own core. Each batch for
@@ -148,9 +148,14 @@ impl<R: Runtime> AppendSink for PendingProduce<R> {
             self.counters.produce_errors.add(u64::from(result.is_err()));
         }
         for (position, failure) in failures {
+            let remote = self.parts.get(part as usize);
+            if *failure == AckError::NotLeader {
+                self.sequence_gaps.reject(remote.and_then(|part| part.sequence), failure.code());
+            }
+
             // Another core does not know where its result goes in the response, so use the position that was stored
             // when the batch was forwarded.
-            let position = self.parts.get(part as usize).map_or(*position as usize, |part| part.position);
+            let position = remote.map_or(*position as usize, |part| part.position);
             self.overwrite(position + size_of::<i32>(), &failure.code().code().to_be_bytes());
             self.counters.produce_errors.add(1);
         }
