@@ -23,7 +23,8 @@ fn send(cluster: &Cluster, names: &[&str], bytes: usize, timeout_ms: i32) -> Con
     builder.push(cluster.universe.machine(0).now().wall.0, Some(b"key"), Some(&vec![0; bytes]), &[]);
     let batch = builder.finish();
     let partitions = [produce::PartitionData { index: 0, records: Records::copied(&batch) }];
-    let topic = |name| produce::TopicData { name, partition_data: List::of(&partitions), ..Default::default() };
+    let topic =
+        |name| produce::TopicData { name, partition_data: List::of(&partitions), ..Default::default() };
     let topics: Vec<_> = names.iter().copied().map(topic).collect();
 
     let (mut connection, topic_data) = (cluster.connect(0), List::of(&topics));

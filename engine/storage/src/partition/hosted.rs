@@ -236,7 +236,8 @@ impl<D: Disk> Partition<D> {
             self.key
         );
 
-        let skips_records = state.segments.end() > self.log_end() || state.log_start > self.offsets.log_start();
+        let skips_records =
+            state.segments.end() > self.log_end() || state.log_start > self.offsets.log_start();
         state.producers.succeed(&self.producers, self.offsets.high_watermark(), skips_records);
         self.rebuild(state);
 

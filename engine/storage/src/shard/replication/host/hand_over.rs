@@ -276,9 +276,7 @@ impl<D: Disk> PartitionHost<D> {
     #[must_use]
     pub fn complete_move_out(&self, key: PartitionKey) -> bool {
         let (state, role) = match self.table.borrow().by_key(key) {
-            Some(partition) if partition.quiescence().is_moving() => {
-                (partition.to_state(), partition.role())
-            }
+            Some(partition) if partition.quiescence().is_moving() => (partition.to_state(), partition.role()),
             partition => return partition.is_none(),
         };
         self.remove_from_memory(key);
