@@ -391,7 +391,8 @@ pub(super) fn render(cores: &[CoreReport]) -> String {
             line(&mut out, "connections_closed_total", &format!("core=\"{id}\",reason=\"{reason}\""), value);
         }
     }
-    let doc = "Time that `acks=all` requests were held back for replication, summed over connections.";
+    let doc =
+        "Time that produce requests were held back for replication or the disk, summed over connections.";
     seconds(&mut out, "produce_held_seconds_total", doc, cores, |r| r.produce_held_nanos);
     seconds(&mut out, "core_busy_seconds_total", "CPU time of the core's thread.", cores, |r| r.busy_nanos);
     let doc = "Monotonic time of the process at which the core's metrics were sampled.";

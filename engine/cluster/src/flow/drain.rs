@@ -32,6 +32,14 @@ impl Horizon {
         self.queue + 2 * self.round_trip.min(ROUND_TRIP_MAX)
     }
 
+    /// The part of a request's bytes that drained within the horizon. A slow commit acknowledges a whole window at
+    /// once, which must not count as a high rate.
+    #[must_use]
+    #[inline]
+    pub fn credit(&self, bytes: usize, drain_time: Duration) -> usize {
+        (bytes as f64 * self.time().div_duration_f64(drain_time).min(1.0)) as usize
+    }
+
     /// The bytes that may be outstanding on a path that has `drained` these bytes.
     #[must_use]
     #[inline]

@@ -3,7 +3,7 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `drain` | how many bytes may be outstanding, given the recent drain rate |
-//! | `produce_window` | which `acks=all` request is admitted next |
+//! | `produce_window` | which produce request is admitted next |
 //! | `stream_window` | how in-sync and catch-up requests share a stream to one follower core |
 //! | `partition_queue` | which partition a stream serves next |
 //! | `follower_history` | whether a follower broker is the bottleneck, or cannot catch up with the producers |

@@ -1,4 +1,4 @@
-//! Limits the unacknowledged `acks=all` requests on one replication path, and queues the others fairly.
+//! Limits the unacknowledged produce requests on one path, and queues the others fairly.
 
 use std::collections::BTreeMap;
 
@@ -71,9 +71,9 @@ impl<W> ProduceWindow<W> {
         self.held.get_mut(&entry)
     }
 
-    /// Records that a request was replicated. Call this before [`ProduceWindow::leave`].
-    pub fn record_drained(&mut self, entry: WindowEntry, horizon: Horizon, now: Instant) {
-        self.drained.add(entry.bytes, now, horizon.time());
+    /// Records the [`Horizon::credit`] of an acknowledged request. Call this before [`ProduceWindow::leave`].
+    pub fn record_drained(&mut self, bytes: usize, horizon: Horizon, now: Instant) {
+        self.drained.add(bytes, now, horizon.time());
         self.limit = INITIAL_WINDOW_BYTES + horizon.window(self.drained, now);
     }
 
@@ -124,14 +124,15 @@ mod tests {
                 let transfer = Duration::from_secs_f64(entry.bytes as f64 / bytes_per_second as f64);
                 link_free = link_free.max(now).after(transfer);
                 longest = longest.max(link_free.since(now) + round_trip);
-                in_flight.push_back((link_free.after(round_trip), connection, entry));
+                in_flight.push_back((link_free.after(round_trip), now, connection, entry));
                 next.push_back((connection, window.enter(entry.bytes, false, horizon, now)));
             }
 
-            let (at, connection, entry) = in_flight.pop_front().expect("an empty window admits a request");
+            let (at, admitted_at, connection, entry) =
+                in_flight.pop_front().expect("an empty window admits a request");
             now = at;
             drained[connection] += entry.bytes;
-            window.record_drained(entry, horizon, now);
+            window.record_drained(horizon.credit(entry.bytes, now.since(admitted_at)), horizon, now);
             window.leave(entry, |admitted| next.push_back(admitted));
         }
         (drained, longest)
@@ -150,6 +151,19 @@ mod tests {
                 assert!(longest <= Duration::from_secs(2), "{case}: {longest:?}");
             }
         }
+    }
+
+    #[test]
+    fn commits_that_acknowledge_the_whole_window_do_not_inflate_it() {
+        let (mut window, mut now, mut commit_time) =
+            (ProduceWindow::<()>::default(), Instant(0), Duration::ZERO);
+        for _ in 0..50 {
+            commit_time = Duration::from_secs_f64(window.limit as f64 / MB as f64);
+            now = now.after(commit_time);
+            window.record_drained(HORIZON.credit(window.limit, commit_time), HORIZON, now);
+        }
+
+        assert!((500..1000).contains(&commit_time.as_millis()), "{commit_time:?}");
     }
 
     #[test]

@@ -1,10 +1,10 @@
-//! [`ProduceAdmission`](state::ProduceAdmission) holds back `acks=all` produce requests before their batches are
+//! [`ProduceAdmission`](state::ProduceAdmission) holds back produce requests before their batches are
 //! appended. A held request stays in its connection's receive buffer, and the connection is not read any further.
 //!
 //! | file | responsibility |
 //! |---|---|
 //! | `shared` | the state that all cores of the broker share |
-//! | `demand` | which followers a request needs |
+//! | `demand` | which followers or journals a request needs |
 //! | `permit` | a request's part of a window, until it is acknowledged |
 //! | `state` | when a request proceeds |
 //!

@@ -1,4 +1,4 @@
-//! Counts a request as outstanding on its replication path.
+//! Counts a request as outstanding on its path.
 //!
 //! A core admits requests by itself while they drain in well under the horizon, so a busy broker below its capacity
 //! takes no lock. All other requests enter the window that the cores share.
@@ -17,8 +17,8 @@ use super::shared::{SharedWindow, lock};
 /// A core admits up to `1 / LOCAL_SHARE` of its own window without the other cores.
 const LOCAL_SHARE: usize = 3;
 
-/// One core's view of the requests that need the same followers.
-pub(super) struct ReplicationPath {
+/// One core's view of the requests that need the same followers or journals.
+pub(super) struct ProducePath {
     shared: SharedWindow,
     horizon: Cell<Horizon>,
     /// All requests of this core that have drained.
@@ -28,16 +28,10 @@ pub(super) struct ReplicationPath {
     local_bytes_max: usize,
 }
 
-impl ReplicationPath {
+impl ProducePath {
     pub(super) fn new(shared: SharedWindow, horizon: Horizon, local_bytes_max: usize) -> Rc<Self> {
         let (drained, outstanding) = Default::default();
-        Rc::new(ReplicationPath {
-            shared,
-            horizon: Cell::new(horizon),
-            drained,
-            outstanding,
-            local_bytes_max,
-        })
+        Rc::new(ProducePath { shared, horizon: Cell::new(horizon), drained, outstanding, local_bytes_max })
     }
 
     /// Admits a request if this core's own drain rate allows it.
@@ -48,7 +42,13 @@ impl ReplicationPath {
 
         (outstanding <= limit.min(self.local_bytes_max)).then(|| {
             self.outstanding.set(outstanding);
-            ProducePermit { path: self.clone(), bytes, entry: None, drained_at: None }
+            ProducePermit {
+                path: self.clone(),
+                bytes,
+                entry: None,
+                admitted_at: Cell::new(now),
+                drained: None,
+            }
         })
     }
 
@@ -62,16 +62,18 @@ impl ReplicationPath {
     ) -> ProducePermit {
         self.horizon.set(horizon);
         let entry = lock(&self.shared).enter(bytes, is_light, horizon, now);
-        ProducePermit { path: self, bytes, entry: Some(entry), drained_at: None }
+        ProducePermit { path: self, bytes, entry: Some(entry), admitted_at: Cell::new(now), drained: None }
     }
 }
 
 /// An outstanding request. Dropping the permit admits other requests.
 pub(crate) struct ProducePermit {
-    path: Rc<ReplicationPath>,
+    path: Rc<ProducePath>,
     bytes: usize,
     entry: Option<WindowEntry>,
-    drained_at: Option<Instant>,
+    pub(super) admitted_at: Cell<Instant>,
+    /// When the request drained, and the bytes by which that enlarges the window.
+    drained: Option<(Instant, usize)>,
 }
 
 impl ProducePermit {
@@ -91,13 +93,15 @@ impl ProducePermit {
         .await;
     }
 
-    /// Ends a request that has waited for its followers. Only such requests show the drain rate.
+    /// Ends a request that has waited for its path. Only such requests show the drain rate.
     #[inline]
     pub(crate) fn drained(mut self, now: Instant) {
-        let mut drained = self.path.drained.get();
-        drained.add(self.bytes, now, self.path.horizon.get().time());
+        let (horizon, mut drained) = (self.path.horizon.get(), self.path.drained.get());
+        let bytes = horizon.credit(self.bytes, now.since(self.admitted_at.get()));
+
+        drained.add(bytes, now, horizon.time());
         self.path.drained.set(drained);
-        self.drained_at = Some(now);
+        self.drained = Some((now, bytes));
     }
 }
 
@@ -106,8 +110,8 @@ impl Drop for ProducePermit {
         let Some(entry) = self.entry else { return self.path.outstanding.update(|bytes| bytes - self.bytes) };
 
         let (mut window, mut admitted) = (lock(&self.path.shared), SmallVec::<[Waker; 4]>::new());
-        if let Some(now) = self.drained_at {
-            window.record_drained(entry, self.path.horizon.get(), now);
+        if let Some((now, bytes)) = self.drained {
+            window.record_drained(bytes, self.path.horizon.get(), now);
         }
         window.leave(entry, |waker| admitted.push(waker));
         drop(window);

@@ -11,6 +11,7 @@ use std::time::Duration;
 use base::{Instant, NodeId};
 use cluster::flow::{FollowerHistory, FollowerSample, FollowerVerdict, ProduceWindow};
 use smallvec::SmallVec;
+use uuid::Uuid;
 
 /// How much of their unused rate paced producers can make up for.
 const PACE_BURST: Duration = Duration::from_millis(100);
@@ -18,18 +19,29 @@ const PACE_BURST: Duration = Duration::from_millis(100);
 /// A sorted set of follower brokers.
 pub(super) type Followers = SmallVec<[NodeId; 4]>;
 
+/// What requests wait for. Each path has its own window, so a congested one does not hold back the others.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum PathKey {
+    /// The in-sync followers of `acks=all` requests.
+    Followers(Followers),
+    /// One lane of the journals in one log directory, for requests that wait for no follower.
+    Journals { directory: Uuid, is_relaxed: bool },
+    /// Several lanes or log directories.
+    MixedJournals,
+}
+
 pub(super) type SharedWindow = Arc<Mutex<ProduceWindow<Waker>>>;
 
 /// The windows and followers of a broker. Each core looks an entry up once, and keeps a reference.
 #[derive(Debug, Default)]
 pub(crate) struct SharedAdmission {
-    windows: Mutex<BTreeMap<Followers, SharedWindow>>,
+    windows: Mutex<BTreeMap<PathKey, SharedWindow>>,
     followers: Mutex<BTreeMap<NodeId, Arc<SharedFollower>>>,
 }
 
 impl SharedAdmission {
-    pub(super) fn window(&self, path: &[NodeId]) -> SharedWindow {
-        lock(&self.windows).entry(path.into()).or_default().clone()
+    pub(super) fn window(&self, path: &PathKey) -> SharedWindow {
+        lock(&self.windows).entry(path.clone()).or_default().clone()
     }
 
     pub(super) fn follower(&self, node: NodeId) -> Arc<SharedFollower> {

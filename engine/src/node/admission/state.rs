@@ -1,4 +1,4 @@
-//! Decides when an `acks=all` request may append its batches.
+//! Decides when a produce request may append its batches.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -11,15 +11,18 @@ use base::{Instant, NodeId};
 use cluster::flow::{FollowerSample, FollowerVerdict, Horizon, RecentBytes, SAMPLE_INTERVAL};
 use futures_util::FutureExt;
 
-use super::demand::{LaggingDemand, ReplicationDemand};
-use super::permit::{ProducePermit, ReplicationPath};
-use super::shared::{Followers, SharedFollower};
+use super::demand::{LaggingDemand, ProduceDemand};
+use super::permit::{ProducePath, ProducePermit};
+use super::shared::{Followers, PathKey, SharedFollower};
 use crate::node::context::CoreContext;
 use crate::node::peers::queues::PeerRpc;
 
 /// How long admitted requests may take to drain, apart from the network's round trips. That is a tenth of the default
 /// `replica.lag.time.max.ms`, and several times the latency of a slow volume.
 const DRAIN_TIME: Duration = Duration::from_millis(500);
+
+/// The same for requests that wait for no follower. They queue in this broker's disk, ahead of Raft and replication.
+const JOURNAL_DRAIN_TIME: Duration = Duration::from_millis(250);
 
 /// A connection is light if it produces at most this much per [`DRAIN_TIME`].
 const LIGHT_BYTES_MAX: usize = 64 * 1024;
@@ -67,7 +70,7 @@ pub(crate) struct ProduceAdmission<R: Runtime> {
     context: Rc<CoreContext<R>>,
     peers: Rc<PeerRpc<R>>,
     pool_bytes: usize,
-    paths: RefCell<BTreeMap<Followers, Rc<ReplicationPath>>>,
+    paths: RefCell<BTreeMap<PathKey, Rc<ProducePath>>>,
     followers: RefCell<BTreeMap<NodeId, Rc<FollowerView>>>,
 }
 
@@ -87,18 +90,16 @@ impl<R: Runtime> ProduceAdmission<R> {
         })
     }
 
-    /// Waits until a request may be appended. Returns a permit if it has in-sync followers. `produced` belongs to the
+    /// Waits until a request may be appended. Returns a permit if it has any demand. `produced` belongs to the
     /// request's connection.
     pub(crate) async fn admit(
         &self,
-        demand: &ReplicationDemand,
+        demand: &ProduceDemand,
         produced: &mut RecentBytes,
         timeout_ms: i32,
         is_closed: impl Fn() -> bool,
     ) -> Result<Option<ProducePermit>, HoldAbandoned> {
-        if demand.bytes == 0 {
-            return Ok(None);
-        }
+        let Some(key) = demand.path() else { return Ok(None) };
         let mut now = self.context.monotonic();
         let is_light = produced.add(demand.bytes, now, DRAIN_TIME) <= LIGHT_BYTES_MAX;
 
@@ -116,11 +117,8 @@ impl<R: Runtime> ProduceAdmission<R> {
             }
             follower.sample.borrow_mut().produced += lagging.bytes;
         }
-        if demand.in_sync.is_empty() {
-            return Ok(None);
-        }
 
-        let path = self.path(demand);
+        let path = self.path(key, demand);
         let permit = path.try_admit(demand.bytes, now);
         let permit = permit.unwrap_or_else(|| path.enter(demand.bytes, is_light, self.horizon(demand), now));
         if permit.is_held() {
@@ -144,6 +142,7 @@ impl<R: Runtime> ProduceAdmission<R> {
                 return Err(HoldAbandoned);
             }
             if admitted.is_some() {
+                permit.admitted_at.set(self.context.monotonic());
                 return Ok(());
             }
         }
@@ -180,28 +179,28 @@ impl<R: Runtime> ProduceAdmission<R> {
         self.context.counters.produce_held_nanos.add(self.context.monotonic().since(began).as_nanos() as u64);
     }
 
-    fn horizon(&self, demand: &ReplicationDemand) -> Horizon {
+    fn horizon(&self, demand: &ProduceDemand) -> Horizon {
         let round_trip = demand.in_sync.iter().filter_map(|node| self.peers.round_trip(*node)).max();
         Horizon {
-            queue: DRAIN_TIME,
+            queue: if demand.in_sync.is_empty() { JOURNAL_DRAIN_TIME } else { DRAIN_TIME },
             queue_bytes_max: self.pool_bytes / POOL_SHARE * usize::from(self.context.node.cores),
             round_trip: round_trip.unwrap_or_default(),
         }
     }
 
-    fn path(&self, demand: &ReplicationDemand) -> Rc<ReplicationPath> {
+    fn path(&self, key: PathKey, demand: &ProduceDemand) -> Rc<ProducePath> {
         let mut paths = self.paths.borrow_mut();
-        if let Some(path) = paths.get(&demand.in_sync) {
+        if let Some(path) = paths.get(&key) {
             return path.clone();
         }
 
         let is_merged = paths.len() >= PATHS_MAX && demand.has_mixed_followers();
-        let followers = if is_merged { Followers::new() } else { demand.in_sync.clone() };
-        let create = |followers: &Followers| {
-            let shared = self.context.node.admission.window(followers);
-            ReplicationPath::new(shared, self.horizon(demand), self.pool_bytes / POOL_SHARE)
+        let key = if is_merged { PathKey::Followers(Followers::new()) } else { key };
+        let create = |key: &PathKey| {
+            let shared = self.context.node.admission.window(key);
+            ProducePath::new(shared, self.horizon(demand), self.pool_bytes / POOL_SHARE)
         };
-        paths.entry(followers).or_insert_with_key(create).clone()
+        paths.entry(key).or_insert_with_key(create).clone()
     }
 
     fn follower(&self, node: NodeId) -> Rc<FollowerView> {

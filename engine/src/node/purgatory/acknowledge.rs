@@ -178,6 +178,7 @@ impl<R: Runtime> Purgatory<R> {
                 outbox.complete(slot, reply);
                 self.defer_outbox_flush(outbox);
             }
+            ProduceCompletion::NoReply(permit) => permit.drained(self.context.monotonic()),
             ProduceCompletion::Part(sink, part, appended) => sink.appended(part, Ok(appended), errors),
             ProduceCompletion::CrossCore { to, op, part, bytes, appended } => {
                 let (result, errors) = (Ok(appended), errors.clone());
@@ -200,6 +201,7 @@ impl<R: Runtime> Purgatory<R> {
         match completion {
             // The client retries and then learns that the partition is offline.
             ProduceCompletion::Reply(outbox, ..) => outbox.close(CloseReason::Offline),
+            ProduceCompletion::NoReply(_) => {}
             ProduceCompletion::Part(sink, part, _) => {
                 sink.appended(part, Err(AppendError::Offline), &AckErrors::new())
             }

@@ -139,6 +139,8 @@ pub trait AppendSink {
 pub(crate) enum ProduceCompletion<R: Runtime> {
     /// Sends the prepared response to the client.
     Reply(Rc<Outbox<RecordBytes<R>>>, ResponseSlot, Reply<RecordBytes<R>>, Option<ProducePermit>),
+    /// Only ends the admission of a request with `acks=0`.
+    NoReply(ProducePermit),
     /// Completes the local part of a request that spans several cores.
     Part(Rc<dyn AppendSink>, u32, Appended),
     /// Sends the result to the core that received the request.

@@ -20,7 +20,7 @@ use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader};
 use super::produce_check::{ValidatedBatch, validate_inline, validate_offloaded};
 use super::produce_hints::{LeaderHints, VERSION_WITH_HINTS};
 use super::produce_remote::{RemoteAppends, RemotePart, log_append_time, timed};
-use crate::node::admission::demand::ReplicationDemand;
+use crate::node::admission::demand::ProduceDemand;
 use crate::node::admission::permit::ProducePermit;
 use crate::node::admission::state::HoldAbandoned;
 use crate::node::catalog::{Catalog, TopicEntry};
@@ -205,6 +205,9 @@ pub(crate) async fn serve<R: Runtime>(
     }
     let Some(slot) = slot else {
         out.buffers().recycle_writer(writer);
+        if let Some(permit) = outstanding.filter(|_| !local_appends.is_empty()) {
+            core.replicas.acknowledge(&local_appends, appended, ProduceCompletion::NoReply(permit));
+        }
         return if rejected == 0 { Ok(()) } else { Err(RequestError::AcksZeroFailed) };
     };
     let reply = Reply::new(writer).timed(timed(arrived, appended));
@@ -224,10 +227,10 @@ fn find_topic<'a>(catalog: &'a Catalog, version: i16, topic: &TopicData<'_>) -> 
     if version >= 13 { catalog.topic_by_id(TopicId(topic.topic_id)) } else { catalog.topic(topic.name) }
 }
 
-/// Returns the replication for which the producer waits.
-fn replication_demand<R: Runtime>(core: &Core<R>, version: i16, request: &Request<'_>) -> ReplicationDemand {
-    let (catalog, mut demand) = (core.catalog(), ReplicationDemand::default());
-    if request.acks != -1 || !core.node.has_peers(catalog.image()) {
+/// A standalone broker has no ISR or quorum to protect, so its requests wait only for memory.
+fn demand_of<R: Runtime>(core: &Core<R>, version: i16, request: &Request<'_>) -> ProduceDemand {
+    let (catalog, mut demand) = (core.catalog(), ProduceDemand::default());
+    if !core.node.has_peers(catalog.image()) {
         return demand;
     }
 
@@ -236,16 +239,16 @@ fn replication_demand<R: Runtime>(core: &Core<R>, version: i16, request: &Reques
         for data in &topic.partition_data {
             if let Some(partition) =
                 usize::try_from(data.index).ok().and_then(|i| entry.topic.partitions.get(i))
-                && entry.has_enough_in_sync(partition)
             {
-                demand.add(core.node.id, partition, data.records.as_bytes().map_or(0, <[u8]>::len));
+                let bytes = data.records.as_bytes().map_or(0, <[u8]>::len);
+                demand.add(&core.node, entry, partition, request.acks, bytes);
             }
         }
     }
     demand
 }
 
-/// Waits until replication has capacity for the request, and none of its partitions is moving to another core.
+/// Waits until the request's path has capacity for it, and none of its partitions is moving to another core.
 async fn admit<R: Runtime>(
     core: &Core<R>,
     version: i16,
@@ -256,11 +259,13 @@ async fn admit<R: Runtime>(
     let is_written = |key| writes_to(core, request, key);
     let mut has_waited = false;
     loop {
-        let demand = replication_demand(core, version, request);
+        let demand = demand_of(core, version, request);
         let admitted = core
             .admission
             .admit(&demand, &mut session.produced, request.timeout_ms, || out.is_closed())
             .await;
+        // A producer with `acks=0` would not retry a rejected request.
+        let admitted = if request.acks == 0 { admitted.or(Ok(None)) } else { admitted };
         if !core.mover.holds(is_written) {
             return admitted;
         }

@@ -94,7 +94,7 @@ impl RemoteAppends {
             remaining: Cell::new(parts + u32::from(!local_appends.is_empty())),
             has_errors: Cell::new(has_errors),
             permit: Cell::new(permit),
-            has_replicated: Cell::new(false),
+            has_succeeded: Cell::new(false),
         });
         let op = core.context.mailbox.register_request(pending.clone(), parts);
         for (part, (owner, (key, batch, verification))) in (0..).zip(self.batches) {
@@ -134,7 +134,7 @@ struct PendingProduce<R: Runtime> {
     has_errors: Cell<bool>,
     permit: Cell<Option<ProducePermit>>,
     /// Whether any part has succeeded.
-    has_replicated: Cell<bool>,
+    has_succeeded: Cell<bool>,
 }
 
 impl<R: Runtime> AppendSink for PendingProduce<R> {
@@ -162,7 +162,7 @@ impl<R: Runtime> AppendSink for PendingProduce<R> {
         if result.is_err() {
             self.has_errors.set(true);
         } else if failures.is_empty() {
-            self.has_replicated.set(true);
+            self.has_succeeded.set(true);
         }
         self.remaining.set(self.remaining.get() - 1);
         if self.remaining.get() == 0 {
@@ -202,16 +202,14 @@ impl<R: Runtime> PendingProduce<R> {
     }
 
     fn finish(&self) {
+        let now = self.runtime.monotonic();
+        if let Some(permit) = self.permit.take().filter(|_| self.has_succeeded.get()) {
+            permit.drained(now);
+        }
+
         let writer = Writer::with_buffer(self.head.take());
         match self.slot {
-            Some(slot) => {
-                let now = self.runtime.monotonic();
-                if let Some(permit) = self.permit.take().filter(|_| self.has_replicated.get()) {
-                    permit.drained(now);
-                }
-                let timed = timed(self.arrived, now);
-                self.out.complete(slot, Reply::new(writer).timed(timed));
-            }
+            Some(slot) => self.out.complete(slot, Reply::new(writer).timed(timed(self.arrived, now))),
             None => self.out.buffers().recycle_writer(writer),
         }
         if self.slot.is_none() && self.has_errors.get() {
