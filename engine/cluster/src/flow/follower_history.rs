@@ -16,7 +16,8 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// A follower with fewer bytes in flight counts as idle, because light producers always keep some in flight.
 const BUSY_BYTES_MIN: usize = 16 * 1024;
 
-/// A follower has ample spare capacity if it is busy for at most this share of a period.
+/// A follower has ample spare capacity if it is busy for at most this share of each period, and half of it on average.
+/// A leader sees only its own part of the follower's work.
 const IDLE_SHARE: f64 = 0.2;
 
 /// A state counts as permanent if it holds for this share of a period.
@@ -31,6 +32,9 @@ const PACED_SHARE: f64 = 2.0 / 3.0;
 /// A saturated follower is far slower than the ISR if producers reached this multiple of its rate without it. The
 /// value is below `1 / IDLE_SHARE`, so that a follower is not helped back into the ISR only to be removed again.
 const FAR_SLOWER: f64 = 4.0;
+
+/// How long the rate at which a follower was busy is remembered.
+const BUSY_RATE_TTL: Duration = Duration::from_mins(10);
 
 /// A follower that copies fewer bytes per second counts as stalled. Producers do not wait for it.
 const CATCH_UP_RATE_MIN: f64 = 64.0 * 1024.0;
@@ -50,6 +54,8 @@ pub struct FollowerSample {
     pub drained: usize,
     /// The `acks=all` bytes since the previous sample, for partitions whose ISR lacks the follower.
     pub produced: usize,
+    /// The journal latency that the follower has reported since the previous sample.
+    pub commit_time: Duration,
 }
 
 /// What the last whole period showed about a follower broker.
@@ -61,6 +67,8 @@ pub struct FollowerVerdict {
     pub idle_for: Duration,
     /// The bytes of the requests that the follower responded to.
     pub drained: usize,
+    /// The highest journal latency that the follower has reported, also after that period.
+    pub commit_time: Duration,
     /// The bytes per second to which producers must slow down so that the follower catches up.
     pub pace: Option<f64>,
     /// The pace would cost the producers most of their throughput.
@@ -94,6 +102,7 @@ struct Period {
     copied: usize,
     drained: usize,
     produced: usize,
+    commit_time: Duration,
 }
 
 impl Period {
@@ -109,6 +118,10 @@ pub struct FollowerHistory {
     verdict: FollowerVerdict,
     /// The producers' bytes per second in the last period without pacing.
     unpaced_rate: f64,
+    /// When a period last found the follower busy, and the most bytes that it drained in such a period.
+    busy_peak: Option<(Instant, usize)>,
+    /// The moving average of the share of time in which the follower was busy, capped at [`IDLE_SHARE`].
+    busy_mean: f64,
 }
 
 impl FollowerHistory {
@@ -116,7 +129,7 @@ impl FollowerHistory {
     pub fn record(&mut self, sample: FollowerSample, now: Instant) -> FollowerVerdict {
         let elapsed = now.since(*self.period.start.get_or_insert(now));
         if elapsed >= PERIOD {
-            self.judge(elapsed);
+            self.judge(elapsed, now);
             self.period = Period { start: Some(now), ..Period::default() };
         }
 
@@ -128,6 +141,8 @@ impl FollowerHistory {
         period.copied += sample.copied;
         period.drained += sample.drained;
         period.produced += sample.produced;
+        period.commit_time = period.commit_time.max(sample.commit_time);
+        self.verdict.commit_time = self.verdict.commit_time.max(sample.commit_time);
 
         period.sampled.record(interval, true);
         period.busy.record(interval, period.in_flight >= BUSY_BYTES_MIN);
@@ -136,7 +151,25 @@ impl FollowerHistory {
         self.verdict
     }
 
-    fn judge(&mut self, elapsed: Duration) {
+    /// A throttled volume is fast right up to its limit. A follower that was busy at a similar rate therefore has no
+    /// spare capacity, however idle it is now.
+    fn has_spare_capacity(&mut self, now: Instant) -> bool {
+        let peak = self.busy_peak.filter(|(at, _)| now.since(*at) < BUSY_RATE_TTL).map(|(_, bytes)| bytes);
+        let (drained, busy) = (self.period.drained, self.period.share(self.period.busy));
+        self.busy_mean = self.busy_mean.midpoint(busy.min(IDLE_SHARE));
+
+        if busy > IDLE_SHARE {
+            self.busy_peak = Some((now, drained.max(peak.unwrap_or(0))));
+            return false;
+        }
+
+        // A far lower peak was due to a stall.
+        let similar = drained as f64 / FAR_SLOWER..drained as f64 * FAR_SLOWER;
+        self.busy_mean <= IDLE_SHARE / 2.0 && peak.is_none_or(|peak| !similar.contains(&(peak as f64)))
+    }
+
+    fn judge(&mut self, elapsed: Duration, now: Instant) {
+        let is_idle = self.has_spare_capacity(now);
         let (period, verdict) = (&self.period, &mut self.verdict);
         let is_blocked = period.share(period.blocked) >= PERMANENT_SHARE;
         let is_catching_up = period.share(period.catching_up) >= PERMANENT_SHARE;
@@ -145,8 +178,8 @@ impl FollowerHistory {
         let is_saturated = is_blocked && period.share(period.catching_up) <= IDLE_SHARE;
         let extend = |time, holds| if holds { time + PERIOD } else { Duration::ZERO };
         verdict.saturated_for = extend(verdict.saturated_for, is_saturated);
-        verdict.drained = period.drained;
-        verdict.idle_for = extend(verdict.idle_for, period.share(period.busy) <= IDLE_SHARE);
+        (verdict.drained, verdict.commit_time) = (period.drained, period.commit_time);
+        verdict.idle_for = extend(verdict.idle_for, is_idle);
 
         let [copied, produced] =
             [period.copied, period.produced].map(|bytes| bytes as f64 / elapsed.as_secs_f64());
@@ -184,6 +217,7 @@ mod tests {
             copied,
             drained: copied,
             produced,
+            commit_time: Duration::ZERO,
         }
     }
 
@@ -194,7 +228,20 @@ mod tests {
             ..FollowerSample::default()
         };
 
-        assert_eq!([1, 5, 10].map(|cores| judge(cores, in_turn).idle_for.as_secs()), [6, 0, 0]);
+        assert_eq!([1, 2, 5, 10].map(|cores| judge(cores, in_turn).idle_for.as_secs()), [6, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_follower_is_not_idle_near_a_rate_at_which_it_was_busy() {
+        let idle_seconds = |busy_at| {
+            let sample = |interval, _| {
+                let (in_flight, drained) = if interval < 40 { (1 << 20, busy_at) } else { (0, 1000) };
+                FollowerSample { in_flight, drained, ..FollowerSample::default() }
+            };
+            judge(1, sample).idle_for.as_secs()
+        };
+
+        assert_eq!([0, 700, 1100, 3000, 5000].map(idle_seconds), [4, 0, 0, 0, 4]);
     }
 
     #[test]

@@ -118,7 +118,12 @@ impl StreamWindow {
     ) -> Option<(Traffic, usize)> {
         let (traffic, bytes, sent) = self.requests.remove(&request_id)?;
         self.bytes[traffic as usize] -= bytes;
-        self.drained.add(bytes, now, self.horizon.time());
+
+        // The follower's own producers share its disk. With a shorter horizon than theirs, replication would starve.
+        self.horizon.queue = commit_time.clamp(QUEUE_TIME, CONGESTED_TIME);
+        let is_disk_bound = commit_time > QUEUE_TIME;
+        let credit = if is_disk_bound { self.horizon.credit(bytes, now.since(sent)) } else { bytes };
+        self.drained.add(credit, now, self.horizon.time());
 
         let is_congested = now.since(sent) > CONGESTED_TIME + 2 * (self.horizon.round_trip + commit_time);
         let minimum =

@@ -22,6 +22,9 @@ const TICK: Duration = Duration::from_millis(50);
 /// The leader's heartbeat interval, in ticks.
 const HEARTBEAT_TICKS: usize = 2;
 
+/// The time between two heartbeats of the leader.
+pub const HEARTBEAT_INTERVAL: Duration = TICK.saturating_mul(HEARTBEAT_TICKS as u32);
+
 /// The minimum election timeout, in ticks. The actual timeout is up to twice as long, depending on voter and term.
 const ELECTION_TICKS: usize = 10;
 

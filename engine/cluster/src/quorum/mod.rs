@@ -42,7 +42,8 @@ mod voter_changes;
 pub use election_gate::{ElectionGate, RestartedVoter};
 pub use guard::RaftMessageError;
 pub use machine::{
-    ELECTION_TIMEOUT_MAX, QuorumStatus, RaftInitialState, RaftMachine, RaftRole, RaftWork, VoterLogEnd,
+    ELECTION_TIMEOUT_MAX, HEARTBEAT_INTERVAL, QuorumStatus, RaftInitialState, RaftMachine, RaftRole,
+    RaftWork, VoterLogEnd,
 };
 pub use member::QuorumMember;
 pub use message::{ElectionKind, MESSAGE_BYTES_MAX, RaftMessage, RaftMessageBody};

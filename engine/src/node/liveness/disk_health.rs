@@ -131,24 +131,35 @@ impl<R: Runtime> BrokerLiveness<R> {
 
     /// Checks the shards of a log directory, and reports a high latency to the other brokers.
     pub(super) async fn probe_directory(&self, index: usize) -> DirectoryProbe {
-        let mut worst = DirectoryProbe::default();
+        let (mut worst, mut written) = (DirectoryProbe::default(), 0);
         for core in self.context.node.log_dirs.cores(index) {
             let probe = |shard: Shard<R::Disk>| async move {
-                (shard.is_offline(), shard.journal().oldest_frame_age(), shard.space().space_level())
+                (
+                    shard.is_offline(),
+                    shard.journal().oldest_frame_age(),
+                    shard.space().space_level(),
+                    shard.bytes_written(),
+                )
             };
             let asked_at = self.context.monotonic();
-            let (is_offline, latency, space) = self.context.call_shard(core, probe).await;
+            let (is_offline, latency, space, bytes) = self.context.call_shard(core, probe).await;
             self.record_cpu_delay(asked_at);
 
             worst.is_offline |= is_offline;
             worst.is_full |= space != SpaceLevel::Plenty;
             worst.latency = worst.latency.max(latency);
+            written += bytes;
+        }
+
+        let (now, mut evidence) = (self.context.monotonic(), self.overload.borrow_mut());
+        let is_busy = evidence.record_written(now, index, written);
+        if index == 0 {
+            evidence.record_own_latency(now, worst.latency);
         }
 
         if worst.latency >= REPORTED_LATENCY_MIN {
             self.report_disk_latency(worst.latency);
-            let (now, peers) = (self.context.monotonic(), self.other_live_brokers());
-            worst.latency = self.overload.borrow().disk_latency(now, worst.latency, peers);
+            worst.latency = evidence.disk_latency(now, worst.latency, self.other_live_brokers(), is_busy);
         }
         worst
     }
@@ -173,6 +184,7 @@ impl<R: Runtime> BrokerLiveness<R> {
     pub(in crate::node) fn record_disk_latency(&self, node: NodeId, millis: u64) {
         let (now, latency) = (self.context.monotonic(), Duration::from_millis(millis));
         self.overload.borrow_mut().record_peer_latency(now, node, latency);
+        self.replicas.record_commit_time(node, latency);
     }
 
     /// Reports to the other brokers while a core's journal is offline, the disk is slow or full, or the metadata cannot
@@ -200,6 +212,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             }
             let was_slow = detector.is_slow;
             let is_slow = detector.observe(self.context.monotonic(), latency);
+            self.limit_keep_alive(is_slow || has_failed);
             if is_slow && !self.peers.connected().is_empty() {
                 if !was_slow {
                     tracing::warn!(
@@ -221,6 +234,12 @@ impl<R: Runtime> BrokerLiveness<R> {
                 self.context.metadata_applied.notify();
             }
         }
+    }
+
+    /// A voter on a bad disk may be unable to resign, so its silence must cause an election.
+    fn limit_keep_alive(&self, is_disk_bad: bool) {
+        let limit = METADATA_STALL_MAX + self.overload.borrow().voter_delay(self.context.monotonic());
+        self.quorum.keep_alive.set_limit(if is_disk_bad { Duration::ZERO } else { limit });
     }
 
     /// Gives up leadership of partitions that are unwritable in two consecutive checks. Runs on core 0 until the task

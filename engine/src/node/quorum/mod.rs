@@ -8,6 +8,7 @@
 //! | `state` | the state of `MetadataQuorum` |
 //! | `raft_driver` | driving the voter and publishing committed metadata |
 //! | `raft_inbox` | the queue of incoming Raft messages |
+//! | `keep_alive` | heartbeats while the voter is blocked |
 //! | `observe` | fetching committed metadata as an observer, and serving such fetches |
 //! | `reconnects` | a voter's metadata fetch over each new connection |
 //! | `describe` | reporting the progress of voters and observers |
@@ -39,6 +40,7 @@ mod entry_base;
 pub(crate) mod error;
 pub(crate) mod health;
 mod isr_batches;
+mod keep_alive;
 pub(crate) mod metadata_copy;
 mod observe;
 pub(crate) mod propose;

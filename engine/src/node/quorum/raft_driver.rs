@@ -8,7 +8,8 @@ use std::time::Duration;
 use base::io::{Priority, Runtime, join_all_boxed};
 use base::{CoreId, NodeId};
 use cluster::quorum::{
-    QuorumMember, RaftMessage, RaftMessageBody, RaftMessageError, RestartedVoter, Voter, VoterError,
+    HEARTBEAT_INTERVAL, QuorumMember, RaftMessage, RaftMessageBody, RaftMessageError, RestartedVoter, Voter,
+    VoterError,
 };
 use metadata::Image;
 use metadata::storage::decode_snapshot;
@@ -36,7 +37,10 @@ impl<R: Runtime> MetadataQuorum<R> {
                 return None;
             }
         };
+
         let value = step(&mut voter);
+        self.keep_alive.record_step(voter.status());
+
         let settled = self.drive_voter(&mut voter).await;
         self.release_member(QuorumMember::Voter(voter)).await;
         Some((value, settled))
@@ -44,6 +48,9 @@ impl<R: Runtime> MetadataQuorum<R> {
 
     /// Performs the voter's pending writes and sends, and records the outcomes of its proposals.
     pub(super) async fn drive_voter(&self, voter: &mut Voter<R::Disk>) -> Result<(), VoterError> {
+        let scheduler = &self.context.node.log_dirs.of_core(self.context.id).scheduler;
+        scheduler.set_metadata_writes(Some(self.context.monotonic()));
+
         let unreachable = RefCell::new(Vec::new());
         let settled = voter
             .process_ready(|message| {
@@ -53,6 +60,8 @@ impl<R: Runtime> MetadataQuorum<R> {
                 }
             })
             .await;
+        scheduler.set_metadata_writes(None);
+
         unreachable.into_inner().into_iter().for_each(|to| voter.disconnected(to));
         let is_stalled = voter.image().position() != voter.durable_image().position();
         self.stalled_since
@@ -83,7 +92,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         self.publish_image(image).await;
     }
 
-    fn send_raft_message(&self, message: RaftMessage) -> bool {
+    pub(super) fn send_raft_message(&self, message: RaftMessage) -> bool {
         let to = self.node_of(message.to);
         to.is_some_and(|to| self.peers.send(to, RpcMessage::Quorum(message).encode()).is_ok())
     }
@@ -121,11 +130,26 @@ impl<R: Runtime> MetadataQuorum<R> {
         loop {
             self.context.runtime.sleep_until_tick(TICK).await;
             self.snapshot.release_if_unused();
-            let now = self.context.monotonic();
+
+            let tick = |voter: &mut Voter<R::Disk>| {
+                let now = self.context.monotonic();
+                self.keep_alive.record_tick(now);
+                voter.tick(now);
+            };
             if self.is_voter()
-                && let Some(((), settled)) = self.with_voter(|voter| voter.tick(now)).await
+                && let Some(((), settled)) = self.with_voter(tick).await
             {
                 self.log_voter_error(settled);
+            }
+        }
+    }
+
+    /// Sends the heartbeats of a blocked active controller, until the task is stopped.
+    pub(in crate::node) async fn send_heartbeats_while_blocked(self: Rc<Self>) {
+        loop {
+            self.context.runtime.sleep_until_tick(HEARTBEAT_INTERVAL).await;
+            for heartbeat in self.keep_alive.heartbeats(self.context.monotonic()) {
+                self.send_raft_message(heartbeat);
             }
         }
     }

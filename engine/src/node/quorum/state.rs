@@ -12,6 +12,7 @@ use cluster::quorum::{
 use metadata::{Image, Position, ReplicaKey};
 use uuid::Uuid;
 
+use super::keep_alive::KeepAlive;
 use super::publisher::MetadataPublisher;
 use super::raft_inbox::RaftInbox;
 use super::replica_progress::ReplicaProgress;
@@ -77,6 +78,7 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     pub(super) unconfirmed: RefCell<Option<Image>>,
     /// Raft messages that the voter has not processed yet.
     pub(super) raft_inbox: RaftInbox,
+    pub(in crate::node) keep_alive: KeepAlive,
     /// On the active controller: the order in which competing proposals are accepted.
     pub(super) turns: RefCell<ProposalTurns>,
     /// Since when this broker has been unable to persist, and therefore to apply, committed metadata.
@@ -118,6 +120,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             rollback: RollbackEvidence::default(),
             unconfirmed: RefCell::new(unconfirmed_image(&context.node, &member)),
             raft_inbox: RaftInbox::default(),
+            keep_alive: KeepAlive::default(),
             turns: RefCell::default(),
             stalled_since: Cell::new(None),
         };
@@ -166,6 +169,9 @@ impl<R: Runtime> MetadataQuorum<R> {
         message: RaftMessage,
         bytes: usize,
     ) {
+        if let Some(response) = self.keep_alive.response(&message, self.context.monotonic()) {
+            self.send_raft_message(response);
+        }
         self.raft_inbox.push(from, message, bytes).await;
     }
 
@@ -265,6 +271,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             QuorumMember::Voter(voter) => (Some(voter.status()), voter.voters().to_vec()),
             QuorumMember::Observer(_) => (None, Vec::new()),
         };
+        self.keep_alive.record_durable(status.clone());
         self.status.replace(status);
         self.voters.replace(voters);
         self.member.replace(Some(member));

@@ -1,11 +1,20 @@
 //! Samples the replication streams, and finds followers that hold producers back although the rest of the ISR is idle.
 
+use std::time::Duration;
+
 use base::io::Runtime;
 use base::{Instant, NodeId};
 use cluster::replica::LeaderState;
 use smallvec::SmallVec;
 
 use super::state::ReplicaManager;
+
+/// On a saturated disk, a batch waits for this many commits: a few rounds of its stream's window, and a switch to
+/// another journal file.
+const COMMITS_PER_LAG: u32 = 16;
+
+/// Kafka's default `replica.lag.time.max.ms`.
+const BUSY_LAG_MAX: Duration = Duration::from_secs(30);
 
 impl<R: Runtime> ReplicaManager<R> {
     /// Returns the follower brokers that have been saturated for `replica.lag.time.max.ms`.
@@ -22,6 +31,35 @@ impl<R: Runtime> ReplicaManager<R> {
         let lag_max = self.context.node.settings.liveness.replica_lag_max;
         followers.retain(|node| self.admission.verdict(*node).saturated_for >= lag_max);
         followers
+    }
+
+    /// Records the journal latency that another broker reported.
+    pub(in crate::node) fn record_commit_time(&self, node: NodeId, time: Duration) {
+        self.admission.add_to_sample(node, |sample| sample.commit_time = sample.commit_time.max(time));
+    }
+
+    /// Estimates a follower's journal latency. Brokers report only high ones, and usually have similar disks.
+    pub(super) fn commit_time(&self, node: NodeId) -> Duration {
+        let own = self.shard.journal().frame_times(self.shard.durable()).unwrap_or_default();
+        own.durable.since(own.sealed).max(self.admission.verdict(node).commit_time)
+    }
+
+    /// How long the followers of a partition may lag. The default limit is extended while their disks are busy but not
+    /// slow, because removing a follower would only pass the overload to the next one.
+    pub(super) fn lag_max(&self, leader: &LeaderState, now: Instant) -> Duration {
+        let liveness = self.context.node.settings.liveness;
+        let Some((last, _)) =
+            leader.follower_ends().filter(|(node, _)| leader.is_in_sync(*node)).min_by_key(|(_, end)| *end)
+        else {
+            return liveness.replica_lag_max;
+        };
+
+        let commit_time = self.admission.verdict(last).commit_time;
+        let is_hung = commit_time >= liveness.replica_lag_max;
+        if liveness.is_replica_lag_set || is_hung || self.is_slow(last, now) {
+            return liveness.replica_lag_max;
+        }
+        (liveness.replica_lag_max + commit_time * COMMITS_PER_LAG).min(BUSY_LAG_MAX)
     }
 
     /// Returns a `saturated` follower for which a partition waits, if another of its in-sync followers has been mostly

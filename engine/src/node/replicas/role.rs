@@ -236,7 +236,7 @@ impl<R: Runtime> ReplicaManager<R> {
                         // Update the log start offset before the ISR check, so that no follower joins the ISR while
                         // it still has records that were deleted since the last check.
                         leader.set_log_start(ends.log_start);
-                        let lag_max = self.context.node.settings.liveness.replica_lag_max;
+                        let lag_max = self.lag_max(leader, now);
                         let far_slower = self.far_slower_follower(leader, &saturated);
                         let is_slow = |node| far_slower == Some(node) || self.is_slow(node, now);
                         let proposal = leader.tick(now, lag_max, is_slow);

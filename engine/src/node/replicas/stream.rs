@@ -32,6 +32,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// In-flight requests count as lost when no response has arrived for this long.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A request is sent once building it has taken this long. A lagging topic needs a disk read per partition, and other
+/// topics must not wait for hundreds of them.
+const BUILD_TIME_MAX: Duration = Duration::from_millis(20);
+
 /// A buffer of the log's pool.
 type Chunk<R> = <<R as Runtime>::Disk as Disk>::Chunk;
 
@@ -207,6 +211,7 @@ impl<R: Runtime> ReplicaManager<R> {
         };
         let mut next_partition = || stream.queue(traffic).borrow_mut().pop(&mut cursor, &mut shares_lane);
 
+        let deadline = self.context.monotonic().after(BUILD_TIME_MAX);
         let bytes_max = stream.window.borrow().request_bytes_max().min(PART_BYTES_MAX);
         while let Some(capacity) = bytes_max.checked_sub(request.bytes() + ENTRY_HEADER_BYTES_MAX)
             && capacity >= largest
@@ -247,7 +252,8 @@ impl<R: Runtime> ReplicaManager<R> {
             }
 
             // Each further entry may wait for the disk.
-            if traffic == Traffic::CatchUp && stream.has_queued(Traffic::InSync) {
+            let delays_isr = traffic == Traffic::CatchUp && stream.has_queued(Traffic::InSync);
+            if delays_isr || self.context.monotonic() >= deadline {
                 break;
             }
         }
@@ -342,9 +348,7 @@ impl<R: Runtime> ReplicaManager<R> {
         let Some(stream) = stream else { return };
         let now = self.context.monotonic();
 
-        // Brokers usually have similar disks.
-        let last_commit = self.shard.journal().frame_times(self.shard.durable()).unwrap_or_default();
-        let commit_time = last_commit.durable.since(last_commit.sealed);
+        let commit_time = self.commit_time(peer.0);
         let Some((traffic, bytes)) =
             stream.window.borrow_mut().acknowledge(response.request_id, commit_time, now)
         else {

@@ -2,10 +2,11 @@
 //!
 //! A volume with a limit is fast until its budget is spent, and then stalls every request. The scheduler spreads the
 //! I/O out so that this does not happen. It uses only the limits that the operator or a cgroup has stated. Without
-//! one, commits, segment writes and reads never wait, and background work yields while appends queue for the disk.
+//! one, commits, segment writes and reads wait only for the metadata log, and background work yields while appends
+//! queue for the disk.
 //!
-//! The scheduler only delays the start of an operation or the sealing of a frame, for a bounded time. A wait never
-//! depends on another task, so it cannot deadlock, and it does not count as time spent waiting for the disk.
+//! The scheduler only delays the start of an operation or the sealing of a frame, for a bounded time. A wait therefore
+//! cannot deadlock, and it does not count as time spent waiting for the disk.
 //!
 //! | File | Purpose |
 //! |---|---|

@@ -18,6 +18,9 @@ use super::shared::DiskScheduler;
 /// Background work sleeps for at most this long at a time, so that it notices a shutdown or a reason to hurry.
 const BACKGROUND_SLEEP_MAX: Duration = Duration::from_millis(50);
 
+/// How often I/O that yields to the metadata log checks whether it may start.
+const METADATA_POLL: Duration = Duration::from_millis(5);
+
 /// A commit that takes this long is slow, either because of the disk or because the core had no CPU.
 const STALL_MIN: Duration = Duration::from_millis(5);
 
@@ -134,7 +137,13 @@ impl<D: Disk> ScheduledDisk<D> {
     /// Waits until `load` fits the budget, and returns the length of the wait. Requests of one class start in arrival
     /// order, across all shards.
     pub(in crate::shard) async fn pace(&self, class: IoClass, load: Load) -> Duration {
-        let Some(budget) = self.budget_for(load) else { return Duration::ZERO };
+        let mut yielded = Duration::ZERO;
+        while self.scheduler.get().is_some_and(|shared| shared.must_yield_to_metadata(|| self.disk.now())) {
+            self.sleep_for(class, METADATA_POLL).await;
+            yielded += METADATA_POLL;
+        }
+
+        let Some(budget) = self.budget_for(load) else { return yielded };
         let now = self.disk.now();
         let delay = budget.delay(class, load, now).min(class.wait_max());
         budget.admit(class, load, now, delay);
@@ -143,7 +152,7 @@ impl<D: Disk> ScheduledDisk<D> {
             let _reservation = Reservation(budget, class, load);
             self.sleep_for(class, delay).await;
         }
-        delay
+        yielded + delay
     }
 
     /// Returns true at once if a step of background work may start. Otherwise sleeps briefly and returns false, and the

@@ -1,8 +1,10 @@
 //! [`DiskScheduler`], the state that the shards of one disk share.
 
-use std::sync::atomic::AtomicBool;
+use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use base::Instant;
 
@@ -10,6 +12,9 @@ use super::budget::{BackgroundShares, Budget, lower_limit};
 use super::congestion::WINDOW;
 use super::load::{DiskLimits, Load, Resource};
 use super::saturation::{DiskWindow, Saturation};
+
+/// Other I/O yields to metadata writes of this age. Younger ones have met no long queue, and older ones may be hung.
+const METADATA_QUEUED: Range<Duration> = Duration::from_millis(50)..Duration::from_secs(1);
 
 /// Schedules the I/O of all shards on one disk. Clones share the same state.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +26,8 @@ struct Shared {
     background: BackgroundShares,
     is_write_through: AtomicBool,
     is_saturated: AtomicBool,
+    /// When the metadata writes in progress began, or 0.
+    metadata_since: AtomicU64,
     /// A shard takes this lock only at the end of a window.
     observations: Mutex<Observations>,
 }
@@ -64,6 +71,18 @@ impl DiskScheduler {
     #[must_use]
     pub fn is_same_disk(&self, other: &DiskScheduler) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// Records when a series of writes to the metadata log began, or `None` once it has ended. A saturated disk drains
+    /// its queue meanwhile, so that only the first of them waits behind records.
+    pub fn set_metadata_writes(&self, since: Option<Instant>) {
+        self.0.metadata_since.store(since.map_or(0, |since| since.0), Relaxed);
+    }
+
+    #[inline]
+    pub(super) fn must_yield_to_metadata(&self, now: impl FnOnce() -> Instant) -> bool {
+        let since = self.0.metadata_since.load(Relaxed);
+        since != 0 && self.is_saturated() && METADATA_QUEUED.contains(&now().since(Instant(since)))
     }
 
     pub(super) fn background(&self) -> &BackgroundShares {
