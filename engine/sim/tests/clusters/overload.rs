@@ -3,6 +3,8 @@
 //! Between `begin_checks` and `end_checks`, the invariants of [`sim::run::cluster::overload`] apply. Each test prints its
 //! throughput and latencies, and `SIM_LOG=1` adds the brokers' logs.
 
+#[path = "overload/disks.rs"]
+mod disks;
 #[path = "overload/followers.rs"]
 mod followers;
 

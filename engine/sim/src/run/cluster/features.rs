@@ -183,6 +183,12 @@ impl FeatureOverrides {
             features.extend([Feature::SmallDisks, Feature::Tiering, Feature::Transactions]);
         }
 
+        // Overload is checked without faults. Memory limits rule out the start of a run, and corruption its end.
+        if features.contains(&Feature::MemoryLimits) && features.contains(&Feature::Corruption) {
+            let is_forced = self.on.contains(&Feature::Overload);
+            features.remove(if is_forced { &Feature::MemoryLimits } else { &Feature::Overload });
+        }
+
         // The load would fill small disks, and the idle work of many shards would alone exceed the scaled-down limits.
         let excluded = [Feature::SmallDisks, Feature::ManyShards];
         if self.on.contains(&Feature::Overload) {

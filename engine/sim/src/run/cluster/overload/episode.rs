@@ -45,8 +45,9 @@ impl OverloadPlan {
             Limit::Iops(random.within(250..400)),
             Limit::Cpu(random.within(1_000_000..1_800_000)),
         ];
-        // Exhausted memory budgets are a fault, which lasts from the start of the run.
-        let is_early = random.coin() && !plan.has(Feature::MemoryLimits);
+        // Exhausted memory budgets are a fault, which lasts from the start of the run. Corruption can remain
+        // undiscovered until its end.
+        let is_early = (random.coin() || plan.has(Feature::Corruption)) && !plan.has(Feature::MemoryLimits);
 
         OverloadPlan {
             ends_at: is_early.then_some(random.index(plan.ops.len() / 2)),

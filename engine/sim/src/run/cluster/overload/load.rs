@@ -42,7 +42,7 @@ pub enum Pace {
 pub struct LoadShape {
     /// The topic's name.
     pub topic: &'static str,
-    /// 1, or -1 for `acks=all`.
+    /// -1 for `acks=all`. With 0, a request counts as acknowledged once the broker has read it.
     pub acks: i16,
     /// The number of connections. They are spread over the partitions.
     pub connections: usize,
@@ -214,6 +214,10 @@ impl Load {
                 connection.send(VERSION, &request);
                 in_flight.push_back(self.now());
             }
+            if acks == 0 {
+                let read = in_flight.len() - connection.unread_requests();
+                in_flight.drain(..read).for_each(|sent| self.record_acknowledged(sent));
+            }
             self.accepted[number].set(in_flight.len() - connection.unread_requests());
 
             let oldest = connection.correlation() + 1 - in_flight.len() as i32;
@@ -238,10 +242,14 @@ impl Load {
             return Err(format!("{:?}", failed.error_code));
         }
 
+        self.record_acknowledged(sent);
+        Ok(())
+    }
+
+    fn record_acknowledged(&self, sent: Instant) {
         self.latencies.borrow_mut().push(self.now().since(sent));
         self.longest_pause.set(self.longest_pause());
         self.last_acknowledged.set(self.now());
-        Ok(())
     }
 }
 

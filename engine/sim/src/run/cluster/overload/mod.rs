@@ -13,7 +13,7 @@
 //! - No controller is elected, and no broker is fenced or reports a slow disk.
 //! - Leadership moves only to preferred leaders, and no ISR shrinks, except that of a topic with `acks=1` load.
 //! - No produce request fails, and every load makes progress.
-//! - The `acks=all` requests that brokers have read but not acknowledged are bounded by a few seconds of capacity.
+//! - The requests that brokers have read but not acknowledged are bounded by a few seconds of capacity.
 //! - Offset commits, transactions and topic creations complete, and a group member keeps its session.
 
 mod episode;

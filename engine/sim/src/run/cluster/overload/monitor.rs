@@ -88,7 +88,7 @@ impl Monitor {
 
             let bytes = load.pipelined_bytes();
             let is_excessive = self.capacity.get().is_some_and(|rate| bytes > rate * PIPELINED_SECONDS_MAX);
-            if load.shape.acks == -1 && is_excessive {
+            if is_excessive {
                 self.report(
                     brokers,
                     "memory",

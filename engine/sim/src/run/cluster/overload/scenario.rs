@@ -207,7 +207,9 @@ impl<'r, 'a> Scenario<'r, 'a> {
         self.run.universe
     }
 
-    fn image(&self) -> Image {
+    /// The newest metadata of any broker.
+    #[must_use]
+    pub fn image(&self) -> Image {
         self.run.brokers.newest().expect("the cluster has formed")
     }
 }

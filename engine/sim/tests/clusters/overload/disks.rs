@@ -1,0 +1,86 @@
+//! A busy disk must not be taken for a bad one, and a bad one must not hide behind overload.
+
+use std::time::Duration;
+
+use sim::run::cluster::overload::{LoadShape, Scenario};
+
+use super::{DISK, HEAVY, IOPS, LIGHT, PARTITIONS, SECOND, ensure, overload, reaches, run, times};
+use crate::cluster::BROKERS;
+
+fn delay_writes(cluster: &Scenario<'_, '_>, broker: usize, delay: Duration) {
+    cluster.universe().machine(broker).faults(|faults| faults.writes_late = delay);
+}
+
+#[test]
+fn controller_is_kept_while_metadata_writes_outlast_the_election_timeout() {
+    for (controller_ms, follower_ms) in [(1_200, 0), (0, 1_200)] {
+        run(|cluster| {
+            cluster.create(LIGHT.topic, BROKERS)?;
+            cluster.produce(LIGHT);
+            cluster.pass(3 * SECOND)?;
+            let term = cluster.image().position().term;
+
+            for broker in 0..BROKERS {
+                let delay_ms = if cluster.controller() == Some(broker) { controller_ms } else { follower_ms };
+                delay_writes(cluster, broker, Duration::from_millis(delay_ms));
+            }
+            cluster.pass(SECOND)?;
+
+            for topic in ["first", "second", "third"] {
+                cluster.create(topic, 1)?;
+            }
+
+            ensure(cluster.image().position().term == term, "a controller was elected")
+        });
+    }
+}
+
+#[test]
+fn controller_with_a_hung_disk_is_replaced() {
+    for has_producers in [false, true] {
+        run(|cluster| {
+            cluster.create(HEAVY.topic, BROKERS)?;
+            cluster.limit_all(DISK);
+            let _load = has_producers.then(|| cluster.produce(HEAVY));
+            cluster.pass(3 * SECOND)?;
+            let hung = cluster.controller().ok_or("there is no active controller")?;
+            let term = cluster.image().position().term;
+
+            // The probes create topics, so the controller writes to its log.
+            delay_writes(cluster, hung, 60 * SECOND);
+            cluster.begin_checks();
+            cluster.pass(6 * SECOND)?;
+
+            ensure(cluster.image().position().term > term, "no controller was elected")
+        });
+    }
+}
+
+#[test]
+fn metadata_changes_overtake_records_on_saturated_disks() {
+    run(|cluster| {
+        cluster.create(HEAVY.topic, PARTITIONS)?;
+        cluster.limit_all(DISK);
+        cluster.produce(times(10, DISK));
+        cluster.pass(4 * SECOND)?;
+
+        let began = cluster.universe().now();
+        for topic in ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"] {
+            cluster.create(topic, 1)?;
+        }
+
+        let time = cluster.universe().now() - began;
+        println!("ten topics took {time:?}");
+        ensure(time < 10 * SECOND, "the metadata log waited behind records")
+    });
+}
+
+#[test]
+fn acks_1_overload_of_the_bandwidth_leaves_other_topics_in_sync() {
+    overload(DISK, LoadShape { acks: 1, ..times(10, DISK) }, |heavy| reaches(heavy, 35, DISK));
+}
+
+#[test]
+fn acks_0_overload_of_the_iops_leaves_other_topics_in_sync() {
+    overload(IOPS, LoadShape { acks: 0, ..times(10, IOPS) }, |heavy| reaches(heavy, 25, IOPS));
+}
