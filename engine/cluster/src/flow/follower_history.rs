@@ -44,7 +44,7 @@ const CATCH_UP_RATE_MIN: f64 = 64.0 * 1024.0;
 pub struct FollowerSample {
     /// The bytes of unacknowledged requests.
     pub in_flight: usize,
-    /// Batches wait because a stream's window is full.
+    /// Batches wait because a stream's window is full, or its requests are delayed.
     pub is_blocked: bool,
     /// An unthrottled replica outside the ISR has batches waiting.
     pub is_catching_up: bool,

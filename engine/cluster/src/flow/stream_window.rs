@@ -91,6 +91,15 @@ impl StreamWindow {
         self.requests.values().next().is_some_and(|(_, _, sent)| now.since(*sent) > unqueued_max)
     }
 
+    /// Whether bulk data has been queueing for long. Backpressure can keep the window of a slow follower from filling.
+    #[must_use]
+    pub fn is_delayed(&self, now: Instant) -> bool {
+        let undelayed_max = self.horizon.round_trip + CONGESTED_TIME / 2;
+        let oldest = self.requests.values().next();
+        self.in_flight() >= MINIMUM_BYTES_MIN
+            && oldest.is_some_and(|(_, _, sent)| now.since(*sent) > undelayed_max)
+    }
+
     /// Recomputes the limit. `budget` returns the memory that the core's other streams leave to this one, and is called
     /// only if a long link needs more than every stream is guaranteed.
     pub fn resize(&mut self, round_trip: Duration, now: Instant, budget: impl FnOnce() -> usize) {

@@ -211,6 +211,11 @@ impl<R: Runtime> BrokerLiveness<R> {
                 self.report_full_disk();
             }
             let was_slow = detector.is_slow;
+            let latency = if was_slow && self.reserve_disk_for_metadata() {
+                latency.max(HEALTHY_LATENCY_MAX)
+            } else {
+                latency
+            };
             let is_slow = detector.observe(self.context.monotonic(), latency);
             self.limit_keep_alive(is_slow || has_failed);
             if is_slow && !self.peers.connected().is_empty() {
@@ -234,6 +239,17 @@ impl<R: Runtime> BrokerLiveness<R> {
                 self.context.metadata_applied.notify();
             }
         }
+    }
+
+    /// Pauses other I/O until the next check if the metadata log is waiting for a slow disk, and returns whether it is.
+    /// This broker would otherwise learn only much later that it has lost its leaderships, and keep producers waiting.
+    fn reserve_disk_for_metadata(&self) -> bool {
+        let is_waiting = self.quorum.is_writing() && self.other_live_brokers() > 0;
+        if is_waiting {
+            let until = self.context.monotonic().after(DISK_CHECK_INTERVAL * 3 / 2);
+            self.context.node.log_dirs.of_core(self.context.id).scheduler.reserve_for_metadata(until);
+        }
+        is_waiting
     }
 
     /// A voter on a bad disk may be unable to resign, so its silence must cause an election.

@@ -27,11 +27,11 @@ const EXPLAINED_LATENCY_MAX: Duration = Duration::from_secs(10);
 const COMMITS_PER_VOTER_STEP: u32 = 4;
 
 /// A disk that has completed this many bytes within [`BUSY_TIME`] is working through a queue. Backpressure gives the
-/// most loaded broker the whole queue, so the latencies of other brokers do not show that.
+/// most loaded broker the whole queue, so the latencies of other brokers can be much lower.
 const BUSY_BYTES_MIN: u64 = 512 * 1024;
 const BUSY_TIME: Duration = Duration::from_millis(1_750);
 
-/// A busy disk is slow only at this multiple of the usual latency.
+/// A busy disk is slow only at this multiple of the usual latency, unless no other broker shows any sign of load.
 const BUSY_FACTOR: u32 = 3;
 
 /// Recent signs that this broker's CPUs, or the disks of the whole cluster, are saturated.
@@ -97,9 +97,11 @@ impl OverloadEvidence {
 
         let is_comparable = |peer: &&RecentPeak| peer.peak(now) * SLOWER_FACTOR > latency;
         let is_shared = self.peer_latencies.values().filter(is_comparable).count() > peers / 2;
+        let is_loaded = |peer: &RecentPeak| peer.peak(now) * SLOWER_FACTOR * BUSY_FACTOR > latency;
+
         if is_shared {
             Duration::ZERO
-        } else if is_busy {
+        } else if is_busy && self.peer_latencies.values().any(is_loaded) {
             latency / BUSY_FACTOR
         } else {
             latency
@@ -147,6 +149,9 @@ mod tests {
     #[test]
     fn a_disk_is_excused_only_while_it_completes_writes() {
         let (mut evidence, mut now) = (OverloadEvidence::default(), NOW);
+        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 2, true), 3 * SECOND, "the others are idle");
+
+        evidence.record_peer_latency(NOW, NodeId(2), SECOND / 2);
         let seconds = [0, 1, 2, 2, 2, 2].map(|mib: u64| {
             now = now.after(SECOND / 2);
             let is_busy = evidence.record_written(now, 0, mib << 20);

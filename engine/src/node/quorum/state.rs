@@ -147,6 +147,11 @@ impl<R: Runtime> MetadataQuorum<R> {
         self.stalled_since.get()
     }
 
+    /// Whether the voter or observer is waiting for the disk.
+    pub(in crate::node) fn is_writing(&self) -> bool {
+        self.member.borrow().is_none()
+    }
+
     /// Whether this broker is the active controller.
     pub(in crate::node) fn is_leader(&self) -> bool {
         self.leader() == Some(self.context.node.id)

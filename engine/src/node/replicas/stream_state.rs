@@ -92,7 +92,8 @@ impl ReplicationStream {
         sample.drained += self.drained.take();
         sample.copied += self.copied.take();
         let is_full = self.has_work() && self.next_traffic(Traffic::InSync).is_none();
-        sample.is_blocked |= is_full && self.window.borrow().is_queueing(now);
+        sample.is_blocked |=
+            is_full && self.window.borrow().is_queueing(now) || self.window.borrow().is_delayed(now);
 
         let has_backlog = self.has_queued(Traffic::CatchUp) || self.building.get() == Some(Traffic::CatchUp);
         let is_throttled = self.throttled_at.get().is_some_and(|at| now.since(at) < THROTTLED_TIME);

@@ -114,7 +114,7 @@ class LimitedCluster:
         self._wait_until_in_sync()
         wait_for("the preferred leaders", self._elect_preferred_leaders)
 
-        # A broker joins its cgroup after it has started, so it does not know the cap, as on a cloud volume.
+        # A broker joins its cgroup after it has started, so that the cap does not slow its recovery. It reads the cap within a second.
         for node, cap in self.disk_caps.items():
             cap(self.brokers[node].process.pid)
 

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use sim::run::cluster::overload::{LoadShape, Scenario};
+use base::NodeId;
+use sim::run::cluster::overload::{Limit, LoadShape, Scenario};
 
 use super::{DISK, HEAVY, IOPS, LIGHT, PARTITIONS, SECOND, ensure, overload, reaches, run, times};
-use crate::cluster::BROKERS;
+use crate::cluster::{BROKERS, id};
 
 fn delay_writes(cluster: &Scenario<'_, '_>, broker: usize, delay: Duration) {
     cluster.universe().machine(broker).faults(|faults| faults.writes_late = delay);
@@ -83,4 +84,43 @@ fn acks_1_overload_of_the_bandwidth_leaves_other_topics_in_sync() {
 #[test]
 fn acks_0_overload_of_the_iops_leaves_other_topics_in_sync() {
     overload(IOPS, LoadShape { acks: 0, ..times(10, IOPS) }, |heavy| reaches(heavy, 25, IOPS));
+}
+
+#[test]
+fn follower_with_a_tenth_of_the_disk_bandwidth_leaves_the_isrs() {
+    for request_bytes in [32 << 10, 512 << 10] {
+        run(|cluster| {
+            cluster.create(HEAVY.topic, 3 * PARTITIONS)?;
+            cluster.limit_all(Limit::DiskBandwidth(20 << 20));
+            cluster.limit(2, Limit::DiskBandwidth(2 << 20));
+            cluster.produce(LoadShape { connections: 3 * PARTITIONS, request_bytes, ..HEAVY });
+
+            let slow = NodeId(id(2));
+            let time = cluster.wait_for(HEAVY.topic, 20 * SECOND, &|state| {
+                state.leader == Some(slow) || !state.isr.contains(&slow)
+            })?;
+            println!("the follower left after {time:?}");
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn broker_whose_disk_degrades_learns_that_it_has_lost_its_leaderships() {
+    run(|cluster| {
+        cluster.create(HEAVY.topic, 3 * PARTITIONS)?;
+        cluster.limit_all(DISK);
+        cluster.produce(LoadShape { connections: 3 * PARTITIONS, ..HEAVY });
+        cluster.pass(4 * SECOND)?;
+
+        cluster.limit(2, Limit::DiskBandwidth(400 << 10));
+        cluster.wait_for(HEAVY.topic, 20 * SECOND, &|state| state.leader != Some(NodeId(id(2))))?;
+        let moved = cluster.image().position();
+        cluster.pass(15 * SECOND)?;
+
+        ensure(
+            cluster.image_of(2).is_some_and(|image| image.position() >= moved),
+            "the broker's metadata is stale",
+        )
+    });
 }

@@ -207,6 +207,12 @@ impl<'r, 'a> Scenario<'r, 'a> {
         self.run.universe
     }
 
+    /// The metadata that a broker has applied, if it is serving.
+    #[must_use]
+    pub fn image_of(&self, broker: usize) -> Option<Image> {
+        self.run.brokers.first_core(broker).map(|core| core.catalog().image().clone())
+    }
+
     /// The newest metadata of any broker.
     #[must_use]
     pub fn image(&self) -> Image {
