@@ -24,7 +24,7 @@ use metadata::{HEALING_LEVEL, METADATA_DIRECTORY};
 use storage::shard::{Shard, SpaceLevel};
 use uuid::Uuid;
 
-use super::overload::REPORTED_LATENCY_MIN;
+use super::overload::{EXPLAINED_LATENCY_MAX, REPORTED_LATENCY_MIN};
 use super::state::BrokerLiveness;
 use crate::node::catalog::Catalog;
 use crate::node::peers::rpc_message::RpcMessage;
@@ -244,7 +244,8 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Pauses other I/O until the next check if the metadata log is waiting for a slow disk, and returns whether it is.
     /// This broker would otherwise learn only much later that it has lost its leaderships, and keep producers waiting.
     fn reserve_disk_for_metadata(&self) -> bool {
-        let is_waiting = self.quorum.is_writing() && self.other_live_brokers() > 0;
+        let is_queued = (HEALTHY_LATENCY_MAX..EXPLAINED_LATENCY_MAX).contains(&self.quorum.write_time());
+        let is_waiting = is_queued && self.other_live_brokers() > 0 && !self.context.is_stopping();
         if is_waiting {
             let until = self.context.monotonic().after(DISK_CHECK_INTERVAL * 3 / 2);
             self.context.node.log_dirs.of_core(self.context.id).scheduler.reserve_for_metadata(until);

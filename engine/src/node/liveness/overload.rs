@@ -20,7 +20,7 @@ pub(super) const REPORTED_LATENCY_MIN: Duration = Duration::from_millis(125);
 const EVIDENCE_TTL: Duration = Duration::from_secs(5);
 
 /// Overload explains no more than this, so that a hung disk is always detected.
-const EXPLAINED_LATENCY_MAX: Duration = Duration::from_secs(10);
+pub(super) const EXPLAINED_LATENCY_MAX: Duration = Duration::from_secs(10);
 
 /// A step of the Raft voter can write an entry and replace the `quorum` file, which waits for the disk as often as this
 /// many commits.

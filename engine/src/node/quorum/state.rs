@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use base::io::{Disk, Runtime};
 use base::{Instant, NodeId, Signal, VoterId};
@@ -46,6 +47,7 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     /// The Raft voter id that each broker has used in its messages. This also identifies voters that the local
     /// metadata log does not list yet.
     voter_ids_seen: RefCell<BTreeMap<NodeId, VoterId>>,
+    member_taken_at: Cell<Instant>,
     member_released: Signal,
     /// The voter's status after its last step, or `None` on an observer.
     status: RefCell<Option<QuorumStatus>>,
@@ -110,6 +112,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             snapshot: SharedSnapshot::default(),
             applied_index: Cell::new(member.durable_image().position().index),
             member: RefCell::default(),
+            member_taken_at: Cell::default(),
             member_released: Signal::new(),
             producer_ids: Cell::new((0, 0)),
             change_lock: LocalLock::default(),
@@ -147,9 +150,10 @@ impl<R: Runtime> MetadataQuorum<R> {
         self.stalled_since.get()
     }
 
-    /// Whether the voter or observer is waiting for the disk.
-    pub(in crate::node) fn is_writing(&self) -> bool {
-        self.member.borrow().is_none()
+    /// For how long the voter or observer has been waiting for the disk.
+    pub(in crate::node) fn write_time(&self) -> Duration {
+        let is_writing = self.member.borrow().is_none();
+        if is_writing { self.context.monotonic().since(self.member_taken_at.get()) } else { Duration::ZERO }
     }
 
     /// Whether this broker is the active controller.
@@ -256,6 +260,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         loop {
             let wait = self.member_released.wait();
             if let Some(member) = self.member.borrow_mut().take() {
+                self.member_taken_at.set(self.context.monotonic());
                 return member;
             }
             wait.await;
