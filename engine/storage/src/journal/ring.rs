@@ -325,6 +325,31 @@ impl JournalRing {
         true
     }
 
+    /// Returns the file to delete if the ring exceeds `bytes_max`: the largest one, and a free one among equals. A file
+    /// of at least `bytes_needed` must remain.
+    #[must_use]
+    pub fn surplus(&self, bytes_max: u64, bytes_needed: u64) -> Option<JournalFile> {
+        if self.bytes_total() <= bytes_max || self.pinned.is_some() {
+            return None;
+        }
+
+        let largest = self.members().max_by_key(|file| file.bytes)?;
+        self.members().any(|file| file != largest && file.bytes >= bytes_needed).then_some(largest)
+    }
+
+    /// Whether `file` is active and all other files are free.
+    #[must_use]
+    pub fn uses_only(&self, file: JournalFile) -> bool {
+        self.sealed.is_empty() && self.active() == Some(file)
+    }
+
+    /// Marks a file for deletion if it is free.
+    pub fn discard_if_free(&mut self, file: JournalFile) {
+        if let Some(at) = self.free.iter().position(|free| *free == file) {
+            self.deletable.extend(self.free.remove(at));
+        }
+    }
+
     /// Returns the active file to the free list. It must not contain an acknowledged frame.
     pub fn free_active(&mut self) {
         self.free.extend(self.active.take().map(|used| used.file));

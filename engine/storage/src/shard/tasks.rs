@@ -10,6 +10,7 @@ use futures_util::future::{join, join3, join5};
 
 use super::components::Shard;
 use super::disk::space::admission::SpaceLevel;
+use crate::journal::Lane;
 
 /// How often free disk space is checked.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -20,8 +21,8 @@ const RETENTION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETENTION_INTERVAL_LOW_SPACE: Duration = Duration::from_secs(5);
 
 impl<D: Disk> Shard<D> {
-    /// Runs [`Shard::refresh_disk_space`], deletes reusable segment files if space is low, and maintains the ballast
-    /// file. Call it a few times a second, never concurrently.
+    /// Runs [`Shard::refresh_disk_space`], releases reusable segment files and surplus journal files if space is low,
+    /// and maintains the ballast file. Call it a few times a second, never concurrently.
     ///
     /// # Errors
     /// A disk operation failed. The next call retries.
@@ -30,6 +31,10 @@ impl<D: Disk> Shard<D> {
         if self.inner.space.is_low_on_space() {
             self.inner.recycler.drop_free_segments();
         }
+        if Lane::ALL.into_iter().any(|lane| self.inner.journal.capacity.must_leave_active_file(lane)) {
+            self.inner.env.signals.commit_wakeup.notify();
+        }
+
         if self.inner.env.core == CoreId(0) { self.inner.space.maintain_ballast().await } else { Ok(()) }
     }
 

@@ -25,6 +25,7 @@ mod io_errors;
 mod joined_extents;
 mod journal_format;
 mod journal_header_flush;
+mod journal_surplus;
 mod lanes;
 mod large_batches;
 mod late_writes;

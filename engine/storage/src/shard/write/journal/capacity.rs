@@ -1,4 +1,4 @@
-//! Decides from journal usage when another journal file or a checkpoint is needed.
+//! Decides from journal usage when another journal file or a checkpoint is needed, and when a file is surplus.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -13,7 +13,7 @@ use super::fill_pace::FillPace;
 use super::open_frame::OpenFrame;
 use super::progress::LaneProgress;
 use super::relaxed::RelaxedFlusher;
-use crate::journal::{FILE_HEADER_BYTES, Lane, PerLane};
+use crate::journal::{FILE_HEADER_BYTES, JournalFile, Lane, PerLane};
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::causes::OfflineCause;
@@ -198,6 +198,29 @@ impl<D: Disk> JournalCapacity<D> {
         (half_used && last)
             || (self.files.is_lane_starved(lane) && self.frame_fits(lane) && !self.is_blocked_by_hold(lane))
             || ring.would_release_failed(self.progress[lane].acknowledged())
+            || self.surplus_file(lane).is_some_and(|file| !ring.uses_only(file))
+    }
+
+    /// Returns a file that the lane must give up, because it exceeds its configured size while space is low.
+    ///
+    /// An oversized frame or a failover adds a file regardless of `journal.files`. With enough space that file is kept,
+    /// because the next large frame would have to create it again.
+    pub(super) fn surplus_file(&self, lane: Lane) -> Option<JournalFile> {
+        if !self.space.is_low_on_space() || self.health.is_stopping() || self.progress[lane].has_failed() {
+            return None;
+        }
+
+        let settings = self.env.settings();
+        let file_bytes = settings.journal_bytes.max(settings.journal_bytes_first);
+        let bytes_max = file_bytes.saturating_mul(settings.journal_files as u64);
+        self.files.ring(lane).surplus(bytes_max, self.journal_bytes_for_frame(lane))
+    }
+
+    /// Whether the lane must switch to a free file now, so that a checkpoint can delete the active one. The switch
+    /// cannot wait until the file is full, because a shard that rejects appends never fills it.
+    pub(in crate::shard) fn must_leave_active_file(&self, lane: Lane) -> bool {
+        self.progress[lane].in_flight() == 0
+            && self.surplus_file(lane).is_some_and(|file| self.files.ring(lane).uses_only(file))
     }
 
     /// Counts an extent towards the limit that triggers a checkpoint.

@@ -9,11 +9,15 @@ use super::ticket::{Offline, Ticket};
 use crate::journal::Lane;
 
 impl<D: Disk> Journal<D> {
-    /// Waits until the last frame is durable.
+    /// Waits until the last frame is durable and no lane is switching files.
     pub(in crate::shard) async fn drain(&self) {
+        let is_settled =
+            |lane: Lane| self.placing_since[lane].get().is_none() && !self.progress[lane].has_failed();
         loop {
             let wait = self.env.signals.committed.wait();
-            if self.durable().covers(self.last_ticket()) || self.health.is_offline() {
+            let is_drained =
+                self.durable().covers(self.last_ticket()) && Lane::ALL.into_iter().all(is_settled);
+            if is_drained || self.health.is_offline() {
                 return;
             }
             self.env.signals.commit_wakeup.notify();

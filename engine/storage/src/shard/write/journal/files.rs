@@ -292,6 +292,11 @@ impl<D: Disk> JournalFiles<D> {
         self.state_mut(lane).ring.discard_active();
     }
 
+    /// See [`JournalRing::discard_if_free`].
+    pub(super) fn discard_if_free(&self, file: JournalFile) {
+        self.state_mut(file.lane()).ring.discard_if_free(file);
+    }
+
     /// Returns the active file to the free files after a failure, so that the next failover attempt can use it.
     pub(in crate::shard) fn free_active_file(&self, lane: Lane) {
         assert!(self.progress[lane].has_failed(), "the active file may hold acknowledged frames");

@@ -57,6 +57,9 @@ impl<D: Disk> Journal<D> {
         );
         for lane in Lane::ALL {
             self.files.trim(lane, covered.sequence(lane));
+            if let Some(file) = self.capacity.surplus_file(lane) {
+                self.files.discard_if_free(file);
+            }
         }
         self.flusher.wake_lane_changes();
     }

@@ -36,7 +36,8 @@ impl<D: Disk> Journal<D> {
         placed
     }
 
-    /// Waits until a frame should be sealed. Returns false if the shard is closing and is either drained or offline.
+    /// Waits until a frame should be sealed or a surplus file must be left. Returns false if the shard is closing and is
+    /// either drained or offline.
     ///
     /// # Errors
     /// Returns the error of a failed background flush.
@@ -50,6 +51,9 @@ impl<D: Disk> Journal<D> {
                 self.flusher.check_flush_error(lane)?;
                 let (frame, is_idle) = (self.frame(lane), self.has_no_frames_in_flight(lane));
                 if !frame.is_empty() && (is_idle || frame.bytes() >= self.env.settings().frame_bytes_early) {
+                    return Ok(true);
+                }
+                if self.capacity.must_leave_active_file(lane) {
                     return Ok(true);
                 }
                 if is_idle && self.health.is_closing() {
@@ -66,6 +70,11 @@ impl<D: Disk> Journal<D> {
     async fn place_frame(&self, lane: Lane) -> DiskResult<Option<PlacedFrame<D>>> {
         let mut must_pace = lane == Lane::Durable;
         while self.until_work(lane).await? {
+            if self.capacity.must_leave_active_file(lane) {
+                self.leave_active_file(lane).await?;
+                continue;
+            }
+
             // Appends keep joining the open frame during this wait. The lane may also fail, so check it again.
             if std::mem::take(&mut must_pace) && self.env.disk.pace_commit().await {
                 continue;
@@ -91,6 +100,17 @@ impl<D: Disk> Journal<D> {
             }
         }
         Ok(None)
+    }
+
+    /// Switches from a surplus file to a free one, even if the open frame is empty.
+    async fn leave_active_file(&self, lane: Lane) -> DiskResult<()> {
+        self.placing_since[lane].set(self.placing_since[lane].get().or(Some(self.env.disk.now())));
+        let switched = self.rotator.rotate_journal(lane).await;
+
+        // A shutdown waits for the switch, and no commit may follow to wake it.
+        self.env.signals.committed.notify();
+        assert!(switched?, "a file is surplus only if another one can hold the open frame");
+        Ok(())
     }
 
     fn try_seal(&self, lane: Lane, now: Instant) -> Option<PlacedFrame<D>> {
