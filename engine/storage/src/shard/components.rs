@@ -99,7 +99,7 @@ impl<D: Disk> Shard<D> {
         let journal = Journal::new(&env, &clock, &health, &table, &space, &buffer, &core);
         let backlog = Backlog::new(&env, &cache, &health, &table, &space, &buffer, &journal);
         let recycler = FileRecycler::new(&env, &clock, &health, &table, &space, &journal);
-        let files = SegmentFiles::new(&env, &table, &buffer, &journal);
+        let files = SegmentFiles::new(&env, &table, &buffer, &health);
         let segment_reader =
             SegmentReader::new(&env, &cache, &clock, &health, &table, &buffer, &backlog, &files);
         let verifier = SegmentVerifier::new(&env, &clock, &table, &segment_reader);

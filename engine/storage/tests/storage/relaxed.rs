@@ -99,10 +99,16 @@ fn power_loss_loses_at_most_the_contents_of_the_journal() {
 
 #[test]
 fn checkpoint_syncs_the_file_system_only_for_hundreds_of_files() {
-    let file_system_syncs = |partitions: i32| {
+    let file_system_syncs = |partitions: i32, flush_messages: u64| {
         World::new(1).run(|w| async move {
-            let settings = journals(32 * JOURNAL);
-            let (shard, _) = open(&w, POOL, &hosted(partitions), settings).await;
+            let topic = TopicSettings {
+                flush_messages,
+                segment_bytes: 3 << 20,
+                retention_ms: None,
+                ..TopicSettings::default()
+            };
+            let (shard, _) =
+                open(&w, POOL, &storage::hosted(partitions, &topic), journals(32 * JOURNAL)).await;
             let (before, checkpoints) = (w.counters().file_system_syncs, shard.stats().checkpoints);
             while shard.stats().checkpoints == checkpoints {
                 load(&w, &shard, partitions, 1).await;
@@ -111,7 +117,9 @@ fn checkpoint_syncs_the_file_system_only_for_hundreds_of_files() {
         })
     };
     // Each partition needs two flushes, for its new file and its new directory.
-    assert_eq!((file_system_syncs(125), file_system_syncs(131)), (0, 1));
+    for flush_messages in [u64::MAX, 1] {
+        assert_eq!([40, 125, 131].map(|partitions| file_system_syncs(partitions, flush_messages)), [0, 0, 1]);
+    }
 }
 
 #[test]

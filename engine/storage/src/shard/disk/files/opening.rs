@@ -14,6 +14,11 @@ use crate::shard::context::table::state::Partitions;
 /// their indexes). That is doubled, because all readers together may use only half of the descriptor limit.
 const HANDLES_PER_READER: usize = 2 * 4;
 
+/// The maximum number of files to flush individually instead of syncing the whole file system. Many flushes delay
+/// producers, because segment writes wait for a flush once too many files are unflushed, and producers wait for
+/// segment writes. With 10,000 partitions, 1,700 flushes stalled producers for 0.2 s, and for seconds on a busy disk.
+const INDIVIDUAL_FLUSHES_MAX: usize = 256;
+
 /// A permit to open segment files for reading, released on drop.
 pub(crate) struct ReaderPermit<'a, D: Disk> {
     files: &'a SegmentFiles<D>,
@@ -102,6 +107,13 @@ impl<D: Disk> SegmentFiles<D> {
         flushed
     }
 
+    /// A file system sync also writes the dirty data of other shards and processes, in one burst that stalls commits on
+    /// a limited disk. It is the faster way while no commits are running.
+    fn should_flush_each(&self, flushes: usize) -> bool {
+        let is_serving = !self.env.is_recovering() && !self.health.is_stopping();
+        (is_serving && flushes <= INDIVIDUAL_FLUSHES_MAX) != buggify(Site::FlushEach)
+    }
+
     async fn flush_written_locked(&self) -> DiskResult<()> {
         let (files, dirs, one_by_one) = {
             let mut state = self.state.borrow_mut();
@@ -112,16 +124,21 @@ impl<D: Disk> SegmentFiles<D> {
             let files = state.handles.take_unflushed();
             state.flushing_files = files.iter().map(|(key, _)| *key).collect();
             let dirs = std::mem::take(&mut state.unsynced_dirs);
-            let is_cheaper =
-                self.journal.flusher.prefers_individual_flushes(files.len() + dirs.partitions.len());
-            let one_by_one = !dirs.needs_full_sync && (is_cheaper || buggify(Site::FlushEach));
+            let one_by_one =
+                !dirs.needs_full_sync && self.should_flush_each(files.len() + dirs.partitions.len());
             (files, dirs, one_by_one)
         };
         let handles: Vec<D::File> = files.iter().map(|(_, file)| D::File::clone(file)).collect();
         let flushed = if one_by_one {
             let each = async {
                 self.env.disk.flush_each(&handles).await?;
-                dirs.sync_each(&self.env.disk, self.env.core).await
+                match dirs.sync_each(&self.env.disk, self.env.core).await {
+                    // A file system sync opens no directory.
+                    Err(error) if error.fault == DiskFault::NoDescriptor => {
+                        self.env.disk.sync_all(&handles).await
+                    }
+                    synced => synced,
+                }
             };
             each.await
         } else if dirs.is_empty() {

@@ -12,16 +12,16 @@ use super::unsynced_dirs::UnsyncedDirs;
 use crate::partition::segment_file::{FileKey, SegmentHandle};
 use crate::shard::context::counters::ShardStats;
 use crate::shard::context::env::ShardEnv;
+use crate::shard::context::health::state::Health;
 use crate::shard::context::table::state::PartitionTable;
 use crate::shard::write::buffer::state::WriteBuffer;
-use crate::shard::write::journal::state::Journal;
 
 /// Opens, caches and flushes segment and index files within the core's descriptor limit.
 pub struct SegmentFiles<D: Disk> {
     pub(super) env: Rc<ShardEnv<D>>,
     pub(super) table: Rc<PartitionTable<D>>,
     pub(super) buffer: Rc<WriteBuffer<D>>,
-    pub(super) journal: Rc<Journal<D>>,
+    pub(super) health: Rc<Health<D>>,
     /// A flush of segment files is in progress.
     pub(super) flushing: Cell<bool>,
     /// The number of readers that have segment files open.
@@ -45,13 +45,13 @@ impl<D: Disk> SegmentFiles<D> {
         env: &Rc<ShardEnv<D>>,
         table: &Rc<PartitionTable<D>>,
         buffer: &Rc<WriteBuffer<D>>,
-        journal: &Rc<Journal<D>>,
+        health: &Rc<Health<D>>,
     ) -> Rc<Self> {
         Rc::new(SegmentFiles {
             env: Rc::clone(env),
             table: Rc::clone(table),
             buffer: Rc::clone(buffer),
-            journal: Rc::clone(journal),
+            health: Rc::clone(health),
             flushing: Cell::new(false),
             readers: Cell::new(0),
             reader_finished: Signal::new(),

@@ -236,7 +236,7 @@ impl<D: Disk> Cleaner<D> {
         }
         {
             let mut table = self.table.borrow_mut();
-            self.files.require_full_sync();
+            self.files.mark_dir_unsynced(swap.key);
             self.segment_reader.invalidate_segments(swap.key, swap.base..swap.end);
             let Some(partition) = table.partition(slot) else { return false };
             let segment = swap.segment.as_ref().expect("a committed swap has a segment");

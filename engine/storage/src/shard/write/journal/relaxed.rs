@@ -23,11 +23,6 @@ use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::table::state::PartitionTable;
 
-/// The maximum number of files to flush individually instead of syncing the whole file system. Many flushes delay
-/// producers, because segment writes wait for a flush once too many files are unflushed, and producers wait for
-/// segment writes. With 10,000 partitions, 1,700 flushes stalled producers for 0.2 s, and for seconds on a busy disk.
-const INDIVIDUAL_FLUSHES_MAX: usize = 256;
-
 /// The smallest size to which [`RelaxedFlusher::file_bytes`] reduces a file.
 const FILE_BYTES_MIN: u64 = 16 << 20;
 
@@ -208,15 +203,6 @@ impl<D: Disk> RelaxedFlusher<D> {
     /// Whether an I/O error may have dropped relaxed frames that no checkpoint covers yet.
     pub(super) fn has_suspect_frames(&self) -> bool {
         self.unflushed.borrow().suspect() > self.files.ring(Lane::Relaxed).covered()
-    }
-
-    /// Whether to flush files and directories individually instead of syncing the file system. `flushes` is their
-    /// number. A file system sync would also write the relaxed lane's pages, which are otherwise overwritten in the
-    /// page cache before they reach the disk.
-    pub(in crate::shard) fn prefers_individual_flushes(&self, flushes: usize) -> bool {
-        let (progress, covered) = (&self.progress[Lane::Relaxed], self.files.ring(Lane::Relaxed).covered());
-        let has_recent_pages = progress.acknowledged() > progress.flush_mark().max(covered);
-        has_recent_pages && flushes <= INDIVIDUAL_FLUSHES_MAX
     }
 
     /// Runs the relaxed lane's commit `worker`. Until the worker returns, this also performs the lane's background
