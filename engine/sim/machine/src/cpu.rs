@@ -2,12 +2,15 @@
 //!
 //! A poll takes effect at once, and leaves its task with a debt of CPU time. The tasks of a core take turns to pay their
 //! debts in time slices, in the order of the real broker's [`RunQueue`]. A task is not polled again until it has paid.
+//! The tasks that it wakes by replicating records also wait until then, or a busy follower would respond in no time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::CoreId;
 use base::io::{Priority, RunQueue};
+
+use crate::task::Ready;
 
 /// The cost of a poll that handles no records.
 const POLL_NANOS: u64 = 20_000;
@@ -24,6 +27,8 @@ pub(crate) type Meter = Box<dyn Fn() -> u64>;
 struct Turn {
     debt_nanos: u64,
     is_woken: bool,
+    /// The tasks that become ready once the debt is paid.
+    wakes: Vec<u64>,
 }
 
 struct CoreQueue {
@@ -76,7 +81,7 @@ impl Cpu {
     }
 
     /// Runs the next turn of a core. `poll` polls a task, and must not use this `Cpu`.
-    pub(crate) fn run_turn(&mut self, core: CoreId, now: u64, poll: impl FnOnce(u64)) {
+    pub(crate) fn run_turn(&mut self, core: CoreId, now: u64, ready: &Ready, poll: impl FnOnce(u64)) {
         let cores = self.cores.len() as u64;
         let queue = self.cores.get_mut(&core).expect("the core has a turn");
         let (priority, task) = queue.order.pop().expect("the core has a turn");
@@ -89,12 +94,18 @@ impl Cpu {
             turn.debt_nanos =
                 self.limit.map_or(0, |limit| POLL_NANOS + bytes * cores * 1_000_000_000 / limit);
             turn.is_woken = false;
+            if bytes > 0 && priority == Priority::Normal {
+                turn.wakes = ready.update(std::mem::take);
+            }
         }
 
         let slice = turn.debt_nanos.min(SLICE_NANOS);
         queue.busy_until = now + slice;
         queue.order.charge(priority, Duration::from_nanos(slice));
         turn.debt_nanos -= slice;
+        if turn.debt_nanos == 0 {
+            ready.update(|ready| ready.append(&mut turn.wakes));
+        }
         if turn.debt_nanos > 0 || turn.is_woken {
             queue.order.push(priority, task);
         } else {

@@ -481,7 +481,10 @@ impl World {
         let turn = self.inner.cpu.borrow().next_turn();
         if let Some((at, core)) = turn.filter(|(at, _)| Some(*at) == self.next_timer()) {
             self.inner.clock.set(self.inner.clock.get().max(at));
-            self.inner.cpu.borrow_mut().run_turn(core, self.inner.clock.get(), |task| self.poll(task));
+            self.inner
+                .cpu
+                .borrow_mut()
+                .run_turn(core, self.inner.clock.get(), &self.inner.ready, |task| self.poll(task));
             return true;
         }
 
