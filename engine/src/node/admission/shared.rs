@@ -16,6 +16,9 @@ use uuid::Uuid;
 /// How much of their unused rate paced producers can make up for.
 const PACE_BURST: Duration = Duration::from_millis(100);
 
+/// How long a broker counts as overloaded after it has held a request. Windows reopen briefly after each slow commit.
+const OVERLOADED_TIME: Duration = Duration::from_secs(2);
+
 /// A sorted set of follower brokers.
 pub(super) type Followers = SmallVec<[NodeId; 4]>;
 
@@ -37,9 +40,19 @@ pub(super) type SharedWindow = Arc<Mutex<ProduceWindow<Waker>>>;
 pub(crate) struct SharedAdmission {
     windows: Mutex<BTreeMap<PathKey, SharedWindow>>,
     followers: Mutex<BTreeMap<NodeId, Arc<SharedFollower>>>,
+    overloaded_until: AtomicU64,
 }
 
 impl SharedAdmission {
+    pub(super) fn record_held(&self, now: Instant) {
+        self.overloaded_until.store(now.after(OVERLOADED_TIME).0, Relaxed);
+    }
+
+    /// Whether the broker has recently held a produce request back.
+    pub(in crate::node) fn is_overloaded(&self, now: Instant) -> bool {
+        now.0 < self.overloaded_until.load(Relaxed)
+    }
+
     pub(super) fn window(&self, path: &PathKey) -> SharedWindow {
         lock(&self.windows).entry(path.clone()).or_default().clone()
     }

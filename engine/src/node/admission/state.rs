@@ -176,7 +176,9 @@ impl<R: Runtime> ProduceAdmission<R> {
     }
 
     fn count_held_since(&self, began: Instant) {
-        self.context.counters.produce_held_nanos.add(self.context.monotonic().since(began).as_nanos() as u64);
+        let now = self.context.monotonic();
+        self.context.node.admission.record_held(now);
+        self.context.counters.produce_held_nanos.add(now.since(began).as_nanos() as u64);
     }
 
     fn horizon(&self, demand: &ProduceDemand) -> Horizon {

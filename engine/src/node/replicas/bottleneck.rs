@@ -20,7 +20,7 @@ impl<R: Runtime> ReplicaManager<R> {
     /// Returns the follower brokers that have been saturated for `replica.lag.time.max.ms`.
     pub(super) fn sample_followers(&self, now: Instant) -> SmallVec<[NodeId; 2]> {
         let mut followers = SmallVec::new();
-        for (&(node, _), stream) in self.streams.borrow().iter() {
+        for (&((node, _), _), stream) in self.streams.borrow().iter() {
             self.admission.add_to_sample(node, |sample| stream.add_to_sample(sample, now));
             if followers.last() != Some(&node) {
                 followers.push(node);

@@ -187,7 +187,7 @@ impl<R: Runtime> ReplicaManager<R> {
             (ready.collect::<smallvec::SmallVec<[_; 4]>>(), leader.advance_high_watermark())
         };
         for (peer, is_awaited) in ready {
-            self.replication_stream(peer).enqueue(key, is_awaited);
+            self.replication_stream(peer, self.stream_kind(key)).enqueue(key, is_awaited);
         }
         if let Some(high_watermark) = advanced {
             self.shard.replica_log().raise_high_watermark(key, high_watermark);

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::counts::PartitionCounts;
 use super::sequence_gaps::SequenceGaps;
-use super::stream_state::ReplicationStream;
+use super::stream_state::{ReplicationStream, StreamKind};
 use crate::node::admission::state::ProduceAdmission;
 use crate::node::context::CoreContext;
 use crate::node::mailbox::message::CrossCoreAppend;
@@ -46,7 +46,7 @@ pub struct ReplicaManager<R: Runtime> {
     active: RefCell<Vec<PartitionKey>>,
     /// When the idle (quiesced) partitions are next checked.
     next_full_scan: Cell<Instant>,
-    pub(super) streams: RefCell<BTreeMap<PeerCore, Rc<ReplicationStream>>>,
+    pub(super) streams: RefCell<BTreeMap<(PeerCore, StreamKind), Rc<ReplicationStream>>>,
     /// Counts the buffer pool buffers that the replication requests to all followers are using.
     pub(super) lent: LentBuffers,
     replicated_bytes: Cell<ReplicatedBytes>,

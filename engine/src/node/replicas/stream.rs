@@ -1,5 +1,5 @@
-//! The leader side of replication. There is one stream to each core of another broker, and it serves all partitions
-//! that this remote core follows, round-robin.
+//! The leader side of replication. There is one stream of each kind to each core of another broker, and it serves the
+//! partitions that this remote core follows, round-robin.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 use storage::shard::FetchError;
 
 use super::state::ReplicaManager;
-use super::stream_state::ReplicationStream;
+use super::stream_state::{ReplicationStream, StreamKind};
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
 
@@ -43,15 +43,25 @@ type Chunk<R> = <<R as Runtime>::Disk as Disk>::Chunk;
 type PooledEntry<R> = ReplicatePartition<SmallVec<[Slice<Chunk<R>>; 4]>>;
 
 impl<R: Runtime> ReplicaManager<R> {
-    /// Returns the stream to a peer core, and starts it on first use.
-    pub(super) fn replication_stream(self: &Rc<Self>, peer: PeerCore) -> Rc<ReplicationStream> {
-        if let Some(stream) = self.streams.borrow().get(&peer) {
+    pub(super) fn stream_kind(&self, key: PartitionKey) -> StreamKind {
+        let is_internal = self.context.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.internal);
+        if is_internal { StreamKind::Coordinators } else { StreamKind::Records }
+    }
+
+    /// Returns a stream to a peer core, and starts it on first use.
+    pub(super) fn replication_stream(
+        self: &Rc<Self>,
+        peer: PeerCore,
+        kind: StreamKind,
+    ) -> Rc<ReplicationStream> {
+        if let Some(stream) = self.streams.borrow().get(&(peer, kind)) {
             return stream.clone();
         }
-        let stream = Rc::new(ReplicationStream::default());
-        // Start at a random request ID, because a follower may still respond to this broker's previous incarnation.
-        stream.last_request_id.set(self.context.runtime.random_id().as_u64_pair().1 >> 1);
-        self.streams.borrow_mut().insert(peer, stream.clone());
+
+        // Start at a random request ID, because a follower also responds to the other stream, and may still respond to
+        // this broker's previous incarnation.
+        let stream = ReplicationStream::new(kind, self.context.runtime.random_id().as_u64_pair().1 >> 1);
+        self.streams.borrow_mut().insert((peer, kind), stream.clone());
         self.peers.connect_to_peer(peer);
         self.context.runtime.spawn(self.clone().run_replication_stream(peer, stream.clone()));
         stream
@@ -60,7 +70,7 @@ impl<R: Runtime> ReplicaManager<R> {
     /// The remote cores to which this core runs a replication stream.
     #[must_use]
     pub fn stream_targets(&self) -> Vec<PeerCore> {
-        self.streams.borrow().keys().copied().collect()
+        self.streams.borrow().keys().map(|(peer, _)| *peer).collect()
     }
 
     async fn run_replication_stream(self: Rc<Self>, peer: PeerCore, stream: Rc<ReplicationStream>) {
@@ -70,7 +80,7 @@ impl<R: Runtime> ReplicaManager<R> {
             let now = self.context.monotonic();
             let connection = self.check_connection(peer, &stream, now);
             if connection == 0 && self.peers.is_core_removed(peer) {
-                self.streams.borrow_mut().remove(&peer);
+                self.streams.borrow_mut().remove(&(peer, stream.kind));
                 return;
             }
             self.resize_window(peer, &stream, now);
@@ -144,7 +154,7 @@ impl<R: Runtime> ReplicaManager<R> {
 
         let budget = || {
             let streams = self.streams.borrow();
-            let others = streams.iter().filter(|(other, _)| **other != peer);
+            let others = streams.iter().filter(|(other, _)| **other != (peer, stream.kind));
             self.shard
                 .pool_size()
                 .saturating_sub(others.map(|(_, other)| other.window.borrow().in_flight()).sum())
@@ -174,6 +184,10 @@ impl<R: Runtime> ReplicaManager<R> {
     fn reprobe_followers(&self, peer: PeerCore, stream: &ReplicationStream) {
         let now = self.context.monotonic();
         for (key, leader) in self.leaders.borrow_mut().iter_mut() {
+            if self.stream_kind(*key) != stream.kind {
+                continue;
+            }
+
             self.wake(*key, leader, || now);
             leader.reprobe(peer);
             if leader.ready_followers().any(|ready| ready == peer) {
@@ -194,13 +208,11 @@ impl<R: Runtime> ReplicaManager<R> {
         traffic: Traffic,
         request_id: u64,
     ) -> ReplicateRequestBuilder<Chunk<R>> {
+        // Coordinators' batches are small and always copied, so that a follower pins only one stream's share of the pool.
+        let pool_bytes = if stream.kind == StreamKind::Records { self.shard.pool_size() } else { 0 };
         let lent = (&self.lent, &stream.lent);
-        let mut request = ReplicateRequestBuilder::new(
-            RpcMessage::begin_replicate(),
-            request_id,
-            lent,
-            self.shard.pool_size(),
-        );
+        let mut request =
+            ReplicateRequestBuilder::new(RpcMessage::begin_replicate(), request_id, lent, pool_bytes);
         let sends_closed =
             traffic == Traffic::CatchUp && self.peers.protocol_to(peer) >= ProtocolVersions::CLOSED_SEGMENTS;
 
@@ -344,13 +356,14 @@ impl<R: Runtime> ReplicaManager<R> {
         peer: PeerCore,
         response: ReplicateResponse,
     ) {
-        let stream = self.streams.borrow().get(&peer).cloned();
-        let Some(stream) = stream else { return };
-        let now = self.context.monotonic();
-
-        let commit_time = self.commit_time(peer.0);
-        let Some((traffic, bytes)) =
-            stream.window.borrow_mut().acknowledge(response.request_id, commit_time, now)
+        let (now, commit_time) = (self.context.monotonic(), self.commit_time(peer.0));
+        let acknowledge = |kind| {
+            let stream = self.streams.borrow().get(&(peer, kind))?.clone();
+            let request = stream.window.borrow_mut().acknowledge(response.request_id, commit_time, now)?;
+            Some((stream, request))
+        };
+        let Some((stream, (traffic, bytes))) =
+            [StreamKind::Records, StreamKind::Coordinators].into_iter().find_map(acknowledge)
         else {
             return;
         };

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use base::{Instant, PartitionKey, Signal};
@@ -18,9 +19,19 @@ const TRANSFER_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// For this long after a replication throttle has held a partition back, the throttle counts as the limit of catch-up.
 const THROTTLED_TIME: Duration = Duration::from_secs(2);
 
+/// Which partitions a stream carries. Coordinators have their own streams, so that an offset commit waits neither for a
+/// window that producers have filled, nor for the disk reads of a lagging topic.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(super) enum StreamKind {
+    #[default]
+    Records,
+    Coordinators,
+}
+
 /// The partitions that wait for one stream, and its requests in flight.
 #[derive(Default)]
 pub(super) struct ReplicationStream {
+    pub(super) kind: StreamKind,
     /// The partitions with a request to send, indexed by [`Traffic`].
     queues: [RefCell<PartitionQueue>; 2],
     pub(super) changed: Signal,
@@ -45,6 +56,10 @@ pub(super) struct ReplicationStream {
 }
 
 impl ReplicationStream {
+    pub(super) fn new(kind: StreamKind, last_request_id: u64) -> Rc<Self> {
+        Rc::new(ReplicationStream { kind, last_request_id: Cell::new(last_request_id), ..Self::default() })
+    }
+
     pub(super) fn queue(&self, traffic: Traffic) -> &RefCell<PartitionQueue> {
         &self.queues[traffic as usize]
     }
