@@ -51,6 +51,8 @@ pub struct MissingRecords {
 /// The replication state of a partition that this broker leads.
 #[derive(Clone, Debug)]
 pub struct LeaderState {
+    /// Whether the partition belongs to an internal topic.
+    pub is_internal: bool,
     epoch: LeaderEpoch,
     leader: NodeId,
     /// The log end offset when this leader epoch began.
@@ -107,6 +109,7 @@ impl LeaderState {
         assert!(high_watermark <= durable, "high watermark {high_watermark} is above durable end {durable}");
         assert!(durable <= epoch_start, "the epoch starts at {epoch_start}, below durable end {durable}");
         LeaderState {
+            is_internal: false,
             epoch,
             leader,
             epoch_start,

@@ -9,10 +9,6 @@ use smallvec::SmallVec;
 
 use super::state::ReplicaManager;
 
-/// On a saturated disk, a batch waits for this many commits: a few rounds of its stream's window, and a switch to
-/// another journal file.
-const COMMITS_PER_LAG: u32 = 16;
-
 /// Kafka's default `replica.lag.time.max.ms`.
 const BUSY_LAG_MAX: Duration = Duration::from_secs(30);
 
@@ -55,11 +51,9 @@ impl<R: Runtime> ReplicaManager<R> {
         };
 
         let commit_time = self.admission.verdict(last).commit_time;
-        let is_hung = commit_time >= liveness.replica_lag_max;
-        if liveness.is_replica_lag_set || is_hung || self.is_slow(last, now) {
-            return liveness.replica_lag_max;
-        }
-        (liveness.replica_lag_max + commit_time * COMMITS_PER_LAG).min(BUSY_LAG_MAX)
+        let is_busy =
+            !commit_time.is_zero() && commit_time < liveness.replica_lag_max && !self.is_slow(last, now);
+        if is_busy && !liveness.is_replica_lag_set { BUSY_LAG_MAX } else { liveness.replica_lag_max }
     }
 
     /// Returns a `saturated` follower for which a partition waits, if another of its in-sync followers has been mostly

@@ -12,6 +12,7 @@ use metadata::{Image, Partition};
 use storage::partition::Role;
 
 use super::state::ReplicaManager;
+use super::stream_state::StreamKind;
 use crate::node::catalog::TopicEntry;
 use crate::node::purgatory::produce::AckError;
 
@@ -132,6 +133,7 @@ impl<R: Runtime> ReplicaManager<R> {
                     let elected_end = self.shard.replica_log().common_end(key, previous, ends.log_end);
                     leader.mark_unclean_election(elected_end.unwrap_or(ends.log_start));
                 }
+                leader.is_internal = entry.internal;
                 leaders.insert(key, leader);
             }
             let leader = leaders.get_mut(&key).expect("the leader state exists or was just inserted");
@@ -183,11 +185,12 @@ impl<R: Runtime> ReplicaManager<R> {
             self.wake(key, leader, || self.context.monotonic());
             leader.advance_log_end(ends.durable, ends.replicable);
             leader.set_log_start(ends.log_start);
-            let ready = leader.ready_followers().map(|peer| (peer, leader.waits_for(peer.0)));
+            let ready =
+                leader.ready_followers().map(|peer| (peer, StreamKind::of(leader), leader.waits_for(peer.0)));
             (ready.collect::<smallvec::SmallVec<[_; 4]>>(), leader.advance_high_watermark())
         };
-        for (peer, is_awaited) in ready {
-            self.replication_stream(peer, self.stream_kind(key)).enqueue(key, is_awaited);
+        for (peer, kind, is_awaited) in ready {
+            self.replication_stream(peer, kind).enqueue(key, is_awaited);
         }
         if let Some(high_watermark) = advanced {
             self.shard.replica_log().raise_high_watermark(key, high_watermark);

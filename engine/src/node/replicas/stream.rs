@@ -43,11 +43,6 @@ type Chunk<R> = <<R as Runtime>::Disk as Disk>::Chunk;
 type PooledEntry<R> = ReplicatePartition<SmallVec<[Slice<Chunk<R>>; 4]>>;
 
 impl<R: Runtime> ReplicaManager<R> {
-    pub(super) fn stream_kind(&self, key: PartitionKey) -> StreamKind {
-        let is_internal = self.context.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.internal);
-        if is_internal { StreamKind::Coordinators } else { StreamKind::Records }
-    }
-
     /// Returns a stream to a peer core, and starts it on first use.
     pub(super) fn replication_stream(
         self: &Rc<Self>,
@@ -184,7 +179,7 @@ impl<R: Runtime> ReplicaManager<R> {
     fn reprobe_followers(&self, peer: PeerCore, stream: &ReplicationStream) {
         let now = self.context.monotonic();
         for (key, leader) in self.leaders.borrow_mut().iter_mut() {
-            if self.stream_kind(*key) != stream.kind {
+            if StreamKind::of(leader) != stream.kind {
                 continue;
             }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base::{Instant, PartitionKey, Signal};
 use cluster::flow::{FollowerSample, PartitionQueue, StreamWindow, Traffic};
-use cluster::replica::LentBuffers;
+use cluster::replica::{LeaderState, LentBuffers};
 
 /// The number of closed segments that one stream transfers concurrently. The follower keeps files open for each.
 /// Partitions that need no closed segment are not limited by this.
@@ -26,6 +26,12 @@ pub(super) enum StreamKind {
     #[default]
     Records,
     Coordinators,
+}
+
+impl StreamKind {
+    pub(super) fn of(leader: &LeaderState) -> Self {
+        if leader.is_internal { StreamKind::Coordinators } else { StreamKind::Records }
+    }
 }
 
 /// The partitions that wait for one stream, and its requests in flight.
