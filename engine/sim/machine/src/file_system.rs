@@ -371,7 +371,12 @@ impl Storage {
             Node::File(inode) if pick(name) => Some((name.clone(), inode.clone())),
             _ => None,
         };
-        self.platter.iter().filter_map(file).collect()
+
+        let mut durable = self.platter.clone();
+        for entry in self.unsure.iter().filter(|entry| entry.synced) {
+            apply_name(&mut durable, &entry.change);
+        }
+        durable.iter().filter_map(file).collect()
     }
 
     /// Corrupts one page of a file on disk. Returns false if there is no such page.
