@@ -53,9 +53,13 @@ impl<R: Runtime> ReplicaManager<R> {
             return stream.clone();
         }
 
+        let lent_to_peer = |kind| Some(self.streams.borrow().get(&(peer, kind))?.lent.clone());
+        let lent = StreamKind::ALL.into_iter().find_map(lent_to_peer).unwrap_or_default();
+
         // Start at a random request ID, because a follower also responds to the other stream, and may still respond to
         // this broker's previous incarnation.
-        let stream = ReplicationStream::new(kind, self.context.runtime.random_id().as_u64_pair().1 >> 1);
+        let stream =
+            ReplicationStream::new(kind, lent, self.context.runtime.random_id().as_u64_pair().1 >> 1);
         self.streams.borrow_mut().insert((peer, kind), stream.clone());
         self.peers.connect_to_peer(peer);
         self.context.runtime.spawn(self.clone().run_replication_stream(peer, stream.clone()));
@@ -203,11 +207,13 @@ impl<R: Runtime> ReplicaManager<R> {
         traffic: Traffic,
         request_id: u64,
     ) -> ReplicateRequestBuilder<Chunk<R>> {
-        // Coordinators' batches are small and always copied, so that a follower pins only one stream's share of the pool.
-        let pool_bytes = if stream.kind == StreamKind::Records { self.shard.pool_size() } else { 0 };
         let lent = (&self.lent, &stream.lent);
-        let mut request =
-            ReplicateRequestBuilder::new(RpcMessage::begin_replicate(), request_id, lent, pool_bytes);
+        let mut request = ReplicateRequestBuilder::new(
+            RpcMessage::begin_replicate(),
+            request_id,
+            lent,
+            self.shard.pool_size(),
+        );
         let sends_closed =
             traffic == Traffic::CatchUp && self.peers.protocol_to(peer) >= ProtocolVersions::CLOSED_SEGMENTS;
 
@@ -357,9 +363,7 @@ impl<R: Runtime> ReplicaManager<R> {
             let request = stream.window.borrow_mut().acknowledge(response.request_id, commit_time, now)?;
             Some((stream, request))
         };
-        let Some((stream, (traffic, bytes))) =
-            [StreamKind::Records, StreamKind::Coordinators].into_iter().find_map(acknowledge)
-        else {
+        let Some((stream, (traffic, bytes))) = StreamKind::ALL.into_iter().find_map(acknowledge) else {
             return;
         };
         stream.last_progress.set(now);

@@ -29,6 +29,8 @@ pub(super) enum StreamKind {
 }
 
 impl StreamKind {
+    pub(super) const ALL: [StreamKind; 2] = [StreamKind::Records, StreamKind::Coordinators];
+
     pub(super) fn of(leader: &LeaderState) -> Self {
         if leader.is_internal { StreamKind::Coordinators } else { StreamKind::Records }
     }
@@ -43,7 +45,7 @@ pub(super) struct ReplicationStream {
     pub(super) changed: Signal,
     /// The partitions that are transferring closed segments, each with the time of its last request.
     segment_transfers: RefCell<BTreeMap<PartitionKey, Instant>>,
-    /// Counts the buffer pool buffers that this stream's requests are using.
+    /// Counts the buffer pool buffers that the requests to this remote core are using.
     pub(super) lent: LentBuffers,
     pub(super) window: RefCell<StreamWindow>,
     pub(super) last_request_id: Cell<u64>,
@@ -62,8 +64,13 @@ pub(super) struct ReplicationStream {
 }
 
 impl ReplicationStream {
-    pub(super) fn new(kind: StreamKind, last_request_id: u64) -> Rc<Self> {
-        Rc::new(ReplicationStream { kind, last_request_id: Cell::new(last_request_id), ..Self::default() })
+    pub(super) fn new(kind: StreamKind, lent: LentBuffers, last_request_id: u64) -> Rc<Self> {
+        Rc::new(ReplicationStream {
+            kind,
+            lent,
+            last_request_id: Cell::new(last_request_id),
+            ..Self::default()
+        })
     }
 
     pub(super) fn queue(&self, traffic: Traffic) -> &RefCell<PartitionQueue> {
