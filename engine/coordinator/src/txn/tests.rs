@@ -284,6 +284,27 @@ fn queued_request_times_out_while_markers_are_pending() {
 }
 
 #[test]
+fn an_init_that_waited_for_a_producer_id_does_not_fence_a_newer_producer() {
+    let init = |new_producer_id| TxnOperation::InitProducerId {
+        timeout_ms: TIMEOUT_MS,
+        expected: None,
+        new_producer_id,
+    };
+    let mut harness = Harness::new();
+    let delayed = harness.submit(init(None));
+    assert_eq!(harness.take_response(delayed), Err(TransactionError::NeedsProducerId));
+
+    let producer = harness.init(None).unwrap();
+    let while_idle = harness.submit(init(Some(5)));
+    assert_eq!(harness.take_response(while_idle), Err(TransactionError::ConcurrentTransactions));
+
+    harness.add(producer, 0, false).unwrap();
+    let while_open = harness.submit(init(Some(6)));
+    assert_eq!(harness.take_response(while_open), Err(TransactionError::ConcurrentTransactions));
+    assert_eq!(harness.end(producer, true, false), Ok(producer));
+}
+
+#[test]
 fn epoch_exhaustion_rotates_the_producer_id() {
     for bump_epoch in [false, true] {
         let mut harness = Harness::new();
@@ -452,7 +473,11 @@ fn a_transaction_always_ends_once_with_the_decided_outcome() {
             harness.new_producer_id += 1;
             let (new_producer_id, bump_epoch) = (Some(harness.new_producer_id), rng.below(2) == 0);
             let operation = match rng.below(10) {
-                0 => TxnOperation::InitProducerId { timeout_ms: TIMEOUT_MS, expected: None, new_producer_id },
+                0 => TxnOperation::InitProducerId {
+                    timeout_ms: TIMEOUT_MS,
+                    expected: None,
+                    new_producer_id: new_producer_id.filter(|_| harness.coordinator.describe(&id).is_none()),
+                },
                 1 => TxnOperation::InitProducerId {
                     timeout_ms: TIMEOUT_MS,
                     expected: Some(producer),

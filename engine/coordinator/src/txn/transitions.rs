@@ -56,6 +56,16 @@ pub(super) fn init_producer_id(
             client_version: 0,
         }));
     };
+
+    // A request leaves the id's queue while it waits for a producer id, which takes seconds during a quorum outage.
+    // If that producer id is no longer needed, another request has overtaken this one, usually the client's own retry.
+    // Do not fence that producer. A client that is still waiting retries.
+    let needs_producer_id =
+        old.is_exhausted() && old.state != TxnState::Ongoing && !old.state.is_completing();
+    if expected.is_none() && new_producer_id.is_some() && !needs_producer_id {
+        return Err(TransactionError::ConcurrentTransactions);
+    }
+
     if let Some(expected) = expected {
         // A producer that exhausted its epochs may have missed the response with its new producer id.
         let was_rotated = expected.id == old.previous_producer_id && expected.epoch >= EPOCH_LAST;
