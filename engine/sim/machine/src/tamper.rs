@@ -88,8 +88,7 @@ impl World {
     }
 
     /// Returns the names and contents of the files that `pick` accepts, as a running process would read them. Unlike
-    /// [`World::files`], this includes all directory changes: that method omits even a durable change while an
-    /// earlier change is not durable.
+    /// [`World::files`], this includes the directory changes that are not durable.
     #[must_use]
     pub fn visible_files(&self, pick: impl Fn(&str) -> bool) -> Vec<(String, Vec<u8>)> {
         let storage = self.volume.storage.borrow();
