@@ -100,6 +100,7 @@ impl PartitionState {
 
     /// The recorded log directory of the replica on `node`.
     #[must_use]
+    #[inline]
     pub fn directory_entry(&self, node: NodeId) -> Option<&ReplicaDirectory> {
         self.directories.iter().find(|replica| replica.node == node)
     }

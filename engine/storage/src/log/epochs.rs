@@ -60,12 +60,14 @@ impl LeaderEpochs {
 
     /// Returns the newest epoch.
     #[must_use]
+    #[inline]
     pub fn latest(&self) -> Option<LeaderEpoch> {
         self.list.last().map(|e| e.epoch)
     }
 
     /// Returns the epoch of the record at `offset`, or `None` if the offset precedes the first known epoch.
     #[must_use]
+    #[inline]
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.list.partition_point(|e| e.start <= offset);
         after.checked_sub(1).map(|i| self.list[i].epoch)

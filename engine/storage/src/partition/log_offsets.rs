@@ -51,31 +51,37 @@ impl LogOffsets {
     }
 
     /// The first retained offset.
+    #[inline]
     pub(crate) fn log_start(&self) -> Offset {
         self.log_start
     }
 
     /// The exclusive upper bound for `read_committed` consumers.
+    #[inline]
     pub(crate) fn last_stable(&self) -> Offset {
         self.last_stable
     }
 
     /// The exclusive upper bound for consumers.
+    #[inline]
     pub(crate) fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
     /// The offset below which records meet the topic's durability mode on this broker.
+    #[inline]
     pub(crate) fn durable(&self) -> Offset {
         self.durable
     }
 
     /// The offset below which records are in segments.
+    #[inline]
     pub(super) fn written(&self) -> Offset {
         self.written
     }
 
     /// The offset of the next record.
+    #[inline]
     pub(crate) fn log_end(&self) -> Offset {
         self.log_end
     }
@@ -145,6 +151,7 @@ impl LogOffsets {
     }
 
     /// Asserts the order given in the module documentation.
+    #[inline]
     fn check(&self) {
         let LogOffsets { log_start, last_stable, high_watermark, durable, written, log_end } = *self;
         let ordered = log_start <= last_stable

@@ -61,6 +61,7 @@ impl MaintenanceSchedule {
         self.segment_to_close = Some(base);
     }
 
+    #[inline]
     pub(super) fn is_roll_requested(&self, base: Offset) -> bool {
         self.segment_to_close == Some(base)
     }

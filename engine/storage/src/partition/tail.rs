@@ -131,6 +131,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
         Tail { batches: VecDeque::new(), first_offset: None, written: 0, unwritten_bytes: 0 }
     }
 
+    #[inline]
     pub(crate) fn push(&mut self, batch: TailBatch<C>) {
         if let Some(last) = self.batches.back() {
             assert!(last.last_offset < batch.base_offset, "batch offsets must increase");
@@ -273,6 +274,7 @@ impl TailFrames {
         self.spare.pop().unwrap_or_default()
     }
 
+    #[inline]
     pub(crate) fn push(&mut self, sequence: u64, slots: Vec<u32>, bytes: usize, memory_bytes: usize) {
         // No batch refers to the buffers of a frame that holds only other entries.
         let memory_bytes = if slots.is_empty() { 0 } else { memory_bytes };

@@ -39,6 +39,7 @@ impl TombstoneGuard {
     }
 
     /// Whether the log has every tombstone and marker from `offset` on.
+    #[inline]
     pub(crate) fn is_complete_from(&self, offset: Offset) -> bool {
         offset >= self.complete_from
     }

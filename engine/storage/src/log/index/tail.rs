@@ -306,6 +306,7 @@ impl IndexTail {
 
     /// Returns the segment's base offset.
     #[must_use]
+    #[inline]
     pub fn base(&self) -> Offset {
         self.base
     }

@@ -45,6 +45,7 @@ impl DisplacedBatches {
     }
 
     /// Drops the batches that are no longer needed. `written` is the end offset of the data in segments.
+    #[inline]
     pub(super) fn settle(&mut self, high_watermark: Offset, written: Offset) {
         while let Some(oldest) = self.oldest
             && oldest < written

@@ -23,24 +23,29 @@ pub(super) struct ProducerEntries {
 }
 
 impl ProducerEntries {
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.resident.len() + self.evicted.len()
     }
 
+    #[inline]
     pub(super) fn resident_len(&self) -> usize {
         self.resident.len()
     }
 
     /// Returns the memory of the entries, including their encoding while a checkpoint is written.
+    #[inline]
     pub(super) fn memory_bytes(&self) -> usize {
         self.resident.len() * PRODUCER_BYTES + self.evicted.memory_bytes() + self.evicted.stored_bytes()
     }
 
     /// Returns an upper bound on the size of the entries in a checkpoint, which no write of a resident producer raises.
+    #[inline]
     pub(super) fn stored_bytes(&self) -> usize {
         self.resident.len() * STORED_ENTRY_BYTES_MAX + self.evicted.stored_bytes()
     }
 
+    #[inline]
     pub(super) fn is_resident(&self, producer: i64) -> bool {
         self.resident.contains_key(&producer)
     }

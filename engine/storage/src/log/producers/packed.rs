@@ -37,15 +37,18 @@ pub(super) struct PackedEntries {
 }
 
 impl PackedEntries {
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.len
     }
 
+    #[inline]
     pub(super) fn memory_bytes(&self) -> usize {
         self.record_bytes + self.blocks.len() * BLOCK_OVERHEAD_BYTES
     }
 
     /// Returns the size of the entries in a checkpoint.
+    #[inline]
     pub(super) fn stored_bytes(&self) -> usize {
         self.stored_bytes
     }

@@ -57,6 +57,7 @@ impl ProducerTable {
 
     /// Returns the number of tracked producers.
     #[must_use]
+    #[inline]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
@@ -191,6 +192,7 @@ impl ProducerTable {
     }
 
     /// Drops the batch history that no checkpoint or truncation can need any more. See [`ProducerTable::settle`].
+    #[inline]
     pub(crate) fn settle_batches(&mut self, high_watermark: Offset, written: Offset) {
         self.displaced.iter_mut().for_each(|displaced| displaced.settle(high_watermark, written));
     }

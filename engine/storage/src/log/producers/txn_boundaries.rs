@@ -232,6 +232,7 @@ impl ProducerTable {
 
     /// Returns the number of open transactions.
     #[must_use]
+    #[inline]
     pub fn open_len(&self) -> usize {
         self.transactions.as_ref().map_or(0, |transactions| transactions.open_len())
     }
@@ -247,6 +248,7 @@ impl ProducerTable {
 
     /// Returns whether the log may contain transactions.
     #[must_use]
+    #[inline]
     pub fn has_transactions(&self) -> bool {
         self.transactions.is_some()
     }

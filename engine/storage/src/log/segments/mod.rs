@@ -169,12 +169,14 @@ impl Segments {
 
     /// Returns the log end offset.
     #[must_use]
+    #[inline]
     pub fn end(&self) -> Offset {
         self.end
     }
 
     /// Returns the location of the end of the active segment.
     #[must_use]
+    #[inline]
     pub fn end_place(&self) -> BatchLocation {
         BatchLocation { segment: self.active().base, position: self.active().bytes }
     }
