@@ -43,6 +43,8 @@ pub struct EpochEnd {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LeaderEpochs {
     list: Vec<EpochStart>,
+    /// A copy of the last entry. Every append reads it, and the list is usually no longer in the CPU cache.
+    latest: Option<EpochStart>,
 }
 
 impl LeaderEpochs {
@@ -62,13 +64,17 @@ impl LeaderEpochs {
     #[must_use]
     #[inline]
     pub fn latest(&self) -> Option<LeaderEpoch> {
-        self.list.last().map(|e| e.epoch)
+        self.latest.map(|e| e.epoch)
     }
 
     /// Returns the epoch of the record at `offset`, or `None` if the offset precedes the first known epoch.
     #[must_use]
     #[inline]
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
+        if self.latest?.start <= offset {
+            return self.latest();
+        }
+
         let after = self.list.partition_point(|e| e.start <= offset);
         after.checked_sub(1).map(|i| self.list[i].epoch)
     }
@@ -80,7 +86,7 @@ impl LeaderEpochs {
         if epoch.0 < 0 || start.0 < 0 {
             return false;
         }
-        if self.list.last().is_some_and(|last| last.epoch == epoch && last.start <= start) {
+        if self.latest.is_some_and(|last| last.epoch == epoch && last.start <= start) {
             return false;
         }
         while self.list.last().is_some_and(|last| last.epoch >= epoch || last.start >= start) {
@@ -90,6 +96,7 @@ impl LeaderEpochs {
             self.list.remove(0);
         }
         self.list.push(EpochStart { epoch, start });
+        self.latest = self.list.last().copied();
         true
     }
 
@@ -115,6 +122,7 @@ impl LeaderEpochs {
         let keep = self.list.partition_point(|e| e.start < end);
         let changed = keep < self.list.len();
         self.list.truncate(keep);
+        self.latest = self.list.last().copied();
         changed
     }
 
@@ -129,6 +137,7 @@ impl LeaderEpochs {
         }
         self.list.drain(..current);
         self.list[0].start = start;
+        self.latest = self.list.last().copied();
         true
     }
 
@@ -164,6 +173,7 @@ impl LeaderEpochs {
                 return Err(malformed(at));
             }
             epochs.list.push(entry);
+            epochs.latest = Some(entry);
         }
         if epochs.list.len() != count {
             return Err(malformed(bytes.len()));
@@ -267,5 +277,26 @@ mod tests {
         }
         assert_eq!(full.as_slice().len(), EPOCHS_MAX);
         assert_eq!(full.as_slice()[0].epoch, LeaderEpoch(1));
+    }
+
+    #[test]
+    fn latest_epoch_follows_every_change() {
+        let mut cache = LeaderEpochs::new();
+        cache.assign(LeaderEpoch(1), Offset(0));
+        cache.assign(LeaderEpoch(4), Offset(10));
+        assert_eq!(cache.epoch_of(Offset(9)), Some(LeaderEpoch(1)));
+        assert_eq!(cache.epoch_of(Offset(10)), Some(LeaderEpoch(4)));
+
+        let mut cache = LeaderEpochs::decode(cache.encode().as_bytes()).expect("it was just encoded");
+        assert_eq!(cache.latest(), Some(LeaderEpoch(4)));
+
+        cache.truncate_from_end(Offset(10));
+        assert_eq!(cache.latest(), Some(LeaderEpoch(1)));
+
+        cache.truncate_from_start(Offset(5));
+        assert_eq!(cache.epoch_of(Offset(4)), None);
+
+        cache.truncate_from_end(Offset(5));
+        assert_eq!(cache.latest(), None);
     }
 }

@@ -41,9 +41,8 @@ pub struct ProducerTable {
     pub(super) dropped: u64,
     /// The rejected batches of unknown producers, whose retries must be appended before their later batches.
     pub(crate) refused: RefusedBatches,
-    /// The older batches that were displaced from the producers' entries. `None` until a producer has sent more batches
-    /// than its entry holds.
-    displaced: Option<Box<DisplacedBatches>>,
+    /// The older batches that were displaced from the producers' entries.
+    displaced: DisplacedBatches,
     /// `None` if the partition has never had a transaction.
     pub(super) transactions: Option<Box<Transactions>>,
 }
@@ -169,11 +168,7 @@ impl ProducerTable {
         if entry.batches.last().is_none_or(|last| last.last_offset < memo.last_offset)
             && let Some(batch) = entry.remember(memo)
         {
-            self.displaced.get_or_insert_default().push(DisplacedBatch {
-                producer,
-                batch,
-                by: memo.last_offset,
-            });
+            self.displaced.push(DisplacedBatch { producer, batch, by: memo.last_offset });
         }
     }
 
@@ -194,23 +189,21 @@ impl ProducerTable {
     /// Drops the batch history that no checkpoint or truncation can need any more. See [`ProducerTable::settle`].
     #[inline]
     pub(crate) fn settle_batches(&mut self, high_watermark: Offset, written: Offset) {
-        self.displaced.iter_mut().for_each(|displaced| displaced.settle(high_watermark, written));
+        self.displaced.settle(high_watermark, written);
     }
 
     /// Drops the older batches that are remembered for removed producers. If such a producer returned, its batch
     /// history would have a gap.
     pub(super) fn release_removed(&mut self) {
         let entries = &self.entries;
-        self.displaced
-            .iter_mut()
-            .for_each(|displaced| displaced.retain(|producer| entries.contains(producer)));
+        self.displaced.retain(|producer| entries.contains(producer));
     }
 
     /// Returns the batches that appends at or above `offset` displaced from the producers' entries, grouped by producer
     /// and oldest first.
     fn displaced_from(&self, offset: Offset) -> FxHashMap<i64, Vec<BatchMetadata>> {
         let mut batches: FxHashMap<i64, Vec<BatchMetadata>> = FxHashMap::default();
-        for pushed in self.displaced.iter().flat_map(|displaced| displaced.from(offset)) {
+        for pushed in self.displaced.from(offset) {
             batches.entry(pushed.producer).or_default().push(pushed.batch);
         }
         batches

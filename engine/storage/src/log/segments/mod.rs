@@ -27,6 +27,10 @@ pub struct Segment {
 }
 
 impl Segment {
+    fn empty(base: Offset, now: Now) -> Segment {
+        Segment { base, bytes: 0, max: IndexInterval::new(base).max(), last_append: now.wall }
+    }
+
     /// Returns the timestamp that retention uses, in milliseconds.
     #[must_use]
     pub fn largest_timestamp(&self) -> i64 {
@@ -138,7 +142,9 @@ pub enum Applied {
 /// | 36 each | Base offset (8), size (4), maximum timestamp (8), its offset (8), last append time (8) |
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Segments {
-    list: VecDeque<Segment>,
+    closed: VecDeque<Segment>,
+    /// Stored inline, because every append and every commit reads it.
+    active: Segment,
     end: Offset,
     seed: u64,
     active_created: WallMs,
@@ -154,17 +160,15 @@ impl Segments {
     /// jitter, so that partitions that were created together do not roll their segments at the same time.
     #[must_use]
     pub fn new(base: Offset, now: Now, seed: u64) -> Segments {
-        let mut segments = Segments {
-            // Allocate space for only one segment, because on a broker with many partitions most have only one.
-            list: VecDeque::with_capacity(1),
+        Segments {
+            closed: VecDeque::new(),
+            active: Segment::empty(base, now),
             end: base,
             seed,
             active_created: now.wall,
             active_first_timestamp: NO_TIMESTAMP,
             active_pace: IndexInterval::new(base),
-        };
-        segments.open(now);
-        segments
+        }
     }
 
     /// Returns the log end offset.
@@ -185,7 +189,7 @@ impl Segments {
     #[must_use]
     #[inline]
     pub fn active(&self) -> &Segment {
-        self.list.back().expect("there is always an active segment")
+        &self.active
     }
 
     /// Returns when the active segment was started.
@@ -201,35 +205,40 @@ impl Segments {
 
     /// Returns all segments, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Segment> + ExactSizeIterator {
-        self.list.iter()
+        (0..self.len()).map(|index| self.closed.get(index).unwrap_or(&self.active))
     }
 
     /// Returns the number of segments.
     #[must_use]
     #[expect(clippy::len_without_is_empty, reason = "there is always an active segment")]
     pub fn len(&self) -> usize {
-        self.list.len()
+        self.closed.len() + 1
     }
 
     /// Returns the size of the whole log in bytes.
     #[must_use]
     #[inline]
     pub fn bytes(&self) -> u64 {
-        self.list.iter().map(|s| u64::from(s.bytes)).sum()
+        self.closed.iter().map(|s| u64::from(s.bytes)).sum::<u64>() + u64::from(self.active.bytes)
     }
 
     /// Returns the segment that contains `offset`. Any offset from the active segment's base on maps to the active
     /// segment.
     #[must_use]
     pub fn find(&self, offset: Offset) -> Option<&Segment> {
-        let after = self.list.partition_point(|s| s.base <= offset);
-        after.checked_sub(1).map(|i| &self.list[i])
+        if offset >= self.active.base {
+            return Some(&self.active);
+        }
+
+        let after = self.closed.partition_point(|s| s.base <= offset);
+        after.checked_sub(1).map(|i| &self.closed[i])
     }
 
     /// Returns the segment after the one that starts at `base`.
     #[must_use]
     pub fn after(&self, base: Offset) -> Option<&Segment> {
-        self.list.get(self.list.partition_point(|s| s.base <= base))
+        let next_closed = self.closed.get(self.closed.partition_point(|s| s.base <= base));
+        next_closed.or((base < self.active.base).then_some(&self.active))
     }
 
     /// Returns the exclusive end offset of the segment that starts at `base`.
@@ -327,7 +336,7 @@ impl Segments {
         }
         self.end = header.next_offset();
         let max = self.active_pace.max();
-        let active = self.list.back_mut().expect("there is always an active segment");
+        let active = &mut self.active;
         (active.bytes, active.max, active.last_append) = (size, max, now.wall);
         Ok(if rolls { Applied::Rolled } else { Applied::Grew })
     }
@@ -345,7 +354,7 @@ impl Segments {
     /// # Panics
     /// If the active segment is not empty, or has a different base offset.
     pub fn adopt(&mut self, segment: Segment, end: Offset, now: Now) {
-        let active = self.list.back_mut().expect("there is always an active segment");
+        let active = &mut self.active;
         assert!(
             active.bytes == 0 && active.base == segment.base && segment.base < end,
             "{segment:?} for {active:?}"
@@ -371,11 +380,15 @@ impl Segments {
         assert!(end <= self.end, "cannot truncate to {end}, past the log end {}", self.end);
         self.end = end;
         let Some((index, bytes)) = last else {
-            self.list.clear();
-            return self.open(now);
+            *self = Segments::new(end, now, self.seed);
+            return;
         };
-        self.list.truncate(self.list.partition_point(|s| s.base <= index.base()));
-        let active = self.list.back_mut().expect("the indexed segment exists");
+
+        while self.active.base > index.base() {
+            self.active = self.closed.pop_back().expect("the indexed segment exists");
+        }
+
+        let active = &mut self.active;
         assert!(
             active.base == index.base() && active.base < end,
             "segment {} must match its index and start below {end}",
@@ -389,21 +402,21 @@ impl Segments {
     /// Replaces the closed segments that start in `segment.base..end` with `segment`. Repeating the call has no
     /// further effect. Returns false if no such segment exists, or if the range includes the active segment.
     pub fn replace(&mut self, segment: &Segment, end: Offset) -> bool {
-        let first = self.list.partition_point(|s| s.base < segment.base);
-        let behind = self.list.partition_point(|s| s.base < end);
+        let first = self.closed.partition_point(|s| s.base < segment.base);
+        let behind = self.closed.partition_point(|s| s.base < end);
         // The active segment is never replaced.
-        if first == behind || behind == self.list.len() {
+        if first == behind || self.active.base < end {
             return false;
         }
-        self.list[first] = segment.clone();
-        self.list.drain(first + 1..behind);
+        self.closed[first] = segment.clone();
+        self.closed.drain(first + 1..behind);
         true
     }
 
     /// Removes and returns the segments that start before `base`, oldest first. The active segment is never removed.
     pub fn drop_before(&mut self, base: Offset) -> Vec<Segment> {
-        let count = self.list.partition_point(|s| s.base < base).min(self.list.len() - 1);
-        self.list.drain(..count).collect()
+        let count = self.closed.partition_point(|s| s.base < base);
+        self.closed.drain(..count).collect()
     }
 
     /// Appends the checkpoint encoding to `out`.
@@ -414,8 +427,8 @@ impl Segments {
         out.extend(self.active_created.0.to_be_bytes());
         out.extend(self.active_first_timestamp.to_be_bytes());
         self.active_pace.encode(out);
-        out.extend((self.list.len() as u32).to_be_bytes());
-        for segment in &self.list {
+        out.extend((self.len() as u32).to_be_bytes());
+        for segment in self.iter() {
             out.extend(segment.base.0.to_be_bytes());
             out.extend(segment.bytes.to_be_bytes());
             out.extend(segment.max.timestamp.to_be_bytes());
@@ -457,10 +470,11 @@ impl Segments {
             }
             list.push_back(segment);
         }
-        if list.is_empty() {
-            return Err(from.malformed("segment count"));
-        }
-        let segments = Segments { list, end, seed, active_created, active_first_timestamp, active_pace };
+
+        let Some(active) = list.pop_back() else { return Err(from.malformed("segment count")) };
+        list.shrink_to_fit();
+        let segments =
+            Segments { closed: list, active, end, seed, active_created, active_first_timestamp, active_pace };
         Ok((segments, from.at()))
     }
 
@@ -468,12 +482,7 @@ impl Segments {
         self.active_created = now.wall;
         self.active_first_timestamp = NO_TIMESTAMP;
         self.active_pace = IndexInterval::new(self.end);
-        self.list.push_back(Segment {
-            base: self.end,
-            bytes: 0,
-            max: self.active_pace.max(),
-            last_append: now.wall,
-        });
+        self.closed.push_back(std::mem::replace(&mut self.active, Segment::empty(self.end, now)));
     }
 
     /// Returns how much earlier than `segment.ms` the segment at `base` rolls. The value is deterministic.

@@ -191,3 +191,24 @@ fn replace_is_idempotent_and_never_replaces_the_active_segment() {
     assert_eq!(bases(&segments), [6]);
     assert_eq!(segments.end(), Offset(8));
 }
+
+#[test]
+fn lookups_cover_closed_and_active_segments() {
+    let now = Now::default();
+    let mut log = Segments::new(Offset(2), now, 0);
+    for base in [2, 4] {
+        log.adopt(Segment { bytes: 100, ..Segment::empty(Offset(base), now) }, Offset(base + 2), now);
+    }
+    assert_eq!(log.iter().map(|s| s.base.0).collect::<Vec<_>>(), [2, 4, 6]);
+
+    for offset in (0..8).map(Offset) {
+        assert_eq!(log.find(offset), log.iter().rfind(|s| s.base <= offset));
+        assert_eq!(log.after(offset), log.iter().find(|s| s.base > offset));
+    }
+
+    let merged = Segment::empty(Offset(2), now);
+    assert!(!log.replace(&merged, Offset(7)), "the range includes the active segment");
+    assert!(log.replace(&merged, Offset(6)));
+    assert_eq!(log.drop_before(Offset(9)), [merged]);
+    assert_eq!((log.len(), log.active().base), (1, Offset(6)));
+}
