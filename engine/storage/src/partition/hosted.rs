@@ -32,45 +32,46 @@ use crate::log::{CorruptRanges, LeaderEpochs, ProducerTable, Segments};
 ///
 /// The fields that describe the log must agree with each other, so only this module's methods change them. Fields
 /// whose types enforce their own invariants are accessible to other modules; see `access.rs`.
+///
+/// The fields are laid out in this order, so that a batch touches few cache lines.
+#[repr(C)]
 pub(crate) struct Partition<D: Disk> {
-    // Identity and assignment.
-    pub(super) key: PartitionKey,
-    pub(super) generation: u32,
+    // Used for every batch.
+    pub(super) offsets: LogOffsets,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) role: Role,
+    /// The high watermark or log start offset has advanced, and the change has not been reported yet.
+    pub(super) has_unreported_change: bool,
+    pub(super) write_queues: WriteQueueMembership,
+    pub(super) settings: Rc<TopicSettings>,
+    pub(super) key: PartitionKey,
+    pub(super) generation: u32,
+    pub(super) quiescence: Quiescence,
+    pub(super) journal: PartitionLane,
+    pub(super) epochs: LeaderEpochs,
+    pub(super) health: ReplicaHealth,
+    pub(super) appends: AppendHistory,
+    pub(super) tombstones: TombstoneGuard,
+    pub(super) persisted_hw: HighWatermarkPersistence,
+    pub(super) in_flight: InFlightBatches<D::Chunk>,
+    pub(super) tail: Tail<D::Chunk>,
+    pub(super) head: Segments,
+    pub(super) producers: ProducerTable,
+    pub(super) written: Segments,
+    pub(super) segment: ActiveSegment<D>,
+    pub(super) schedule: MaintenanceSchedule,
+
+    // Used by reads from disk and by maintenance.
     /// The log end offset when this broker became leader. An earlier leader may already have served every record
     /// below it to consumers.
     pub(super) leader_start_offset: Offset,
-    pub(super) settings: Rc<TopicSettings>,
-
-    // The log.
-    pub(super) offsets: LogOffsets,
-    pub(super) head: Segments,
-    pub(super) written: Segments,
-    pub(super) segment: ActiveSegment<D>,
-    pub(super) tail: Tail<D::Chunk>,
-    pub(super) in_flight: InFlightBatches<D::Chunk>,
-    pub(super) epochs: LeaderEpochs,
-    pub(super) producers: ProducerTable,
     pub(super) aborted: AbortedIndexes,
     pub(super) deferred: DeferredRanges,
     pub(super) gaps: bool,
     pub(super) cleaned: Offset,
-    pub(super) appends: AppendHistory,
-    pub(super) persisted_hw: HighWatermarkPersistence,
-    /// The high watermark or log start offset has advanced, and the change has not been reported yet.
-    pub(super) has_unreported_change: bool,
-
-    // Fields whose types enforce their own invariants.
-    pub(super) health: ReplicaHealth,
     pub(super) locks: PartitionLocks,
-    pub(super) quiescence: Quiescence,
     pub(super) files: FileRevision,
-    pub(super) journal: PartitionLane,
-    pub(super) write_queues: WriteQueueMembership,
-    pub(super) schedule: MaintenanceSchedule,
     pub(super) corrupt_ranges: CorruptRanges,
-    pub(super) tombstones: TombstoneGuard,
     pub(super) cursors: ReadCursors,
     pub(super) probes: ProbeBudget,
 }

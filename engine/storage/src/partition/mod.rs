@@ -10,6 +10,7 @@
 //! | `hosted` | the `Partition` type: how it is created, rebuilt and stored, and its invariants |
 //! | `access` | read access to a partition, and the parts that other modules may change directly |
 //! | `append` | how a batch is appended, made durable and evicted |
+//! | `prefetch` | loading a partition into the CPU cache before it is used |
 //! | `replication` | changes of the role, the leader epoch and the high watermark |
 //! | `active_segment` | opening, preallocating, flushing, sealing and rolling the active segment |
 //! | `maintenance` | the changes made by retention, compaction and backfill |
@@ -50,6 +51,7 @@ pub(crate) mod locks;
 pub(crate) mod log_offsets;
 mod maintenance;
 pub(crate) mod next_write;
+pub(crate) mod prefetch;
 pub(crate) mod probes;
 pub(crate) mod quiescence;
 mod replay;

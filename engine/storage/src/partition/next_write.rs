@@ -177,32 +177,11 @@ impl<D: Disk> Partition<D> {
             return SegmentWriteStep::Roll;
         }
         assert!(u64::from(first.position) == self.segment.size(), "{}: gap in the segment", self.key);
-        let (mut bytes, mut unplaced_bytes) = (0, 0);
-        for batch in self.tail.unwritten() {
-            let batch_bytes = batch.bytes as usize;
-            let can_gather = match write.extent_bytes {
-                0 => batch.segment == base && (bytes == 0 || bytes + batch_bytes <= GATHER_BYTES),
-                // Once an extent has been gathered, only further batches of that extent are contiguous with the
-                // gathered data.
-                _ => batch.layout == TailBatchLayout::JoinedExtent,
-            };
-            if !can_gather {
-                break;
-            }
-            bytes += batch_bytes;
-            write.batches.push((batch.header(), BatchLocation { segment: base, position: batch.position }));
-            let unplaced = batch.unwritten_parts();
-            if write.extent_bytes == 0 {
-                unplaced_bytes += unplaced.first.iter().map(|slice| slice.len()).sum::<usize>();
-                write.slices.extend(unplaced.first);
-            }
-            write.sources.extend(batch.source.map(|source| (source, batch.bytes)));
-            write.extent_bytes += unplaced.extent_bytes;
-            write.last = unplaced.last;
-        }
-        write.bytes = bytes;
+
+        let unplaced_bytes = self.gather(write);
         write.open.clear();
         write.open.extend_from_slice(&self.segment.open);
+
         if write.open.len() + unplaced_bytes < BLOCK
             && write.extent_bytes == 0
             && self.appends.largest_extent_bytes == 0
@@ -214,6 +193,52 @@ impl<D: Disk> Partition<D> {
             return SegmentWriteStep::SyncDirectory(FileName::partition_dir(self.key));
         }
         SegmentWriteStep::Write { file, at: self.segment.aligned }
+    }
+
+    /// Adds the batches that one write can cover to `write`. Returns the size of `write.slices` in bytes.
+    fn gather(&self, write: &mut GatheredWrite<D::Chunk>) -> usize {
+        let base = self.segment.index.base();
+        let (mut count, mut bytes, mut unplaced_bytes) = (0, 0, 0);
+        for batch in self.tail.unwritten() {
+            let batch_bytes = batch.bytes as usize;
+            let can_gather = match write.extent_bytes {
+                0 => batch.segment == base && (bytes == 0 || bytes + batch_bytes <= GATHER_BYTES),
+                // Once an extent has been gathered, only further batches of that extent are contiguous with the
+                // gathered data.
+                _ => batch.layout == TailBatchLayout::JoinedExtent,
+            };
+            if !can_gather {
+                break;
+            }
+
+            count += 1;
+            bytes += batch_bytes;
+            write.sources.extend(batch.source.map(|source| (source, batch.bytes)));
+            if batch.layout == TailBatchLayout::Whole {
+                unplaced_bytes += batch_bytes;
+                write.slices.extend_from_slice(&batch.slices);
+                continue;
+            }
+
+            let unplaced = batch.unwritten_parts();
+            if write.extent_bytes == 0 {
+                unplaced_bytes += unplaced.first.iter().map(|slice| slice.len()).sum::<usize>();
+                write.slices.extend(unplaced.first);
+            }
+            write.extent_bytes += unplaced.extent_bytes;
+            write.last = unplaced.last;
+        }
+        write.bytes = bytes;
+
+        // Each header is in a different journal frame, which has left the CPU cache by now.
+        self.tail.prefetch_headers(count);
+        write.batches.extend(
+            self.tail
+                .unwritten()
+                .take(count)
+                .map(|batch| (batch.header(), BatchLocation { segment: base, position: batch.position })),
+        );
+        unplaced_bytes
     }
 
     /// Fills `out` from the partial last block followed by the unwritten batches, skipping the first `skip` bytes.

@@ -1,6 +1,7 @@
 //! The newest durable batches of each partition in memory, and their eviction.
 
 use std::collections::VecDeque;
+use std::hint::black_box;
 use std::ops::Deref;
 
 use base::Offset;
@@ -54,7 +55,7 @@ pub(crate) struct UnwrittenParts<C> {
 }
 
 impl<C: Clone + Deref<Target = [u8]>> TailBatch<C> {
-    /// Returns the batch header. This is inlined so that the CPU cache misses for consecutive batches can overlap.
+    /// Returns the batch header.
     #[inline]
     pub(crate) fn header(&self) -> BatchHeader {
         match self.slices.first().and_then(|slice| BatchHeader::peek(slice)) {
@@ -139,6 +140,26 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
         self.unwritten_bytes += batch.bytes as usize;
         self.first_offset.get_or_insert(batch.base_offset);
         self.batches.push_back(batch);
+    }
+
+    /// Loads what [`Tail::push`] reads into the CPU cache.
+    #[inline]
+    pub(super) fn prefetch_newest(&self) {
+        black_box(self.batches.back().map(|batch| (batch.last_offset, batch.layout)));
+    }
+
+    /// Loads what the eviction of one batch reads into the CPU cache.
+    #[inline]
+    pub(super) fn prefetch_oldest(&self) {
+        black_box(self.batches.front().map(|batch| (batch.sequence, batch.slices.len())));
+        black_box(self.batches.get(1).map(|batch| (batch.sequence, batch.base_offset)));
+    }
+
+    /// Loads the headers of the first `count` unwritten batches into the CPU cache.
+    pub(super) fn prefetch_headers(&self, count: usize) {
+        for slice in self.unwritten().take(count).filter_map(|batch| batch.slices.first()) {
+            black_box(slice.get(..HEADER_BYTES).map(|header| (header[0], header[HEADER_BYTES - 1])));
+        }
     }
 
     pub(crate) fn unwritten_bytes(&self) -> usize {
@@ -274,7 +295,6 @@ impl TailFrames {
         self.spare.pop().unwrap_or_default()
     }
 
-    #[inline]
     pub(crate) fn push(&mut self, sequence: u64, slots: Vec<u32>, bytes: usize, memory_bytes: usize) {
         // No batch refers to the buffers of a frame that holds only other entries.
         let memory_bytes = if slots.is_empty() { 0 } else { memory_bytes };

@@ -39,6 +39,11 @@ pub(super) struct DisplacedBatches {
 }
 
 impl DisplacedBatches {
+    /// Loads the end of the queue into the CPU cache.
+    pub(super) fn prefetch_end(&self) {
+        std::hint::black_box(self.batches.back().map(|last| last.by));
+    }
+
     pub(super) fn push(&mut self, pushed: DisplacedBatch) {
         self.oldest.get_or_insert(pushed.by);
         self.batches.push_back(pushed);

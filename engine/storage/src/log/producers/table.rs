@@ -160,6 +160,9 @@ impl ProducerTable {
     }
 
     fn remember(&mut self, producer: i64, header: &BatchHeader) {
+        // This cache miss overlaps with the one on the producer's entry.
+        self.displaced.prefetch_end();
+
         let memo = BatchMetadata::of(header);
         let entry = self.entries.load(producer, || ProducerEntry::new(memo.epoch));
         if entry.last().is_none() {

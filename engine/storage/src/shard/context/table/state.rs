@@ -240,8 +240,31 @@ impl<D: Disk> Partitions<D> {
         self.partitions.get(slot as usize)?.as_deref().map(|p| p.key())
     }
 
+    /// Returns a partition's slot. Every append starts here, so this also prefetches the partition.
     pub(in crate::shard) fn slot(&self, key: PartitionKey) -> Option<u32> {
-        self.by_key.get(&key).copied()
+        let slot = *self.by_key.get(&key)?;
+        self.prefetch([slot], Partition::prefetch_for_append);
+        Some(slot)
+    }
+
+    /// Calls `load` for the partitions in `slots`, in a loop that is short enough for their cache misses to overlap.
+    #[inline]
+    pub(in crate::shard) fn prefetch(
+        &self,
+        slots: impl IntoIterator<Item = u32>,
+        load: impl Fn(&Partition<D>),
+    ) {
+        for slot in slots {
+            if let Some(Some(partition)) = self.partitions.get(slot as usize) {
+                load(partition);
+            }
+        }
+    }
+
+    /// Calls [`Partition::evict_tail`] if the partition is still hosted. Eviction changes nothing that observers see, so
+    /// they are not checked.
+    pub(in crate::shard) fn evict_tail(&mut self, slot: u32, sequence: u64) -> bool {
+        self.partitions[slot as usize].as_deref_mut().is_none_or(|p| p.evict_tail(sequence))
     }
 
     pub(in crate::shard) fn partition(&mut self, slot: u32) -> Option<&mut Partition<D>> {
@@ -250,7 +273,7 @@ impl<D: Disk> Partitions<D> {
     }
 
     pub(in crate::shard) fn by_key(&self, key: PartitionKey) -> Option<&Partition<D>> {
-        self.partitions.get(self.slot(key)? as usize)?.as_deref()
+        self.partitions.get(*self.by_key.get(&key)? as usize)?.as_deref()
     }
 
     /// Partitions that are corrupt, quarantined or offline.

@@ -4,6 +4,8 @@ use base::io::{BLOCK, Disk, DiskResult, IO_BYTES_MAX, WRITER_SHARE};
 use smallvec::SmallVec;
 
 use super::state::{BufferState, WriteBuffer};
+use crate::partition::hosted::Partition;
+use crate::partition::prefetch::PREFETCH_PARTITIONS;
 use crate::shard::context::table::state::Partitions;
 use crate::shard::read::segment_reader::read_budget::READ_HEADROOM_SHARE;
 
@@ -91,9 +93,13 @@ impl BufferState {
             let sequence = frame.sequence;
             let mut kept = 0;
             for i in 0..frame.slots.len() {
+                if i.is_multiple_of(PREFETCH_PARTITIONS) {
+                    let next = frame.slots[i..].iter().copied().take(PREFETCH_PARTITIONS);
+                    table.prefetch(next, Partition::prefetch_for_eviction);
+                }
+
                 let slot = frame.slots[i];
-                let evicted = table.partition(slot).is_none_or(|p| p.evict_tail(sequence));
-                if !evicted {
+                if !table.evict_tail(slot, sequence) {
                     // Do not schedule an offline partition, which would cause a busy loop. It is retried on the next
                     // tick.
                     if table.partition(slot).is_some_and(|p| !p.health().is_offline()) {
