@@ -145,6 +145,17 @@ impl JournalRing {
         self.active.map(|used| used.file)
     }
 
+    /// Returns the position of the next frame in the active file, or 0 if no file is active.
+    #[must_use]
+    pub fn position(&self) -> u64 {
+        self.active.map_or(0, |used| used.end)
+    }
+
+    /// The free files, in order of use.
+    pub fn free_files(&self) -> impl Iterator<Item = JournalFile> {
+        self.free.iter().copied()
+    }
+
     /// Prevents reuse of the file that [`JournalRing::advance`] has just sealed. The file stays pinned until
     /// [`JournalRing::unpin`], or until the active file has failed and a checkpoint covers the failed file.
     ///

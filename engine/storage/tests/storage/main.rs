@@ -52,3 +52,4 @@ mod unreadable;
 mod void_frames;
 mod write_behind;
 mod write_through;
+mod zero_fill;

@@ -100,14 +100,14 @@ fn new_journal_file_is_zero_filled_in_step_with_the_commits() {
             rig.world.counters().bytes_written.saturating_sub(stats.journal_bytes + stats.segment_bytes)
         };
         let start = written();
-        // The file is created after 8 MiB of frames, and needed after 16 MiB.
-        while rig.shard.stats().journal_bytes < 13 << 20 {
+        // The file is created after 8 MiB of frames, and needed after 16 MiB. Its zeros stay 4 MiB ahead.
+        while rig.shard.stats().journal_bytes < 29 << 20 {
             let before = written();
             rig.produce(1, |_| 0).await;
             let burst = written().saturating_sub(before);
             assert!(burst <= 1 << 20, "{burst} other bytes were written during one request");
         }
-        assert!(written() - start >= 16 << 20, "the file is not ready in time");
+        assert!(written() - start >= (16 * MIB - IO_BYTES_MAX) as u64, "the file is not filled in time");
     });
 }
 

@@ -14,11 +14,13 @@
 //! | `budget` | The token buckets that give each class of I/O its priority and its guaranteed share |
 //! | `congestion` | Detects that a shard's appends queue for disk bandwidth |
 //! | `saturation` | Decides when segment writes are deferred and background work yields |
+//! | `fill_turns` | Limits the zero-filling of journal files over all shards of a disk |
 //! | `shared` | `DiskScheduler`, the state that the shards of one disk share |
 //! | `scheduled_disk` | A shard's disk, which counts and paces its I/O |
 
 pub(in crate::shard) mod budget;
 mod congestion;
+mod fill_turns;
 pub(in crate::shard) mod load;
 mod saturation;
 pub(in crate::shard) mod scheduled_disk;

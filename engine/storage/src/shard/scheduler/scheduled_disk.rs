@@ -12,6 +12,7 @@ use base::io::{Disk, DiskResult, FileName};
 
 use super::budget::{Budget, IoClass};
 use super::congestion::{Commit, CommitWindow, WINDOW};
+use super::fill_turns::FillTurns;
 use super::load::{CommitFlush, Load};
 use super::shared::DiskScheduler;
 
@@ -112,6 +113,11 @@ impl<D: Disk> ScheduledDisk<D> {
     /// Whether the device is said to have no volatile write cache. See [`DiskScheduler::set_write_through`].
     pub(in crate::shard) fn is_write_through(&self) -> bool {
         self.scheduler.get().is_some_and(DiskScheduler::is_write_through)
+    }
+
+    /// The disk's turns for zero-filling, or `None` during recovery.
+    pub(in crate::shard) fn fill_turns(&self) -> Option<&FillTurns> {
+        self.scheduler.get().map(DiskScheduler::fill_turns)
     }
 
     /// The mean size of the shard's recent durable frames.

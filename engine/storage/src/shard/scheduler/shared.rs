@@ -10,6 +10,7 @@ use base::Instant;
 
 use super::budget::{BackgroundShares, Budget, lower_limit};
 use super::congestion::WINDOW;
+use super::fill_turns::FillTurns;
 use super::load::{DiskLimits, Load, Resource};
 use super::saturation::{DiskWindow, Saturation};
 
@@ -24,6 +25,7 @@ pub struct DiskScheduler(Arc<Shared>);
 struct Shared {
     budget: Budget,
     background: BackgroundShares,
+    fill_turns: FillTurns,
     is_write_through: AtomicBool,
     is_saturated: AtomicBool,
     /// When the metadata writes in progress began, or 0.
@@ -99,6 +101,10 @@ impl DiskScheduler {
 
     pub(super) fn background(&self) -> &BackgroundShares {
         &self.0.background
+    }
+
+    pub(super) fn fill_turns(&self) -> &FillTurns {
+        &self.0.fill_turns
     }
 
     pub(super) fn budget(&self) -> &Budget {

@@ -106,7 +106,7 @@ impl<D: Disk> Committer<D> {
                     true => CommitFlush::Free,
                     false => CommitFlush::Charged,
                 };
-                let persist = pin!(self.persist_durable(&flight, &file, location.position, flush));
+                let persist = pin!(self.persist_durable(&flight, &file, location, flush));
                 self.env.disk.watch_commit(buffers, flush, persist).await
             }
             Lane::Relaxed => self.persist_relaxed(&flight, &file, location, frame.needs_flush).await,
@@ -157,14 +157,16 @@ impl<D: Disk> Committer<D> {
         &self,
         flight: &InFlightFrame<D>,
         file: &D::File,
-        at: u64,
+        location: JournalLocation,
         flush: CommitFlush,
     ) -> DiskResult<Option<FrameTimes>> {
-        let disk = &self.env.disk;
+        let (disk, at) = (&self.env.disk, location.position);
         let shares_flush =
             flight.extents.iter().any(|blocks| blocks.in_place) && !planted(Bug::FlushBeforeExtents);
         // Pin in place: this future holds several writes, and each move would copy 8 KiB per frame.
         let journal_write = pin!(async {
+            self.journal.files.until_writable(location.file, at + flight.bytes).await?;
+
             if let [chunk] = &flight.chunks[..]
                 && flush == CommitFlush::Free
                 && !shares_flush

@@ -122,15 +122,17 @@ impl<D: Disk> Committer<D> {
         };
         for (sequence, frame) in &frames {
             let placed = self.journal.files.reserve(lane, *sequence, frame.len());
-            assert!(
-                placed.is_some_and(|(_, position)| position == at),
-                "the new journal file must fit all parked frames"
-            );
+            let (target, position) = placed.expect("the new journal file must fit all parked frames");
+            assert_eq!(position, at, "parked frames must be rewritten without gaps");
+
+            let end = at + frame.len() as u64;
+            self.journal.files.note_write(target.number, end);
+            self.journal.files.until_writable(target.number, end).await?;
             match lane {
                 Lane::Durable => self.buffer.write_padded(&file, at, frame).await?,
                 Lane::Relaxed => self.write_cached(&file, at, frame).await?,
             }
-            at += frame.len() as u64;
+            at = end;
         }
         self.env.disk.flush(&file).await?;
         self.journal.rotator.list_active_file(lane).await;

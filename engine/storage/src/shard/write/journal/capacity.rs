@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use base::io::{Disk, DiskError, DiskResult, IO_BYTES_MAX};
 use base::{Instant, Site, buggify};
-use futures_util::future::join;
+use futures_util::future::join3;
 
 use super::files::JournalFiles;
-use super::fill_pace::FillPace;
 use super::open_frame::OpenFrame;
 use super::progress::LaneProgress;
 use super::relaxed::RelaxedFlusher;
+use super::zero_fill;
 use crate::journal::{FILE_HEADER_BYTES, JournalFile, Lane, PerLane};
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
@@ -78,9 +78,10 @@ impl<D: Disk> JournalCapacity<D> {
         }
     }
 
-    /// Preallocates additional journal files as they are needed, until the shard closes.
+    /// Preallocates and zero-fills additional journal files as they are needed, until the shard closes.
     pub(in crate::shard) async fn run_journal_preallocator(&self) {
-        join(self.preallocate(Lane::Durable), self.preallocate(Lane::Relaxed)).await;
+        let fill = zero_fill::run(&self.env, &self.health, &self.files);
+        join3(self.preallocate(Lane::Durable), self.preallocate(Lane::Relaxed), fill).await;
     }
 
     async fn preallocate(&self, lane: Lane) {
@@ -113,11 +114,8 @@ impl<D: Disk> JournalCapacity<D> {
         // add another file to the ring.
         let is_reduced = lane == Lane::Relaxed && self.file_bytes_min(lane) <= reduced;
         let bytes = if is_reduced { bytes.min(reduced) } else { bytes };
-        let pace = (lane == Lane::Durable).then(|| {
-            let bytes_writable = self.files.ring(lane).bytes_writable();
-            FillPace::new(&self.env, &self.health, bytes_writable, bytes)
-        });
-        let prepared = self.files.add_file(lane, bytes, pace).await;
+
+        let prepared = self.files.add_file(lane, bytes, zero_fill::STEP_BYTES).await;
         self.preallocation_failed[lane].set(prepared.is_err());
         if prepared.is_err() {
             // Wake a checkpoint that expects this file.

@@ -3,11 +3,11 @@
 use std::cell::{Ref, RefCell, RefMut};
 use std::rc::Rc;
 
-use base::io::{DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
+use base::io::{DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, Open};
 use rustc_hash::FxHashMap;
 
-use super::fill_pace::FillPace;
 use super::progress::LaneProgress;
+use super::zero_fill::{FillStep, LEAD_BYTES_MIN, STEP_BYTES, zeros};
 use crate::journal::{JournalFile, JournalRing, Lane, PerLane, file_name, file_number};
 use crate::shard::context::env::ShardEnv;
 use crate::shard::disk::space::state::SpaceMonitor;
@@ -32,9 +32,20 @@ struct LaneFiles<F> {
     handles: FxHashMap<u32, F>,
     /// Where the unwritten file system extents begin in each file that this run created. Older files count as written.
     unwritten_from: FxHashMap<u32, u64>,
+    /// The write of zeros that is in flight or has failed, by file. Such a file gets no further zeros.
+    zero_writes: FxHashMap<u32, ZeroWrite>,
+    /// Whether zeros have changed the active file's metadata since the last commit began.
+    has_unflushed_zeros: bool,
     next_file: u32,
     /// Whether the open frame is waiting for a free journal file.
     starved: bool,
+}
+
+/// A background write of zeros that has not succeeded.
+struct ZeroWrite {
+    at: u64,
+    /// `None` while the write is in flight.
+    error: Option<DiskError>,
 }
 
 impl<F> LaneFiles<F> {
@@ -43,6 +54,8 @@ impl<F> LaneFiles<F> {
             ring: JournalRing::new(),
             handles: FxHashMap::default(),
             unwritten_from: FxHashMap::default(),
+            zero_writes: FxHashMap::default(),
+            has_unflushed_zeros: false,
             next_file: lane.first_file(),
             starved: false,
         }
@@ -98,16 +111,11 @@ impl<D: Disk> JournalFiles<D> {
 
     /// Adds a new file to a lane.
     pub(in crate::shard) async fn prepare_journal(&self, lane: Lane, bytes: u64) -> DiskResult<()> {
-        self.add_file(lane, bytes, None).await
+        self.add_file(lane, bytes, bytes).await
     }
 
-    /// Like [`Self::prepare_journal`], with a `pace` for a file that is not needed yet.
-    pub(super) async fn add_file(
-        &self,
-        lane: Lane,
-        bytes: u64,
-        pace: Option<FillPace<'_, D>>,
-    ) -> DiskResult<()> {
+    /// Like [`Self::prepare_journal`], but leaves all after the first `fill_bytes` to the background fill.
+    pub(super) async fn add_file(&self, lane: Lane, bytes: u64, fill_bytes: u64) -> DiskResult<()> {
         let number = {
             let mut state = self.state_mut(lane);
             state.next_file += 1;
@@ -122,7 +130,7 @@ impl<D: Disk> JournalFiles<D> {
         }
         let handle = self.env.disk.open(&name, Open::OrCreate).await?;
         self.space.record_admitted(bytes);
-        let filled = match self.fill_journal(lane, &handle, &dir, bytes, pace).await {
+        let filled = match self.fill_journal(lane, &handle, &dir, bytes, fill_bytes).await {
             Ok(filled) => filled,
             Err(error) => {
                 self.space.record_if_out_of_space(&error);
@@ -142,52 +150,119 @@ impl<D: Disk> JournalFiles<D> {
     }
 
     /// Allocates a new journal file and makes it durable. Returns how many bytes were zero-filled.
-    ///
-    /// A file of the durable lane is filled with zeros, so that commits do not have to convert unwritten file system
-    /// extents. Zero-filling is skipped while large frames saturate the disk or there is a backlog.
     async fn fill_journal(
         &self,
         lane: Lane,
         handle: &D::File,
         dir: &FileName,
         bytes: u64,
-        pace: Option<FillPace<'_, D>>,
+        fill_bytes: u64,
     ) -> DiskResult<u64> {
         let disk = &self.env.disk;
         disk.allocate(handle, bytes).await?;
-        let lacks_bandwidth = || disk.is_saturated() && disk.mean_frame_bytes() >= UNFILLED_FRAME_BYTES_MIN;
-        let should_fill = || lane == Lane::Durable && !self.state(lane).ring.has_held() && !lacks_bandwidth();
+
         let mut filled = 0;
-        if should_fill() {
-            // A paced fill holds its buffer for seconds, and a large batch may need the whole pool.
-            let mut zeros = disk.take_outside_pool(IO_BYTES_MAX);
-            zeros[..IO_BYTES_MAX].fill(0);
-            let chunk = disk.seal(zeros, IO_BYTES_MAX);
-            let (class, load) = (IoClass::SegmentWrite, Load::writing(IO_BYTES_MAX as u64));
-            for at in (0..bytes).step_by(IO_BYTES_MAX).take_while(|_| should_fill()) {
-                if let Some(pace) = &pace
-                    && !pace.until_due(at, || self.is_lane_starved(lane)).await
-                {
-                    break;
-                }
-                disk.pace(class, load).await;
-                disk.write(handle, at, chunk.clone()).await?;
-                filled = at + IO_BYTES_MAX as u64;
+        if self.should_fill(lane) {
+            let chunk = zeros(&self.env);
+            while filled < fill_bytes && self.should_fill(lane) {
+                disk.pace(IoClass::SegmentWrite, Load::writing(STEP_BYTES)).await;
+                disk.write(handle, filled, chunk.clone()).await?;
+                filled += STEP_BYTES;
             }
         }
+
         disk.flush(handle).await?;
         disk.sync_dir(dir).await?;
         Ok(filled)
     }
 
-    /// Records that a frame is written up to position `end` of a file. Returns whether it only overwrites blocks that
-    /// were written before. The result predicts the commit's cost, and durability does not depend on it.
+    /// Only the durable lane is zero-filled, and not while large frames saturate the disk or there is a backlog.
+    fn should_fill(&self, lane: Lane) -> bool {
+        let disk = &self.env.disk;
+        let lacks_bandwidth = disk.is_saturated() && disk.mean_frame_bytes() >= UNFILLED_FRAME_BYTES_MIN;
+        lane == Lane::Durable && !self.state(lane).ring.has_held() && !lacks_bandwidth
+    }
+
+    /// Returns the range that should be zero-filled next. It is valid until the caller awaits.
+    pub(super) fn next_fill_step(&self) -> Option<FillStep> {
+        if self.progress[Lane::Durable].has_failed() || !self.should_fill(Lane::Durable) {
+            return None;
+        }
+
+        let state = self.state(Lane::Durable);
+        let (active, position) = (state.ring.active(), state.ring.position());
+        let active_bytes = active.map_or(0, |file| file.bytes);
+
+        active.into_iter().chain(state.ring.free_files()).find_map(|file| {
+            let at = *state.unwritten_from.get(&file.number)?;
+            let bytes_before = if Some(file) == active { at } else { active_bytes + at };
+            let lead_bytes = bytes_before.saturating_sub(position);
+
+            // The header may be written at any time. A write to the end would restore the length of a file that
+            // another process has truncated, and so hide the loss.
+            let is_interior = at > 0 && at + STEP_BYTES < file.bytes;
+            let is_ready =
+                state.handles.contains_key(&file.number) && !state.zero_writes.contains_key(&file.number);
+            (is_interior && is_ready && lead_bytes >= LEAD_BYTES_MIN).then_some(FillStep {
+                file: file.number,
+                at,
+                lead_bytes,
+            })
+        })
+    }
+
+    /// Fills the range that [`Self::next_fill_step`] has just returned. It does not flush, because that could consume an
+    /// error that a commit must see.
+    pub(super) async fn write_zeros(&self, FillStep { file, at, .. }: FillStep, chunk: D::Chunk) {
+        let handle = self.open_handle(file).expect("only open files are filled");
+        self.state_mut(Lane::Durable).zero_writes.insert(file, ZeroWrite { at, error: None });
+        let written = self.env.disk.write(&handle, at, chunk).await;
+
+        let mut state = self.state_mut(Lane::Durable);
+        if let Err(error) = written {
+            tracing::warn!(%error, "failed to zero-fill a journal file; commits to the rest of it may be slower");
+            state.zero_writes.entry(file).and_modify(|write| write.error = Some(error));
+        } else {
+            let is_active = state.ring.active().is_some_and(|active| active.number == file);
+            state.has_unflushed_zeros |= is_active;
+            state.zero_writes.remove(&file);
+            state.unwritten_from.entry(file).and_modify(|from| *from = (at + STEP_BYTES).max(*from));
+        }
+        drop(state);
+        self.env.signals.files.notify();
+    }
+
+    /// Waits until no zeros are in flight before position `end` of a file. Call [`Self::note_write`] first.
+    ///
+    /// # Errors
+    /// Fails if such a write has timed out, because it may still reach the disk and replace the frame.
+    pub(in crate::shard) async fn until_writable(&self, number: u32, end: u64) -> DiskResult<()> {
+        loop {
+            {
+                let state = self.state(Lane::of_file(number));
+                match state.zero_writes.get(&number).filter(|write| write.at < end).map(|write| &write.error)
+                {
+                    Some(None) => {}
+                    Some(Some(error)) if error.fault == DiskFault::Timeout => return Err(error.clone()),
+                    _ => return Ok(()),
+                }
+            }
+            self.env.signals.files.wait().await;
+        }
+    }
+
+    /// Records that a frame is written up to position `end` of a file, so that no later zeros go there.
+    ///
+    /// Returns whether the commit has no file system metadata to write. That predicts its cost, and durability does not
+    /// depend on it.
     pub(in crate::shard) fn note_write(&self, number: u32, end: u64) -> bool {
         let mut state = self.state_mut(Lane::of_file(number));
-        state
+        let follows_zeros = std::mem::take(&mut state.has_unflushed_zeros);
+        let is_overwrite = state
             .unwritten_from
             .get_mut(&number)
-            .is_none_or(|from| end <= std::mem::replace(from, end.max(*from)))
+            .is_none_or(|from| end <= std::mem::replace(from, end.max(*from)));
+        is_overwrite && !follows_zeros
     }
 
     /// Records the number of an existing journal file, so that new files get higher numbers.
@@ -259,6 +334,7 @@ impl<D: Disk> JournalFiles<D> {
         for file in obsolete.into_iter().flatten() {
             self.state_mut(file.lane()).handles.remove(&file.number);
             self.state_mut(file.lane()).unwritten_from.remove(&file.number);
+            self.state_mut(file.lane()).zero_writes.remove(&file.number);
             let name = FileName::core_dir(self.env.core).join(file_name(file.number));
             if let Err(error) = self.env.disk.remove(&name).await {
                 tracing::warn!(%error, "could not delete an obsolete journal file; it still uses disk space");

@@ -56,19 +56,18 @@
 //! | `acknowledge` | Acknowledges written frames in sequence order and makes their batches visible |
 //! | `durability` | Issues tickets and waits until they are durable |
 //! | `entries` | Journals partition states and log start offsets |
-//! | `fill_pace` | Spreads the zero-filling of an additional journal file over the time until it is needed |
 //! | `flight` | An in-flight journal frame, and helpers that locate batches in its buffers |
 //! | `frame_times` | Commit timestamps of recent journal frames, measured with the disk's clock |
 //! | `lifecycle` | The journal's part in startup, checkpoints, failovers and shutdown |
 //! | `seal` | Decides when to seal the open frame, and reserves its place in a journal file |
 //! | `ticket` | Tickets, which let callers wait until an append is durable |
+//! | `zero_fill` | Zero-fills additional journal files in the background, a little ahead of the commits |
 
 pub(in crate::shard) mod acknowledge;
 pub(in crate::shard) mod capacity;
 pub(in crate::shard) mod durability;
 pub(in crate::shard) mod entries;
 pub(in crate::shard) mod files;
-pub(in crate::shard) mod fill_pace;
 pub(in crate::shard) mod flight;
 pub(in crate::shard) mod frame_times;
 pub(in crate::shard) mod header;
@@ -82,3 +81,4 @@ pub(in crate::shard) mod seal;
 pub(in crate::shard) mod state;
 pub(in crate::shard) mod ticket;
 pub(in crate::shard) mod unflushed;
+mod zero_fill;
