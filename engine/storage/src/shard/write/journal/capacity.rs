@@ -8,7 +8,7 @@ use base::io::{Disk, DiskError, DiskResult, IO_BYTES_MAX};
 use base::{Instant, Site, buggify};
 use futures_util::future::join3;
 
-use super::files::JournalFiles;
+use super::files::{FILL_STEP_BYTES, JournalFiles};
 use super::open_frame::OpenFrame;
 use super::progress::LaneProgress;
 use super::relaxed::RelaxedFlusher;
@@ -115,7 +115,7 @@ impl<D: Disk> JournalCapacity<D> {
         let is_reduced = lane == Lane::Relaxed && self.file_bytes_min(lane) <= reduced;
         let bytes = if is_reduced { bytes.min(reduced) } else { bytes };
 
-        let prepared = self.files.add_file(lane, bytes, zero_fill::STEP_BYTES).await;
+        let prepared = self.files.add_file(lane, bytes, FILL_STEP_BYTES).await;
         self.preallocation_failed[lane].set(prepared.is_err());
         if prepared.is_err() {
             // Wake a checkpoint that expects this file.

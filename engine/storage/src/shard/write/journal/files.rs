@@ -3,11 +3,10 @@
 use std::cell::{Ref, RefCell, RefMut};
 use std::rc::Rc;
 
-use base::io::{DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, Open};
+use base::io::{DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
 use rustc_hash::FxHashMap;
 
 use super::progress::LaneProgress;
-use super::zero_fill::{FillStep, LEAD_BYTES_MIN, STEP_BYTES, zeros};
 use crate::journal::{JournalFile, JournalRing, Lane, PerLane, file_name, file_number};
 use crate::shard::context::env::ShardEnv;
 use crate::shard::disk::space::state::SpaceMonitor;
@@ -16,6 +15,21 @@ use crate::shard::scheduler::load::Load;
 
 /// For smaller frames, a metadata write with every commit costs a saturated disk more than zero-filling the file once.
 const UNFILLED_FRAME_BYTES_MIN: u64 = 32 * 1024;
+
+/// The size of one write of zeros.
+pub(super) const FILL_STEP_BYTES: u64 = IO_BYTES_MAX as u64;
+
+/// Commits that come closer than this might have to wait for the next zeros, so the rest of the file stays unfilled.
+const LEAD_BYTES_MIN: u64 = 1 << 20;
+
+/// The next range to fill.
+#[derive(Clone, Copy)]
+pub(super) struct FillStep {
+    file: u32,
+    at: u64,
+    /// The bytes that commits can write before they reach `at`.
+    pub(super) lead_bytes: u64,
+}
 
 /// The journal files of both lanes, with their open handles.
 pub(crate) struct JournalFiles<D: Disk> {
@@ -165,9 +179,9 @@ impl<D: Disk> JournalFiles<D> {
         if self.should_fill(lane) {
             let chunk = zeros(&self.env);
             while filled < fill_bytes && self.should_fill(lane) {
-                disk.pace(IoClass::SegmentWrite, Load::writing(STEP_BYTES)).await;
+                disk.pace(IoClass::SegmentWrite, Load::writing(FILL_STEP_BYTES)).await;
                 disk.write(handle, filled, chunk.clone()).await?;
-                filled += STEP_BYTES;
+                filled += FILL_STEP_BYTES;
             }
         }
 
@@ -200,7 +214,7 @@ impl<D: Disk> JournalFiles<D> {
 
             // The header may be written at any time. A write to the end would restore the length of a file that
             // another process has truncated, and so hide the loss.
-            let is_interior = at > 0 && at + STEP_BYTES < file.bytes;
+            let is_interior = at > 0 && at + FILL_STEP_BYTES < file.bytes;
             let is_ready =
                 state.handles.contains_key(&file.number) && !state.zero_writes.contains_key(&file.number);
             (is_interior && is_ready && lead_bytes >= LEAD_BYTES_MIN).then_some(FillStep {
@@ -226,7 +240,7 @@ impl<D: Disk> JournalFiles<D> {
             let is_active = state.ring.active().is_some_and(|active| active.number == file);
             state.has_unflushed_zeros |= is_active;
             state.zero_writes.remove(&file);
-            state.unwritten_from.entry(file).and_modify(|from| *from = (at + STEP_BYTES).max(*from));
+            state.unwritten_from.entry(file).and_modify(|from| *from = (at + FILL_STEP_BYTES).max(*from));
         }
         drop(state);
         self.env.signals.files.notify();
@@ -486,4 +500,11 @@ impl<D: Disk> JournalFiles<D> {
     fn path_of(&self, file: JournalFile) -> FileName {
         FileName::core_dir(self.env.core).join(file_name(file.number))
     }
+}
+
+/// Allocates outside the pool, because a fill holds its buffer for long and a large batch may need the whole pool.
+pub(super) fn zeros<D: Disk>(env: &ShardEnv<D>) -> D::Chunk {
+    let mut buffer = env.disk.take_outside_pool(IO_BYTES_MAX);
+    buffer[..IO_BYTES_MAX].fill(0);
+    env.disk.seal(buffer, IO_BYTES_MAX)
 }
