@@ -39,9 +39,23 @@ fn disk_of(path: &Path) -> Option<String> {
 
 /// Whether the kernel treats the device as having no volatile write cache, and so sends it no flushes.
 fn is_write_through(disk: Option<&str>) -> bool {
-    let mode =
-        disk.and_then(|disk| fs::read_to_string(format!("/sys/dev/block/{disk}/queue/write_cache")).ok());
-    mode.is_some_and(|mode| mode.trim() == "write through")
+    disk.is_some_and(|disk| device_is_write_through(&Path::new("/sys/dev/block").join(disk)))
+}
+
+/// Like [`is_write_through`], for the sysfs directory of a disk, a partition or an md array.
+fn device_is_write_through(device: &Path) -> bool {
+    let disk = if device.join("partition").exists() { device.join("..") } else { device.to_owned() };
+    if fs::read_to_string(disk.join("queue/write_cache")).is_ok_and(|mode| mode.trim() == "write through") {
+        return true;
+    }
+
+    // Linux labels every md array `write back`, but only passes its flushes on to the members.
+    if !disk.join("md").exists() {
+        return false;
+    }
+    let mut members = fs::read_dir(disk.join("slaves")).into_iter().flatten().peekable();
+    members.peek().is_some()
+        && members.all(|member| member.is_ok_and(|member| device_is_write_through(&member.path())))
 }
 
 fn limits_of(disk: Option<&str>, total: RateLimit) -> DiskLimits {
@@ -109,5 +123,42 @@ impl DiskLimitWatch {
             );
             self.dir.scheduler.set_limits(limits);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn md_array_is_write_through_if_all_its_members_are() {
+        let sysfs = tempfile::tempdir().unwrap();
+        let check = |name: &str, mode: &str, members: &[&str], expected: bool| {
+            let disk = sysfs.path().join(name);
+            // An array has a directory `md`, and a mapped device has `dm`.
+            for dir in ["queue", "slaves", "p1", &name[..2]] {
+                fs::create_dir_all(disk.join(dir)).unwrap();
+            }
+            fs::write(disk.join("queue/write_cache"), format!("write {mode}\n")).unwrap();
+            fs::write(disk.join("p1/partition"), "1\n").unwrap();
+            for member in members {
+                symlink(sysfs.path().join(member), disk.join("slaves").join(member.replace('/', "")))
+                    .unwrap();
+            }
+            assert_eq!(device_is_write_through(&disk), expected, "{name}");
+        };
+
+        check("vda", "through", &[], true);
+        check("vdb", "through", &[], true);
+        check("vdc", "back", &[], false);
+        check("md0", "back", &["vda", "vdb/p1"], true);
+        check("md1", "back", &["vda", "vdc/p1"], false);
+        check("md2", "back", &["md0", "vdb"], true);
+        check("md3", "back", &["md0", "md1"], false);
+        check("md4", "back", &[], false);
+        check("md5", "back", &["vda", "missing"], false);
+        check("dm-0", "back", &["vda"], false);
     }
 }
