@@ -10,9 +10,10 @@
 //! has no spare cores.
 
 use std::future::{Future, poll_fn};
-use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Poll, Waker};
+
+use crossbeam_channel::{SendError, Sender};
 
 /// The nice increment of compute workers. At this level, a busy executor that shares a CPU with a worker still gets
 /// nine tenths of the CPU time.
@@ -55,7 +56,7 @@ fn give<T: Send + 'static>(
             waker.wake();
         }
     });
-    if let Err(mpsc::SendError(job)) = jobs.send(job) {
+    if let Err(SendError(job)) = jobs.send(job) {
         // No worker thread could be started, so run the job on this thread.
         job();
     }
@@ -71,10 +72,10 @@ fn give<T: Send + 'static>(
     })
 }
 
-/// Starts the workers and returns their job queue.
+/// Starts the workers and returns their job queue, from which busy workers take jobs without a lock.
 fn start_threads() -> Sender<Job> {
-    let (sender, receiver) = mpsc::channel();
-    let receiver = Arc::new(Mutex::new(receiver));
+    let (sender, receiver) = crossbeam_channel::unbounded::<Job>();
+
     // The caller is a pinned executor thread, and new threads inherit its affinity. Use the process's CPU set
     // instead.
     let cpus = rustix::thread::sched_getaffinity(Some(rustix::process::getpid())).ok();
@@ -88,7 +89,7 @@ fn start_threads() -> Sender<Job> {
             if let Err(error) = rustix::process::nice(NICENESS) {
                 tracing::debug!(%error, "failed to lower a worker thread's priority; it may delay request processing");
             }
-            serve(&receiver);
+            receiver.iter().for_each(|job| job());
         };
         let started = std::thread::Builder::new().name("aside".to_owned()).spawn(serve);
         if let Err(error) = started {
@@ -97,17 +98,6 @@ fn start_threads() -> Sender<Job> {
         }
     }
     sender
-}
-
-fn serve(jobs: &Mutex<Receiver<Job>>) {
-    loop {
-        // One idle worker waits on the channel while holding the lock, and the others wait for the lock.
-        let job = lock(jobs).recv();
-        match job {
-            Ok(job) => job(),
-            Err(mpsc::RecvError) => return,
-        }
-    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
