@@ -7,7 +7,7 @@ use std::cell::{Cell, OnceCell};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::ptr::{NonNull, with_exposed_provenance_mut};
+use std::ptr::with_exposed_provenance_mut;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -166,18 +166,18 @@ impl Arenas {
         // Prefer a whole huge page. Frames that were released individually get small pages.
         let whole = (count == FRAMES_PER_ORDER).then(|| self.vacant_huge_page()).flatten();
         let frames: Vec<usize> = self.vacant.range(whole.unwrap_or(0)..).take(count).copied().collect();
-        if let Some(start) = whole.and_then(|start| NonNull::new(with_exposed_provenance_mut(start))) {
-            huge_pages::fill(start, LARGE_PAGE);
+
+        if let Some(start) = whole {
+            advise(start, LARGE_PAGE, libc::MADV_HUGEPAGE);
+            huge_pages::allow(|| touch(start));
             // The huge page stays, but `khugepaged` must not restore it after a part of it was released.
-            advise(start.addr().get(), LARGE_PAGE, libc::MADV_NOHUGEPAGE);
+            advise(start, LARGE_PAGE, libc::MADV_NOHUGEPAGE);
         }
         for frame in &frames {
             self.vacant.remove(frame);
-            for page in (*frame..frame + IO_BYTES_MAX).step_by(BLOCK) {
-                // SAFETY: the frame is mapped, and no other thread knows it yet.
-                unsafe { with_exposed_provenance_mut::<u8>(page).write_volatile(0) };
-            }
+            (*frame..frame + IO_BYTES_MAX).step_by(BLOCK).for_each(touch);
         }
+
         self.resident += frames.len();
         self.budget.record_growth(frames.len() * IO_BYTES_MAX);
         frames
@@ -232,6 +232,13 @@ impl Drop for Arenas {
         }
         self.budget.record_release(self.resident * IO_BYTES_MAX);
     }
+}
+
+/// Makes a page of a vacant frame resident. Since Linux 6.4, a page fault locks only its own mapping, whereas
+/// `MADV_POPULATE_WRITE` would block every `mmap` of the process while the page is zeroed.
+fn touch(page: usize) {
+    // SAFETY: the page lies in a mapping of `Arenas`, and no buffer refers to it.
+    unsafe { with_exposed_provenance_mut::<u8>(page).write_volatile(0) };
 }
 
 /// Calls `madvise` on frames that are not in use. An old kernel may reject a hint, which is harmless.

@@ -18,8 +18,8 @@ use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_
 /// The huge page size on x86-64, and on ARM64 with 4 KiB base pages.
 pub(crate) const LARGE_PAGE: usize = 2 * 1024 * 1024;
 
-/// Serializes changes to `PR_SET_THP_DISABLE`, which applies to the whole process.
-static ALLOWED: Mutex<()> = Mutex::new(());
+/// The number of threads that need `PR_SET_THP_DISABLE` to stay cleared. That flag applies to the whole process.
+static ALLOWING: Mutex<usize> = Mutex::new(0);
 
 static FILLED: AtomicUsize = AtomicUsize::new(0);
 
@@ -39,25 +39,50 @@ pub(crate) fn fill(region: NonNull<u8>, bytes: usize) {
         return;
     }
     let (at, bytes) = (region.as_ptr().with_addr(start).cast(), end - start);
-    let alone = ALLOWED.lock().unwrap_or_else(PoisonError::into_inner);
-    let forbidden = transparent_huge_pages_are_disabled().unwrap_or(false);
-    // A failure here only means that the region gets small pages.
-    let forbid = |forbid| {
-        let _ = disable_transparent_huge_pages(forbid);
-    };
-    if forbidden {
-        forbid(false);
-    }
+
     // SAFETY: the caller owns the region, and these `madvise` calls do not change its contents.
-    let filled = unsafe {
+    let filled = allow(|| unsafe {
         libc::madvise(at, bytes, libc::MADV_HUGEPAGE) == 0
             && libc::madvise(at, bytes, libc::MADV_POPULATE_WRITE) == 0
-    };
-    if forbidden {
-        forbid(true);
-    }
-    drop(alone);
+    });
     if filled {
         FILLED.fetch_add(bytes, Ordering::Relaxed);
+    }
+}
+
+/// Enables huge pages while `populate` runs. Any number of threads can populate memory concurrently.
+pub(crate) fn allow<T>(populate: impl FnOnce() -> T) -> T {
+    let lock = || ALLOWING.lock().unwrap_or_else(PoisonError::into_inner);
+
+    // A failure here only means that the memory gets small pages.
+    let mut threads = lock();
+    let must_restore = *threads > 0
+        || (transparent_huge_pages_are_disabled().unwrap_or(false)
+            && disable_transparent_huge_pages(false).is_ok());
+    *threads += usize::from(must_restore);
+    drop(threads);
+
+    let result = populate();
+
+    let mut threads = lock();
+    *threads -= usize::from(must_restore);
+    if must_restore && *threads == 0 {
+        let _ = disable_transparent_huge_pages(true);
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn huge_pages_stay_enabled_while_another_thread_starts_and_finishes() {
+        disable_transparent_huge_pages(true).unwrap();
+        allow(|| {
+            let other = std::thread::spawn(|| allow(transparent_huge_pages_are_disabled));
+            assert!(!other.join().unwrap().unwrap());
+            assert!(!transparent_huge_pages_are_disabled().unwrap());
+        });
     }
 }
