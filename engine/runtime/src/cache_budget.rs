@@ -1,7 +1,10 @@
 //! The memory that the record caches of all shards may use.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use crate::cache_pacer::GrowthPacer;
 
 /// The limit and the current size of a process's record caches.
 ///
@@ -13,6 +16,8 @@ pub struct CacheBudget {
     joined: AtomicUsize,
     limit: AtomicUsize,
     used: AtomicUsize,
+    /// Only the suppliers take this lock, never a shard.
+    pacer: Option<Mutex<GrowthPacer>>,
 }
 
 /// One shard's part of a [`CacheBudget`].
@@ -39,9 +44,25 @@ impl CacheBudget {
     #[must_use]
     pub fn new(limit: usize, shards: usize) -> CacheBudget {
         let shares = (0..shards.max(1)).map(|_| Arc::default()).collect();
-        let budget = CacheBudget { shares, joined: 0.into(), limit: limit.into(), used: 0.into() };
+        let budget =
+            CacheBudget { shares, joined: 0.into(), limit: limit.into(), used: 0.into(), pacer: None };
         budget.set_limit(limit, std::iter::repeat(budget.equal_share()));
         budget
+    }
+
+    /// Limits the caches' growth to spare CPU capacity and a small share of one CPU. `cpu_quota` is the cgroup's quota,
+    /// in CPUs.
+    #[must_use]
+    pub fn with_paced_growth(self, cpu_quota: Option<f64>) -> CacheBudget {
+        CacheBudget { pacer: Some(Mutex::new(GrowthPacer::new(cpu_quota))), ..self }
+    }
+
+    /// Charges the CPU time that a supplier has spent on growth, and returns when it may fill its next order.
+    pub(crate) fn charge_growth(&self, cpu_time: Duration) -> Instant {
+        let Some(pacer) = &self.pacer else { return Instant::now() };
+        let mut pacer = pacer.lock().unwrap_or_else(PoisonError::into_inner);
+        pacer.sample_load();
+        pacer.charge(Instant::now(), cpu_time)
     }
 
     /// Assigns a share to a shard.

@@ -56,13 +56,21 @@ pub(crate) struct CacheMemory {
     share: OnceCell<Arc<CacheShare>>,
     stock: Rc<Stock>,
     packer: RefCell<FramePacker<Frame>>,
+    /// The bytes requested recently. Each tick forgets a quarter, so a steady load gives about four ticks' worth.
+    recent_bytes: Cell<usize>,
 }
 
 impl CacheMemory {
     pub(crate) fn new(budget: Arc<CacheBudget>) -> CacheMemory {
         let supplier = Supplier::new(Arc::clone(&budget));
         let stock = Rc::new(Stock { free: RefCell::default(), used: Cell::new(0), supplier });
-        CacheMemory { budget, share: OnceCell::new(), stock, packer: RefCell::default() }
+        CacheMemory {
+            budget,
+            share: OnceCell::new(),
+            stock,
+            packer: RefCell::default(),
+            recent_bytes: Cell::new(0),
+        }
     }
 
     pub(crate) fn limit(&self) -> usize {
@@ -80,12 +88,13 @@ impl CacheMemory {
 
     /// See [`base::io::Disk::take_cache_buffer`].
     pub(crate) fn take(&self, len: usize) -> Option<Memory> {
+        self.recent_bytes.update(|bytes| bytes + len);
         let (frame, place) = self.packer.borrow_mut().take(len, || self.take_frame())?;
         Some(Memory::from_cache(frame, place))
     }
 
     fn take_frame(&self) -> Option<Frame> {
-        self.restock(self.spare_frames().max(1));
+        self.restock(self.spare_frames());
         if self.used() + IO_BYTES_MAX > self.limit() {
             return None;
         }
@@ -96,20 +105,33 @@ impl CacheMemory {
 
     /// See [`base::io::Disk::resize_cache`].
     pub(crate) fn resize(&self, expected: usize) {
-        let wanted = self.spare_frames() + expected.div_ceil(IO_BYTES_MAX);
+        let expected = expected.div_ceil(IO_BYTES_MAX);
+        let wanted = self.spare_frames() + expected;
+        self.recent_bytes.update(|bytes| bytes / 4 * 3);
         self.stock.supplier.resume();
         self.restock(wanted);
+
+        // Paced orders can outlast the demand, or the limit that allowed them.
         let mut free = self.stock.free.borrow_mut();
         let allowed = (self.limit() / IO_BYTES_MAX).saturating_sub(self.stock.used.get());
+        if free.len() >= wanted || free.len() + self.stock.supplier.ordered() > allowed {
+            self.stock.supplier.cancel();
+        }
+
         // Return a surplus gradually, because retention frees memory that new records soon need again.
-        let has_surplus = free.len() >= wanted + 2 * FRAMES_PER_ORDER;
+        let has_surplus = free.len() >= self.spare_frames_max() + expected + 2 * FRAMES_PER_ORDER;
         let kept = allowed.min(free.len() - if has_surplus { FRAMES_PER_ORDER } else { 0 });
         if kept < free.len() {
             self.stock.supplier.release(free.split_off(kept));
         }
     }
 
+    /// Returns the number of free frames that the recent demand calls for.
     fn spare_frames(&self) -> usize {
+        self.recent_bytes.get().div_ceil(IO_BYTES_MAX).min(self.spare_frames_max().max(1))
+    }
+
+    fn spare_frames_max(&self) -> usize {
         self.stock.used.get().min(SPARE_FRAMES_MAX)
     }
 

@@ -1,20 +1,23 @@
 //! The thread that takes a record cache's memory from the system and returns it.
 //!
 //! Each shard has its own thread, which starts with the first order and runs on the shard's NUMA node, because Linux
-//! places a page on the node that touches it first.
+//! places a page on the node that touches it first. Orders are [paced](crate::cache_pacer), but releases never wait.
 
 use std::cell::{Cell, OnceCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::Path;
 use std::ptr::with_exposed_provenance_mut;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Instant;
 
 use base::io::{BLOCK, IO_BYTES_MAX};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
+use rustix::time::ClockId;
 
 use crate::cache_budget::CacheBudget;
+use crate::cache_pacer::cpu_time;
 use crate::huge_pages::{self, LARGE_PAGE};
 
 /// The frames of one huge page.
@@ -26,14 +29,18 @@ const ARENA_BYTES: usize = 64 << 20;
 enum Request {
     /// Make this many frames resident.
     Order(usize),
+    /// Drop the orders that have not been filled.
+    Cancel,
     /// Return the frames at these addresses to the system.
     Release(Vec<usize>),
 }
 
-/// The response to an order. It has fewer frames than were ordered if the system refused memory.
+/// The response to an order, or to a cancellation.
 struct Delivery {
     ordered: usize,
     frames: Vec<usize>,
+    /// Whether the system refused memory.
+    is_refused: bool,
 }
 
 /// The shard's handle to the thread. Dropping it unmaps all frames.
@@ -72,6 +79,13 @@ impl Supplier {
         is_sent
     }
 
+    /// Cancels the orders that have not been filled.
+    pub(crate) fn cancel(&self) {
+        if self.ordered() > 0 {
+            self.send(Request::Cancel);
+        }
+    }
+
     /// Allows orders again after a failure.
     pub(crate) fn resume(&self) {
         self.is_paused.set(false);
@@ -80,9 +94,9 @@ impl Supplier {
     /// Adds the addresses of the delivered frames to `free`.
     pub(crate) fn accept(&self, free: &mut Vec<usize>) {
         let Some((_, deliveries)) = self.thread.get() else { return };
-        for Delivery { ordered, frames } in deliveries.try_iter() {
+        for Delivery { ordered, frames, is_refused } in deliveries.try_iter() {
             self.ordered.update(|all| all - ordered);
-            self.is_paused.update(|is_paused| is_paused || frames.len() < ordered);
+            self.is_paused.update(|is_paused| is_paused || is_refused);
             free.extend(frames);
         }
     }
@@ -105,17 +119,39 @@ fn start(budget: Arc<CacheBudget>) -> io::Result<(Sender<Request>, Receiver<Deli
             let _ = sched_setaffinity(None, &cpus);
         }
         avoid_preempting();
-        let mut arenas = Arenas { budget, mappings: Vec::new(), vacant: BTreeSet::new(), resident: 0 };
-        for request in inbox {
-            match request {
-                Request::Order(ordered) => {
-                    drop(outbox.send(Delivery { ordered, frames: arenas.fill(ordered) }))
-                }
-                Request::Release(frames) => arenas.release(frames),
-            }
-        }
+        serve(Arenas::new(budget), &inbox, &outbox);
     })?;
     Ok((requests, deliveries))
+}
+
+/// Serves requests until the [`Supplier`] is dropped. Orders are filled only while no other request waits.
+fn serve(mut arenas: Arenas, inbox: &Receiver<Request>, outbox: &Sender<Delivery>) {
+    let mut orders: VecDeque<usize> = VecDeque::new();
+    let mut next_fill = Instant::now();
+    loop {
+        let request = match orders.is_empty() {
+            true => inbox.recv().map_err(RecvTimeoutError::from),
+            false => inbox.recv_timeout(next_fill.saturating_duration_since(Instant::now())),
+        };
+
+        match request {
+            Ok(Request::Order(frames)) => orders.push_back(frames),
+            Ok(Request::Release(frames)) => arenas.release(frames),
+            Ok(Request::Cancel) => {
+                let ordered = orders.drain(..).sum();
+                drop(outbox.send(Delivery { ordered, frames: Vec::new(), is_refused: false }));
+            }
+            Err(RecvTimeoutError::Timeout) => {
+                let ordered = orders.pop_front().expect("only an order sets a timeout");
+                let before = cpu_time(ClockId::ThreadCPUTime);
+                let frames = arenas.fill(ordered);
+                drop(outbox.send(Delivery { ordered, is_refused: frames.len() < ordered, frames }));
+                next_fill =
+                    arenas.budget.charge_growth(cpu_time(ClockId::ThreadCPUTime).saturating_sub(before));
+            }
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
 }
 
 /// Keeps this thread from preempting a shard when an order wakes it, because faulting in a huge page can take
@@ -158,6 +194,10 @@ struct Arenas {
 const MAPPING_BYTES: usize = ARENA_BYTES + LARGE_PAGE;
 
 impl Arenas {
+    fn new(budget: Arc<CacheBudget>) -> Arenas {
+        Arenas { budget, mappings: Vec::new(), vacant: BTreeSet::new(), resident: 0 }
+    }
+
     /// Makes up to `count` frames resident, and returns their addresses.
     fn fill(&mut self, count: usize) -> Vec<usize> {
         if self.vacant.len() < count {
@@ -245,4 +285,27 @@ fn touch(page: usize) {
 fn advise(start: usize, bytes: usize, advice: libc::c_int) {
     // SAFETY: the range lies in a mapping of `Arenas`, and no buffer refers to it.
     unsafe { libc::madvise(with_exposed_provenance_mut(start), bytes, advice) };
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn releases_and_cancellations_overtake_paced_orders() {
+        let budget = Arc::new(CacheBudget::new(ARENA_BYTES, 1).with_paced_growth(None));
+        budget.charge_growth(Duration::from_secs(3600));
+        let (requests, deliveries) = start(Arc::clone(&budget)).unwrap();
+        (0..3).for_each(|_| requests.send(Request::Order(2)).unwrap());
+
+        let first = deliveries.recv().unwrap();
+        assert_eq!(budget.used(), 2 * IO_BYTES_MAX);
+
+        requests.send(Request::Release(first.frames)).unwrap();
+        requests.send(Request::Cancel).unwrap();
+        let rest = deliveries.recv().unwrap();
+        assert_eq!((rest.ordered, rest.frames.len(), rest.is_refused, budget.used()), (4, 0, false, 0));
+    }
 }

@@ -17,6 +17,7 @@
 //! | `read_buffer` | allocates the pool buffer for a read |
 //! | `cache_budget` | the memory that the record caches may use |
 //! | `cache_memory` | the memory of one shard's record cache |
+//! | `cache_pacer` | limits the CPU time that the record caches spend on growing |
 //! | `cache_supplier` | the thread that takes cache memory from the system and returns it |
 //! | `chunk` | writable buffers and their immutable, shared form |
 //! | `pooled_rc` | reusable reference-counted allocations |
@@ -57,6 +58,7 @@ pub mod offload;
 mod blocking_fs;
 mod cache_budget;
 mod cache_memory;
+mod cache_pacer;
 mod cache_supplier;
 mod chunk;
 mod dir_watch;

@@ -11,6 +11,7 @@ use runtime::CacheBudget;
 
 use super::error::StartError;
 use super::memory_limits::MemoryLimits;
+use crate::cgroup::CgroupStats;
 use crate::config::Config;
 
 /// The interval between samples. The headroom must absorb what all processes allocate in about twice this time.
@@ -43,7 +44,9 @@ pub(super) struct PressureMonitor {
 impl PressureMonitor {
     /// Creates the budgets, and keeps their limits current.
     pub(super) fn start(plan: &MemoryPlan, limits: MemoryLimits) -> Result<PressureMonitor, StartError> {
-        let (cache, shared) = (Arc::new(CacheBudget::new(0, plan.shards as usize)), SharedBudget::default());
+        let cache =
+            CacheBudget::new(0, plan.shards as usize).with_paced_growth(CgroupStats::read().cpu_limit);
+        let (cache, shared) = (Arc::new(cache), SharedBudget::default());
         let (_stop, stopped) = mpsc::channel();
         let monitor = PressureMonitor { cache: cache.clone(), shared: shared.clone(), _stop };
         let plan = plan.clone();

@@ -52,3 +52,21 @@ fn cache_memory_is_resident_before_its_use_and_released_when_the_limit_falls() {
         assert!(held.iter().all(|buf| buf.iter().all(|byte| *byte == 7)), "buffers in use are kept");
     });
 }
+
+#[test]
+fn slow_writes_prepare_little_spare_memory() {
+    on(ExecutorSettings::default(), real_dir().path(), |dir| async move {
+        let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
+        let budget = Arc::new(CacheBudget::new(LIMIT, 1));
+        disk.use_cache(Arc::clone(&budget));
+
+        let mut held = Vec::new();
+        while held.len() < 64 {
+            held.extend(disk.take_cache_buffer(IO_BYTES_MAX));
+            disk.resize_cache(0);
+            disk.pause().await;
+        }
+        // Four ticks of demand, and one order.
+        assert!(budget.used() <= (64 + 4 + 8) * IO_BYTES_MAX, "{} bytes", budget.used());
+    });
+}

@@ -42,6 +42,8 @@ pub struct Faults {
     pub stray_ppm: u32,
     /// The limit of each core's cache memory, in bytes.
     pub cache_bytes: usize,
+    /// The part of `cache_bytes` that is not ready for use, as while a real cache grows.
+    pub cache_bytes_unready: usize,
     /// The values to which `cache_bytes` occasionally changes.
     pub cache_limits: &'static [usize],
     /// Whether reads into cache memory return a corrupt byte.

@@ -36,7 +36,7 @@ impl Drop for Frame {
     }
 }
 
-/// The cache memory of a simulated core. It is always ready.
+/// The cache memory of a simulated core.
 #[derive(Default)]
 pub(crate) struct CacheMemory {
     used: Rc<Cell<usize>>,

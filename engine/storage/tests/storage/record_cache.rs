@@ -100,6 +100,21 @@ fn fast_writes_are_cached_only_after_a_reader_has_lagged() {
 }
 
 #[test]
+fn writes_that_outpace_growth_are_cached_only_after_a_reader_has_lagged() {
+    World::new(1).run(async |w| {
+        w.faults(|f| f.cache_bytes_unready = 56 * MIB);
+        let rig = Rig::start(w, 64 * MIB, 1, &topic()).await;
+        rig.write(0, 0..200, BATCH).await;
+        assert_eq!(rig.shard.stats().cache_bytes_evicted, 0);
+        assert!(rig.read(0, 135..200, MIB).await > 0);
+
+        rig.world.sleep(Duration::from_millis(200)).await;
+        rig.write(0, 200..300, BATCH).await;
+        assert_eq!(rig.read(0, 235..300, MIB).await, 0);
+    });
+}
+
+#[test]
 fn recent_records_are_read_without_the_disk_on_every_write_path() {
     let relaxed = TopicSettings { flush_messages: u64::MAX, ..topic() };
     for (path, topic, bytes) in [

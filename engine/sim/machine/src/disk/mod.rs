@@ -174,7 +174,8 @@ impl Disk for SimDisk {
     }
 
     fn take_cache_buffer(&self, len: usize) -> Option<Buf> {
-        self.inner.cache.take(len, self.cache_limit(), &self.inner.pool)
+        let unready = self.world().volume.faults.borrow().cache_bytes_unready;
+        self.inner.cache.take(len, self.cache_limit().saturating_sub(unready), &self.inner.pool)
     }
 
     fn is_cache_memory(chunk: &Chunk) -> bool {

@@ -37,6 +37,10 @@ impl WriteBypass {
     }
 
     pub(super) fn is_active(&self) -> bool {
-        self.ahead > BURST_TIME && self.read_at.is_none()
+        self.ahead > BURST_TIME && !self.has_lagging_reader()
+    }
+
+    pub(super) fn has_lagging_reader(&self) -> bool {
+        self.read_at.is_some()
     }
 }

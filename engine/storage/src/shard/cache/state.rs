@@ -43,6 +43,8 @@ pub struct RecordCache<D: Disk> {
     pub(super) pinned: Rc<Cell<usize>>,
     /// The bytes that the segment writer has offered since the last tick.
     pub(super) written: Cell<usize>,
+    /// Whether the last request for memory failed only because the cache has not grown to its limit yet.
+    awaits_growth: Cell<bool>,
     pub(super) state: RefCell<CacheState<D::Chunk>>,
 }
 
@@ -73,6 +75,7 @@ impl<D: Disk> RecordCache<D> {
             loaded: Signal::new(),
             pinned: Rc::default(),
             written: Cell::new(0),
+            awaits_growth: Cell::new(false),
             state,
         })
     }
@@ -108,6 +111,12 @@ impl<D: Disk> RecordCache<D> {
         self.pages_share().max(self.pool_pages_share())
     }
 
+    /// Returns how many bytes of pages may be read ahead. Pages that find no cache memory must fit into the buffer
+    /// pool, or they would be evicted before their use.
+    pub(in crate::shard) fn read_ahead_capacity(&self) -> usize {
+        if self.awaits_growth.get() { self.pool_pages_share() } else { self.page_capacity() }
+    }
+
     /// Returns the cache memory that pages may take from written entries. That is none if the buffer pool offers more.
     fn pages_share(&self) -> usize {
         let share = self.env.disk.cache_limit() / PAGES_SHARE;
@@ -119,9 +128,31 @@ impl<D: Disk> RecordCache<D> {
     }
 
     /// Takes a buffer of up to `len` bytes of cache memory, evicting entries if necessary.
-    pub(super) fn take_buffer(&self, len: usize) -> Option<D::Buf> {
-        self.evict_for(&mut self.state.borrow_mut(), IO_BYTES_MAX, EVICTIONS_PER_BUFFER_MAX);
-        self.env.disk.take_cache_buffer(len)
+    fn take_buffer(&self, len: usize) -> Option<D::Buf> {
+        let mut state = self.state.borrow_mut();
+        self.evict_for(&mut state, IO_BYTES_MAX, EVICTIONS_PER_BUFFER_MAX);
+
+        let buffer = self.env.disk.take_cache_buffer(len);
+        self.awaits_growth.set(buffer.is_none() && self.has_space(&state, IO_BYTES_MAX));
+        buffer
+    }
+
+    /// Takes cache memory for up to `len` written bytes.
+    pub(super) fn take_write_buffer(&self, len: usize) -> Option<D::Buf> {
+        self.take_buffer(len).or_else(|| self.reuse_oldest_written(len))
+    }
+
+    /// Lets new records replace the oldest while writes outpace the cache's growth. That is worth the copy only if a
+    /// reader lags.
+    fn reuse_oldest_written(&self, len: usize) -> Option<D::Buf> {
+        let mut state = self.state.borrow_mut();
+        if !self.awaits_growth.get() || !state.bypass.has_lagging_reader() {
+            return None;
+        }
+
+        (0..EVICTIONS_PER_BUFFER_MAX)
+            .take_while(|_| self.evict(&mut state, Queue::Written))
+            .find_map(|_| self.env.disk.take_cache_buffer(len))
     }
 
     /// Takes cache memory for a page.

@@ -178,7 +178,8 @@ impl<D: Disk> SegmentReader<D> {
         let Some(file) = source.file.as_ref().filter(|_| bytes >= PAGED_READ_BYTES_MIN) else { return };
         let until = if responses == 0 { 0 } else { position + bytes as u64 * responses };
         let end = until.div_ceil(PAGE_BYTES).min(source.on_disk / PAGE_BYTES);
-        let capacity = (self.cache.page_capacity() / IO_BYTES_MAX).saturating_sub(self.cache.awaited_pages());
+        let capacity =
+            (self.cache.read_ahead_capacity() / IO_BYTES_MAX).saturating_sub(self.cache.awaited_pages());
         let queued_max =
             READ_AHEAD_PAGES_MAX.min(self.env.disk.files_max() / READ_AHEAD_FILES_SHARE).min(capacity);
         let now = self.clock.now().mono;
