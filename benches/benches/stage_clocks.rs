@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use server::runtime::{Histograms, Stage, StageClocks, clock};
+use server::runtime::{HistogramSnapshots, Stage, StageClocks, clock};
 
 fn stage_clocks(c: &mut Criterion) {
     let clocks = StageClocks::default();
@@ -39,7 +39,7 @@ fn stage_clocks(c: &mut Criterion) {
             clocks.record(Stage::ProduceTotal, received, sent);
         });
     });
-    let mut copy = Histograms::default();
+    let mut copy = HistogramSnapshots::default();
     group.bench_function("copy_for_the_admin_endpoint", |b| {
         b.iter(|| {
             for stage in [Stage::ProduceFlush, Stage::ProduceTotal] {

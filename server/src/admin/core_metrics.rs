@@ -2,10 +2,8 @@
 
 use std::fmt::Write;
 
-use hdrhistogram::Histogram;
-
 use super::state::CoreReport;
-use crate::runtime::{CloseReason, Stage};
+use crate::runtime::{CloseReason, HistogramSnapshot, Stage};
 
 /// A shard metric: its name, type, help text and getter.
 type ShardMetric = (&'static str, &'static str, &'static str, fn(&CoreReport) -> u64);
@@ -459,25 +457,19 @@ fn seconds(out: &mut String, name: &str, doc: &str, cores: &[CoreReport], nanos:
 
 /// Writes the series of one histogram. The bounds are rounded to the histogram's precision, so a sample on a boundary
 /// may be counted in the upper bucket.
-fn buckets(out: &mut String, name: &str, labels: &str, of: &Histogram<u64>, bounds: &[u64], unit: f64) {
-    let mut bounds = bounds.iter();
-    let mut bound = bounds.next();
-    let (mut count, mut sum) = (0, 0.0);
-    for step in of.iter_recorded() {
-        let value = step.value_iterated_to();
-        while let Some(at) = bound.filter(|at| value > **at) {
-            let le = *at as f64 / unit;
-            let _ = writeln!(out, "ringlog_{name}_bucket{{{labels},le=\"{le}\"}} {count}");
-            bound = bounds.next();
+fn buckets(out: &mut String, name: &str, labels: &str, of: &HistogramSnapshot, bounds: &[u64], unit: f64) {
+    let mut recorded = of.buckets().iter().peekable();
+    let mut count = 0_u64;
+    for &bound in bounds {
+        while let Some(&(_, samples)) = recorded.next_if(|(value, _)| *value <= bound) {
+            count += samples;
         }
-        count += step.count_since_last_iteration();
-        sum += of.median_equivalent(value) as f64 * step.count_since_last_iteration() as f64;
-    }
-    for at in bound.into_iter().chain(bounds) {
-        let le = *at as f64 / unit;
+        let le = bound as f64 / unit;
         let _ = writeln!(out, "ringlog_{name}_bucket{{{labels},le=\"{le}\"}} {count}");
     }
-    let sum = sum / unit;
+
+    count += recorded.map(|&(_, samples)| samples).sum::<u64>();
+    let sum = of.sum() / unit;
     let _ = writeln!(out, "ringlog_{name}_bucket{{{labels},le=\"+Inf\"}} {count}");
     let _ = writeln!(out, "ringlog_{name}_sum{{{labels}}} {sum}\nringlog_{name}_count{{{labels}}} {count}");
 }
@@ -489,6 +481,21 @@ fn line(out: &mut String, name: &str, labels: &str, value: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::StageClocks;
+
+    #[test]
+    fn histogram_buckets_are_cumulative() {
+        let (mut core, clocks) = (CoreReport::default(), StageClocks::default());
+        for acks in [2, 2, 3, 100] {
+            clocks.record_acks(acks);
+        }
+        clocks.with(|histograms| core.histograms.copy_from(histograms));
+
+        let mut page = String::new();
+        buckets(&mut page, "acks", "", &core.histograms.acks_per_flush, &[1, 2, 4, 8], 1.0);
+        let values: Vec<&str> = page.lines().filter_map(|line| line.rsplit(' ').next()).collect();
+        assert_eq!(values, ["0", "2", "3", "3", "4", "107", "4"]);
+    }
 
     #[test]
     fn every_metrics_line_is_a_comment_or_a_sample() {

@@ -23,7 +23,7 @@ pub(super) fn render(cores: &[CoreReport]) -> io::Result<String> {
     let mut serializer = V2DeflateSerializer::new();
     let mut writer = IntervalLogWriterBuilder::new().begin_log_with(&mut log, &mut serializer)?;
     for (id, report) in cores.iter().enumerate() {
-        let histograms = &report.histograms;
+        let histograms = report.histograms.to_histograms();
         let stages = histograms.stages.iter().zip(Stage::NAMES.map(|(api, stage)| format!("{api}.{stage}")));
         let sizes = [&histograms.flush_bytes, &histograms.acks_per_flush].into_iter();
         let sizes = sizes.zip(["flush_bytes", "acks_per_flush"].map(str::to_owned));

@@ -16,7 +16,7 @@ use super::corruption;
 use super::readiness::Readiness;
 use super::scrape::{ScrapeExchange, ScrapeResponse};
 use super::status::service::StatusService;
-use crate::runtime::{CloseReason, Core, Histograms, clock};
+use crate::runtime::{CloseReason, Core, HistogramSnapshots, clock};
 
 /// The maximum number of relaxed topics to list by name. Any others are only counted.
 const RELAXED_NAMED_MAX: usize = 1000;
@@ -110,7 +110,7 @@ pub struct CoreReport {
     /// The known corruption, as one JSON object per line.
     pub damage: Arc<str>,
     /// The request latency histograms.
-    pub histograms: Histograms,
+    pub histograms: HistogramSnapshots,
 }
 
 /// State shared with the admin endpoint, including each core's latest report.

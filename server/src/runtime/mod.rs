@@ -16,9 +16,9 @@ pub use base::io::Pieces;
 pub use engine::node::{
     AuthenticatedClient, Client, ClientSecurity, CloseReason, ConnectionSlot, ConnectionStatus,
     ConnectionTimeout, ConnectionWait, ConnectionWatchdog, ContentionProbe, CopyBudget, Counters,
-    DirectoryStatus, FrameOutcome, Histograms, InboxSocket, LastWrite, LeaseBudget, OutboxSocket,
-    RECEIVE_BYTES_MIN, ReadMemoryPressure, Service, Stage, StageClocks, TIMEOUT_CHECK_INTERVAL,
-    TimeoutSettings, TransferProgress,
+    DirectoryStatus, FrameOutcome, HistogramSnapshot, HistogramSnapshots, InboxSocket, LastWrite,
+    LeaseBudget, OutboxSocket, RECEIVE_BYTES_MIN, ReadMemoryPressure, Service, Stage, StageClocks,
+    TIMEOUT_CHECK_INTERVAL, TimeoutSettings, TransferProgress,
 };
 pub use executor::CoreRuntime;
 pub use metadata::security::ClientIdentity;

@@ -3,9 +3,11 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `counters` | event counters and the reasons for closed connections |
+//! | `snapshot` | compact copies of the histograms |
 //! | `stages` | latency histograms for the stages of a request |
 //! | `topic_traffic` | client traffic by topic |
 
 pub(crate) mod counters;
+pub(crate) mod snapshot;
 pub(crate) mod stages;
 pub(crate) mod topic_traffic;

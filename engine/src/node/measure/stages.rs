@@ -94,7 +94,7 @@ pub struct ResponseTiming {
     pub since: Instant,
 }
 
-/// All histograms of one core. The type serves for both live recording and snapshots.
+/// All histograms of one core.
 #[derive(Clone, Debug)]
 pub struct Histograms {
     /// Latencies in nanoseconds, indexed by [`Stage`].
@@ -121,18 +121,6 @@ impl Histograms {
     /// All histograms, in a fixed order.
     pub fn all(&self) -> impl Iterator<Item = &Histogram<u64>> {
         self.stages.iter().chain([&self.flush_bytes, &self.acks_per_flush])
-    }
-
-    /// Copies `other` into these histograms without allocating.
-    pub fn copy_from(&mut self, other: &Histograms) {
-        let target = self.stages.iter_mut().chain([&mut self.flush_bytes, &mut self.acks_per_flush]);
-        for (target, source) in target.zip(other.all()) {
-            // Samples are never removed, so an unchanged count means an unchanged histogram.
-            if target.len() != source.len() {
-                target.reset();
-                target.add(source).expect("equal bounds");
-            }
-        }
     }
 }
 
@@ -182,6 +170,7 @@ impl StageClocks {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::HistogramSnapshots;
 
     #[test]
     fn samples_are_recorded_per_stage_and_copied_to_snapshots() {
@@ -191,14 +180,16 @@ mod tests {
         clocks.record_many(Stage::ProduceFlush, Duration::from_secs(3_600), 7);
         clocks.record_flush(0);
         clocks.record_acks(3);
-        let mut copy = Histograms::default();
-        clocks.with(|h| copy.copy_from(h));
+        let mut snapshots = HistogramSnapshots::default();
+        clocks.with(|h| snapshots.copy_from(h));
+        let copy = snapshots.to_histograms();
         let lens: Vec<u64> = copy.all().map(Histogram::len).filter(|n| *n > 0).collect();
         assert_eq!(lens, [2, 7, 1, 1]);
         assert_eq!(copy.stages[Stage::ProduceAppend as usize].min(), 0);
         assert!((4_950..5_050).contains(&copy.stages[Stage::ProduceAppend as usize].max()));
         clocks.record(Stage::ProduceAppend, Instant(0), Instant(64));
-        clocks.with(|h| copy.copy_from(h));
+        clocks.with(|h| snapshots.copy_from(h));
+        let copy = snapshots.to_histograms();
         assert_eq!(copy.stages[Stage::ProduceAppend as usize].len(), 3);
     }
 }

@@ -207,10 +207,10 @@ impl ReportBuilder {
 
 pub(in crate::admin) fn latency_buckets(cores: &[CoreReport], stage: Stage) -> LatencyBuckets {
     let mut buckets = LatencyBuckets::new();
-    for step in cores.iter().flat_map(|core| core.histograms.stages[stage as usize].iter_recorded()) {
-        let micros = step.value_iterated_to().div_ceil(1000).max(1);
+    for &(nanos, count) in cores.iter().flat_map(|core| core.histograms.stages[stage as usize].buckets()) {
+        let micros = nanos.div_ceil(1000).max(1);
         let bound = micros.next_multiple_of(1 << (micros.ilog2() + 1).saturating_sub(LATENCY_BITS));
-        *buckets.entry(bound).or_default() += step.count_at_value();
+        *buckets.entry(bound).or_default() += count;
     }
     buckets
 }
@@ -221,10 +221,11 @@ mod tests {
 
     #[test]
     fn latencies_of_all_cores_are_merged_and_rounded_up() {
-        let mut core = CoreReport::default();
+        let (mut core, mut live) = (CoreReport::default(), engine::node::Histograms::default());
         for nanos in [500, 1_000_000, 1_010_000] {
-            core.histograms.stages[Stage::ProduceTotal as usize].record(nanos).unwrap();
+            live.stages[Stage::ProduceTotal as usize].record(nanos).unwrap();
         }
+        core.histograms.copy_from(&live);
         let buckets = latency_buckets(&[core.clone(), core], Stage::ProduceTotal);
         assert_eq!(buckets, LatencyBuckets::from([(1, 2), (1024, 4)]));
     }
