@@ -18,6 +18,14 @@ impl Instant {
     pub fn after(self, d: Duration) -> Instant {
         Instant(self.0.saturating_add(u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)))
     }
+
+    /// Returns the time until the next multiple of `every`, which is never zero. Periodic tasks that wait for this
+    /// long share one wake-up of an idle core.
+    #[must_use]
+    pub fn until_tick(self, every: Duration) -> Duration {
+        let every = every.as_nanos().max(1) as u64;
+        Duration::from_nanos(every - self.0 % every)
+    }
 }
 
 /// Wall-clock milliseconds since the Unix epoch, as used in record timestamps.

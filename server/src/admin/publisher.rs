@@ -66,9 +66,12 @@ fn publish(core: &Rc<Core>, state: &AdminState, connections: usize) {
 async fn publish_periodically(core: &Core, state: &AdminState, publish: impl Fn()) {
     loop {
         publish();
+
         let idle_since = clock::monotonic();
-        sleep(PUBLISH_EVERY).await;
-        let late = clock::monotonic().since(idle_since).saturating_sub(PUBLISH_EVERY);
+        let pause = idle_since.until_tick(PUBLISH_EVERY);
+        sleep(pause).await;
+
+        let late = clock::monotonic().since(idle_since).saturating_sub(pause);
         if late >= STALL_MIN {
             state.add_stall(core, late);
         }

@@ -62,8 +62,7 @@ pub trait Runtime: Clone + 'static {
     /// Sleeps until the next multiple of `every` on the monotonic clock. This aligns periodic tasks, so that they
     /// wake an idle core only once.
     async fn sleep_until_tick(&self, every: Duration) {
-        let every = every.as_nanos().max(1) as u64;
-        self.sleep(Duration::from_nanos(every - self.monotonic().0 % every)).await;
+        self.sleep(self.monotonic().until_tick(every)).await;
     }
 
     /// Runs `job` with a timeout. Cancels it and returns `None` if it takes longer than `limit`.

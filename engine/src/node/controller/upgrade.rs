@@ -68,7 +68,8 @@ impl<R: Runtime> ClusterController<R> {
                     Err(error) => tracing::warn!(%error, "failed to raise the metadata version; retrying"),
                 }
             }
-            self.context.wait_at_most(POLL_INTERVAL, metadata_applied).await;
+            let until_tick = self.context.monotonic().until_tick(POLL_INTERVAL);
+            self.context.wait_at_most(until_tick, metadata_applied).await;
         }
     }
 }

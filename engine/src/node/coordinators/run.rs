@@ -164,7 +164,8 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
             let now = self.context.monotonic();
             let mut next = None;
             self.inspect_all(|coordinator| next = next.into_iter().chain(coordinator.next_deadline()).min());
-            let until = next.map_or(now.after(TICK), |next| next.min(now.after(TICK)));
+            let tick = now.after(now.until_tick(TICK));
+            let until = next.map_or(tick, |next| next.min(tick));
             self.next_wakeup.set(until);
             self.context.wait_at_most(until.since(now), self.earlier_deadline.wait()).await;
         }

@@ -16,7 +16,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::io::Runtime;
+use base::io::{Runtime, join_all_boxed};
 use base::{CoreId, Instant, NodeId, PartitionKey};
 use cluster::controller::{handover_records, metadata_version, unwritable_leader_records};
 use cluster::peer::ProtocolVersions;
@@ -117,6 +117,7 @@ impl<R: Runtime> BrokerLiveness<R> {
     }
 
     pub(super) async fn until_next_disk_check(&self) {
+        // Not aligned with the tick, whose work would count as a wait for the CPU.
         let due = self.context.monotonic().after(DISK_CHECK_INTERVAL);
         self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
 
@@ -264,17 +265,15 @@ impl<R: Runtime> BrokerLiveness<R> {
     pub(in crate::node) async fn resign_unwritable_partitions(self: Rc<Self>) {
         let mut before: Vec<PartitionKey> = Vec::new();
         loop {
-            self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
-            let mut unwritable = Vec::new();
-            for core in (0..self.context.node.cores).map(CoreId) {
-                unwritable.extend(
-                    self.context
-                        .call_shard(core, |shard| async move {
-                            shard.replica_log().unwritable_leader_partitions()
-                        })
-                        .await,
-                );
-            }
+            // Ask all cores at once, while they are awake for their own tick.
+            self.context.runtime.sleep_until_tick(DISK_CHECK_INTERVAL).await;
+            let calls = (0..self.context.node.cores).map(|core| {
+                self.context.call_shard(CoreId(core), |shard| async move {
+                    shard.replica_log().unwritable_leader_partitions()
+                })
+            });
+            let unwritable: Vec<PartitionKey> = join_all_boxed(calls).await.into_iter().flatten().collect();
+
             let persistent: Vec<PartitionKey> =
                 unwritable.iter().copied().filter(|key| before.contains(key)).collect();
             before = unwritable;

@@ -43,7 +43,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                     next_transfer = now.after(TRANSFER_BACKOFF);
                 }
             }
-            self.context.runtime.sleep(POLL_INTERVAL).await;
+            self.context.runtime.sleep_until_tick(POLL_INTERVAL).await;
         }
     }
 

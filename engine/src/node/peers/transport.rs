@@ -14,6 +14,7 @@ use std::time::Duration;
 use base::Instant;
 use base::io::{Link, LinkError, Runtime};
 use bytes::Bytes;
+use cluster::flow::SAMPLE_INTERVAL;
 use cluster::peer::{
     MalformedFrame, PART_BYTES_MAX, PART_HEADER_BYTES, PeerChannel, PeerFrame, ProtocolVersions,
     RESPONSE_HEADER, encode_part_header,
@@ -129,7 +130,9 @@ impl<R: Runtime> PeerRpc<R> {
 
         let heartbeat_loop = async {
             loop {
-                self.context.runtime.sleep(HEARTBEAT_INTERVAL).await;
+                // A timed heartbeat is not aligned, because the tick's work would add to every round trip.
+                let until_tick = self.context.monotonic().until_tick(HEARTBEAT_INTERVAL);
+                self.context.runtime.sleep(if is_timed { HEARTBEAT_INTERVAL } else { until_tick }).await;
                 if outgoing.must_reconnect.get() {
                     return Err(DisconnectReason::DataOutage);
                 }
@@ -250,7 +253,7 @@ impl<R: Runtime> PeerRpc<R> {
             let (now, last) = (self.context.monotonic(), last_received.get());
             let silence = now.since(last);
             if silence < PARTIAL_FRAME_AFTER {
-                self.context.runtime.sleep(PARTIAL_FRAME_AFTER - silence).await;
+                self.context.runtime.sleep(shorten_to_tick(now, PARTIAL_FRAME_AFTER - silence)).await;
                 continue;
             }
 
@@ -274,8 +277,27 @@ impl<R: Runtime> PeerRpc<R> {
     }
 }
 
+/// Shortens `pause` to end at the last replication tick within it, if there is one. The core is awake then anyway.
+fn shorten_to_tick(now: Instant, pause: Duration) -> Duration {
+    let past_tick = SAMPLE_INTERVAL.saturating_sub(now.after(pause).until_tick(SAMPLE_INTERVAL));
+    pause.checked_sub(past_tick).filter(|shorter| !shorter.is_zero()).unwrap_or(pause)
+}
+
 fn disconnect_reason(result: Result<Infallible, DisconnectReason>) -> DisconnectReason {
     match result {
         Err(reason) => reason,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_watchdog_wakes_on_a_tick_and_never_after_its_deadline() {
+        let ms = Duration::from_millis;
+        for (now, pause, expected) in [(7, 600, 593), (600, 7, 7), (50, 600, 600), (610, 5, 5)] {
+            assert_eq!(shorten_to_tick(Instant(0).after(ms(now)), ms(pause)), ms(expected));
+        }
     }
 }

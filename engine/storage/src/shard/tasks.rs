@@ -157,6 +157,6 @@ async fn watch_space<D: Disk, R: Runtime<Disk = D>>(shard: Shard<D>, runtime: R)
         if let Err(error) = shard.inner.clock.save_time_if_due(runtime.now()).await {
             tracing::warn!(core, %error, "failed to persist the wall-clock time");
         }
-        runtime.sleep(SPACE_CHECK_INTERVAL).await;
+        runtime.sleep_until_tick(SPACE_CHECK_INTERVAL).await;
     }
 }
