@@ -10,7 +10,8 @@
 //!
 //! I/O limits are in `blkio.throttle.*_device` (v1) or `io.max` (v2), with one line per disk.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -27,8 +28,17 @@ static MOUNTS: LazyLock<String> = LazyLock::new(|| {
     mounts.split_inclusive('\n').filter(|line| line.contains(" - cgroup")).collect()
 });
 
+/// Reads a file in `/proc` or `/sys`. These files report no useful size, so [`fs::read_to_string`] would ask for it in
+/// vain and then read in small steps.
+pub(crate) fn read_kernel_file(path: impl AsRef<Path>) -> Option<String> {
+    let mut text = String::with_capacity(4096);
+    // Unlike `File`, `Take` does not query the size and position.
+    File::open(path).ok()?.take(u64::MAX).read_to_string(&mut text).ok()?;
+    Some(text)
+}
+
 fn memberships() -> String {
-    fs::read_to_string("/proc/self/cgroup").unwrap_or_default()
+    read_kernel_file("/proc/self/cgroup").unwrap_or_default()
 }
 
 /// The current limits and the cumulative throttling counters.
@@ -47,7 +57,7 @@ pub(crate) struct CgroupStats {
 impl CgroupStats {
     /// Reads the current values. Limits and membership can change while the broker runs.
     pub(crate) fn read() -> CgroupStats {
-        CgroupStats::parse(&MOUNTS, &memberships(), |path| fs::read_to_string(path).ok())
+        CgroupStats::parse(&MOUNTS, &memberships(), read_kernel_file)
     }
 
     fn parse(mounts: &str, groups: &str, read: impl Fn(PathBuf) -> Option<String>) -> CgroupStats {
@@ -82,7 +92,7 @@ impl CgroupStats {
 
 /// Reads the current I/O limits for the disk whose device number is `disk`, given as `MAJOR:MINOR`.
 pub(crate) fn io_limits(disk: &str) -> DiskLimits {
-    parse_io_limits(&MOUNTS, &memberships(), disk, |path| fs::read_to_string(path).ok())
+    parse_io_limits(&MOUNTS, &memberships(), disk, read_kernel_file)
 }
 
 fn parse_io_limits(
@@ -119,7 +129,7 @@ fn parse_io_limits(
 
 /// Returns the limit and the available memory of each enclosing cgroup that has a memory limit.
 pub(crate) fn memory_samples() -> Vec<MemorySample> {
-    let sample = |dir: PathBuf| memory_sample(|name| fs::read_to_string(dir.join(name)).ok());
+    let sample = |dir: PathBuf| memory_sample(|name| read_kernel_file(dir.join(name)));
     directories(&MOUNTS, &memberships(), "memory").into_iter().filter_map(sample).collect()
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The kernel kills or throttles a process at the lowest of these limits, however much memory `/proc/meminfo` shows.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufRead, BufReader};
 
 use engine::memory::MemorySample;
@@ -99,7 +99,7 @@ impl MemoryLimits {
 }
 
 fn read_file(path: &str) -> Option<String> {
-    fs::read_to_string(path).ok()
+    cgroup::read_kernel_file(path)
 }
 
 fn machine_sample(read: impl Fn(&str) -> Option<String>) -> Option<MemorySample> {
