@@ -12,7 +12,7 @@ impl Net {
     /// Periodically closes connections that have timed out. Runs until its task is cancelled.
     pub async fn run_sweep(self: Rc<Self>) {
         loop {
-            sleep(clock::monotonic().until_tick(TIMEOUT_CHECK_INTERVAL)).await;
+            sleep(TIMEOUT_CHECK_INTERVAL).await;
             let now = clock::monotonic();
             let is_memory_short = self.leases.is_under_pressure() || self.copies.is_short();
             // Check all connections before closing any. A close releases memory, which would restart the timers of

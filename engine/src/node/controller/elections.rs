@@ -46,8 +46,7 @@ impl<R: Runtime> ClusterController<R> {
             } else {
                 (deadlines, scanned) = Default::default();
             }
-            let until_tick = self.context.monotonic().until_tick(POLL_INTERVAL);
-            self.context.wait_at_most(until_tick, metadata_applied).await;
+            self.context.wait_at_most(POLL_INTERVAL, metadata_applied).await;
         }
     }
 

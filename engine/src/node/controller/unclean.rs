@@ -60,7 +60,7 @@ impl<R: Runtime> ClusterController<R> {
         let mut outages = DirectoryOutages::default();
         let (mut checked_at, mut last_empty_scan): (_, Option<ScanInputs>) = (self.context.monotonic(), None);
         loop {
-            self.context.runtime.sleep_until_tick(POLL_INTERVAL).await;
+            self.context.runtime.sleep(POLL_INTERVAL).await;
             let now = self.context.monotonic();
             let stalled = now.since(checked_at).saturating_sub(2 * POLL_INTERVAL);
             checked_at = now;
