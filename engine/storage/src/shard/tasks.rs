@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::io::{Disk, DiskResult, Runtime};
 use base::{CoreId, Now};
-use futures_util::future::{join, join3, join5};
+use futures_util::future::{join, join3, join4};
 
 use super::components::Shard;
 use super::disk::space::admission::SpaceLevel;
@@ -41,6 +41,10 @@ impl<D: Disk> Shard<D> {
     /// Runs segment writing, backfill, checkpoints, read-ahead, scrubbing, trimming and file deletion until [`Shard::close`].
     /// Spawn it once.
     pub async fn run_writer(&self) {
+        join(self.run_background_writes(), self.inner.segment_reader.run_read_ahead()).await;
+    }
+
+    async fn run_background_writes(&self) {
         let workers = self.inner.writer.run_segment_workers();
         let checkpoints = join(
             self.inner.checkpointer.run_checkpoints(),
@@ -55,7 +59,7 @@ impl<D: Disk> Shard<D> {
             self.inner.backfiller.run_accounting(),
             self.inner.backfiller.run_backfill(&self.inner.checkpointer),
         );
-        join5(workers, backfill, checkpoints, self.inner.segment_reader.run_read_ahead(), maintenance).await;
+        join4(workers, backfill, checkpoints, maintenance).await;
     }
 
     /// Starts all background tasks. The shard's clock advances every `tick` (50 to 100 ms), and `before_tick` runs
@@ -76,13 +80,15 @@ impl<D: Disk> Shard<D> {
         tasks
     }
 
-    /// Starts the group commit and segment writer tasks.
+    /// Starts the group commit, segment writer and read-ahead tasks.
     #[must_use]
-    pub fn start_writes<R: Runtime<Disk = D>>(&self, runtime: &R) -> [R::Job; 2] {
-        let (commits, writer) = (self.clone(), self.clone());
+    pub fn start_writes<R: Runtime<Disk = D>>(&self, runtime: &R) -> [R::Job; 3] {
+        let (commits, writer, reader) = (self.clone(), self.clone(), self.clone());
         [
             runtime.start(async move { commits.inner.committer.run_commits().await }),
-            runtime.start(async move { writer.run_writer().await }),
+            runtime.start(async move { writer.run_background_writes().await }),
+            // A task of its own, because the writer's task polls all its workers at every tick.
+            runtime.start(async move { reader.inner.segment_reader.run_read_ahead().await }),
         ]
     }
 
