@@ -58,9 +58,12 @@ impl FallbackScheduler {
     pub(super) fn take(&mut self, ring: &Ring, cx: &mut Context<'_>) {
         let now = Instant::now();
         ring.timers.wake(now);
+        tasks::poll_woken();
         tasks::go_on();
         let now = tasks::run(now, TURN);
-        let next = if tasks::are_ready() { Some(now + NEXT_LOOK) } else { ring.timers.next() };
+
+        let may_sleep = !tasks::are_ready() && tasks::prepare_to_sleep();
+        let next = if may_sleep { ring.timers.next() } else { Some(now + NEXT_LOOK) };
         if let Some(at) = next.filter(|_| next != self.set_for) {
             self.timer.reset(at.saturating_duration_since(now));
             // The result can be ignored. A timer that has already expired wakes no task, but `has_work` then keeps

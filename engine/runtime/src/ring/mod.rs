@@ -262,11 +262,14 @@ impl Ring {
     /// Submits queued operations and wakes the tasks of completed operations and expired timers. If nothing has
     /// completed, waits up to `wait`. Returns the current time.
     fn look(&self, wait: Option<Duration>) -> Instant {
+        let wait = wait.filter(|_| tasks::prepare_to_sleep());
         let mut done = self.done.take();
         match self.epoll() {
             Some(mut epoll) => epoll.enter(wait, &mut done),
             None => self.uring().enter(wait, &mut done),
         }
+
+        tasks::poll_woken();
         for RingCompletion { who, result, .. } in done.drain(..) {
             match who {
                 CompletionTarget::Nobody => {}

@@ -15,9 +15,16 @@ use super::counters::IoCounter;
 use super::glommio_bridge;
 
 /// The queue of this core's tasks that other threads have woken.
+///
+/// A waker sets `has_tasks` and then reads `is_polling`. Before it sleeps, the core clears `is_polling` and then reads
+/// `has_tasks`. These accesses are sequentially consistent, so the waker signals or the core sees the task.
 struct Wakes {
     /// `None` once the core has shut down.
     tasks: Mutex<Option<Vec<(Priority, Runnable)>>>,
+    /// Lets the core check `tasks` without the lock.
+    has_tasks: AtomicBool,
+    /// Set while the core checks `has_tasks` between time slices, and therefore needs no signal.
+    is_polling: AtomicBool,
     /// Set while a wake-up signal is pending, so that further wakers need not signal the core again.
     told: AtomicBool,
     event: OwnedFd,
@@ -57,17 +64,39 @@ impl Wakes {
             // The task's thread has exited, and no other thread may drop its `!Send` state, so leak it.
             None => return std::mem::forget(task),
         }
-        if !self.told.swap(true, Ordering::AcqRel) {
+
+        self.has_tasks.store(true, Ordering::SeqCst);
+        if !self.is_polling.load(Ordering::SeqCst) && !self.told.swap(true, Ordering::SeqCst) {
             // The write cannot block, because there is at most one signal until the core has read it.
             let _ = rustix::io::write(&self.event, &1_u64.to_ne_bytes());
         }
     }
+
+    /// Moves the woken tasks to the run queue. Only the core's own thread may call this.
+    fn collect(&self) {
+        if !self.has_tasks.load(Ordering::SeqCst) {
+            return;
+        }
+
+        self.has_tasks.store(false, Ordering::SeqCst);
+        if let Some(tasks) = &mut *self.lock() {
+            READY.with_borrow_mut(|ready| {
+                tasks.drain(..).for_each(|(priority, task)| ready.push(priority, task))
+            });
+        }
+    }
 }
 
-/// Initializes task scheduling on this thread. Other threads write to `event` after waking a task.
+/// Initializes task scheduling on this thread. Other threads write to `event` to end its sleep.
 pub(super) fn begin(event: OwnedFd, is_borrowed: bool) {
-    let wakes =
-        Wakes { tasks: Mutex::new(Some(Vec::new())), told: AtomicBool::new(false), event, is_borrowed };
+    let wakes = Wakes {
+        tasks: Mutex::new(Some(Vec::new())),
+        has_tasks: AtomicBool::new(false),
+        is_polling: AtomicBool::new(false),
+        told: AtomicBool::new(false),
+        event,
+        is_borrowed,
+    };
     WAKES.set(Some(Arc::new(wakes)));
 }
 
@@ -165,16 +194,79 @@ pub(super) fn with_wakes<T>(job: impl FnOnce(BorrowedFd<'_>) -> T) -> Option<T> 
     WAKES.with_borrow(|wakes| wakes.as_ref().map(|wakes| job(wakes.event.as_fd())))
 }
 
-/// Moves the tasks woken by other threads to the run queue.
+/// Moves the tasks woken by other threads to the run queue. Those threads send no signal from now on, so the core must
+/// call [`prepare_to_sleep`] before it sleeps.
+pub(super) fn poll_woken() {
+    WAKES.with_borrow(|wakes| {
+        let Some(wakes) = wakes else { return };
+        if !wakes.is_polling.load(Ordering::Relaxed) {
+            wakes.is_polling.store(true, Ordering::SeqCst);
+        }
+        wakes.collect();
+    });
+}
+
+/// Makes other threads signal their wake-ups again. Returns false if a task is ready, so that the core must not sleep.
+pub(super) fn prepare_to_sleep() -> bool {
+    WAKES.with_borrow(|wakes| {
+        let Some(wakes) = wakes else { return true };
+        wakes.is_polling.store(false, Ordering::SeqCst);
+        wakes.collect();
+        !are_ready()
+    })
+}
+
+/// Handles a wake-up signal by moving the woken tasks to the run queue.
 pub(super) fn take_woken() {
     IoCounter::RemoteWakeups.add(1);
-    let woken = WAKES.with_borrow(|wakes| {
-        let wakes = wakes.as_ref()?;
-        // Clear the flag first, so that any later waker signals the core again.
-        wakes.told.store(false, Ordering::Release);
-        wakes.lock().as_mut().map(std::mem::take)
+    WAKES.with_borrow(|wakes| {
+        let Some(wakes) = wakes else { return };
+        // Clear the flag first, so that a later waker can signal the core again.
+        wakes.told.store(false, Ordering::SeqCst);
+        wakes.collect();
     });
-    READY.with_borrow_mut(|ready| {
-        woken.into_iter().flatten().for_each(|(priority, task)| ready.push(priority, task))
-    });
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_channel::oneshot;
+    use rustix::event::{EventfdFlags, eventfd};
+
+    use super::*;
+
+    /// Wakes a new task from another thread, and returns whether that thread signalled the core.
+    fn wake_remotely() -> bool {
+        let (sender, receiver) = oneshot::channel::<()>();
+        spawn(receiver).detach();
+        run_all();
+
+        std::thread::spawn(move || drop(sender)).join().unwrap();
+        with_wakes(|event| rustix::io::read(event, &mut [0_u8; 8][..]).is_ok()).unwrap()
+    }
+
+    fn run_all() {
+        run(Instant::now(), Duration::from_secs(1_000));
+    }
+
+    #[test]
+    fn only_a_sleeping_core_is_signalled_and_no_wakeup_is_lost() {
+        begin(eventfd(0, EventfdFlags::NONBLOCK).unwrap(), false);
+
+        poll_woken();
+        assert!(!wake_remotely());
+        poll_woken();
+        assert!(are_ready());
+
+        assert!(!wake_remotely());
+        assert!(!prepare_to_sleep(), "a task was woken without a signal");
+
+        for _ in 0..2 {
+            run_all();
+            assert!(prepare_to_sleep());
+            assert!(wake_remotely());
+            take_woken();
+            assert!(are_ready());
+        }
+        end();
+    }
 }
