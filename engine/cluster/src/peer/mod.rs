@@ -33,6 +33,7 @@ mod frame;
 mod handshake;
 mod handshake_frames;
 mod message;
+mod partial_message;
 mod refusal;
 mod secret;
 mod window;

@@ -12,6 +12,7 @@ use metadata::SNAPSHOT_BYTES_MAX;
 use super::MalformedFrame;
 use super::frame::PartHeader;
 use super::message::OutboundMessage;
+use super::partial_message::PartialMessage;
 
 /// The maximum number of unacknowledged bytes on a connection with control traffic. On every connection, it also limits
 /// the bytes that are queued for sending. A larger message is accepted only when the send queue is empty.
@@ -161,7 +162,7 @@ impl SendWindow {
 }
 
 /// The receiving side of a connection. It reassembles messages and tracks those not yet consumed. Memory use is limited
-/// to the window plus one message of the maximum size.
+/// to the window plus one incomplete message.
 #[derive(Debug, Default)]
 pub struct ReceiveWindow {
     /// Whether the window is [`DATA_WINDOW_BYTES`] instead of [`WINDOW_BYTES`].
@@ -176,7 +177,7 @@ pub struct ReceiveWindow {
     pending_bytes: usize,
     /// The message being reassembled. `partial_parts` and `partial_bytes` count only its parts that are not yet
     /// marked as consumed.
-    partial: Vec<u8>,
+    partial: PartialMessage,
     partial_parts: usize,
     partial_bytes: usize,
     /// The number of the last part acknowledged.
@@ -200,10 +201,11 @@ impl ReceiveWindow {
         let window = if self.is_data_only { DATA_WINDOW_BYTES } else { WINDOW_BYTES };
         let exceeds_limit = self.pending.len() + self.partial_parts >= parts_max(window)
             || self.pending_bytes + self.partial_bytes + bytes.len() > window
-            || self.partial.len() + bytes.len() > MESSAGE_BYTES_MAX;
+            || self.partial.bytes() + bytes.len() > MESSAGE_BYTES_MAX;
         if header.number != self.last_received + 1 || exceeds_limit {
             return Err(MalformedFrame);
         }
+
         self.last_received = header.number;
         self.partial_parts += 1;
         self.partial_bytes += bytes.len();
@@ -212,13 +214,10 @@ impl ReceiveWindow {
             self.pending.push_back((header.number, self.partial_bytes));
             self.pending_bytes += std::mem::take(&mut self.partial_bytes);
             self.partial_parts = 0;
-            if self.partial.is_empty() {
-                return Ok(Some(bytes));
-            }
-            self.partial.extend_from_slice(&bytes);
-            return Ok(Some(std::mem::take(&mut self.partial).into()));
+            return Ok(Some(self.partial.finish(bytes)));
         }
-        self.partial.extend_from_slice(&bytes);
+
+        self.partial.push(bytes);
         self.consume_partial();
         Ok(None)
     }

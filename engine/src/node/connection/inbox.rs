@@ -25,6 +25,10 @@ use super::transfer_rate::TransferRate;
 /// per system call.
 const BUSY_BYTES_MAX: usize = 128 * 1024;
 
+/// How far a read may go past the current frame while frames exceed [`BUSY_BYTES_MAX`]. The next frame rarely fits in
+/// the rest of the buffer, so the bytes that are read ahead have to be moved.
+const READ_AHEAD_BYTES: usize = 1024;
+
 /// The bytes that a connection may buffer outside the budget. They hold the start of a frame, or a whole heartbeat or
 /// typical fetch.
 const UNCHARGED_BYTES: usize = 2 * 1024;
@@ -71,6 +75,8 @@ pub struct Inbox<P> {
     preferred_bytes: usize,
     /// The size of the largest complete frame received so far.
     largest_frame: usize,
+    /// The size of the frame that was consumed last.
+    previous_frame: usize,
     /// When the measurement of the incomplete frame began, and how many of its bytes had arrived by then.
     measured_from: Option<(Instant, usize)>,
     rate: TransferRate,
@@ -88,6 +94,7 @@ impl<P> Inbox<P> {
             charge: BufferCharge::Uncharged,
             preferred_bytes: RECEIVE_BYTES_MIN,
             largest_frame: 0,
+            previous_frame: 0,
             measured_from: None,
             rate: TransferRate::default(),
         }
@@ -105,6 +112,7 @@ impl<P> Inbox<P> {
     /// If fewer bytes were received.
     pub fn consume(&mut self, n: usize) {
         self.largest_frame = self.largest_frame.max(n);
+        self.previous_frame = n;
         self.start += n;
         assert!(self.start <= self.end, "consumed more than was received");
         if self.start == self.end {
@@ -139,7 +147,17 @@ impl<P> Inbox<P> {
                 return None;
             }
         }
-        Some(&mut self.buf[self.end..])
+
+        let space_end = self.space_end(need);
+        Some(&mut self.buf[self.end..space_end])
+    }
+
+    /// Returns the position in the buffer at which the next read must stop.
+    fn space_end(&self, need: usize) -> usize {
+        if need.max(self.previous_frame) <= BUSY_BYTES_MAX {
+            return self.buf.len();
+        }
+        self.buf.len().min(self.end.max(self.start + need) + READ_AHEAD_BYTES)
     }
 
     /// Waits for memory for the whole of an incomplete frame of `need` bytes. Returns false if the connection closes
@@ -184,21 +202,22 @@ impl<P> Inbox<P> {
     /// Adds `n` bytes that were written to the [space](Inbox::space) for a frame of `need` bytes. Returns whether they
     /// filled that space.
     pub fn add_received(&mut self, n: usize, need: usize, now: Instant) -> bool {
+        let has_filled_space = self.end + n == self.space_end(need);
         self.end += n;
         if self.end - self.start >= need
             && let Some((since, before)) = self.measured_from.take()
         {
             self.rate.record(need.saturating_sub(before), now.since(since));
         }
-        let is_full = self.end == self.buf.len();
+
         if matches!(self.charge, BufferCharge::Pooled(_)) {
-            if is_full {
+            if self.end == self.buf.len() {
                 self.preferred_bytes = (self.preferred_bytes * 2).min(BUSY_BYTES_MAX);
             } else if n < self.buf.len() / 8 {
                 self.preferred_bytes = (self.preferred_bytes / 2).max(RECEIVE_BYTES_MIN);
             }
         }
-        is_full
+        has_filled_space
     }
 
     /// Returns a probe of the memory that is reserved for the incomplete frame, if any.
@@ -239,5 +258,39 @@ impl<P> Drop for Inbox<P> {
     fn drop(&mut self) {
         self.start = self.end;
         self.move_to(Vec::new(), BufferCharge::Uncharged);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the bytes moved and the reads for 100 frames from a socket that always has data, after one more frame.
+    fn receive_frames(frame_bytes: usize) -> (usize, usize) {
+        let mut inbox = Inbox::new(Rc::new(Buffers::<Vec<u8>>::new(64 << 20)), Vec::new());
+        let (mut moved, mut reads) = (0, 0);
+        for nth in 0..=100 {
+            while inbox.bytes().len() < frame_bytes {
+                let (have, address) = (inbox.bytes().len(), inbox.bytes().as_ptr());
+                let need = if have < 4 { 4 } else { frame_bytes };
+                let space = inbox.space(need).unwrap().len();
+                assert!(inbox.add_received(space, need, Instant(0)));
+
+                if nth > 0 {
+                    moved += if inbox.bytes().as_ptr() == address { 0 } else { have };
+                    reads += 1;
+                }
+            }
+            inbox.consume(frame_bytes);
+        }
+        (moved, reads)
+    }
+
+    #[test]
+    fn large_frames_are_received_in_place_and_small_frames_share_reads() {
+        for frame_bytes in [150_000, 600_000] {
+            assert_eq!(receive_frames(frame_bytes), (100 * READ_AHEAD_BYTES, 100));
+        }
+        assert!(receive_frames(1_000).1 <= 7);
     }
 }
