@@ -14,8 +14,8 @@ use super::peers::accept::DirectConnectionHandler;
 use super::peers::queues::PeerMessage;
 use super::peers::rpc_message::RpcMessage;
 
-/// The expedited messages that a core handles before it offers to yield. Every yield lets one other task run.
-const EXPEDITED_PER_TURN: usize = 256;
+/// The messages that a core handles before it offers to yield. A produce request counts once for each batch.
+const MESSAGES_PER_TURN: usize = 256;
 
 impl<R: Runtime> Core<R> {
     /// Starts the tasks that batch and handle cross-core messages. They run until the process exits.
@@ -38,9 +38,8 @@ impl<R: Runtime> Core<R> {
 
         loop {
             let work = self.begin_work();
-            for _ in 0..EXPEDITED_PER_TURN {
-                let Some(message) = self.context.mailbox.try_receive(from) else { return };
-                self.handle_core_message(from, message);
+            if !self.handle_received(from) {
+                return;
             }
             self.end_work(work).await;
         }
@@ -48,20 +47,31 @@ impl<R: Runtime> Core<R> {
 
     async fn dispatch_core_messages(self: Rc<Self>, from: CoreId) {
         loop {
-            let message = self.context.mailbox.receive(from).await;
+            self.context.mailbox.until_received(from).await;
             let work = self.begin_work();
-            self.handle_core_message(from, message);
+            self.handle_received(from);
             self.end_work(work).await;
         }
     }
 
+    /// Handles one turn's messages from another core. Returns whether more may be queued.
+    fn handle_received(&self, from: CoreId) -> bool {
+        let mut handled = 0;
+        while handled < MESSAGES_PER_TURN {
+            let Some(message) = self.context.mailbox.try_receive(from) else { return false };
+            handled += if let CoreMessage::Append(appends) = &message { appends.len() } else { 1 };
+            self.handle_core_message(from, message);
+        }
+        true
+    }
+
     fn handle_core_message(&self, from: CoreId, message: CoreMessage) {
         match message {
-            CoreMessage::Append(append) => self.replicas.handle_cross_core_append(from, append),
+            CoreMessage::Append(appends) => self.replicas.handle_cross_core_appends(from, appends),
             CoreMessage::Credit(bytes) => self.context.mailbox.credit(from, bytes),
-            CoreMessage::Appended { op, part, bytes, result, lacks } => {
-                self.context.mailbox.credit(from, bytes);
-                self.context.mailbox.appended(op, part, result, &lacks);
+            CoreMessage::Appended { results, credit } => {
+                self.context.mailbox.credit(from, credit);
+                results.into_iter().for_each(|result| self.context.mailbox.appended(result));
             }
             CoreMessage::Release(loan) => self.fetch.release_loan(loan),
             CoreMessage::Run(task) => self.context.run_task(task),

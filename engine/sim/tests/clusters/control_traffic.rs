@@ -179,7 +179,7 @@ fn metadata_reaches_busy_cores_whose_mailboxes_have_a_backlog() {
     cluster.universe.machine(busy).disable_invariant_checks();
     cluster.universe.machine(busy).limit_cpu(Some(1 << 30));
 
-    // A round of each run queue takes a millisecond, and handles one message.
+    // A round of each run queue takes a millisecond, and handles 256 messages.
     for core in cores {
         for runtime in vec![core.runtime.clone(); 50] {
             core.runtime.spawn(async move {
@@ -188,7 +188,7 @@ fn metadata_reaches_busy_cores_whose_mailboxes_have_a_backlog() {
                 }
             });
         }
-        (0..5_000).for_each(|_| core.context.mailbox.send(CoreId(1 - core.id.0), CoreMessage::Credit(0)));
+        (0..200_000).for_each(|_| core.context.mailbox.send(CoreId(1 - core.id.0), CoreMessage::Credit(0)));
     }
 
     // The second image is published only after core 1 has confirmed the first.

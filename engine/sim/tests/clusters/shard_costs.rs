@@ -73,10 +73,10 @@ fn assert_costs(shards: u16) {
         ("OffsetCommit", [2, 2, 3, 100 * n + 200], &|| client.commit_offsets(&all)),
         ("Transaction, one shard", [10, 10, 11, 2 * bytes], &|| client.transact(&all[..1])),
         ("Transaction, all shards", [6 * n, 6 * n, 2 * n + 9, (n + 1) * bytes], &|| client.transact(&all)),
-        ("Replicated produce, one shard", [3, 3, 3, 3 * bytes], &|| {
+        ("Replicated produce, one shard", [2, 2, 3, 3 * bytes], &|| {
             client.produce(REPLICATED, &replicated[..1], None)
         }),
-        ("Replicated produce, all shards", [3 * n, 3 * n, 3 * n, 3 * n * bytes], &|| {
+        ("Replicated produce, all shards", [2 * n, 2 * n, 3 * n, 3 * n * bytes], &|| {
             client.produce(REPLICATED, &replicated, None)
         }),
         ("Idle second", [24 * n, 24 * n, 0, 0], &|| pass(Duration::from_secs(1).saturating_sub(PAUSE))),
@@ -106,6 +106,20 @@ fn request_costs_are_bounded_with_4_shards() {
 #[test]
 fn request_costs_are_bounded_with_32_shards() {
     assert_costs(32);
+}
+
+#[test]
+fn a_produce_request_takes_one_message_and_one_response_per_other_shard() {
+    let client = ShardClient::start([4; BROKERS], &[]);
+    let partitions: Vec<i32> = (0..8).collect();
+
+    for topic in [SINGLE, REPLICATED] {
+        let [messages, ..] = measure(&client, total_cost, || client.produce(topic, &partitions, None));
+        assert_eq!(messages, 2 * 3, "{topic}");
+        for &index in &partitions {
+            assert_eq!(client.locate(topic, index).1.high_watermark.0, REPETITIONS as i64);
+        }
+    }
 }
 
 /// Returns the cross-core messages and the partition checks for one record: a small and then a large one, each

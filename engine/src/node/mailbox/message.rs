@@ -6,6 +6,10 @@
 //! A control message must not overtake, because a metadata image can move the partition of an earlier append. It lends
 //! its priority to the messages before it instead. The I/O layer's tasks therefore have control priority, and other
 //! messages wait for a task of normal priority on each of the two cores.
+//!
+//! A produce request takes one message to each core and one back. The results for a core are held in one list, which is
+//! sent when a request has all its results or a batch fails. They therefore keep their order across requests, and no
+//! failure is delayed. `SequenceGaps` depends on both.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -15,13 +19,19 @@ use std::rc::Rc;
 use base::io::Priority;
 use base::{CoreId, PartitionKey, Signal, Verification};
 use bytes::Bytes;
+use rustc_hash::FxHashMap;
 use slab::Slab;
+use smallvec::SmallVec;
 use storage::shard::{AppendError, Appended};
 
 use super::registry::ComponentRegistry;
 use crate::node::limits::CROSS_CORE_BYTES_MAX;
 use crate::node::measure::counters::Counters;
 use crate::node::purgatory::produce::{AckErrors, Acks, AppendSink};
+
+/// Credit normally returns with the next results. From this amount on it is sent alone, so that it cannot block the
+/// other core while results wait for a follower.
+const HELD_CREDIT_MAX: usize = CROSS_CORE_BYTES_MAX / 8;
 
 /// A batch to be appended on another core.
 #[derive(Debug)]
@@ -40,29 +50,37 @@ pub struct CrossCoreAppend {
     pub verification: Option<Verification>,
 }
 
+/// The batches of one request for one core.
+pub(crate) type CrossCoreAppends = SmallVec<[CrossCoreAppend; 1]>;
+
+/// The final result of a [`CrossCoreAppend`].
+#[derive(Debug)]
+pub struct CrossCoreResult {
+    /// The id of the produce request.
+    pub op: usize,
+    /// The index of the batch within the request.
+    pub part: u32,
+    /// The offsets of the batch, or why it was rejected.
+    pub result: Result<Appended, AppendError>,
+    /// Why the appended batch cannot be acknowledged, such as a replication timeout. Empty if it can be.
+    pub errors: AckErrors,
+}
+
 /// A closure that is sent to another core and runs there.
 pub(crate) type CoreTask = Box<dyn FnOnce(&ComponentRegistry) + Send>;
 
 /// A message from one core to another.
 pub enum CoreMessage {
-    /// Asks the receiver to append a batch.
-    Append(CrossCoreAppend),
-    /// Reports that batches of this total size have been appended, so that the core that sent them can release the
-    /// bytes from its in-flight budget. The results of the appends follow in separate messages.
+    /// Asks the receiver to append its batches of one request.
+    Append(CrossCoreAppends),
+    /// Releases this many bytes from the receiver's in-flight budget.
     Credit(usize),
-    /// The final result of an append: the batch can be acknowledged, or was rejected.
+    /// The results of appends, in the order in which they completed.
     Appended {
-        /// The id of the produce request.
-        op: usize,
-        /// The index of the batch within the request.
-        part: u32,
-        /// The bytes to release from the requesting core's in-flight budget: the size of the batch, or 0 if a
-        /// [`CoreMessage::Credit`] has already released them.
-        bytes: usize,
-        /// The offsets of the batch, or the error.
-        result: Result<Appended, AppendError>,
-        /// Why the appended batch cannot be acknowledged, such as a replication timeout. Empty if it can be.
-        lacks: AckErrors,
+        /// The results, which may belong to several requests.
+        results: SmallVec<[CrossCoreResult; 1]>,
+        /// The bytes to release from the receiver's in-flight budget.
+        credit: usize,
     },
     /// Notifies a core that the record buffers that it lent under this id are no longer in use and can be released.
     Release(usize),
@@ -95,6 +113,11 @@ struct CoreChannel {
     /// tasks sent with `send_counted`.
     in_flight_bytes: Cell<usize>,
     credited: Signal,
+    /// The number of batches without a result, for each produce request from the other core.
+    unfinished: RefCell<FxHashMap<usize, usize>>,
+    /// The results and the credit that have not been sent to the other core yet.
+    held_results: RefCell<SmallVec<[CrossCoreResult; 1]>>,
+    held_credit: Cell<usize>,
 }
 
 #[derive(Default)]
@@ -121,9 +144,11 @@ impl Mailbox {
     pub fn send(&self, to: CoreId, message: CoreMessage) {
         assert_ne!(to, self.id, "a core must not send a message to itself");
         let peer = &self.peers[usize::from(to.0)];
-        if let CoreMessage::Append(append) = &message {
-            peer.in_flight_bytes.set(peer.in_flight_bytes.get() + append.batch.len());
+        if let CoreMessage::Append(appends) = &message {
+            let bytes: usize = appends.iter().map(|append| append.batch.len()).sum();
+            peer.in_flight_bytes.set(peer.in_flight_bytes.get() + bytes);
         }
+
         peer.queue.borrow_mut().push(message);
         peer.filled.notify();
     }
@@ -190,12 +215,44 @@ impl Mailbox {
         self.peers[usize::from(from.0)].received.borrow_mut().pop_front()
     }
 
-    pub(in crate::node) async fn receive(&self, from: CoreId) -> CoreMessage {
-        loop {
-            if let Some(message) = self.try_receive(from) {
-                return message;
-            }
-            self.peers[usize::from(from.0)].arrived.wait().await;
+    pub(in crate::node) async fn until_received(&self, from: CoreId) {
+        let peer = &self.peers[usize::from(from.0)];
+        while peer.received.borrow().is_empty() {
+            peer.arrived.wait().await;
+        }
+    }
+
+    /// Registers a request from another core. Each of its batches must end in [`Self::return_result`].
+    pub(in crate::node) fn expect_results(&self, from: CoreId, op: usize, batches: usize) {
+        self.peers[usize::from(from.0)].unfinished.borrow_mut().insert(op, batches);
+    }
+
+    /// Returns the result of a batch to core `to`, with the `credit` that has not been returned for it yet.
+    pub(in crate::node) fn return_result(&self, to: CoreId, result: CrossCoreResult, credit: usize) {
+        let peer = &self.peers[usize::from(to.0)];
+        let mut unfinished = peer.unfinished.borrow_mut();
+        let batches = unfinished.get_mut(&result.op).expect("the request is registered");
+        let mut held = peer.held_results.borrow_mut();
+
+        *batches -= 1;
+        if *batches == 0 {
+            unfinished.remove(&result.op);
+        } else if result.result.is_ok() && result.errors.is_empty() {
+            held.push(result);
+            return self.return_credit(to, credit);
+        }
+
+        held.push(result);
+        let (results, credit) = (std::mem::take(&mut *held), peer.held_credit.take() + credit);
+        self.send(to, CoreMessage::Appended { results, credit });
+    }
+
+    /// Releases `bytes` from the in-flight budget of core `to`, at the latest with the next results.
+    pub(in crate::node) fn return_credit(&self, to: CoreId, bytes: usize) {
+        let held = &self.peers[usize::from(to.0)].held_credit;
+        held.set(held.get() + bytes);
+        if held.get() >= HELD_CREDIT_MAX {
+            self.send(to, CoreMessage::Credit(held.take()));
         }
     }
 
@@ -249,13 +306,7 @@ impl Mailbox {
         self.sinks.borrow_mut().insert((sink, parts))
     }
 
-    pub(in crate::node) fn appended(
-        &self,
-        op: usize,
-        part: u32,
-        result: Result<Appended, AppendError>,
-        lacks: &AckErrors,
-    ) {
+    pub(in crate::node) fn appended(&self, CrossCoreResult { op, part, result, errors }: CrossCoreResult) {
         let mut sinks = self.sinks.borrow_mut();
         let (sink, remaining) = sinks.get_mut(op).expect("the request is pending");
         let sink = sink.clone();
@@ -264,7 +315,7 @@ impl Mailbox {
             sinks.remove(op);
         }
         drop(sinks);
-        sink.appended(part, result, lacks);
+        sink.appended(part, result, &errors);
     }
 }
 
@@ -278,17 +329,19 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Poll, Waker};
 
+    use base::{LeaderEpoch, Offset};
+    use storage::shard::Ticket;
+
     use super::*;
+    use crate::node::purgatory::produce::AckError;
 
     #[test]
     fn cross_core_batches_count_as_in_flight_until_acknowledged() {
         let (mailbox, other) = (Mailbox::new(CoreId(0), 2, Rc::default()), CoreId(1));
         let batch = Bytes::from(vec![0; CROSS_CORE_BYTES_MAX]);
         let (acks, key) = (Acks::Leader, PartitionKey::default());
-        mailbox.send(
-            other,
-            CoreMessage::Append(CrossCoreAppend { op: 0, part: 0, acks, key, batch, verification: None }),
-        );
+        let append = CrossCoreAppend { op: 0, part: 0, acks, key, batch, verification: None };
+        mailbox.send(other, CoreMessage::Append(SmallVec::from_buf([append])));
         let mut space = pin!(mailbox.until_space(other));
         let mut poll = || space.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         assert_eq!(poll(), Poll::Pending);
@@ -308,5 +361,52 @@ mod tests {
         assert_eq!(poll(), Poll::Pending);
         mailbox.credit(other, CROSS_CORE_BYTES_MAX / 2);
         assert_eq!(poll(), Poll::Ready(()));
+    }
+
+    fn success(op: usize) -> CrossCoreResult {
+        let appended = Appended {
+            base_offset: Offset::ZERO,
+            end: Offset::ZERO,
+            log_start: Offset::ZERO,
+            original_timestamp: None,
+            ticket: Ticket::default(),
+            leader_epoch: LeaderEpoch::default(),
+        };
+        CrossCoreResult { op, part: 0, result: Ok(appended), errors: AckErrors::new() }
+    }
+
+    /// Takes the messages for core 1, and returns the request ids of their results and their credit.
+    fn take_sent(mailbox: &Mailbox) -> Vec<(Vec<usize>, usize)> {
+        let sent = mailbox.peers[1].queue.take().into_iter().map(|message| match message {
+            CoreMessage::Appended { results, credit } => {
+                (results.iter().map(|result| result.op).collect(), credit)
+            }
+            CoreMessage::Credit(credit) => (Vec::new(), credit),
+            _ => panic!("unexpected message"),
+        });
+        sent.collect()
+    }
+
+    #[test]
+    fn held_results_keep_their_order_and_failures_are_not_held() {
+        let (mailbox, other) = (Mailbox::new(CoreId(0), 2, Rc::default()), CoreId(1));
+        mailbox.expect_results(other, 7, 4);
+        mailbox.expect_results(other, 8, 1);
+
+        mailbox.return_result(other, success(7), 10);
+        mailbox.return_result(other, success(8), 10);
+        assert_eq!(take_sent(&mailbox), [(vec![7, 8], 20)]);
+
+        let errors = AckErrors::from_buf([(0, AckError::NotLeader)]);
+        mailbox.return_result(other, CrossCoreResult { errors, ..success(7) }, 0);
+        mailbox.return_result(other, CrossCoreResult { result: Err(AppendError::Moved), ..success(7) }, 10);
+        assert_eq!(take_sent(&mailbox), [(vec![7], 0), (vec![7], 10)]);
+    }
+
+    #[test]
+    fn credit_returns_while_results_wait_for_a_follower() {
+        let mailbox = Mailbox::new(CoreId(0), 2, Rc::default());
+        (0..CROSS_CORE_BYTES_MAX / 1024).for_each(|_| mailbox.return_credit(CoreId(1), 1024));
+        assert_eq!(take_sent(&mailbox), vec![(Vec::<usize>::new(), HELD_CREDIT_MAX); 8]);
     }
 }

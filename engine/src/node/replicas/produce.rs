@@ -9,7 +9,7 @@ use base::{CoreId, Instant, Now, PartitionKey, Verification};
 use storage::shard::{AppendError, Appended};
 
 use super::state::ReplicaManager;
-use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
+use crate::node::mailbox::message::{CrossCoreAppend, CrossCoreAppends, CrossCoreResult};
 use crate::node::purgatory::produce::{AckError, AckErrors, Acks, ProduceAppends, ProduceCompletion};
 
 /// How often a move checks for blocked appends. Polling keeps a signal off the append path.
@@ -81,15 +81,20 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
-    /// Appends a batch from another core. Under backpressure it is queued, and so are all later batches from that core,
-    /// to keep their order.
-    pub(in crate::node) fn handle_cross_core_append(&self, from: CoreId, append: CrossCoreAppend) {
-        let blocked = &self.blocked_appends[usize::from(from.0)];
-        let is_blocked = !blocked.queue.borrow().is_empty();
-        if is_blocked || self.append_from_core(from, &append).is_err() {
-            self.forward_rejection(&append);
-            blocked.queue.borrow_mut().push_back(append);
-            blocked.added.notify();
+    /// Appends the batches of a request from another core. Under backpressure a batch is queued, and so are all later
+    /// batches from that core, to keep their order.
+    pub(in crate::node) fn handle_cross_core_appends(&self, from: CoreId, appends: CrossCoreAppends) {
+        let Some(first) = appends.first() else { return };
+        self.context.mailbox.expect_results(from, first.op, appends.len());
+
+        let (blocked, now) = (&self.blocked_appends[usize::from(from.0)], self.context.now());
+        for append in appends {
+            let is_blocked = !blocked.queue.borrow().is_empty();
+            if is_blocked || self.append_from_core(now, from, &append).is_err() {
+                self.forward_rejection(&append);
+                blocked.queue.borrow_mut().push_back(append);
+                blocked.added.notify();
+            }
         }
     }
 
@@ -141,40 +146,34 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
-    fn append_from_core(&self, from: CoreId, append: &CrossCoreAppend) -> Result<(), AppendError> {
-        let now = self.context.now();
-        match self.append_produced(now, append.key, &append.batch, append.verification) {
-            Ok(appended) => {
-                let mut bytes = append.batch.len();
-                // Release the batch's bytes from the sending core's in-flight budget now, instead of after
-                // replication. Followers may be down for hours, and appends to this core's other partitions must not
-                // wait for them.
-                if append.acks != Acks::Leader && self.leads_followers(append.key) {
-                    self.context.mailbox.send(from, CoreMessage::Credit(std::mem::take(&mut bytes)));
-                }
-                let then = ProduceCompletion::CrossCore {
-                    to: from,
-                    op: append.op,
-                    part: append.part,
-                    bytes,
-                    appended,
-                };
-                let mut taken = ProduceAppends::new(append.acks);
-                // The sending core keeps the response position and the sequence numbers, so they are unused here.
-                taken.add(append.key, &appended, 0, None);
-                self.acknowledge(&taken, now.mono, then);
-                Ok(())
-            }
-            Err(AppendError::Backpressure) => Err(AppendError::Backpressure),
+    /// Fails only under backpressure. Any other error is returned to core `from`.
+    fn append_from_core(&self, now: Now, from: CoreId, append: &CrossCoreAppend) -> Result<(), AppendError> {
+        let CrossCoreAppend { op, part, acks, key, verification, .. } = *append;
+        let mut bytes = append.batch.len();
+        let appended = match self.append_produced(now, key, &append.batch, verification) {
+            Ok(appended) => appended,
+            Err(AppendError::Backpressure) => return Err(AppendError::Backpressure),
             Err(error) => {
                 self.forward_rejection(append);
-                let bytes = append.batch.len();
-                let (op, part, result, lacks) = (append.op, append.part, Err(error), AckErrors::new());
-                let message = CoreMessage::Appended { op, part, bytes, result, lacks };
-                self.context.mailbox.send(from, message);
-                Ok(())
+                let result = CrossCoreResult { op, part, result: Err(error), errors: AckErrors::new() };
+                self.context.mailbox.return_result(from, result, bytes);
+                return Ok(());
             }
+        };
+
+        // The credit does not wait for replication. Followers may be down for hours, and appends to this core's other
+        // partitions must not wait for them.
+        if acks != Acks::Leader && self.leads_followers(key) {
+            self.context.mailbox.return_credit(from, std::mem::take(&mut bytes));
         }
+
+        // Each batch waits separately, so that the sending core learns at once when one loses its leader. That core
+        // keeps the response position and the sequence numbers, so they are unused here.
+        let mut appends = ProduceAppends::new(acks);
+        appends.add(key, &appended, 0, None);
+        let completion = ProduceCompletion::CrossCore { to: from, op, part, bytes, appended };
+        self.acknowledge(&appends, now.mono, completion);
+        Ok(())
     }
 
     /// Retries, in order, the appends from another core that were blocked because the journal was full.
@@ -187,7 +186,7 @@ impl<R: Runtime> ReplicaManager<R> {
                 continue;
             };
             // A blocked append returns to the front of the queue, so that no later append overtakes it.
-            if self.append_from_core(from, &append).is_err() {
+            if self.append_from_core(self.context.now(), from, &append).is_err() {
                 blocked.queue.borrow_mut().push_front(append);
                 self.context.counters.produce_waits.add(1);
                 self.shard.wait_for_capacity().await;

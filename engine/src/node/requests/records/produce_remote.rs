@@ -2,7 +2,11 @@
 //!
 //! The response is encoded immediately, with placeholders for the remote results. A partition result has a fixed
 //! layout, so each is overwritten in place when its core replies. The response is sent after the last reply.
+//!
+//! The batches for one core are copied into one buffer. Lending the receive buffer instead would let a core with a slow
+//! disk hold the receive memory of all other cores.
 
+use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
@@ -22,7 +26,9 @@ use crate::node::errors;
 use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
 use crate::node::measure::counters::{CloseReason, Counters};
 use crate::node::measure::stages::{ResponseTiming, Stage};
-use crate::node::purgatory::produce::{AckError, AckErrors, AppendSink, ProduceAppends, ProduceCompletion};
+use crate::node::purgatory::produce::{
+    AckError, AckErrors, Acks, AppendSink, ProduceAppends, ProduceCompletion,
+};
 use crate::node::replicas::sequence_gaps::{BatchSequence, SequenceGaps};
 
 /// The part number for all batches of a request that are appended on the connection's own core. Each batch for
@@ -39,38 +45,37 @@ pub(crate) struct RemotePart {
     pub(crate) sequence: Option<BatchSequence>,
 }
 
-/// A partition, its batch and, if the batch is transactional, its verification.
-type RemoteBatch = (PartitionKey, Bytes, Option<Verification>);
+/// A validated batch whose partition is on another core.
+pub(crate) struct RemoteBatch<'a> {
+    pub(crate) owner: CoreId,
+    pub(crate) key: PartitionKey,
+    pub(crate) batch: Cow<'a, [u8]>,
+    pub(crate) verification: Option<Verification>,
+}
 
 /// Batches of one request that belong to other cores.
 #[derive(Default)]
-pub(crate) struct RemoteAppends {
-    batches: SmallVec<[(CoreId, RemoteBatch); 4]>,
+pub(crate) struct RemoteAppends<'a> {
+    /// Each batch with its index in `parts`.
+    batches: SmallVec<[(u32, RemoteBatch<'a>); 4]>,
     parts: SmallVec<[RemotePart; 4]>,
 }
 
-impl RemoteAppends {
+impl<'a> RemoteAppends<'a> {
     pub(crate) fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
-    /// Adds a batch for core `owner`, after waiting until the in-flight budget for that core allows more batches.
-    pub(crate) async fn add<R: Runtime>(
-        &mut self,
-        core: &Core<R>,
-        owner: CoreId,
-        batch: RemoteBatch,
-        part: RemotePart,
-    ) {
-        core.context.mailbox.until_space(owner).await;
-        self.batches.push((owner, batch));
+    /// Adds a batch. The caller must have waited for the in-flight budget of the batch's core.
+    pub(crate) fn add(&mut self, batch: RemoteBatch<'a>, part: RemotePart) {
+        self.batches.push((self.parts.len() as u32, batch));
         self.parts.push(part);
     }
 
     /// Sends the batches to their cores. The response is sent when all local and remote appends have completed.
     #[expect(clippy::too_many_arguments, reason = "takes over all remaining state of the request")]
     pub(crate) fn send<R: Runtime>(
-        self,
+        mut self,
         core: &Core<R>,
         out: &Rc<Outbox<RecordBytes<R>>>,
         slot: Option<ResponseSlot>,
@@ -96,11 +101,13 @@ impl RemoteAppends {
             permit: Cell::new(permit),
             has_succeeded: Cell::new(false),
         });
+
         let op = core.context.mailbox.register_request(pending.clone(), parts);
-        for (part, (owner, (key, batch, verification))) in (0..).zip(self.batches) {
-            let append = CrossCoreAppend { op, part, acks: local_appends.acks(), key, batch, verification };
-            core.context.mailbox.send(owner, CoreMessage::Append(append));
+        self.batches.sort_unstable_by_key(|(part, remote)| (remote.owner.0, *part));
+        for batches in self.batches.chunk_by_mut(|a, b| a.1.owner == b.1.owner) {
+            send_to_owner(core, op, local_appends.acks(), batches);
         }
+
         if !local_appends.is_empty() {
             let local = Appended {
                 base_offset: Offset::ZERO,
@@ -117,6 +124,27 @@ impl RemoteAppends {
             );
         }
     }
+}
+
+/// Sends one core's batches of request `op` in one message.
+fn send_to_owner<R: Runtime>(core: &Core<R>, op: usize, acks: Acks, batches: &mut [(u32, RemoteBatch<'_>)]) {
+    let borrowed = batches.iter().filter_map(|(_, remote)| match &remote.batch {
+        Cow::Borrowed(batch) => Some(*batch),
+        Cow::Owned(_) => None,
+    });
+    let mut copies = Vec::<u8>::with_capacity(borrowed.clone().map(<[u8]>::len).sum());
+    borrowed.for_each(|batch| copies.extend_from_slice(batch));
+    core.counters.record_bytes_copied.add(copies.len() as u64);
+
+    let (owner, mut copies) = (batches[0].1.owner, Bytes::from(copies));
+    let appends = batches.iter_mut().map(|(part, remote)| {
+        let batch = match std::mem::take(&mut remote.batch) {
+            Cow::Borrowed(batch) => copies.split_to(batch.len()),
+            Cow::Owned(batch) => Bytes::from(batch),
+        };
+        CrossCoreAppend { op, part: *part, acks, key: remote.key, batch, verification: remote.verification }
+    });
+    core.context.mailbox.send(owner, CoreMessage::Append(appends.collect()));
 }
 
 /// A Produce request that is waiting for results from other cores.

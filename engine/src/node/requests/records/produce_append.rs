@@ -1,0 +1,254 @@
+//! Decides the outcome of each batch of a Produce request, and appends those whose partition is on this core.
+
+use std::rc::Rc;
+
+use base::io::Runtime;
+use base::record::{BatchError, BatchHeader, Limits};
+use base::{CoreId, Now, PartitionKey, Verification};
+use metadata::Partition;
+use storage::shard::{AppendError, Appended};
+use uuid::Uuid;
+use wire::ErrorCode;
+use wire::produce::TopicData;
+
+use super::produce_check::{ValidatedBatch, validate_inline, validate_offloaded};
+use super::produce_remote::RemoteBatch;
+use crate::node::catalog::TopicEntry;
+use crate::node::core::Core;
+use crate::node::errors;
+use crate::node::mailbox::message::{CoreMessage, core_task};
+use crate::node::transactions::admission::Admissions;
+
+/// The bytes charged to the cross-core in-flight budget for notifying another core of a rejected batch. This covers
+/// the batch header, the closure and the queue entry.
+const REJECTION_MESSAGE_BYTES: usize = 256;
+
+/// State shared by all partitions of one Produce request.
+pub(super) struct ProduceContext<'a, R: Runtime> {
+    pub(super) core: &'a Rc<Core<R>>,
+    pub(super) now: Now,
+    /// How far the broker's clock (`now`) may be behind the true time, in milliseconds. The limit on future record
+    /// timestamps is relaxed by this amount.
+    pub(super) later_max_ms: u64,
+    pub(super) version: i16,
+    pub(super) acks: i16,
+    /// The request was abandoned while it was held back, so none of its batches is appended.
+    pub(super) is_expired: bool,
+    /// Whether the producer has a transactional ID.
+    pub(super) in_transaction: bool,
+    /// The transaction coordinator's verification result for each partition.
+    pub(super) admissions: Admissions,
+}
+
+/// State shared by the batches for one topic.
+pub(super) struct ProduceTopic<'a> {
+    /// The name and the ID as they appear in the request, which has only one of them.
+    name: &'a str,
+    id: Uuid,
+    /// The topic and the limits for its batches, or `None` if the topic is unknown.
+    pub(super) known: Option<(&'a TopicEntry, Limits)>,
+    /// A permanent error for all batches.
+    error: Option<ErrorCode>,
+}
+
+/// The result for one batch: appended locally, to be forwarded to another core, or rejected.
+pub(super) enum BatchOutcome<'a> {
+    Local { key: PartitionKey, appended: Appended, append_time: i64 },
+    Remote { batch: RemoteBatch<'a>, append_time: i64 },
+    Rejected { code: ErrorCode, error: Option<BatchError> },
+}
+
+impl BatchOutcome<'_> {
+    fn rejected(code: ErrorCode) -> Self {
+        BatchOutcome::Rejected { code, error: None }
+    }
+}
+
+impl<R: Runtime> ProduceContext<'_, R> {
+    /// Runs the checks that apply to a whole topic. `denied` is its authorization error.
+    pub(super) fn check_topic<'t>(
+        &self,
+        data: &'t TopicData<'_>,
+        entry: Option<&'t TopicEntry>,
+        denied: Option<ErrorCode>,
+    ) -> ProduceTopic<'t> {
+        debug_assert!(
+            self.version < 13 || entry.is_none_or(|entry| entry.topic.id.0 == data.topic_id),
+            "catalog returned a topic with a different ID"
+        );
+
+        let invalid_acks = (!matches!(self.acks, -1..=1)).then_some(ErrorCode::InvalidRequiredAcks);
+        // Clients must not produce to internal topics, because the coordinators rebuild their state from those logs.
+        let internal = entry.is_some_and(|entry| entry.internal).then_some(ErrorCode::InvalidTopicException);
+
+        let known = entry.map(|entry| {
+            let mut limits = entry.settings.limits(self.version, self.now.wall);
+            limits.in_transaction = self.in_transaction;
+            limits.timestamp_after_max_ms = limits.timestamp_after_max_ms.saturating_add(self.later_max_ms);
+            (entry, limits)
+        });
+        ProduceTopic {
+            name: data.name,
+            id: data.topic_id,
+            known,
+            error: denied.or(invalid_acks).or(internal),
+        }
+    }
+
+    /// `gap_error` is the error of the producer's previous batch, if that batch has not been retried yet.
+    ///
+    /// The futures of rare paths are boxed, so that they do not enlarge every connection's future.
+    pub(super) async fn append<'b>(
+        &self,
+        topic: &ProduceTopic<'_>,
+        index: i32,
+        batch: &'b [u8],
+        gap_error: Option<ErrorCode>,
+    ) -> BatchOutcome<'b> {
+        if let Some(code) = topic.error {
+            return BatchOutcome::rejected(code);
+        }
+
+        let requested = (topic.name, topic.id, index);
+        let (entry, limits, partition) = match self.find_replica(topic, index) {
+            Ok(found) => found,
+            Err(code) => {
+                // The metadata may be stale, so this broker may lead the partition when the next batch arrives.
+                self.core.shard.appender().record_early_rejection(self.now.mono, requested, batch);
+                return BatchOutcome::rejected(code);
+            }
+        };
+        let (key, owner) = (PartitionKey { topic: entry.topic.id, index }, self.core.node.core_of(partition));
+
+        if let Some(header) = self.core.shard.appender().take_early_rejection(self.now.mono, requested, batch)
+        {
+            Box::pin(self.record_rejected_header(owner, key, header)).await;
+        }
+        if let Some(code) = self.retriable_error(entry, partition).or(gap_error) {
+            Box::pin(self.record_rejection(owner, key, batch)).await;
+            return BatchOutcome::rejected(code);
+        }
+
+        let (validated, now) = match validate_inline(&self.core.inspector, &entry.settings, limits, batch) {
+            Ok(validated) => (validated, self.now),
+            Err(offload) => {
+                let validated =
+                    Box::pin(validate_offloaded(self.core, &entry.settings, limits, batch, offload)).await;
+                (validated, self.core.now())
+            }
+        };
+        match validated {
+            Ok(validated) => self.append_validated(now, owner, key, validated).await,
+            Err(error) => {
+                BatchOutcome::Rejected { code: errors::from_batch_error(&error), error: Some(error) }
+            }
+        }
+    }
+
+    /// Looks up a partition, and fails unless this broker has a replica of it.
+    fn find_replica<'t>(
+        &self,
+        topic: &'t ProduceTopic<'_>,
+        index: i32,
+    ) -> Result<(&'t TopicEntry, &'t Limits, &'t Partition), ErrorCode> {
+        let unknown =
+            if self.version >= 13 { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
+        let (entry, limits) = topic.known.as_ref().ok_or(unknown)?;
+        let partition = usize::try_from(index).ok().and_then(|i| entry.topic.partitions.get(i));
+        let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+
+        if partition.leader != Some(self.core.node.id) && !self.core.node.has_replica(partition) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok((*entry, limits, partition))
+    }
+
+    /// Returns why this broker's replica cannot accept a batch of this request.
+    fn retriable_error(&self, entry: &TopicEntry, partition: &Partition) -> Option<ErrorCode> {
+        if partition.leader != Some(self.core.node.id) {
+            Some(ErrorCode::NotLeaderOrFollower)
+        } else if self.acks == -1 && !entry.has_enough_in_sync(partition) {
+            Some(ErrorCode::NotEnoughReplicas)
+        } else {
+            self.is_expired.then_some(ErrorCode::RequestTimedOut)
+        }
+    }
+
+    /// Checks the batch's transaction. Then appends the batch, or waits until it may be forwarded to core `owner`.
+    async fn append_validated<'b>(
+        &self,
+        now: Now,
+        owner: CoreId,
+        key: PartitionKey,
+        ValidatedBatch { batch, append_time }: ValidatedBatch<'b>,
+    ) -> BatchOutcome<'b> {
+        let verification = match self.admissions.get(key, &batch) {
+            Some(Ok(verification)) => *verification,
+            Some(Err(code)) => {
+                Box::pin(self.record_rejection(owner, key, &batch)).await;
+                return BatchOutcome::rejected(*code);
+            }
+            None => None,
+        };
+        self.core.counters.produce_batches.add(1);
+        self.core.counters.produce_bytes.add(batch.len() as u64);
+
+        if owner != self.core.id {
+            self.core.context.mailbox.until_space(owner).await;
+            return BatchOutcome::Remote {
+                batch: RemoteBatch { owner, key, batch, verification },
+                append_time,
+            };
+        }
+
+        match self.append_local(now, key, &batch, verification).await {
+            Ok(appended) => BatchOutcome::Local { key, appended, append_time },
+            Err(error) => {
+                if let Some(owner) = self.core.replicas.new_owner(key) {
+                    Box::pin(self.record_rejection(owner, key, &batch)).await;
+                }
+                BatchOutcome::rejected(errors::from_append_error(&error))
+            }
+        }
+    }
+
+    /// Notifies the partition's core that an idempotent batch was rejected, before the producer's later batches
+    /// arrive there. This keeps those batches from being appended ahead of the retry.
+    async fn record_rejection(&self, owner: CoreId, key: PartitionKey, batch: &[u8]) {
+        if let Some(&header) = BatchHeader::peek(batch).filter(|header| header.producer_id() >= 0) {
+            self.record_rejected_header(owner, key, header).await;
+        }
+    }
+
+    async fn record_rejected_header(&self, owner: CoreId, key: PartitionKey, header: BatchHeader) {
+        if owner == self.core.id {
+            return self.core.shard.appender().record_rejected_batch(key, &header);
+        }
+        let from = self.core.id;
+        let task = move |core: &Rc<Core<R>>| {
+            core.shard.appender().record_rejected_batch(key, &header);
+            core.context.mailbox.send(from, CoreMessage::Credit(REJECTION_MESSAGE_BYTES));
+        };
+        self.core.context.mailbox.until_space(owner).await;
+        self.core.context.mailbox.send_counted(owner, REJECTION_MESSAGE_BYTES, core_task(task));
+    }
+
+    /// Appends a batch on this core. Under backpressure the connection waits here, which preserves request order.
+    async fn append_local(
+        &self,
+        now: Now,
+        key: PartitionKey,
+        batch: &[u8],
+        verification: Option<Verification>,
+    ) -> Result<Appended, AppendError> {
+        loop {
+            match self.core.replicas.append_produced(now, key, batch, verification) {
+                Err(AppendError::Backpressure) => {
+                    self.core.counters.produce_waits.add(1);
+                    self.core.shard.wait_for_capacity().await;
+                }
+                other => return other,
+            }
+        }
+    }
+}
