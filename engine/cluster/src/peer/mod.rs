@@ -12,7 +12,8 @@
 //! | `foreign_protocol` | recognizing clients that connected to the wrong port |
 //! | `frame` | the frames that follow the handshake |
 //! | `message` | zero-copy outbound messages |
-//! | `window` | flow control, and splitting and reassembly of large messages |
+//! | `window` | flow control, and splitting of large messages |
+//! | `partial_message` | reassembly of large messages |
 //!
 //! ```text
 //!  connecting broker                           accepting broker
