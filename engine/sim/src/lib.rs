@@ -9,6 +9,7 @@
 //! | [`client_link`] | a slow link that client connections share |
 //! | [`share_session`] | the client side of a share session |
 //! | [`tail_consumer`] | a consumer that follows the ends of several logs |
+//! | [`replicated_topic`] | three brokers with one topic, for counting what replication costs |
 //! | [`quorum`] | simulation of the metadata quorum alone |
 //! | [`crowd`] | one real broker among many stubs, for scale measurements |
 //! | [`run`] | seeded workloads, crashes and invariant checks |
@@ -21,6 +22,7 @@ mod connection;
 pub mod crowd;
 pub mod node;
 pub mod quorum;
+pub mod replicated_topic;
 pub mod run;
 pub mod share_session;
 pub mod tail_consumer;

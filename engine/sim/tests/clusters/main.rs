@@ -37,6 +37,7 @@ mod planted_bugs;
 mod reassign;
 mod relaxed_transactions;
 mod replication;
+mod replication_costs;
 mod restored_controllers;
 mod returning_disks;
 mod roles;
