@@ -1,4 +1,5 @@
-//! Checks that appends, group commits and reads of recent batches do not allocate after warm-up.
+//! Checks that appends, group commits and reads of recent batches do not allocate after warm-up, and bounds the
+//! allocations of a replicated batch.
 //!
 //! This binary contains a single test, because it counts every allocation in the process.
 
@@ -10,6 +11,7 @@ use std::task::{Context, Poll, Waker};
 use base::record::{BatchBuilder, Codec};
 use base::{CoreId, LeaderEpoch, Now, Offset, PartitionKey, ProducerEpoch, ProducerId, TopicId};
 use metadata::config::TopicSettings;
+use sim::replicated_topic::{ReplicatedTopic, TopicLayout};
 use sim_machine::{NullDisk, recover};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use storage::partition::HostedPartition;
@@ -23,6 +25,9 @@ const POOL: usize = 8 << 20;
 const WARM: usize = 6_000;
 const COUNTED: usize = 1_400;
 const FETCH_BYTES: usize = 64 * 1024;
+
+/// The shards per broker, and the most allocations that one more batch in a request may cause.
+const REPLICATED_BATCH_BUDGETS: [(u16, f64); 2] = [(1, 4.0), (3, 4.0)];
 
 /// Allocation counts for each kind of operation.
 #[derive(Default)]
@@ -65,6 +70,42 @@ fn key(index: usize) -> PartitionKey {
 }
 
 #[test]
+fn hot_paths_stay_within_their_allocation_budgets() {
+    append_commit_and_hot_read_do_not_allocate_after_warm_up();
+    replicated_batches_stay_within_their_budgets();
+}
+
+/// Returns the mean allocations of three brokers, the client and the simulator for a request with a small batch for
+/// each partition.
+fn allocations_per_request(shards: u16, partitions: i32) -> f64 {
+    const REQUESTS: u32 = 100;
+
+    let topic = ReplicatedTopic::start(TopicLayout { shards, partitions, ..TopicLayout::default() });
+    topic.disable_invariant_checks();
+    let batch = sim_machine::script::batch(7, 100);
+    let produce = || (0..REQUESTS).for_each(|_| topic.produce(&batch));
+    produce();
+
+    let mut allocations = 0;
+    count(&mut allocations, produce);
+    allocations as f64 / f64::from(REQUESTS)
+}
+
+/// Compares requests with few and with many batches, so that the simulator's allocations per message and per disk
+/// operation cancel out.
+fn replicated_batches_stay_within_their_budgets() {
+    const FEW: i32 = 12;
+    const MANY: i32 = 108;
+
+    let is_within = REPLICATED_BATCH_BUDGETS.map(|(shards, budget)| {
+        let [few, many] = [FEW, MANY].map(|partitions| allocations_per_request(shards, partitions));
+        let per_batch = (many - few) / f64::from(MANY - FEW);
+        println!("{shards} shards: {per_batch:.2} allocations per batch; {few:.0} and {many:.0} per request");
+        per_batch <= budget
+    });
+    assert!(!is_within.contains(&false), "the budgets are {REPLICATED_BATCH_BUDGETS:?}");
+}
+
 fn append_commit_and_hot_read_do_not_allocate_after_warm_up() {
     let disk = NullDisk::new(POOL);
     let now = Now::default();
