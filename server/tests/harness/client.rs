@@ -263,14 +263,6 @@ impl Client {
         self.frame(12, &request)
     }
 
-    /// Sends a pre-encoded Produce request without allocating, and returns the base offset.
-    pub(crate) fn produce_again(&mut self, frame: &[u8]) -> i64 {
-        self.send_bytes(frame);
-        let (error, offset) = produced(9, self.try_receive(ApiKey::Produce, 9).expect("an answer"));
-        assert_eq!(error, ErrorCode::None);
-        offset
-    }
-
     /// Sends a pre-encoded Fetch request without allocating, and returns the size of the fetched records.
     pub(crate) fn fetch_again(&mut self, frame: &[u8]) -> usize {
         self.send_bytes(frame);

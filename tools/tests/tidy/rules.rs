@@ -54,8 +54,8 @@ const ASYNC_FOLDERS: &[&str] = &[
 /// The subfolders of [`ASYNC_FOLDERS`] that must not use `async`, because they perform no I/O.
 const SYNCHRONOUS_FOLDERS: &[&str] = &["engine/metadata/src/config/", "engine/metadata/src/security/"];
 
-/// The only folders that may use `unsafe`. The benchmarks need it for a counting allocator.
-const UNSAFE_FOLDERS: &[&str] = &["engine/runtime/src/", "server/src/net/socket/", "benches/"];
+/// The only folders that may use `unsafe`.
+const UNSAFE_FOLDERS: &[&str] = &["engine/runtime/src/", "server/src/net/socket/"];
 
 /// Names that access a socket.
 const SOCKET_NAMES: &[&str] = &["TcpStream", "TcpListener", "socket2", "glommio::net", "rustix::net"];

@@ -12,7 +12,7 @@
 //! | `file`, `descriptor`, `in_flight` | tracking of open files and in-flight writes |
 //! | [`start`] | recovers a broker's storage without starting the rest of the broker |
 //! | [`script`] | starts a shard, produces and reads, for scripted tests |
-//! | [`null`] | [`NullDisk`]: discards all data, so that benchmarks measure only the engine |
+//! | [`null`] | [`NullDisk`]: discards all data, so that allocation tests measure only the engine |
 //! | [`file_system`], `inode` | directory entries and file contents, split into durable and cached state |
 //! | `volume` | one of a machine's disks |
 //! | `memory` | the I/O buffer pool |

@@ -1,4 +1,4 @@
-//! [`NullDisk`] stores nothing and has no latency, so benchmarks that use it measure only the engine. Its operations
+//! [`NullDisk`] stores nothing and has no latency, so tests that use it measure only the engine. Its operations
 //! complete immediately and do not allocate after warm-up.
 
 use std::cell::{Cell, RefCell};
