@@ -14,7 +14,7 @@ use super::state::Purgatory;
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
-use crate::node::mailbox::message::CoreMessage;
+use crate::node::mailbox::message::CrossCoreResult;
 use crate::node::measure::counters::CloseReason;
 use crate::node::measure::stages::Stage;
 
@@ -182,9 +182,7 @@ impl<R: Runtime> Purgatory<R> {
             ProduceCompletion::Part(sink, part, appended) => sink.appended(part, Ok(appended), errors),
             ProduceCompletion::CrossCore { to, op, part, bytes, appended } => {
                 let (result, errors) = (Ok(appended), errors.clone());
-                self.context
-                    .mailbox
-                    .send(to, CoreMessage::Appended { op, part, bytes, result, lacks: errors });
+                self.context.mailbox.return_result(to, CrossCoreResult { op, part, result, errors }, bytes);
             }
         }
     }
@@ -207,9 +205,7 @@ impl<R: Runtime> Purgatory<R> {
             }
             ProduceCompletion::CrossCore { to, op, part, bytes, .. } => {
                 let (result, errors) = (Err(AppendError::Offline), AckErrors::new());
-                self.context
-                    .mailbox
-                    .send(to, CoreMessage::Appended { op, part, bytes, result, lacks: errors });
+                self.context.mailbox.return_result(to, CrossCoreResult { op, part, result, errors }, bytes);
             }
         }
     }
