@@ -3,7 +3,6 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use smallvec::SmallVec;
 
 use super::core::Core;
 
@@ -11,19 +10,22 @@ impl<R: Runtime> Core<R> {
     /// Sends the produce and replication responses that were waiting for each journal commit. Runs until its task is
     /// cancelled.
     pub(super) async fn run_commit_notifications(self: Rc<Self>) {
+        let mut changed = Vec::new();
         loop {
             let wait = self.shard.journal().durable_signal().wait();
             loop {
                 let work = self.begin_work();
                 self.follower.send_durable_responses();
                 self.purgatory.record_flushed_frames();
-                let (has_followers, mut changed) = (self.replicas.has_followers(), SmallVec::<[_; 4]>::new());
+
+                let has_followers = self.replicas.has_followers();
                 self.purgatory.apply_partition_changes(|key| {
                     if has_followers {
                         changed.push(key);
                     }
                 });
-                changed.into_iter().for_each(|key| self.replicas.drive_replication(key));
+                changed.drain(..).for_each(|key| self.replicas.drive_replication(key));
+
                 let more = self.purgatory.complete_ready_produces();
                 self.purgatory.flush_deferred_outboxes();
                 self.end_work(work).await;

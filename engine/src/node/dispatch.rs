@@ -227,6 +227,7 @@ impl<R: Runtime> Core<R> {
                 Ok(RpcMessage::ReplicateResponse(response)) => {
                     self.replicas.handle_replicate_response((from, core), response)
                 }
+                Ok(RpcMessage::HighWatermarks(list)) => self.follower.adopt_high_watermarks(&list),
                 Ok(RpcMessage::Repair(request)) => {
                     self.runtime.spawn(self.repair.clone().handle_repair_request((from, core), request))
                 }

@@ -158,6 +158,7 @@ pub use liveness::membership_fault::MembershipFault;
 pub use log_dirs::{LogDir, LogDirFailure, LogDirs};
 pub use mailbox::message::CoreMessage;
 pub use measure::counters::{CloseReason, Counter, Counters};
+pub use measure::refusal::RefusalCause;
 pub use measure::snapshot::{HistogramSnapshot, HistogramSnapshots};
 pub use measure::stages::{Histograms, ResponseTiming, Stage, StageClocks};
 pub use measure::topic_traffic::ClientTraffic;

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::state::CoreReport;
-use crate::runtime::{CloseReason, HistogramSnapshot, Stage};
+use crate::runtime::{CloseReason, HistogramSnapshot, RefusalCause, Stage};
 
 /// A shard metric: its name, type, help text and getter.
 type ShardMetric = (&'static str, &'static str, &'static str, fn(&CoreReport) -> u64);
@@ -387,6 +387,17 @@ pub(super) fn render(cores: &[CoreReport]) -> String {
     for (id, report) in cores.iter().enumerate() {
         for (reason, value) in CloseReason::NAMES.iter().zip(report.closed) {
             line(&mut out, "connections_closed_total", &format!("core=\"{id}\",reason=\"{reason}\""), value);
+        }
+    }
+    family(
+        &mut out,
+        "replication_refusals_total",
+        "counter",
+        "Partition entries that followers on this core refused, by cause.",
+    );
+    for (id, report) in cores.iter().enumerate() {
+        for (cause, value) in RefusalCause::NAMES.iter().zip(report.refusals) {
+            line(&mut out, "replication_refusals_total", &format!("core=\"{id}\",cause=\"{cause}\""), value);
         }
     }
     let doc =

@@ -16,7 +16,7 @@ use super::corruption;
 use super::readiness::Readiness;
 use super::scrape::{ScrapeExchange, ScrapeResponse};
 use super::status::service::StatusService;
-use crate::runtime::{CloseReason, Core, HistogramSnapshots, clock};
+use crate::runtime::{CloseReason, Core, HistogramSnapshots, RefusalCause, clock};
 
 /// The maximum number of relaxed topics to list by name. Any others are only counted.
 const RELAXED_NAMED_MAX: usize = 1000;
@@ -55,6 +55,8 @@ pub struct CoreReport {
     pub counters: Vec<(&'static str, &'static str, u64)>,
     /// The number of closed connections, by reason.
     pub closed: [u64; CloseReason::COUNT],
+    /// The number of refused replication entries, by cause.
+    pub refusals: [u64; RefusalCause::COUNT],
     /// The name of the I/O backend; `None` until the core has published a report.
     pub io_backend: Option<&'static str>,
     /// The number of open connections.
@@ -181,6 +183,7 @@ impl AdminState {
         let suppressed = core.context.log_limiter.suppressed_total();
         report.counters.push(("log_lines_suppressed", "Log lines dropped by rate limiting.", suppressed));
         report.closed = std::array::from_fn(|i| core.counters.closed[i].get());
+        report.refusals = std::array::from_fn(|i| core.counters.replication_refusals[i].get());
         report.connections = connections;
         report.receive_bytes = core.buffers.held();
         report.response_bytes = core.buffers.unsent() + core.copy_budget.held();

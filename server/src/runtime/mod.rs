@@ -17,8 +17,8 @@ pub use engine::node::{
     AuthenticatedClient, Client, ClientSecurity, CloseReason, ConnectionSlot, ConnectionStatus,
     ConnectionTimeout, ConnectionWait, ConnectionWatchdog, ContentionProbe, CopyBudget, Counters,
     DirectoryStatus, FrameOutcome, HistogramSnapshot, HistogramSnapshots, InboxSocket, LastWrite,
-    LeaseBudget, OutboxSocket, RECEIVE_BYTES_MIN, ReadMemoryPressure, Service, Stage, StageClocks,
-    TIMEOUT_CHECK_INTERVAL, TimeoutSettings, TransferProgress,
+    LeaseBudget, OutboxSocket, RECEIVE_BYTES_MIN, ReadMemoryPressure, RefusalCause, Service, Stage,
+    StageClocks, TIMEOUT_CHECK_INTERVAL, TimeoutSettings, TransferProgress,
 };
 pub use executor::CoreRuntime;
 pub use metadata::security::ClientIdentity;

@@ -82,8 +82,8 @@ impl ProtocolVersions {
     /// The first version that can read metadata version 11.
     pub const REPLICA_CORES: u8 = 11;
 
-    /// The first version with a connection for each [`PeerChannel`], Response frames and disk latency reports. It adds
-    /// no metadata version, so the next metadata version must be 13.
+    /// The first version with a connection for each [`PeerChannel`], Response frames, disk latency reports and high
+    /// watermark lists. It adds no metadata version, so the next metadata version must be 13.
     pub const CONTROL_CHANNEL: u8 = 12;
 
     /// Returns the newest version in both ranges, or `None` if they do not overlap.

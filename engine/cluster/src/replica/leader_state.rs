@@ -4,23 +4,17 @@
 use std::time::Duration;
 
 use base::{Bug, CoreId, Instant, LeaderEpoch, NodeId, Offset, planted};
+use smallvec::{SmallVec, smallvec};
 use uuid::Uuid;
 
-use super::follower_state::{Follower, JOIN_TIMEOUT};
+use super::follower_state::Follower;
 use super::messages::{ReplicateMode, ReplicateResult};
-
-/// A follower starts to join the ISR if it was caught up within this time. From then on, the high watermark waits for
-/// that follower. This time exceeds any normal round trip to a follower, including the follower's flush.
-const JOIN_LAG_MAX: Duration = Duration::from_millis(500);
-
-/// Followers with slow disks are removed from the ISR only if at least this many replicas remain.
-const HEALTHY_ISR_MIN: usize = 2;
 
 /// The initial delay before the leader probes a follower that refused a request. The delay doubles up to
 /// [`BACKOFF_MAX`]. It starts short because the usual cause is only that the follower has not received the latest
 /// metadata yet.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 /// Describes the next replication request for one follower of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,17 +48,17 @@ pub struct LeaderState {
     /// Whether the partition belongs to an internal topic.
     pub is_internal: bool,
     epoch: LeaderEpoch,
-    leader: NodeId,
+    pub(super) leader: NodeId,
     /// The log end offset when this leader epoch began.
-    epoch_start: Offset,
+    pub(super) epoch_start: Offset,
     /// After an unclean election, the high watermark may advance to this offset regardless of the ISR size.
     unclean_end: Offset,
     /// The ISR as committed in the cluster metadata.
-    isr: Vec<NodeId>,
-    min_isr: usize,
+    pub(super) isr: SmallVec<[NodeId; 4]>,
+    pub(super) min_isr: usize,
     /// Whether the partition has an ELR or last known ELR. Those replicas can be elected although they are outside
     /// the ISR, so the high watermark must not advance.
-    has_elr: bool,
+    pub(super) has_elr: bool,
     missing: Option<MissingRecords>,
     /// Whether the leader is currently reporting to the controller that it lacks committed records (`missing`).
     is_reporting: bool,
@@ -72,14 +66,14 @@ pub struct LeaderState {
     durable_end: Offset,
     /// Records below this offset may be sent to followers, even if the leader is still flushing them.
     sendable_end: Offset,
-    high_watermark: Offset,
-    followers: Vec<Follower>,
+    pub(super) high_watermark: Offset,
+    pub(super) followers: SmallVec<[Follower; 2]>,
     /// An ISR proposal is in flight.
-    is_proposing: bool,
+    pub(super) is_proposing: bool,
     /// The outcome of the last ISR proposal is unknown, so joining followers may already be in the ISR.
-    is_in_doubt: bool,
+    pub(super) is_in_doubt: bool,
     /// The offset below which every ISR member must delete its records.
-    log_start: Offset,
+    pub(super) log_start: Offset,
     /// The upper bound of `log_start`. See [`LeaderState::limit_log_start`].
     log_start_limit: Option<Offset>,
     /// The value of `durable_end` at the previous tick.
@@ -89,7 +83,7 @@ pub struct LeaderState {
     announcement: (Offset, Offset),
     /// Set after the controller rejects an ISR proposal. Until this time, no follower starts to join the ISR and no
     /// change is proposed.
-    proposal_backoff_until: Option<Instant>,
+    pub(super) proposal_backoff_until: Option<Instant>,
     /// Whether the partition is idle and needs no ticks: the last tick found no pending work, and no event has
     /// arrived since.
     is_quiesced: bool,
@@ -114,7 +108,7 @@ impl LeaderState {
             leader,
             epoch_start,
             unclean_end: Offset::ZERO,
-            isr: vec![leader],
+            isr: smallvec![leader],
             min_isr: 1,
             has_elr: false,
             missing: None,
@@ -143,6 +137,7 @@ impl LeaderState {
 
     /// Returns the leader epoch.
     #[must_use]
+    #[inline]
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
@@ -185,7 +180,7 @@ impl LeaderState {
     /// Applies the ISR from the committed metadata. The high watermark does not advance while the ISR is smaller than
     /// `min_isr`, which is capped at the number of replicas.
     pub fn set_isr(&mut self, isr: &[NodeId], min_isr: usize, now: Instant) {
-        self.isr = isr.to_vec();
+        self.isr = isr.into();
         self.min_isr = min_isr.min(self.followers.len() + 1);
         for follower in &mut self.followers {
             if isr.contains(&follower.node) {
@@ -238,11 +233,12 @@ impl LeaderState {
 
     /// Returns whether this leader must resign because a follower has committed records that the leader lacks. Such a
     /// leader neither commits records nor changes the ISR.
-    fn must_resign(&self) -> bool {
+    pub(super) fn must_resign(&self) -> bool {
         self.missing.is_some_and(|missing| !missing.is_overwritten)
     }
 
     /// Records that the local log is durable up to `end` and may be sent to followers up to `sendable_end`.
+    #[inline]
     pub fn advance_log_end(&mut self, end: Offset, sendable_end: Offset) {
         assert!(end <= sendable_end, "durable records up to {end} must be sendable");
         (self.durable_end, self.sendable_end) =
@@ -250,6 +246,7 @@ impl LeaderState {
     }
 
     /// Records the leader's log start offset.
+    #[inline]
     pub fn set_log_start(&mut self, log_start: Offset) {
         self.log_start = self.log_start_limit.map_or(log_start, |limit| limit.min(log_start));
     }
@@ -290,6 +287,7 @@ impl LeaderState {
 
     /// Whether the high watermark waits for a follower, because it is in the ISR or joining it.
     #[must_use]
+    #[inline]
     pub fn waits_for(&self, node: NodeId) -> bool {
         self.is_in_sync(node) || self.followers.iter().any(|f| f.node == node && f.joining_since.is_some())
     }
@@ -303,6 +301,7 @@ impl LeaderState {
 
     /// The next request to send to a follower, if any.
     #[must_use]
+    #[inline]
     pub fn next_request(&self, node: NodeId) -> Option<ReplicatePlan> {
         self.plan_request(self.followers.iter().find(|follower| follower.node == node)?)
     }
@@ -310,10 +309,12 @@ impl LeaderState {
     /// Like [`Self::next_request`], but returns `None` if the follower has left that core. A request that is lost on
     /// the way to its old core would never be sent again.
     #[must_use]
+    #[inline]
     pub fn next_request_to(&self, peer: (NodeId, CoreId)) -> Option<ReplicatePlan> {
         self.plan_request(self.followers.iter().find(|f| (f.node, f.core) == peer)?)
     }
 
+    #[inline]
     fn plan_request(&self, follower: &Follower) -> Option<ReplicatePlan> {
         let Follower { attempt, mode, next, is_matched, is_probing, .. } = *follower;
         let is_caught_up = is_matched && next >= self.sendable_end;
@@ -429,18 +430,21 @@ impl LeaderState {
         }
     }
 
+    #[inline]
     fn follower(&mut self, node: NodeId) -> Option<&mut Follower> {
         self.followers.iter_mut().find(|follower| follower.node == node)
     }
 
     /// Whether a replica is in the committed ISR.
     #[must_use]
+    #[inline]
     pub fn is_in_sync(&self, node: NodeId) -> bool {
         self.isr.contains(&node)
     }
 
     /// Whether the ISR is smaller than `min.insync.replicas`, which stops the high watermark.
     #[must_use]
+    #[inline]
     pub fn is_under_min_isr(&self) -> bool {
         self.isr.len() < self.min_isr
     }
@@ -474,93 +478,29 @@ impl LeaderState {
         Some(lowest)
     }
 
-    /// Runs the periodic checks and returns a new ISR to propose, if one is needed. A follower that has not caught up
-    /// for `lag_max` is removed. A follower whose disk `is_slow` does not join, and is removed if enough replicas
-    /// remain. Report the outcome with [`LeaderState::finish_proposal`] or [`LeaderState::reject_proposal`].
-    pub fn tick(
-        &mut self,
-        now: Instant,
-        lag_max: Duration,
-        is_slow: impl Fn(NodeId) -> bool,
-    ) -> Option<Vec<NodeId>> {
-        self.update_announcement();
-        self.note_caught_up(now);
-        let (epoch_start, high_watermark) = (self.epoch_start, self.high_watermark);
-        let log_start = self.log_start;
-        let isr = self.isr.clone();
-        let may_join = self.is_proposing || self.is_in_doubt;
-        self.proposal_backoff_until = self.proposal_backoff_until.filter(|until| now < *until);
-        let is_refused = self.proposal_backoff_until.is_some();
+    /// Offers a new high watermark to `send` for each follower that needs nothing else, and saves the follower a request
+    /// if `send` returns true. The follower has acknowledged a record of this epoch, from which it can tell that its log
+    /// matches.
+    pub fn announce_high_watermark(&mut self, mut send: impl FnMut((NodeId, CoreId), Offset) -> bool) {
+        let (log_start, high_watermark) = self.announcement;
+        if high_watermark <= self.epoch_start {
+            return;
+        }
+
         for follower in &mut self.followers {
-            follower.backoff_until = follower.backoff_until.filter(|until| now < *until);
-            let Some(acked) = follower.durable_end else { continue };
-            if isr.contains(&follower.node) {
-                continue;
+            let is_due = follower.announced.0 == log_start && follower.announced.1 != high_watermark;
+            let is_caught_up = follower.is_matched
+                && follower.next >= self.sendable_end
+                && follower.durable_end >= Some(high_watermark);
+            if is_due && is_caught_up && send((follower.node, follower.core), high_watermark) {
+                follower.announced = self.announcement;
             }
-            let is_recent = follower.caught_up_at.is_some_and(|at| now.since(at) < JOIN_LAG_MAX);
-            follower.joining_since = match follower.joining_since {
-                Some(since) if now.since(since) > JOIN_TIMEOUT && !may_join => {
-                    (acked >= high_watermark && follower.can_join(now)).then_some(since)
-                }
-                None if is_recent && !is_refused && !is_slow(follower.node) => Some(now),
-                joining_since => joining_since,
-            };
         }
-        if self.is_proposing || is_refused || self.must_resign() {
-            return None;
-        }
-        let belongs = |follower: &Follower| {
-            let acked = follower.durable_end.unwrap_or(Offset::ZERO);
-            match isr.contains(&follower.node) {
-                true => {
-                    follower.lag(now) <= lag_max
-                        && follower.durable_end.is_none_or(|acked| acked >= high_watermark)
-                }
-                // To join the ISR, a follower must have passed a probe, because it may have lost records while
-                // disconnected. It must also have applied all deletions, or it would serve deleted records if
-                // elected.
-                false => {
-                    let joins =
-                        follower.is_matched && follower.joining_since.is_some() && follower.can_join(now);
-                    joins && acked >= high_watermark.max(epoch_start) && follower.log_start >= log_start
-                        || follower.is_matched && planted(Bug::JoinIsrEarly)
-                }
-            }
-        };
-        let mut proposed: Vec<NodeId> =
-            self.followers.iter().filter(|f| belongs(f)).map(|f| f.node).collect();
-        proposed.push(self.leader);
-        let is_healthy = |node: &NodeId| *node == self.leader || !is_slow(*node);
-        if proposed.iter().copied().filter(is_healthy).count() >= self.min_isr.max(HEALTHY_ISR_MIN) {
-            proposed.retain(is_healthy);
-        }
-        proposed.sort_unstable();
-        let mut current = isr.clone();
-        current.sort_unstable();
-        let has_stale_elr = self.has_elr && !self.is_under_min_isr();
-        if proposed == current && !self.is_in_doubt && !has_stale_elr {
-            return None;
-        }
-        assert!(proposed.contains(&self.leader), "the leader proposed an ISR without itself");
-        for &node in proposed.iter().filter(|node| **node != self.leader && !isr.contains(node)) {
-            let is_complete =
-                |f: &Follower| f.node == node && f.durable_end.unwrap_or(Offset::ZERO) >= self.high_watermark;
-            assert!(
-                self.followers.iter().any(is_complete) && self.waits_for(node) || planted(Bug::JoinIsrEarly),
-                "follower {} could join the ISR without all committed records",
-                node.0
-            );
-        }
-        self.is_proposing = true;
-        if planted(Bug::ShrinkTooEarly) {
-            self.isr.retain(|node| proposed.contains(node));
-        }
-        Some(proposed)
     }
 
     /// A follower outside the ISR only has to keep up with a moving high watermark. Under overload, no follower is
     /// closer to the log end than that.
-    fn note_caught_up(&mut self, now: Instant) {
+    pub(super) fn note_caught_up(&mut self, now: Instant) {
         let is_committing =
             !self.is_under_min_isr() && !self.has_elr && self.high_watermark >= self.epoch_start;
         for follower in &mut self.followers {
@@ -572,7 +512,7 @@ impl LeaderState {
 
     /// Updates the offsets that are sent to caught-up followers. The log start offset is always updated, and the high
     /// watermark only if the log has not grown since the last tick.
-    fn update_announcement(&mut self) {
+    pub(super) fn update_announcement(&mut self) {
         let is_idle = std::mem::replace(&mut self.last_tick_end, self.durable_end) == self.durable_end;
         let announcement = (self.log_start, if is_idle { self.high_watermark } else { self.announcement.1 });
         let before = std::mem::replace(&mut self.announcement, announcement);
@@ -583,18 +523,5 @@ impl LeaderState {
             // start offset.
             follower.attempt = follower.attempt.wrapping_add(1);
         }
-    }
-
-    /// Ends the in-flight ISR proposal. If its outcome is not certain, the next tick proposes again.
-    pub fn finish_proposal(&mut self, is_certain: bool) {
-        (self.is_proposing, self.is_in_doubt) = (false, !is_certain);
-    }
-
-    /// Ends an ISR proposal that the controller rejected because it does not consider the joining broker live. All
-    /// followers stop joining the ISR, and the next proposal is delayed.
-    pub fn reject_proposal(&mut self, now: Instant) {
-        self.finish_proposal(true);
-        self.proposal_backoff_until = Some(now.after(BACKOFF_MAX));
-        self.followers.iter_mut().for_each(|follower| follower.joining_since = None);
     }
 }

@@ -223,6 +223,7 @@ impl ReplicateRequest {
 impl ReplicateResponse {
     /// Appends the encoded response to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        out.reserve(8 + 4 + self.partitions.len() * RESPONSE_ENTRY_BYTES);
         out.extend_from_slice(&self.request_id.to_be_bytes());
         put_list(out, &self.partitions, |out, entry| {
             put_key(out, entry.key);
@@ -270,12 +271,14 @@ fn take_bytes(r: &mut Reader<'_>, message: &Bytes) -> Result<Bytes, Malformed> {
 }
 
 /// Appends a topic ID and partition index to `out`.
+#[inline]
 pub fn put_key(out: &mut Vec<u8>, key: PartitionKey) {
     out.extend_from_slice(key.topic.0.as_bytes());
     out.extend_from_slice(&key.index.to_be_bytes());
 }
 
 /// Reads a topic ID and partition index.
+#[inline]
 pub fn take_key(r: &mut Reader<'_>) -> Result<PartitionKey, Malformed> {
     Ok(PartitionKey { topic: TopicId(r.uuid()?), index: r.i32()? })
 }
@@ -284,6 +287,7 @@ pub fn take_key(r: &mut Reader<'_>) -> Result<PartitionKey, Malformed> {
 pub const OFFSET_MAX: Offset = Offset(i64::MAX / 2 - 1);
 
 /// Reads an offset, rejecting negative and implausibly large values.
+#[inline]
 pub fn take_offset(r: &mut Reader<'_>) -> Result<Offset, Malformed> {
     Some(r.i64()?).filter(|offset| (0..=OFFSET_MAX.0).contains(offset)).map(Offset).ok_or(Malformed::Range)
 }

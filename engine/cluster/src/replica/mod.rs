@@ -3,7 +3,9 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `leader_state` | the next request for each follower, the high watermark and ISR changes |
+//! | `leader_state` | the next request for each follower, and the high watermark |
+//! | `isr` | which ISR the leader proposes |
+//! | `high_watermarks` | the message that announces the high watermarks of idle partitions |
 //! | `follower_state` | the leader's view of one follower |
 //! | `messages` | the replication request and response, and their encoding |
 //! | `continuity` | whether a follower can append the leader's batches, or must discard its log first |
@@ -17,6 +19,8 @@
 
 mod continuity;
 mod follower_state;
+mod high_watermarks;
+mod isr;
 mod leader_state;
 mod messages;
 mod repair_messages;
@@ -27,6 +31,7 @@ mod tests;
 mod verification;
 
 pub use continuity::Continuity;
+pub use high_watermarks::HighWatermarkList;
 pub use leader_state::{LeaderState, MissingRecords, ReplicatePlan};
 pub use messages::{
     ENTRY_HEADER_BYTES_MAX, LeaderProducers, ReplicateMode, ReplicatePartition, ReplicatePartitionResponse,

@@ -75,10 +75,10 @@ impl<C: Clone + Deref<Target = [u8]> + 'static> ReplicateRequestBuilder<C> {
         self.encoded.len() + self.batch_bytes.lent as usize
     }
 
-    /// Whether the request has no partition entries.
+    /// The number of partition entries.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.count == 0
+    pub fn entries(&self) -> u32 {
+        self.count
     }
 
     /// Returns how many batch bytes are sent directly from the buffer pool, and how many were copied.
@@ -88,20 +88,33 @@ impl<C: Clone + Deref<Target = [u8]> + 'static> ReplicateRequestBuilder<C> {
     }
 
     /// Adds a partition entry and returns the size of its batches in bytes.
-    pub fn push(&mut self, entry: &ReplicatePartition<impl Deref<Target = [Slice<C>]>>) -> usize {
-        let bytes = entry.records.iter().map(|slice| slice.len()).sum();
-        entry.encode_header(bytes, &mut self.encoded);
-        for slice in entry.records.iter() {
-            if slice.len() >= LENT_BYTES_MIN && self.try_hold(slice.buffer()) {
-                self.slices.push((self.encoded.len(), slice.clone()));
-                self.batch_bytes.lent += slice.len() as u64;
-            } else {
-                self.encoded.extend_from_slice(slice);
-                self.batch_bytes.copied += slice.len() as u64;
-            }
-        }
-        self.count += 1;
+    pub fn push(&mut self, entry: &ReplicatePartition<()>, records: &[Slice<C>]) -> usize {
+        let bytes = records.iter().map(|slice| slice.len()).sum();
+        self.push_header(entry, bytes);
+        records.iter().for_each(|slice| self.push_slice(slice));
         bytes
+    }
+
+    /// Begins a partition entry. The caller must then add exactly `batch_bytes` bytes.
+    pub fn push_header(&mut self, entry: &ReplicatePartition<()>, batch_bytes: usize) {
+        entry.encode_header(batch_bytes, &mut self.encoded);
+        self.count += 1;
+    }
+
+    /// Adds bytes of the current entry's batches, without copying them if possible.
+    pub fn push_slice(&mut self, slice: &Slice<C>) {
+        if slice.len() >= LENT_BYTES_MIN && self.try_hold(slice.buffer()) {
+            self.slices.push((self.encoded.len(), slice.clone()));
+            self.batch_bytes.lent += slice.len() as u64;
+        } else {
+            self.push_copy(slice);
+        }
+    }
+
+    /// Copies bytes of the current entry's batches into the request.
+    pub fn push_copy(&mut self, bytes: &[u8]) {
+        self.encoded.extend_from_slice(bytes);
+        self.batch_bytes.copied += bytes.len() as u64;
     }
 
     /// Counts a pool buffer as pinned by this request. Returns false if that would exceed the core's or the
@@ -175,10 +188,11 @@ mod tests {
             log_start: Offset(10),
             tombstones: base::Tombstones::Complete,
             producers: None,
-            records: vec![Slice::new(buffer.clone(), 0, 2900), Slice::new(buffer.clone(), 2900, 100)],
+            records: (),
         };
+        let records = [Slice::new(buffer.clone(), 0, 2900), Slice::new(buffer.clone(), 2900, 100)];
         let mut builder = ReplicateRequestBuilder::new(Vec::new(), 9, (core, follower), POOL);
-        assert_eq!([builder.push(&entry), builder.push(&entry)], [3000; 2]);
+        assert_eq!([builder.push(&entry, &records), builder.push(&entry, &records)], [3000; 2]);
         let (bytes, batch_bytes) = (builder.bytes(), builder.batch_bytes());
         let message = builder.finish();
         assert_eq!(message.len(), bytes);

@@ -3,13 +3,17 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `state` | the state of `Follower` |
-//! | `append` | how a follower applies replication requests |
+//! | `inbox` | the order in which requests are applied |
+//! | `append` | how a follower applies one partition entry |
+//! | `prepare` | the checks and truncations before an unusual entry |
 //! | `respond` | when a follower responds to the leader |
 //! | `divergence` | which truncations a follower refuses |
 //! | `set_aside` | which records a follower saves before it truncates |
 
 mod append;
 mod divergence;
+mod inbox;
+mod prepare;
 mod respond;
 mod set_aside;
 pub(crate) mod state;

@@ -3,6 +3,8 @@
 
 use std::cell::Cell;
 
+use super::refusal::RefusalCause;
+
 /// The reason that a client connection closed. Each reason has a counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CloseReason {
@@ -80,10 +82,12 @@ macro_rules! counters {
             pub produce_held_nanos: Counter,
             /// Connections closed, by [`CloseReason`].
             pub closed: [Counter; CloseReason::COUNT],
+            /// Partition entries that followers refused, by [`RefusalCause`].
+            pub replication_refusals: [Counter; RefusalCause::COUNT],
         }
 
         impl Counters {
-            /// The name, description and value of every counter except `produce_held_nanos` and `closed`.
+            /// The name, description and value of every counter except `produce_held_nanos` and the arrays.
             pub fn all(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
                 [$((stringify!($name), $doc, self.$name.get()),)*].into_iter()
             }
@@ -128,6 +132,9 @@ counters! {
     share_partition_loads: "Share partition states loaded from group coordinators.",
     replication_bytes_in: "Bytes of record batches received from partition leaders.",
     replication_bytes_out: "Bytes of record batches sent to followers.",
+    replication_entries: "Partition entries in the replication requests sent to followers.",
+    replication_high_watermark_lists: "Lists of high watermarks sent to followers.",
+    replication_requests: "Replication requests sent to followers.",
     mails_sent: "Batches of messages sent to other cores. Each wakes its receiver at most once.",
     core_messages: "Messages sent to other cores.",
     record_bytes_copied: "Record bytes copied to the heap, for a produce to another core or for a fetch response.",

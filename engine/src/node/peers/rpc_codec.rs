@@ -5,8 +5,8 @@ use base::{LeaderEpoch, NodeId};
 use bytes::Bytes;
 use cluster::quorum::{CommittedMetadata, RaftMessage};
 use cluster::replica::{
-    RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest, VerifyLogResponse,
-    put_key, take_key, take_offset,
+    HighWatermarkList, RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest,
+    VerifyLogResponse, put_key, take_key, take_offset,
 };
 use coordinator::txn::ProducerIdAndEpoch;
 use metadata::bytes::{Malformed, Reader, put_list, put_string};
@@ -128,6 +128,10 @@ impl RpcMessage {
             RpcMessage::Replicate(request) => {
                 put(REPLICATE, &[]);
                 request.encode(&mut out);
+            }
+            RpcMessage::HighWatermarks(list) => {
+                put(63, &[]);
+                list.encode(&mut out);
             }
             RpcMessage::ReplicateResponse(response) => {
                 put(5, &[]);
@@ -279,6 +283,7 @@ impl RpcMessage {
                 let index = r.u64()?;
                 r.end().map(|()| RpcMessage::Diverged { index })
             }
+            63 => HighWatermarkList::decode(r.0).map(RpcMessage::HighWatermarks),
             62 => r.u64().and_then(|millis| r.end().map(|()| RpcMessage::DiskLatency { millis })),
             32 => r.end().map(|()| RpcMessage::DiskFull),
             33 => {

@@ -36,6 +36,7 @@
 //! | 48 | `ResumeDeadLetters` | string group · topic uuid, i32 partition; between any cores, from protocol version 11 |
 //! | 60, 61 | `QueryAborted`, `AbortedResponse` | u64 request id · [query or result](super::aborted_query); between any cores, from metadata version 11 |
 //! | 62 | `DiskLatency` | u64 milliseconds; from protocol version 12 |
+//! | 63 | `HighWatermarks` | see [`HighWatermarkList`]; between any cores, from protocol version 12 |
 //!
 //! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
 //!
@@ -48,7 +49,8 @@ use cluster::controller::EpochAndLogEnd;
 use cluster::peer::PeerChannel;
 use cluster::quorum::{CommittedMetadata, RaftMessage};
 use cluster::replica::{
-    RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest, VerifyLogResponse,
+    HighWatermarkList, RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest,
+    VerifyLogResponse,
 };
 use coordinator::group::{ShareStateRequest, ShareStateResult};
 use coordinator::txn::ProducerIdAndEpoch;
@@ -93,6 +95,8 @@ pub enum RpcMessage {
     Replicate(ReplicateRequest),
     /// The follower's response to a `Replicate`.
     ReplicateResponse(ReplicateResponse),
+    /// A leader announces the high watermarks of idle partitions to their follower.
+    HighWatermarks(HighWatermarkList),
     /// Reports that the sender's disk has failed or is slow.
     DiskProblem { is_slow: bool },
     /// Reports a high journal latency, so that the receiver can compare its own disks with the sender's.

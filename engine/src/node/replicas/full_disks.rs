@@ -89,7 +89,8 @@ impl<R: Runtime> ReplicaManager<R> {
     /// The number of other brokers in the ISR that have space for the partition.
     fn others_with_space(&self, state: &Partition) -> usize {
         let others = state.isr.iter().filter(|node| **node != self.context.node.id);
-        others.filter(|node| !self.is_replica_full(**node, state)).count()
+        let has_reports = !self.full_directories.borrow().is_empty();
+        others.filter(|node| !has_reports || !self.is_replica_full(**node, state)).count()
     }
 
     fn is_replica_full(&self, node: NodeId, state: &Partition) -> bool {

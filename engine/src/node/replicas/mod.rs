@@ -5,7 +5,9 @@
 //! |---|---|
 //! | `state` | the state of `ReplicaManager` |
 //! | `throttle` | replication throttles for replicas that are catching up |
-//! | `role` | leader and follower transitions, and ISR maintenance |
+//! | `role` | leader and follower transitions |
+//! | `progress` | the high watermark and ISR maintenance |
+//! | `request` | building a replication request |
 //! | `stream` | the leader's requests to one core of another broker |
 //! | `stream_state` | the queues and the window of such a stream |
 //! | `bottleneck` | finding a follower that is far slower than the others |
@@ -38,7 +40,9 @@ mod local_start;
 mod lost_range;
 mod missed_deletion;
 mod produce;
+mod progress;
 mod remote_end;
+mod request;
 mod role;
 pub(crate) mod sequence_gaps;
 mod stale_leader;

@@ -1,23 +1,17 @@
-//! Makes this broker the leader or a follower of each of its partitions, and maintains the ISR of those that it leads.
+//! Makes this broker the leader or a follower of each of its partitions.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use base::io::{Priority, Runtime};
+use base::io::Runtime;
 use base::{Bug, LeaderEpoch, PartitionKey, TopicId, planted};
-use cluster::controller::IsrChange;
-use cluster::flow::SAMPLE_INTERVAL;
 use cluster::replica::LeaderState;
 use metadata::{Image, Partition};
 use storage::partition::Role;
 
 use super::state::ReplicaManager;
-use super::stream_state::StreamKind;
 use crate::node::catalog::TopicEntry;
 use crate::node::purgatory::produce::AckError;
-
-/// The number of partitions checked before yielding to other tasks.
-const PARTITIONS_PER_YIELD: usize = 256;
 
 impl<R: Runtime> ReplicaManager<R> {
     /// At startup, makes every replicated partition a follower whose records are hidden from consumers. If this broker
@@ -173,125 +167,6 @@ impl<R: Runtime> ReplicaManager<R> {
     pub(in crate::node) fn stop_leading(&self, key: PartitionKey) {
         self.leaders.borrow_mut().remove(&key);
         self.purgatory.fail_delayed_produces(key, AckError::NotLeader);
-    }
-
-    /// Schedules requests to the followers of a partition and advances its high watermark. Called on the leader
-    /// whenever the log grows or a follower's state changes.
-    pub(in crate::node) fn drive_replication(self: &Rc<Self>, key: PartitionKey) {
-        let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return };
-        let (ready, advanced) = {
-            let mut leaders = self.leaders.borrow_mut();
-            let Some(leader) = leaders.get_mut(&key) else { return };
-            self.wake(key, leader, || self.context.monotonic());
-            leader.advance_log_end(ends.durable, ends.replicable);
-            leader.set_log_start(ends.log_start);
-            let ready =
-                leader.ready_followers().map(|peer| (peer, StreamKind::of(leader), leader.waits_for(peer.0)));
-            (ready.collect::<smallvec::SmallVec<[_; 4]>>(), leader.advance_high_watermark())
-        };
-        for (peer, kind, is_awaited) in ready {
-            self.replication_stream(peer, kind).enqueue(key, is_awaited);
-        }
-        if let Some(high_watermark) = advanced {
-            self.shard.replica_log().raise_high_watermark(key, high_watermark);
-        }
-    }
-
-    /// Replicates batches as soon as the leader starts writing them to its own disk. Runs until its task is cancelled.
-    pub(in crate::node) async fn run_early_replication(self: Rc<Self>) {
-        loop {
-            let offered = self.shard.committer().replicable_signal().wait();
-            let work = self.context.begin_work();
-            self.shard.committer().take_replicable().into_iter().for_each(|key| self.drive_replication(key));
-            self.context.end_work(work).await;
-            offered.await;
-        }
-    }
-
-    /// Periodically checks follower lag, proposes ISR changes and times out produce requests. Runs until
-    /// its task is cancelled.
-    pub(in crate::node) async fn run_isr_maintenance(self: Rc<Self>) {
-        let mut next_tail_check = self.context.monotonic();
-        loop {
-            self.context.runtime.sleep_until_tick(SAMPLE_INTERVAL).await;
-            let saturated = self.sample_followers(self.context.monotonic());
-            if !self.has_followers() {
-                continue;
-            }
-            self.purgatory.expire_produces();
-            let (now, mut proposals, mut short_logs) = (self.context.monotonic(), Vec::new(), Vec::new());
-            self.poll_tail_expiry(now, &mut next_tail_check);
-            let keys = self.take_due_partitions(now);
-            for keys in keys.chunks(PARTITIONS_PER_YIELD) {
-                let work = self.context.begin_work();
-                for &key in keys {
-                    let Some(ends) = self.shard.replica_log().replica_offsets(key) else {
-                        // The partition was deleted or moved off this core.
-                        self.leaders.borrow_mut().remove(&key);
-                        continue;
-                    };
-                    if let Some(leader) = self.leaders.borrow_mut().get_mut(&key) {
-                        self.shard.replica_log().set_replicated_end(
-                            key,
-                            leader.epoch(),
-                            leader.replicated_end(),
-                        );
-                        // Update the log start offset before the ISR check, so that no follower joins the ISR while
-                        // it still has records that were deleted since the last check.
-                        leader.set_log_start(ends.log_start);
-                        let lag_max = self.lag_max(leader, now);
-                        let far_slower = self.far_slower_follower(leader, &saturated);
-                        let is_slow = |node| far_slower == Some(node) || self.is_slow(node, now);
-                        let proposal = leader.tick(now, lag_max, is_slow);
-                        if let Some(isr) = proposal {
-                            let mut change =
-                                IsrChange::new(self.context.catalog().image(), key, leader.epoch(), &isr);
-                            change.incomplete = leader.incomplete();
-                            proposals.push(change);
-                        }
-                        short_logs.extend(
-                            leader.take_missing_records().map(|missing| (key, leader.epoch(), missing)),
-                        );
-                    }
-                    self.drive_replication(key);
-                    self.quiesce_or_requeue(key);
-                }
-                self.context.end_work(work).await;
-            }
-            if !short_logs.is_empty() {
-                self.context.runtime.spawn(self.clone().resolve_short_logs(short_logs));
-            }
-            if !proposals.is_empty() {
-                let replicas = self.clone();
-                self.context.runtime.spawn_with(Priority::Control, async move {
-                    replicas.propose_isr_changes(proposals).await
-                });
-            }
-        }
-    }
-
-    async fn propose_isr_changes(self: &Rc<Self>, proposals: Vec<IsrChange>) {
-        // The outcome must be confirmed by the quorum. A follower that was proposed for the ISR holds back the high
-        // watermark until the leader knows for certain that it was not added.
-        let changed = self.metadata.change_isrs(proposals.clone()).await;
-        if let Err(error) = &changed {
-            tracing::warn!("failed to update the ISR of {} partitions; retrying: {error}", proposals.len());
-        }
-        let (catalog, mut leaders) = (self.context.catalog(), self.leaders.borrow_mut());
-        for change in proposals {
-            let Some(leader) =
-                leaders.get_mut(&change.key).filter(|leader| leader.epoch() == change.leader_epoch)
-            else {
-                continue;
-            };
-            // Back off only if the ISR change was rejected, and not if it was applied or superseded by another
-            // change.
-            if changed.is_ok() && !change.is_stale(catalog.image()) {
-                leader.reject_proposal(self.context.monotonic());
-            } else {
-                leader.finish_proposal(changed.is_ok());
-            }
-        }
     }
 
     /// Flushes and checkpoints everything that was appended. Returns `false` if that fails, or if this core still

@@ -180,7 +180,9 @@ impl<R: Runtime> ReplicaManager<R> {
         self.replicated_bytes.get()
     }
 
-    pub(super) fn add_replicated_bytes(&self, more: ReplicatedBytes) {
+    pub(super) fn count_request(&self, entries: u32, more: ReplicatedBytes) {
+        self.context.counters.replication_requests.add(1);
+        self.context.counters.replication_entries.add(entries.into());
         self.context.counters.replication_bytes_out.add(more.lent + more.copied);
         self.replicated_bytes
             .update(|sum| ReplicatedBytes { lent: sum.lent + more.lent, copied: sum.copied + more.copied });

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::{Instant, PartitionKey, Signal};
+use base::{Instant, LeaderEpoch, Offset, PartitionKey, Signal};
 use cluster::flow::{FollowerSample, PartitionQueue, StreamWindow, Traffic};
 use cluster::replica::{LeaderState, LentBuffers};
 
@@ -49,6 +49,12 @@ pub(super) struct ReplicationStream {
     pub(super) lent: LentBuffers,
     pub(super) window: RefCell<StreamWindow>,
     pub(super) last_request_id: Cell<u64>,
+    /// The size of the previous request without its lent batches. It predicts the next, whose buffer need not grow.
+    pub(super) last_encoded_bytes: Cell<usize>,
+    /// Whether the stream is connected to a release that understands lists of high watermarks.
+    pub(super) accepts_lists: Cell<bool>,
+    /// The entries of the next such list.
+    pub(super) high_watermarks: RefCell<Vec<(PartitionKey, LeaderEpoch, Offset)>>,
     /// The IDs of the outbound connection that carries the requests and the inbound one that carries the responses.
     pub(super) connections: Cell<(u64, u64)>,
     /// The last time at which a response arrived or no request was in flight.
@@ -84,6 +90,15 @@ impl ReplicationStream {
         }
     }
 
+    /// Adds a high watermark to the next list. Returns false if the follower must get it in a request.
+    pub(super) fn announce(&self, key: PartitionKey, epoch: LeaderEpoch, high_watermark: Offset) -> bool {
+        if self.accepts_lists.get() {
+            self.high_watermarks.borrow_mut().push((key, epoch, high_watermark));
+        }
+        self.accepts_lists.get()
+    }
+
+    #[inline]
     pub(super) fn has_queued(&self, traffic: Traffic) -> bool {
         !self.queue(traffic).borrow().is_empty()
     }
@@ -107,6 +122,10 @@ impl ReplicationStream {
     /// transfer slots; any other request releases the partition's slot.
     pub(super) fn try_admit(&self, key: PartitionKey, is_closed: bool, now: Instant) -> bool {
         let mut transfers = self.segment_transfers.borrow_mut();
+        if transfers.is_empty() && !is_closed {
+            return true;
+        }
+
         transfers.retain(|other, sent| *other != key && now.since(*sent) < TRANSFER_IDLE_TIMEOUT);
         let has_slot = transfers.len() < SEGMENT_TRANSFERS_MAX;
         if is_closed && has_slot {

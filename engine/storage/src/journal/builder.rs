@@ -132,6 +132,11 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         self.bytes == 0
     }
 
+    /// Returns the entries, the buffers and the extents that have been added so far.
+    pub(crate) fn contents(&self) -> (&[FrameEntry], &[B], &[Extent<B>]) {
+        (&self.entries, &self.buffers, &self.extents)
+    }
+
     /// Sets the [relaxed mark](FrameHeader::relaxed_mark) of the frames that are sealed from now on.
     pub fn set_relaxed_mark(&mut self, sequence: u64) {
         self.relaxed_mark = sequence;

@@ -85,7 +85,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Batches that are not yet durable, kept for replication. Empty if this broker has the only replica.
-    pub(crate) fn in_flight(&self) -> &InFlightBatches<D::Chunk> {
+    pub(crate) fn in_flight(&self) -> &InFlightBatches {
         &self.in_flight
     }
 

@@ -9,7 +9,7 @@ use super::assignment::Role;
 use super::hosted::Partition;
 use super::in_flight::InFlightBatch;
 use super::tail::TailBatch;
-use crate::journal::BatchPlacement;
+use crate::journal::{BatchPlacement, FrameEntry, Lane};
 use crate::log::segments::{AppendPlan, BatchLocation, BatchPlacementError, RollLimits};
 
 /// A batch that was added to the open journal frame.
@@ -102,9 +102,12 @@ impl<D: Disk> Partition<D> {
         self.appends.totals.1 += records;
     }
 
-    /// Makes a batch available for replication while its journal write is in flight.
-    pub(crate) fn on_in_flight(&mut self, batch: InFlightBatch<D::Chunk>) {
-        self.in_flight.push(self.offsets.durable(), batch);
+    /// Makes a batch of the open frame available for replication.
+    pub(crate) fn on_in_flight(&mut self, entry: &FrameEntry, lane: Lane, sequence: u64) {
+        let FrameEntry { start, bytes, stored, .. } = *entry;
+        let (end, position) = (entry.last_offset.plus(1), entry.position as u32);
+        self.in_flight
+            .push(entry.base_offset, InFlightBatch { end, lane, sequence, position, start, bytes, stored });
     }
 
     /// Adds a batch that has become durable to the newest batches kept in memory. With a single replica, this also
@@ -112,7 +115,7 @@ impl<D: Disk> Partition<D> {
     pub(crate) fn on_durable(&mut self, batch: TailBatch<D::Chunk>) {
         assert!(batch.base_offset == self.offsets.durable(), "{}: gap before a durable batch", self.key);
         self.offsets.make_durable_to(batch.last_offset.plus(1));
-        self.in_flight.remove_below(batch.last_offset.plus(1));
+        self.in_flight.remove(batch.base_offset, batch.last_offset.plus(1));
         if self.role == Role::SoleReplica {
             self.advance_high_watermark(batch.last_offset.plus(1));
         }

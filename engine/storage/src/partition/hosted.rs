@@ -53,7 +53,7 @@ pub(crate) struct Partition<D: Disk> {
     pub(super) appends: AppendHistory,
     pub(super) tombstones: TombstoneGuard,
     pub(super) persisted_hw: HighWatermarkPersistence,
-    pub(super) in_flight: InFlightBatches<D::Chunk>,
+    pub(super) in_flight: InFlightBatches,
     pub(super) tail: Tail<D::Chunk>,
     pub(super) head: Segments,
     pub(super) producers: ProducerTable,

@@ -24,7 +24,7 @@ use super::replication::replica_log::state::ReplicaLog;
 use super::replication::set_aside::state::SetAside;
 use super::replication::truncation::state::Truncator;
 use super::replication::truncation::truncate::TruncateError;
-use super::write::append::batch::{AppendError, Appended};
+use super::write::append::outcome::{AppendError, Appended};
 use super::write::append::state::Appender;
 use super::write::checkpoint::state::Checkpointer;
 use super::write::commit::state::Committer;

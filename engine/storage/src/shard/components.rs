@@ -207,7 +207,7 @@ impl<D: Disk> Shard<D> {
             &copier,
         );
         let replica_log =
-            ReplicaLog::new(&env, &table, &buffer, &reader, &committer, &appender, &truncator, &copier);
+            ReplicaLog::new(&env, &table, &buffer, &reader, &journal, &appender, &truncator, &copier);
         let set_aside = SetAside::new(
             &env,
             &table,

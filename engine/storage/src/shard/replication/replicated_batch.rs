@@ -3,7 +3,7 @@
 use base::record::{BatchHeader, gap_batch};
 use base::{LeaderEpoch, Offset};
 
-use crate::shard::write::append::batch::AppendError;
+use crate::shard::write::append::outcome::AppendError;
 
 /// The maximum offset span of one replication request. Compaction leaves gaps of any length, and the follower must
 /// write a filler batch for every 2^31 missing offsets.

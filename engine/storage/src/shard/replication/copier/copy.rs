@@ -28,7 +28,7 @@ use crate::shard::context::table::state::{Partitions, accepts_segment_copy};
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::replication::replicated_batch::{gap_before, replicated_batch_header};
 use crate::shard::replication::truncation::truncate::TruncateError;
-use crate::shard::write::append::batch::AppendError;
+use crate::shard::write::append::outcome::AppendError;
 
 /// The maximum number of concurrent segment copies per core. Each uses four file descriptors and about one I/O transfer
 /// of heap memory. Further segments are replicated through the journal.

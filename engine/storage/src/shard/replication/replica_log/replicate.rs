@@ -1,6 +1,6 @@
 //! The storage side of replication.
 //!
-//! A leader sends batches to followers while its own journal write is still in flight, so all replicas flush
+//! A leader sends batches to followers as soon as they are in its open journal frame, so all replicas flush
 //! concurrently. The high watermark advances to the offset that the whole ISR has reached, but never past the locally
 //! durable offset. A follower appends batches with the leader's offsets and epochs.
 //!
@@ -21,32 +21,15 @@ use std::ops::Range;
 use base::io::Disk;
 use base::record::BatchHeader;
 use base::{Bug, LeaderEpoch, Now, Offset, PartitionKey, planted};
-use smallvec::SmallVec;
 
 use super::state::ReplicaLog;
+use super::view::ReplicaOffsets;
 use crate::partition::assignment::Role;
 use crate::shard::disk::space::admission::AppendPurpose;
-use crate::shard::read::fetched::{FetchError, FetchedBatches, LogBounds, ReaderKind};
+use crate::shard::read::fetched::{FetchError, FetchedBatches, ReaderKind};
 use crate::shard::replication::replicated_batch::{gap_before, replicated_batch_header};
 use crate::shard::replication::truncation::truncate::{TruncateError, map_read_error};
-use crate::shard::write::append::batch::{AppendError, Appended};
-
-/// The offsets that describe a replica's log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ReplicaOffsets {
-    /// The log start offset.
-    pub log_start: Offset,
-    /// The high watermark as known to this replica.
-    pub high_watermark: Offset,
-    /// Records below this offset meet the topic's durability guarantee on this broker.
-    pub durable: Offset,
-    /// Records below this offset may be sent to followers: they are durable or their journal write is in flight.
-    pub replicable: Offset,
-    /// The log end offset.
-    pub log_end: Offset,
-    /// The leader epoch of the last record; −1 if there is none.
-    pub last_epoch: LeaderEpoch,
-}
+use crate::shard::write::append::outcome::{AppendError, Appended};
 
 impl<D: Disk> ReplicaLog<D> {
     /// Returns the high watermark, or the high watermark stored before a restart if that is higher. Every leader must
@@ -67,7 +50,6 @@ impl<D: Disk> ReplicaLog<D> {
             let Some(slot) = table.slot(key) else { return };
             let Some(partition) = table.partition(slot).filter(|p| epoch >= p.leader_epoch()) else { return };
             partition.assume_role(role, epoch);
-            self.committer.note_role(role);
             table.note_change(slot);
             self.copier.discard_stale_segment_copy(&mut table, key);
         }
@@ -110,18 +92,9 @@ impl<D: Disk> ReplicaLog<D> {
 
     /// The offsets of the local replica, or `None` if the shard does not host the partition.
     #[must_use]
+    #[inline]
     pub fn replica_offsets(&self, key: PartitionKey) -> Option<ReplicaOffsets> {
-        let table = self.table.borrow();
-        let partition = table.by_key(key)?;
-        let (ends, last) = (partition.offsets(), partition.log_end().plus(-1));
-        Some(ReplicaOffsets {
-            log_start: ends.log_start(),
-            high_watermark: ends.high_watermark(),
-            durable: ends.durable(),
-            replicable: partition.in_flight().end().unwrap_or(ends.durable()),
-            log_end: ends.log_end(),
-            last_epoch: epoch_before(partition.epochs().epoch_of(last), ends.log_start() < ends.log_end()),
-        })
+        self.view(key).map(|replica| replica.offsets())
     }
 
     /// Whether a partition is quarantined after journal corruption. Such a partition rejects appends until the leader
@@ -189,9 +162,7 @@ impl<D: Disk> ReplicaLog<D> {
     /// Returns the leader epoch of the record before `offset`, or −1 if there is none.
     #[must_use]
     pub fn epoch_before(&self, key: PartitionKey, offset: Offset) -> LeaderEpoch {
-        let table = self.table.borrow();
-        let partition = table.by_key(key).filter(|p| offset > p.offsets().log_start());
-        epoch_before(partition.and_then(|p| p.epochs().epoch_of(offset.plus(-1))), true)
+        self.view(key).map_or(LeaderEpoch(-1), |replica| replica.epoch_before(offset))
     }
 
     /// Returns, on the leader, the highest offset up to which a follower's log can match the leader's, given the
@@ -247,35 +218,16 @@ impl<D: Disk> ReplicaLog<D> {
         self.reader.read_as(ReaderKind::Replica(offsets.end), key, offsets.start, (max_bytes, true)).await
     }
 
-    /// Like [`ReplicaLog::read_for_replica`], but also serves batches whose journal write is still in flight.
+    /// Like [`ReplicaLog::read_for_replica`], but cheaper if the batches are in memory.
     ///
     /// # Errors
     /// See [`FetchError`].
-    pub async fn read_including_in_flight(
+    pub async fn read_recent_for_replica(
         &self,
         key: PartitionKey,
         from: Offset,
         max_bytes: usize,
     ) -> Result<FetchedBatches<D::Chunk>, FetchError> {
-        {
-            let table = self.table.borrow();
-            if let Some(partition) = table.by_key(key).filter(|p| from >= p.offsets().durable()) {
-                let bounds = LogBounds::of(partition);
-                let (slices, aborted) = (SmallVec::new(), Vec::new());
-                let mut fetched =
-                    FetchedBatches { bounds, next: from, slices, bytes: 0, full: false, aborted };
-                for batch in partition.in_flight().iter_from(from) {
-                    fetched.full = fetched.bytes > 0 && fetched.bytes + batch.bytes as usize > max_bytes;
-                    if fetched.full {
-                        break;
-                    }
-                    fetched.slices.extend(batch.slices.iter().cloned());
-                    fetched.bytes += batch.bytes as usize;
-                    fetched.next = batch.last_offset.plus(1);
-                }
-                return Ok(fetched);
-            }
-        }
         match self.reader.try_read_as(ReaderKind::Replica(Offset(i64::MAX)), key, from, (max_bytes, true))? {
             Ok(fetched) => Ok(fetched),
             // Box the rare disk read. Otherwise its 5 KiB future is copied for every follower and message.
@@ -299,10 +251,12 @@ impl<D: Disk> ReplicaLog<D> {
     ) -> Result<Appended, AppendError> {
         let header = replicated_batch_header(batch, from)?;
         loop {
-            if self.table.leader_epoch(key) > Some(epoch) && !planted(Bug::FollowOlderLeader) {
+            let replica = self.view(key).map(|replica| (replica.leader_epoch(), replica.offsets()));
+            let (newest, ends) = replica.ok_or(AppendError::UnknownPartition)?;
+            if newest > epoch && !planted(Bug::FollowOlderLeader) {
                 return Err(AppendError::NotLeader);
             }
-            let ends = self.replica_offsets(key).ok_or(AppendError::UnknownPartition)?;
+
             let gap = gap_before(header, ends.log_end, Some(ends.last_epoch));
             match self.appender.append_as_follower(purpose, now(), key, gap.as_deref().unwrap_or(batch)) {
                 Err(AppendError::Backpressure) => self.buffer.wait_for_capacity().await,
@@ -399,8 +353,4 @@ impl<D: Disk> ReplicaLog<D> {
             wait.await;
         }
     }
-}
-
-fn epoch_before(epoch: Option<LeaderEpoch>, has_records: bool) -> LeaderEpoch {
-    epoch.filter(|_| has_records).unwrap_or(LeaderEpoch(-1))
 }

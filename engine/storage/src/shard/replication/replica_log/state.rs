@@ -11,7 +11,7 @@ use crate::shard::replication::copier::state::SegmentCopier;
 use crate::shard::replication::truncation::state::Truncator;
 use crate::shard::write::append::state::Appender;
 use crate::shard::write::buffer::state::WriteBuffer;
-use crate::shard::write::commit::state::Committer;
+use crate::shard::write::journal::state::Journal;
 
 /// The storage interface for replication: roles, high watermarks, leader reads and follower appends.
 pub struct ReplicaLog<D: Disk> {
@@ -19,7 +19,7 @@ pub struct ReplicaLog<D: Disk> {
     pub(super) table: Rc<PartitionTable<D>>,
     pub(super) buffer: Rc<WriteBuffer<D>>,
     pub(super) reader: Rc<LogReader<D>>,
-    pub(super) committer: Rc<Committer<D>>,
+    pub(super) journal: Rc<Journal<D>>,
     pub(super) appender: Rc<Appender<D>>,
     pub(super) truncator: Rc<Truncator<D>>,
     pub(super) copier: Rc<SegmentCopier<D>>,
@@ -32,7 +32,7 @@ impl<D: Disk> ReplicaLog<D> {
         table: &Rc<PartitionTable<D>>,
         buffer: &Rc<WriteBuffer<D>>,
         reader: &Rc<LogReader<D>>,
-        committer: &Rc<Committer<D>>,
+        journal: &Rc<Journal<D>>,
         appender: &Rc<Appender<D>>,
         truncator: &Rc<Truncator<D>>,
         copier: &Rc<SegmentCopier<D>>,
@@ -42,7 +42,7 @@ impl<D: Disk> ReplicaLog<D> {
             table: Rc::clone(table),
             buffer: Rc::clone(buffer),
             reader: Rc::clone(reader),
-            committer: Rc::clone(committer),
+            journal: Rc::clone(journal),
             appender: Rc::clone(appender),
             truncator: Rc::clone(truncator),
             copier: Rc::clone(copier),

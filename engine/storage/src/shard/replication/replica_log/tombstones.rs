@@ -19,11 +19,7 @@ impl<D: Disk> ReplicaLog<D> {
     /// Whether batches read from offset `from` may be missing tombstones. Call it after the read, since compaction runs
     /// concurrently.
     pub fn tombstones_from(&self, key: PartitionKey, from: Offset) -> Tombstones {
-        let table = self.table.borrow();
-        match table.by_key(key).filter(|partition| !partition.tombstones().is_complete_from(from)) {
-            None => Tombstones::Complete,
-            Some(_) => Tombstones::MayBeMissing,
-        }
+        self.view(key).map_or(Tombstones::Complete, |replica| replica.tombstones_from(from))
     }
 
     /// Records that an empty log is about to be filled by the leader of `epoch`.

@@ -3,7 +3,9 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `state` | The `Appender` type, its state and its invariants |
-//! | `batch` | The append path: adds a validated record batch to the open journal frame |
+//! | `batch` | The entry points of the append path |
+//! | `frame` | The steps that check a batch and add it to the open journal frame |
+//! | `outcome` | The results of an append |
 //! | `early_rejections` | Idempotent batches that were rejected before their partition existed on this broker or core |
 //! | `precedence` | Whether replication or a producer gets scarce memory first |
 //! | `storage_refusals` | Idempotent batches that were refused with a storage error, and that their producers will retry |
@@ -11,6 +13,8 @@
 
 pub(in crate::shard) mod batch;
 mod early_rejections;
+mod frame;
+pub(in crate::shard) mod outcome;
 mod precedence;
 pub(in crate::shard) mod state;
 pub(in crate::shard) mod storage_refusals;

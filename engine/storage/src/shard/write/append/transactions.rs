@@ -7,7 +7,8 @@ use base::io::Disk;
 use base::record::{BatchHeader, EndMarker};
 use base::{Now, Offset, PartitionKey, Verification};
 
-use super::batch::{AppendError, Appended, TxnCheck};
+use super::frame::TxnCheck;
+use super::outcome::{AppendError, Appended};
 use super::state::Appender;
 use crate::log::producers::{ProducerEntry, SequenceVerdict};
 use crate::shard::disk::space::admission::AppendPurpose;

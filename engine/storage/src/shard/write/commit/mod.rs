@@ -8,11 +8,9 @@
 //! | `state` | The `Committer` type, its state and its invariants |
 //! | `extents` | Extents: the whole blocks of adjacent large batches, written directly to the segment |
 //! | `pipeline` | Pipelined group commit |
-//! | `publish` | Makes batches available to followers while their journal write is in flight |
 //! | `relocate` | Journal failover: rewrites unacknowledged frames to another file after an I/O error |
 
 pub(in crate::shard) mod extents;
 pub(in crate::shard) mod pipeline;
-pub(in crate::shard) mod publish;
 pub(in crate::shard) mod relocate;
 pub(in crate::shard) mod state;

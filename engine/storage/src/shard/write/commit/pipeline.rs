@@ -92,7 +92,7 @@ impl<D: Disk> Committer<D> {
             bytes,
             memory_bytes,
         };
-        self.publish_to_followers(&flight);
+        self.journal.published.add_sealed(&flight);
         if planted(Bug::AcknowledgeUnwritten) && !frame.needs_flush {
             let chunks = flight.chunks.clone();
             self.journal.acknowledge(&flight.times(sealed, sealed, false), flight);

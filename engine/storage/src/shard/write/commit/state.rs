@@ -1,9 +1,8 @@
 //! The [`Committer`] type, its state and its invariants.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 
-use base::Signal;
 use base::io::Disk;
 
 use crate::journal::PerLane;
@@ -25,10 +24,6 @@ pub struct Committer<D: Disk> {
     pub(super) buffer: Rc<WriteBuffer<D>>,
     pub(super) journal: Rc<Journal<D>>,
     pub(super) writer: Rc<SegmentWriter<D>>,
-    /// Whether any partition has ever had a replica on another broker.
-    pub(super) has_replicas: Cell<bool>,
-    /// Notified when new batches are available to send to followers.
-    pub(super) replication_wakeup: Signal,
     pub(super) state: RefCell<CommitState<D>>,
 }
 
@@ -36,8 +31,6 @@ pub struct Committer<D: Disk> {
 pub(super) struct CommitState<D: Disk> {
     /// Frames that were in flight when the journal file failed, and that wait to be rewritten to another file.
     pub(super) parked: PerLane<Vec<InFlightFrame<D>>>,
-    /// The slots of partitions that have new batches to send to followers. Those batches are not yet durable locally.
-    pub(super) replicable: Vec<u32>,
 }
 
 impl<D: Disk> Committer<D> {
@@ -58,8 +51,6 @@ impl<D: Disk> Committer<D> {
             buffer: Rc::clone(buffer),
             journal: Rc::clone(journal),
             writer: Rc::clone(writer),
-            has_replicas: Cell::new(false),
-            replication_wakeup: Signal::new(),
             state: RefCell::new(CommitState::new()),
         })
     }
@@ -67,10 +58,6 @@ impl<D: Disk> Committer<D> {
     /// Asserts the invariants that hold at every await point.
     pub(in crate::shard) fn check(&self) {
         let state = self.state.borrow();
-        assert!(
-            self.has_replicas.get() || state.replicable.is_empty(),
-            "batches were published without followers"
-        );
         assert!(
             state
                 .parked
@@ -85,6 +72,6 @@ impl<D: Disk> Committer<D> {
 
 impl<D: Disk> CommitState<D> {
     fn new() -> Self {
-        CommitState { parked: PerLane::default(), replicable: Vec::new() }
+        CommitState { parked: PerLane::default() }
     }
 }

@@ -7,6 +7,8 @@ use super::flight::{InFlightFrame, batch_slices};
 use super::frame_times::FrameTimes;
 use super::state::Journal;
 use crate::journal::{BatchStorage, FrameEntry, JournalLocation, Lane};
+use crate::partition::hosted::Partition;
+use crate::partition::prefetch::PREFETCH_PARTITIONS;
 use crate::partition::tail::{TailBatch, TailBatchLayout};
 use crate::shard::context::table::state::Partitions;
 
@@ -30,18 +32,24 @@ impl<D: Disk> Journal<D> {
         assert_eq!(times.ticket, flight.sequence, "the timestamps belong to another frame");
         let (lane, commit) = (flight.lane, self.commits.get() + 1);
         self.commits.set(commit);
+        self.published.remove_sealed(lane, flight.sequence);
+
         {
             let mut table = self.table.borrow_mut();
             let mut slots = self.buffer.spare_slots();
             let mut bytes = 0;
-            for entry in &flight.entries {
-                if self.apply_durable_entry(&mut table, commit, entry, &flight) {
-                    if slots.last() != Some(&entry.slot) {
-                        slots.push(entry.slot);
+            for entries in flight.entries.chunks(PREFETCH_PARTITIONS) {
+                table.prefetch(entries.iter().map(|entry| entry.slot), Partition::prefetch_for_commit);
+                for entry in entries {
+                    if self.apply_durable_entry(&mut table, commit, entry, &flight) {
+                        if slots.last() != Some(&entry.slot) {
+                            slots.push(entry.slot);
+                        }
+                        bytes += entry.bytes as usize;
                     }
-                    bytes += entry.bytes as usize;
                 }
             }
+
             self.buffer.add_frame(commit, slots, bytes, flight.memory_bytes);
             self.buffer.write_behind(&mut table, flight.memory_bytes);
             self.count_commit(lane, times);

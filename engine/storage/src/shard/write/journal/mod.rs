@@ -40,6 +40,7 @@
 //! |---|---|---|
 //! | `progress` | `LaneProgress` | Tracks which of a lane's frames are sealed, acknowledged and flushed |
 //! | `open_frame` | `OpenFrame` | The frame of a lane that accepts new entries |
+//! | `published` | `PublishedFrames` | Lets replication read a leader's batches before they are durable |
 //! | `files` | `JournalFiles` | Creates, tracks and deletes journal files, and finds lost ones |
 //! | `inventory` | `JournalInventory` | Lists the journal's files in the shard's inventory |
 //! | `header` | `JournalRotator` | Switches journal files, and writes the header that starts each use of a file |
@@ -76,6 +77,7 @@ pub(in crate::shard) mod inventory;
 pub(in crate::shard) mod lifecycle;
 pub(in crate::shard) mod open_frame;
 pub(in crate::shard) mod progress;
+pub(in crate::shard) mod published;
 pub(in crate::shard) mod relaxed;
 pub(in crate::shard) mod seal;
 pub(in crate::shard) mod state;

@@ -14,6 +14,7 @@ use super::high_watermarks::HighWatermarkWriter;
 use super::inventory::JournalInventory;
 use super::open_frame::OpenFrame;
 use super::progress::LaneProgress;
+use super::published::PublishedFrames;
 use super::relaxed::RelaxedFlusher;
 use crate::journal::{FrameBuilder, Lane, PerLane};
 use crate::shard::context::clock::state::ShardClock;
@@ -36,6 +37,7 @@ pub struct Journal<D: Disk> {
     pub(super) buffer: Rc<WriteBuffer<D>>,
     pub(in crate::shard) progress: Rc<PerLane<LaneProgress>>,
     pub(super) frames: Rc<PerLane<OpenFrame<D::Buf>>>,
+    pub(in crate::shard) published: PublishedFrames<D>,
     pub(in crate::shard) files: Rc<JournalFiles<D>>,
     pub(in crate::shard) inventory: Rc<JournalInventory<D>>,
     pub(in crate::shard) rotator: Rc<JournalRotator<D>>,
@@ -87,6 +89,7 @@ impl<D: Disk> Journal<D> {
             health: Rc::clone(health),
             table: Rc::clone(table),
             buffer: Rc::clone(buffer),
+            published: PublishedFrames::new(&progress, &frames),
             progress,
             frames,
             files,

@@ -1,0 +1,119 @@
+//! Decides which ISR a leader proposes.
+
+use std::time::Duration;
+
+use base::{Bug, Instant, NodeId, Offset, planted};
+use smallvec::SmallVec;
+
+use super::follower_state::{Follower, JOIN_TIMEOUT};
+use super::leader_state::{BACKOFF_MAX, LeaderState};
+
+/// A follower starts to join the ISR if it was caught up within this time. From then on, the high watermark waits for
+/// that follower. This time exceeds any normal round trip to a follower, including the follower's flush.
+const JOIN_LAG_MAX: Duration = Duration::from_millis(500);
+
+/// Followers with slow disks are removed from the ISR only if at least this many replicas remain.
+const HEALTHY_ISR_MIN: usize = 2;
+
+impl LeaderState {
+    /// Runs the periodic checks and returns a new ISR to propose, if one is needed. A follower that has not caught up
+    /// for `lag_max` is removed. A follower whose disk `is_slow` does not join, and is removed if enough replicas
+    /// remain. Report the outcome with [`LeaderState::finish_proposal`] or [`LeaderState::reject_proposal`].
+    pub fn tick(
+        &mut self,
+        now: Instant,
+        lag_max: Duration,
+        is_slow: impl Fn(NodeId) -> bool,
+    ) -> Option<Vec<NodeId>> {
+        self.update_announcement();
+        self.note_caught_up(now);
+        self.proposal_backoff_until = self.proposal_backoff_until.filter(|until| now < *until);
+        self.update_joins(now, &is_slow);
+        if self.is_proposing || self.proposal_backoff_until.is_some() || self.must_resign() {
+            return None;
+        }
+
+        let members = self.followers.iter().filter(|follower| self.belongs_in_isr(follower, now, lag_max));
+        let mut proposed: SmallVec<[NodeId; 8]> = members.map(|follower| follower.node).collect();
+        proposed.push(self.leader);
+        let is_healthy = |node: NodeId| node == self.leader || !is_slow(node);
+        if proposed.iter().filter(|node| is_healthy(**node)).count() >= self.min_isr.max(HEALTHY_ISR_MIN) {
+            proposed.retain(|node| is_healthy(*node));
+        }
+
+        let is_unchanged =
+            proposed.len() == self.isr.len() && proposed.iter().all(|node| self.is_in_sync(*node));
+        let has_stale_elr = self.has_elr && !self.is_under_min_isr();
+        (!is_unchanged || self.is_in_doubt || has_stale_elr).then(|| self.begin_proposal(proposed.into_vec()))
+    }
+
+    /// Ends expired backoffs, and starts or abandons the joins of followers outside the ISR.
+    fn update_joins(&mut self, now: Instant, is_slow: impl Fn(NodeId) -> bool) {
+        let may_have_joined = self.is_proposing || self.is_in_doubt;
+        let is_refused = self.proposal_backoff_until.is_some();
+
+        for follower in &mut self.followers {
+            follower.backoff_until = follower.backoff_until.filter(|until| now < *until);
+            let Some(acked) = follower.durable_end.filter(|_| !self.isr.contains(&follower.node)) else {
+                continue;
+            };
+
+            let is_recent = follower.caught_up_at.is_some_and(|at| now.since(at) < JOIN_LAG_MAX);
+            follower.joining_since = match follower.joining_since {
+                Some(since) if now.since(since) > JOIN_TIMEOUT && !may_have_joined => {
+                    (acked >= self.high_watermark && follower.can_join(now)).then_some(since)
+                }
+                None if is_recent && !is_refused && !is_slow(follower.node) => Some(now),
+                joining_since => joining_since,
+            };
+        }
+    }
+
+    fn belongs_in_isr(&self, follower: &Follower, now: Instant, lag_max: Duration) -> bool {
+        if self.is_in_sync(follower.node) {
+            return follower.lag(now) <= lag_max
+                && follower.durable_end.is_none_or(|acked| acked >= self.high_watermark);
+        }
+
+        // To join the ISR, a follower must have passed a probe, because it may have lost records while disconnected. It
+        // must also have applied all deletions, or it would serve deleted records if elected.
+        let is_joining = follower.joining_since.is_some() && follower.can_join(now);
+        let is_complete = follower.durable_end.unwrap_or(Offset::ZERO)
+            >= self.high_watermark.max(self.epoch_start)
+            && follower.log_start >= self.log_start;
+        follower.is_matched && (is_joining && is_complete || planted(Bug::JoinIsrEarly))
+    }
+
+    fn begin_proposal(&mut self, mut proposed: Vec<NodeId>) -> Vec<NodeId> {
+        assert!(proposed.contains(&self.leader), "the leader proposed an ISR without itself");
+        for &node in proposed.iter().filter(|node| **node != self.leader && !self.is_in_sync(**node)) {
+            let is_complete =
+                |f: &Follower| f.node == node && f.durable_end.unwrap_or(Offset::ZERO) >= self.high_watermark;
+            assert!(
+                self.followers.iter().any(is_complete) && self.waits_for(node) || planted(Bug::JoinIsrEarly),
+                "follower {} could join the ISR without all committed records",
+                node.0
+            );
+        }
+
+        self.is_proposing = true;
+        if planted(Bug::ShrinkTooEarly) {
+            self.isr.retain(|node| proposed.contains(node));
+        }
+        proposed.sort_unstable();
+        proposed
+    }
+
+    /// Ends the in-flight ISR proposal. If its outcome is not certain, the next tick proposes again.
+    pub fn finish_proposal(&mut self, is_certain: bool) {
+        (self.is_proposing, self.is_in_doubt) = (false, !is_certain);
+    }
+
+    /// Ends an ISR proposal that the controller rejected because it does not consider the joining broker live. All
+    /// followers stop joining the ISR, and the next proposal is delayed.
+    pub fn reject_proposal(&mut self, now: Instant) {
+        self.finish_proposal(true);
+        self.proposal_backoff_until = Some(now.after(BACKOFF_MAX));
+        self.followers.iter_mut().for_each(|follower| follower.joining_since = None);
+    }
+}

@@ -1,0 +1,163 @@
+//! Drives a leader's state: queues requests, advances the high watermark and maintains the ISR.
+
+use std::rc::Rc;
+
+use base::io::{Priority, Runtime};
+use base::{Instant, NodeId, PartitionKey};
+use cluster::controller::IsrChange;
+use cluster::flow::SAMPLE_INTERVAL;
+use cluster::replica::LeaderState;
+use storage::shard::ReplicaOffsets;
+
+use super::state::ReplicaManager;
+use super::stream_state::StreamKind;
+
+/// The number of partitions checked before yielding to other tasks.
+const PARTITIONS_PER_YIELD: usize = 256;
+
+impl<R: Runtime> ReplicaManager<R> {
+    /// Schedules requests to the followers of a partition and advances its high watermark. Called on the leader
+    /// whenever the log grows.
+    pub(in crate::node) fn drive_replication(self: &Rc<Self>, key: PartitionKey) {
+        self.update_leader(key, |_, _| {});
+    }
+
+    /// Like [`Self::drive_replication`], but first applies `change`. Returns false if this core does not lead or host
+    /// the partition.
+    pub(super) fn update_leader(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        change: impl FnOnce(&mut LeaderState, &ReplicaOffsets),
+    ) -> bool {
+        let mut leaders = self.leaders.borrow_mut();
+        let Some(leader) = leaders.get_mut(&key) else { return false };
+        let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return false };
+
+        // Update the log start offset first, so that no follower joins the ISR while it still has deleted records.
+        self.wake(key, leader, || self.context.monotonic());
+        leader.set_log_start(ends.log_start);
+        change(leader, &ends);
+
+        leader.advance_log_end(ends.durable, ends.replicable);
+        for peer in leader.ready_followers() {
+            self.replication_stream(peer, StreamKind::of(leader)).enqueue(key, leader.waits_for(peer.0));
+        }
+
+        if let Some(high_watermark) = leader.advance_high_watermark() {
+            drop(leaders);
+            self.shard.replica_log().raise_high_watermark(key, high_watermark);
+        }
+        true
+    }
+
+    /// Replicates batches as soon as the leader has appended them. Runs until its task is cancelled.
+    pub(in crate::node) async fn run_early_replication(self: Rc<Self>) {
+        let mut keys = Vec::new();
+        loop {
+            let offered = self.shard.replica_log().replicable_signal().wait();
+            let work = self.context.begin_work();
+            self.shard.replica_log().take_replicable(&mut keys);
+            keys.drain(..).for_each(|key| self.drive_replication(key));
+
+            self.context.end_work(work).await;
+            offered.await;
+        }
+    }
+
+    /// Periodically checks follower lag, proposes ISR changes and times out produce requests. Runs until
+    /// its task is cancelled.
+    pub(in crate::node) async fn run_isr_maintenance(self: Rc<Self>) {
+        let mut next_tail_check = self.context.monotonic();
+        loop {
+            self.context.runtime.sleep_until_tick(SAMPLE_INTERVAL).await;
+            let now = self.context.monotonic();
+            let saturated = self.sample_followers(now);
+
+            if self.has_followers() {
+                self.purgatory.expire_produces();
+                self.poll_tail_expiry(now, &mut next_tail_check);
+                self.check_due_partitions(now, &saturated).await;
+            }
+            self.watch_streams(now);
+        }
+    }
+
+    async fn check_due_partitions(self: &Rc<Self>, now: Instant, saturated: &[NodeId]) {
+        let (mut proposals, mut short_logs) = (Vec::new(), Vec::new());
+        for keys in self.take_due_partitions(now).chunks(PARTITIONS_PER_YIELD) {
+            let work = self.context.begin_work();
+            for &key in keys {
+                let is_hosted = self.update_leader(key, |leader, _| {
+                    proposals.extend(self.check_followers(key, leader, now, saturated));
+                    short_logs
+                        .extend(leader.take_missing_records().map(|missing| (key, leader.epoch(), missing)));
+                });
+
+                if is_hosted {
+                    self.quiesce_or_requeue(key);
+                } else {
+                    self.leaders.borrow_mut().remove(&key);
+                }
+            }
+            self.context.end_work(work).await;
+        }
+
+        if !short_logs.is_empty() {
+            self.context.runtime.spawn(self.clone().resolve_short_logs(short_logs));
+        }
+        if !proposals.is_empty() {
+            let replicas = self.clone();
+            self.context
+                .runtime
+                .spawn_with(Priority::Control, async move { replicas.propose_isr_changes(proposals).await });
+        }
+    }
+
+    /// Runs a partition's periodic checks, and returns the ISR change that they call for.
+    fn check_followers(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        leader: &mut LeaderState,
+        now: Instant,
+        saturated: &[NodeId],
+    ) -> Option<IsrChange> {
+        let (epoch, kind) = (leader.epoch(), StreamKind::of(leader));
+        self.shard.replica_log().set_replicated_end(key, epoch, leader.replicated_end());
+
+        let far_slower = self.far_slower_follower(leader, saturated);
+        let is_slow = |node| far_slower == Some(node) || self.is_slow(node, now);
+        let proposal = leader.tick(now, self.lag_max(leader, now), is_slow);
+        leader.announce_high_watermark(|peer, offset| {
+            self.replication_stream(peer, kind).announce(key, epoch, offset)
+        });
+
+        let isr = proposal?;
+        let mut change = IsrChange::new(self.context.catalog().image(), key, epoch, &isr);
+        change.incomplete = leader.incomplete();
+        Some(change)
+    }
+
+    async fn propose_isr_changes(self: &Rc<Self>, proposals: Vec<IsrChange>) {
+        // The outcome must be confirmed by the quorum. A follower that was proposed for the ISR holds back the high
+        // watermark until the leader knows for certain that it was not added.
+        let changed = self.metadata.change_isrs(proposals.clone()).await;
+        if let Err(error) = &changed {
+            tracing::warn!("failed to update the ISR of {} partitions; retrying: {error}", proposals.len());
+        }
+        let (catalog, mut leaders) = (self.context.catalog(), self.leaders.borrow_mut());
+        for change in proposals {
+            let Some(leader) =
+                leaders.get_mut(&change.key).filter(|leader| leader.epoch() == change.leader_epoch)
+            else {
+                continue;
+            };
+            // Back off only if the ISR change was rejected, and not if it was applied or superseded by another
+            // change.
+            if changed.is_ok() && !change.is_stale(catalog.image()) {
+                leader.reject_proposal(self.context.monotonic());
+            } else {
+                leader.finish_proposal(changed.is_ok());
+            }
+        }
+    }
+}
