@@ -14,8 +14,11 @@ use super::peers::accept::DirectConnectionHandler;
 use super::peers::queues::PeerMessage;
 use super::peers::rpc_message::RpcMessage;
 
-/// The messages that a core handles before it offers to yield. A produce request counts once for each batch.
+/// The messages that a core handles before it offers to yield.
 const MESSAGES_PER_TURN: usize = 256;
+
+/// A batch counts as one message per this many bytes, rounded up, so a turn ends once it has appended 1 MiB.
+const BYTES_PER_MESSAGE: usize = 4 * 1024;
 
 impl<R: Runtime> Core<R> {
     /// Starts the tasks that batch and handle cross-core messages. They run until the process exits.
@@ -59,7 +62,12 @@ impl<R: Runtime> Core<R> {
         let mut handled = 0;
         while handled < MESSAGES_PER_TURN {
             let Some(message) = self.context.mailbox.try_receive(from) else { return false };
-            handled += if let CoreMessage::Append(appends) = &message { appends.len() } else { 1 };
+            handled += match &message {
+                CoreMessage::Append(appends) => {
+                    appends.iter().map(|append| append.batch.len().div_ceil(BYTES_PER_MESSAGE)).sum::<usize>()
+                }
+                _ => 1,
+            };
             self.handle_core_message(from, message);
         }
         true
