@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use base::CoreId;
+use base::io::{Disk, FileName};
 use metadata::config::TopicSettings;
 use sim_machine::script::{append, batch, fills, journals, key, on_core};
 use sim_machine::start::recover_each;
@@ -103,17 +105,34 @@ fn frame_moves_to_another_file_if_timed_out_zeros_could_still_replace_it() {
     World::new(1).run(async |w| {
         let shards = open(&w).await;
         let shards = &shards[..1];
-        for _ in 0..3 {
-            commit_one_mib(&w, shards).await;
-        }
-        w.faults(|f| f.stall_writes_of = Some("journal-00000001"));
-        w.sleep(Duration::from_secs(120)).await;
-        w.faults(|f| f.stall_writes_of = None);
-        assert_eq!(shards[0].stats().journals_failed, 0);
+        time_out_zeros_after(&w, shards, 5).await;
 
-        for _ in 0..8 {
-            commit_one_mib(&w, shards).await;
-        }
+        commit_one_mib(&w, shards).await;
         assert_eq!(shards[0].stats().journals_failed, 1);
     });
+}
+
+#[test]
+fn free_file_with_timed_out_zeros_is_not_left_for_the_next_start() {
+    World::new(1).run(async |w| {
+        let shards = open(&w).await;
+        time_out_zeros_after(&w, &shards[..1], 3).await;
+        shards[0].close(w.now()).await.unwrap();
+
+        let files = w.disk(16 << 20).list(&FileName::core_dir(CoreId(0))).await.unwrap();
+        assert!(files.iter().all(|file| file.name.base() != "journal-00000001"));
+    });
+}
+
+/// Commits `mib` MiB, and then lets a write of zeros to the second file time out.
+async fn time_out_zeros_after(world: &World, shards: &[Shard<SimDisk>], mib: u32) {
+    for _ in 0..mib {
+        commit_one_mib(world, shards).await;
+    }
+    world.sleep(Duration::from_secs(2)).await;
+
+    world.faults(|f| f.stall_writes_of = Some("journal-00000001"));
+    world.sleep(Duration::from_secs(120)).await;
+    world.faults(|f| f.stall_writes_of = None);
+    assert_eq!(shards[0].stats().journals_failed, 0);
 }

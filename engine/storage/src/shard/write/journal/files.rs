@@ -235,6 +235,12 @@ impl<D: Disk> JournalFiles<D> {
         let mut state = self.state_mut(Lane::Durable);
         if let Err(error) = written {
             tracing::warn!(%error, "failed to zero-fill a journal file; commits to the rest of it may be slower");
+
+            // A timed-out write may outlive this process, and the next one would reuse the file.
+            let free = state.ring.free_files().find(|free| free.number == file);
+            if let Some(free) = free.filter(|_| error.fault == DiskFault::Timeout) {
+                state.ring.discard_if_free(free);
+            }
             state.zero_writes.entry(file).and_modify(|write| write.error = Some(error));
         } else {
             let is_active = state.ring.active().is_some_and(|active| active.number == file);
@@ -249,15 +255,17 @@ impl<D: Disk> JournalFiles<D> {
     /// Waits until no zeros are in flight before position `end` of a file. Call [`Self::note_write`] first.
     ///
     /// # Errors
-    /// Fails if such a write has timed out, because it may still reach the disk and replace the frame.
+    /// Fails if any zeros for the file have timed out. They may still replace a frame, even after a restart, so a failover
+    /// must retire the file.
     pub(in crate::shard) async fn until_writable(&self, number: u32, end: u64) -> DiskResult<()> {
         loop {
             {
                 let state = self.state(Lane::of_file(number));
-                match state.zero_writes.get(&number).filter(|write| write.at < end).map(|write| &write.error)
-                {
-                    Some(None) => {}
-                    Some(Some(error)) if error.fault == DiskFault::Timeout => return Err(error.clone()),
+                match state.zero_writes.get(&number) {
+                    Some(ZeroWrite { at, error: None }) if *at < end => {}
+                    Some(ZeroWrite { error: Some(error), .. }) if error.fault == DiskFault::Timeout => {
+                        return Err(error.clone());
+                    }
                     _ => return Ok(()),
                 }
             }
