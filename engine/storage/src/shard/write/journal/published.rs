@@ -41,6 +41,8 @@ pub(crate) struct PublishedFrames<D: Disk> {
     sealed: RefCell<Vec<SealedBuffers<D::Chunk>>>,
     /// Whether the open frame has a batch for followers.
     has_offers: PerLane<Cell<bool>>,
+    /// Whether a commit worker has tried to seal the open frame.
+    is_placing: PerLane<Cell<bool>>,
     offered: RefCell<Vec<PartitionKey>>,
     /// Notified when a partition is offered.
     pub(in crate::shard) added: Signal,
@@ -53,6 +55,7 @@ impl<D: Disk> PublishedFrames<D> {
             open: Rc::clone(open),
             sealed: RefCell::default(),
             has_offers: PerLane::default(),
+            is_placing: PerLane::default(),
             offered: RefCell::default(),
             added: Signal::new(),
         }
@@ -63,11 +66,21 @@ impl<D: Disk> PublishedFrames<D> {
         self.has_offers[lane].set(true);
 
         let mut offered = self.offered.borrow_mut();
-        if offered.is_empty() {
-            self.added.notify();
-        }
         if offered.last() != Some(&key) {
             offered.push(key);
+        }
+
+        // An idle lane's commit worker runs first. It usually seals the frame at once, which saves copying the batch.
+        if self.progress[lane].in_flight() > 0 || self.is_placing[lane].get() {
+            self.added.notify();
+        }
+    }
+
+    /// Wakes replication, which runs once the calling commit worker has sealed the open frame or has to wait.
+    pub(super) fn begin_placing(&self, lane: Lane) {
+        self.is_placing[lane].set(true);
+        if !self.offered.borrow().is_empty() {
+            self.added.notify();
         }
     }
 
@@ -78,6 +91,7 @@ impl<D: Disk> PublishedFrames<D> {
 
     /// Keeps a frame readable until [`Self::remove_sealed`]. No task may run between sealing it and this call.
     pub(in crate::shard) fn add_sealed(&self, flight: &InFlightFrame<D>) {
+        self.is_placing[flight.lane].set(false);
         if !self.has_offers[flight.lane].take() {
             return;
         }

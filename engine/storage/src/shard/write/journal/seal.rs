@@ -70,6 +70,7 @@ impl<D: Disk> Journal<D> {
     async fn place_frame(&self, lane: Lane) -> DiskResult<Option<PlacedFrame<D>>> {
         let mut must_pace = lane == Lane::Durable;
         while self.until_work(lane).await? {
+            self.published.begin_placing(lane);
             if self.capacity.must_leave_active_file(lane) {
                 self.leave_active_file(lane).await?;
                 continue;
