@@ -35,7 +35,7 @@ sites! {
     SegmentFull,
     /// The journal switches to the next file before the current one is full.
     JournalFull,
-    /// Another journal file is prepared before the existing ones are half used.
+    /// Another journal file is prepared before the existing ones are half used, or filled right ahead of the commits.
     JournalAhead,
     /// The journal files of relaxed topics are flushed on the next tick.
     FlushRelaxed,
@@ -47,7 +47,7 @@ sites! {
     NothingAhead,
     /// Segment files with unflushed writes are flushed before another file is opened.
     FlushWritten,
-    /// Segments and directories are flushed individually, however many there are.
+    /// Segments and directories are flushed individually instead of by a file system sync, or the reverse.
     FlushEach,
     /// Idle files are closed before another is opened.
     CloseIdle,

@@ -66,12 +66,9 @@ fn publish(core: &Rc<Core>, state: &AdminState, connections: usize) {
 async fn publish_periodically(core: &Core, state: &AdminState, publish: impl Fn()) {
     loop {
         publish();
-
         let idle_since = clock::monotonic();
-        let pause = idle_since.until_tick(PUBLISH_EVERY);
-        sleep(pause).await;
-
-        let late = clock::monotonic().since(idle_since).saturating_sub(pause);
+        sleep(PUBLISH_EVERY).await;
+        let late = clock::monotonic().since(idle_since).saturating_sub(PUBLISH_EVERY);
         if late >= STALL_MIN {
             state.add_stall(core, late);
         }

@@ -12,6 +12,7 @@ use storage::journal::Lane;
 use storage::shard::{DeleteRecords, Ticket};
 
 use super::state::{Follower, LeaderOffsets, PendingReplicateResponse};
+use crate::node::measure::refusal::RefusalCause;
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
 
@@ -85,7 +86,7 @@ impl<R: Runtime> Follower<R> {
                 .partitions
                 .iter_mut()
                 .filter(|entry| entry.key == deletion.key)
-                .for_each(|entry| entry.result = ReplicateResult::Refused);
+                .for_each(|entry| entry.result = self.refuse(RefusalCause::Storage));
         }
         self.send_replicate_response(peer, response);
     }

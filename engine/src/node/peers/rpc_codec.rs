@@ -471,6 +471,7 @@ mod tests {
             RpcMessage::ShareStateResponse { request_id: 1, results },
             RpcMessage::AppendDeadLetters { request_id: 2, key, batch: batch.finish().into() },
             RpcMessage::DiskLatency { millis: 700 },
+            RpcMessage::HighWatermarks(HighWatermarkList::default()),
             RpcMessage::DirectoryFull(Uuid::from_u128(7)),
             RpcMessage::AppendDeadLettersResponse { request_id: 2, code: ErrorCode::NotEnoughReplicas },
             RpcMessage::ResumeDeadLetters { group: "workers".to_owned(), key },

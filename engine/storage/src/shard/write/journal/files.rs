@@ -4,6 +4,7 @@ use std::cell::{Ref, RefCell, RefMut};
 use std::rc::Rc;
 
 use base::io::{DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
+use base::{Site, buggify};
 use rustc_hash::FxHashMap;
 
 use super::progress::LaneProgress;
@@ -217,11 +218,8 @@ impl<D: Disk> JournalFiles<D> {
             let is_interior = at > 0 && at + FILL_STEP_BYTES < file.bytes;
             let is_ready =
                 state.handles.contains_key(&file.number) && !state.zero_writes.contains_key(&file.number);
-            (is_interior && is_ready && lead_bytes >= LEAD_BYTES_MIN).then_some(FillStep {
-                file: file.number,
-                at,
-                lead_bytes,
-            })
+            let is_ahead = || lead_bytes >= LEAD_BYTES_MIN || buggify(Site::JournalAhead);
+            (is_interior && is_ready && is_ahead()).then_some(FillStep { file: file.number, at, lead_bytes })
         })
     }
 

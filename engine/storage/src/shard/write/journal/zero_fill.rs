@@ -39,7 +39,12 @@ pub(super) async fn run<D: Disk>(env: &ShardEnv<D>, health: &Health<D>, files: &
         let unused_for = if step.lead_bytes < LEAD_BYTES_TARGET { Duration::ZERO } else { SPARE_TURN_AGE };
         let began = env.disk.now();
         let Some(turns) = env.disk.fill_turns().filter(|turns| turns.try_take(began, unused_for)) else {
-            select(env.signals.committed.wait(), env.signals.writer_wakeup.wait()).await;
+            let tick = env.signals.writer_wakeup.wait();
+            if unused_for.is_zero() {
+                select(env.signals.committed.wait(), tick).await;
+            } else {
+                tick.await;
+            }
             continue;
         };
 
