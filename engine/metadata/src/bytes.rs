@@ -123,7 +123,13 @@ impl<'a> Reader<'a> {
         if needed > self.0.len() {
             return Err(Malformed::Short { needed, left: self.0.len() });
         }
-        (0..count).map(|_| item(self)).collect()
+
+        // The count may be corrupt, so reserve no more memory than the input has.
+        let mut items = Vec::with_capacity(count.min(self.0.len() / size_of::<T>().max(1)));
+        for _ in 0..count {
+            items.push(item(self)?);
+        }
+        Ok(items)
     }
 
     /// Fails if any bytes are left.
@@ -147,4 +153,19 @@ pub fn put_list<T>(out: &mut Vec<u8>, items: &[T], mut item: impl FnMut(&mut Vec
     let count = u32::try_from(items.len()).expect("list lengths in records fit their length field");
     out.extend_from_slice(&count.to_be_bytes());
     items.iter().for_each(|i| item(out, i));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn list_is_allocated_at_its_final_size() {
+        let (items, mut bytes) = ([7_u32; 100], Vec::new());
+        put_list(&mut bytes, &items, |out, item| out.extend_from_slice(&item.to_be_bytes()));
+
+        let decoded = Reader(&bytes).list(4, Reader::u32).unwrap();
+        assert_eq!(decoded, items);
+        assert_eq!(decoded.capacity(), items.len());
+    }
 }
