@@ -133,6 +133,12 @@ impl JournalRing {
         free.chain(self.sealed.iter().chain(&self.active).map(|u| u.file.bytes)).max().unwrap_or(0)
     }
 
+    /// Whether any file has at least `bytes`. Every append checks this, and the active file usually decides it.
+    #[inline]
+    pub(crate) fn has_file_of(&self, bytes: u64) -> bool {
+        self.active.is_some_and(|active| bytes <= active.file.bytes) || bytes <= self.bytes_largest()
+    }
+
     /// Whether there is a free file.
     #[must_use]
     pub fn has_free(&self) -> bool {

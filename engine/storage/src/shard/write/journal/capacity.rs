@@ -176,7 +176,7 @@ impl<D: Disk> JournalCapacity<D> {
         let (ring, frame) = (self.files.ring(lane), self.journal_bytes_for_frame(lane) + bytes as u64);
         let bytes_min =
             || frame.next_multiple_of(IO_BYTES_MAX as u64).max(self.env.settings().journal_bytes_first);
-        if frame > ring.bytes_largest() {
+        if !ring.has_file_of(frame) {
             return Some(self.doubled_file_bytes(lane, bytes_min()));
         }
         (frame > ring.bytes_writable() && ring.is_blocked_by_hold()).then(bytes_min)
@@ -244,6 +244,6 @@ impl<D: Disk> JournalCapacity<D> {
 
     /// Whether the open frame fits the largest existing journal file, once that file is free.
     fn frame_fits(&self, lane: Lane) -> bool {
-        self.journal_bytes_for_frame(lane) <= self.files.ring(lane).bytes_largest()
+        self.files.ring(lane).has_file_of(self.journal_bytes_for_frame(lane))
     }
 }
