@@ -87,7 +87,7 @@ impl<D: Disk> Shard<D> {
         [
             runtime.start(async move { commits.inner.committer.run_commits().await }),
             runtime.start(async move { writer.run_background_writes().await }),
-            // A task of its own, because the writer's task polls all its workers at every tick.
+            // A task of its own, because every tick wakes the writer's task.
             runtime.start(async move { reader.inner.segment_reader.run_read_ahead().await }),
         ]
     }

@@ -6,6 +6,7 @@
 //! | `cache` | Copies the blocks of a segment write to the record cache |
 //! | `defer` | Leaves gathered batches in the journal instead of writing them to their segment |
 //! | `failed_flush` | Recovers the active segment after a failed flush |
+//! | `idle` | Skips the segment workers while they have nothing to do |
 //! | `preallocate` | Grows a segment file ahead of its writes |
 //! | `shutdown` | Seals the active segments and writes the partition metadata files at a clean shutdown |
 //! | `write` | The segment writer: copies acknowledged batches from memory to their segment files |
@@ -13,6 +14,7 @@
 pub(in crate::shard) mod cache;
 pub(in crate::shard) mod defer;
 pub(in crate::shard) mod failed_flush;
+mod idle;
 pub(in crate::shard) mod preallocate;
 pub(in crate::shard) mod shutdown;
 pub(in crate::shard) mod state;

@@ -4,11 +4,15 @@
 //! the remainder stays in memory as the partition's open block. A block that a checkpoint depends on is therefore never
 //! rewritten: the checkpoint stores the open block, and the journal stores all later data.
 
+use std::cell::Cell;
+use std::pin::pin;
+
 use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, join_all_boxed};
 use base::{Bug, Now, Offset, planted};
 use futures_util::FutureExt;
 use smallvec::SmallVec;
 
+use super::idle::poll_unless_idle;
 use super::state::SegmentWriter;
 use crate::log::names::SegmentFile;
 use crate::partition::next_write::{GatheredWrite, SegmentFailure, SegmentWriteStep};
@@ -31,8 +35,9 @@ const WORKERS_WHEN_LAGGING: usize = 8;
 const BUFFERS_IN_FLIGHT: usize = 4;
 
 impl<D: Disk> SegmentWriter<D> {
-    /// Runs one segment worker. An `is_extra` worker is active only while the writer is lagging.
-    async fn run_segment_worker(&self, is_extra: bool) {
+    /// Runs one segment worker. An `is_extra` worker is active only while the writer is lagging. `writing` counts the
+    /// workers that hold a partition.
+    async fn run_segment_worker(&self, is_extra: bool, writing: &Cell<usize>) {
         let mut gathered = GatheredWrite::new();
         loop {
             let wait = self.env.signals.writer_wakeup.wait();
@@ -48,7 +53,10 @@ impl<D: Disk> SegmentWriter<D> {
                 wait.await;
                 continue;
             };
+
+            writing.update(|count| count + 1);
             self.write_slot(guard, &mut gathered).await;
+            writing.update(|count| count - 1);
         }
     }
 
@@ -444,7 +452,11 @@ impl<D: Disk> SegmentWriter<D> {
 
     /// Runs the segment workers until the shard closes.
     pub(in crate::shard) async fn run_segment_workers(&self) {
-        join_all_boxed((0..WORKERS_WHEN_LAGGING).map(|number| self.run_segment_worker(number >= WORKERS)))
-            .await;
+        let writing = Cell::new(0);
+        let worker = |number: usize| self.run_segment_worker(number >= WORKERS, &writing);
+        let workers = pin!(join_all_boxed((0..WORKERS_WHEN_LAGGING).map(worker)));
+
+        let is_idle = || writing.get() == 0 && !self.buffer.has_writes() && !self.health.is_closing();
+        poll_unless_idle(workers, &self.env.signals.writer_wakeup, is_idle).await;
     }
 }
