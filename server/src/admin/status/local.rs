@@ -207,10 +207,19 @@ impl ReportBuilder {
 
 pub(in crate::admin) fn latency_buckets(cores: &[CoreReport], stage: Stage) -> LatencyBuckets {
     let mut buckets = LatencyBuckets::new();
-    for &(nanos, count) in cores.iter().flat_map(|core| core.histograms.stages[stage as usize].buckets()) {
-        let micros = nanos.div_ceil(1000).max(1);
-        let bound = micros.next_multiple_of(1 << (micros.ilog2() + 1).saturating_sub(LATENCY_BITS));
-        *buckets.entry(bound).or_default() += count;
+    for core in cores {
+        let mut recorded = core.histograms.stages[stage as usize].buckets().iter().copied().peekable();
+        while let Some((nanos, count)) = recorded.next() {
+            let micros = nanos.div_ceil(1000).max(1);
+            let bound = micros.next_multiple_of(1 << (micros.ilog2() + 1).saturating_sub(LATENCY_BITS));
+            let total = buckets.entry(bound).or_default();
+            *total += count;
+
+            // The recorded buckets ascend, so those under the same bound need no further look-up.
+            while let Some((_, count)) = recorded.next_if(|&(nanos, _)| nanos <= bound * 1000) {
+                *total += count;
+            }
+        }
     }
     buckets
 }
@@ -222,11 +231,11 @@ mod tests {
     #[test]
     fn latencies_of_all_cores_are_merged_and_rounded_up() {
         let (mut core, mut live) = (CoreReport::default(), engine::node::Histograms::default());
-        for nanos in [500, 1_000_000, 1_010_000] {
+        for nanos in [500, 999, 1_001, 1_000_000, 1_010_000] {
             live.stages[Stage::ProduceTotal as usize].record(nanos).unwrap();
         }
         core.histograms.copy_from(&live);
         let buckets = latency_buckets(&[core.clone(), core], Stage::ProduceTotal);
-        assert_eq!(buckets, LatencyBuckets::from([(1, 2), (1024, 4)]));
+        assert_eq!(buckets, LatencyBuckets::from([(1, 4), (2, 2), (1024, 4)]));
     }
 }
