@@ -3,8 +3,10 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use cluster::replica::{LeaderProducers, ReplicateMode, ReplicateRequest, ReplicateResponse};
-use storage::shard::Ticket;
+use cluster::replica::{
+    LeaderProducers, ReplicateMode, ReplicatePartition, ReplicateRequest, ReplicateResponse,
+};
+use storage::shard::{PREFETCH_PARTITIONS, Ticket};
 
 use super::state::{Follower, FollowerInbox, PendingReplicateResponse};
 use crate::node::peers::connection::ReceiveLease;
@@ -45,7 +47,13 @@ impl<R: Runtime> Follower<R> {
             );
 
             let now = self.context.now();
-            for request in partitions {
+            let mut entries = partitions.into_iter();
+            for position in 0..entries.len() {
+                if position.is_multiple_of(PREFETCH_PARTITIONS) {
+                    self.prefetch_entries(entries.as_slice());
+                }
+                let Some(request) = entries.next() else { break };
+
                 let is_closed = matches!(request.mode, ReplicateMode::ClosedSegment(_))
                     || matches!(request.producers, Some(LeaderProducers::LostRange(_)))
                     || self.shard.copier().is_copying(request.key);
@@ -69,6 +77,13 @@ impl<R: Runtime> Follower<R> {
             // otherwise get hundreds of times the follower's share of a busy core.
             self.context.end_work(self.context.begin_work()).await;
         }
+    }
+
+    /// Loads the state of the first entries' partitions into the CPU cache.
+    fn prefetch_entries(&self, entries: &[ReplicatePartition]) {
+        let entries = || entries.iter().take(PREFETCH_PARTITIONS);
+        self.shard.table().prefetch_appends(entries().map(|entry| (entry.key, &entry.records[..])));
+        self.replicas.prefetch_append_purposes(entries().map(|entry| entry.key));
     }
 
     async fn run_deferred_replication(self: Rc<Self>, peer: PeerCore, inbox: Rc<FollowerInbox>) {

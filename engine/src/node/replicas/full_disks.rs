@@ -16,7 +16,7 @@ use storage::shard::AppendPurpose;
 use uuid::Uuid;
 
 use super::state::ReplicaManager;
-use crate::node::catalog::internal_append_purpose;
+use crate::node::catalog::{Catalog, TopicEntry, internal_append_purpose};
 
 impl<R: Runtime> ReplicaManager<R> {
     /// Marks a broker's log directory as full until the given time.
@@ -36,7 +36,7 @@ impl<R: Runtime> ReplicaManager<R> {
             return false;
         }
         let catalog = self.context.catalog();
-        catalog.topic_by_id(key.topic).zip(catalog.image().partition(key)).is_some_and(|(entry, state)| {
+        find_partition(&catalog, key).is_some_and(|(entry, state)| {
             let mut followers = state.replicas.iter().filter(|node| **node != self.context.node.id);
             // The shard checks the leader's own space.
             self.others_with_space(state) + 1 < entry.min_isr(state)
@@ -71,10 +71,18 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
+    /// Loads the metadata that [`Self::follower_append_purpose`] reads into the CPU cache.
+    pub(in crate::node) fn prefetch_append_purposes(&self, keys: impl Iterator<Item = PartitionKey>) {
+        let catalog = self.context.catalog();
+        for (_, state) in keys.filter_map(|key| find_partition(&catalog, key)) {
+            std::hint::black_box((state.isr.first().copied(), state.replication_factor()));
+        }
+    }
+
     /// Returns which reserve of disk space this follower may use for the partition's records.
     pub(in crate::node) fn follower_append_purpose(&self, key: PartitionKey) -> AppendPurpose {
         let catalog = self.context.catalog();
-        let Some((entry, state)) = catalog.topic_by_id(key.topic).zip(catalog.image().partition(key)) else {
+        let Some((entry, state)) = find_partition(&catalog, key) else {
             return AppendPurpose::Produce;
         };
         if entry.internal {
@@ -96,4 +104,10 @@ impl<R: Runtime> ReplicaManager<R> {
     fn is_replica_full(&self, node: NodeId, state: &Partition) -> bool {
         self.is_full(node, state.directory_on(node, &[]))
     }
+}
+
+#[inline]
+fn find_partition(catalog: &Catalog, key: PartitionKey) -> Option<(&TopicEntry, &Partition)> {
+    let entry: &TopicEntry = catalog.topic_by_id(key.topic)?;
+    Some((entry, entry.topic.partitions.get(usize::try_from(key.index).ok()?)?))
 }

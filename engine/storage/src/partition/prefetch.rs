@@ -11,7 +11,7 @@ use base::io::Disk;
 use super::hosted::Partition;
 
 /// The number of partitions that a loop prefetches at once. Their cache lines must fit into the first-level cache.
-pub(crate) const PREFETCH_PARTITIONS: usize = 16;
+pub const PREFETCH_PARTITIONS: usize = 16;
 
 impl<D: Disk> Partition<D> {
     /// Loads the fields that an append uses.

@@ -140,3 +140,5 @@ pub use write::journal::frame_times::{FRAMES_KEPT, FrameTimes};
 pub use write::journal::published::BatchPiece;
 pub use write::journal::state::Journal;
 pub use write::journal::ticket::{Offline, Ticket};
+
+pub use crate::partition::prefetch::PREFETCH_PARTITIONS;

@@ -11,7 +11,7 @@ use base::{PartitionKey, TimeEstimate, TopicId};
 use metadata::Operation;
 use metadata::security::Quota;
 use rustc_hash::FxBuildHasher;
-use storage::shard::Appended;
+use storage::shard::{Appended, PREFETCH_PARTITIONS};
 use wire::produce::{BatchIndexAndErrorMessage, PartitionResponse, Request, ResponseWriter, TopicData};
 use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader, Writer};
 
@@ -130,7 +130,17 @@ impl<'a> ProduceOutcomes<'a> {
         let route = FxBuildHasher.hash_one((session.peer, data.name, data.topic_id));
         results.topic(data.name, data.topic_id, data.partition_data.len());
 
-        for partition in &data.partition_data {
+        let mut upcoming = data.partition_data.iter();
+        for (position, partition) in data.partition_data.iter().enumerate() {
+            if position.is_multiple_of(PREFETCH_PARTITIONS)
+                && let Some((entry, _)) = topic.known
+            {
+                context.core.shard.table().prefetch_appends(upcoming.by_ref().map(|next| {
+                    let key = PartitionKey { topic: entry.topic.id, index: next.index };
+                    (key, next.records.as_bytes().unwrap_or_default())
+                }));
+            }
+
             let (index, batch) = (partition.index, partition.records.as_bytes().unwrap_or_default());
             let sequence = BatchSequence::of((route, index), batch);
 

@@ -40,6 +40,7 @@ pub(super) struct DisplacedBatches {
 
 impl DisplacedBatches {
     /// Loads the end of the queue into the CPU cache.
+    #[inline]
     pub(super) fn prefetch_end(&self) {
         std::hint::black_box(self.batches.back().map(|last| last.by));
     }

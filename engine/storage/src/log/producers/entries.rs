@@ -62,6 +62,15 @@ impl ProducerEntries {
         }
     }
 
+    /// Loads a resident producer's entry into the CPU cache.
+    #[inline]
+    pub(super) fn prefetch(&self, producer: i64) {
+        if let Some(entry) = self.resident.get(&producer) {
+            let newest = entry.batches.last().map(|batch| batch.last_offset);
+            std::hint::black_box((entry.epoch, entry.txn_first_offset, newest));
+        }
+    }
+
     /// Makes a producer resident, and returns its entry. `create` returns the entry of an unknown producer.
     pub(super) fn load(
         &mut self,

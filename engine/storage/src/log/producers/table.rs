@@ -73,6 +73,13 @@ impl ProducerTable {
         self.entries.get(producer)
     }
 
+    /// Loads what the check and the append of a producer's batch use into the CPU cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, producer: i64) {
+        self.displaced.prefetch_end();
+        self.entries.prefetch(producer);
+    }
+
     /// Returns all producers, sorted by ID.
     pub fn sorted(&self) -> impl Iterator<Item = (i64, Cow<'_, ProducerEntry>)> {
         self.entries.sorted()
@@ -160,9 +167,6 @@ impl ProducerTable {
     }
 
     fn remember(&mut self, producer: i64, header: &BatchHeader) {
-        // This cache miss overlaps with the one on the producer's entry.
-        self.displaced.prefetch_end();
-
         let memo = BatchMetadata::of(header);
         let entry = self.entries.load(producer, || ProducerEntry::new(memo.epoch));
         if entry.last().is_none() {

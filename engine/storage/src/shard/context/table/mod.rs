@@ -10,6 +10,7 @@
 //! | `observers` | Reports every change of a partition's readable range, so that fetches need not poll |
 //! | `observe` | Registers and wakes the observers of a partition |
 //! | `locks` | The maintenance lock, which gives one task exclusive use of a partition's closed segments |
+//! | `prefetch` | Loads the partitions of a request into the CPU cache |
 //! | `producer_budget` | Decides when to evict or refuse producers |
 //! | `producers` | Bounds the memory used for producer state |
 
@@ -17,6 +18,7 @@ pub(in crate::shard) mod changes;
 pub(in crate::shard) mod locks;
 pub(in crate::shard) mod observe;
 pub(in crate::shard) mod observers;
+mod prefetch;
 mod producer_budget;
 pub(in crate::shard) mod producers;
 pub(in crate::shard) mod state;

@@ -240,11 +240,9 @@ impl<D: Disk> Partitions<D> {
         self.partitions.get(slot as usize)?.as_deref().map(|p| p.key())
     }
 
-    /// Returns a partition's slot. Every append starts here, so this also prefetches the partition.
+    #[inline]
     pub(in crate::shard) fn slot(&self, key: PartitionKey) -> Option<u32> {
-        let slot = *self.by_key.get(&key)?;
-        self.prefetch([slot], Partition::prefetch_for_append);
-        Some(slot)
+        self.by_key.get(&key).copied()
     }
 
     /// Calls `load` for the partitions in `slots`, in a loop that is short enough for their cache misses to overlap.
