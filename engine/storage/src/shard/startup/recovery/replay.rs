@@ -154,6 +154,7 @@ impl<D: Disk> FrameReader<D> {
         };
         let entries = disk.list(&FileName::core_dir(core)).await?;
         let number_in_lane = |name: &str| file_number(name).filter(|number| Lane::of_file(*number) == lane);
+        let mut zeroed = Vec::new();
         for entry in &entries {
             let name = entry.name.base();
             if let Some(aside) =
@@ -187,8 +188,8 @@ impl<D: Disk> FrameReader<D> {
                     header
                 }
                 JournalHeaderState::Zeroed(header) => {
-                    end.record_lost_header(&entry.name, header);
-                    header
+                    zeroed.push(ReplayFile { name: entry.name.clone(), handle, header, bytes: entry.len });
+                    continue;
                 }
                 JournalHeaderState::Unreadable(header) => {
                     skip("the header was reconstructed from the first frame");
@@ -201,20 +202,31 @@ impl<D: Disk> FrameReader<D> {
                 // The file was preallocated but never used, or its reuse never began.
                 JournalHeaderState::Unused => continue,
             };
-            end.incarnation_max = end.incarnation_max.max(header.incarnation());
-            end.sequence_max = end.sequence_max.max(header.first_sequence().saturating_sub(1));
             files.push(ReplayFile { name: entry.name.clone(), handle, header, bytes: entry.len });
         }
-        for (index, frame) in frames {
-            // Trust the first frame over the header only if no other file has the frame's incarnation. Incarnations
-            // are unique, so otherwise the frame is a misdirected write.
-            if files.iter().all(|f: &ReplayFile<D>| f.header.incarnation() != frame.incarnation()) {
-                let file = &mut files[index];
-                end.record_lost_header(&file.name, frame);
-                file.header = frame;
-                end.incarnation_max = end.incarnation_max.max(frame.incarnation());
-                end.sequence_max = end.sequence_max.max(frame.first_sequence().saturating_sub(1));
+
+        // Trust a first frame over its file's header only if no other file has the frame's incarnation. Incarnations
+        // are unique, so otherwise the frame is a misdirected write.
+        let is_unique = |files: &[ReplayFile<D>], header: FileHeader| {
+            files.iter().all(|file| file.header.incarnation() != header.incarnation())
+        };
+        zeroed.sort_by_key(|file| file.header.first_sequence());
+        for file in zeroed {
+            if is_unique(&files, file.header) {
+                end.record_lost_header(&file.name, file.header);
+                files.push(file);
             }
+        }
+        for (index, frame) in frames {
+            if is_unique(&files, frame) {
+                end.record_lost_header(&files[index].name, frame);
+                files[index].header = frame;
+            }
+        }
+
+        for ReplayFile { header, .. } in &files {
+            end.incarnation_max = end.incarnation_max.max(header.incarnation());
+            end.sequence_max = end.sequence_max.max(header.first_sequence().saturating_sub(1));
         }
         files.sort_by_key(|f| f.header.incarnation());
         // Flush the files, because a killed broker may not have done so. If a header were lost later, the abandoned
