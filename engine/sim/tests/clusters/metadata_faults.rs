@@ -20,7 +20,7 @@ pub(crate) fn image(cluster: &Cluster, machine: usize) -> Image {
     cluster.nodes[machine].as_ref().expect("it runs").cores[0].catalog().image().clone()
 }
 
-fn controller(cluster: &Cluster) -> usize {
+pub(crate) fn controller(cluster: &Cluster) -> usize {
     let leads =
         |node: &Option<SimNode>| node.as_ref().is_some_and(|node| node.cores[0].metadata.leads_quorum());
     cluster.nodes.iter().position(leads).expect("an active controller")

@@ -175,13 +175,22 @@ fn replication_stops_when_a_topic_is_deleted() {
 fn leader_replicates_from_log_memory_without_copying() {
     let cluster = Cluster::start(1);
     cluster.create_replicated("orders", 1, 3);
+    let replicated = || {
+        let cores = cluster.nodes.iter().flatten().flat_map(|node| node.cores.iter());
+        cores
+            .map(|core| core.replicas.replicated_bytes())
+            .fold((0, 0), |sum, p| (sum.0 + p.lent, sum.1 + p.copied))
+    };
+
+    // A batch that must wait for the journal is copied from the open frame, so let the journal become idle.
+    assert!(cluster.produce("orders", "first").is_some());
+    cluster.universe.pass(SETTLED);
     for _ in 0..20 {
+        cluster.universe.pass(Duration::from_millis(20));
         assert!(cluster.produce("orders", &"o".repeat(16_000)).is_some());
     }
-    let cores = cluster.nodes.iter().flatten().flat_map(|node| node.cores.iter());
-    let (lent, copied) = cores
-        .map(|core| core.replicas.replicated_bytes())
-        .fold((0, 0), |sum, p| (sum.0 + p.lent, sum.1 + p.copied));
+
+    let (lent, copied) = replicated();
     // If a batch spans two buffers, one part may be small enough to be copied.
     assert!(lent + copied > 2 * 20 * 16_000 && copied < lent / 50, "{lent} bytes were lent, {copied} copied");
 }

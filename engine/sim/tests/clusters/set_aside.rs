@@ -330,20 +330,23 @@ fn move_to_other_disk(cluster: &Cluster) -> usize {
 
 #[test]
 fn a_replica_stays_online_if_a_quorum_recovery_undoes_its_move() {
-    let mut cluster = Cluster::with_log_dirs(5, BROKERS, 2);
-    create(&cluster, TOPIC, &[1], &[]);
-    produce(&cluster, "first");
-    checkpoint(&cluster, 1);
-    cluster.kill(2);
-    cluster.universe.pass(SETTLED);
-    move_to_other_disk(&cluster);
-    produce(&cluster, "second");
-    (0..2).for_each(|machine| cluster.crash(machine));
-    recover(&cluster, 2, &[NodeId(1)]);
-    lose_metadata(&cluster, 1);
-    cluster.start_some(vec![1, 2]);
-    cluster.universe.pass(SETTLED);
-    assert_eq!((cluster.consume(TOPIC).len(), produce(&cluster, "third")), (2, 2));
+    // The seed decides whether the crash undoes a removal of the source's files that is not durable.
+    for seed in 0..12 {
+        let mut cluster = Cluster::with_log_dirs(seed, BROKERS, 2);
+        create(&cluster, TOPIC, &[1], &[]);
+        produce(&cluster, "first");
+        checkpoint(&cluster, 1);
+        cluster.kill(2);
+        cluster.universe.pass(SETTLED);
+        move_to_other_disk(&cluster);
+        produce(&cluster, "second");
+        (0..2).for_each(|machine| cluster.crash(machine));
+        recover(&cluster, 2, &[NodeId(1)]);
+        lose_metadata(&cluster, 1);
+        cluster.start_some(vec![1, 2]);
+        cluster.universe.pass(SETTLED);
+        assert_eq!((cluster.consume(TOPIC).len(), produce(&cluster, "third")), (2, 2), "seed {seed}");
+    }
 }
 
 #[test]

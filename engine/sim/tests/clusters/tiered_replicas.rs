@@ -344,9 +344,8 @@ fn a_deletion_records_the_clients_offset_and_reports_the_start_of_both_tiers() {
 
 #[test]
 fn a_crash_during_a_deletion_deletes_all_of_the_requested_records_or_none() {
-    let mut outcomes = Vec::new();
-    for micros in [0, 200, 500, 1_000, 2_000, 4_000, 8_000, 500_000] {
-        let mut cluster = standalone(1, &KEEP_ACTIVE_SEGMENT);
+    let log_start_after_crash = |seed, micros| {
+        let mut cluster = standalone(seed, &KEEP_ACTIVE_SEGMENT);
         let records =
             [produce(&cluster, TOPIC, 3), roll(&cluster, TOPIC), produce(&cluster, TOPIC, 4)].concat();
         wait_until_tiered_below(&cluster, TOPIC, 4);
@@ -363,7 +362,13 @@ fn a_crash_during_a_deletion_deletes_all_of_the_requested_records_or_none() {
         let start = offset_of(&cluster, TOPIC, list_offsets::EARLIEST);
         assert!(start == 0 || start == 7, "the log starts at {start} after {micros} µs");
         assert_eq!(read_all(&cluster, TOPIC), records[start as usize..], "after {micros} µs");
-        outcomes.push(start);
-    }
-    assert!(outcomes.contains(&0) && outcomes.contains(&7), "{outcomes:?}");
+        start
+    };
+
+    let outcomes =
+        [200, 500, 1_000, 2_000, 4_000, 8_000, 500_000].map(|micros| log_start_after_crash(1, micros));
+    assert!(outcomes.contains(&7), "{outcomes:?}");
+
+    // The deletion's first write starts at once, and the seed decides whether it survives the crash.
+    assert!((1..=32).any(|seed| log_start_after_crash(seed, 0) == 0), "no crash lost the deletion");
 }

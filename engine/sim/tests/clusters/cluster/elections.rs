@@ -3,6 +3,8 @@
 use base::io::DiskOp;
 
 use super::*;
+use crate::metadata_faults::controller;
+use crate::txn_client::create;
 
 #[test]
 fn metadata_lists_replicas_on_a_dead_broker_as_offline() {
@@ -150,56 +152,41 @@ fn quickly_restarted_leader_that_may_have_lost_records_is_not_reelected() {
 
 #[test]
 fn isolated_leader_waits_for_a_follower_that_may_have_joined_the_isr() {
-    let mut tried = 0;
     for seed in 0..12 {
         let mut cluster = Cluster::start(seed);
-        let topic = Topic { name: "pair", num_partitions: 1, replication_factor: 2, ..Default::default() };
-        assert_eq!(cluster.create_as(0, topic), ErrorCode::None);
-        let leader = cluster.leader("pair").expect("somebody leads");
+        let third = controller(&cluster);
+        let (leader, follower) = ((third + 1) % BROKERS, (third + 2) % BROKERS);
+        create(&cluster, "pair", &[leader, follower], &[]);
         let image = |cluster: &Cluster, machine: usize| {
             let node = cluster.nodes[machine].as_ref().expect("it runs");
             node.cores[0].catalog().image().topic("pair").expect("it was created").partitions[0].clone()
         };
-        let follower = (0..BROKERS)
-            .find(|machine| {
-                *machine != leader && image(&cluster, leader).replicas.contains(&NodeId(id(*machine)))
-            })
-            .expect("it has two replicas");
-        let third = BROKERS - leader - follower;
         cluster.kill(follower);
         cluster.universe.pass(SETTLED);
         assert_eq!(image(&cluster, third).isr, [NodeId(id(leader))], "seed {seed}");
-        cluster.start_all();
-        let step = |cluster: &Cluster| cluster.universe.pass(Duration::from_micros(50));
-        let knows = |cluster: &Cluster, machine: usize| {
-            let node = cluster.nodes[machine].as_ref().expect("it runs");
-            node.cores[0].catalog().image().is_live(NodeId(id(follower)))
-        };
-        assert!((0..10_000).any(|_| {
-            step(&cluster);
-            knows(&cluster, leader)
-        }));
-        // If the third broker is the active controller, it receives the leader's ISR expansion, but the leader never
-        // gets the response.
-        cluster.universe.net().block(third, leader, true);
-        let is_asked = (0..30_000).any(|_| {
-            step(&cluster);
+
+        // The active controller commits the ISR expansion. The leader is distant, so the response is still in flight
+        // when the leader is isolated.
+        cluster.universe.net().add_round_trip(leader, Duration::from_millis(40));
+        let starting = cluster.starts_as(follower, id(follower));
+        let is_committed = (0..10_000).any(|_| {
+            cluster.universe.pass(Duration::from_millis(1));
             image(&cluster, third).isr.len() == 2
         });
-        if !is_asked || image(&cluster, leader).isr.len() == 2 {
-            continue;
-        }
-        tried += 1;
+        assert!(is_committed, "seed {seed}: the follower did not join the ISR");
         for other in [follower, third] {
             cluster.universe.net().block(leader, other, true);
             cluster.universe.net().block(other, leader, true);
         }
+        let started = cluster.universe.run_until(follower, async move { starting.join().await });
+        cluster.nodes[follower] = Some(started.expect("it starts"));
+
         // By now the leader's request has timed out.
         cluster.universe.pass(Duration::from_secs(7));
+        assert_eq!(image(&cluster, leader).isr, [NodeId(id(leader))], "seed {seed}: the response arrived");
         assert_eq!(cluster.produce_at(leader, "pair", 0, "alone"), None, "seed {seed}: the other one leads");
         assert!(cluster.produce_at(follower, "pair", 0, "there").is_some(), "seed {seed}");
     }
-    assert!(tried > 0, "no leader was cut off at that moment");
 }
 
 #[test]
