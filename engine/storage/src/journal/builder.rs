@@ -74,7 +74,7 @@ pub struct FrameBuilder<B> {
     extents: Vec<Extent<B>>,
     /// The number of batch bytes that are written directly to segments (as extents) instead of into the frame.
     extent_bytes: usize,
-    /// The sizes of the last two frames. The smaller one predicts the size of the next, until that outgrows it.
+    /// The sizes of the last two frames. The smaller one predicts the size of the next.
     recent: [usize; 2],
 }
 
@@ -453,10 +453,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         while self.capacity < need {
             if let Some(last) = self.buffers.last_mut().filter(|last| last.len() < IO_BYTES_MAX) {
                 let before = self.capacity - last.len();
-                // Skip to the larger recent size, because each step of doubling would copy the frame again.
-                let [minimum, wanted] = [need, need.max(self.recent[0]).max(self.recent[1])]
-                    .map(|bytes| (bytes - before).next_power_of_two().min(IO_BYTES_MAX));
-                if let Some(mut larger) = allocate(wanted).or_else(|| allocate(minimum)) {
+                if let Some(mut larger) = allocate((need - before).next_power_of_two().min(IO_BYTES_MAX)) {
                     let used = self.bytes.saturating_sub(before);
                     larger[..used].copy_from_slice(&last[..used]);
                     self.capacity = before + larger.len();

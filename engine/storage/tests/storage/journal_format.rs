@@ -132,26 +132,6 @@ fn small_batch_uses_one_block_and_large_batch_uses_few_buffers() {
 }
 
 #[test]
-fn large_frame_after_a_small_one_copies_only_its_first_block() {
-    let (mut builder, batch) = (FrameBuilder::new(), batch(300));
-    let sizes = [200, 1, 200].map(|batches| {
-        let mut sizes = Vec::new();
-        for offset in 0..batches {
-            let allocate = |bytes| {
-                sizes.push(bytes);
-                memory(bytes)
-            };
-            builder.push_batch(0, &place(offset), &batch, true, allocate).expect("memory");
-        }
-        builder.seal(1, 1, 0, Vec::new());
-        sizes
-    });
-
-    assert_eq!(sizes[1], [BLOCK]);
-    assert_eq!(sizes[2], [BLOCK, 128 << 10]);
-}
-
-#[test]
 fn frame_size_is_limited_but_an_empty_frame_accepts_a_large_batch() {
     let mut builder: FrameBuilder<Vec<u8>> = FrameBuilder::new();
     assert!(builder.fits(8 << 20, 1 << 20));
