@@ -1,6 +1,6 @@
 //! Creates, reconfigures and deletes the partitions of a shard.
 
-use base::io::{Disk, DiskResult, FileName};
+use base::io::{Disk, DiskFault, DiskResult, FileName};
 use base::{PartitionKey, TopicId};
 use metadata::config::TopicSettings;
 
@@ -85,6 +85,12 @@ impl<D: Disk> PartitionHost<D> {
         }
         for WithdrawnReplica { key, .. } in replicas {
             self.recycler.delete_dir(&FileName::partition_dir(*key)).await?;
+
+            // After a quorum recovery, startup would mistake a directory that reappears for the current replica.
+            match self.env.disk.sync_dir(&FileName::topic_dir(key.topic)).await {
+                Err(error) if error.fault == DiskFault::NotFound => {}
+                synced => synced?,
+            }
             self.recycler.remove_topic_dir(key.topic).await?;
         }
         Ok(true)
