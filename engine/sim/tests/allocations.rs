@@ -27,7 +27,7 @@ const COUNTED: usize = 1_400;
 const FETCH_BYTES: usize = 64 * 1024;
 
 /// The shards per broker, and the most allocations that one more batch in a request may cause.
-const REPLICATED_BATCH_BUDGETS: [(u16, f64); 2] = [(1, 4.0), (3, 4.0)];
+const REPLICATED_BATCH_BUDGETS: [(u16, f64); 2] = [(1, 2.0), (3, 2.0)];
 
 /// Allocation counts for each kind of operation.
 #[derive(Default)]

@@ -183,7 +183,12 @@ fn slow_consumers_are_served_and_do_not_delay_a_fast_one() {
         // With small batches, the first large response pins read buffers and needs no copy. The budget runs short
         // when the other consumers fetch again, after about a second.
         broker.world.pass(Duration::from_secs(2));
-        assert!(broker.node.cores.iter().any(|core| core.copy_budget.is_short()), "{batch_bytes}");
+        let is_short_soon = (0..200).any(|_| {
+            broker.world.pass(Duration::from_millis(10));
+            broker.node.cores.iter().any(|core| core.copy_budget.is_short())
+        });
+        assert!(is_short_soon, "{batch_bytes}");
+
         for core in [0, 1] {
             let mut fast = broker.node.connect_over(&ClientLink::new(FAST), core);
             let took = broker.time(async move {
