@@ -457,7 +457,7 @@ mod tests {
     use crate::node::peers::lag_query::{FirstUnread, LagQuery, LagResult};
     use crate::node::peers::quorum_description::{FetchTimes, QuorumContact};
 
-    fn share_messages(key: PartitionKey) -> [RpcMessage; 7] {
+    fn share_messages(key: PartitionKey) -> [RpcMessage; 8] {
         let (snapshot, leader_epoch) = (ShareSnapshot::starting_at(Offset(300)), LeaderEpoch(4));
         let stored = |leader_epoch| Ok(Some(StoredShareState { snapshot: snapshot.clone(), leader_epoch }));
         let mut results = vec![Ok(None), stored(None), stored(Some(leader_epoch))];
