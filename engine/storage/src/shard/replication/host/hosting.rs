@@ -88,7 +88,13 @@ impl<D: Disk> PartitionHost<D> {
 
             // After a quorum recovery, startup would mistake a directory that reappears for the current replica.
             match self.env.disk.sync_dir(&FileName::topic_dir(key.topic)).await {
-                Err(error) if error.fault == DiskFault::NotFound => {}
+                // Another core has removed the topic's directory, or no segment was ever written.
+                Err(error) if error.fault == DiskFault::NotFound => {
+                    match self.env.disk.sync_dir(&FileName::new("topics")).await {
+                        Err(error) if error.fault == DiskFault::NotFound => {}
+                        synced => synced?,
+                    }
+                }
                 synced => synced?,
             }
             self.recycler.remove_topic_dir(key.topic).await?;
