@@ -30,6 +30,7 @@ mod lanes;
 mod large_batches;
 mod late_writes;
 mod many_partitions;
+mod misdirected_frames;
 mod preallocation;
 mod producer_budget;
 mod record_cache;

@@ -18,7 +18,7 @@ const MIB: usize = 1 << 20;
 /// A journal file size that fills after a few frames.
 const JOURNAL_BYTES: u64 = 64 * 1024;
 
-fn durable() -> PartitionKey {
+pub(crate) fn durable() -> PartitionKey {
     key(0)
 }
 
@@ -44,7 +44,7 @@ async fn start(world: &World, cleanup: Cleanup) -> Result<Recovered, RecoveryErr
     recover(&world.disk(8 * MIB), &hosted(cleanup), 1, world.now()).await
 }
 
-fn recovered(world: &World) -> Result<Recovered, RecoveryError> {
+pub(crate) fn recovered(world: &World) -> Result<Recovered, RecoveryError> {
     world.run(|inner| async move { start(&inner, Cleanup::Delete).await })
 }
 
@@ -59,7 +59,7 @@ async fn append(world: &World, shard: &Shard<SimDisk>, key: PartitionKey, bytes:
 }
 
 /// Returns a machine that lost power after writing `frames` frames for the durable partition.
-fn after_frames(seed: u64, frames: usize) -> World {
+pub(crate) fn after_frames(seed: u64, frames: usize) -> World {
     let world = World::new(seed);
     world.run(|inner| async move {
         let shard = open(&inner, Cleanup::Delete).await;
@@ -240,30 +240,6 @@ fn deleted_records_stay_deleted_when_a_corrupt_frame_shortens_the_log() {
     assert_eq!(recovered.report.partitions_quarantined, [durable()]);
     let bounds = recovered.cores[0].bounds(durable()).expect("hosted");
     assert_eq!((bounds.log_start, bounds.high_watermark), (Offset(2), Offset(2)));
-}
-
-/// Regression test: a misdirected frame from the active journal file overwrote the first frame of another file.
-/// Recovery took that file for the newest, and discarded the last frames of the active one.
-#[test]
-fn misdirected_frame_does_not_make_another_journal_file_look_newer() {
-    let (mut tried, frames) = (0, 40);
-    for seed in 0..60 {
-        let world = after_frames(seed, frames);
-        let files = world.files(|name| name.contains("/journal-"));
-        if files.len() < 2 {
-            continue;
-        }
-        for (file, _) in &files {
-            let world = after_frames(seed, frames);
-            assert!(world.harm(file, 1, PageCorruption::Astray));
-            tried += 1;
-            let recovered = recovered(&world).expect("recovery");
-            if recovered.report.frames_corrupt == 0 {
-                assert_eq!(recovered.end_of(durable()), Some(Offset(frames as i64)), "seed {seed}, {file}");
-            }
-        }
-    }
-    assert!(tried > 60, "only {tried} runs had two files");
 }
 
 /// Writes several segments of records with one key, and starts the cleaner.

@@ -11,6 +11,7 @@
 //! | `replay` | reads one lane's frames in sequence order |
 //! | `read_frame` | the outcomes of reading one frame |
 //! | `replay_file` | reads one journal file, working around unreadable blocks |
+//! | `reconstructed` | decides whether a journal file's first frame may stand in for its header |
 //! | `stabilize` | ensures that later starts read the same journal contents |
 //! | `apply` | applies a journal entry to its partition |
 //! | `backlog` | restores the backlog, and backfills partitions that change cores |
@@ -31,6 +32,7 @@ mod missing_files;
 mod numbering;
 mod ownership;
 pub(in crate::shard) mod read_frame;
+mod reconstructed;
 pub(in crate::shard) mod recover;
 pub(in crate::shard) mod removed_cores;
 pub(in crate::shard) mod replay;

@@ -88,7 +88,7 @@ pub struct ReplayEnd {
 
 impl ReplayEnd {
     /// Records that frames may be missing, or returns the error if the policy forbids continuing.
-    fn tolerate(&mut self, policy: LossPolicy, error: RecoveryError) -> Result<(), RecoveryError> {
+    pub(super) fn tolerate(&mut self, policy: LossPolicy, error: RecoveryError) -> Result<(), RecoveryError> {
         if !policy.tolerates(&error) {
             return Err(error);
         }
@@ -97,7 +97,7 @@ impl ReplayEnd {
     }
 
     /// Records a file whose latest header never reached the disk. `header` is reconstructed from its first frame.
-    fn record_lost_header(&mut self, file: &FileName, header: FileHeader) {
+    pub(super) fn record_lost_header(&mut self, file: &FileName, header: FileHeader) {
         let may_be_late = Lane::of_incarnation(header.incarnation()) == Lane::Relaxed
             || header.was_unflushed(header.first_sequence() - 1);
         let files = if may_be_late { &mut self.headers_unflushed } else { &mut self.headers_corrupt };
@@ -143,7 +143,7 @@ impl<D: Disk> FrameReader<D> {
         coverage: &CheckpointCoverage,
         policy: LossPolicy,
     ) -> Result<FrameReader<D>, RecoveryError> {
-        let (mut files, mut frames) = (Vec::new(), Vec::new());
+        let (mut files, mut reconstructed) = (Vec::new(), Vec::new());
         let up_to = coverage.up_to[lane];
         let mut end = ReplayEnd {
             sequence_max: up_to,
@@ -154,7 +154,6 @@ impl<D: Disk> FrameReader<D> {
         };
         let entries = disk.list(&FileName::core_dir(core)).await?;
         let number_in_lane = |name: &str| file_number(name).filter(|number| Lane::of_file(*number) == lane);
-        let mut zeroed = Vec::new();
         for entry in &entries {
             let name = entry.name.base();
             if let Some(aside) =
@@ -176,53 +175,23 @@ impl<D: Disk> FrameReader<D> {
                     continue;
                 }
             };
-            let mut skip = |why| end.skipped.push(SkippedBlocks { file: entry.name.clone(), why });
-            let header = match opened {
-                JournalHeaderState::Valid(header) => header,
-                JournalHeaderState::OlderThanFrame { header, frame } => {
-                    frames.push((files.len(), frame));
-                    header
-                }
-                JournalHeaderState::Corrupt(header) => {
-                    end.headers_corrupt.push(entry.name.clone());
-                    header
-                }
-                JournalHeaderState::Zeroed(header) => {
-                    zeroed.push(ReplayFile { name: entry.name.clone(), handle, header, bytes: entry.len });
-                    continue;
-                }
-                JournalHeaderState::Unreadable(header) => {
-                    skip("the header was reconstructed from the first frame");
-                    header
-                }
+
+            let file = |header| ReplayFile { name: entry.name.clone(), handle, header, bytes: entry.len };
+            match opened {
+                JournalHeaderState::Valid(header) => files.push(file(header)),
+                JournalHeaderState::OlderThanFrame { frame, .. }
+                | JournalHeaderState::Corrupt(frame)
+                | JournalHeaderState::Zeroed(frame)
+                | JournalHeaderState::Unreadable(frame) => reconstructed.push((file(frame), opened)),
                 JournalHeaderState::UnreadableUnused => {
-                    skip("the file was never used");
-                    continue;
+                    end.skipped
+                        .push(SkippedBlocks { file: entry.name.clone(), why: "the file was never used" });
                 }
                 // The file was preallocated but never used, or its reuse never began.
-                JournalHeaderState::Unused => continue,
-            };
-            files.push(ReplayFile { name: entry.name.clone(), handle, header, bytes: entry.len });
-        }
-
-        // Trust a first frame over its file's header only if no other file has the frame's incarnation. Incarnations
-        // are unique, so otherwise the frame is a misdirected write.
-        let is_unique = |files: &[ReplayFile<D>], header: FileHeader| {
-            files.iter().all(|file| file.header.incarnation() != header.incarnation())
-        };
-        zeroed.sort_by_key(|file| file.header.first_sequence());
-        for file in zeroed {
-            if is_unique(&files, file.header) {
-                end.record_lost_header(&file.name, file.header);
-                files.push(file);
+                JournalHeaderState::Unused => {}
             }
         }
-        for (index, frame) in frames {
-            if is_unique(&files, frame) {
-                end.record_lost_header(&files[index].name, frame);
-                files[index].header = frame;
-            }
-        }
+        end.add_reconstructed(&mut files, reconstructed, policy)?;
 
         for ReplayFile { header, .. } in &files {
             end.incarnation_max = end.incarnation_max.max(header.incarnation());
