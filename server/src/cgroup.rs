@@ -22,6 +22,8 @@ use storage::shard::DiskLimits;
 /// Cgroup v1 reports the absence of a memory limit as a number close to `i64::MAX`.
 const UNLIMITED_BYTES_MIN: u64 = 1 << 62;
 
+const MEMBERSHIPS_FILE: &str = "/proc/self/cgroup";
+
 /// The cgroup lines of `/proc/self/mountinfo`. They are cached, because a container host can have thousands of mounts.
 static MOUNTS: LazyLock<String> = LazyLock::new(|| {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
@@ -38,7 +40,7 @@ pub(crate) fn read_kernel_file(path: impl AsRef<Path>) -> Option<String> {
 }
 
 fn memberships() -> String {
-    read_kernel_file("/proc/self/cgroup").unwrap_or_default()
+    read_kernel_file(MEMBERSHIPS_FILE).unwrap_or_default()
 }
 
 /// The current limits and the cumulative throttling counters.
@@ -128,9 +130,10 @@ fn parse_io_limits(
 }
 
 /// Returns the limit and the available memory of each enclosing cgroup that has a memory limit.
-pub(crate) fn memory_samples() -> Vec<MemorySample> {
-    let sample = |dir: PathBuf| memory_sample(|name| read_kernel_file(dir.join(name)));
-    directories(&MOUNTS, &memberships(), "memory").into_iter().filter_map(sample).collect()
+pub(crate) fn memory_samples(read: impl Fn(&Path) -> Option<String>) -> Vec<MemorySample> {
+    let groups = read(Path::new(MEMBERSHIPS_FILE)).unwrap_or_default();
+    let sample = |dir: PathBuf| memory_sample(|name| read(&dir.join(name)));
+    directories(&MOUNTS, &groups, "memory").into_iter().filter_map(sample).collect()
 }
 
 /// Reads one cgroup's memory limit. `memory.high` counts, because the kernel throttles a cgroup above it.

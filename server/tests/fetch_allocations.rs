@@ -26,8 +26,13 @@ const COUNTS_MAX: usize = 20;
 const ZERO_COPY_ALLOCATIONS_MAX: u64 = 18;
 
 /// The modules that sample the host's memory. They run so often that a slow machine has no attempt without them.
-const MEMORY_MONITOR: [&str; 4] =
-    ["engine::memory::", "server::cgroup::", "server::start::memory::", "server::start::memory_limits::"];
+const MEMORY_MONITOR: [&str; 5] = [
+    "engine::memory::",
+    "server::cgroup::",
+    "server::start::kernel_files::",
+    "server::start::memory::",
+    "server::start::memory_limits::",
+];
 
 /// Two limits on the response size: the first fits one batch, and the second about a hundred batches.
 const ANSWERS: [i32; 2] = [2 * 1024, 120 * 1024];

@@ -10,6 +10,7 @@ use engine::memory::{CacheDemand, MemoryPlan, MemorySample, divide_cache, resize
 use runtime::CacheBudget;
 
 use super::error::StartError;
+use super::kernel_files::KernelFiles;
 use super::memory_limits::MemoryLimits;
 use crate::cgroup::CgroupStats;
 use crate::config::Config;
@@ -49,9 +50,11 @@ impl PressureMonitor {
         let (cache, shared) = (Arc::new(cache), SharedBudget::default());
         let (_stop, stopped) = mpsc::channel();
         let monitor = PressureMonitor { cache: cache.clone(), shared: shared.clone(), _stop };
-        let plan = plan.clone();
-        let update = move || update_limits(&plan, &cache, &shared, &limits.samples());
+
+        let (plan, files) = (plan.clone(), KernelFiles::default());
+        let update = move || update_limits(&plan, &cache, &shared, &limits.samples(&files));
         update();
+
         let watch = move || {
             while stopped.recv_timeout(SAMPLE_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
                 update();

@@ -4,9 +4,11 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
+use std::path::Path;
 
 use engine::memory::MemorySample;
 
+use super::kernel_files::KernelFiles;
 use crate::cgroup;
 
 const NODES_DIR: &str = "/sys/devices/system/node";
@@ -55,9 +57,12 @@ impl MemoryLimits {
     }
 
     /// Returns one sample for each limit.
-    pub(super) fn samples(&self) -> Vec<MemorySample> {
-        let mut samples = cgroup::memory_samples();
-        samples.extend(self.outside_cgroups(read_file).into_iter().map(|(_, sample)| sample));
+    pub(super) fn samples(&self, files: &KernelFiles) -> Vec<MemorySample> {
+        let mut samples = cgroup::memory_samples(|path| files.read(path));
+        let others = self.outside_cgroups(|path| files.read(Path::new(path)));
+        samples.extend(others.into_iter().map(|(_, sample)| sample));
+
+        files.close_unused();
         samples
     }
 

@@ -13,6 +13,7 @@
 //! | `first_users` | SCRAM users that `ringlog cluster init` stores for the next startup |
 //! | `node_file` | `node.json` and the clean shutdown marker |
 //! | `memory` | Derives the memory plan, and follows memory pressure |
+//! | `kernel_files` | Keeps the files of a memory sample open |
 //! | `memory_limits` | Finds the limits on the process's memory |
 //! | `preflight` | Runs the resource calculations for `ringlog doctor` |
 //! | `object_store` | Starts the client for the bucket of tiered storage |
@@ -37,6 +38,7 @@ mod encryption;
 mod error;
 mod first_users;
 mod io_backend;
+mod kernel_files;
 mod log_dirs;
 mod mailboxes;
 mod memory;
