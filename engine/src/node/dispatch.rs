@@ -2,10 +2,11 @@
 
 use std::rc::Rc;
 
-use base::CoreId;
 use base::io::{Link, Priority, Runtime};
+use base::{CoreId, NodeId};
 use cluster::peer::{ConnectingBroker, PeerChannel};
 use metadata::METADATA_DIRECTORY;
+use uuid::Uuid;
 
 use super::controller::state::VoterCandidacy;
 use super::core::Core;
@@ -94,138 +95,6 @@ impl<R: Runtime> Core<R> {
         loop {
             let PeerMessage { from, core, bytes, incarnation, lease } = self.peers.receive(channel).await;
             match RpcMessage::decode(&bytes) {
-                Ok(
-                    RpcMessage::Quorum(_)
-                    | RpcMessage::Propose { .. }
-                    | RpcMessage::ProposeResponse { .. }
-                    | RpcMessage::DiskProblem { .. }
-                    | RpcMessage::DiskLatency { .. }
-                    | RpcMessage::DiskFull
-                    | RpcMessage::DirectoryFull(_)
-                    | RpcMessage::Progress(_)
-                    | RpcMessage::Diverged { .. }
-                    | RpcMessage::AnnounceAddress(_)
-                    | RpcMessage::FetchMetadata { .. }
-                    | RpcMessage::FetchMetadataResponse { .. }
-                    | RpcMessage::Candidacy { .. }
-                    | RpcMessage::DescribeQuorum { .. }
-                    | RpcMessage::DescribeQuorumResponse { .. }
-                    | RpcMessage::QueryLogs { .. }
-                    | RpcMessage::LogEnds { .. }
-                    | RpcMessage::LogReports { .. },
-                ) if self.control.is_none() => {
-                    tracing::warn!(
-                        broker = from.0,
-                        core = self.id.0,
-                        "dropped an inter-broker control message that was not sent to core 0"
-                    );
-                }
-                // Ignore Raft messages for a voter. Either this broker's metadata directory was replaced, or it has
-                // not yet learned that it is a voter.
-                Ok(RpcMessage::Quorum(_)) if !self.quorum().is_voter() => {}
-                Ok(RpcMessage::Quorum(message)) => {
-                    self.quorum().enqueue_raft_message(from, message, bytes.len()).await
-                }
-                Ok(RpcMessage::Propose { request_id, base, records }) => {
-                    let quorum = self.quorum().clone();
-                    self.runtime.spawn_with(Priority::Control, async move {
-                        quorum.handle_proposal(from, request_id, base, records).await
-                    });
-                }
-                Ok(RpcMessage::DiskProblem { is_slow: false }) => {
-                    self.liveness().record_failed_disk(from, incarnation)
-                }
-                Ok(RpcMessage::DiskProblem { is_slow: true }) => self.liveness().record_slow_disk(from),
-                Ok(RpcMessage::DiskLatency { millis }) => self.liveness().record_disk_latency(from, millis),
-                Ok(RpcMessage::DiskFull) => self.liveness().record_full_disk(from, METADATA_DIRECTORY),
-                Ok(RpcMessage::DirectoryFull(directory)) => self.liveness().record_full_disk(from, directory),
-                Ok(RpcMessage::Progress(report)) => self.quorum().handle_progress(from, report),
-                Ok(RpcMessage::Diverged { index }) => self.quorum().handle_diverged(from, index),
-                Ok(RpcMessage::AnnounceAddress(address)) => self.peers.record_peer_address(from, address),
-                Ok(RpcMessage::FetchMetadata { request_id, after }) => {
-                    self.runtime.spawn_with(
-                        Priority::Control,
-                        self.quorum().clone().handle_fetch_metadata(from, request_id, after),
-                    );
-                }
-                Ok(RpcMessage::Candidacy { may_vote, end }) => {
-                    let candidacy = VoterCandidacy { incarnation, may_vote, end, at: self.monotonic() };
-                    self.controller().record_candidacy(from, candidacy);
-                }
-                Ok(RpcMessage::DescribeQuorum { request_id }) => {
-                    let is_available = |node| self.liveness().is_broker_available(node);
-                    self.quorum().handle_describe_quorum(from, request_id, is_available);
-                }
-                Ok(RpcMessage::QueryLogs { request_id, keys }) => {
-                    self.runtime.spawn_with(
-                        Priority::Control,
-                        self.controller().clone().respond_with_logs(from, request_id, keys),
-                    );
-                }
-                Ok(RpcMessage::VerifyTxn { request_id, request }) => {
-                    self.runtime.spawn_with(
-                        Priority::Control,
-                        self.transactions.clone().handle_confirm_partitions(
-                            (from, core),
-                            request_id,
-                            request,
-                        ),
-                    );
-                }
-                Ok(RpcMessage::WriteMarkers { request_id, marker, keys }) => {
-                    self.runtime.spawn_with(
-                        Priority::Control,
-                        self.markers.clone().handle_write_markers((from, core), request_id, marker, keys),
-                    );
-                }
-                Ok(RpcMessage::QueryLag { request_id, queries }) => {
-                    self.runtime.spawn(self.groups.clone().handle_lag_queries(
-                        (from, core),
-                        request_id,
-                        queries,
-                    ));
-                }
-                Ok(RpcMessage::ShareState { request_id, partition, requests }) => {
-                    let client = self.share_state.clone();
-                    self.runtime.spawn(client.handle_requests((from, core), request_id, partition, requests));
-                }
-                Ok(RpcMessage::AppendDeadLetters { request_id, key, batch }) => {
-                    let writer = self.dead_letters.clone();
-                    self.runtime.spawn(writer.handle_append((from, core), request_id, key, batch));
-                }
-                Ok(RpcMessage::ResumeDeadLetters { group, key }) => {
-                    self.runtime.spawn(self.share.clone().resume_dead_letters(group, key));
-                }
-                Ok(RpcMessage::QueryAborted { request_id, query }) => {
-                    let tiering = self.tiering.clone();
-                    self.runtime.spawn(tiering.handle_aborted_query((from, core), request_id, query));
-                }
-                Ok(RpcMessage::QueryStatus { request_id, query }) => {
-                    self.runtime.spawn(self.status.clone().handle_query((from, core), request_id, query));
-                }
-                Ok(
-                    response @ (RpcMessage::VerifyTxnResponse { request_id, .. }
-                    | RpcMessage::AbortedResponse { request_id, .. }
-                    | RpcMessage::LagResults { request_id, .. }
-                    | RpcMessage::ShareStateResponse { request_id, .. }
-                    | RpcMessage::AppendDeadLettersResponse { request_id, .. }
-                    | RpcMessage::StatusReport { request_id, .. }
-                    | RpcMessage::WriteMarkersResponse { request_id, .. }),
-                ) => {
-                    self.peers.complete_request(request_id, response);
-                }
-                Ok(
-                    response @ (RpcMessage::ProposeResponse { request_id, .. }
-                    | RpcMessage::FetchMetadataResponse { request_id, .. }
-                    | RpcMessage::DescribeQuorumResponse { request_id, .. }
-                    | RpcMessage::LogEnds { request_id, .. }
-                    | RpcMessage::LogReports { request_id, .. }),
-                ) => {
-                    self.peers.complete_request(request_id, response);
-                    // Wake the tasks that sent these requests, because they wait in `MetadataQuorum::wait_until`.
-                    self.quorum().wake_waiters();
-                }
-                Ok(RpcMessage::Audit(events)) => self.runtime.spawn(self.clone().handle_audit_events(events)),
                 Ok(RpcMessage::Replicate(request)) => {
                     // Only Response frames have no lease, and they carry no requests.
                     if let Some(lease) = lease {
@@ -236,20 +105,168 @@ impl<R: Runtime> Core<R> {
                     self.replicas.handle_replicate_response((from, core), response)
                 }
                 Ok(RpcMessage::HighWatermarks(list)) => self.follower.adopt_high_watermarks(&list),
-                Ok(RpcMessage::Repair(request)) => {
-                    self.runtime.spawn(self.repair.clone().handle_repair_request((from, core), request))
-                }
-                Ok(RpcMessage::VerifyLog(request)) => {
-                    self.runtime.spawn(self.repair.clone().handle_verify_log((from, core), request))
-                }
-                Ok(RpcMessage::LogVerified(response)) => self.repair.handle_log_verified(from, &response),
-                Ok(RpcMessage::RepairResponse(response)) => {
-                    self.runtime.spawn(self.repair.clone().handle_repair_response((from, core), response))
-                }
+                Ok(message) => self.handle_rpc((from, core), incarnation, message, bytes.len()).await,
                 Err(error) => {
                     tracing::warn!(broker = from.0, %error, "dropped an undecodable message from another broker; check that the broker versions are compatible")
                 }
             }
+        }
+    }
+
+    /// Handles a message that is not part of replication. `bytes` is its encoded size.
+    async fn handle_rpc(
+        self: &Rc<Self>,
+        sender: (NodeId, CoreId),
+        incarnation: Uuid,
+        message: RpcMessage,
+        bytes: usize,
+    ) {
+        let (from, _) = sender;
+        match message {
+            RpcMessage::Quorum(_)
+            | RpcMessage::Propose { .. }
+            | RpcMessage::ProposeResponse { .. }
+            | RpcMessage::DiskProblem { .. }
+            | RpcMessage::DiskLatency { .. }
+            | RpcMessage::DiskFull
+            | RpcMessage::DirectoryFull(_)
+            | RpcMessage::Progress(_)
+            | RpcMessage::Diverged { .. }
+            | RpcMessage::AnnounceAddress(_)
+            | RpcMessage::FetchMetadata { .. }
+            | RpcMessage::FetchMetadataResponse { .. }
+            | RpcMessage::Candidacy { .. }
+            | RpcMessage::DescribeQuorum { .. }
+            | RpcMessage::DescribeQuorumResponse { .. }
+            | RpcMessage::QueryLogs { .. }
+            | RpcMessage::LogEnds { .. }
+            | RpcMessage::LogReports { .. } => {
+                self.handle_control_rpc(from, incarnation, message, bytes).await
+            }
+
+            RpcMessage::VerifyTxn { request_id, request } => {
+                self.runtime.spawn_with(
+                    Priority::Control,
+                    self.transactions.clone().handle_confirm_partitions(sender, request_id, request),
+                );
+            }
+            RpcMessage::WriteMarkers { request_id, marker, keys } => {
+                self.runtime.spawn_with(
+                    Priority::Control,
+                    self.markers.clone().handle_write_markers(sender, request_id, marker, keys),
+                );
+            }
+            RpcMessage::QueryLag { request_id, queries } => {
+                self.runtime.spawn(self.groups.clone().handle_lag_queries(sender, request_id, queries));
+            }
+            RpcMessage::ShareState { request_id, partition, requests } => {
+                let client = self.share_state.clone();
+                self.runtime.spawn(client.handle_requests(sender, request_id, partition, requests));
+            }
+            RpcMessage::AppendDeadLetters { request_id, key, batch } => {
+                let writer = self.dead_letters.clone();
+                self.runtime.spawn(writer.handle_append(sender, request_id, key, batch));
+            }
+            RpcMessage::ResumeDeadLetters { group, key } => {
+                self.runtime.spawn(self.share.clone().resume_dead_letters(group, key));
+            }
+            RpcMessage::QueryAborted { request_id, query } => {
+                let tiering = self.tiering.clone();
+                self.runtime.spawn(tiering.handle_aborted_query(sender, request_id, query));
+            }
+            RpcMessage::QueryStatus { request_id, query } => {
+                self.runtime.spawn(self.status.clone().handle_query(sender, request_id, query));
+            }
+            response @ (RpcMessage::VerifyTxnResponse { request_id, .. }
+            | RpcMessage::AbortedResponse { request_id, .. }
+            | RpcMessage::LagResults { request_id, .. }
+            | RpcMessage::ShareStateResponse { request_id, .. }
+            | RpcMessage::AppendDeadLettersResponse { request_id, .. }
+            | RpcMessage::StatusReport { request_id, .. }
+            | RpcMessage::WriteMarkersResponse { request_id, .. }) => {
+                self.peers.complete_request(request_id, response);
+            }
+            RpcMessage::Audit(events) => self.runtime.spawn(self.clone().handle_audit_events(events)),
+
+            RpcMessage::Repair(request) => {
+                self.runtime.spawn(self.repair.clone().handle_repair_request(sender, request))
+            }
+            RpcMessage::VerifyLog(request) => {
+                self.runtime.spawn(self.repair.clone().handle_verify_log(sender, request))
+            }
+            RpcMessage::LogVerified(response) => self.repair.handle_log_verified(from, &response),
+            RpcMessage::RepairResponse(response) => {
+                self.runtime.spawn(self.repair.clone().handle_repair_response(sender, response))
+            }
+
+            RpcMessage::Replicate(_) | RpcMessage::ReplicateResponse(_) | RpcMessage::HighWatermarks(_) => {
+                unreachable!("dispatch_peer_messages handles replication")
+            }
+        }
+    }
+
+    /// Handles a message for the metadata quorum or the controller, which run on core 0.
+    async fn handle_control_rpc(&self, from: NodeId, incarnation: Uuid, message: RpcMessage, bytes: usize) {
+        if self.control.is_none() {
+            tracing::warn!(
+                broker = from.0,
+                core = self.id.0,
+                "dropped an inter-broker control message that was not sent to core 0"
+            );
+            return;
+        }
+
+        match message {
+            // Ignore Raft messages for a voter. Either this broker's metadata directory was replaced, or it has
+            // not yet learned that it is a voter.
+            RpcMessage::Quorum(_) if !self.quorum().is_voter() => {}
+            RpcMessage::Quorum(message) => self.quorum().enqueue_raft_message(from, message, bytes).await,
+            RpcMessage::Propose { request_id, base, records } => {
+                let quorum = self.quorum().clone();
+                self.runtime.spawn_with(Priority::Control, async move {
+                    quorum.handle_proposal(from, request_id, base, records).await
+                });
+            }
+            RpcMessage::DiskProblem { is_slow: false } => {
+                self.liveness().record_failed_disk(from, incarnation)
+            }
+            RpcMessage::DiskProblem { is_slow: true } => self.liveness().record_slow_disk(from),
+            RpcMessage::DiskLatency { millis } => self.liveness().record_disk_latency(from, millis),
+            RpcMessage::DiskFull => self.liveness().record_full_disk(from, METADATA_DIRECTORY),
+            RpcMessage::DirectoryFull(directory) => self.liveness().record_full_disk(from, directory),
+            RpcMessage::Progress(report) => self.quorum().handle_progress(from, report),
+            RpcMessage::Diverged { index } => self.quorum().handle_diverged(from, index),
+            RpcMessage::AnnounceAddress(address) => self.peers.record_peer_address(from, address),
+            RpcMessage::FetchMetadata { request_id, after } => {
+                self.runtime.spawn_with(
+                    Priority::Control,
+                    self.quorum().clone().handle_fetch_metadata(from, request_id, after),
+                );
+            }
+            RpcMessage::Candidacy { may_vote, end } => {
+                let candidacy = VoterCandidacy { incarnation, may_vote, end, at: self.monotonic() };
+                self.controller().record_candidacy(from, candidacy);
+            }
+            RpcMessage::DescribeQuorum { request_id } => {
+                let is_available = |node| self.liveness().is_broker_available(node);
+                self.quorum().handle_describe_quorum(from, request_id, is_available);
+            }
+            RpcMessage::QueryLogs { request_id, keys } => {
+                self.runtime.spawn_with(
+                    Priority::Control,
+                    self.controller().clone().respond_with_logs(from, request_id, keys),
+                );
+            }
+            response @ (RpcMessage::ProposeResponse { request_id, .. }
+            | RpcMessage::FetchMetadataResponse { request_id, .. }
+            | RpcMessage::DescribeQuorumResponse { request_id, .. }
+            | RpcMessage::LogEnds { request_id, .. }
+            | RpcMessage::LogReports { request_id, .. }) => {
+                self.peers.complete_request(request_id, response);
+                // Wake the tasks that sent these requests, because they wait in `MetadataQuorum::wait_until`.
+                self.quorum().wake_waiters();
+            }
+            _ => unreachable!("handle_rpc passes only control messages"),
         }
     }
 }
