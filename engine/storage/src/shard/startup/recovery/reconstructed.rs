@@ -25,6 +25,10 @@ impl ReplayEnd {
 
         for (mut file, state) in candidates {
             let is_stray = files.iter().any(|other| other.header.incarnation() == file.header.incarnation());
+            if is_stray {
+                tracing::warn!(file = %file.name, "journal file starts with a frame of another file; check the disk for misdirected writes");
+            }
+
             match state {
                 JournalHeaderState::OlderThanFrame { header, .. } if is_stray => file.header = header,
                 JournalHeaderState::Zeroed(_) if is_stray => continue,
