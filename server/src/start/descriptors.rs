@@ -17,7 +17,7 @@ use rustix::process::Resource;
 
 use super::error::StartError;
 
-/// The descriptors reserved for the process itself. It uses 9 when idle, and 14 with the admin endpoint.
+/// The descriptors reserved for the process itself. It uses 14 with the admin endpoint, and up to 8 for memory samples.
 const OF_PROCESS: u64 = 24;
 
 /// The descriptors reserved for each core, excluding segments and connections.

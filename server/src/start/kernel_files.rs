@@ -12,6 +12,9 @@ use crate::cgroup::read_kernel_file;
 /// The size of one read. The sampled files have about 2 KiB at most on a usual machine.
 const READ_BYTES: usize = 4096;
 
+/// The most files that stay open. They count against the descriptors that are reserved for the process.
+const OPEN_MAX: usize = 8;
+
 /// The files that recent samples have read.
 #[derive(Default)]
 pub(super) struct KernelFiles {
@@ -34,6 +37,10 @@ impl KernelFiles {
             }
             // The descriptor of a removed cgroup file fails even after the file has been created again.
             open.swap_remove(index);
+        }
+
+        if open.len() == OPEN_MAX {
+            return read_kernel_file(path);
         }
 
         // A missing file is tried every time, because enabling a cgroup controller creates its files.
