@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ::storage::shard::{Shard, ShardSettings, SpaceLimits};
-use base::io::{Disk, FileName, Open};
+use base::io::{Disk, DiskOp, FileName, Open};
 use base::record::{BatchBuilder, Codec};
 use base::{CoreId, Offset, PartitionKey, TopicId};
 use metadata::config::TopicSettings;
@@ -219,4 +219,30 @@ fn deleting_the_last_partition_removes_the_topic_directory() {
         let topics = inner.disk(1 << 20).list(&FileName::new("topics")).await.expect("listed");
         assert_eq!(topics, []);
     });
+}
+
+#[test]
+fn failed_deletions_of_expired_segments_are_retried_without_a_restart() {
+    for op in [DiskOp::Rename, DiskOp::Truncate, DiskOp::Remove] {
+        let world = World::new(7);
+        world.run(|inner| async move {
+            let shard = open(&inner, 0).await;
+            fill(&inner, &shard).await;
+            shard.recycler().set_quiet(true);
+            inner.sleep(Duration::from_secs(1)).await;
+
+            inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![op]));
+            delete_all(&inner, &shard).await;
+            assert!(logs(&inner).await + of_core(&inner, "dead-").await.0 > 0, "{op:?} did not fail");
+
+            inner.faults(|f| f.eio_ppm = 0);
+            for _ in 0..100 {
+                shard.tick(inner.now());
+                shard.retention().apply_retention(inner.now()).await;
+                inner.sleep(TICK).await;
+            }
+            assert_eq!((logs(&inner).await, of_core(&inner, "dead-").await.0), (0, 0), "{op:?}");
+            assert_eq!(shard.stats().deleted_bytes, 0, "{op:?}");
+        });
+    }
 }

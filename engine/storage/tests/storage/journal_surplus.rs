@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ::storage::shard::{Shard, ShardSettings, SpaceLimits};
+use base::io::DiskOp;
 use metadata::config::TopicSettings;
 use sim_machine::script::{batch, fills, hosted, journals, key, produce};
 use sim_machine::{SimDisk, World, script as storage};
@@ -59,4 +60,39 @@ fn idle_shard_deletes_the_journal_file_of_an_oversized_frame_once_space_is_low()
             assert!(found == [0, 1, 2] || flush_messages > 1 && found == [0, 1], "{found:?}");
         });
     }
+}
+
+#[test]
+fn idle_shard_retries_the_failed_removal_of_a_journal_file() {
+    let world = World::new(1);
+    world.run(|world| async move {
+        let shard = open(&world, 1).await;
+        produce(&world, &shard, key(0), &batch(0, 100)).await;
+        produce(&world, &shard, key(0), &batch(1, 900_000)).await;
+        let grown = journal_bytes_after_idling(&world, &shard).await;
+
+        let used = world.used();
+        world.faults(|faults| {
+            faults.capacity = Some(used + FLOOR - FILE_BYTES);
+            (faults.eio_ppm, faults.eio_ops) = (1_000_000, vec![DiskOp::Remove]);
+        });
+        for _ in 0..16 {
+            // The check may fail to remove the ballast file.
+            let _ = shard.poll_disk_space(world.now()).await;
+            world.sleep(Duration::from_millis(250)).await;
+            shard.tick(world.now());
+        }
+        let kept = world.used_by(|name| name.contains("/journal-"));
+        assert!(kept >= grown, "a journal file was truncated: {kept} of {grown} bytes remain");
+
+        world.faults(|faults| faults.eio_ppm = 0);
+        let shrunk = journal_bytes_after_idling(&world, &shard).await;
+        assert!(shrunk <= kept - 4 * FILE_BYTES, "{shrunk} of {kept} bytes remain");
+    });
+
+    world.faults(|faults| faults.capacity = None);
+    world.crash();
+    world.run(|world| async move {
+        assert_eq!(fills(&open(&world, 1).await, key(0)).await, [0, 1]);
+    });
 }
