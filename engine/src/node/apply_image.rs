@@ -38,12 +38,7 @@ impl<R: Runtime> Core<R> {
                     self.mover.retire_replica(key, old.image(), new.image());
                     continue;
                 }
-                let (core, topic) = (self.clone(), entry.topic.name.clone());
-                self.runtime.spawn(async move {
-                    if let Err(error) = core.shard.delete(key).await {
-                        tracing::error!(topic, %key, %error, "failed to remove the files of a deleted partition");
-                    }
-                });
+                self.runtime.spawn(self.clone().remove_deleted_partition(entry.topic.name.clone(), key));
             }
         }
         for entry in new.topics_changed_from((!sessions_changed).then_some(&old)) {

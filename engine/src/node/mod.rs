@@ -45,6 +45,7 @@
 //! | `requests`, `errors` | one handler per API key; Kafka error codes |
 //! | `dispatch` | routing messages from other cores and brokers to components |
 //! | `commits`, `apply_image` | notifying components of journal commits and new metadata |
+//! | `deleted_topics` | removing the files of deleted topics |
 //! | `quarantine` | returning a quarantined replica and its coordinator to service |
 //! | `audit_topic`, `sessions` | writing audit events; fetch session ids (KIP-227) |
 //! | `share_sessions` | the share sessions of the broker (KIP-932) |
@@ -88,6 +89,7 @@ mod coordinators;
 mod core;
 mod core_ownership;
 mod dead_letters;
+mod deleted_topics;
 mod directory_status;
 mod dispatch;
 mod error_versions;

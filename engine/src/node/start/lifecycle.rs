@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::CoreId;
 use base::io::{DiskError, DiskResult, Runtime};
-use base::{CoreId, TopicId};
 use metadata::METADATA_DIRECTORY;
 use storage::shard::{RecoveryError, recover};
 
@@ -93,18 +93,6 @@ async fn recover_and_open<R: Runtime>(
 }
 
 impl<R: Runtime> Core<R> {
-    /// Removes the files of deleted topics that the previous run left on disk.
-    pub(super) async fn remove_deleted_topics(self: &Rc<Self>, deleted: &[TopicId]) {
-        let dirs = &self.node.log_dirs;
-        let inputs = (0..dirs.len()).filter_map(|index| Some((dirs.cores(index).next()?, deleted.to_vec())));
-        let remove = |core: Rc<Self>, deleted: Vec<TopicId>| async move {
-            core.shard.recycler().remove_deleted_topics(&deleted).await
-        };
-        for error in self.context.call_each(self, inputs, remove).await.into_iter().filter_map(Result::err) {
-            tracing::warn!(%error, "failed to remove the files of deleted topics; retrying at the next start");
-        }
-    }
-
     /// Shuts the core down and stops `tasks`. Afterwards all acknowledged records are in their segments, every file is
     /// trimmed to the end of its log, and the core serves no more requests.
     ///

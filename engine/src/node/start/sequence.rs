@@ -115,7 +115,7 @@ pub async fn start_cores<R: Runtime, N: Network>(
     let mut tasks: Vec<_> = cores.iter().map(|core| core.start_tasks(setup)).collect();
     let first = cores.iter().find(|core| core.id == CoreId(0));
     if let Some(core) = first.cloned() {
-        core.runtime.clone().spawn(async move { core.remove_deleted_topics(&deleted).await });
+        core.runtime.clone().spawn(core.remove_deleted_topics(deleted));
     }
     for (core, tasks) in cores.iter().zip(&mut tasks) {
         if let Some(control) = &core.control {

@@ -80,6 +80,7 @@ impl<D: Disk> Shard<D> {
         self.inner.journal.flusher.flush_relaxed_if_due(now);
         self.inner.journal.high_watermarks.persist_high_watermarks(now);
         self.inner.recycler.expire_reuse_candidates(now.mono);
+        self.inner.recycler.retry_failed_deletions(now.mono);
         self.inner.files.return_descriptors();
         self.inner.writer.retry_offline();
         self.inner.segment_reader.free_memory_for_read(&self.inner.env.disk);

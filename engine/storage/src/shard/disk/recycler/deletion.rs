@@ -10,7 +10,7 @@
 //! of topics that are merely unknown are kept.
 
 use base::io::{Disk, DiskFault, DiskResult, FileName, Open};
-use base::{Site, TopicId, buggify};
+use base::{Instant, Site, TopicId, buggify};
 use rustc_hash::FxHashMap;
 
 use super::deleted_files::RECLAIM_STEP_BYTES;
@@ -46,6 +46,14 @@ impl<D: Disk> FileRecycler<D> {
         self.env.signals.deleted.notify();
     }
 
+    /// Queues the failed deletions again, if a retry is due.
+    pub(in crate::shard) fn retry_failed_deletions(&self, now: Instant) {
+        let due = self.env.failed_deletions.borrow_mut().take_due(now);
+        for (name, bytes) in due {
+            self.queue_for_deletion(name, bytes);
+        }
+    }
+
     /// Deletes a directory and the files in it.
     pub(in crate::shard) async fn delete_dir(&self, dir: &FileName) -> DiskResult<()> {
         for entry in self.env.disk.list(dir).await? {
@@ -68,7 +76,7 @@ impl<D: Disk> FileRecycler<D> {
     /// hosting those topics.
     ///
     /// # Errors
-    /// Returns any disk error. The next startup retries.
+    /// Returns any disk error.
     pub async fn remove_deleted_topics(&self, deleted: &[TopicId]) -> DiskResult<()> {
         if deleted.is_empty() || self.env.settings().read_only {
             return Ok(());
@@ -80,7 +88,7 @@ impl<D: Disk> FileRecycler<D> {
         if orphaned.is_empty() {
             return Ok(());
         }
-        tracing::info!(topics = orphaned.len(), "removing leftover files of deleted topics");
+
         for topic in &orphaned {
             for partition in self.env.disk.list(&topic.name).await? {
                 if partition.is_dir && partition.name.base().parse::<u32>().is_ok() {
@@ -89,6 +97,7 @@ impl<D: Disk> FileRecycler<D> {
             }
             self.remove_topic_dir(deleted[&topic.name]).await?;
         }
+        tracing::info!(topics = orphaned.len(), "removed leftover files of deleted topics");
         Ok(())
     }
 
@@ -131,20 +140,18 @@ impl<D: Disk> FileRecycler<D> {
             disk.truncate(&file, remaining).await
         };
         let result = result.await;
+
         let deleted_files = &mut self.state.borrow_mut().deleted_files;
+        deleted_files.bytes -= bytes;
         match result {
-            Ok(()) => {
-                deleted_files.bytes -= bytes - remaining;
-                if remaining > 0 {
-                    deleted_files.files.push_front((name, remaining));
-                }
+            Ok(()) if remaining > 0 => {
+                deleted_files.bytes += remaining;
+                deleted_files.files.push_front((name, remaining));
             }
-            Err(error) if error.fault == DiskFault::NotFound => deleted_files.bytes -= bytes,
-            Err(error) => {
-                // Continue with the other files. The next startup retries this one.
-                tracing::warn!(core = self.env.core.0, %error, "failed to reclaim the space of a deleted file; will retry at the next startup");
-                deleted_files.bytes -= bytes;
+            Err(error) if error.fault != DiskFault::NotFound => {
+                self.env.failed_deletions.borrow_mut().record(name, bytes, &error);
             }
+            _ => self.env.failed_deletions.borrow_mut().forget(&name),
         }
     }
 }

@@ -102,6 +102,8 @@ impl<D: Disk> Cleaner<D> {
         };
         let aborted = if planted(Bug::KeepAborted) { Vec::new() } else { aborted };
         let mut survivors = RecordFilter::new(&round, aborted);
+
+        let retry_removal = || self.table.borrow_mut().schedule_orphan_cleanup(target.key);
         for group in &groups {
             let swap = Swap { key: target.key, base: group.base, end: group.end, segment: None };
             self.store_swap(&swap).await?;
@@ -121,9 +123,9 @@ impl<D: Disk> Cleaner<D> {
                         return Err(CleanError::Interrupted);
                     }
                 }
-                Ok(None) => remove_cleaned(&*self.env.disk, &swap).await?,
+                Ok(None) => remove_cleaned(&*self.env.disk, &swap).await.inspect_err(|_| retry_removal())?,
                 Err(error) => {
-                    remove_cleaned(&*self.env.disk, &swap).await?;
+                    remove_cleaned(&*self.env.disk, &swap).await.inspect_err(|_| retry_removal())?;
                     self.remove_swap_file().await?;
                     return Err(error);
                 }

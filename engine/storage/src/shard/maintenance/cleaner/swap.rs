@@ -253,8 +253,8 @@ impl<D: Disk> Cleaner<D> {
             }
         }
         if let Err(error) = self.remove_replaced_segments(swap).await {
-            // The files remain until the partition's directory is cleaned up after the next start.
-            tracing::warn!(topic = %self.env.topic_name(swap.key), partition = %swap.key, %error, "failed to delete old segment files after compaction; they remain until the next restart");
+            self.table.borrow_mut().schedule_orphan_cleanup(swap.key);
+            tracing::warn!(topic = %self.env.topic_name(swap.key), partition = %swap.key, %error, "failed to delete old segment files after compaction; will retry at the next retention check");
         }
         true
     }

@@ -49,11 +49,16 @@ impl<D: Disk> Retention<D> {
         }
         // If compaction holds the lock, skip the partition until the next pass.
         let Some(_guard) = self.table.try_lock_closed_segments(key) else { return Ok(()) };
-        self.apply_retention_locked(key, now).await
+
+        // An orphaned file that cannot be deleted must not keep segments from expiring.
+        let cleaned = self.remove_orphaned_files(key).await;
+        if cleaned.is_err() {
+            self.table.borrow_mut().schedule_orphan_cleanup(key);
+        }
+        self.apply_retention_locked(key, now).await.and(cleaned)
     }
 
     async fn apply_retention_locked(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
-        self.remove_orphaned_files(key).await?;
         let trusted_time = self.clock.trusted_time(now);
         let (slot, plan) = {
             let mut table = self.table.borrow_mut();
@@ -120,14 +125,15 @@ impl<D: Disk> Retention<D> {
             drops_any = plan.drop[0] < log_start && !self.health.is_draining();
         }
         if drops_any && self.journal.raise_log_start(slot, log_start).await {
-            self.drop_segments(slot, key, log_start).await?;
+            let dropped = self.drop_segments(slot, key, log_start).await;
+            dropped.inspect_err(|_| self.table.borrow_mut().schedule_orphan_cleanup(key))?;
         }
         rolled.map(drop)
     }
 
-    /// Removes a partition's orphaned files, unless that has already been done. These are segments that a crash left
-    /// before the first live segment, temporary files that compaction failed to remove, and abandoned segment copies
-    /// from a leader.
+    /// Removes a partition's orphaned files, unless that has already been done. These are segments that a crash or a
+    /// failed deletion left before the first live segment, temporary files that compaction failed to remove, and
+    /// abandoned segment copies from a leader.
     async fn remove_orphaned_files(&self, key: PartitionKey) -> DiskResult<()> {
         let first = {
             let mut table = self.table.borrow_mut();

@@ -61,6 +61,15 @@ impl<D: Disk> PartitionHost<D> {
         self.recycler.remove_topic_dir(key.topic).await
     }
 
+    /// Removes the files that a failed [`PartitionHost::delete`] has left.
+    ///
+    /// # Errors
+    /// Returns any disk error.
+    pub async fn remove_leftovers(&self, key: PartitionKey) -> DiskResult<()> {
+        self.recycler.delete_dir(&FileName::partition_dir(key)).await?;
+        self.recycler.remove_topic_dir(key.topic).await
+    }
+
     /// Stops hosting a replica that was reassigned to another broker. Its files remain until
     /// [`PartitionHost::remove_withdrawn`].
     pub fn withdraw(&self, key: PartitionKey) -> WithdrawnReplica {

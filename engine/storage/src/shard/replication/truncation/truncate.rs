@@ -323,7 +323,9 @@ impl<D: Disk> Truncator<D> {
         let removed = self.remove_segments(key, is_obsolete).await;
         self.files.forget_all(key);
         if let Err(error) = removed {
-            tracing::warn!(topic = %self.env.topic_name(key), partition = %key, %error, "failed to delete truncated segments; they will be removed at the next startup");
+            // The cleanup skips segments after the log end offset, because appends may reuse their names.
+            self.table.borrow_mut().schedule_orphan_cleanup(key);
+            tracing::warn!(topic = %self.env.topic_name(key), partition = %key, %error, "failed to delete truncated segments; they will be removed by retention or at the next startup");
         }
         Ok(())
     }

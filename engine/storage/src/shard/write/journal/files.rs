@@ -150,7 +150,7 @@ impl<D: Disk> JournalFiles<D> {
             Err(error) => {
                 self.space.record_if_out_of_space(&error);
                 // Remove the partial file, so that repeated failed attempts do not fill the disk.
-                self.env.disk.remove(&name).await?;
+                self.env.disk.remove(&name).await.inspect_err(|error| self.retry_removal(&name, error))?;
                 return Err(error);
             }
         };
@@ -357,8 +357,17 @@ impl<D: Disk> JournalFiles<D> {
             self.state_mut(file.lane()).zero_writes.remove(&file.number);
             let name = FileName::core_dir(self.env.core).join(file_name(file.number));
             if let Err(error) = self.env.disk.remove(&name).await {
-                tracing::warn!(%error, "could not delete an obsolete journal file; it still uses disk space");
+                self.retry_removal(&name, &error);
             }
+        }
+    }
+
+    /// Schedules another attempt to remove a file that is not in the ring. Its number is never reused.
+    fn retry_removal(&self, name: &FileName, error: &DiskError) {
+        // Opening the shard adopts every journal file that recovery has left.
+        if !self.env.is_recovering() {
+            // Zero bytes, so that the file is never truncated: recovery may read it after a crash.
+            self.env.failed_deletions.borrow_mut().record(name.clone(), 0, error);
         }
     }
 
