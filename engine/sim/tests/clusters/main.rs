@@ -11,6 +11,7 @@ mod controller_defaults;
 mod core_balance;
 mod corruption;
 mod dead_letters;
+mod deleted_topics;
 mod directory_failures;
 mod directory_mistakes;
 mod directory_moves;
