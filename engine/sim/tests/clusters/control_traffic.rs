@@ -198,3 +198,17 @@ fn metadata_reaches_busy_cores_whose_mailboxes_have_a_backlog() {
         assert!(cores[1].catalog().image().topic(name).is_some(), "{name}");
     }
 }
+
+#[test]
+fn internal_topics_have_their_own_replication_streams() {
+    let cluster = Cluster::with_cores(1, 3, vec![1; 3], &[]);
+    cluster.universe.pass(Duration::from_secs(1));
+    let streams = |machine| node(&cluster, machine).cores[0].replicas.stream_targets().len();
+
+    cluster.create_replicated("events", 6, 3);
+    cluster.universe.pass(Duration::from_secs(1));
+    assert_eq!([0, 1, 2].map(streams), [2; 3], "one stream to each follower");
+
+    let coordinator = cluster.begin_group();
+    assert_eq!(streams(coordinator), 4, "two streams to each follower");
+}

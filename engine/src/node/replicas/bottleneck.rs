@@ -5,6 +5,7 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::{Instant, NodeId};
 use cluster::replica::LeaderState;
+use metadata::config::LivenessSettings;
 use smallvec::SmallVec;
 
 use super::state::ReplicaManager;
@@ -50,10 +51,7 @@ impl<R: Runtime> ReplicaManager<R> {
             return liveness.replica_lag_max;
         };
 
-        let commit_time = self.admission.verdict(last).commit_time;
-        let is_busy =
-            !commit_time.is_zero() && commit_time < liveness.replica_lag_max && !self.is_slow(last, now);
-        if is_busy && !liveness.is_replica_lag_set { BUSY_LAG_MAX } else { liveness.replica_lag_max }
+        follower_lag_max(liveness, self.admission.verdict(last).commit_time, || self.is_slow(last, now))
     }
 
     /// Returns a `saturated` follower for which a partition waits, if another of its in-sync followers has been mostly
@@ -86,5 +84,35 @@ impl<R: Runtime> ReplicaManager<R> {
             );
         }
         Some(slow)
+    }
+}
+
+/// The lag limit of a follower that has reported `commit_time`, which is zero unless its journal latency is high.
+fn follower_lag_max(
+    liveness: LivenessSettings,
+    commit_time: Duration,
+    is_slow: impl FnOnce() -> bool,
+) -> Duration {
+    let is_busy = !commit_time.is_zero() && commit_time < liveness.replica_lag_max && !is_slow();
+    if is_busy && !liveness.is_replica_lag_set { BUSY_LAG_MAX } else { liveness.replica_lag_max }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_busy_disk_extends_the_default_lag_limit() {
+        let limit = Duration::from_secs(4);
+        let default =
+            LivenessSettings { session_timeout: limit, replica_lag_max: limit, is_replica_lag_set: false };
+        let explicit = LivenessSettings { is_replica_lag_set: true, ..default };
+        let busy = Duration::from_millis(300);
+
+        assert_eq!(follower_lag_max(default, busy, || false), Duration::from_secs(30));
+        assert_eq!(follower_lag_max(default, Duration::ZERO, || false), limit, "an idle disk");
+        assert_eq!(follower_lag_max(default, limit, || false), limit, "a hung disk");
+        assert_eq!(follower_lag_max(default, busy, || true), limit, "a slow broker");
+        assert_eq!(follower_lag_max(explicit, busy, || false), limit, "an explicit setting");
     }
 }
