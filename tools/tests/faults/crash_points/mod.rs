@@ -386,7 +386,7 @@ fn topic_files_are_removed_after_a_crash_during_deletion() {
 
         let process = place.start();
         until("the deleted topic leaves nothing", || directories(&place).len() == 2);
-        assert!(process.said().contains("leftover files of deleted topics"), "{step}: {}", process.said());
+        until("the removal is logged", || process.said().contains("leftover files of deleted topics"));
         assert!(unknown.join("00000000000000000000.log").exists(), "{step}");
         for partition in [0, 1] {
             assert_eq!(process.client().list_offset("kept", partition, -1).offset, 3, "{step}");
