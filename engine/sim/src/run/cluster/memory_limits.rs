@@ -34,6 +34,9 @@ const PRODUCERS_PER_CORE: usize = 4;
 const GROUPS: usize = 32;
 const GROUP_ID_BYTES: usize = 16_000;
 
+/// What the abandoned groups leave in `__consumer_offsets`: each ID is in a commit and in two tombstones.
+pub(super) const GROUP_RECORD_BYTES: u64 = 3 * (GROUPS * GROUP_ID_BYTES) as u64;
+
 const ONE_TIME_PRODUCERS: usize = 128;
 
 /// The number under which the ledger knows the first one-time producer. It is above those of all other producers.

@@ -331,7 +331,7 @@ impl Plan {
 
     /// Draws the size of the disks, and adds the actions that fill them.
     fn shrink_disks(&mut self, random: &mut Random) {
-        self.small_disks = Some(SmallDisks::draw(self.has(Feature::Durability), random));
+        self.small_disks = Some(SmallDisks::draw(self, random));
         // Fewer random actions pay for the large records.
         self.ops.truncate(self.ops.len() * 2 / 3);
         self.joins_at = self.joins_at.map(|at| at % self.ops.len());

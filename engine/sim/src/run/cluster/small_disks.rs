@@ -10,6 +10,10 @@ use sim_machine::random::Random;
 use sim_machine::world::World;
 use storage::log::set_aside::{SET_ASIDE_DIR, SetAsideReason};
 
+use super::features::Feature;
+use super::memory_limits::GROUP_RECORD_BYTES;
+use super::plan::Plan;
+
 /// The size of each journal file, and the number of files that a lane keeps without a backlog.
 const JOURNAL_BYTES: u64 = 256 << 10;
 const JOURNAL_FILES: usize = 2;
@@ -27,6 +31,8 @@ pub(super) struct SmallDisks {
     pub(super) cores: u64,
     /// The number of journal lanes that each shard may use.
     lanes: u64,
+    /// The space for the data that no retention deletes.
+    retained_bytes: u64,
     /// The additional capacity of each further broker, so that the disks do not always fill together.
     step_bytes: u64,
     /// Whether a returning broker always receives a metadata snapshot instead of log entries.
@@ -34,10 +40,11 @@ pub(super) struct SmallDisks {
 }
 
 impl SmallDisks {
-    pub(super) fn draw(has_relaxed_topics: bool, random: &mut Random) -> SmallDisks {
+    pub(super) fn draw(plan: &Plan, random: &mut Random) -> SmallDisks {
         SmallDisks {
             cores: random.within(1..3),
-            lanes: 1 + u64::from(has_relaxed_topics),
+            lanes: 1 + u64::from(plan.has(Feature::Durability)),
+            retained_bytes: RETAINED_BYTES + u64::from(plan.has(Feature::MemoryLimits)) * GROUP_RECORD_BYTES,
             step_bytes: [0, 128 << 10][random.index(2)],
             forces_snapshots: random.coin(),
         }
@@ -61,7 +68,7 @@ impl SmallDisks {
     /// The capacity of each disk of a broker. Space is tight below one and a half times the floor.
     pub(super) fn capacity(&self, broker: usize) -> u64 {
         let reserves = self.floor_bytes() * 3 / 2 + self.ballast_bytes();
-        reserves + self.journal_bytes() + RETAINED_BYTES + broker as u64 * self.step_bytes
+        reserves + self.journal_bytes() + self.retained_bytes + broker as u64 * self.step_bytes
     }
 
     pub(super) fn shrink_journals(sizes: &mut CoreSizes) {
