@@ -33,11 +33,17 @@ pub fn site_named(name: &str) -> Option<Site> {
 
 thread_local! {
     static IS_SUSPENDED: Cell<bool> = const { Cell::new(false) };
+    static DISABLED: Cell<Option<Site>> = const { Cell::new(None) };
 }
 
 /// Keeps all sites of the current run from firing, or lets them fire again.
 pub fn suspend(is_suspended: bool) {
     IS_SUSPENDED.set(is_suspended);
+}
+
+/// Keeps one site from firing for the rest of the current run.
+pub fn disable(site: Site) {
+    DISABLED.set(Some(site));
 }
 
 const SITES: usize = Site::ALL.len();
@@ -107,6 +113,7 @@ impl Sites {
     /// how often each site took its rare code path.
     pub fn run<T>(self, world: impl FnOnce() -> T) -> (T, SiteCounts) {
         suspend(false);
+        DISABLED.set(None);
         let fired = Rc::new(RefCell::new(SiteCounts::default()));
         let _deciding = BuggifyGuard::begin(self, fired.clone());
         let result = world();
@@ -124,7 +131,7 @@ impl BuggifyGuard {
         base::decide(Some(Box::new(move |site| {
             let number = site as usize;
             let (stream, ppm) = &mut sites.rates[number];
-            let fires = stream.chance(*ppm) && !IS_SUSPENDED.get();
+            let fires = stream.chance(*ppm) && !IS_SUSPENDED.get() && DISABLED.get() != Some(site);
             fired.borrow_mut().0[number] += u64::from(fires);
             fires
         })));

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::Site;
 use metadata::{Image, PartitionState};
 use sim_machine::random::Random;
+use sim_machine::sites;
 use sim_machine::universe::Universe;
 
 use super::admin::{check_creation_without, create_first, create_internal, create_late, set_flush_messages};
@@ -465,6 +467,11 @@ impl<'a> Run<'a> {
             if self.universe.now() >= deadline {
                 self.machines.trace_small_disks();
                 return Err(format!("{failure}: {reason}"));
+            }
+
+            // On a small disk, a held backfill is a fault that must end, because only backfill frees journal files.
+            if self.plan.small_disks.is_some() && self.universe.now() + REST / 2 >= deadline {
+                sites::disable(Site::HoldBackfill);
             }
             self.pass(POLL_INTERVAL)?;
         }
