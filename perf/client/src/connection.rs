@@ -4,7 +4,6 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use wire::{
@@ -15,6 +14,7 @@ use wire::{
 use super::connection_config::{CLIENT_ID, ConnectionConfig};
 use super::login::{self, HANDSHAKE_VERSION, SaslSession};
 use super::stream::{Stream, is_hang_up, objection};
+use super::tcp::connect;
 
 /// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -143,22 +143,6 @@ pub struct Client {
     correlation_id: i32,
     out: Writer,
     inbox: Vec<u8>,
-}
-
-/// Connects to the first resolved address of `HOST:PORT` that accepts the connection. For example, `localhost`
-/// resolves to an IPv6 and an IPv4 address, and a broker may listen on only one of them.
-///
-/// # Errors
-/// Returns the error from the last address tried.
-pub fn connect(address: &str, patience: Duration) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name did not resolve to an address");
-    for at in address.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&at, patience) {
-            Ok(stream) => return Ok(stream),
-            Err(e) => last = e,
-        }
-    }
-    Err(last)
 }
 
 /// Opens a blocking connection and completes the TLS handshake, if configured.

@@ -5,6 +5,7 @@
 //! | [`address`] | Parsing of broker and admin addresses |
 //! | [`security`] | Client TLS and SASL settings |
 //! | `connection_config` | A client's TLS configuration and credentials |
+//! | `tcp` | Connects to a host name that may have several addresses |
 //! | `stream` | Plaintext or TLS byte stream |
 //! | `login` | SASL authentication and re-authentication |
 //! | `connection` | [`Client`]: a blocking connection to one broker |
@@ -26,5 +27,7 @@ pub mod security;
 pub mod setup;
 pub mod share;
 pub mod stream;
+mod tcp;
 
-pub use connection::{CALL_TIMEOUT, Client, ClientError, Versions, connect, granted, host_port, refused};
+pub use connection::{CALL_TIMEOUT, Client, ClientError, Versions, granted, host_port, refused};
+pub use tcp::connect;

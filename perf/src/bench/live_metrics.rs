@@ -1,6 +1,6 @@
 //! `--metrics-listen`: the figures of a running benchmark in the Prometheus text format.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt::{Display, Write as _};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
@@ -24,12 +24,31 @@ const IO_TIMEOUT: Duration = Duration::from_secs(10);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Parses `HOST:PORT`, or a port on the loopback interface.
-pub(super) fn listen_address(text: &str) -> Result<SocketAddr, String> {
+pub(super) fn listen_address(text: &str) -> Result<String, String> {
     if let Ok(port) = text.parse::<u16>() {
-        return Ok(SocketAddr::from(([127, 0, 0, 1], port)));
+        return Ok(format!("127.0.0.1:{port}"));
     }
-    let address = text.to_socket_addrs().ok().and_then(|mut addresses| addresses.next());
-    address.ok_or_else(|| "expected PORT or HOST:PORT, such as 9464 or 0.0.0.0:9464".to_string())
+    text.to_socket_addrs()
+        .map(|_| text.to_string())
+        .map_err(|_| "expected PORT or HOST:PORT, such as 9464 or 0.0.0.0:9464".to_string())
+}
+
+/// Binds the same port on every local address of `HOST:PORT`. Returns at least one socket.
+fn bind_all(address: &str) -> io::Result<Vec<TcpListener>> {
+    let mut listeners: Vec<TcpListener> = Vec::new();
+    let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
+
+    for mut at in address.to_socket_addrs()?.collect::<BTreeSet<_>>() {
+        if let Some(first) = listeners.first() {
+            at.set_port(first.local_addr()?.port());
+        }
+        match TcpListener::bind(at) {
+            Ok(listener) => listeners.push(listener),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
+            Err(error) => last_error = error,
+        }
+    }
+    if listeners.is_empty() { Err(last_error) } else { Ok(listeners) }
 }
 
 /// A handle for updating the figures. The endpoint stays open until the process exits.
@@ -49,8 +68,8 @@ struct LiveTotals {
 }
 
 impl LiveMetrics {
-    pub(super) fn listen(address: SocketAddr) -> anyhow::Result<LiveMetrics> {
-        let listener = TcpListener::bind(address).map_err(|error| {
+    pub(super) fn listen(address: &str) -> anyhow::Result<LiveMetrics> {
+        let listeners = bind_all(address).map_err(|error| {
             PreconditionError::new(format!("cannot listen on {address} (--metrics-listen): {error}"))
         })?;
         let totals = LiveTotals {
@@ -59,9 +78,15 @@ impl LiveMetrics {
             lag_records: 0,
             response: latency_histogram(),
         };
-        let metrics = LiveMetrics { totals: Arc::new(Mutex::new(totals)), address: listener.local_addr()? };
-        let server = metrics.clone();
-        std::thread::Builder::new().name("metrics".to_string()).spawn(move || server.accept(&listener))?;
+        let metrics =
+            LiveMetrics { totals: Arc::new(Mutex::new(totals)), address: listeners[0].local_addr()? };
+
+        for listener in listeners {
+            let server = metrics.clone();
+            std::thread::Builder::new()
+                .name("metrics".to_string())
+                .spawn(move || server.accept(&listener))?;
+        }
         Ok(metrics)
     }
 
@@ -181,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_scrape_succeeds_despite_idle_connections_and_has_cumulative_buckets() {
-        let metrics = LiveMetrics::listen(listen_address("0").unwrap()).unwrap();
+        let metrics = LiveMetrics::listen(&listen_address("0").unwrap()).unwrap();
         metrics.totals().response.record_n(900_000, 3).unwrap();
         metrics.totals().response.record(4_000_000).unwrap();
         let _idle: Vec<_> =
@@ -190,7 +215,7 @@ mod tests {
         for (bound, count) in [("0.0007", 0), ("0.001", 3), ("0.005", 4), ("70", 4), ("+Inf", 4)] {
             assert!(page.contains(&format!("response_seconds_bucket{{le=\"{bound}\"}} {count}\n")), "{page}");
         }
-        let in_use = LiveMetrics::listen(metrics.address).unwrap_err();
+        let in_use = LiveMetrics::listen(&metrics.address.to_string()).unwrap_err();
         assert_eq!(crate::exit::code(&in_use), crate::exit::PRECONDITION);
     }
 }

@@ -111,7 +111,6 @@ mod watch;
 pub mod workload;
 
 use std::ffi::OsString;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, FromArgMatches};
@@ -294,7 +293,7 @@ pub struct BenchArgs {
     pub report_interval: Option<quantity::DurationArg>,
     /// Serve live figures for Prometheus at /metrics; a port alone listens on 127.0.0.1
     #[arg(long, value_name = "[HOST:]PORT", value_parser = live_metrics::listen_address, help_heading = "Output")]
-    pub metrics_listen: Option<SocketAddr>,
+    pub metrics_listen: Option<String>,
     /// Directory for the local broker's temporary data, or a comma-separated list with one per disk; must be on a real
     /// disk [default: ~/.local/share/ringlog/data, or perf/data in a checkout]
     #[arg(long, value_name = "DIR", default_value_os_t = default_dirs::data(), hide_default_value = true, help_heading = "Local broker")]

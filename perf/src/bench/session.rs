@@ -98,7 +98,7 @@ impl BenchSession {
         let (access, certificate) = access(&args, &file)?;
         let machine = machine::fingerprint(crate::default_dirs::split(&args.data)[0]);
         let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &machine.hardware_id);
-        let metrics = args.metrics_listen.map(LiveMetrics::listen).transpose()?;
+        let metrics = args.metrics_listen.as_deref().map(LiveMetrics::listen).transpose()?;
         let out = folder::create(args.out.as_deref(), &run_id)?;
         let folder_lock = folder::lock(&out)?;
         if args.out.is_some() {
