@@ -1,7 +1,7 @@
 //! The admin endpoint's socket and threads. Each thread serves one request at a time, with a deadline.
 
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use crate::tls::ReloadableTls;
 /// How long a client may take to send its request, or stall while it reads the response.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The number of serving threads. A browser opens up to six connections and may leave them idle, and health probes
-/// must still get through.
+/// The number of serving threads per address. A browser opens up to six connections and may leave them idle, and
+/// health probes must still get through.
 const THREADS: usize = 8;
 
 /// The pause after a failed `accept`, for example when the process is out of file descriptors.
@@ -28,32 +28,51 @@ const BACKLOG: i32 = 128;
 /// A listening admin endpoint. Dropping it closes the port and ends the threads.
 #[derive(Debug)]
 pub struct AdminListener {
-    socket: Arc<TcpListener>,
+    sockets: Vec<Arc<TcpListener>>,
     address: SocketAddr,
 }
 
 impl AdminListener {
-    /// Starts serving, over HTTPS if there are `keys`.
+    /// Starts serving on `address` and on the same port of `ips`, over HTTPS if there are `keys`.
     ///
     /// # Errors
-    /// Fails if the address cannot be bound or a thread cannot be started.
+    /// Returns the address that cannot be bound, or whose threads cannot be started.
     pub fn bind(
         address: SocketAddr,
+        ips: &[IpAddr],
         keys: Option<Arc<ReloadableTls>>,
         routes: Routes,
-    ) -> io::Result<AdminListener> {
-        let (socket, routes) = (Arc::new(listen(address)?), Arc::new(routes));
-        let listener = AdminListener { address: socket.local_addr()?, socket };
-        for _ in 0..THREADS {
-            let (socket, keys, routes) = (Arc::downgrade(&listener.socket), keys.clone(), routes.clone());
-            std::thread::Builder::new()
-                .name("admin".to_owned())
-                .spawn(move || accept(&socket, keys.as_deref(), &routes))?;
+    ) -> Result<AdminListener, (SocketAddr, io::Error)> {
+        let routes = Arc::new(routes);
+        let mut listener = AdminListener { sockets: Vec::new(), address };
+        listener.address = listener.open(address, keys.as_ref(), &routes).map_err(|e| (address, e))?;
+
+        for &ip in ips.iter().filter(|&&ip| ip != address.ip()) {
+            let other = SocketAddr::new(ip, listener.address.port());
+            listener.open(other, keys.as_ref(), &routes).map_err(|e| (other, e))?;
         }
         Ok(listener)
     }
 
-    /// The bound address.
+    fn open(
+        &mut self,
+        address: SocketAddr,
+        keys: Option<&Arc<ReloadableTls>>,
+        routes: &Arc<Routes>,
+    ) -> io::Result<SocketAddr> {
+        let socket = Arc::new(listen(address)?);
+        self.sockets.push(socket.clone());
+
+        for _ in 0..THREADS {
+            let (socket, keys, routes) = (Arc::downgrade(&socket), keys.cloned(), routes.clone());
+            std::thread::Builder::new()
+                .name("admin".to_owned())
+                .spawn(move || accept(&socket, keys.as_deref(), &routes))?;
+        }
+        socket.local_addr()
+    }
+
+    /// The first bound address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -63,7 +82,9 @@ impl AdminListener {
 impl Drop for AdminListener {
     fn drop(&mut self) {
         // Shutting down the socket wakes the threads that are blocked in `accept`.
-        let _ = SockRef::from(&*self.socket).shutdown(Shutdown::Both);
+        for socket in &self.sockets {
+            let _ = SockRef::from(&**socket).shutdown(Shutdown::Both);
+        }
     }
 }
 

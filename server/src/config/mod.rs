@@ -21,12 +21,13 @@ mod providers;
 mod zookeeper;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use container::Environment;
 use engine::memory::MemorySettings;
+pub(crate) use host_names::local_addresses;
 use known::{is_known, is_service_link};
 use metadata::config::{BrokerSettings, Layer, Origin, broker};
 use runtime::executor::{RingKind, ZeroCopyMode};
@@ -113,6 +114,8 @@ pub struct Config {
     pub journal_files: usize,
     /// The address of the admin endpoint, if it is enabled (`admin.listen`).
     pub admin: Option<SocketAddr>,
+    /// The local addresses of the host name in `admin.listen`. Empty if the setting has no host name.
+    pub admin_ips: Vec<IpAddr>,
     /// Supplies the hardware description for the admin endpoint's `/host` page. The binary passes in the load
     /// generator's hardware probe, because this crate cannot depend on the load generator.
     pub host_probe: Option<HostProbe>,
@@ -171,7 +174,7 @@ impl Config {
         layers.push(Layer { origin: Origin::Flag, values: named(sources.flags.clone()) });
         providers::resolve(&mut layers, &sources.env)?;
         layers.iter_mut().for_each(|layer| at_home(&mut layer.values, &sources.env));
-        host_names::resolve(&mut layers)?;
+        let admin_ips = host_names::resolve(&mut layers)?;
         let (mut implied, initial_users) =
             container::implied_settings(&env, &layers).map_err(InvalidConfig)?;
         if has_kafka_defaults {
@@ -187,7 +190,7 @@ impl Config {
         let standalone =
             zookeeper::check(&broker, zookeeper).map_err(|reason| InvalidConfig(reason.to_owned()))?;
         let downgrade = listen_flag::check(&layers, &broker)?;
-        let mut config = Config { initial_users, ..Config::resolve(broker, &unknown)? };
+        let mut config = Config { admin_ips, initial_users, ..Config::resolve(broker, &unknown)? };
         let warnings = [
             standalone,
             downgrade,
@@ -261,6 +264,7 @@ impl Config {
             journal_files: number("journal.files") as usize,
             // An empty value disables the endpoint. Any other value has already been validated.
             admin: metadata::config::address(&text("admin.listen")),
+            admin_ips: Vec::new(),
             host_probe: None,
             initial_users: BTreeMap::new(),
             broker,

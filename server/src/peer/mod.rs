@@ -2,11 +2,13 @@
 //!
 //! | File | Purpose |
 //! |---|---|
+//! | `addresses` | Accepts on, and connects to, the addresses of one host name |
 //! | `link` | One connection, with a four-byte length before each frame |
 //! | `resolver` | Resolves host names without blocking the core |
 //!
 //! `server/tests/it/peers.rs` runs the contract tests in `sim_machine::contract::links`, which the simulated network also passes.
 
+mod addresses;
 mod link;
 mod resolver;
 
@@ -16,12 +18,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use addresses::{PeerListeners, connect_to_any};
 use base::io::{Address, LinkError, Network};
 pub use link::PeerLink;
 use resolver::HostResolver;
 use runtime::executor::sleep;
 
-use crate::net::socket::{AnySocket, BoundSocket, Listener, RingListener, RingSocket, Socket, TlsSocket};
+use crate::net::socket::{AnySocket, BoundSocket, RingSocket, TlsSocket};
 use crate::runtime::connection_log;
 use crate::tls::{ReloadableTls, TlsSession};
 
@@ -34,19 +37,19 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// A core's network for connections to and from other brokers.
 #[derive(Clone, Debug)]
 pub struct PeerNetwork {
-    listener: Rc<RingListener>,
+    listener: Rc<PeerListeners>,
     names: HostResolver,
     keys: Option<Arc<ReloadableTls>>,
 }
 
 impl PeerNetwork {
-    /// Starts listening on `door`. If `keys` is set, all connections use mutual TLS.
+    /// Starts listening on `sockets`. If `keys` is set, all connections use mutual TLS.
     ///
     /// # Errors
-    /// If the socket cannot listen.
-    pub fn listen(door: BoundSocket, keys: Option<Arc<ReloadableTls>>) -> io::Result<PeerNetwork> {
+    /// If a socket cannot listen.
+    pub fn listen(sockets: Vec<BoundSocket>, keys: Option<Arc<ReloadableTls>>) -> io::Result<PeerNetwork> {
         Ok(PeerNetwork {
-            listener: Rc::new(RingListener::listen(door, BACKLOG)?),
+            listener: Rc::new(PeerListeners::listen(sockets, BACKLOG)?),
             names: HostResolver::default(),
             keys,
         })
@@ -66,21 +69,11 @@ impl Network for PeerNetwork {
 
     async fn dial(&self, to: &Address) -> Result<PeerLink, LinkError> {
         let unreachable = |error: io::Error| LinkError::Unreachable(error.kind().to_string());
-        let mut failed = io::Error::from(io::ErrorKind::NotFound);
-        // A host name can resolve to several addresses, and the broker may listen on only some of them.
         let unresolved = |error| LinkError::Unreachable(format!("its host name does not resolve: {error}"));
-        for addr in self.names.look_up(to).await.map_err(unresolved)? {
-            match RingSocket::dial(addr).await {
-                Ok(socket) => {
-                    return self
-                        .dialled(socket, addr)
-                        .await
-                        .map_err(|error| LinkError::Unreachable(format!("TLS: {error}")));
-                }
-                Err(error) => failed = error,
-            }
-        }
-        Err(unreachable(failed))
+
+        let addresses = self.names.look_up(to).await.map_err(unresolved)?;
+        let (socket, addr) = connect_to_any(&addresses).await.map_err(unreachable)?;
+        self.dialled(socket, addr).await.map_err(|error| LinkError::Unreachable(format!("TLS: {error}")))
     }
 
     async fn accept(&self) -> PeerLink {

@@ -344,8 +344,8 @@ fn open_admin(shared: &BrokerContext, address: SocketAddr) -> Result<admin::Admi
         host: admin::HostPage { node_id: shared.config.broker.node_id.0, probe: shared.config.host_probe },
         startup: shared.peers.as_ref().map(|peers| peers.status.clone()).unwrap_or_default(),
     };
-    admin::AdminListener::bind(address, shared.keys.admin.clone(), routes)
-        .map_err(|e| StartError::port("admin.listen", address, &e))
+    admin::AdminListener::bind(address, &shared.config.admin_ips, shared.keys.admin.clone(), routes)
+        .map_err(|(at, e)| StartError::port("admin.listen", at, &e))
 }
 
 /// Returns the inter-broker configuration, or `None` if there is no inter-broker listener.
@@ -375,6 +375,7 @@ fn peer_setup(
     let mut bootstrap: Vec<Address> = peers.bootstrap.iter().filter(|at| !is_own(at)).cloned().collect();
     let configured = named.map(|(_, address)| address).or(peers.advertised.as_ref());
     let address = configured.cloned().unwrap_or(Address { host, port: bound.port() });
+    ports::warn_if_ipv6_is_needed(bound, &address.host);
     if peers.is_bootstrap_voter {
         bootstrap.push(address.clone());
     }

@@ -1,17 +1,17 @@
-//! Binds the broker's ports, with one socket per listener and core.
+//! Binds the broker's ports, with one socket per address and core.
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 use engine::node::CoreDirect;
 use metadata::config::{Listener, PeerSettings};
 
 use super::error::StartError;
-use crate::config::{Config, InvalidConfig};
+use crate::config::{Config, InvalidConfig, local_addresses};
 use crate::net::socket::{BoundSocket, bind, every_interface};
 
 /// The broker's bound sockets and their addresses.
 pub(super) struct BoundPorts {
-    /// The address of each listener. For the core-direct listener, this is the address of core 0.
+    /// The first address of each listener. For the core-direct listener, this is the address of core 0.
     pub(super) bound: Vec<SocketAddr>,
     /// The advertised address of each listener.
     pub(super) advertised: Vec<Listener>,
@@ -26,10 +26,10 @@ pub(super) struct BoundPorts {
 /// The bound sockets of one core.
 #[derive(Default)]
 pub(super) struct CoreSockets {
-    /// The client sockets, in listener order.
-    pub(super) clients: Vec<BoundSocket>,
-    /// The inter-broker socket.
-    pub(super) peers: Option<BoundSocket>,
+    /// The client sockets, each with the index of its listener.
+    pub(super) clients: Vec<(usize, BoundSocket)>,
+    /// The inter-broker sockets, one per address.
+    pub(super) peers: Option<Vec<BoundSocket>>,
 }
 
 /// Binds all ports. The cores share each listener's port, and the kernel spreads connections across them. On the
@@ -39,27 +39,29 @@ pub(super) fn open(config: &Config, cores: u16) -> Result<BoundPorts, StartError
     let mut direct = None;
     let mut per_core: Vec<CoreSockets> = (0..cores).map(|_| CoreSockets::default()).collect();
     for (i, listener) in config.broker.listeners.iter().enumerate() {
-        let addr = address("listeners", listener)?;
-        let refused = |e| StartError::port("listeners", addr, &e);
+        let addresses = addresses_of("listeners", listener)?;
         if listener.name == config.core_direct {
             let mut ports = Vec::new();
-            for (core, doors) in (0..cores).zip(&mut per_core) {
-                let at = SocketAddr::new(addr.ip(), port_of_core(listener.port, core)?);
-                let (at, door) = bind(at, 1).map_err(|e| StartError::port("net.core_direct", at, &e))?;
-                doors.clients.extend(door);
-                ports.push(at);
+            for (core, sockets) in (0..cores).zip(&mut per_core) {
+                let port = port_of_core(listener.port, core)?;
+                let keep = |_: usize, socket| sockets.clients.push((i, socket));
+                ports.push(bind_all("net.core_direct", &addresses, port, 1, keep)?);
             }
             bound.push(ports[0]);
             direct = Some((i, ports));
         } else {
-            let (at, doors) = bind(addr, usize::from(cores)).map_err(refused)?;
-            bound.push(at);
-            per_core.iter_mut().zip(doors).for_each(|(core, door)| core.clients.push(door));
+            let keep = |core: usize, socket| per_core[core].clients.push((i, socket));
+            bound.push(bind_all("listeners", &addresses, listener.port, cores, keep)?);
         }
     }
+
     let ports: Vec<u16> = bound.iter().map(SocketAddr::port).collect();
     let mut advertised = config.broker.advertise(&ports);
     advertised.iter_mut().filter(|told| told.host.is_empty()).for_each(|told| told.host = host_name());
+    for (at, listener) in bound.iter().zip(&advertised) {
+        warn_if_ipv6_is_needed(*at, &listener.host);
+    }
+
     let direct = match direct {
         Some((listener, ports)) => {
             let told = config.broker.advertised[listener].port;
@@ -76,16 +78,57 @@ pub(super) fn open(config: &Config, cores: u16) -> Result<BoundPorts, StartError
             return Err(InvalidConfig(reason).into());
         }
     };
+
     let listen = |peers: &PeerSettings| {
-        let addr = address("interbroker.listen", &peers.listen)?;
-        let (at, doors) =
-            bind(addr, usize::from(cores)).map_err(|e| StartError::port("interbroker.listen", addr, &e))?;
-        per_core.iter_mut().zip(doors).for_each(|(core, door)| core.peers = Some(door));
+        let addresses = addresses_of("interbroker.listen", &peers.listen)?;
+        let keep = |core: usize, socket| per_core[core].peers.get_or_insert_default().push(socket);
+        let at = bind_all("interbroker.listen", &addresses, peers.listen.port, cores, keep)?;
         Ok::<_, StartError>(at)
     };
     // A read-only broker cannot register, so it serves its replicas without the cluster.
     let peers = config.broker.peers.as_ref().filter(|_| !config.read_only).map(listen).transpose()?;
     Ok(BoundPorts { bound, advertised, direct, peers, per_core })
+}
+
+/// Binds `port` on every address, passes each socket to `keep` with its core, and returns the first bound address.
+/// With port 0, all addresses use the port that the system picks for the first.
+fn bind_all(
+    setting: &str,
+    addresses: &[SocketAddr],
+    port: u16,
+    cores: u16,
+    mut keep: impl FnMut(usize, BoundSocket),
+) -> Result<SocketAddr, StartError> {
+    let mut first: Option<SocketAddr> = None;
+    for mut address in addresses.iter().copied() {
+        address.set_port(first.map_or(port, |first| first.port()));
+        let (at, sockets) =
+            bind(address, usize::from(cores)).map_err(|e| StartError::port(setting, address, &e))?;
+
+        first = first.or(Some(at));
+        sockets.into_iter().enumerate().for_each(|(core, socket)| keep(core, socket));
+    }
+    Ok(first.expect("a listener has at least one address"))
+}
+
+/// Warns if a listener on `0.0.0.0` advertises a host that has only IPv6 addresses. Kafka accepts IPv6 on such a
+/// listener, but doing so after an upgrade could bypass a firewall that filters only IPv4.
+pub(super) fn warn_if_ipv6_is_needed(bound: SocketAddr, advertised_host: &str) {
+    if bound.ip() != Ipv4Addr::UNSPECIFIED {
+        return;
+    }
+
+    let (host, port) = (advertised_host.to_owned(), bound.port());
+    let check = move || {
+        if (host.as_str(), port).to_socket_addrs().is_ok_and(|mut all| all.all(|at| at.is_ipv6())) {
+            tracing::warn!(
+                "the advertised host {host} has only IPv6 addresses, but its listener on {bound} accepts only \
+                 IPv4: listen on [::]:{port} to accept both"
+            );
+        }
+    };
+    // The advertised name may not resolve from this machine, and a DNS timeout must not delay startup.
+    let _ = std::thread::Builder::new().name("host-names".to_owned()).spawn(check);
 }
 
 /// Returns a core's port on the core-direct listener. Port 0 stays 0, so that the system picks a port for each core.
@@ -114,15 +157,37 @@ fn host_name() -> String {
     "localhost".to_owned()
 }
 
-fn address(setting: &str, listener: &Listener) -> Result<SocketAddr, StartError> {
+/// Returns the addresses that a listener binds. There is at least one.
+fn addresses_of(setting: &str, listener: &Listener) -> Result<Vec<SocketAddr>, StartError> {
     if listener.host.is_empty() {
-        return Ok(SocketAddr::new(every_interface(), listener.port));
+        return Ok(vec![SocketAddr::new(every_interface(), listener.port)]);
     }
-    let addr = (listener.host.as_str(), listener.port).to_socket_addrs().ok().and_then(|mut a| a.next());
-    addr.ok_or_else(|| {
-        StartError::precondition(format!(
+
+    let resolved: Vec<SocketAddr> =
+        (listener.host.as_str(), listener.port).to_socket_addrs().into_iter().flatten().collect();
+    if resolved.is_empty() {
+        return Err(StartError::precondition(format!(
             "{setting}: cannot resolve the host {:?}; check its spelling",
             listener.host
-        ))
-    })
+        )));
+    }
+    Ok(local_addresses(&resolved))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_core_binds_each_local_address_once() {
+        let resolved: [SocketAddr; 4] =
+            ["192.0.2.1:0", "127.0.0.1:0", "127.0.0.2:0", "127.0.0.1:0"].map(|text| text.parse().unwrap());
+        let mut cores = Vec::new();
+
+        let first =
+            bind_all("listeners", &local_addresses(&resolved), 0, 2, |core, _| cores.push(core)).unwrap();
+
+        assert_eq!(first.ip(), Ipv4Addr::LOCALHOST);
+        assert_eq!(cores, [0, 1, 0, 1]);
+    }
 }

@@ -87,7 +87,7 @@ pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<BootHandoff
             .doors
             .peers
             .take()
-            .map(|door| PeerNetwork::listen(door, shared.keys.interbroker.clone()))
+            .map(|sockets| PeerNetwork::listen(sockets, shared.keys.interbroker.clone()))
             .transpose();
         let network = network.map_err(|e| cannot_listen(parts.id, e))?;
         let (cluster, stopped) =
@@ -270,8 +270,11 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
         target_net.adopt(moving, &Handler::new(core));
     });
     parts.mailboxes.open(&core);
-    let opened =
-        parts.doors.peers.map(|door| PeerNetwork::listen(door, shared.keys.interbroker.clone())).transpose();
+    let opened = parts
+        .doors
+        .peers
+        .map(|sockets| PeerNetwork::listen(sockets, shared.keys.interbroker.clone()))
+        .transpose();
     let network = network.or(opened.map_err(|e| cannot_listen(core.id, e))?);
     let cluster = shared.peers.as_ref().zip(registration).map(|(peers, registration)| ClusterArgs {
         networks: network.into_iter().collect(),
@@ -288,7 +291,7 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
     let (has_admin, counted) = (shared.config.admin.is_some(), net.clone());
     server_tasks.extend(start_core_tasks(&core, &shared.board, has_admin, move || counted.connections()));
     let mut doors = Vec::new();
-    for (listener, door) in parts.doors.clients.into_iter().enumerate() {
+    for (listener, door) in parts.doors.clients {
         let (handler, encryption) = (Handler::new(core.clone()), shared.keys.listeners[listener].clone());
         let task = net.listen(door, listener, encryption, handler).map_err(|e| cannot_listen(core.id, e))?;
         doors.push(task);

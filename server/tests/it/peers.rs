@@ -15,7 +15,9 @@ const HOST: &str = "127.1";
 
 fn open() -> (PeerNetwork, Address) {
     let (addr, mut doors) = bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), 1).expect("a free port");
-    let network = PeerNetwork::listen(doors.remove(0), None).expect("a listener");
+    // An idle socket, as for another address of the same name, must not hold up accepting.
+    doors.extend(bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), 1).expect("a free port").1);
+    let network = PeerNetwork::listen(doors, None).expect("a listener");
     (network, Address { host: HOST.to_owned(), port: addr.port() })
 }
 

@@ -92,7 +92,7 @@ fn receive(reader: &mut TcpStream) {
 
 async fn links() -> (PeerLink, PeerLink) {
     let (addr, mut sockets) = bind((Ipv4Addr::LOCALHOST, 0).into(), 1).unwrap();
-    let network = PeerNetwork::listen(sockets.remove(0), None).unwrap();
+    let network = PeerNetwork::listen(vec![sockets.remove(0)], None).unwrap();
     let sender = network.dial(&Address { host: addr.ip().to_string(), port: addr.port() }).await.unwrap();
     (sender, network.accept().await)
 }

@@ -12,7 +12,7 @@ const PORT_PATIENCE: Duration = Duration::from_secs(2);
 /// The interval between attempts to bind a port that is in use.
 const PORT_RETRY: Duration = Duration::from_millis(20);
 
-/// A socket that is bound but not yet listening. There is one per core and listener.
+/// A socket that is bound but not yet listening. There is one per core and address of a listener.
 #[derive(Debug)]
 pub struct BoundSocket {
     socket: Socket,
