@@ -151,6 +151,17 @@ impl BucketClient {
             }
         })
     }
+
+    /// Returns the version ID that the store reports when the object is read.
+    pub(crate) fn read_version(&self, name: &str) -> StoreFuture<Option<String>> {
+        let (store, slots, name) = (self.read_store.clone(), self.read_pool.slots(), name.to_owned());
+        self.read_pool.spawn(async move {
+            match store {
+                Store::S3(s3) => slots.run(0, s3.read_version(&name)).await,
+                Store::Directory(_) => Ok(None),
+            }
+        })
+    }
 }
 
 impl ObjectStore for BucketClient {

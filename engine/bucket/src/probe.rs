@@ -63,6 +63,9 @@ impl BucketClient {
             let response =
                 written.map_err(|e| ProbeFailure { step: ProbeStep::Write, reason: e.to_string() })?;
             let (read, listed) = (self.get(&name, 8..14).await, self.list(&directory, 2).await);
+            // Cloudflare R2 has no versioning, but sends a version ID for uploads. A failed read keeps the warning.
+            let is_versioned = response.as_ref().is_some_and(|put| is_version(put.version.as_deref()))
+                && self.read_version(&name).await.ok().is_none_or(|id| is_version(id.as_deref()));
             let ignores_checksums = self.verifies_checksums(&name).await != Ok(true);
             let deleted = self.delete(vec![name.clone()]).await;
             let part = Bytes::from_static(&CONTENTS[8..14]);
@@ -76,12 +79,16 @@ impl BucketClient {
             expect(ProbeStep::Delete, is_missing, true, "the deleted object is still readable")?;
             Ok(response.map_or_else(BucketHazards::default, |response| BucketHazards {
                 expiration: response.extensions.get::<Expiration>().map(|rule| rule.0.clone()),
-                // The version is "null" while versioning is suspended.
-                is_versioned: response.version.is_some_and(|id| !matches!(id.as_str(), "" | "null")),
+                is_versioned,
                 ignores_checksums,
             }))
         })
     }
+}
+
+/// The version ID is "null" while versioning is suspended.
+fn is_version(id: Option<&str>) -> bool {
+    !matches!(id, None | Some("" | "null"))
 }
 
 fn expect<T: PartialEq>(

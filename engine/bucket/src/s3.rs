@@ -169,6 +169,14 @@ impl S3Store {
         Ok(bytes)
     }
 
+    /// Returns the version ID in the response to a read of the object's first byte.
+    pub(crate) async fn read_version(&self, name: &str) -> Result<Option<String>, StoreError> {
+        self.check_credentials().await?;
+        let options = object_store::GetOptions { range: Some((0..1_u64).into()), ..Default::default() };
+        let found = object_store::ObjectStore::get_opts(&self.s3, &self.path(name)?, options).await;
+        Ok(found.map_err(|e| unavailable(&e))?.meta.version)
+    }
+
     pub(crate) async fn list(
         &self,
         directory: &str,

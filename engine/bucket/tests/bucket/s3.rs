@@ -425,6 +425,15 @@ fn virtual_hosted_requests_name_the_bucket_once() {
 
 #[test]
 fn the_probe_reports_expiry_versioning_and_ignored_checksums() {
+    check_probe("\r\nx-amz-version-id: 7", true);
+}
+
+#[test]
+fn a_version_id_on_uploads_alone_is_not_versioning() {
+    check_probe("", false);
+}
+
+fn check_probe(read_headers: &str, is_versioned: bool) {
     let server = MockServer::start();
     let client = server.client();
     let probe = std::thread::spawn(move || client.probe());
@@ -436,10 +445,13 @@ fn the_probe_reports_expiry_versioning_and_ignored_checksums() {
     server
         .accept()
         .respond("200 OK", &format!("<ListBucketResult><Contents>{entry}</Contents></ListBucketResult>"));
+    server
+        .accept()
+        .respond(&format!("206 Partial Content\r\ncontent-range: bytes 0-0/55{read_headers}"), "r");
     server.accept().respond(STORED, "");
     server.accept().respond("204 No Content", "");
     server.accept().respond("404 Not Found", &error("NoSuchKey"));
     let hazards =
-        BucketHazards { expiration: Some("soon".to_owned()), is_versioned: true, ignores_checksums: true };
+        BucketHazards { expiration: Some("soon".to_owned()), is_versioned, ignores_checksums: true };
     assert_eq!(probe.join().unwrap(), Ok(hazards));
 }
