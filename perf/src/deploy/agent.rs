@@ -71,6 +71,9 @@ impl Agent {
             AgentRequest::CheckPrograms { programs, java } => {
                 self.respond_later(move || probes::check_programs(&programs, java))?;
             }
+            AgentRequest::BindAddress { address } => {
+                self.respond_later(move || probes::bind_address(&address))?;
+            }
             AgentRequest::Listen { address, ports } => {
                 let ip = probes::bind_address(&address);
                 let hold =

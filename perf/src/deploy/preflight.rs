@@ -1,6 +1,7 @@
 //! Prepares and checks the SSH hosts before any broker starts. One attempt reports the problems of all hosts.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::thread;
@@ -130,6 +131,11 @@ pub(super) fn prepare(
         (broker.host.destination.clone(), preflight.check_broker(broker, packages, bytes_per_host))
     };
     in_parallel(&mut brokers, check).into_iter().for_each(|(host, found)| problems.add(&host, found));
+    for broker in brokers.iter_mut().filter(|broker| !broker.host.address.is_empty()) {
+        if let Err(error) = preflight.choose_address(broker) {
+            problems.add(&broker.host.destination, Err(error));
+        }
+    }
     preflight.check_network(&mut brokers, &mut clients, &mut problems);
     check_interrupt(stop)?;
     problems.into_result()?;
@@ -215,6 +221,22 @@ impl Preflight<'_> {
         Ok(problems)
     }
 
+    /// Keeps the broker on one interface if possible, and warns otherwise.
+    fn choose_address(self, broker: &mut ConnectedHost) -> anyhow::Result<()> {
+        let ConnectedHost { host, agent, .. } = broker;
+        let bind = |address| agent.call::<IpAddr>(AgentRequest::BindAddress { address }, self.stop);
+
+        match single_interface_address(&host.address, probes::resolve(&host.address), bind)? {
+            Some(address) => host.address = address,
+            None => terminal::note(&format!(
+                "warning {0} has no interface for {1}, so its broker and admin port listen on all interfaces without \
+                 authentication; use a firewall, or name a private address with --broker-hosts {0}=IP",
+                host.destination, host.address
+            )),
+        }
+        Ok(())
+    }
+
     /// Listens on the brokers' ports, and connects to them from every host that will do so during the benchmark.
     fn check_network(
         self,
@@ -283,6 +305,22 @@ impl Preflight<'_> {
         });
         Ok(problems.collect())
     }
+}
+
+/// Returns an address that the host can `bind` to one interface: the `given` one, or else the IP address that the
+/// coordinator `resolved` it to. That must replace the name, or the broker would connect to itself on loopback.
+fn single_interface_address(
+    given: &str,
+    resolved: Option<IpAddr>,
+    bind: impl Fn(String) -> anyhow::Result<IpAddr>,
+) -> anyhow::Result<Option<String>> {
+    let resolved = resolved.filter(|ip| !ip.is_loopback()).map(|ip| ip.to_string());
+    for address in std::iter::once(given.to_owned()).chain(resolved) {
+        if !bind(address.clone())?.is_unspecified() {
+            return Ok(Some(address));
+        }
+    }
+    Ok(None)
 }
 
 fn disk_problem(dir: &str, filesystem: &str, free_bytes: u64, data_bytes: u64) -> Option<String> {
@@ -357,5 +395,22 @@ mod tests {
             problems.add(host, Ok(vec![problem.to_owned()]));
         }
         assert!(problems.into_result().unwrap_err().to_string().ends_with(":\n  a, c: no java\n  b: full"));
+    }
+
+    #[test]
+    fn a_name_is_replaced_only_to_keep_the_broker_on_one_interface() {
+        let bind = |address: String| {
+            let is_own = ["own", "192.0.2.1", "127.0.1.1"].contains(&address.as_str());
+            anyhow::Ok(IpAddr::from(if is_own { [192_u8, 0, 2, 1] } else { [0; 4] }))
+        };
+        for (given, resolved, expected) in [
+            ("own", "192.0.2.1", Some("own")),
+            ("debian", "192.0.2.1", Some("192.0.2.1")),
+            ("debian", "127.0.1.1", None),
+            ("nat", "192.0.2.2", None),
+        ] {
+            let chosen = single_interface_address(given, resolved.parse().ok(), bind).unwrap();
+            assert_eq!(chosen.as_deref(), expected, "{given} at {resolved}");
+        }
     }
 }

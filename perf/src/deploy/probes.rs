@@ -89,16 +89,17 @@ fn java_major(output: &str) -> Option<u32> {
 /// the host resolves its own name to loopback, as Debian does.
 pub(super) fn bind_address(address: &str) -> IpAddr {
     let wants_loopback = address == "localhost" || address.parse::<IpAddr>().is_ok();
-    let mut ips: Vec<IpAddr> =
-        (address, 0).to_socket_addrs().into_iter().flatten().map(|at| at.ip()).collect();
-    // Java tries only the first IPv4 address of a name.
-    ips.sort_by_key(IpAddr::is_ipv6);
     let is_own = |ip: &IpAddr| (wants_loopback || !ip.is_loopback()) && TcpListener::bind((*ip, 0)).is_ok();
-    match ips.first() {
-        Some(ip) if is_own(ip) => *ip,
+    match resolve(address) {
+        Some(ip) if is_own(&ip) => ip,
         Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
         _ => Ipv4Addr::UNSPECIFIED.into(),
     }
+}
+
+/// Resolves `address` as Java does, which tries only the first IPv4 address of a name.
+pub(super) fn resolve(address: &str) -> Option<IpAddr> {
+    (address, 0).to_socket_addrs().ok()?.map(|at| at.ip()).min_by_key(IpAddr::is_ipv6)
 }
 
 pub(super) fn listen(ip: IpAddr, port: u16) -> Result<TcpListener, PreconditionError> {

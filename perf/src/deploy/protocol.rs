@@ -18,6 +18,8 @@ pub(super) enum AgentRequest {
     Inspect { dir: PathBuf },
     /// Returns a message for each missing program, and for a Java that is older than `java`.
     CheckPrograms { programs: Vec<String>, java: Option<u32> },
+    /// Returns the IP address on which a broker that advertises `address` would listen.
+    BindAddress { address: String },
     /// Listens on `ports` until the agent exits. Returns a message for each port that is not available.
     Listen { address: String, ports: Vec<u16> },
     /// Connects to each `HOST:PORT`. Returns an optional error message for each.
