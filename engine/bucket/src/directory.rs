@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, DirEntry, File};
 use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -164,9 +164,11 @@ impl DirectoryStore {
         path.ancestors().skip(1).take_while(|directory| *directory != self.root)
     }
 
+    /// Creates the root, closed to other accounts. The umask decides the group's access, which brokers may share.
     fn create_root(&self) -> io::Result<()> {
         let missing = self.root.ancestors().take_while(|directory| !directory.exists()).count();
-        fs::create_dir_all(&self.root)?;
+        self.root.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::DirBuilder::new().recursive(true).mode(0o770).create(&self.root)?;
         self.root.ancestors().skip(1).take(missing).try_for_each(sync_directory)
     }
 
@@ -225,5 +227,14 @@ mod tests {
         // The file system is mounted again, with a new device number.
         fs::create_dir(dir.path().join("store")).unwrap();
         assert_eq!(store.put("store/a", &[Bytes::from("a")]), Ok(()));
+    }
+
+    #[test]
+    fn a_new_root_is_closed_to_other_accounts() {
+        let dir = tempfile::tempdir().unwrap();
+        DirectoryStore::new(dir.path().join("parent/root")).put("store/a", &[Bytes::from("a")]).unwrap();
+
+        let mode = |name: &str| dir.path().join(name).metadata().unwrap().mode() & 0o777;
+        assert_eq!(mode("parent/root"), mode("parent") & 0o770);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use base::io::DiskSpace;
@@ -123,11 +123,21 @@ pub fn drop_ballast(dir: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-fn create_durably(path: &Path) -> io::Result<()> {
+/// Creates a missing data directory, closed to other accounts because it will hold records and credentials. An existing
+/// directory keeps its mode.
+///
+/// # Errors
+/// If the directory cannot be created or flushed.
+pub fn create_durably(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
-    fs::create_dir_all(path)?;
+
+    // Parents keep the default mode, because other accounts may have directories there. The umask decides the group's
+    // access, on which containers with an arbitrary UID depend.
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    fs::DirBuilder::new().recursive(true).mode(0o770).create(path)?;
+
     let path = path.canonicalize()?;
     path.ancestors().skip(1).take(2).try_for_each(|holder| File::open(holder)?.sync_all())
 }
@@ -187,6 +197,8 @@ fn opens_directly(path: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     #[test]
@@ -208,5 +220,18 @@ mod tests {
         let _childs = held.lock.try_clone().unwrap();
         drop(held);
         DataDir::lock(dir.path()).unwrap();
+    }
+
+    #[test]
+    fn only_a_new_data_directory_is_closed_to_other_accounts() {
+        let dir = tempfile::tempdir().unwrap();
+        let mode = |name: &str| dir.path().join(name).metadata().unwrap().permissions().mode() & 0o777;
+        fs::create_dir(dir.path().join("existing")).unwrap();
+        let default = mode("existing");
+
+        for name in ["existing", "parent/new"] {
+            DataDir::lock(&dir.path().join(name)).unwrap();
+        }
+        assert_eq!(["existing", "parent", "parent/new"].map(mode), [default, default, default & 0o770]);
     }
 }

@@ -30,7 +30,7 @@ fn append(data: &Path, name: &str, users: Credentials) -> io::Result<()> {
     if users.is_empty() {
         return Ok(());
     }
-    fs::create_dir_all(data)?;
+    runtime::data_dir::create_durably(data)?;
     let mut all = read_file(&data.join(name))?;
     all.extend(users);
     let records: Vec<_> =
