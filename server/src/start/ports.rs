@@ -163,13 +163,18 @@ fn addresses_of(setting: &str, listener: &Listener) -> Result<Vec<SocketAddr>, S
         return Ok(vec![SocketAddr::new(every_interface(), listener.port)]);
     }
 
-    let resolved: Vec<SocketAddr> =
+    let mut resolved: Vec<SocketAddr> =
         (listener.host.as_str(), listener.port).to_socket_addrs().into_iter().flatten().collect();
     if resolved.is_empty() {
         return Err(StartError::precondition(format!(
             "{setting}: cannot resolve the host {:?}; check its spelling",
             listener.host
         )));
+    }
+
+    // The security checks take `localhost` for loopback, even if the hosts file gives it another address too.
+    if listener.is_loopback() && resolved.iter().any(|at| at.ip().is_loopback()) {
+        resolved.retain(|at| at.ip().is_loopback());
     }
     Ok(local_addresses(&resolved))
 }
