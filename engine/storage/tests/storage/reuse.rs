@@ -165,3 +165,26 @@ fn reusable_file_is_freed_if_its_rename_fails() {
         assert!(!has_dead_file(&w));
     });
 }
+
+#[test]
+fn reusable_file_is_freed_if_its_rename_times_out() {
+    // One of these operations is the rename.
+    for stalled in 0..80 {
+        World::new(1).run(async move |w| {
+            let shard = after_a_deletion(&w, 10).await;
+            send(&w, &shard, 10..23).await;
+
+            let op = w.counters().ops + stalled;
+            w.faults(|f| f.stall_at = [op].into());
+            for fill in 23..30 {
+                if shard.append(w.now(), key(0), &batch(fill, BATCH)).is_err() {
+                    break;
+                }
+                w.sleep(REST).await;
+            }
+
+            w.sleep(Duration::from_secs(130)).await;
+            assert!(!has_dead_file(&w), "operation {stalled}");
+        });
+    }
+}

@@ -1,6 +1,7 @@
 //! Operations on partitions whose records are still in journal files, with a power loss at each step.
 
 mod cached;
+mod failed_deletions;
 mod fixture;
 mod full_disk;
 mod large;
