@@ -166,6 +166,16 @@ impl Cluster {
 
     /// Starts a broker with the given ID on `machine`, without waiting for the startup to complete.
     pub(crate) fn starts_as(&self, machine: usize, id: i32) -> TaskHandle<Result<SimNode, String>> {
+        self.starts_then(machine, id, || ())
+    }
+
+    /// Like [`Self::starts_as`], and calls `on_started` before any other task runs after the startup.
+    pub(crate) fn starts_then(
+        &self,
+        machine: usize,
+        id: i32,
+        on_started: impl FnOnce() + 'static,
+    ) -> TaskHandle<Result<SimNode, String>> {
         let world = self.universe.machine(machine).clone();
         let (here, net) = (world.clone(), self.universe.net().clone());
         // Use a short `log.scrub.interval.ms`, so that the background checksum scan finds corruption within a second.
@@ -186,7 +196,9 @@ impl Cluster {
         setup.advertised[0].host = format!("machine-{machine}");
         let peers = self.peers_of(machine);
         world.start(async move {
-            SimNode::launch(&here, setup, Some((&net, machine, &peers)), bucket.as_ref()).await
+            let node = SimNode::launch(&here, setup, Some((&net, machine, &peers)), bucket.as_ref()).await;
+            on_started();
+            node
         })
     }
 

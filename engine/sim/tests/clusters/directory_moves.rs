@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base::io::DiskOp;
 use base::record::{BatchBuilder, Codec};
 use base::{ProducerEpoch, ProducerId};
 use sim::node::{Connection, log_dir_path};
@@ -118,6 +119,21 @@ impl Fixture {
         self.cluster.universe.pass(SETTLED);
     }
 
+    /// Restarts the broker. From the end of its startup on, every `op` on `disk` fails.
+    fn restart_with_failing(&mut self, disk: usize, op: DiskOp) {
+        let disk = self.disk(disk);
+        self.cluster.kill(0);
+        end_faults(&disk);
+
+        let start = self.cluster.starts_then(0, 1, move || fail_every(&disk, op));
+        let node = self.cluster.universe.run_until(0, async move { start.join().await });
+        self.cluster.nodes[0] = Some(node.expect("it starts"));
+    }
+
+    fn has_move_intent(&self) -> bool {
+        !self.disk(0).file_names(|name| name.starts_with("moves/")).is_empty()
+    }
+
     /// Advances time until `condition` holds, in steps that are shorter than most disk operations.
     fn run_until(&self, condition: impl Fn() -> bool) {
         let deadline = self.cluster.universe.now() + SETTLED;
@@ -126,6 +142,14 @@ impl Fixture {
             self.cluster.universe.pass(Duration::from_micros(50));
         }
     }
+}
+
+fn fail_every(disk: &World, op: DiskOp) {
+    disk.faults(|faults| (faults.eio_ppm, faults.eio_ops) = (1_000_000, vec![op]));
+}
+
+fn end_faults(disk: &World) {
+    disk.faults(|faults| *faults = sim_machine::Faults::default());
 }
 
 #[test]
@@ -217,6 +241,84 @@ fn a_full_or_failed_destination_leaves_the_replica_in_place() {
         disk.faults(|faults| *faults = sim_machine::Faults::default());
         fixture.cluster.universe.pass(WHOLE);
         fixture.assert_settled_on(0);
+    }
+}
+
+#[test]
+fn a_leftover_copy_is_removed_after_the_disk_errors_end() {
+    for (op, deletes_topic) in [(DiskOp::Remove, false), (DiskOp::List, false), (DiskOp::List, true)] {
+        println!("failing {op:?}, deletes the topic: {deletes_topic}");
+        let mut fixture = Fixture::new(8, 1, &[0], &THROTTLE);
+        let disk = fixture.disk(fixture.target);
+        fixture.start_move();
+        fixture.run_until(|| fixture.disks_with_files().len() == 2);
+
+        fail_every(&disk, DiskOp::Remove);
+        assert_eq!(fixture.request_move(0, fixture.source), ErrorCode::None);
+        fixture.cluster.universe.pass(WHOLE);
+        fixture.restart_with_failing(fixture.target, op);
+        fixture.cluster.universe.pass(SETTLED);
+        assert_eq!(fixture.disks_with_files(), [0, 1]);
+        if deletes_topic {
+            fixture.cluster.delete(0, TOPIC);
+        }
+
+        end_faults(&disk);
+        fixture.cluster.universe.pass(SETTLED);
+        if deletes_topic {
+            assert!(fixture.disks_with_files().is_empty());
+        } else {
+            fixture.assert_settled_on(fixture.source);
+        }
+    }
+}
+
+#[test]
+fn a_retried_search_for_leftovers_keeps_a_replica_that_has_returned() {
+    // The retry finds a live replica without the throttle, and a partial copy with it.
+    for settings in [&THROTTLE[..0], &THROTTLE[..]] {
+        let mut fixture = Fixture::new(8, 1, &[0], settings);
+        fixture.start_move();
+        fixture.cluster.universe.pass(2 * WHOLE);
+        fixture.assert_settled_on(fixture.target);
+
+        fixture.restart_with_failing(fixture.source, DiskOp::List);
+        fixture.cluster.universe.pass(Duration::from_millis(50));
+        end_faults(&fixture.disk(fixture.source));
+        assert_eq!(fixture.request_move(0, fixture.source), ErrorCode::None);
+
+        let has_files = || fixture.disks_with_files().contains(&fixture.source);
+        fixture.run_until(has_files);
+        for _ in 0..400 {
+            fixture.cluster.universe.pass(Duration::from_millis(10));
+            assert!(has_files(), "the returning replica was deleted");
+        }
+        fixture.cluster.universe.pass(2 * WHOLE);
+        fixture.assert_settled_on(fixture.source);
+    }
+}
+
+#[test]
+fn a_leftover_move_intent_is_removed_after_the_disk_errors_end() {
+    for restarts in [false, true] {
+        let mut fixture = Fixture::new(8, 1, &[0], &[]);
+        assert_eq!(fixture.target, 1, "the destination must not be the metadata directory");
+        fixture.start_move();
+        fixture.run_until(|| fixture.has_move_intent());
+
+        if restarts {
+            fixture.restart_with_failing(0, DiskOp::Remove);
+        } else {
+            fail_every(&fixture.disk(0), DiskOp::Remove);
+            fixture.disk(1).fail_disk();
+        }
+        fixture.cluster.universe.pass(2 * WHOLE);
+        assert!(fixture.has_move_intent(), "restarts: {restarts}");
+
+        (0..2).for_each(|disk| end_faults(&fixture.disk(disk)));
+        fixture.cluster.universe.pass(WHOLE);
+        assert!(!fixture.has_move_intent(), "restarts: {restarts}");
+        fixture.assert_settled_on(usize::from(restarts));
     }
 }
 
