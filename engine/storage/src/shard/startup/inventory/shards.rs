@@ -176,7 +176,7 @@ impl ShardCheck {
                 self.has_states |= listed.is_in_use && header.may_hold_states();
                 header.incarnation() < listed.incarnation
             }
-            Ok(JournalHeaderState::Unused) => true,
+            Ok(JournalHeaderState::Unused | JournalHeaderState::Unidentified) => true,
             // Recovery and reads handle corrupt and unreadable headers.
             _ => false,
         };

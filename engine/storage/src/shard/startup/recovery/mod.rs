@@ -11,6 +11,7 @@
 //! | `replay` | reads one lane's frames in sequence order |
 //! | `read_frame` | the outcomes of reading one frame |
 //! | `replay_file` | reads one journal file, working around unreadable blocks |
+//! | `headless` | detects that the newest journal file has lost both its header and its first frame |
 //! | `reconstructed` | decides whether a journal file's first frame may stand in for its header |
 //! | `stabilize` | ensures that later starts read the same journal contents |
 //! | `apply` | applies a journal entry to its partition |
@@ -27,6 +28,7 @@ mod backlog;
 pub(in crate::shard) mod coverage;
 pub(in crate::shard) mod error;
 mod finish;
+mod headless;
 pub(in crate::shard) mod merge;
 mod missing_files;
 mod numbering;

@@ -3,10 +3,32 @@
 use base::io::Disk;
 
 use super::error::{LossPolicy, RecoveryError};
+use super::headless::KnownFrames;
 use super::replay::ReplayEnd;
 use super::replay_file::{JournalHeaderState, ReplayFile, SkippedBlocks};
 
 impl ReplayEnd {
+    /// Returns the candidates that have a first frame, except those whose later frames show that the header and first
+    /// frame were both lost. Such a file fails recovery or is set aside.
+    pub(super) async fn remove_headless<D: Disk>(
+        &mut self,
+        disk: &D,
+        candidates: Vec<(ReplayFile<D>, JournalHeaderState)>,
+        known: &KnownFrames,
+        policy: LossPolicy,
+    ) -> Result<Vec<(ReplayFile<D>, JournalHeaderState)>, RecoveryError> {
+        let mut kept = Vec::new();
+        for (file, state) in candidates {
+            if known.continue_in(disk, &file).await? {
+                self.tolerate(policy, RecoveryError::JournalHeader(file.name.clone()))?;
+                self.to_set_aside.push(file.name);
+            } else if !matches!(state, JournalHeaderState::Unidentified) {
+                kept.push((file, state));
+            }
+        }
+        Ok(kept)
+    }
+
     /// Adds the files whose header was taken from their first frame. Incarnations are unique, so that frame is a
     /// misdirected write if another file has its incarnation.
     pub(super) fn add_reconstructed<D: Disk>(

@@ -23,8 +23,11 @@ use rustc_hash::FxHashMap;
 
 use super::coverage::CheckpointCoverage;
 use super::error::{LossPolicy, RecoveryError};
+use super::headless::KnownFrames;
 use super::read_frame::{ReadFrame, ScanStep};
-use super::replay_file::{JournalHeaderState, JournalReadWindow, ReplayFile, SkippedBlocks, open_journal};
+use super::replay_file::{
+    JournalHeaderState, JournalReadWindow, ReplayFile, SkippedBlocks, UNREADABLE_BLOCKS_MAX, open_journal,
+};
 use crate::journal::{
     EntryKind, FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FileHeader, FrameHeader, FrameView, Lane, ScanEnd,
     ScanVerdict, classify_scan_end, file_number, next_incarnation,
@@ -43,9 +46,6 @@ pub(crate) fn set_aside_name(file: &FileName) -> FileName {
         .expect("a journal file has a directory")
         .join(format_args!("{SET_ASIDE_PREFIX}{}", file.base()))
 }
-
-/// With more unreadable blocks than this in one file, the disk is considered broken.
-const UNREADABLE_BLOCKS_MAX: usize = 64;
 
 /// The result of replaying a lane. It is complete once the last frame has been read.
 #[derive(Clone, Debug, Default)]
@@ -183,6 +183,10 @@ impl<D: Disk> FrameReader<D> {
                 | JournalHeaderState::Corrupt(frame)
                 | JournalHeaderState::Zeroed(frame)
                 | JournalHeaderState::Unreadable(frame) => reconstructed.push((file(frame), opened)),
+                JournalHeaderState::Unidentified => {
+                    let placeholder = FileHeader::new(core.0, 0, 1, 0);
+                    reconstructed.push((file(placeholder), opened));
+                }
                 JournalHeaderState::UnreadableUnused => {
                     end.skipped
                         .push(SkippedBlocks { file: entry.name.clone(), why: "the file was never used" });
@@ -191,6 +195,11 @@ impl<D: Disk> FrameReader<D> {
                 JournalHeaderState::Unused => {}
             }
         }
+
+        let all = files.iter().chain(reconstructed.iter().map(|(file, _)| file));
+        let incarnation_max = all.map(|file| file.header.incarnation()).max().unwrap_or(0);
+        let known = KnownFrames { core, lane, incarnation_max, included: up_to };
+        let reconstructed = end.remove_headless(disk, reconstructed, &known, policy).await?;
         end.add_reconstructed(&mut files, reconstructed, policy)?;
 
         for ReplayFile { header, .. } in &files {

@@ -4,7 +4,12 @@ use base::CoreId;
 use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskResult, FileName, IO_BYTES_MAX};
 
 use super::error::{LossPolicy, RecoveryError};
-use crate::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView, Lane, may_belong_to_core};
+use crate::journal::{
+    FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FileHeader, FrameHeader, FrameView, Lane, may_belong_to_core,
+};
+
+/// With more unreadable blocks than this in one file, the disk is considered broken.
+pub(super) const UNREADABLE_BLOCKS_MAX: usize = 64;
 
 /// An open journal file that has been written to.
 #[derive(Clone)]
@@ -35,6 +40,8 @@ pub(crate) enum JournalHeaderState {
     /// The header is valid, but the first frame has a later incarnation. Either the file was reused and its new
     /// header was lost, or the frame is a misdirected write that belongs to another file.
     OlderThanFrame { header: FileHeader, frame: FileHeader },
+    /// The header is all zeros and the first frame is invalid, but something was written to the file.
+    Unidentified,
     /// The file was preallocated but never used.
     Unused,
     /// The header is unreadable, but no frame was ever written to the file.
@@ -213,11 +220,18 @@ pub(crate) async fn open_journal<D: Disk>(
             }
             Ok(if zeros { JournalHeaderState::Zeroed(frame) } else { JournalHeaderState::Corrupt(frame) })
         }
-        (None, None, None) if zeros => Ok(JournalHeaderState::Unused),
+        (None, None, None) if zeros && looks_blank(&bytes) => Ok(JournalHeaderState::Unused),
+        (None, None, None) if zeros => Ok(JournalHeaderState::Unidentified),
         (None, None, None) => Err(RecoveryError::JournalHeader(name.clone())),
         (None, None, Some(_)) if no_frame => Ok(JournalHeaderState::UnreadableUnused),
         (None, None, Some(error)) => Err(error.into()),
     }
+}
+
+/// Whether every block of `bytes` has zeros where a frame header would be. Checking only the chunk that was read for
+/// the first frame keeps startup from scanning unused files.
+fn looks_blank(bytes: &[u8]) -> bool {
+    bytes.chunks(BLOCK).all(|block| block.iter().take(FRAME_HEADER_BYTES).all(|byte| *byte == 0))
 }
 
 /// Whether the block after `header` looks like the start of a frame with a later incarnation. Only that block is
