@@ -265,6 +265,7 @@ impl<D: Disk> Partition<D> {
             probes: self.probes,
             ..Partition::new(self.leader_epoch, self.settings.clone(), state)
         };
+        rebuilt.schedule.set_truncated_files(self.schedule.has_truncated_files());
         rebuilt.health.succeed(&self.health);
         if self.role != Role::SoleReplica {
             rebuilt.reset_high_watermark();

@@ -10,6 +10,7 @@ pub(crate) struct MaintenanceSchedule {
     was_compaction_interrupted: bool,
     /// A crash or a failed deletion may have left files that belong to no segment.
     may_have_orphans: bool,
+    has_truncated_files: bool,
     checkpointed: CheckpointedSegments,
     /// The base offset of a segment that must take no further batch.
     segment_to_close: Option<Offset>,
@@ -23,6 +24,7 @@ impl MaintenanceSchedule {
             compaction_retry_at: None,
             was_compaction_interrupted: false,
             may_have_orphans: true,
+            has_truncated_files: false,
             checkpointed: CheckpointedSegments::new(stored_end),
             segment_to_close: None,
         }
@@ -74,6 +76,15 @@ impl MaintenanceSchedule {
     #[must_use]
     pub(crate) fn take_orphan_cleanup(&mut self) -> bool {
         std::mem::take(&mut self.may_have_orphans)
+    }
+
+    /// Whether a truncation has failed to delete files, which retention must then delete.
+    pub(crate) fn has_truncated_files(&self) -> bool {
+        self.has_truncated_files
+    }
+
+    pub(crate) fn set_truncated_files(&mut self, remain: bool) {
+        self.has_truncated_files = remain;
     }
 
     /// Returns the record of which segments both checkpoints list as closed. Compaction may rewrite only those

@@ -1,6 +1,6 @@
 //! The queue of deleted files whose disk space has not been reclaimed yet.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use base::io::FileName;
 use base::{CoreId, Instant, Offset};
@@ -35,6 +35,8 @@ pub(crate) struct DeletedFiles {
     pub(super) bytes: u64,
     /// Files available for reuse, ordered by expiry time.
     pub(super) reuse_candidates: VecDeque<ReuseCandidate>,
+    /// The targets of timed-out renames, which may appear in the core's directory at any time.
+    pub(super) late_rename_targets: BTreeSet<FileName>,
     number: u64,
     /// The broker has had no recent writes, so reclamation need not be throttled.
     pub(super) quiet: bool,

@@ -33,10 +33,35 @@ impl<D: Disk> FileRecycler<D> {
     pub(super) async fn rename_for_deletion(&self, name: &FileName) -> DiskResult<Option<FileName>> {
         let disk = &self.env.disk;
         let dead = self.state.borrow_mut().deleted_files.next_name(self.env.core);
-        match disk.rename(name, &dead).await {
+        match self.rename_obsolete(name, &dead).await {
             // The disk is too full even for a new directory entry.
             Err(error) if error.fault == DiskFault::NoSpace => disk.remove(name).await.map(|()| None),
             renamed => renamed.map(|()| Some(dead)),
+        }
+    }
+
+    /// Renames an obsolete file to a new, numbered name in the core's directory.
+    pub(super) async fn rename_obsolete(&self, name: &FileName, target: &FileName) -> DiskResult<()> {
+        let renamed = self.env.disk.rename(name, target).await;
+        if renamed.as_ref().is_err_and(|error| error.fault == DiskFault::Timeout) {
+            self.state.borrow_mut().deleted_files.late_rename_targets.insert(target.clone());
+        }
+        renamed
+    }
+
+    /// Queues the files whose rename has completed after its timeout, because nothing else refers to them.
+    pub(in crate::shard) async fn delete_late_rename_targets(&self) {
+        if self.state.borrow().deleted_files.late_rename_targets.is_empty() {
+            return;
+        }
+
+        // If the listing fails, the next retention check tries again.
+        let Ok(entries) = self.env.disk.list(&FileName::core_dir(self.env.core)).await else { return };
+        for entry in entries {
+            let is_late = self.state.borrow_mut().deleted_files.late_rename_targets.remove(&entry.name);
+            if is_late {
+                self.queue_for_deletion(entry.name, entry.len);
+            }
         }
     }
 

@@ -51,7 +51,7 @@ impl<D: Disk> FileRecycler<D> {
             state.next_free += 1;
             FileName::core_dir(self.env.core).join(format_args!("free-{:08}", state.next_free))
         };
-        self.env.disk.rename(name, &free).await?;
+        self.rename_obsolete(name, &free).await?;
         self.add_free(free, bytes, 0);
         Ok(true)
     }
@@ -134,10 +134,10 @@ impl<D: Disk> FileRecycler<D> {
         let Some((kept, bytes)) = self.take_reusable_file(key) else { return Ok(false) };
         // Never replace the target: a timed-out rename may complete after a retry has created the segment.
         let renamed = disk.rename_to_new(&kept, &name).await;
-        // After a timeout, leave the file until the next startup. The rename may still complete, and truncating the
-        // file could then destroy the new segment.
-        if renamed.as_ref().is_err_and(|error| error.fault != DiskFault::Timeout) {
-            self.queue_for_deletion(kept, bytes);
+        if let Err(error) = &renamed {
+            // After a timeout, only remove the old name. The rename may still complete, and truncating the file could
+            // then destroy the new segment.
+            self.queue_for_deletion(kept, if error.fault == DiskFault::Timeout { 0 } else { bytes });
         }
         renamed.map(|()| true)
     }

@@ -16,6 +16,8 @@ impl<D: Disk> Retention<D> {
         if self.env.settings().read_only {
             return;
         }
+        self.recycler.delete_late_rename_targets().await;
+
         let keys: Vec<PartitionKey> = self.table.borrow().keys().collect();
         for key in keys {
             if self.health.is_offline() || self.health.is_closing() {
@@ -48,14 +50,16 @@ impl<D: Disk> Retention<D> {
             return Ok(());
         }
         // If compaction holds the lock, skip the partition until the next pass.
-        let Some(_guard) = self.table.try_lock_closed_segments(key) else { return Ok(()) };
+        let Some(guard) = self.table.try_lock_closed_segments(key) else { return Ok(()) };
 
         // An orphaned file that cannot be deleted must not keep segments from expiring.
         let cleaned = self.remove_orphaned_files(key).await;
         if cleaned.is_err() {
             self.table.borrow_mut().schedule_orphan_cleanup(key);
         }
-        self.apply_retention_locked(key, now).await.and(cleaned)
+        let expired = self.apply_retention_locked(key, now).await;
+        let truncated = self.remove_truncated_segments(guard.slot(), key).await;
+        expired.and(cleaned).and(truncated)
     }
 
     async fn apply_retention_locked(&self, key: PartitionKey, now: Now) -> DiskResult<()> {

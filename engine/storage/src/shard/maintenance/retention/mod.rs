@@ -6,10 +6,12 @@
 //! | `delete_records` | DeleteRecords: advances the log start offset at a client's request |
 //! | `expire` | Retention: advances the log start offset and deletes expired segments |
 //! | `tiered` | Local retention of tiered topics, and the segments that await their upload |
+//! | `truncated` | Deletes the segments that a truncation failed to delete |
 //! | `upload` | What an upload needs to know about producers and corrupt segments |
 
 pub(in crate::shard) mod delete_records;
 pub(in crate::shard) mod expire;
 pub(in crate::shard) mod state;
 pub(in crate::shard) mod tiered;
+mod truncated;
 mod upload;

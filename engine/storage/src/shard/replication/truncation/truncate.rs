@@ -323,9 +323,11 @@ impl<D: Disk> Truncator<D> {
         let removed = self.remove_segments(key, is_obsolete).await;
         self.files.forget_all(key);
         if let Err(error) = removed {
-            // The cleanup skips segments after the log end offset, because appends may reuse their names.
-            self.table.borrow_mut().schedule_orphan_cleanup(key);
-            tracing::warn!(topic = %self.env.topic_name(key), partition = %key, %error, "failed to delete truncated segments; they will be removed by retention or at the next startup");
+            if let Some(partition) = self.table.borrow_mut().partition(slot) {
+                partition.schedule_mut().request_orphan_cleanup();
+                partition.schedule_mut().set_truncated_files(true);
+            }
+            tracing::warn!(topic = %self.env.topic_name(key), partition = %key, %error, "failed to delete truncated segments; will retry at the next retention check");
         }
         Ok(())
     }

@@ -159,8 +159,10 @@ impl<D: Disk> Backlog<D> {
     }
 
     pub(super) async fn remove_map(&self, incarnation: u64) {
-        if let Err(error) = self.env.disk.remove(&self.map_name(incarnation)).await {
-            tracing::warn!(%error, "failed to delete the map of a journal file; the next startup will retry");
+        let name = self.map_name(incarnation);
+        if let Err(error) = self.env.disk.remove(&name).await {
+            // A reused journal file gets a higher incarnation, so its map has another name.
+            self.env.failed_deletions.borrow_mut().record(name, 0, &error);
         }
     }
 

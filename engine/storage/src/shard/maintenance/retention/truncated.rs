@@ -1,0 +1,70 @@
+//! Deletes the segments that a truncation failed to delete.
+//!
+//! Appends may have reused their names since. Each retry therefore compares the directory with the current log, under
+//! the write lock, which keeps new segments from being created.
+
+use base::PartitionKey;
+use base::io::{Disk, DiskFault, DiskResult, FileName};
+
+use super::state::Retention;
+use crate::log::names::SegmentFile;
+
+impl<D: Disk> Retention<D> {
+    /// Retries a truncation's failed deletions, if any. The caller must hold the lock on the closed segments.
+    pub(super) async fn remove_truncated_segments(&self, slot: u32, key: PartitionKey) -> DiskResult<()> {
+        if !self.table.borrow().by_key(key).is_some_and(|p| p.schedule().has_truncated_files()) {
+            return Ok(());
+        }
+
+        let Some(guard) = self.buffer.lock_partition_writes(slot).await else { return Ok(()) };
+        let removed = self.remove_unlisted_segments(slot, key).await;
+        guard.unlock();
+        removed
+    }
+
+    async fn remove_unlisted_segments(&self, slot: u32, key: PartitionKey) -> DiskResult<()> {
+        let dir = FileName::partition_dir(key);
+        let mut unlisted = self.env.disk.list(&dir).await?;
+        {
+            let table = self.table.borrow();
+            let Some(partition) = table.by_key(key) else { return Ok(()) };
+            // In these states, recovery may need files that the log in memory does not list.
+            let health = partition.health();
+            if health.is_quarantined() || health.has_lost_writes() || self.health.is_stopping() {
+                return Ok(());
+            }
+
+            let log = partition.written();
+            unlisted.retain(|entry| match SegmentFile::parse(entry.name.base()) {
+                // A producer snapshot within the log needs no segment of the same name.
+                Some((base, SegmentFile::Snapshot)) => base > log.end(),
+                Some((base, _)) => log.find(base).is_none_or(|segment| segment.base != base),
+                None => false,
+            });
+        }
+
+        for entry in &unlisted {
+            self.remove_unlisted_file(&entry.name, entry.len).await?;
+            self.recycler.forget_timeout(&entry.name);
+        }
+        if !unlisted.is_empty() {
+            self.env.disk.sync_dir(&dir).await?;
+        }
+
+        if let Some(partition) = self.table.borrow_mut().partition(slot) {
+            partition.schedule_mut().set_truncated_files(false);
+        }
+        Ok(())
+    }
+
+    async fn remove_unlisted_file(&self, name: &FileName, bytes: u64) -> DiskResult<()> {
+        let deleted = self.recycler.delete_file(name, bytes).await;
+        if deleted.as_ref().is_err_and(|error| error.fault == DiskFault::Timeout) {
+            // The deletion may still complete, so keep the write lock until no new segment can open this file.
+            while self.env.disk.remove(name).await.is_err() && !self.health.is_stopping() {
+                self.env.signals.ticked.wait().await;
+            }
+        }
+        deleted
+    }
+}
