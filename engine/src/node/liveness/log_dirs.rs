@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::disk_health::SlowDiskDetector;
 use super::state::BrokerLiveness;
+use crate::node::moves::abandoned_intent::remove_abandoned_intent;
 use crate::node::quorum::change_log::ChangeCause;
 
 impl<R: Runtime> BrokerLiveness<R> {
@@ -24,10 +25,9 @@ impl<R: Runtime> BrokerLiveness<R> {
     pub(in crate::node) async fn watch_log_dirs(self: Rc<Self>) {
         let node = &self.context.node;
         for intent in &node.abandoned_moves {
-            if let Err(error) = intent.remove(&self.disk).await {
-                tracing::warn!(%error, "failed to remove the marker of an abandoned move; retrying at the next start");
-            }
+            remove_abandoned_intent(&self.context, &self.disk, *intent).await;
         }
+
         let mut directories = node.log_dirs.registration();
         let mut detectors = vec![self.slow_disk_detector(); directories.len()];
         while node.uses_several_directories(self.context.catalog().image()) {

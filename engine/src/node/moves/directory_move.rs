@@ -25,6 +25,7 @@ use metadata::MoveIntent;
 use storage::shard::{CopyPhase, FileCopyError, QuiescedPartition, SpaceLevel};
 use uuid::Uuid;
 
+use super::abandoned_intent::remove_abandoned_intent;
 use super::directory_copy::{MoveError, MoveRoute, ReplicaCopy};
 use super::directory_queue::{DirectoryMoveQueue, FutureReplica};
 use super::state::PartitionMover;
@@ -324,9 +325,7 @@ impl<R: Runtime> DirectoryMover<R> {
 
         self.end_reservation(target, key, held.target, false).await;
         if let Some(intent) = held.intent {
-            // A failure to remove the intent file is harmless. The file has no effect unless the metadata refers to
-            // this move, and the next startup removes it.
-            let _ = intent.remove(&self.disk).await;
+            remove_abandoned_intent(&self.context, &self.disk, intent).await;
         }
     }
 

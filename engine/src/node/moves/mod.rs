@@ -14,7 +14,9 @@
 //! | `directory_queue` | the stored requests for those moves |
 //! | `directory_copy` | the throttled copy of a replica's files |
 //! | `endpoints` | the steps of those moves on the source and destination cores |
+//! | `abandoned_intent` | removing the marker of such a move after it was abandoned |
 
+pub(super) mod abandoned_intent;
 mod directory_copy;
 pub(super) mod directory_move;
 pub(super) mod directory_queue;
