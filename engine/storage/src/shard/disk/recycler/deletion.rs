@@ -29,6 +29,19 @@ impl<D: Disk> FileRecycler<D> {
         Ok(())
     }
 
+    /// Deletes a file whose name may be used again. A deletion that timed out may still complete, and would then take
+    /// the new file, so this waits until a later removal of the name has succeeded.
+    pub(in crate::shard) async fn delete_before_reuse(&self, name: &FileName, bytes: u64) -> DiskResult<()> {
+        let deleted = self.delete_file(name, bytes).await;
+        if deleted.as_ref().is_err_and(|error| error.fault == DiskFault::Timeout) {
+            let is_running = || !self.health.is_stopping() && !self.health.is_offline();
+            while self.env.disk.remove(name).await.is_err() && is_running() {
+                self.env.signals.ticked.wait().await;
+            }
+        }
+        deleted
+    }
+
     /// Renames a file to `dead-<number>` and returns the new name, or `None` if it had to be removed instead.
     pub(super) async fn rename_for_deletion(&self, name: &FileName) -> DiskResult<Option<FileName>> {
         let disk = &self.env.disk;

@@ -4,7 +4,7 @@
 //! the write lock, which keeps new segments from being created.
 
 use base::PartitionKey;
-use base::io::{Disk, DiskFault, DiskResult, FileName};
+use base::io::{Disk, DiskResult, FileName};
 
 use super::state::Retention;
 use crate::log::names::SegmentFile;
@@ -44,7 +44,7 @@ impl<D: Disk> Retention<D> {
         }
 
         for entry in &unlisted {
-            self.remove_unlisted_file(&entry.name, entry.len).await?;
+            self.recycler.delete_before_reuse(&entry.name, entry.len).await?;
             self.recycler.forget_timeout(&entry.name);
         }
         if !unlisted.is_empty() {
@@ -55,16 +55,5 @@ impl<D: Disk> Retention<D> {
             partition.schedule_mut().set_truncated_files(false);
         }
         Ok(())
-    }
-
-    async fn remove_unlisted_file(&self, name: &FileName, bytes: u64) -> DiskResult<()> {
-        let deleted = self.recycler.delete_file(name, bytes).await;
-        if deleted.as_ref().is_err_and(|error| error.fault == DiskFault::Timeout) {
-            // The deletion may still complete, so keep the write lock until no new segment can open this file.
-            while self.env.disk.remove(name).await.is_err() && !self.health.is_stopping() {
-                self.env.signals.ticked.wait().await;
-            }
-        }
-        deleted
     }
 }

@@ -282,7 +282,7 @@ impl<D: Disk> SegmentCopier<D> {
             let (disk, dir) = (&self.env.disk, FileName::partition_dir(key));
             disk.make_dir(&dir).await?;
             for stale in disk.list(&dir).await?.iter().filter(|e| e.name.base().ends_with(COPIED_SUFFIX)) {
-                self.recycler.delete_file(&stale.name, stale.len).await?;
+                self.recycler.delete_before_reuse(&stale.name, stale.len).await?;
             }
             // Use unique names: a timed-out operation on an earlier copy's files may still complete at any time.
             let number = self.next_segment_copy_number();

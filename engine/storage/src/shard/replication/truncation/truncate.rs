@@ -581,7 +581,7 @@ impl<D: Disk> Truncator<D> {
         obsolete
             .retain(|entry| SegmentFile::parse(entry.name.base()).is_some_and(|(base, _)| is_obsolete(base)));
         for entry in &obsolete {
-            self.recycler.delete_file(&entry.name, entry.len).await?;
+            self.recycler.delete_before_reuse(&entry.name, entry.len).await?;
             self.recycler.forget_timeout(&entry.name);
         }
         if obsolete.is_empty() { Ok(()) } else { self.env.disk.sync_dir(&dir).await }
