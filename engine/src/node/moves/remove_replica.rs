@@ -14,12 +14,11 @@
 //! A broker that has not seen its replica removed and added again therefore never acknowledges records that it is about
 //! to delete.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::{DiskResult, Runtime};
-use base::{Bug, CoreId, PartitionKey, TopicId, planted};
+use base::{Bug, CoreId, PartitionKey, planted};
 use metadata::Partition;
 use metadata::config::TopicSettings;
 use storage::shard::WithdrawnReplica;
@@ -121,54 +120,27 @@ impl<R: Runtime> PartitionMover<R> {
         self.shard.host().remove_withdrawn(replicas).await
     }
 
-    /// Removes the files of reassigned replicas that the previous run left on disk. Retries after a disk error.
+    /// Removes the files of reassigned replicas that the previous run left on disk.
     pub(in crate::node) async fn remove_stray_replicas(self: Rc<Self>) {
-        let (mut pending, mut has_warned) = (self.possible_strays(), false);
-        while !self.context.is_stopping() {
-            for (topic, keys) in std::mem::take(&mut pending) {
-                let Err(error) = self.remove_strays_of(topic, &keys).await else { continue };
-                if !std::mem::replace(&mut has_warned, true) {
-                    tracing::warn!(%error, "failed to list stray replicas for removal; retrying");
-                }
-                pending.push((topic, keys));
-            }
-
-            if pending.is_empty() {
-                return;
-            }
-            self.context.runtime.sleep(RETRY_BACKOFF).await;
-        }
-    }
-
-    /// The partitions whose files this core must delete if they exist, by topic.
-    fn possible_strays(&self) -> Vec<(TopicId, BTreeSet<PartitionKey>)> {
-        let (catalog, mut strays) = (self.context.catalog(), Vec::new());
+        let catalog = self.context.catalog();
         for entry in catalog.topics() {
-            let keys: BTreeSet<_> =
-                entry.topic.keyed().map(|(key, _)| key).filter(|key| self.is_stray(*key)).collect();
-            if !keys.is_empty() {
-                strays.push((entry.topic.id, keys));
+            if !entry.topic.keyed().any(|(key, _)| self.is_stray(key)) {
+                continue;
             }
-        }
-        strays
-    }
 
-    async fn remove_strays_of(
-        self: &Rc<Self>,
-        topic: TopicId,
-        keys: &BTreeSet<PartitionKey>,
-    ) -> DiskResult<()> {
-        let on_disk = self.shard.host().partitions_with_files(topic).await?;
+            let listed = self.shard.host().partitions_with_files(entry.topic.id).await;
+            // A removal retries until it succeeds, and keeps a returning replica away from the old files meanwhile.
+            let candidates = listed.unwrap_or_else(|error| {
+                let topic = &entry.topic.name;
+                tracing::warn!(topic, %error, "failed to list stray replicas; removing any files of the partitions that are assigned elsewhere");
+                entry.topic.keyed().map(|(key, _)| key).collect()
+            });
 
-        // Deleting a topic removes only the files of its hosted replicas.
-        let is_deleted = self.context.catalog().image().was_deleted(topic);
-        for key in on_disk.into_iter().filter(|key| keys.contains(key)) {
-            // Check again, because the replica may have returned, or a move may be copying it here.
-            if self.is_stray(key) || is_deleted && !self.reserved.borrow().contains(&key) {
+            // Check again, because a partition may have been assigned here during the listing.
+            for key in candidates.into_iter().filter(|key| self.is_stray(*key)) {
                 self.retire_leftovers(key);
             }
         }
-        Ok(())
     }
 
     /// Creates a local replica. If an earlier replica of the partition is still being moved or removed, the removal task
