@@ -147,6 +147,8 @@ impl<R: Runtime> RemoteLogManager<R> {
         if catalog.image().remote_partition(fence.key).is_none_or(|remote| remote.offsets().is_empty())
             && let Some(below) = self.shard.retention().expired_backlog_end(fence.key, backlog, limits, now)
         {
+            let reason = "total retention, before upload";
+            self.shard.retention().log_deletion(fence.key, backlog.start..below, reason, now);
             self.reports.push(PartitionReport::Expired { fence, limits, below });
         }
     }
@@ -188,7 +190,17 @@ impl<R: Runtime> RemoteLogManager<R> {
                 fence.key,
                 remote.log
             );
-            self.commit(fence, LogChange::Expire { planned: Box::new(planned), limits }).await?;
+
+            let offsets = remote.offsets().start..planned.start;
+            if self.commit(fence, LogChange::Expire { planned: Box::new(planned), limits }).await? {
+                let now = self.context.runtime.now();
+                self.shard.retention().log_deletion(
+                    fence.key,
+                    offsets,
+                    "total retention, in the bucket",
+                    now,
+                );
+            }
         }
         Ok(())
     }

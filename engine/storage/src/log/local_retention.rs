@@ -4,7 +4,7 @@
 
 use base::{Offset, WallMs};
 
-use crate::log::retention::{RetentionLimits, RetentionPlan};
+use crate::log::retention::{BELOW_LOG_START, RetentionLimits, RetentionPlan};
 use crate::log::segments::{Segment, Segments};
 
 /// The size from which an early roll is always worth its requests: that of a full object.
@@ -52,7 +52,9 @@ impl LocalRetention {
             drop.push(segment.base);
         }
         let roll = drop.last() == Some(&active.base) || self.must_roll_early(segments);
-        (roll || !drop.is_empty()).then_some(RetentionPlan { log_start, drop, roll })
+        let reason =
+            if log_start > self.log_start { "local retention, after upload" } else { BELOW_LOG_START };
+        (roll || !drop.is_empty()).then_some(RetentionPlan { log_start, drop, roll, reason })
     }
 
     /// Whether the oldest segment of a log of `bytes` must go. As in Kafka, the size limit normally remains on the disk,

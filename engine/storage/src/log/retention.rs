@@ -24,6 +24,9 @@ impl From<&TopicSettings> for RetentionLimits {
     }
 }
 
+/// The reason for deleting records that were already unreadable, for example after a `DeleteRecords` request.
+pub const BELOW_LOG_START: &str = "below the log start offset";
+
 /// The segments that retention should delete.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RetentionPlan {
@@ -33,6 +36,8 @@ pub struct RetentionPlan {
     pub drop: Vec<Offset>,
     /// Whether the active segment is deleted too, in which case the log must be rolled first.
     pub roll: bool,
+    /// The rule that set `log_start`, for the broker's log.
+    pub reason: &'static str,
 }
 
 /// Plans retention with Kafka's three rules, in Kafka's order. Returns `None` if there is nothing to delete.
@@ -53,7 +58,8 @@ pub fn plan(
     let mut remaining = segments.iter().peekable();
     let mut drop = Vec::new();
     let mut new_start = log_start;
-    let mut sweep = |breached: &mut dyn FnMut(&Segment, Option<Offset>) -> bool| {
+    let mut reason = BELOW_LOG_START;
+    let mut sweep = |rule: &'static str, breached: &mut dyn FnMut(&Segment, Option<Offset>) -> bool| {
         while let Some(&segment) = remaining.peek() {
             let next = segments.after(segment.base).map(|s| s.base);
             let upper = next.unwrap_or(segments.end());
@@ -62,13 +68,15 @@ pub fn plan(
                 break;
             }
             drop.push(segment.base);
-            new_start = new_start.max(upper);
+            if upper > new_start {
+                (new_start, reason) = (upper, rule);
+            }
             remaining.next();
         }
     };
 
     let mut kept = segments.bytes();
-    sweep(&mut |segment, next| {
+    sweep(BELOW_LOG_START, &mut |segment, next| {
         let below = next.is_some_and(|next| next <= log_start);
         if below {
             kept -= u64::from(segment.bytes);
@@ -76,7 +84,7 @@ pub fn plan(
         below
     });
     if let Some(floor) = limits.bytes {
-        sweep(&mut |segment, _| {
+        sweep("retention.bytes", &mut |segment, _| {
             let after = kept - u64::from(segment.bytes);
             let breached = after >= floor;
             if breached {
@@ -86,14 +94,14 @@ pub fn plan(
         });
     }
     if let Some(ms) = limits.ms {
-        sweep(&mut |segment, _| {
+        sweep("retention.ms", &mut |segment, _| {
             let age = now.0.saturating_sub(segment.largest_timestamp());
             u64::try_from(age).is_ok_and(|age| age > ms)
         });
     }
 
     let roll = drop.last() == Some(&segments.active().base);
-    (!drop.is_empty()).then_some(RetentionPlan { log_start: new_start, drop, roll })
+    (!drop.is_empty()).then_some(RetentionPlan { log_start: new_start, drop, roll, reason })
 }
 
 #[cfg(test)]
@@ -186,5 +194,16 @@ mod tests {
         let limits = RetentionLimits { ms: Some(1_000), ..NEVER };
         check(&segments, (0, 1, 6_000), limits, None);
         check(&segments, (0, 1, 6_001), limits, Some((1, 1, true)));
+    }
+
+    #[test]
+    fn the_plan_names_the_rule_that_set_the_log_start() {
+        let reason = |start, ms, bytes| {
+            let limits = RetentionLimits { ms, bytes };
+            plan(&log(3), Offset(start), Offset(30), WallMs(2_500), limits).expect("deletes").reason
+        };
+        assert_eq!(reason(0, Some(1_000), Some(300)), "retention.ms");
+        assert_eq!(reason(0, Some(1_000), Some(100)), "retention.bytes");
+        assert_eq!(reason(30, None, Some(0)), BELOW_LOG_START);
     }
 }

@@ -129,6 +129,7 @@ impl<D: Disk> Retention<D> {
             drops_any = plan.drop[0] < log_start && !self.health.is_draining();
         }
         if drops_any && self.journal.raise_log_start(slot, log_start).await {
+            self.log_deletion(key, plan.drop[0]..log_start, plan.reason, now);
             let dropped = self.drop_segments(slot, key, log_start).await;
             dropped.inspect_err(|_| self.table.borrow_mut().schedule_orphan_cleanup(key))?;
         }

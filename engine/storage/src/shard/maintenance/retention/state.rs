@@ -7,6 +7,7 @@ use std::rc::Rc;
 use base::io::Disk;
 use base::{Offset, PartitionKey};
 
+use super::deletion_log::DeletionLogLimiter;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
@@ -35,6 +36,7 @@ pub struct Retention<D: Disk> {
     pub(super) producer_expiration_ms: Cell<u64>,
     pub(super) retention_check_interval_ms: Cell<u64>,
     pub(super) full_follower_ends: RefCell<BTreeMap<PartitionKey, Offset>>,
+    pub(super) deletion_log: RefCell<DeletionLogLimiter>,
 }
 
 impl<D: Disk> Retention<D> {
@@ -67,6 +69,7 @@ impl<D: Disk> Retention<D> {
             producer_expiration_ms: Cell::new(env.settings().producer_expiration_ms),
             retention_check_interval_ms: Cell::new(env.settings().retention_check_interval_ms),
             full_follower_ends: RefCell::default(),
+            deletion_log: RefCell::default(),
         })
     }
 
