@@ -92,7 +92,7 @@ impl LocalRetention {
             u64::from(active.bytes) > limit || may_pin_follower
         });
         let is_beyond_time = self.has_expired(active) || self.is_too_old(self.append_age(first_append));
-        let age_min_ms = match self.is_too_old(idle_ms) || self.limits.bytes == Some(0) {
+        let age_min_ms = match self.is_too_old(idle_ms) {
             true => IDLE_ROLL_AGE_MIN_MS.min(self.check_interval_ms),
             false => ROLL_AGE_MIN_MS,
         };
@@ -209,5 +209,12 @@ mod tests {
             outcome(LocalRetention { limits, is_space_short, ..one_hour(0, 6) }, &segments).0
         };
         assert_eq!([start(2, false), start(3, false), start(6, true), start(7, true)], [6, 0, 6, 0]);
+    }
+
+    #[test]
+    fn a_size_limit_of_zero_does_not_roll_a_trickle_before_the_minimum_age() {
+        let (segments, limits) = (log(&[&[(0, 0)]]), RetentionLimits { ms: None, bytes: Some(0) });
+        let rolls = |now| outcome(LocalRetention { limits, ..one_hour(now, 0) }, &segments).1;
+        assert_eq!([10_000, 299_999, 300_000].map(rolls), [false, false, true]);
     }
 }

@@ -16,7 +16,7 @@ use super::fixture::{END, checkpoint, crash_at_each_step, open, topic, verify, w
 async fn open_tiered(world: &World) -> Shard<SimDisk> {
     let shard = open(world).await;
     let tiered =
-        TieredSettings { local_retention_ms: None, local_retention_bytes: Some(0), copy_disabled: false };
+        TieredSettings { local_retention_ms: Some(0), local_retention_bytes: Some(0), copy_disabled: false };
     shard.update(key(0), TopicSettings { retention_bytes: Some(0), tiered: Some(tiered), ..topic() });
     shard
 }
