@@ -1,5 +1,8 @@
 //! Retention: advances the log start offset and deletes expired segments.
 
+use std::ops::Range;
+use std::rc::Rc;
+
 use base::io::{Disk, DiskResult, FileName};
 use base::{Bug, Now, Offset, PartitionKey, WallMs, planted};
 
@@ -214,5 +217,27 @@ impl<D: Disk> Retention<D> {
             self.env.disk.sync_dir(&FileName::core_dir(self.env.core)).await?;
         }
         self.env.disk.sync_dir(&dir).await
+    }
+
+    /// Logs the deletion of `offsets`. Repeats for the same topic and reason are logged at the debug level.
+    pub fn log_deletion(&self, key: PartitionKey, offsets: Range<Offset>, reason: &'static str, now: Now) {
+        if offsets.is_empty() {
+            return;
+        }
+
+        let topic = self.env.topic_name(key);
+        let (first_offset, last_offset) = (offsets.start.0, offsets.end.0 - 1);
+        if !self.deletion_log.borrow_mut().admit(Rc::clone(&topic), reason, now.mono) {
+            tracing::debug!(%topic, partition = %key, first_offset, last_offset, reason, "retention is deleting records");
+            return;
+        }
+
+        let limits = self
+            .table
+            .borrow()
+            .by_key(key)
+            .map(|p| (p.settings().retention_ms, p.settings().retention_bytes));
+        let (retention_ms, retention_bytes) = limits.unwrap_or_default();
+        tracing::info!(%topic, partition = %key, first_offset, last_offset, reason, retention_ms, retention_bytes, "retention is deleting records");
     }
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `state` | The `Retention` type and its settings |
 //! | `delete_records` | DeleteRecords: advances the log start offset at a client's request |
-//! | `deletion_log` | Logs which records retention deletes, and why |
+//! | `deletion_log` | Limits the log lines about deleted records |
 //! | `expire` | Retention: advances the log start offset and deletes expired segments |
 //! | `tiered` | Local retention of tiered topics, and the segments that await their upload |
 //! | `truncated` | Deletes the segments that a truncation failed to delete |
