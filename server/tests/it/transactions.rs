@@ -365,3 +365,33 @@ fn transaction_version_can_be_downgraded_and_upgraded() {
     assert_eq!(set(&mut client, 0, 1), ErrorCode::InvalidUpdateVersion);
     assert_eq!(set(&mut client, 2, 1), ErrorCode::None);
 }
+
+#[test]
+fn list_transactions_accepts_kafkas_patterns_up_to_a_length_limit() {
+    let broker = Broker::start(&[]);
+    let _producers = ["orders-a_1", "orders-é"].map(|name| Producer::begin_as(name, &broker, true));
+    let list = |pattern: &str| {
+        let request =
+            list_transactions::Request { transactional_id_pattern: Some(pattern), ..Default::default() };
+        let body = broker.client().call(2, &request);
+        let response = list_transactions::Response::decode(2, &mut Reader::new(&body)).unwrap();
+        let ids: Vec<&str> = response.transaction_states.iter().map(|t| &*t.transactional_id).collect();
+        (response.error_code, ids.join(" "))
+    };
+    until("all coordinators have loaded", || list("").0 == ErrorCode::None);
+
+    for (pattern, expected) in [
+        (r"orders-\w+", "orders-a_1"),
+        (r"[\w-]{1,64}", "orders-a_1"),
+        (r"\w+-.", "orders-é"),
+        ("orders", ""),
+    ] {
+        assert_eq!(list(pattern), (ErrorCode::None, expected.to_owned()), "{pattern}");
+    }
+    assert_eq!(list("(").0, ErrorCode::InvalidRegularExpression);
+
+    // This class compiles to one character, so only its length can be refused.
+    let of_length = |bytes: usize| format!("[{}]", "a".repeat(bytes - 2));
+    assert_eq!(list(&of_length(4096)).0, ErrorCode::None);
+    assert_eq!(list(&of_length(4097)).0, ErrorCode::InvalidRegularExpression);
+}

@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
+use auth::java_regex;
 use base::CoreId;
 use base::io::Runtime;
 use coordinator::txn::{Transaction, TxnState};
@@ -11,14 +13,19 @@ use regex::{Regex, RegexBuilder};
 use wire::ErrorCode;
 use wire::list_transactions::{Request, Response, TransactionState};
 
+use crate::node::core::Core;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
+/// The maximum length of a transactional ID pattern. Parsing can take thousands of times as much memory, before
+/// [`COMPILED_BYTES_MAX`] applies.
+const PATTERN_BYTES_MAX: usize = 4096;
+
 /// The size limit of a compiled transactional ID pattern, in bytes. Together with the length of the IDs, it bounds
 /// the matching time.
-const PATTERN_BYTES_MAX: usize = 32 << 10;
+const COMPILED_BYTES_MAX: usize = 128 << 10;
 
-/// The filters of one request.
+/// The filters of one request, except for its pattern.
 #[derive(Clone)]
 struct TransactionFilter {
     /// The valid states in the request's state filter.
@@ -28,16 +35,14 @@ struct TransactionFilter {
     producers: BTreeSet<i64>,
     /// Matches transactions that started before this time, in milliseconds since the Unix epoch.
     started_before_ms: Option<i64>,
-    pattern: Option<Regex>,
 }
 
 impl TransactionFilter {
-    fn matches(&self, id: &str, transaction: &Transaction) -> bool {
+    fn matches(&self, transaction: &Transaction) -> bool {
         let is_open = transaction.started_ms >= 0 && transaction.state != TxnState::Empty;
         (!self.has_state_filter || self.states.contains(&transaction.state))
             && (self.producers.is_empty() || self.producers.contains(&transaction.producer_id))
             && self.started_before_ms.is_none_or(|before| is_open && transaction.started_ms < before)
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     }
 }
 
@@ -50,27 +55,25 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let unknown: BTreeSet<&str> =
         request.state_filters.iter().copied().filter(|state| TxnState::from_name(state).is_none()).collect();
     let now_ms = call.core.now().wall.0;
-    let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    let compile_anchored =
-        |pattern: &str| RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(PATTERN_BYTES_MAX).build();
-    let Ok(pattern) = pattern.map(compile_anchored).transpose() else {
+
+    let Ok(pattern) = requested_pattern(call.core, &request).await else {
         let error_code = ErrorCode::InvalidRegularExpression;
         call.respond(&Response { error_code, ..Response::default() });
         return Ok(());
     };
+
     let filter = TransactionFilter {
         states: request.state_filters.iter().filter_map(|state| TxnState::from_name(state)).collect(),
         has_state_filter: !request.state_filters.is_empty(),
         producers: request.producer_id_filters.iter().copied().collect(),
         started_before_ms: (request.duration_filter >= 0)
             .then(|| now_ms.saturating_sub(request.duration_filter)),
-        pattern,
     };
     let (mut error_code, mut transaction_states) = (ErrorCode::None, Vec::new());
     for core in 0..call.core.node.cores {
         let filter = filter.clone();
-        let lookup = move |core: std::rc::Rc<crate::node::core::Core<R>>| async move {
-            core.transactions.transaction_list(|id, transaction| filter.matches(id, transaction))
+        let lookup = move |core: Rc<Core<R>>| async move {
+            core.transactions.transaction_list(|_, transaction| filter.matches(transaction))
         };
         let (list, is_loading) = call.core.call(CoreId(core), lookup).await;
         if is_loading {
@@ -85,11 +88,45 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     if error_code != ErrorCode::None {
         transaction_states.clear();
     }
+
     let permit = call.permit();
     transaction_states.retain(|state: &TransactionState<'_>| {
         permit.allows(Operation::Describe, ResourceType::TransactionalId, &state.transactional_id)
     });
+    if let Some(pattern) = pattern {
+        // Matching is the expensive filter, so it sees only authorized IDs and lets other clients run.
+        for state in std::mem::take(&mut transaction_states) {
+            let work = call.core.begin_work();
+            if pattern.is_match(&state.transactional_id) {
+                transaction_states.push(state);
+            }
+            call.core.end_work(work).await;
+        }
+    }
+
     let unknown_state_filters = unknown.into_iter().map(Cow::Borrowed).collect();
     call.respond(&Response { error_code, unknown_state_filters, transaction_states, ..Response::default() });
     Ok(())
+}
+
+/// A pattern is malformed or exceeds a limit.
+struct InvalidPattern;
+
+/// Compiles the request's pattern on a worker thread, because case-insensitive Unicode classes are slow to compile.
+async fn requested_pattern<R: Runtime>(
+    core: &Core<R>,
+    request: &Request<'_>,
+) -> Result<Option<Regex>, InvalidPattern> {
+    let pattern = match request.transactional_id_pattern {
+        None | Some("") => return Ok(None),
+        Some(pattern) if pattern.len() > PATTERN_BYTES_MAX => return Err(InvalidPattern),
+        Some(pattern) => pattern,
+    };
+
+    // The queue for large tasks does not delay the validation of ordinary batches.
+    let _reservation = core.offload.acquire(usize::MAX).await;
+    // As in Kafka, `\w` matches only ASCII, which keeps the automaton small, and `.` matches any character.
+    let anchored = format!("^(?:{})$", java_regex::translate(pattern));
+    let compile = move || RegexBuilder::new(&anchored).size_limit(COMPILED_BYTES_MAX).build();
+    core.runtime.run_offloaded(compile).await.map(Some).map_err(|_| InvalidPattern)
 }
