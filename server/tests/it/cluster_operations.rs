@@ -199,7 +199,7 @@ fn reassignment_to_the_same_broker_is_a_no_op_and_others_are_rejected() {
 fn reassignment_response_size_is_proportional_to_the_request() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
-    let name = "x".repeat(500_000);
+    let name = "x".repeat(32_767);
     let of = |partitions: usize| {
         let partition = alter_partition_reassignments::Partition { partition_index: 0, replicas: None };
         let partitions = vec![partition; partitions];

@@ -175,3 +175,24 @@ fn group_with_random_records_loads_and_eventually_serves_all_members() {
         assert_eq!(crew.iter().map(|mate| mate.owned.len()).sum::<usize>(), 4, "{seed}");
     }
 }
+
+#[test]
+fn stored_rack_id_above_the_request_limit_still_loads() {
+    // A member's value as commit 9a0f1ab stored it. The bytes are spelled out so that they cannot follow the encoder.
+    let rack = "r".repeat(4_000_000);
+    let fields: [&[u8]; 5] = [
+        b"\0\0\0",           // Version 0, and no instance ID.
+        b"\x81\x92\xf4\x01", // The rack ID's length plus one.
+        rack.as_bytes(),
+        b"\x07client\x0b/127.0.0.1\x02\x07orders",
+        b"\0\0\0\xea\x60\0\0", // No regex, a rebalance timeout of 60 s, no assignor and no tags.
+    ];
+    let stored = (member("a", &[]).0, Some(fields.concat()));
+
+    let (world, repaired) =
+        started_on(vec![epoch(2), stored, target("a", &[]), target_epoch(2), current("a", 2, 0, &[], &[])]);
+    assert!(repaired.is_empty());
+    let group = world.coordinator.describe_consumer(GROUP).expect("the group has loaded");
+    assert_eq!(group.members[0].rack.as_ref().map(String::len), Some(rack.len()));
+    assert_eq!(group.members[0].client_id, "client");
+}

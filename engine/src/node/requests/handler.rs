@@ -103,7 +103,7 @@ impl<R: Runtime> RequestHandler<R> {
                 .await
                 .map(|()| FrameOutcome::Accepted);
         }
-        let mut body = Reader::new(frame);
+        let mut body = Reader::for_request(frame);
         let header = RequestHeader::decode(&mut body)?;
         if session.login.is_some() {
             auth_gate::check(session, header.api_key, core.monotonic())?;

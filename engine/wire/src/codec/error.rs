@@ -1,5 +1,6 @@
 //! Errors in decoding a message.
 
+use super::{REQUEST_ITEMS_MAX, REQUEST_STRING_BYTES_MAX};
 use crate::ApiKey;
 
 /// An error in decoding a message. Positions are relative to the start of the [`Reader`](super::Reader)'s input.
@@ -39,6 +40,20 @@ pub enum DecodeError {
         count: u32,
         /// The maximum number of elements.
         max: u32,
+    },
+    /// A client request has more than [`REQUEST_ITEMS_MAX`] items.
+    #[error("array at byte {at} takes the request above {max} items; split the request", max = REQUEST_ITEMS_MAX)]
+    TooManyItems {
+        /// The input position after the element count.
+        at: usize,
+    },
+    /// A string in a client request is longer than [`REQUEST_STRING_BYTES_MAX`].
+    #[error("string at byte {at} has {length} bytes, but at most {max} are allowed", max = REQUEST_STRING_BYTES_MAX)]
+    StringTooLong {
+        /// The position of the string.
+        at: usize,
+        /// The declared length in bytes.
+        length: usize,
     },
     /// A string, byte array or array declares a length below -1.
     #[error("invalid length {length} at byte {at}")]

@@ -13,7 +13,8 @@
 //! | tags   | absent              | uvarint count, then (uvarint tag, uvarint size, bytes) ascending |
 //!
 //! The decoder accepts a count or length only if the remaining input could hold that many elements or bytes.
-//! Arrays are limited to [`ARRAY_MAX`] elements, and structs to [`TAGS_MAX`] tags.
+//! Arrays are limited to [`ARRAY_MAX`] elements, and structs to [`TAGS_MAX`] tags. Client requests have
+//! stricter limits: see [`Reader::for_request`].
 
 mod error;
 #[macro_use]
@@ -41,6 +42,16 @@ pub const ARRAY_MAX: u32 = 1_000_000;
 pub const ELEMENTS_MAX: u32 = 4_000_000;
 /// The maximum number of tagged fields in one struct, as in Kafka 4.4.
 pub const TAGS_MAX: u32 = 10_000;
+
+/// The maximum length of a string in a client request, as in Kafka.
+pub const REQUEST_STRING_BYTES_MAX: usize = 32_767;
+
+/// The maximum number of items in a client request, which is about the partition count of a large Kafka cluster. The
+/// result for each item can take several hundred bytes.
+///
+/// A request is one item, and each array adds its elements after the first. A list of topics with their partitions
+/// therefore has one item per partition or empty topic.
+pub const REQUEST_ITEMS_MAX: u32 = 200_000;
 
 /// The encoding of a message: its version, and whether that version is flexible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,15 +4,20 @@ use std::borrow::Cow;
 
 use uuid::Uuid;
 
-use super::{ARRAY_MAX, DecodeError, ELEMENTS_MAX, Shape, TAGS_MAX};
+use super::{
+    ARRAY_MAX, DecodeError, ELEMENTS_MAX, REQUEST_ITEMS_MAX, REQUEST_STRING_BYTES_MAX, Shape, TAGS_MAX,
+};
 
 /// A cursor over one frame. Positions are relative to the start of the frame.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     frame: &'a [u8],
     at: usize,
-    /// The total number of elements that the frame's remaining arrays may still declare.
+    /// The total number of elements that the frame's remaining arrays may still declare. In a request, the first
+    /// element of each array does not count.
     elements_left: u32,
+    /// Whether the limits for client requests apply.
+    is_request: bool,
 }
 
 macro_rules! fixed {
@@ -29,7 +34,13 @@ macro_rules! fixed {
 impl<'a> Reader<'a> {
     /// Creates a reader at the start of `frame`, which excludes the four-byte size prefix.
     pub fn new(frame: &'a [u8]) -> Self {
-        Self { frame, at: 0, elements_left: ELEMENTS_MAX }
+        Self { frame, at: 0, elements_left: ELEMENTS_MAX, is_request: false }
+    }
+
+    /// Creates a reader for a client's request, which enforces [`REQUEST_STRING_BYTES_MAX`] and [`REQUEST_ITEMS_MAX`].
+    /// Responses and stored records may exceed both, so they need [`Reader::new`].
+    pub fn for_request(frame: &'a [u8]) -> Self {
+        Self { frame, at: 0, elements_left: REQUEST_ITEMS_MAX - 1, is_request: true }
     }
 
     /// Returns the position of the next byte.
@@ -117,7 +128,11 @@ impl<'a> Reader<'a> {
     #[inline]
     fn string_bytes(&mut self, shape: Shape) -> Result<Option<&'a [u8]>, DecodeError> {
         let length = if shape.flexible { self.compact_length()? } else { self.length(i16::into, Self::i16)? };
-        length.map(|n| self.take(n)).transpose()
+        let Some(length) = length else { return Ok(None) };
+        if length > REQUEST_STRING_BYTES_MAX && self.is_request {
+            return Err(DecodeError::StringTooLong { at: self.at, length });
+        }
+        self.take(length).map(Some)
     }
 
     /// Reads a nullable byte array.
@@ -136,10 +151,19 @@ impl<'a> Reader<'a> {
         // The cast is lossless, because both the classic and the compact length encoding fit in 32 bits.
         let count = count as u32;
         self.check_count(count, size_min, ARRAY_MAX)?;
-        let left = self.elements_left.checked_sub(count);
-        self.elements_left =
-            left.ok_or(DecodeError::CountMax { at: self.at, count, max: self.elements_left })?;
+
+        let left = self.elements_left.checked_sub(count.saturating_sub(u32::from(self.is_request)));
+        self.elements_left = left.ok_or_else(|| self.too_many_elements(count))?;
         Ok(Some(count))
+    }
+
+    #[cold]
+    fn too_many_elements(&self, count: u32) -> DecodeError {
+        if self.is_request {
+            DecodeError::TooManyItems { at: self.at }
+        } else {
+            DecodeError::CountMax { at: self.at, count, max: self.elements_left }
+        }
     }
 
     fn check_count(&self, count: u32, size_min: usize, max: u32) -> Result<(), DecodeError> {
@@ -200,6 +224,9 @@ impl<'a> Reader<'a> {
             let mut value = Reader { frame: &self.frame[..self.at], at, ..*self };
             if known(tag, &mut value)? && !value.is_empty() {
                 return Err(DecodeError::TagSize { at, tag, size, used: value.at - at });
+            }
+            if self.is_request {
+                self.elements_left = value.elements_left;
             }
         }
         Ok(())

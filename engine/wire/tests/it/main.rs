@@ -3,4 +3,5 @@
 mod common;
 mod golden;
 mod oracle;
+mod request_limits;
 mod splices;

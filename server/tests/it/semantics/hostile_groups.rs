@@ -30,20 +30,21 @@ fn empty_or_oversized_group_ids_are_rejected() {
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);
     ready(&mut client, "g");
-    let endless = "g".repeat(40_000);
-    for group in ["", &endless] {
-        ready(&mut client, group);
-        // Only flexible versions can encode a string this long.
-        let join = Join { version: 6, ..Join::default() };
-        let who = TestGroupMember { member: "m".to_owned(), generation: 1, ..TestGroupMember::new(group) };
-        assert_eq!(TestGroupMember::new(group).join(&mut client, join).error, ErrorCode::InvalidGroupId);
-        // The oversized ID never created a group, so the member is unknown.
-        let expected = if group.is_empty() { ErrorCode::InvalidGroupId } else { ErrorCode::UnknownMemberId };
-        assert_eq!(who.heartbeat(&mut client), expected);
-        assert_eq!(who.sync(&mut client, &[]).0, expected);
-        assert_eq!(who.leave(&mut client), expected);
-    }
-    assert_eq!(TestGroupMember::new(&endless).commit(&mut client, 1, None), ErrorCode::InvalidGroupId);
+    ready(&mut client, "");
+    // Only flexible versions can encode an oversized string.
+    let join = || Join { version: 6, ..Join::default() };
+
+    let who = TestGroupMember { member: "m".to_owned(), generation: 1, ..TestGroupMember::new("") };
+    assert_eq!(TestGroupMember::new("").join(&mut client, join()).error, ErrorCode::InvalidGroupId);
+    assert_eq!(who.heartbeat(&mut client), ErrorCode::InvalidGroupId);
+    assert_eq!(who.sync(&mut client, &[]).0, ErrorCode::InvalidGroupId);
+    assert_eq!(who.leave(&mut client), ErrorCode::InvalidGroupId);
+
+    let (oversized, mut joining, mut committing) = ("g".repeat(32_768), broker.client(), broker.client());
+    TestGroupMember::new(&oversized).send_join(&mut joining, join());
+    committing.send(8, &offset_commit::Request { group_id: &oversized, ..Default::default() });
+    assert!(joining.is_closed() && committing.is_closed());
+
     // Kafka accepts offset commits for the empty group ID, for legacy consumers.
     assert_eq!(TestGroupMember::new("").commit(&mut client, 1, None), ErrorCode::None);
     is_alive(&broker);
@@ -55,7 +56,7 @@ fn oversized_offset_metadata_fails_only_its_own_partition() {
     let mut client = broker.client();
     client.create_topic("t", 2, &[]);
     ready(&mut client, "g");
-    let (fits, exceeds, far) = ("x".repeat(100), "x".repeat(101), "x".repeat(500_000));
+    let (fits, exceeds, far) = ("x".repeat(100), "x".repeat(101), "x".repeat(32_767));
     let commit = |client: &mut Client, texts: [&str; 2]| -> Vec<ErrorCode> {
         let partitions = texts.iter().zip(0..).map(|(text, partition_index)| offset_commit::Partition {
             partition_index,

@@ -25,7 +25,7 @@ pub(crate) fn error_response<R: Runtime>(
     len: usize,
     out: &Outbox<RecordBytes<R>>,
 ) -> Option<Reply<RecordBytes<R>>> {
-    let mut r = Reader::new(start);
+    let mut r = Reader::for_request(start);
     let header = RequestHeader::decode(&mut r).ok()?;
     let version = header.api_version;
     if header.api_key != ApiKey::Produce {
