@@ -23,7 +23,6 @@ use crate::node::view::ListenerView;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(request.topics.iter().map(|t| t.partitions.len()))?;
     let authorized = call.permit().cluster(Operation::Alter).map_err(errors::authorization_failure);
     let outcomes = match authorized {
         Err(_) => vec![authorized.clone(); request.topics.iter().map(|t| t.partitions.len()).sum()],

@@ -18,9 +18,6 @@ use crate::node::requests::common::partition_lookup;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(
-        request.dirs.iter().flat_map(|dir| &dir.topics).map(|t| t.partitions.len()),
-    )?;
     let (catalog, node) = (call.core.catalog(), &call.core.node);
     let permitted = call.permit().cluster(Operation::Alter);
     let (mut results, mut moves) = (Vec::new(), Vec::new());

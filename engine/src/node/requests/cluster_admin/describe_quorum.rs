@@ -21,7 +21,6 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(request.topics.iter().map(|t| t.partitions.len()))?;
     if let Err(code) = call.permit().cluster(Operation::Describe) {
         call.respond(&Response { error_code: code, ..Response::default() });
         return Ok(());

@@ -28,7 +28,6 @@ const UNCLEAN: i8 = 1;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(request.topic_partitions.iter().flatten().map(|t| t.partitions.len()))?;
     if let Err(code) = call.permit().cluster(Operation::Alter) {
         // Version 0 has no top-level error code, so each partition carries the error too.
         let denied = |&partition_id| PartitionResult { partition_id, error_code: code, error_message: None };

@@ -21,7 +21,6 @@ const UPGRADE: i8 = 1;
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(request.feature_updates.iter().map(|_| 1))?;
     if let Err(code) = call.permit().cluster(Operation::Alter) {
         let (error_code, error_message) = error_fields(Err(errors::authorization_failure(code)));
         call.respond(&Response { error_code, error_message, ..Response::default() });

@@ -17,7 +17,6 @@ type QuotaChange = (QuotaEntity, Vec<(String, Option<f64>)>);
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let mut request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(request.entries.iter().map(|e| e.entity.len() + e.ops.len()))?;
     let permit = call.permit();
     let authorized = permit.cluster(Operation::AlterConfigs);
     // An entity that appears more than once gets a single result, which is an error.

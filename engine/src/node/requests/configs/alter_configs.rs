@@ -16,7 +16,6 @@ use crate::node::requests::common::call::{ApiCall, RequestError};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(request.resources.iter().map(|r| r.configs.len()))?;
     let node = &call.core.node;
     let permit = call.permit();
     let requested = request.resources.iter().map(|r| {

@@ -17,7 +17,6 @@ use super::config_resource::{authorize, check_broker, unsupported};
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::errors::ApiError;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 /// Once the settings in a response use this much memory, the remaining resources get an error. This fits more than
@@ -29,7 +28,6 @@ const CACHE_ENTRIES_MAX: usize = 64;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.resources.len())?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let mut describer =
         ConfigDescriber { core: call.core, catalog: &catalog, request: &request, cache: BTreeMap::new() };

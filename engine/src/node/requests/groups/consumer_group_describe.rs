@@ -14,7 +14,6 @@ use super::consumer_group_heartbeat::by_topic;
 use super::group;
 use super::group::GroupResponseBudget;
 use crate::node::catalog::Catalog;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::operations;
 
@@ -26,7 +25,6 @@ const CONSUMER: i8 = 1;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.group_ids.len())?;
     let permit = call.permit();
     let mut groups = Vec::with_capacity(request.group_ids.len());
     let mut budget = GroupResponseBudget::default();

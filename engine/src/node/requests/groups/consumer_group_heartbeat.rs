@@ -13,15 +13,11 @@ use wire::consumer_group_heartbeat::{Assignment, Request, Response, TopicPartiti
 
 use super::group;
 use crate::node::errors;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    let names = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
-    let owned: usize = request.topic_partitions.iter().flatten().map(|t| t.partitions.len()).sum();
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, names + owned)?;
     let permit = call.permit();
     let topic_checks =
         request.subscribed_topic_names.iter().flatten().map(|n| permit.topic(Operation::Describe, n));

@@ -10,12 +10,10 @@ use wire::delete_groups::{GroupResult, Request, Response};
 
 use super::group;
 use crate::node::errors;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.groups_names.len())?;
     let mut results = Vec::with_capacity(request.groups_names.len());
     let permit = call.permit();
     // Skip duplicates, because a second deletion would report the group as not found.

@@ -10,14 +10,12 @@ use wire::describe_groups::{DescribedGroup, DescribedMember, Request, Response};
 
 use super::group;
 use super::group::GroupResponseBudget;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::operations;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.groups.len())?;
     let permit = call.permit();
     let mut groups = Vec::with_capacity(request.groups.len());
     let mut budget = GroupResponseBudget::default();

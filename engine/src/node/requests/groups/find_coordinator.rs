@@ -9,7 +9,6 @@ use wire::find_coordinator::{Coordinator, KEY_GROUP, KEY_SHARE, KEY_TRANSACTION,
 
 use super::group;
 use crate::node::catalog::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 use crate::node::requests::common::internal_topics;
 use crate::node::requests::common::permit::Permit;
@@ -21,7 +20,6 @@ const NO_NODE: i32 = -1;
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.coordinator_keys.len())?;
     let keys = if version >= 4 { &request.coordinator_keys[..] } else { std::slice::from_ref(&request.key) };
     let (permit, mut pacer) = (call.permit(), RequestPacer::begin(call.core));
     let (mut coordinators, mut topic_created) = (Vec::with_capacity(keys.len()), None);

@@ -12,13 +12,11 @@ use wire::join_group::{Member, Request, Response};
 
 use super::group;
 use crate::node::errors;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.protocols.len())?;
     let member = request.member_id.to_owned();
     let session = millis(request.session_timeout_ms);
     let command = JoinGroupRequest {

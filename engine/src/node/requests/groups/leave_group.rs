@@ -10,13 +10,11 @@ use wire::leave_group::{MemberResult, Request, Response};
 
 use super::group;
 use crate::node::errors;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.members.len())?;
     let members = if version <= 2 {
         vec![LeavingMember { member: request.member_id.to_owned(), instance: None }]
     } else {

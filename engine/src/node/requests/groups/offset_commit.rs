@@ -12,14 +12,12 @@ use wire::offset_commit::{PartitionResult, Request, Response, Topic, TopicResult
 use super::group;
 use crate::node::catalog::Catalog;
 use crate::node::errors;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     let items = request.topics.iter().map(|t| t.partitions.len()).sum();
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, items)?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let group_denied = permit.group(Operation::Read, request.group_id).err();
     let mut offsets = Vec::with_capacity(items);

@@ -15,7 +15,6 @@ use crate::node::requests::common::call::{ApiCall, RequestError};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(request.topics.iter().map(|t| t.partitions.len()))?;
     let (permit, catalog) = (call.permit(), call.core.catalog());
     let (mut partitions, mut early_errors) = (Vec::new(), Vec::new());
     for topic in &request.topics {

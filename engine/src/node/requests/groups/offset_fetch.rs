@@ -18,7 +18,6 @@ use wire::offset_fetch::{
 use super::group;
 use super::group::{CoordinatorLocation, GroupResponseBudget};
 use crate::node::errors;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 /// The first version with a top-level error code. In earlier versions each partition carries the error.
@@ -35,9 +34,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     if version >= 8 {
-        RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.groups.len())?;
-        let requested = request.groups.iter().flat_map(|g| g.topics.iter().flatten());
-        RequestError::check_count(ITEMS_PER_REQUEST_MAX, requested.map(|t| t.partition_indexes.len()).sum())?;
         let mut groups = Vec::with_capacity(request.groups.len());
         let mut budget = GroupResponseBudget::default();
         for group in &request.groups {
@@ -50,7 +46,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                 groups.push(GroupResult { group_id, error_code, ..GroupResult::default() });
                 continue;
             }
-            let result = fetch_group(&call, group, version, request.require_stable).await?;
+            let result = fetch_group(&call, group, version, request.require_stable).await;
             budget.bytes += memory_bytes(&result);
             groups.push(result);
         }
@@ -65,7 +61,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         };
         topics.iter().map(requested).collect()
     });
-    let (topics, code) = offsets(&call, request.group_id, (None, -1), requested).await?;
+    let (topics, code) = offsets(&call, request.group_id, (None, -1), requested).await;
     let partition_code = if version < VERSION_WITH_ERROR { code } else { ErrorCode::None };
     let stable = request.require_stable;
     let permit = call.permit();
@@ -110,7 +106,7 @@ async fn fetch_group<R: Runtime>(
     group: &Group<'_>,
     version: i16,
     require_stable: bool,
-) -> Result<GroupResult<'static>, RequestError> {
+) -> GroupResult<'static> {
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let requested = group.topics.as_ref().map(|topics| {
         let requested = |t: &wire::offset_fetch::GroupTopic<'_>| RequestedTopic {
@@ -124,7 +120,7 @@ async fn fetch_group<R: Runtime>(
         topics.iter().map(requested).collect()
     });
     let (topics, error_code) =
-        offsets(call, group.group_id, (group.member_id, group.member_epoch), requested).await?;
+        offsets(call, group.group_id, (group.member_id, group.member_epoch), requested).await;
     let topics = topics.into_iter().filter_map(|(requested, fetched)| {
         let known = requested.name.is_some();
         let denied = requested.name.as_ref().and_then(|name| permit.topic(Operation::Describe, name).err());
@@ -150,7 +146,7 @@ async fn fetch_group<R: Runtime>(
             topic_id: id,
         })
     });
-    Ok(GroupResult { group_id: Cow::Owned(group.group_id.to_owned()), topics: topics.collect(), error_code })
+    GroupResult { group_id: Cow::Owned(group.group_id.to_owned()), topics: topics.collect(), error_code }
 }
 
 /// Keeps only the first occurrence of each partition, so that duplicates cannot inflate the response.
@@ -169,7 +165,7 @@ async fn offsets<R: Runtime>(
     group: &str,
     member: (Option<&str>, i32),
     requested: Option<Vec<RequestedTopic>>,
-) -> Result<(Vec<(RequestedTopic, Vec<FetchedOffsets>)>, ErrorCode), RequestError> {
+) -> (Vec<(RequestedTopic, Vec<FetchedOffsets>)>, ErrorCode) {
     let permit = call.permit();
     if let Err(code) = permit.group(Operation::Describe, group) {
         // Up to version 1, the error code is reported for each partition.
@@ -184,10 +180,8 @@ async fn offsets<R: Runtime>(
             (a, fetched)
         };
         let is_old = call.version() < VERSION_WITH_ERROR;
-        return Ok((requested.into_iter().flatten().filter(|_| is_old).map(none).collect(), code));
+        return (requested.into_iter().flatten().filter(|_| is_old).map(none).collect(), code);
     }
-    let items = requested.iter().flatten().map(|a| a.partitions.len()).sum();
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, items)?;
     let requested = requested.map(dedup_partitions);
     let keys: Option<Vec<(String, i32)>> = requested.as_ref().map(|list| {
         let keys = list.iter().flat_map(|a| {
@@ -215,7 +209,7 @@ async fn offsets<R: Runtime>(
     if code != ErrorCode::None && call.version() >= VERSION_WITH_ERROR {
         // On an error, omit the partitions. Clients would take their offset of -1 to mean "never committed" and skip
         // unread records.
-        return Ok((Vec::new(), code));
+        return (Vec::new(), code);
     }
     let mut fetched = fetched.into_iter().peekable();
     let mut topics = Vec::new();
@@ -250,7 +244,7 @@ async fn offsets<R: Runtime>(
             }
         }
     }
-    Ok((topics, code))
+    (topics, code)
 }
 
 /// Like [`offset_fields`], but returns no offset if the client may not describe the topic.

@@ -7,7 +7,6 @@ use wire::streams_group_describe::{DescribedGroup, Request, Response};
 
 use super::group::{GroupResponseBudget, inspect_coordinator};
 use crate::node::errors;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::operations;
 use crate::node::requests::common::permit::Permit;
@@ -18,7 +17,6 @@ const DESCRIPTION_NOT_STORED: i8 = 1;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.group_ids.len())?;
     let permit = call.permit();
     let (mut groups, mut budget) = (Vec::new(), GroupResponseBudget::default());
     for &name in &request.group_ids {

@@ -18,7 +18,6 @@ use wire::streams_group_heartbeat::{Request, Response, TopicInfo};
 use super::group;
 use crate::node::catalog::INTERNAL_TOPICS;
 use crate::node::errors;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::permit::Permit;
@@ -29,7 +28,6 @@ type HeartbeatError = (ErrorCode, String);
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, item_count(&request))?;
     let response = heartbeat(&mut call, &request).await.unwrap_or_else(|(error_code, text)| Response {
         error_code,
         error_message: (!text.is_empty()).then_some(Cow::Owned(text)),
@@ -65,17 +63,6 @@ async fn heartbeat<R: Runtime>(
         status.status_detail = format!("{} Creation failed: {failure:.1000}", status.status_detail).into();
     }
     Ok(body)
-}
-
-fn item_count(request: &Request<'_>) -> usize {
-    let tasks = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks]
-        .into_iter()
-        .flatten()
-        .flatten();
-    let offsets = request.task_offsets.iter().chain(&request.task_end_offsets);
-    tasks.map(|ids| 1 + ids.partitions.len()).chain(offsets.map(Vec::len)).sum::<usize>()
-        + request.client_tags.as_ref().map_or(0, Vec::len)
-        + topic_names(request).count()
 }
 
 fn topic_names<'a>(request: &'a Request<'a>) -> impl Iterator<Item = &'a str> {

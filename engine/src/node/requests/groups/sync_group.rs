@@ -11,7 +11,6 @@ use wire::sync_group::{Request, Response};
 
 use super::group;
 use crate::node::errors;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 /// The first version that must name the protocol type and the protocol (KIP-559).
@@ -19,7 +18,6 @@ const VERSION_WITH_PROTOCOL: i16 = 5;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.assignments.len())?;
     let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
     if call.version() >= VERSION_WITH_PROTOCOL && !names_protocol {
         call.respond(&Response { error_code: ErrorCode::InconsistentGroupProtocol, ..Response::default() });

@@ -27,7 +27,6 @@ type CoreDeletions = (Vec<DeleteRecords>, Vec<(usize, usize)>);
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(request.topics.iter().map(|t| t.partitions.len()))?;
     let timeout = Duration::from_millis(request.timeout_ms.max(0).unsigned_abs().into());
     let (catalog, permit) = (call.core.catalog(), call.permit());
     // If a partition is listed more than once, only its last offset is applied, as in Kafka.

@@ -24,7 +24,6 @@ const REMOTE_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(request.topics.iter().map(|t| t.partitions.len()))?;
     if request.replica_id >= 0 {
         return Err(RequestError::FromReplica);
     }

@@ -64,7 +64,6 @@ fn upsertion(new: &Upsertion<'_>) -> Result<CredentialChange, ApiError> {
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts([request.deletions.len(), request.upsertions.len()].into_iter())?;
     let permit = call.permit();
     let authorized = permit.cluster(Operation::Alter);
     // The changes for one user are applied atomically.

@@ -8,7 +8,6 @@ use wire::create_acls::{CreationResult, Request, Response};
 use super::acl::parse_creation;
 use super::describe_acls::NO_AUTHORIZER;
 use crate::node::errors::{ApiError, authorization_failure, error_fields, from_control_error};
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
@@ -18,7 +17,6 @@ const ACLS_MAX: usize = 200_000;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.creations.len())?;
     let permit = call.permit();
     let authorized = match call.core.catalog().authorizer() {
         None => Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())),

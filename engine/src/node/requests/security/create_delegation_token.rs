@@ -10,13 +10,11 @@ use wire::create_delegation_token::{Request, Response};
 
 use super::delegation::{check_token_access, split_principal, token_error_code};
 use crate::node::errors::from_control_error;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.renewers.len())?;
     let requester = call.session.caller.principal.to_string();
     let spec = NewTokenRequest {
         id: call.core.runtime.random_id().simple().to_string(),

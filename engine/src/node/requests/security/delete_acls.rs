@@ -11,7 +11,6 @@ use wire::delete_acls::{FilterResult, MatchingAcl, Request, Response};
 use super::acl::{AclFilter, permission};
 use super::describe_acls::NO_AUTHORIZER;
 use crate::node::errors::{ApiError, authorization_failure, from_control_error};
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
@@ -24,7 +23,6 @@ const COMPARISONS_MAX: usize = 20_000_000;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.filters.len())?;
     let permit = call.permit();
     let authorized = match call.core.catalog().authorizer() {
         None => Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())),

@@ -9,12 +9,10 @@ use metadata::{DelegationToken, Operation, ResourceType};
 use wire::describe_delegation_token::{Renewer, Request, Response, Token};
 
 use super::delegation::{check_token_access, split_principal};
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.owners.as_ref().map_or(0, Vec::len))?;
     let settings = match check_token_access(&call) {
         Ok(settings) => settings,
         Err(error_code) => {

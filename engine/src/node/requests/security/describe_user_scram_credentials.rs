@@ -10,12 +10,10 @@ use wire::ErrorCode;
 use wire::describe_user_scram_credentials::{CredentialInfo, Request, Response, UserResult};
 
 use crate::node::errors::{authorization_failure, error_fields};
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.users.as_ref().map_or(0, Vec::len))?;
     if let Err(code) = call.permit().cluster(Operation::Describe) {
         let (error_code, error_message) = error_fields(Err(authorization_failure(code)));
         call.respond(&Response { error_code, error_message, ..Response::default() });

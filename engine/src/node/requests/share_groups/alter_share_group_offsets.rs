@@ -11,7 +11,6 @@ use wire::alter_share_group_offsets::{
     Request, RequestPartition, RequestTopic, Response, ResponsePartition, ResponseTopic,
 };
 
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::permit::Permit;
 use crate::node::requests::groups::group;
@@ -19,10 +18,6 @@ use crate::node::requests::groups::group::GroupFailure;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(
-        ITEMS_PER_REQUEST_MAX,
-        request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum(),
-    )?;
     let response = match alter(&call, &request).await {
         Ok(responses) => Response { responses, ..Response::default() },
         Err(GroupFailure { error_code, error_message }) => {

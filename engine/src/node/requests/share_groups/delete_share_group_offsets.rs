@@ -6,14 +6,12 @@ use metadata::Operation;
 use wire::ErrorCode;
 use wire::delete_share_group_offsets::{Request, Response, ResponseTopic};
 
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::groups::group;
 use crate::node::requests::groups::group::GroupFailure;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
     let response = match delete(&call, &request).await {
         Ok(responses) => Response { responses, ..Response::default() },
         Err(GroupFailure { error_code, error_message }) => {

@@ -11,7 +11,6 @@ use wire::describe_share_group_offsets::{
     Request, RequestGroup, RequestTopic, Response, ResponseGroup, ResponsePartition, ResponseTopic,
 };
 
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::permit::Permit;
 use crate::node::requests::groups::group;
@@ -19,9 +18,6 @@ use crate::node::requests::groups::group::GroupResponseBudget;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    let topics = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
-    let items = request.groups.len() + topics.map(|topic| 1 + topic.partitions.len()).sum::<usize>();
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, items)?;
     let (mut groups, mut budget) = (Vec::new(), GroupResponseBudget::default());
     for group in &request.groups {
         if !budget.insert(group.group_id) {

@@ -8,7 +8,6 @@ use metadata::{Image, Operation, ResourceType};
 use wire::ErrorCode;
 use wire::share_group_describe::{Assignment, DescribedGroup, Member, Request, Response, TopicPartitions};
 
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::operations;
 use crate::node::requests::groups::consumer_group_heartbeat::by_topic;
@@ -17,7 +16,6 @@ use crate::node::requests::groups::group::{GroupFailure, GroupResponseBudget};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.group_ids.len())?;
     let (mut groups, mut budget) = (Vec::new(), GroupResponseBudget::default());
     for &name in &request.group_ids {
         if !budget.insert(name) {

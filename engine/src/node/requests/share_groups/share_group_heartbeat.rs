@@ -7,7 +7,6 @@ use coordinator::group::{ConsumerHeartbeatResponse, GroupRequest, GroupResponse,
 use metadata::Operation;
 use wire::share_group_heartbeat::{Assignment, Request, Response};
 
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::groups::consumer_group_heartbeat::{by_topic, topic_partitions};
 use crate::node::requests::groups::group;
@@ -15,10 +14,6 @@ use crate::node::requests::groups::group::GroupFailure;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(
-        ITEMS_PER_REQUEST_MAX,
-        request.subscribed_topic_names.as_ref().map_or(0, Vec::len),
-    )?;
     let response = match heartbeat(&call, &request).await {
         Ok(result) => Response {
             member_id: Some(Cow::Owned(result.member)),

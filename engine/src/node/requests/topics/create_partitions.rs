@@ -12,13 +12,12 @@ use wire::create_partitions::{Request, Response, Topic, TopicResult};
 use crate::node::catalog::INTERNAL_TOPICS;
 use crate::node::errors;
 use crate::node::errors::{ApiError, error_fields};
-use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
+use crate::node::limits::TOPICS_PER_REQUEST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
     let permit = call.permit();
     let denied: Vec<Option<ApiError>> = request
         .topics

@@ -16,14 +16,13 @@ use wire::create_topics::{Request, Response, Topic, TopicConfigResult, TopicResu
 
 use crate::node::core::Core;
 use crate::node::errors;
-use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
+use crate::node::limits::TOPICS_PER_REQUEST_MAX;
 use crate::node::quorum::error::ControlError;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
     let permit = call.permit();
     let can_create_any = permit.allows(Operation::Create, ResourceType::Cluster, CLUSTER_NAME);
     let denial = |topic: &Topic<'_>| {

@@ -14,7 +14,7 @@ use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::error_versions::error_for_version;
 use crate::node::errors;
-use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
+use crate::node::limits::TOPICS_PER_REQUEST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::permit::Permit;
@@ -25,7 +25,6 @@ const VERSION_WITH_IDS: i16 = 6;
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.topics.len().max(request.topic_names.len()))?;
     let mut responses = Vec::new();
     let mut deletions = Vec::with_capacity(request.topics.len().max(request.topic_names.len()));
     if version >= VERSION_WITH_IDS {

@@ -10,7 +10,6 @@ use wire::ErrorCode;
 use wire::describe_topic_partitions::{Cursor, Partition, Request, Response, Topic};
 
 use crate::node::catalog::{Catalog, TopicEntry};
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::operations;
 use crate::node::view::ListenerView;
@@ -20,7 +19,6 @@ const PAGE_MAX: usize = 2000;
 
 pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let mut names: Vec<&str> = if request.topics.is_empty() {
         let is_visible = |name: &&str| permit.allows(Operation::Describe, ResourceType::Topic, name);

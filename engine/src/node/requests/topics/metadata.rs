@@ -15,7 +15,7 @@ use super::create_topics::create;
 use crate::node::catalog::{Catalog, INTERNAL_TOPICS, TopicEntry};
 use crate::node::error_versions::error_for_version;
 use crate::node::errors;
-use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
+use crate::node::limits::TOPICS_PER_REQUEST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 use crate::node::requests::common::operations;
@@ -40,7 +40,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         Some(topics) => Some(topics.as_slice()),
         None => None,
     };
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, listed.map_or(0, <[_]>::len))?;
     let has_unsupported_ids = version < VERSION_WITH_IDS
         && listed.is_some_and(|n| n.iter().any(|t| t.name.is_none() || !t.topic_id.is_nil()));
     let requested = listed.map(unique_topics);

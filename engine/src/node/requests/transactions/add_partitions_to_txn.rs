@@ -26,8 +26,6 @@ const VERSION_WITH_EPOCH_BUMP: i16 = 5;
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    let topics = request.transactions.iter().flat_map(|t| &t.topics).chain(&request.v3_and_below_topics);
-    RequestError::check_item_counts(topics.map(|topic| topic.partitions.len()))?;
     if version >= VERSION_FOR_BROKERS {
         if let Err(error_code) = call.permit().cluster(Operation::ClusterAction) {
             call.respond(&Response { error_code, ..Response::default() });

@@ -18,7 +18,6 @@ use crate::node::requests::common::partition_lookup;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(request.topics.iter().map(|t| t.partition_indexes.len()))?;
     let core = call.core.clone();
     let (catalog, permit) = (core.catalog(), call.permit());
     let mut remaining = PRODUCERS_PER_RESPONSE_MAX;

@@ -10,12 +10,10 @@ use wire::describe_transactions::{Request, Response, Topic, TransactionState};
 
 use crate::node::catalog::TRANSACTIONS_TOPIC;
 use crate::node::errors;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.transactional_ids.len())?;
     let (mut transaction_states, mut pacer, permit) =
         (Vec::new(), RequestPacer::begin(call.core), call.permit());
     for &id in &request.transactional_ids {

@@ -14,7 +14,6 @@ use wire::ErrorCode;
 use wire::list_transactions::{Request, Response, TransactionState};
 
 use crate::node::core::Core;
-use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
 /// The maximum length of a transactional ID pattern. Parsing can take thousands of times as much memory, before
@@ -48,10 +47,6 @@ impl TransactionFilter {
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    RequestError::check_count(
-        ITEMS_PER_REQUEST_MAX,
-        request.state_filters.len() + request.producer_id_filters.len(),
-    )?;
     let unknown: BTreeSet<&str> =
         request.state_filters.iter().copied().filter(|state| TxnState::from_name(state).is_none()).collect();
     let now_ms = call.core.now().wall.0;

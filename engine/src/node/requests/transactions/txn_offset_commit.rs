@@ -33,7 +33,6 @@ const VERSION_WITH_IMPLICIT_ADD: i16 = 5;
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    RequestError::check_item_counts(request.topics.iter().map(|topic| topic.partitions.len()))?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let denied = permit
         .transactional_id(Operation::Write, request.transactional_id)

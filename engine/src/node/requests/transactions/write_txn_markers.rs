@@ -17,8 +17,6 @@ use crate::node::requests::common::partition_lookup;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    let topics = request.markers.iter().flat_map(|marker| &marker.topics);
-    RequestError::check_item_counts(topics.map(|topic| topic.partition_indexes.len()))?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let is_admin = permit.allows(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
     let denied = if is_admin { None } else { permit.cluster(Operation::ClusterAction).err() };
