@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use base::{Bug, PartitionKey, SharedMap, TopicId, planted};
-use cluster::controller::with_controller_defaults;
+use cluster::controller::{TOPIC_NAME_BYTES_MAX, with_controller_defaults};
 use coordinator::group::partition_of;
 use metadata::config::{BrokerSettings, ConfigError, ShareGroupConfig, TopicSettings, topic};
 use metadata::security::Authorizer;
@@ -153,6 +153,10 @@ impl Catalog {
     /// Looks up a topic by name.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Rc<TopicEntry>> {
+        // Handlers look a name up once per partition, so an overlong name must not be hashed.
+        if name.len() > TOPIC_NAME_BYTES_MAX {
+            return None;
+        }
         self.by_name.get(name)
     }
 

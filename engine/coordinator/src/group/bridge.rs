@@ -64,15 +64,15 @@ impl Coordinator {
                 out.push(Effect::Answer(token, GroupResponse::Heartbeat(result)));
             }
             GroupRequest::Leave { group: name, members } => {
-                let ids: Vec<Result<String, GroupError>> = members.iter().map(|l| group.leaver(l)).collect();
-                let gone: BTreeSet<String> = ids.iter().flatten().cloned().collect();
-                let told = |(l, id): (&LeavingMember, &Result<String, GroupError>)| LeaveResult {
+                let ids: Vec<Result<&str, GroupError>> = members.iter().map(|l| group.leaver(l)).collect();
+                let gone: BTreeSet<&str> = ids.iter().flatten().copied().collect();
+                let told = |(l, id): (&LeavingMember, &Result<&str, GroupError>)| LeaveResult {
                     member: l.member.clone(),
                     instance: l.instance.clone(),
                     result: id.as_ref().map(|_| ()).map_err(|error| *error),
                 };
                 let answer = GroupResponse::Leave(Ok(members.iter().zip(&ids).map(told).collect()));
-                let gone: Vec<String> = gone.into_iter().collect();
+                let gone: Vec<String> = gone.into_iter().map(str::to_owned).collect();
                 let mut step = if gone.is_empty() { Step::default() } else { group.without(&gone, &place) };
                 step.response = Some(answer);
                 self.start_step(now, Some(token), name, step.map(GroupChange::Consumer), out);

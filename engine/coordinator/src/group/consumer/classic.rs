@@ -179,7 +179,7 @@ impl ConsumerGroup {
 
     /// Returns the ID of the member that a LeaveGroup request names. Administrators use LeaveGroup to evict both
     /// classic and KIP-848 members.
-    pub(crate) fn leaver(&self, leaver: &LeavingMember) -> Result<String, GroupError> {
+    pub(crate) fn leaver(&self, leaver: &LeavingMember) -> Result<&str, GroupError> {
         let id = match &leaver.instance {
             None => &leaver.member,
             Some(instance) => {
@@ -190,7 +190,7 @@ impl ConsumerGroup {
                 id
             }
         };
-        self.members.get(id).map(|m| m.id.clone()).ok_or(GroupError::UnknownMemberId)
+        self.members.get(id).map(|m| m.id.as_str()).ok_or(GroupError::UnknownMemberId)
     }
 }
 

@@ -22,10 +22,12 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let permitted = call.permit().cluster(Operation::Alter);
     let (mut results, mut moves) = (Vec::new(), Vec::new());
     for dir in &request.dirs {
+        let found = node.log_dirs.iter().position(|known| Path::new(&known.path) == Path::new(dir.path));
+        let target = permitted.and(found.ok_or(ErrorCode::LogDirNotFound));
         for topic in &dir.topics {
             let partitions = topic.partitions.iter().map(|&partition_index| {
                 let checked =
-                    permitted.and_then(|()| validate(node, &catalog, dir.path, topic.name, partition_index));
+                    target.and_then(|target| validate(node, &catalog, target, topic.name, partition_index));
                 moves.extend(checked.ok());
                 PartitionResult { partition_index, error_code: checked.err().unwrap_or_default() }
             });
@@ -53,16 +55,12 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
 fn validate(
     node: &Node,
     catalog: &Catalog,
-    path: &str,
+    dir_index: usize,
     topic: &str,
     index: i32,
 ) -> Result<(PartitionKey, Uuid), ErrorCode> {
     let image = catalog.image();
-    let dir = node
-        .log_dirs
-        .iter()
-        .find(|dir| Path::new(&dir.path) == Path::new(path))
-        .ok_or(ErrorCode::LogDirNotFound)?;
+    let dir = &node.log_dirs[dir_index];
     let (key, state) = partition_lookup::find(catalog, topic, index)?;
     if !state.replicas.contains(&node.id) {
         // `kafka-reassign-partitions` retries on this error until the reassignment has created the replica on this

@@ -21,12 +21,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         return Ok(());
     }
     let view = call.view();
-    let requested = request.topics.as_deref().map(|topics| {
-        let listed = topics.iter().flat_map(|t| t.partition_indexes.iter().map(|index| (t.name, *index)));
-        listed.collect::<BTreeSet<(&str, i32)>>()
-    });
-    let is_requested =
-        |name: &str, index| requested.as_ref().is_none_or(|requested| requested.contains(&(name, index)));
+    let mut requested: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    for topic in request.topics.iter().flatten() {
+        requested.entry(topic.name).or_default().extend(&topic.partition_indexes);
+    }
+    let is_requested = |name: &str, index: i32| {
+        request.topics.is_none() || requested.get(name).is_some_and(|indexes| indexes.contains(&index))
+    };
+
     let catalog = call.core.catalog();
     let mut topics: BTreeMap<&str, Vec<OngoingPartition>> = BTreeMap::new();
     for topic in catalog.image().topics().filter(|_| !view.is_core_direct()) {

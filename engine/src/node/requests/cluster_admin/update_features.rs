@@ -36,7 +36,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let result = |feature: &str| FeatureResult {
         feature: feature.to_owned().into(),
         error_code,
-        error_message: error_message.clone(),
+        error_message: error_message.as_deref().map(Into::into),
     };
     let results = request.feature_updates.iter().map(|update| result(update.feature)).collect();
     call.respond(&Response {

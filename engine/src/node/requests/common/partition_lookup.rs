@@ -1,7 +1,5 @@
 //! Resolves the partitions in a request by topic name and index.
 
-use std::collections::BTreeSet;
-
 use base::PartitionKey;
 use base::io::Runtime;
 use metadata::Partition;
@@ -32,10 +30,4 @@ pub(crate) fn find_as_leader<'a, R: Runtime>(
     let found = find(catalog, topic, index)?;
     let leads = found.1.leader == Some(core.node.id) && !core.node.holds_offline(found.0);
     if leads { Ok(found) } else { Err(ErrorCode::NotLeaderOrFollower) }
-}
-
-/// Returns the partitions that appear more than once.
-pub(crate) fn duplicates<'a>(partitions: impl Iterator<Item = (&'a str, i32)>) -> BTreeSet<(&'a str, i32)> {
-    let mut seen = BTreeSet::new();
-    partitions.filter(|&partition| !seen.insert(partition)).collect()
 }

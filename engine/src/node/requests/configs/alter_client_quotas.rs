@@ -42,12 +42,18 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             let existing = catalog.image().quotas();
             let records = changes.iter().flat_map(|(entity, ops)| {
                 ops.iter().filter_map(move |(name, value)| {
-                    let (entity, name) = (entity.clone(), name.clone());
-                    let before = existing.get(&entity).and_then(|amounts| amounts.get(&name));
+                    let before = existing.get(entity).and_then(|amounts| amounts.get(name));
                     match value.map(QuotaValue::new) {
                         Some(amount) if before == Some(&amount) => None,
-                        Some(amount) => Some(MetadataRecord::QuotaSet { entity, name, amount }),
-                        None => before.map(|_| MetadataRecord::QuotaRemoved { entity, name }),
+                        Some(amount) => Some(MetadataRecord::QuotaSet {
+                            entity: entity.clone(),
+                            name: name.clone(),
+                            amount,
+                        }),
+                        None => before.map(|_| MetadataRecord::QuotaRemoved {
+                            entity: entity.clone(),
+                            name: name.clone(),
+                        }),
                     }
                 })
             });

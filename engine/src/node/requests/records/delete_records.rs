@@ -29,19 +29,23 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let request: Request<'_> = call.decode()?;
     let timeout = Duration::from_millis(request.timeout_ms.max(0).unsigned_abs().into());
     let (catalog, permit) = (call.core.catalog(), call.permit());
+
     // If a partition is listed more than once, only its last offset is applied, as in Kafka.
-    let listed = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p)));
-    let mut last: BTreeMap<(&str, i32), &Partition> =
-        listed.map(|(topic, p)| ((topic, p.partition_index), p)).collect();
+    let mut last: BTreeMap<&str, BTreeMap<i32, &Partition>> = BTreeMap::new();
+    for topic in &request.topics {
+        last.entry(topic.name).or_default().extend(topic.partitions.iter().map(|p| (p.partition_index, p)));
+    }
+
     let mut topics: Vec<TopicResult<'_>> = Vec::with_capacity(request.topics.len());
     let mut per_core: BTreeMap<CoreId, CoreDeletions> = BTreeMap::new();
     let mut pacer = RequestPacer::begin(call.core);
     for topic in &request.topics {
         let denied = permit.topic(Operation::Delete, topic.name).err();
+        let last = last.entry(topic.name).or_default();
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for listed in &topic.partitions {
             pacer.step().await;
-            let Some(requested) = last.remove(&(topic.name, listed.partition_index)) else { continue };
+            let Some(requested) = last.remove(&listed.partition_index) else { continue };
             let found = match denied {
                 Some(code) => Err(code),
                 None => look_up(call.core, &catalog, topic, requested),

@@ -57,16 +57,17 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let request: Request<'_> = call.decode()?;
     let catalog = call.core.catalog();
     let (committed, permit) = (request.isolation_level == 1, call.permit());
-    let listed = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p.partition_index)));
-    let repeated = partition_lookup::duplicates(listed);
+    let occurrences = count_occurrences(&request.topics);
+
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut per_core: BTreeMap<CoreId, Vec<OffsetQuery>> = BTreeMap::new();
     let mut pacer = RequestPacer::begin(call.core);
     for topic in &request.topics {
         let denied = permit.topic(Operation::Describe, topic.name).err();
+        let occurrences = &occurrences[topic.name];
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for requested in &topic.partitions {
-            let resolved = if repeated.contains(&(topic.name, requested.partition_index)) {
+            let resolved = if occurrences[&requested.partition_index] > 1 {
                 Err(ErrorCode::InvalidRequest)
             } else {
                 denied.map_or_else(|| resolve(call.core, &catalog, version, topic, requested), Err)
@@ -98,6 +99,18 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     }
     call.respond(&Response { topics, ..Response::default() });
     Ok(())
+}
+
+/// Counts how often each partition is listed. The maps are nested so that a name is not compared per partition.
+fn count_occurrences<'a>(topics: &[Topic<'a>]) -> BTreeMap<&'a str, BTreeMap<i32, u32>> {
+    let mut occurrences: BTreeMap<&str, BTreeMap<i32, u32>> = BTreeMap::new();
+    for topic in topics {
+        let counts = occurrences.entry(topic.name).or_default();
+        for partition in &topic.partitions {
+            *counts.entry(partition.partition_index).or_default() += 1;
+        }
+    }
+    occurrences
 }
 
 fn without_offset(partition_index: i32, error_code: ErrorCode) -> PartitionResponse {

@@ -2,6 +2,7 @@
 //! are meant for brokers and can carry several transactions.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use base::io::Runtime;
 use coordinator::txn::{ProducerIdAndEpoch, TxnOperation, TxnRequest};
@@ -75,9 +76,10 @@ async fn add<'a, R: Runtime>(
     let mut codes: Vec<ErrorCode> = if let Err(code) = authorized {
         all().map(|_| code).collect()
     } else if topics.iter().all(|topic| topic_denial(topic.name).is_none()) && all().all(exists) {
-        let partitions: Vec<(String, i32)> = all().map(|(topic, index)| (topic.to_owned(), index)).collect();
-        let (transactional_id, count) = (transactional_id.to_owned(), partitions.len());
+        let owned = |(topic, index): (&str, i32)| (topic.to_owned(), index);
+        let (transactional_id, count) = (transactional_id.to_owned(), all().count());
         if verify_only {
+            let partitions = all().map(owned).collect();
             call.core
                 .transactions
                 .confirm_partitions_locally(VerifyTxnRequest {
@@ -89,6 +91,7 @@ async fn add<'a, R: Runtime>(
                 .await
                 .codes
         } else {
+            let partitions = all().collect::<BTreeSet<_>>().into_iter().map(owned).collect();
             let bumps = call.version() >= VERSION_WITH_EPOCH_BUMP;
             let operation = TxnOperation::AddPartitions { producer, partitions, bump_epoch: bumps };
             let added =
@@ -100,7 +103,14 @@ async fn add<'a, R: Runtime>(
             true => ErrorCode::OperationNotAttempted,
             false => ErrorCode::UnknownTopicOrPartition,
         };
-        all().map(|partition| topic_denial(partition.0).unwrap_or_else(|| code(partition))).collect()
+        let mut codes = Vec::new();
+        for topic in topics {
+            let denied = topic_denial(topic.name);
+            codes.extend(
+                topic.partitions.iter().map(|&index| denied.unwrap_or_else(|| code((topic.name, index)))),
+            );
+        }
+        codes
     };
     let mut codes =
         codes.drain(..).map(|code| error_for_version(ApiKey::AddPartitionsToTxn, call.version(), code));
