@@ -4,8 +4,8 @@ use base::record::BatchHeader;
 use uuid::Uuid;
 use wire::delete_topics::Topic;
 use wire::{
-    ErrorCode, List, Message, Reader, delete_groups, delete_records, delete_topics, describe_log_dirs, fetch,
-    list_offsets, metadata,
+    ErrorCode, List, Message, Reader, delete_groups, delete_records, delete_topics, describe_log_dirs,
+    describe_quorum, describe_transactions, fetch, list_offsets, metadata,
 };
 
 use crate::harness::{Broker, Client, batch};
@@ -224,4 +224,21 @@ fn metadata_ignores_topic_names_if_a_topic_id_is_given() {
         assert_eq!(describe(&mut client, version, &[(None, none)]), [nothing]);
     }
     assert!(!exists(&mut client, "wrong") && !exists(&mut client, "new"), "nothing is created for them");
+}
+
+#[test]
+fn repeated_transaction_or_quorum_is_described_once() {
+    let broker = Broker::start(&[]);
+    let mut client = broker.client();
+
+    let body = client.call(0, &describe_transactions::Request { transactional_ids: vec!["a", "b", "a"] });
+    let response = describe_transactions::Response::decode(0, &mut Reader::new(&body)).unwrap();
+    assert_eq!(response.transaction_states.len(), 2);
+
+    let partitions = vec![describe_quorum::Partition { partition_index: 0 }; 2];
+    let topics = vec![describe_quorum::Topic { topic_name: "__cluster_metadata", partitions }; 2];
+    let body = client.call(2, &describe_quorum::Request { topics, ..Default::default() });
+    let response = describe_quorum::Response::decode(2, &mut Reader::new(&body)).unwrap();
+    let voters = response.topics.iter().flat_map(|t| &t.partitions).map(|p| p.current_voters.len());
+    assert_eq!(voters.collect::<Vec<_>>(), [1, 0, 0, 0]);
 }

@@ -76,6 +76,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         high_watermark: -1,
         ..PartitionResult::default()
     };
+    // Refuse duplicates, because each description lists every node.
+    let mut is_described = false;
     let topics = request.topics.iter().map(|topic| TopicResult {
         topic_name: Cow::Borrowed(topic.topic_name),
         partitions: topic
@@ -83,7 +85,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             .iter()
             .map(|p| match (p.partition_index, &quorum) {
                 (0, _) if topic.topic_name != METADATA_TOPIC => failed(0, ErrorCode::UnknownTopicOrPartition),
-                (0, Some(quorum)) => described(0, quorum),
+                (0, _) if is_described => failed(0, ErrorCode::InvalidRequest),
+                (0, Some(quorum)) => {
+                    is_described = true;
+                    described(0, quorum)
+                }
                 // This error makes clients try another broker.
                 (0, None) => failed(0, ErrorCode::NotLeaderOrFollower),
                 (index, _) => failed(index, ErrorCode::UnknownTopicOrPartition),

@@ -84,11 +84,10 @@ impl<R: Runtime> ConfigDescriber<'_, R> {
             RESOURCE_TOPIC => self.catalog.topic(requested.resource_name).map(|entry| &entry.topic.configs),
             _ => None,
         };
-        let is_requested = |config: &&Config<'_>| match &requested.configuration_keys {
-            None => true,
-            // Some clients send an empty list to request all settings.
-            Some(keys) => keys.is_empty() || keys.contains(&&*config.name),
-        };
+        // Some clients send an empty list to request all settings.
+        let keys: BTreeSet<&str> = requested.configuration_keys.iter().flatten().copied().collect();
+        let is_requested = |config: &&Config<'_>| keys.is_empty() || keys.contains(&*config.name);
+
         if let Some(configs) = overrides.and_then(|overrides| self.cache.get(overrides)) {
             return Ok(configs.iter().filter(is_requested).cloned().collect());
         }

@@ -13,6 +13,7 @@ use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 use crate::node::requests::common::internal_topics;
 use crate::node::requests::common::permit::Permit;
 use crate::node::transactions::run::partition_of_transaction;
+use crate::node::view::NodeAddress;
 
 /// The node ID and port in an error result.
 const NO_NODE: i32 = -1;
@@ -23,6 +24,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let keys = if version >= 4 { &request.coordinator_keys[..] } else { std::slice::from_ref(&request.key) };
     let (permit, mut pacer) = (call.permit(), RequestPacer::begin(call.core));
     let (mut coordinators, mut topic_created) = (Vec::with_capacity(keys.len()), None);
+    let mut nodes = None;
     for key in keys {
         // Only an authorized client may cause the internal topic to be created.
         let found = match (authorize(&permit, request.key_type, key), topic_created) {
@@ -30,7 +32,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             (Ok(_), Some(result)) => result,
             (Ok(topic), None) => *topic_created.insert(ensure_topic(&call, topic).await),
         };
-        coordinators.push(coordinator(&call, request.key_type, key, found));
+        coordinators.push(coordinator(&call, request.key_type, key, found, &mut nodes));
         pacer.step().await;
     }
     let response = if version >= 4 {
@@ -76,11 +78,13 @@ async fn ensure_topic<R: Runtime>(
     created.map_err(|code| (code, "failed to create the coordinator's internal topic"))
 }
 
+/// Builds the result for one key. `nodes` caches the live brokers for the request's other keys.
 fn coordinator<R: Runtime>(
     call: &ApiCall<'_, R>,
     key_type: i8,
     key: &str,
     found: Result<(), (ErrorCode, &'static str)>,
+    nodes: &mut Option<Vec<NodeAddress>>,
 ) -> Coordinator<'static> {
     let failed = |error_code, message: &'static str| Coordinator {
         key: Cow::Owned(key.to_owned()),
@@ -102,12 +106,13 @@ fn coordinator<R: Runtime>(
         return failed(ErrorCode::CoordinatorNotAvailable, "the coordinator's internal topic does not exist");
     };
     let view = call.view();
-    let nodes = view.nodes(catalog.image());
-    match nodes.into_iter().find(|node| node.id == view.leader(partition)) {
+    let nodes = nodes.get_or_insert_with(|| view.nodes(catalog.image()));
+    let leader = view.leader(partition);
+    match nodes.iter().find(|node| node.id == leader) {
         Some(node) => Coordinator {
             key: Cow::Owned(key.to_owned()),
             node_id: node.id,
-            host: Cow::Owned(node.host),
+            host: Cow::Owned(node.host.clone()),
             port: i32::from(node.port),
             ..Coordinator::default()
         },

@@ -16,6 +16,11 @@ use crate::node::requests::common::call::{ApiCall, RequestError};
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     let (permit, catalog) = (call.permit(), call.core.catalog());
+    if let Err(error_code) = permit.group(Operation::Delete, request.group_id) {
+        call.respond(&Response { error_code, ..Response::default() });
+        return Ok(());
+    }
+
     let (mut partitions, mut early_errors) = (Vec::new(), Vec::new());
     for topic in &request.topics {
         let id = group::readable_topic(topic.name, &permit, catalog.image());
@@ -31,10 +36,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         }
     }
     let command = GroupRequest::DeleteOffsets { group: request.group_id.to_owned(), partitions };
-    let outcome = match permit.group(Operation::Delete, request.group_id) {
-        Ok(()) if request.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
-        Ok(()) => group::call_coordinator(call.core, request.group_id, command).await,
-        Err(code) => Err(code),
+    let outcome = match request.group_id {
+        "" => Err(ErrorCode::InvalidGroupId),
+        id => group::call_coordinator(call.core, id, command).await,
     };
     let results = match outcome {
         Ok(GroupResponse::DeleteOffsets(results)) => results.map_err(errors::from_group_error),

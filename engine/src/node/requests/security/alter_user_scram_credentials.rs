@@ -64,8 +64,11 @@ fn upsertion(new: &Upsertion<'_>) -> Result<CredentialChange, ApiError> {
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    let permit = call.permit();
-    let authorized = permit.cluster(Operation::Alter);
+    if let Err(code) = call.permit().cluster(Operation::Alter) {
+        call.respond(&denied(&request, code));
+        return Ok(());
+    }
+
     // The changes for one user are applied atomically.
     let mut users: BTreeMap<&str, Result<Vec<CredentialChange>, ApiError>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
@@ -79,7 +82,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                 "A user credential cannot be altered twice in the same request".to_owned(),
             )
         };
-        let change = authorized.map_err(authorization_failure).and(change);
         let change =
             change.and_then(|valid| if seen.insert(valid.0.clone()) { Ok(valid) } else { Err(duplicate()) });
         let user_changes = users.entry(name).or_insert_with(|| Ok(Vec::new()));
@@ -115,6 +117,16 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     });
     call.respond(&Response { results: results.collect(), ..Response::default() });
     Ok(())
+}
+
+/// Builds the response for an unauthorized client, with one result per user.
+fn denied<'a>(request: &Request<'a>, code: ErrorCode) -> Response<'a> {
+    let names = request.deletions.iter().map(|d| d.name).chain(request.upsertions.iter().map(|u| u.name));
+    let results = names.collect::<BTreeSet<_>>().into_iter().map(|user| {
+        let (error_code, error_message) = error_fields(Err(authorization_failure(code)));
+        UserResult { user: Cow::Borrowed(user), error_code, error_message }
+    });
+    Response { results: results.collect(), ..Response::default() }
 }
 
 fn check_deletions(

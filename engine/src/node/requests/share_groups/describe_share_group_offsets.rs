@@ -2,6 +2,8 @@
 //!
 //! A partition without a start offset reports -1, also if the topic or the group does not exist.
 
+use std::collections::BTreeSet;
+
 use base::io::Runtime;
 use base::{PartitionKey, TopicId};
 use coordinator::group::Coordinator;
@@ -56,16 +58,21 @@ async fn describe<R: Runtime>(
             names.iter().filter_map(|topic| whole_topic(topic, &permit, catalog.image())).collect()
         }
     };
+
+    // Look up only existing partitions, and each of them once, because a lag takes a query to the partition's leader.
+    let mut seen = BTreeSet::new();
     let (keys, rows): (Vec<_>, Vec<_>) = topics
         .iter_mut()
         .filter(|topic| !topic.topic_id.is_nil())
         .flat_map(|topic| {
             let id = TopicId(topic.topic_id);
+            topic.partitions.retain(|row| seen.insert((id, row.partition_index)));
             topic
                 .partitions
                 .iter_mut()
                 .map(move |row| (PartitionKey { topic: id, index: row.partition_index }, row))
         })
+        .filter(|(key, _)| catalog.image().partition(*key).is_some())
         .unzip();
     let offsets: Vec<_> = group::inspect_coordinator(call.core, name, move |coordinator, name| {
         keys.into_iter().map(|key| Some((key, coordinator.share_offset(name, key)?))).collect()

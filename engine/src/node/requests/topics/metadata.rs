@@ -158,7 +158,6 @@ async fn create_missing<R: Runtime>(
             && catalog.topic(name).is_none()
             && check_topic_name(name).is_ok()
             && missing.len() < TOPICS_PER_REQUEST_MAX
-            && !missing.iter().any(|m| m.name == name)
             && may_create(&permit, name);
         if should_create {
             missing.push(CreateTopic::with_defaults(name));

@@ -1,6 +1,7 @@
 //! DescribeTransactions (65): returns the coordinator's state for the given transactional IDs.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use base::io::Runtime;
 use coordinator::txn::Transaction;
@@ -16,7 +17,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let request: Request<'_> = call.decode()?;
     let (mut transaction_states, mut pacer, permit) =
         (Vec::new(), RequestPacer::begin(call.core), call.permit());
-    for &id in &request.transactional_ids {
+
+    // Skip duplicates, because each result lists all partitions of its transaction.
+    let mut seen = BTreeSet::new();
+    for &id in request.transactional_ids.iter().filter(|id| seen.insert(**id)) {
         pacer.step().await;
         let described = match permit.transactional_id(Operation::Describe, id) {
             Ok(()) => describe(&call, id).await,
