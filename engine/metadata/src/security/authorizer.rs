@@ -23,7 +23,7 @@ pub struct Authorizer {
     resources: BTreeMap<ResourceType, Entries>,
 }
 
-/// The ACL entries for one resource type.
+/// The ACL entries for one resource type. Each list is sorted by principal.
 #[derive(Debug, Default)]
 struct Entries {
     literal: FxHashMap<String, Vec<Entry>>,
@@ -58,12 +58,19 @@ impl Entry {
 }
 
 impl Entries {
-    fn of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Entry> {
+    fn of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Vec<Entry>> {
         let literal = [name, WILDCARD].into_iter().take(if name == WILDCARD { 1 } else { 2 });
         let literal = literal.filter_map(|name| self.literal.get(name));
         let prefixed = self.prefixed.iter().filter_map(move |(&length, of)| of.get(name.get(..length)?));
-        literal.chain(prefixed).flatten()
+        literal.chain(prefixed)
     }
+}
+
+/// Finds a principal's entries in a sorted list. Every item of a request is checked against the list for `*`, which
+/// can name thousands of other principals.
+fn entries_of_principal<'a>(list: &'a [Entry], principal: &'a str) -> impl Iterator<Item = &'a Entry> {
+    let first = list.partition_point(|entry| entry.principal.as_str() < principal);
+    list[first..].iter().take_while(move |entry| entry.principal == principal)
 }
 
 impl Authorizer {
@@ -91,6 +98,11 @@ impl Authorizer {
                 is_allowed: acl.is_allowed,
             });
         }
+
+        for Entries { literal, prefixed } in resources.values_mut() {
+            let lists = prefixed.values_mut().chain([literal]).flat_map(|named| named.values_mut());
+            lists.for_each(|list| list.sort_by(|a, b| a.principal.cmp(&b.principal)));
+        }
         Authorizer { super_users, is_open, has_host_rules, resources }
     }
 
@@ -113,9 +125,11 @@ impl Authorizer {
             return true;
         }
         let (mut is_named, mut is_allowed) = (false, false);
-        for entry in self.resources.get(&resource).into_iter().flat_map(|entries| entries.of(name)) {
+        for list in self.resources.get(&resource).into_iter().flat_map(|entries| entries.of(name)) {
             is_named = true;
-            if entry.is_for(who) && entry.covers(operation) {
+            let entries = entries_of_principal(list, &who.principal)
+                .chain(entries_of_principal(list, WILDCARD_PRINCIPAL));
+            for entry in entries.filter(|entry| entry.is_for(who) && entry.covers(operation)) {
                 if !entry.is_allowed {
                     return false;
                 }
