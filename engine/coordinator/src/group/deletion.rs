@@ -59,7 +59,9 @@ impl Coordinator {
         };
         let results: Vec<OffsetResult> = partitions.iter().map(verdict).collect();
         let free = |(key, result): (&(String, i32), &OffsetResult)| result.is_ok().then(|| key.clone());
-        let known = |key: &(String, i32)| group.offsets.contains_key(key);
+        // Skip duplicates, because each tombstone repeats the group ID.
+        let mut seen = BTreeSet::new();
+        let known = |key: &(String, i32)| group.offsets.contains_key(key) && seen.insert(key.clone());
         let gone: Vec<_> = partitions.iter().zip(&results).filter_map(free).filter(known).collect();
         if gone.is_empty() {
             return desk.answer(token, GroupResponse::DeleteOffsets(Ok(results)));

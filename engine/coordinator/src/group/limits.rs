@@ -26,6 +26,10 @@ pub(super) const PROTOCOLS_MAX: usize = 64;
 /// hold more.
 pub(super) const METADATA_BYTES_MAX: usize = 32_767;
 
+/// The limit on the length of a group ID times the number of offsets in one commit. The request has the ID once, but
+/// every record's key repeats it. A larger commit fails with INVALID_COMMIT_OFFSET_SIZE.
+pub(super) const COMMIT_KEYS_BYTES_MAX: usize = 16 << 20;
+
 /// The maximum length of a subscription regex, in bytes.
 pub(super) const REGEX_PATTERN_BYTES_MAX: usize = 4096;
 

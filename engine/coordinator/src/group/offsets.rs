@@ -5,7 +5,7 @@ use base::{Bug, Now, Token, WallMs, planted};
 use super::classic::Group;
 use super::context::{AfterAppend, GroupContext};
 use super::coordinator::Coordinator;
-use super::limits::{GROUP_ID_BYTES_MAX, METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX};
+use super::limits::{COMMIT_KEYS_BYTES_MAX, GROUP_ID_BYTES_MAX, METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX};
 use super::managed::Record;
 use super::request::{CommitOffset, OffsetCommitRequest};
 use super::response::{Effect, GroupError, GroupResponse, OffsetAndMetadata, OffsetResult};
@@ -116,6 +116,9 @@ impl Group {
     ) -> Result<(), GroupError> {
         if self.share.is_some() {
             return Err(GroupError::GroupIdNotFound);
+        }
+        if self.name.len() * ask.offsets.len() > COMMIT_KEYS_BYTES_MAX {
+            return Err(GroupError::InvalidCommitOffsetSize);
         }
         if ask.who.generation < 0 && self.is_empty() {
             // A commit from outside the group, by a consumer with manual assignment or an admin client.

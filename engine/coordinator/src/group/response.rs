@@ -40,6 +40,7 @@ pub enum GroupError {
     GroupMaxSizeReached,
     CoordinatorNotAvailable,
     OffsetMetadataTooLarge,
+    InvalidCommitOffsetSize,
     GroupIdNotFound,
     NonEmptyGroup,
     GroupSubscribedToTopic,

@@ -157,3 +157,26 @@ fn group_deletion_removes_pending_transactional_offsets() {
         GroupResponse::Delete(Err(GroupError::GroupIdNotFound))
     );
 }
+
+#[test]
+fn long_group_id_is_not_copied_for_unlimited_offsets() {
+    let (mut harness, group) = (TxnOffsetHarness::of(Vec::new()), "g".repeat(16 << 10));
+    let offset = CommitOffset {
+        topic: "orders".to_owned(),
+        partition: 0,
+        offset: 1,
+        leader_epoch: -1,
+        metadata: String::new(),
+    };
+    for (count, expected) in [(1024, Ok(())), (1025, Err(GroupError::InvalidCommitOffsetSize))] {
+        let who = MemberRef { group: group.clone(), generation: -1, ..MemberRef::default() };
+        let offsets = vec![offset.clone(); count];
+        let request =
+            OffsetCommitRequest { who, knows_epochs: true, retention_ms: None, transaction: None, offsets };
+        assert_eq!(harness.ask(GroupRequest::Commit(request)), GroupResponse::Commit(vec![expected; count]));
+    }
+
+    harness.log.clear();
+    harness.ask(GroupRequest::DeleteOffsets { group, partitions: vec![(offset.topic, 0); 1000] });
+    assert!(matches!(&harness.log[..], [Entry::Records(None, tombstones)] if tombstones.len() == 1));
+}
