@@ -16,9 +16,8 @@ pub const FETCH_MEMORY_WAIT_MAX: Duration = Duration::from_secs(5);
 /// multiple of the request's size in memory. Requests that carry records or wait for other requests are exempt.
 pub const SMALL_REQUEST_BYTES_MAX: usize = 1024 * 1024;
 
-/// The maximum number of topics, resources, partitions or keys in a request whose response has one result per item.
-/// Each result can take several hundred bytes. The limit is about the partition count of a large Kafka cluster.
-pub const ITEMS_PER_REQUEST_MAX: usize = 200_000;
+/// The codec's limit on the items of a request, for handlers that count items differently.
+pub const ITEMS_PER_REQUEST_MAX: usize = wire::codec::REQUEST_ITEMS_MAX as usize;
 
 /// The number of request items processed before yielding to other tasks.
 pub const ITEMS_PER_YIELD: u32 = 256;

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use base::io::Runtime;
 use base::record::{BatchError, BatchHeader, Limits};
 use base::{CoreId, Now, PartitionKey, Verification};
+use cluster::controller::TOPIC_NAME_BYTES_MAX;
 use metadata::Partition;
 use storage::shard::{AppendError, Appended};
 use uuid::Uuid;
@@ -88,7 +89,8 @@ impl<R: Runtime> ProduceContext<'_, R> {
             (entry, limits)
         });
         ProduceTopic {
-            name: data.name,
+            // The name is hashed for each rejected batch, and no topic can have an overlong one.
+            name: if data.name.len() > TOPIC_NAME_BYTES_MAX { "" } else { data.name },
             id: data.topic_id,
             known,
             error: denied.or(invalid_acks).or(internal),
