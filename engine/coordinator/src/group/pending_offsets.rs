@@ -1,6 +1,6 @@
 //! Offsets committed in open transactions, which take effect when their transaction commits (KIP-98, KIP-447).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::{ProducerId, WallMs};
 
@@ -21,6 +21,8 @@ pub(super) struct PendingTxnOffsets {
     /// The pending offsets of each producer. An offset is `None` if a later commit or deletion has superseded it.
     by_producer:
         BTreeMap<ProducerId, BTreeMap<String, BTreeMap<PendingOffsetKey, Option<OffsetAndMetadata>>>>,
+    /// An index into `by_producer`, so that a lookup does not visit the transactions of other groups.
+    producers_by_group: BTreeMap<String, BTreeSet<ProducerId>>,
     count: usize,
 }
 
@@ -42,6 +44,10 @@ impl PendingTxnOffsets {
         committed: OffsetAndMetadata,
     ) {
         let groups = self.by_producer.entry(producer).or_default();
+        if !groups.contains_key(group) {
+            self.producers_by_group.entry(group.to_owned()).or_default().insert(producer);
+        }
+
         let before = groups.entry(group.to_owned()).or_default().insert(place, Some(committed));
         self.count += usize::from(before.is_none());
     }
@@ -49,8 +55,9 @@ impl PendingTxnOffsets {
     /// Marks a group's pending transactional offsets for one partition as superseded, so that they never take effect.
     /// Call this after a later non-transactional commit or a deletion.
     pub(super) fn pass_over(&mut self, group: &str, place: &PendingOffsetKey) {
-        for offsets in self.by_producer.values_mut().filter_map(|groups| groups.get_mut(group)) {
-            if let Some(open) = offsets.get_mut(place) {
+        for producer in self.producers_by_group.get(group).into_iter().flatten() {
+            let offsets = self.by_producer.get_mut(producer).and_then(|groups| groups.get_mut(group));
+            if let Some(open) = offsets.and_then(|offsets| offsets.get_mut(place)) {
                 *open = None;
             }
         }
@@ -58,8 +65,9 @@ impl PendingTxnOffsets {
 
     /// Marks all pending transactional offsets of a deleted group as superseded, so that they never take effect.
     pub(super) fn pass_over_all(&mut self, group: &str) {
-        for offsets in self.by_producer.values_mut().filter_map(|groups| groups.get_mut(group)) {
-            offsets.values_mut().for_each(|open| *open = None);
+        for producer in self.producers_by_group.get(group).into_iter().flatten() {
+            let offsets = self.by_producer.get_mut(producer).and_then(|groups| groups.get_mut(group));
+            offsets.into_iter().flat_map(BTreeMap::values_mut).for_each(|open| *open = None);
         }
     }
 
@@ -77,7 +85,8 @@ impl PendingTxnOffsets {
         &self,
         group: &str,
     ) -> impl Iterator<Item = &BTreeMap<PendingOffsetKey, Option<OffsetAndMetadata>>> {
-        self.by_producer.values().filter_map(move |groups| groups.get(group))
+        let producers = self.producers_by_group.get(group).into_iter().flatten();
+        producers.filter_map(move |producer| self.by_producer.get(producer)?.get(group))
     }
 
     /// Returns every group and partition with an offset in an open transaction.
@@ -90,6 +99,12 @@ impl PendingTxnOffsets {
     pub(super) fn end(&mut self, producer: ProducerId) -> Vec<(String, PendingOffsetKey, OffsetAndMetadata)> {
         let mut ended = Vec::new();
         for (group, offsets) in self.by_producer.remove(&producer).into_iter().flatten() {
+            let producers = self.producers_by_group.get_mut(&group).expect("the group is in the index");
+            producers.remove(&producer);
+            if producers.is_empty() {
+                self.producers_by_group.remove(&group);
+            }
+
             self.count -= offsets.len();
             let offsets = offsets.into_iter().filter_map(|(place, open)| Some((place, open?)));
             ended.extend(offsets.map(|(place, committed)| (group.clone(), place, committed)));
