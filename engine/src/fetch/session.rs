@@ -275,11 +275,14 @@ impl Session {
 
     /// Replaces the partitions with those of a full fetch. An idle partition with unchanged parameters stays idle,
     /// wherever it is listed. If a partition is repeated, its last entry wins.
+    ///
+    /// Returns false as soon as `may_use` refuses the session's size in bytes. The session is then empty.
     pub(crate) fn list<'t, P: ExactSizeIterator<Item = PartitionFetchParams>>(
         &mut self,
         by_id: bool,
         topics: impl Iterator<Item = (TopicRef<'t>, P)>,
-    ) {
+        may_use: impl Fn(usize) -> bool,
+    ) -> bool {
         self.by_id = by_id;
         self.rows.clear();
         let (first_rank, mut has_repeats, mut expected) = (self.next_rank, false, 0);
@@ -289,7 +292,11 @@ impl Session {
                 // Clients keep or rotate their order, so the next slot usually saves the lookup.
                 let slot = match self.entries.get(expected as usize) {
                     Some(entry) if entry.topic == number && entry.asked == asked => expected,
-                    _ => self.upsert(number, asked),
+                    _ if may_use(self.bytes) => self.upsert(number, asked),
+                    _ => {
+                        *self = Session::default();
+                        return false;
+                    }
                 };
                 let rank = std::mem::replace(&mut self.entries[slot as usize].rank, self.next_rank);
                 if (first_rank..self.next_rank).contains(&rank) {
@@ -313,6 +320,7 @@ impl Session {
             }
             self.prune_active();
         }
+        true
     }
 
     /// Adds a partition or updates its fetch parameters.

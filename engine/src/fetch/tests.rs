@@ -38,7 +38,7 @@ const ERROR: PartitionFetchStatus = PartitionFetchStatus {
 /// Returns the state after a full fetch from empty logs.
 fn listed(topic: TopicRef<'_>, partitions: impl ExactSizeIterator<Item = PartitionFetchParams>) -> Session {
     let mut session = Session::default();
-    session.list(matches!(topic, TopicRef::Id(_)), once((topic, partitions)));
+    session.list(matches!(topic, TopicRef::Id(_)), once((topic, partitions)), |_| true);
     for (slot, _) in active(&mut session, 0) {
         session.tell(slot, &end(0));
     }
@@ -294,7 +294,11 @@ fn a_full_fetch_checks_only_partitions_whose_log_position_or_view_has_changed() 
     let logs: [Rc<Watchers>; 4] = Default::default();
     let mut session = Session::default();
     let mut fetch = |view, rows: &[(i32, i64)]| {
-        session.list(false, once((TopicRef::Name("t"), rows.iter().map(|&(p, offset)| asked(p, offset)))));
+        session.list(
+            false,
+            once((TopicRef::Name("t"), rows.iter().map(|&(p, offset)| asked(p, offset)))),
+            |_| true,
+        );
         let checked = active(&mut session, view);
         for &(slot, asked) in &checked {
             session.watch(slot, CoreId(0), Some(&logs[asked.partition as usize]));
@@ -325,4 +329,12 @@ fn only_idle_sessions_are_evicted_for_memory() {
     world.cache.evict_idle(at(150));
     assert!(world.cache.answering(old, 0).is_err() && world.cache.answering(new, 0).is_ok());
     assert_eq!(world.cache.bytes(), bytes / 2);
+}
+
+#[test]
+fn a_full_fetch_stops_allocating_at_its_memory_limit() {
+    let (mut session, mut partitions) = (Session::default(), (0..1000).map(|index| asked(index, 0)));
+    assert!(!session.list(false, once((TopicRef::Name("t"), &mut partitions)), |bytes| bytes <= 10_000));
+    assert!(partitions.len() > 950);
+    assert_eq!(session.bytes(), 0);
 }

@@ -32,6 +32,13 @@ pub const PRODUCERS_PER_RESPONSE_MAX: usize = 20_000;
 /// The largest partition count for which a fetch's allocations are reused by the connection's next fetch.
 pub const FETCH_REUSED_PARTITIONS_MAX: usize = 1024;
 
+/// How many more partitions than the cluster has a fetch may list if the memory budget does not admit it. Consumers
+/// list the partitions of deleted topics until they refresh their metadata.
+pub const FETCH_SURPLUS_PARTITIONS_MAX: usize = 20_000;
+
+/// The most unknown or unauthorized partitions that a fetch may retain for each of its other partitions.
+pub const FETCH_SKIPPED_PER_READABLE_MAX: usize = 16;
+
 /// The memory limit for one core's fetch sessions. At the limit, older sessions are evicted according to KIP-227, or
 /// the client fetches without a session.
 pub const FETCH_SESSION_BYTES_MAX: usize = 24 * 1024 * 1024;

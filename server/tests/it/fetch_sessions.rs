@@ -314,16 +314,13 @@ fn fetch_succeeds_without_a_session_when_the_cache_is_full() {
 }
 
 #[test]
-fn session_with_too_many_partitions_is_closed() {
+fn session_with_too_many_unknown_partitions_is_closed() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let id = open(&mut client, &[(0, 0)]).session;
     let closed = (1..100).find(|&epoch| {
-        let from = epoch * 20_000;
-        let many: Vec<(i32, i64)> = (from..from + 20_000).map(|p| (p, 0)).collect();
-        let told = go_on(&mut client, (id, epoch), &many, &[]);
-        told.error == ErrorCode::FetchSessionIdNotFound
+        go_on(&mut client, (id, epoch), &[(epoch, 0)], &[]).error == ErrorCode::FetchSessionIdNotFound
     });
-    assert!(closed.is_some_and(|epoch| epoch > 1), "{closed:?}");
+    assert_eq!(closed, Some(17));
     assert!(open(&mut client, &[(0, 0)]).session > 0);
 }
 

@@ -123,6 +123,41 @@ fn connections_that_stop_fetching_leave_their_memory_to_active_consumers() {
     });
 }
 
+#[test]
+fn fetches_of_unknown_or_denied_partitions_retain_nothing() {
+    const DENY_ALL: &[(&str, &str)] =
+        &[("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")];
+    for (settings, code) in
+        [(DENY_ALL, ErrorCode::TopicAuthorizationFailed), (&[][..], ErrorCode::UnknownTopicOrPartition)]
+    {
+        let owner = World::new(1);
+        let world = owner.clone();
+        owner.run_until(async move {
+            let node = SimNode::start(&world, setup(1, settings)).await.expect("it starts");
+            for wants_session in [false, true] {
+                let mut consumer = consumer(&node, wants_session, 500);
+                assert_eq!((consumer.fetch(0).await, consumer.has_session()), (Some(0), false));
+                assert!(consumer.partitions.iter().all(|tailed| tailed.error == code));
+                assert_eq!(node.cores[0].fetch_state_bytes(), 0);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_fetch_beyond_the_budget_and_far_wider_than_the_cluster_is_refused() {
+    let owner = World::new(1);
+    let world = owner.clone();
+    owner.run_until(async move {
+        let mut setup = setup(1, &[]);
+        setup.sizes.fetch_bytes = 256 * 1024;
+        let node = SimNode::start(&world, setup).await.expect("it starts");
+        assert_eq!(consumer(&node, false, 21_000).fetch(0).await, None);
+        let core = &node.cores[0];
+        assert_eq!((core.counters.fetch_over_budget.get(), core.fetch_state_bytes()), (1, 0));
+    });
+}
+
 /// Runs `test` with and without a session, on a topic with one partition on each of three cores.
 fn with_consumer(
     settings: &'static [(&'static str, &'static str)],

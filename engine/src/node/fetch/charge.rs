@@ -5,6 +5,10 @@ use std::rc::Rc;
 
 use base::BudgetAccount;
 
+/// A consumer with up to this much state is admitted even if the budget is exhausted, so that wide fetches cannot delay
+/// consumers of a few partitions.
+const ALWAYS_ADMITTED_BYTES_MAX: usize = 8 * 1024;
+
 /// A part of a core's memory for fetches, released on drop.
 pub(crate) struct FetchCharge {
     account: Rc<BudgetAccount>,
@@ -16,10 +20,19 @@ impl FetchCharge {
         FetchCharge { account: account.clone(), bytes: Cell::new(0) }
     }
 
+    /// Returns whether the charge of one consumer may change to `bytes`.
+    pub(crate) fn admits(&self, bytes: usize) -> bool {
+        bytes <= ALWAYS_ADMITTED_BYTES_MAX || self.fits(bytes)
+    }
+
+    fn fits(&self, bytes: usize) -> bool {
+        let growth = bytes.saturating_sub(self.bytes.get());
+        growth == 0 || self.account.used() + growth <= self.account.backpressure_limit()
+    }
+
     /// Changes the charge to `bytes`, unless that is an increase which the budget does not allow.
     pub(crate) fn try_set(&self, bytes: usize) -> bool {
-        let growth = bytes.saturating_sub(self.bytes.get());
-        let fits = growth == 0 || self.account.used() + growth <= self.account.backpressure_limit();
+        let fits = self.fits(bytes);
         if fits {
             self.set(bytes);
         }

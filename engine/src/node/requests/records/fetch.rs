@@ -16,10 +16,15 @@ use metadata::security::Quota;
 use wire::fetch::Request;
 
 use super::fetch_resolve::FetchResolver;
+use super::fetch_session::FetchAdmission;
 use super::{fetch_response, fetch_session, fetch_wait};
 use crate::node::connection::leases::ResponseLeases;
 use crate::node::fetch::plan::{FetchScratch, FetchSessionMode};
 use crate::node::fetch::retained::RetainedFetch;
+use crate::node::fetch::target::FetchTarget;
+use crate::node::limits::{
+    FETCH_SKIPPED_PER_READABLE_MAX, FETCH_SURPLUS_PARTITIONS_MAX, ITEMS_PER_REQUEST_MAX,
+};
 use crate::node::measure::stages::Stage;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
@@ -32,8 +37,14 @@ pub(crate) struct PendingFetch<'a, R: Runtime> {
     request: Request<'a>,
     mode: FetchSessionMode,
     scratch: Box<FetchScratch<R>>,
-    /// `None` if the memory budget did not admit the fetch.
+    /// `None` if the fetch may keep no state.
     resolver: Option<FetchResolver<'a, R>>,
+}
+
+impl<'a, R: Runtime> PendingFetch<'a, R> {
+    fn unwatched(started: Instant, request: Request<'a>, scratch: Box<FetchScratch<R>>) -> Self {
+        PendingFetch { started, request, mode: FetchSessionMode::Sessionless, scratch, resolver: None }
+    }
 }
 
 /// The result of the synchronous fast path, [`serve_now`].
@@ -53,15 +64,13 @@ pub(crate) fn serve_now<'a, R: Runtime>(
 ) -> Result<FastPathOutcome<'a, R>, RequestError> {
     let core = call.core;
     let started = core.monotonic();
-    let mut request: Request<'a> = call.decode()?;
+    let mut request = decode(call)?;
     let arrived = call.out.arrived();
     let count = || {
         core.counters.fetch_requests.add(1);
         core.clocks.record(Stage::FetchParse, arrived, started);
     };
-    if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
-        return Err(RequestError::FromReplica);
-    }
+
     let mut scratch = call.session.fetch.as_deref().and_then(RetainedFetch::take).unwrap_or_default();
     if let Some(rate) = call.session.throttle.rate(Quota::Fetch) {
         // Limit the response to the bytes that the fetch quota allows in one second, so that throttle times stay well
@@ -73,19 +82,14 @@ pub(crate) fn serve_now<'a, R: Runtime>(
             return Ok(FastPathOutcome::Responded);
         }
     }
-    let admission = fetch_session::begin(core, started, call.version(), &request, &mut scratch.listed)
-        .and_then(|mode| Ok((mode, fetch_session::admit(core, mode, &mut scratch)?)));
-    let mode = match admission {
-        Ok((mode, true)) => mode,
-        Ok((mode, false)) => {
+
+    let (mode, adds_state) = match fetch_session::begin(core, started, call.version(), &request, &mut scratch)
+    {
+        Ok(FetchAdmission::Admitted { mode, adds_state }) => (mode, adds_state),
+        Ok(FetchAdmission::OverBudget) => {
             count();
-            return Ok(FastPathOutcome::Pending(PendingFetch {
-                started,
-                request,
-                mode,
-                scratch,
-                resolver: None,
-            }));
+            check_overdraft(call, &request)?;
+            return Ok(FastPathOutcome::Pending(PendingFetch::unwatched(started, request, scratch)));
         }
         Err(error) => {
             count();
@@ -93,12 +97,23 @@ pub(crate) fn serve_now<'a, R: Runtime>(
             return Ok(FastPathOutcome::Responded);
         }
     };
+
     let resolver = FetchResolver::new(call, &request);
     let FetchScratch { listed, view, targets, .. } = &mut *scratch;
-    fetch_session::with_session(core, mode, listed, |session| {
-        resolver.resolve_active(session, view, targets)
+    let partitions = fetch_session::with_session(core, mode, listed, |session| {
+        resolver.resolve_active(session, view, targets);
+        session.len()
     })
     .expect("the session was looked up above");
+    if adds_state && is_mostly_skipped(targets, partitions) {
+        count();
+        if let Err(error) = fetch_session::release(core, mode, &mut scratch) {
+            fetch_response::respond_session_error(call, scratch, &error);
+            return Ok(FastPathOutcome::Responded);
+        }
+        return Ok(FastPathOutcome::Pending(PendingFetch::unwatched(started, request, scratch)));
+    }
+
     if core.node.cores > 1
         && let Some(owner) = call.session.affinity.on_fetch(started, mode, listed.cores())
     {
@@ -121,6 +136,44 @@ pub(crate) fn serve_now<'a, R: Runtime>(
     }
 }
 
+fn decode<'a, R: Runtime>(call: &mut ApiCall<'a, R>) -> Result<Request<'a>, RequestError> {
+    let bytes = call.body.remaining();
+    let request: Request<'a> = call.decode()?;
+    if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
+        return Err(RequestError::FromReplica);
+    }
+
+    // Counting parses the request again, and a request cannot have more items than bytes.
+    if bytes > ITEMS_PER_REQUEST_MAX {
+        let listed = request.topics.iter().map(|topic| topic.partitions.len());
+        let forgotten = request.forgotten_topics_data.iter().map(|topic| topic.partitions.len());
+        RequestError::check_item_counts(listed.chain(forgotten))?;
+    }
+    Ok(request)
+}
+
+fn partition_count(request: &Request<'_>) -> usize {
+    request.topics.iter().map(|topic| topic.partitions.len()).sum()
+}
+
+/// Limits a fetch outside the memory budget by the size of the cluster, so that the client does not choose its cost.
+fn check_overdraft<R: Runtime>(call: &ApiCall<'_, R>, request: &Request<'_>) -> Result<(), RequestError> {
+    let listed = partition_count(request);
+    if listed <= FETCH_SURPLUS_PARTITIONS_MAX {
+        return Ok(());
+    }
+
+    let existing: usize = call.core.catalog().image().topics().map(|topic| topic.partitions.len()).sum();
+    RequestError::check_count(existing + FETCH_SURPLUS_PARTITIONS_MAX, listed)
+}
+
+/// Returns whether a fetch would hold memory mainly for unknown or unauthorized partitions. A session must keep some of
+/// them, because its client does not list them again when they become readable.
+fn is_mostly_skipped(targets: &[FetchTarget], partitions: usize) -> bool {
+    let skipped = targets.iter().filter(|target| target.is_skipped).count();
+    skipped > (partitions - skipped) * FETCH_SKIPPED_PER_READABLE_MAX
+}
+
 /// Completes a fetch once `min_bytes` are available or `max_wait_ms` has elapsed.
 pub(crate) async fn serve<'a, R: Runtime>(
     mut call: ApiCall<'a, R>,
@@ -138,8 +191,8 @@ pub(crate) async fn serve<'a, R: Runtime>(
     Ok(())
 }
 
-/// Serves a full fetch that the memory budget did not admit. Such fetches take turns, and keep no state while they wait
-/// or afterwards. A fetch without enough data sleeps once, because an immediate response would make its client spin.
+/// Serves a full fetch that may keep no state while it waits or afterwards. Such fetches take turns.
+/// A fetch without enough data sleeps once, because an immediate response would make its client spin.
 async fn serve_unwatched<'a, R: Runtime>(
     call: &mut ApiCall<'a, R>,
     request: &Request<'a>,
@@ -148,12 +201,12 @@ async fn serve_unwatched<'a, R: Runtime>(
 ) {
     let (core, mut waiting_since) = (call.core, None);
     let deadline = started.after(fetch_wait::wait_limit(request).min(UNWATCHED_WAIT_MAX));
-    let partitions = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let partitions = partition_count(request);
     let _turn = loop {
         let turn = core.fetch.overdraft.acquire(partitions).await;
         let work = core.begin_work();
         let FetchScratch { listed, view, targets, .. } = &mut *scratch;
-        fetch_session::list(call.version(), request, listed);
+        fetch_session::list(call.version(), request, listed, |_| true);
         FetchResolver::new(call, request).resolve_active(listed, view, targets);
         core.end_work(work).await;
         core.fetch.peek_remote(targets).await;

@@ -24,31 +24,44 @@ const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that does not use a session.
 const SESSIONLESS_EPOCH: i32 = -1;
 
-/// A fetch with up to this much state is admitted even if the budget is exhausted, so that wide fetches cannot delay
-/// consumers of a few partitions.
-const ALWAYS_ADMITTED_BYTES_MAX: usize = 8 * 1024;
+/// Whether a fetch may keep state while it waits and after its response.
+pub(super) enum FetchAdmission {
+    /// The state is charged to the memory budget.
+    Admitted {
+        mode: FetchSessionMode,
+        /// Whether the request is a full fetch, or has enlarged its session.
+        adds_state: bool,
+    },
+    /// A full fetch that does not fit. The connection's state has been freed.
+    OverBudget,
+}
 
-/// Determines the request's session mode, and applies its partitions to the session or to `listed`. A full fetch that
-/// carries a session ID closes that session.
+/// Applies the request's partitions to its session or to the connection's state, and charges their memory. A full fetch
+/// that carries a session ID closes that session.
+///
+/// # Errors
+/// An incremental fetch does not match its session, or is not admitted.
 pub(super) fn begin<R: Runtime>(
     core: &Rc<Core<R>>,
     now: Instant,
     version: i16,
     request: &Request<'_>,
-    listed: &mut Session,
-) -> Result<FetchSessionMode, SessionError> {
+    scratch: &mut FetchScratch<R>,
+) -> Result<FetchAdmission, SessionError> {
     let (id, epoch) = (request.session_id, request.session_epoch);
     if epoch == INITIAL_EPOCH || epoch == SESSIONLESS_EPOCH {
         if id != 0 {
             core.close_fetch_session(id);
         }
-        list(version, request, listed);
-        return Ok(if epoch == INITIAL_EPOCH {
-            FetchSessionMode::NewSession
-        } else {
-            FetchSessionMode::Sessionless
-        });
+        let mode =
+            if epoch == INITIAL_EPOCH { FetchSessionMode::NewSession } else { FetchSessionMode::Sessionless };
+        let charge = scratch.charge.get_or_insert_with(|| core.fetch.new_charge());
+        if !list(version, request, &mut scratch.listed, |bytes| charge.admits(bytes)) {
+            return refuse_over_budget(core, mode, scratch);
+        }
+        return admit(core, mode, true, scratch);
     }
+
     let by_id = version >= VERSION_WITH_IDS;
     let requested = request.topics.iter().flat_map(|topic| {
         let name = topic_ref(by_id, topic.topic, topic.topic_id);
@@ -59,23 +72,32 @@ pub(super) fn begin<R: Runtime>(
         topic.partitions.into_iter().map(move |p| (name, p))
     });
     let mut sessions = core.fetch_sessions.borrow_mut();
+    let bytes_before = sessions.bytes();
     let is_open =
         sessions.go_on(now, (id, epoch), by_id, requested, forgotten).map(|session| session.is_some());
-    if !core.fetch.sessions_charge.try_set(sessions.bytes()) {
-        drop(sessions);
+    let bytes = sessions.bytes();
+    drop(sessions);
+
+    if !core.fetch.sessions_charge.try_set(bytes) {
         core.close_fetch_session(id);
         return Err(SessionError::NotFound { id });
     }
     if is_open? {
-        return Ok(FetchSessionMode::Incremental { id, epoch });
+        return admit(core, FetchSessionMode::Incremental { id, epoch }, bytes > bytes_before, scratch);
     }
+
     // The request has closed the session by removing its last partition.
-    *listed = Session::default();
-    Ok(FetchSessionMode::Sessionless)
+    scratch.listed = Session::default();
+    admit(core, FetchSessionMode::Sessionless, false, scratch)
 }
 
-/// Replaces the partitions of `listed` with those of a full fetch.
-pub(super) fn list(version: i16, request: &Request<'_>, listed: &mut Session) {
+/// Replaces the partitions of `listed` with those of a full fetch. Returns false if `may_use` refuses their memory.
+pub(super) fn list(
+    version: i16,
+    request: &Request<'_>,
+    listed: &mut Session,
+    may_use: impl Fn(usize) -> bool,
+) -> bool {
     if listed.is_oversized() {
         *listed = Session::default();
     }
@@ -86,7 +108,7 @@ pub(super) fn list(version: i16, request: &Request<'_>, listed: &mut Session) {
             topic.partitions.into_iter().map(|p| fetch_params(&p)),
         )
     });
-    listed.list(by_id, topics);
+    listed.list(by_id, topics, may_use)
 }
 
 /// Runs `work` on the partitions of a fetch: its session, or `listed` for a full fetch.
@@ -107,34 +129,50 @@ pub(super) fn with_session<R: Runtime, T>(
     }
 }
 
-/// Charges the connection for a fetch. If the budget does not allow that, frees the connection's state and returns
-/// false.
-///
-/// # Errors
-/// An incremental fetch that is not admitted loses its session, so the client continues with full fetches.
-pub(super) fn admit<R: Runtime>(
+/// Charges the connection for a fetch, if the budget allows that.
+fn admit<R: Runtime>(
     core: &Rc<Core<R>>,
     mode: FetchSessionMode,
+    adds_state: bool,
     scratch: &mut FetchScratch<R>,
-) -> Result<bool, SessionError> {
+) -> Result<FetchAdmission, SessionError> {
     let partitions = with_session(core, mode, &mut scratch.listed, |session| session.len())?;
     let bytes = scratch.bytes_for(partitions);
     let charge = scratch.charge.get_or_insert_with(|| core.fetch.new_charge());
-    if bytes <= ALWAYS_ADMITTED_BYTES_MAX {
-        charge.set(bytes);
+    if !charge.admits(bytes) {
+        return refuse_over_budget(core, mode, scratch);
     }
-    if charge.try_set(bytes) {
-        return Ok(true);
-    }
+
+    charge.set(bytes);
+    Ok(FetchAdmission::Admitted { mode, adds_state })
+}
+
+fn refuse_over_budget<R: Runtime>(
+    core: &Rc<Core<R>>,
+    mode: FetchSessionMode,
+    scratch: &mut FetchScratch<R>,
+) -> Result<FetchAdmission, SessionError> {
     core.counters.fetch_over_budget.add(1);
-    scratch.release();
     core.fetch_sessions.borrow_mut().evict_idle(core.monotonic());
     core.charge_fetch_sessions();
+    release(core, mode, scratch).map(|()| FetchAdmission::OverBudget)
+}
+
+/// Frees all state of a fetch.
+///
+/// # Errors
+/// An incremental fetch loses its session, so the client continues with full fetches.
+pub(super) fn release<R: Runtime>(
+    core: &Rc<Core<R>>,
+    mode: FetchSessionMode,
+    scratch: &mut FetchScratch<R>,
+) -> Result<(), SessionError> {
+    scratch.release();
     if let FetchSessionMode::Incremental { id, .. } = mode {
         core.close_fetch_session(id);
         return Err(SessionError::NotFound { id });
     }
-    Ok(false)
+    Ok(())
 }
 
 /// Records the fetch results, marks the partitions that an incremental response must include, and opens a session if
