@@ -18,6 +18,12 @@ pub(crate) const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that closes a session.
 pub(crate) const FINAL_EPOCH: i32 = -1;
 
+/// The estimated memory of a session without its IDs and partitions.
+const SESSION_BYTES: usize = 1024;
+
+/// The estimated memory per partition of a session, including that of its waiting fetch.
+const PARTITION_BYTES: usize = 256;
+
 /// A partition of a share session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SessionPartition {
@@ -53,6 +59,14 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl ShareSession {
+    /// Returns an estimate of the session's memory.
+    pub(crate) fn bytes(&self) -> usize {
+        SESSION_BYTES
+            + self.group.len()
+            + self.member.len()
+            + lock(&self.state).partitions.len() * PARTITION_BYTES
+    }
+
     /// Returns whether the session is closed. A closed session must acquire no records, because its record locks may
     /// already have been released.
     pub(crate) fn is_closed(&self) -> bool {

@@ -48,6 +48,7 @@ mod shard_requests;
 mod share_admin;
 mod share_client;
 mod share_fetch;
+mod share_limits;
 mod short_logs;
 mod slow_links;
 mod stale_coordinator;

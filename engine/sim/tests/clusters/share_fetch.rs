@@ -18,9 +18,9 @@ use crate::share_client::{
 use crate::transactions::elect_first;
 use crate::txn_client::{NO_VERIFICATION, create, markers, replica, send, transactional};
 
-const GROUP: &str = "workers";
-const TOPIC: &str = "jobs";
-const PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const GROUP: &str = "workers";
+pub(crate) const TOPIC: &str = "jobs";
+pub(crate) const PAUSE: Duration = Duration::from_millis(200);
 const LONG_POLL_MS: i32 = 20_000;
 
 fn start(brokers: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
@@ -36,7 +36,7 @@ fn start(brokers: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
     cluster
 }
 
-fn single_broker(settings: &[(&'static str, &'static str)]) -> Cluster {
+pub(crate) fn single_broker(settings: &[(&'static str, &'static str)]) -> Cluster {
     let cluster = start(1, settings);
     create(&cluster, TOPIC, &[0], &[]);
     cluster
@@ -55,7 +55,7 @@ fn configure(cluster: &Cluster, name: &str, value: &str) {
     assert_eq!(set_group_configs(cluster, GROUP, &[(name, value)]), ErrorCode::None);
 }
 
-fn node(cluster: &Cluster) -> &SimNode {
+pub(crate) fn node(cluster: &Cluster) -> &SimNode {
     cluster.nodes[0].as_ref().expect("the broker is running")
 }
 

@@ -123,6 +123,22 @@ impl<R: Runtime> ShareLeader<R> {
         self.context.wait_at_most(SHARE_STATE_TIMEOUT, all_decided).await;
     }
 
+    /// Charges a session to this core's memory for fetches until it is closed. Returns false if it does not fit.
+    pub(in crate::node) fn charge_session(&self, session: &ShareSession) -> bool {
+        // This core may already have released a closed session, and would then keep its charge forever.
+        if session.is_closed() {
+            return true;
+        }
+
+        let (mut charges, bytes) = (self.session_charges.borrow_mut(), session.bytes());
+        let charge = charges.entry(session.id).or_insert_with(|| self.planner.new_charge());
+        let is_admitted = charge.admits(bytes);
+        if is_admitted {
+            charge.set(bytes);
+        }
+        is_admitted
+    }
+
     /// Closes a share session, ends its waiting fetch and releases its record locks. The resulting state is stored in
     /// the background.
     pub(in crate::node) async fn close_session(self: &Rc<Self>, session: &Arc<ShareSession>) {
@@ -137,6 +153,8 @@ impl<R: Runtime> ShareLeader<R> {
     }
 
     fn release(&self, session: &ShareSession) {
+        self.session_charges.borrow_mut().remove(&session.id);
+
         let groups = self.groups.borrow();
         let Some(partitions) = groups.get(&session.group) else { return };
         for partition in partitions.values().filter(|partition| partition.detach(session.id)) {

@@ -16,6 +16,7 @@ use super::partition::LoadedPartition;
 use crate::node::catalog::Catalog;
 use crate::node::context::CoreContext;
 use crate::node::dead_letters::writer::DeadLetterWriter;
+use crate::node::fetch::charge::FetchCharge;
 use crate::node::fetch::state::FetchPlanner;
 use crate::node::purgatory::state::Purgatory;
 use crate::node::remote_reads::read::consumer_id;
@@ -36,6 +37,8 @@ pub(in crate::node) struct ShareLeader<R: Runtime> {
     pub(super) store: Rc<ShareStateClient<R>>,
     pub(super) dead_letters: Rc<DeadLetterWriter<R>>,
     pub(super) groups: RefCell<BTreeMap<Arc<str>, GroupPartitions>>,
+    /// The memory of the open share sessions that have fetched through this core, by session ID.
+    pub(super) session_charges: RefCell<BTreeMap<u64, FetchCharge>>,
     /// The number of share partitions whose task is running.
     pub(super) task_count: Cell<usize>,
 }
@@ -71,6 +74,7 @@ impl<R: Runtime> ShareLeader<R> {
             store: store.clone(),
             dead_letters: dead_letters.clone(),
             groups: RefCell::default(),
+            session_charges: RefCell::default(),
             task_count: Cell::new(0),
         })
     }

@@ -5,7 +5,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use base::Signal;
 use base::io::Runtime;
@@ -17,7 +17,8 @@ use crate::node::share_sessions::ShareSession;
 /// The share state of one connection.
 #[derive(Default)]
 pub(crate) struct ShareConnection {
-    sessions: RefCell<Vec<Arc<ShareSession>>>,
+    /// Weak, so that a session is freed along with its charge, even if another connection closes it.
+    sessions: RefCell<Vec<Weak<ShareSession>>>,
     is_busy: Cell<bool>,
     /// The request in progress has acknowledgements that may not have been applied yet.
     is_acknowledging: Cell<bool>,
@@ -31,12 +32,13 @@ pub(crate) struct ShareConnection {
 impl ShareConnection {
     pub(crate) fn find(&self, group: &str, member: &str) -> Option<Arc<ShareSession>> {
         let mut sessions = self.sessions.borrow_mut();
-        sessions.retain(|session| !session.is_closed());
-        sessions.iter().find(|session| &*session.group == group && &*session.member == member).cloned()
+        sessions.retain(|session| session.strong_count() > 0);
+        let mut open = sessions.iter().filter_map(Weak::upgrade).filter(|session| !session.is_closed());
+        open.find(|session| &*session.group == group && &*session.member == member)
     }
 
-    pub(crate) fn add(&self, session: Arc<ShareSession>) {
-        self.sessions.borrow_mut().push(session);
+    pub(crate) fn add(&self, session: &Arc<ShareSession>) {
+        self.sessions.borrow_mut().push(Arc::downgrade(session));
     }
 
     /// Waits until the connection's previous share request has finished. Returns the quota state after that request.
@@ -67,13 +69,13 @@ impl ShareConnection {
         while !self.is_disconnected.get() {
             self.disconnected.wait().await;
         }
-        self.sessions.borrow().iter().for_each(|session| session.mark_closed());
+        self.sessions.borrow().iter().filter_map(Weak::upgrade).for_each(|session| session.mark_closed());
         // Wait for pending acknowledgements before releasing the record locks. A client may send its last
         // acknowledgements and disconnect without reading the response.
         while self.is_acknowledging.get() {
             self.progress.wait().await;
         }
-        for session in self.sessions.take() {
+        for session in self.sessions.take().iter().filter_map(Weak::upgrade) {
             core.share.close_session(&session).await;
         }
     }

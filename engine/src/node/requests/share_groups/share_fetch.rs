@@ -23,12 +23,14 @@ use crate::node::connection::leases::ResponseLeases;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::errors::ApiError;
-use crate::node::limits::{SHARE_FETCH_BYTES_MAX, SHARE_SESSION_PARTITIONS_MAX};
+use crate::node::limits::{
+    FETCH_SKIPPED_PER_READABLE_MAX, SHARE_FETCH_BYTES_MAX, SHARE_SESSION_PARTITIONS_MAX,
+};
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::share::acknowledge::AckResults;
 use crate::node::share::acquire::AcquireBudget;
 use crate::node::share::fetch::{FetchedRecords, ShareFetch};
-use crate::node::share_sessions::{FINAL_EPOCH, INITIAL_EPOCH};
+use crate::node::share_sessions::{FINAL_EPOCH, INITIAL_EPOCH, SessionPartition};
 
 /// The upper limit on a request's `max_wait_ms`.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -100,12 +102,20 @@ fn validate(request: &Request<'_>) -> Result<(), ApiError> {
 async fn start<R: Runtime>(call: &mut ApiCall<'_, R>, request: &Request<'_>) -> Result<(), ApiError> {
     let member = check_member(&call.permit(), request.group_id, request.member_id)?;
     validate(request)?;
-    let share = ShareRequest::begin(call, member, request.share_session_epoch).await?;
-    let targets =
-        share.session.update(listed(request).map(|(key, _)| key), forgotten(request)).map_err(|code| {
-            (code, format!("A share session can have at most {SHARE_SESSION_PARTITIONS_MAX} partitions."))
-        })?;
+    let mut share = ShareRequest::begin(call, member, request.share_session_epoch).await?;
+    let targets = match update_session(&share, request) {
+        Ok(targets) => targets,
+        Err(error) => {
+            share.core.share.close_session(&share.session).await;
+            return Err(error);
+        }
+    };
+
     let mut resolver = PartitionResolver::new(call);
+    if is_wide_and_unreadable(&resolver, &targets) {
+        share.make_final();
+    }
+
     let acks = resolver
         .acknowledgements(listed(request).filter(|(_, batches)| !batches.is_empty()), request.is_renew_ack);
     let (mut fetch, mut partitions) = (fetch_limits(call, request), ResponsePartitions::new());
@@ -132,6 +142,32 @@ async fn start<R: Runtime>(call: &mut ApiCall<'_, R>, request: &Request<'_>) -> 
         reply(share, with_acknowledgements(partitions, acknowledged), fetched)
     });
     Ok(())
+}
+
+/// Applies the request's partitions to its session, charges their memory and returns all partitions of the session.
+fn update_session<R: Runtime>(
+    share: &ShareRequest<R>,
+    request: &Request<'_>,
+) -> Result<Vec<SessionPartition>, ApiError> {
+    let targets =
+        share.session.update(listed(request).map(|(key, _)| key), forgotten(request)).map_err(|code| {
+            (code, format!("A share session can have at most {SHARE_SESSION_PARTITIONS_MAX} partitions."))
+        })?;
+
+    if request.share_session_epoch != FINAL_EPOCH && !share.core.share.charge_session(&share.session) {
+        share.core.counters.fetch_over_budget.add(1);
+        let message = "The broker's memory for fetches and share sessions is exhausted.";
+        return Err((ErrorCode::ShareSessionLimitReached, message.to_owned()));
+    }
+    Ok(targets)
+}
+
+/// Returns whether a session would only hold memory that other consumers need. Its client still gets the error of each
+/// partition, and then opens a new session.
+fn is_wide_and_unreadable(resolver: &PartitionResolver<'_>, targets: &[SessionPartition]) -> bool {
+    let mut topics = targets.chunk_by(|a, b| a.key.topic == b.key.topic);
+    targets.len() > FETCH_SKIPPED_PER_READABLE_MAX
+        && !topics.any(|topic| resolver.is_readable(topic[0].key.topic))
 }
 
 /// Creates a `ShareFetch` with the request's size, record and time limits. The caller adds the partitions.

@@ -9,8 +9,8 @@ use base::io::Runtime;
 use base::{CoreId, PartitionKey, TopicId};
 use coordinator::group::GROUP_ID_BYTES_MAX;
 use coordinator::share::{AcknowledgeType, Acknowledgement};
-use metadata::Operation;
 use metadata::security::Quota;
+use metadata::{Operation, ResourceType};
 use uuid::Uuid;
 use wire::share_fetch::AcknowledgementBatch;
 use wire::{ErrorCode, LeaderIdAndEpoch, Message, NodeEndpoint, ResponseHeader, Writer};
@@ -97,6 +97,12 @@ impl<'a> PartitionResolver<'a> {
             permit: call.permit(),
             previous: None,
         }
+    }
+
+    /// Returns whether a topic exists and the client may read it, without auditing a denial.
+    pub(crate) fn is_readable(&self, topic: TopicId) -> bool {
+        let entry = self.catalog.topic_by_id(topic);
+        entry.is_some_and(|entry| self.permit.allows(Operation::Read, ResourceType::Topic, &entry.topic.name))
     }
 
     pub(crate) fn core_of(&mut self, key: PartitionKey) -> Result<CoreId, ErrorCode> {
@@ -213,6 +219,11 @@ impl<R: Runtime> ShareRequest<R> {
         })
     }
 
+    /// Makes this the last request of its session, as if it had the final epoch.
+    pub(crate) fn make_final(&mut self) {
+        self.epoch = FINAL_EPOCH;
+    }
+
     /// Completes the request in its own task. `work` must call [`Self::acknowledge`].
     pub(crate) fn spawn(
         mut self,
@@ -298,7 +309,7 @@ async fn open_session<R: Runtime>(
             ),
         )
     })?;
-    connection.add(session.clone());
+    connection.add(&session);
     if let Some(replaced) = replaced {
         core.share.close_session(&replaced).await;
     }

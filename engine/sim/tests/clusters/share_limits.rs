@@ -1,0 +1,48 @@
+//! The memory of share sessions, and the limits that end the wait of a share fetch.
+
+use sim::share_session::ShareSession;
+use uuid::Uuid;
+use wire::ErrorCode;
+
+use crate::cluster::Cluster;
+use crate::share_client::topic_id;
+use crate::share_fetch::{GROUP, PAUSE, TOPIC, node, single_broker};
+
+fn charged_bytes(cluster: &Cluster) -> usize {
+    node(cluster).cores.iter().map(|core| core.fetch_state_bytes()).sum()
+}
+
+/// Opens a session on core 0 without fetching records, and returns it with the error of the request.
+fn open(cluster: &Cluster, member: usize, topic: Uuid, partitions: i32) -> (ShareSession, ErrorCode) {
+    let mut session = ShareSession::new(node(cluster).connect(0), GROUP, &member.to_string());
+    session.max_records = 0;
+    let all: Vec<_> = (0..partitions).map(|index| ((topic, index), Vec::new())).collect();
+    let response = cluster.universe.run_until(0, session.fetch(&all)).expect("a response");
+    (session, response.error)
+}
+
+#[test]
+fn share_sessions_are_refused_beyond_the_memory_budget_and_return_their_memory() {
+    let cluster = single_broker(&[]);
+    let (topic, before) = (topic_id(&cluster, TOPIC), charged_bytes(&cluster));
+    let (sessions, errors): (Vec<_>, Vec<_>) =
+        (0..7).map(|member| open(&cluster, member, topic, 10_000)).unzip();
+    assert_eq!(errors[..6], [ErrorCode::None; 6]);
+    assert_eq!(errors[6], ErrorCode::ShareSessionLimitReached);
+    assert_eq!(node(&cluster).cores[0].node.share_sessions.count(), 6);
+
+    for session in sessions {
+        session.disconnect();
+    }
+    cluster.universe.pass(PAUSE);
+    assert_eq!(charged_bytes(&cluster), before);
+}
+
+#[test]
+fn a_wide_share_session_of_an_unknown_topic_is_not_retained() {
+    let cluster = single_broker(&[]);
+    let before = charged_bytes(&cluster);
+    let (_session, error) = open(&cluster, 0, Uuid::from_u128(7), 10_000);
+    assert_eq!((error, charged_bytes(&cluster)), (ErrorCode::None, before));
+    assert_eq!(node(&cluster).cores[0].node.share_sessions.count(), 0);
+}
