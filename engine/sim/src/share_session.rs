@@ -96,6 +96,8 @@ pub struct ShareSession {
     pub epoch: i32,
     /// How long a fetch waits for records.
     pub max_wait_ms: i32,
+    /// The bytes that a fetch waits for.
+    pub min_bytes: i32,
     /// The byte limit of a fetch.
     pub max_bytes: i32,
     /// The record limit of a fetch.
@@ -114,6 +116,7 @@ impl ShareSession {
             member: member.to_owned(),
             epoch: 0,
             max_wait_ms: 500,
+            min_bytes: 1,
             max_bytes: 1 << 20,
             max_records: 500,
             record_limit: false,
@@ -139,7 +142,7 @@ impl ShareSession {
             member_id: Some(&self.member),
             share_session_epoch: self.epoch,
             max_wait_ms: unless_renewing(self.max_wait_ms),
-            min_bytes: unless_renewing(1),
+            min_bytes: unless_renewing(self.min_bytes),
             max_bytes: unless_renewing(self.max_bytes),
             max_records: unless_renewing(self.max_records),
             batch_size: unless_renewing(self.max_records),

@@ -98,6 +98,24 @@ fn fetch_waiting_for_min_bytes_does_not_poll_other_cores() {
 }
 
 #[test]
+fn fetch_with_a_full_partition_does_not_wait_for_min_bytes() {
+    let (broker, mut client) = Broker::with_topic(&["admin.listen=127.0.0.1:0"], "t", 2);
+    for _ in 0..3 {
+        client.produce("t", 0, -1, &batch(&[&[7; 1000]]));
+    }
+
+    let lagging = Ask {
+        partitions: &[("t", 0, 0), ("t", 1, 0)],
+        wait: LONG,
+        bytes_min: 4000,
+        partition_bytes_max: 2500,
+        ..AT_ONCE
+    };
+    assert_eq!(ask(&mut client, lagging), [(ErrorCode::None, 2), (ErrorCode::None, 0)]);
+    assert_eq!(broker.counted("fetch_parked_total"), 0);
+}
+
+#[test]
 fn every_partition_is_served_regardless_of_request_order() {
     for cores in ["0", "0,1"] {
         let mut broker = Broker::start_on(cores, &[]);

@@ -237,6 +237,21 @@ impl SharePartition {
         available.map(|(offsets, _)| offsets.start).or((self.free_locks(config) > 0).then_some(self.end))
     }
 
+    /// Returns how many offsets below `log_end` are waiting for a delivery.
+    #[must_use]
+    pub fn available_records(&self, log_end: Offset) -> usize {
+        let released =
+            self.unfinished.iter().filter(|(_, delivery)| delivery.state == RecordState::Available);
+        let released: i64 = released.map(|(offsets, _)| length(&offsets)).sum();
+        (released + length(&(self.end..log_end))) as usize
+    }
+
+    /// Whether the records below `log_end` would take all free locks.
+    #[must_use]
+    pub fn reaches_lock_limit(&self, log_end: Offset, config: &ShareGroupConfig) -> bool {
+        length(&(self.end..log_end)) >= self.free_locks(config)
+    }
+
     /// Whether the next delivery of the record at `offset` reaches the delivery limit. Such a record must be the only
     /// one in its fetch response.
     #[must_use]

@@ -51,7 +51,7 @@ fn three_brokers() -> (Cluster, [usize; 3]) {
     (cluster, machines)
 }
 
-fn configure(cluster: &Cluster, name: &str, value: &str) {
+pub(crate) fn configure(cluster: &Cluster, name: &str, value: &str) {
     assert_eq!(set_group_configs(cluster, GROUP, &[(name, value)]), ErrorCode::None);
 }
 
@@ -59,13 +59,13 @@ pub(crate) fn node(cluster: &Cluster) -> &SimNode {
     cluster.nodes[0].as_ref().expect("the broker is running")
 }
 
-fn consumer(cluster: &Cluster, member: &str) -> ShareConsumer {
+pub(crate) fn consumer(cluster: &Cluster, member: &str) -> ShareConsumer {
     let leader = eventually(cluster, "a leader", || cluster.leader(TOPIC));
     ShareConsumer::at(cluster, leader, (GROUP, member), (TOPIC, 0))
 }
 
 /// Produces batches of ten records.
-fn produce(cluster: &Cluster, batches: usize) {
+pub(crate) fn produce(cluster: &Cluster, batches: usize) {
     let mut builder = BatchBuilder::new(Codec::None);
     for _ in 0..10 {
         builder.push(sim_machine::world::WALL_AT_START, None, Some(&[7; 300]), &[]);

@@ -6,7 +6,7 @@ use wire::ErrorCode;
 
 use crate::cluster::Cluster;
 use crate::share_client::topic_id;
-use crate::share_fetch::{GROUP, PAUSE, TOPIC, node, single_broker};
+use crate::share_fetch::{GROUP, PAUSE, TOPIC, configure, consumer, node, produce, single_broker};
 
 fn charged_bytes(cluster: &Cluster) -> usize {
     node(cluster).cores.iter().map(|core| core.fetch_state_bytes()).sum()
@@ -45,4 +45,19 @@ fn a_wide_share_session_of_an_unknown_topic_is_not_retained() {
     let (_session, error) = open(&cluster, 0, Uuid::from_u128(7), 10_000);
     assert_eq!((error, charged_bytes(&cluster)), (ErrorCode::None, before));
     assert_eq!(node(&cluster).cores[0].node.share_sessions.count(), 0);
+}
+
+#[test]
+fn a_share_fetch_waits_for_min_bytes_only_below_its_record_and_lock_limits() {
+    for (max_records, batches, waits) in [(20, 1, true), (20, 2, false), (500, 9, true), (500, 10, false)] {
+        let cluster = single_broker(&[]);
+        configure(&cluster, "share.partition.max.record.locks", "100");
+        produce(&cluster, batches);
+        let mut a = consumer(&cluster, "a");
+        (a.session.max_wait_ms, a.session.min_bytes, a.session.max_records) = (20_000, 1 << 20, max_records);
+
+        let began = cluster.universe.now();
+        assert_eq!(a.fetch(&cluster, &[]).deliveries().len(), 10 * batches);
+        assert_eq!((cluster.universe.now() - began).as_secs() >= 10, waits, "{batches} batches");
+    }
 }

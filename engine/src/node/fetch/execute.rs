@@ -91,6 +91,9 @@ impl<R: Runtime> FetchPlanner<R> {
     }
 
     /// Returns whether a fetch of `partitions` partitions, of which `targets` are the active ones, need not wait.
+    ///
+    /// One full partition ends the wait. Waiting for the others would limit it to one read per `max_wait_ms`, so that
+    /// its lag could grow without bound.
     pub(in crate::node) fn is_ready(
         &self,
         request: &Request<'_>,
@@ -99,7 +102,7 @@ impl<R: Runtime> FetchPlanner<R> {
     ) -> bool {
         let nothing_to_wait_for = targets.len() == partitions && targets.iter().all(|t| t.is_skipped);
         nothing_to_wait_for
-            || targets.iter().any(FetchTarget::is_urgent)
+            || targets.iter().any(|target| target.is_urgent() || target.is_full())
             || bytes_available(targets) >= self.bytes_min(request)
     }
 

@@ -111,6 +111,13 @@ impl FetchTarget {
             && (self.error.is_some() || self.diverging.is_some() || self.preferred_replica.is_some())
     }
 
+    /// Returns whether the partition has records, and appends would not add to its part of the response. It has then
+    /// reached its size limit, or is read from the bucket, where a read ends at the local log start.
+    pub(super) fn is_full(&self) -> bool {
+        let is_remote = self.bounds.is_some_and(|bounds| self.from < bounds.log_start);
+        self.is_readable() && (self.available >= self.bytes_max as u64 || is_remote)
+    }
+
     pub(super) fn position(&self) -> PeekPosition {
         PeekPosition {
             key: self.key,

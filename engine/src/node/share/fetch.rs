@@ -71,13 +71,37 @@ pub(super) fn by_core<T>(items: Vec<(CoreId, T)>) -> Vec<(CoreId, Vec<T>)> {
     cores
 }
 
-/// Returns the total bytes available to a share fetch on all cores, and how much longer the fetch may wait for more.
-fn summarize(cores: &[CoreTargets]) -> (u64, Duration) {
-    cores.iter().flat_map(|core| &core.states).fold((0, Duration::MAX), |(sum, wait), state| match state {
-        Availability::Bytes(bytes) => (sum + bytes, wait),
-        Availability::Loading | Availability::Failed(ErrorCode::NotLeaderOrFollower) => (sum, Duration::ZERO),
-        Availability::Failed(_) => (sum, wait.min(ERROR_BACKOFF)),
-    })
+/// What all cores have available for a share fetch.
+struct PollSummary {
+    bytes: u64,
+    /// Whether the fetch has its `min_bytes`, or has reached a limit that waiting would not lift.
+    is_enough: bool,
+    /// How much longer the fetch may wait.
+    wait_max: Duration,
+}
+
+fn summarize(cores: &[CoreTargets], fetch: &ShareFetch) -> PollSummary {
+    let mut summary = PollSummary { bytes: 0, is_enough: false, wait_max: Duration::MAX };
+    let mut all_records = 0;
+    for state in cores.iter().flat_map(|core| &core.states) {
+        match *state {
+            Availability::Partial { bytes, records } => {
+                summary.bytes += bytes;
+                all_records += records;
+            }
+            Availability::Enough { bytes } => {
+                summary.bytes += bytes;
+                summary.is_enough = true;
+            }
+            Availability::Loading | Availability::Failed(ErrorCode::NotLeaderOrFollower) => {
+                summary.wait_max = Duration::ZERO
+            }
+            Availability::Failed(_) => summary.wait_max = summary.wait_max.min(ERROR_BACKOFF),
+        }
+    }
+
+    summary.is_enough |= summary.bytes >= fetch.bytes_min || all_records >= fetch.budget.records;
+    summary
 }
 
 /// Returns the partitions that have records available, grouped by core. The core of the first such partition in
@@ -89,7 +113,8 @@ fn ready_partitions(
     let mut states: Vec<_> = cores.iter().map(|targets| (targets.core, targets.states.iter())).collect();
     let ready = order.iter().filter_map(|&(core, partition)| {
         let state = states.iter_mut().find(|(other, _)| *other == core)?.1.next()?;
-        matches!(state, Availability::Bytes(1..)).then_some((core, partition.key))
+        matches!(state, Availability::Partial { bytes: 1.., .. } | Availability::Enough { .. })
+            .then_some((core, partition.key))
     });
     by_core(ready.collect())
 }
@@ -117,11 +142,12 @@ impl<R: Runtime> ShareLeader<R> {
         let waiter = Waiter { fetch: delayed.id(), session: session.id, bytes_min: fetch.bytes_min.max(1) };
         while !cores.is_empty() && !session.is_closed() {
             self.poll_cores(session, &mut cores, waiter).await;
-            let ((available, wait_max), now) = (summarize(&cores), self.context.monotonic());
+            let PollSummary { bytes: available, is_enough, wait_max } = summarize(&cores, &fetch);
+            let now = self.context.monotonic();
             deadline = deadline.min(now.after(wait_max));
             let remaining = deadline.since(now);
             let is_final = remaining.is_zero() || self.context.is_stopping() || session.is_closed();
-            if available >= waiter.bytes_min || is_final && available > 0 {
+            if available > 0 && (is_enough || is_final) {
                 let budget =
                     AcquireBudget { bytes: fetch.budget.bytes.min(available as usize), ..fetch.budget };
                 let ready = ready_partitions(&fetch.partitions, &cores);

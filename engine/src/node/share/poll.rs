@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use base::Instant;
 use base::io::Runtime;
+use base::{Instant, Offset};
 use wire::ErrorCode;
 
 use super::partition::LoadedPartition;
-use super::state::ShareLeader;
+use super::state::{ShareLeader, isolation};
 use super::waiters::Waiter;
 use crate::node::limits::{ITEMS_PER_YIELD, SHARE_STATE_TIMEOUT};
 use crate::node::purgatory::delayed::FetchId;
@@ -16,8 +16,15 @@ use crate::node::share_sessions::{SessionPartition, ShareSession};
 /// The state of a partition for one fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Availability {
-    /// Up to this many bytes can be acquired. The fetch is registered for changes.
-    Bytes(u64),
+    /// Up to this many bytes and records can be acquired. The fetch is registered for changes.
+    Partial {
+        bytes: u64,
+        records: usize,
+    },
+    /// Like `Partial`, but the fetch need not wait: these bytes reach its minimum, or appends would not add to them.
+    Enough {
+        bytes: u64,
+    },
     /// The group coordinator did not return the share partition's state in time. Clients accept no coordinator errors
     /// in a ShareFetch response, so the fetch ends without an error.
     Loading,
@@ -97,7 +104,29 @@ impl<R: Runtime> ShareLeader<R> {
         if available > 0 {
             self.publish_changes(partition);
         }
-        Availability::Bytes(available)
+
+        match available {
+            0 => Availability::Partial { bytes: 0, records: 0 },
+            bytes if bytes >= waiter.bytes_min => Availability::Enough { bytes },
+            bytes => self.below_min_bytes(partition, bytes),
+        }
+    }
+
+    /// Decides whether waiting could add to the `bytes` that a partition has available.
+    fn below_min_bytes(&self, partition: &LoadedPartition, bytes: u64) -> Availability {
+        // The read reports the error.
+        let Ok(bounds) = self.shard.bounds(partition.key) else { return Availability::Enough { bytes } };
+        let (config, records) = (partition.config(), partition.records.borrow());
+        let log_end = bounds.end_for(isolation(&config));
+
+        // A read from the bucket ends with its block, and a record on its last attempt is sent alone.
+        let ends_early = |from: Offset| from < bounds.log_start || records.is_last_attempt(from, &config);
+        if records.reaches_lock_limit(log_end, &config)
+            || records.next_fetch_offset(&config).is_some_and(ends_early)
+        {
+            return Availability::Enough { bytes };
+        }
+        Availability::Partial { bytes, records: records.available_records(log_end) }
     }
 
     /// Unregisters a fetch from its share partitions, and wakes the next waiting fetch if records are still

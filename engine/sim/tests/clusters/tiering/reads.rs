@@ -10,7 +10,7 @@ use wire::list_offsets::{
 use super::fixture::Isolation::{Committed, Uncommitted};
 use super::fixture::*;
 use crate::cluster::{BROKERS, Cluster, SETTLED};
-use crate::share_client::{ShareConsumer, set_group_configs};
+use crate::share_client::{ShareConsumer, call, set_group_configs};
 use crate::transactions::elect_first;
 
 /// Produces `remote` records that are only in the bucket, and then `local` records that are only on the disks.
@@ -241,4 +241,21 @@ fn a_new_broker_copies_only_the_local_part_and_serves_both_tiers() {
     assert!(downloaded < TIERING_SIZES.object_bytes as u64, "joining downloaded {downloaded} bytes");
     assert_eq!(read_all(&cluster, TOPIC), all);
     assert_eq!(read_from(&cluster, 3, TOPIC, 0, Committed), Ok(committed));
+}
+
+#[test]
+fn a_read_from_the_bucket_does_not_wait_for_min_bytes() {
+    use wire::List;
+    use wire::fetch::{Partition, Request, Topic};
+
+    let (cluster, _) = start_with_topic(1, &[]);
+    produce_tiered(&cluster, TOPIC, 10);
+    let partitions = [Partition { partition_max_bytes: i32::MAX, ..Default::default() }];
+    let topics = [Topic { topic: TOPIC, partitions: List::of(&partitions), ..Default::default() }];
+    let request =
+        Request { max_wait_ms: 20_000, min_bytes: i32::MAX, topics: List::of(&topics), ..Default::default() };
+
+    let began = cluster.universe.now();
+    assert!(call(&cluster, 0, 12, &request).len() > RECORD_BYTES);
+    assert!((cluster.universe.now() - began).as_secs() < 10, "the fetch timed out in virtual time");
 }

@@ -183,7 +183,7 @@ fn fetch_limits<R: Runtime>(call: &ApiCall<'_, R>, request: &Request<'_>) -> Sha
     ShareFetch {
         partitions: Vec::new(),
         wait: max_wait(request),
-        bytes_min: size(request.min_bytes).min(bytes) as u64,
+        bytes_min: size(request.min_bytes).min(bytes).min(call.core.copy_budget.response_bytes_max()) as u64,
         budget: AcquireBudget {
             records: size(request.max_records),
             bytes,
