@@ -86,7 +86,7 @@ impl<D: Disk> Shard<D> {
         self.inner.segment_reader.free_memory_for_read(&self.inner.env.disk);
         self.inner.cache.tick(now.mono, self.inner.buffer.unwritten_bytes());
         self.inner.appender.expire_large_batch(now);
-        self.inner.table.borrow_mut().tick_producers(now.mono);
+        self.inner.table.borrow_mut().tick_producers(now.mono, &self.inner.env);
         self.check_components();
         self.inner.env.signals.writer_wakeup.notify();
         self.inner.env.signals.capacity_freed.notify();

@@ -12,6 +12,9 @@ use sim_machine::{SimDisk, World};
 
 const MINIMUM: usize = 32 * PRODUCER_BYTES;
 
+/// The number of producers that a leader guarantees to each of the two partitions.
+const GUARANTEED: i64 = 16;
+
 /// These producers fit into [`MINIMUM`] only if most of them are evicted.
 const FLOOD: std::ops::Range<i64> = 0..70;
 
@@ -59,6 +62,29 @@ async fn fill(world: &World, shard: &Shard<SimDisk>) -> i64 {
         if let Err(error) = send(world, shard, producer, 0).await {
             assert_eq!(error, AppendError::Producer(ProducerError::TooManyProducers { producer }));
             return producer;
+        }
+    }
+    panic!("no producer was refused");
+}
+
+fn replicate_new_producer(
+    world: &World,
+    shard: &Shard<SimDisk>,
+    index: i32,
+    offset: i64,
+) -> Result<(), AppendError> {
+    let mut batch = batch(world, 2 * offset + i64::from(index), 0, false);
+    batch[..8].copy_from_slice(&offset.to_be_bytes());
+    batch[12..16].copy_from_slice(&0_i32.to_be_bytes());
+    shard.appender().append_as_follower(AppendPurpose::Produce, world.now(), key(index), &batch).map(drop)
+}
+
+/// Replicates new producers to an empty partition until one is refused, and returns how many were admitted.
+fn fill_as_follower(world: &World, shard: &Shard<SimDisk>, index: i32) -> i64 {
+    for offset in 0..1_000 {
+        if let Err(error) = replicate_new_producer(world, shard, index, offset) {
+            assert!(matches!(error, AppendError::Producer(ProducerError::TooManyProducers { .. })));
+            return offset;
         }
     }
     panic!("no producer was refused");
@@ -192,12 +218,7 @@ fn follower_overdraws_the_budget_and_then_waits_for_memory() {
     World::new(1).run(async |w| {
         let memory = SharedBudget::default();
         let shard = open(&w, &memory).await;
-        let replicate = |offset: i64| {
-            let mut batch = batch(&w, 2 * offset, 0, false);
-            batch[..8].copy_from_slice(&offset.to_be_bytes());
-            batch[12..16].copy_from_slice(&0_i32.to_be_bytes());
-            shard.appender().append_as_follower(AppendPurpose::Produce, w.now(), key(0), &batch).map(drop)
-        };
+        let replicate = |offset: i64| replicate_new_producer(&w, &shard, 0, offset);
         let refused =
             (0..1_000).find(|offset| replicate(*offset).is_err()).expect("the overdraft is limited");
         let refusal = ProducerError::TooManyProducers { producer: 2 * refused };
@@ -206,6 +227,38 @@ fn follower_overdraws_the_budget_and_then_waits_for_memory() {
         memory.resize(MINIMUM);
         assert_eq!(replicate(refused), Ok(()));
         assert_eq!(send(&w, &shard, 0, 0).await, Ok(Offset::ZERO), "the retry is recognized");
+    });
+}
+
+#[test]
+fn leader_admits_a_few_producers_after_another_partition_took_every_overdraft() {
+    World::new(1).run(async |w| {
+        let shard = open(&w, &SharedBudget::default()).await;
+        fill_as_follower(&w, &shard, 0);
+
+        // The last two rounds are retries.
+        for sequence in [0, 1, 2, 0, 2] {
+            for number in 0..GUARANTEED {
+                let offset = Offset(GUARANTEED * i64::from(sequence) + number);
+                assert_eq!(send(&w, &shard, 2 * number + 1, sequence).await, Ok(offset));
+            }
+        }
+
+        let producer = 2 * GUARANTEED + 1;
+        let refusal = AppendError::Producer(ProducerError::TooManyProducers { producer });
+        assert_eq!(send(&w, &shard, producer, 0).await, Err(refusal));
+        assert_eq!(shard.stats().producers_refused, 2);
+    });
+}
+
+#[test]
+fn full_follower_replicates_twice_the_producers_that_a_leader_guarantees() {
+    World::new(1).run(async |w| {
+        let shard = open(&w, &SharedBudget::default()).await;
+        fill_as_follower(&w, &shard, 0);
+
+        assert_eq!(fill_as_follower(&w, &shard, 1), 2 * GUARANTEED);
+        assert!(shard.stats().producer_bytes <= 3 * MINIMUM as u64);
     });
 }
 

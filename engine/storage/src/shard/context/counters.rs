@@ -50,6 +50,8 @@ pub struct ShardStats {
     pub producers_evicted_early: u64,
     /// Batches that were refused for lack of capacity for producer state.
     pub producers_refused: u64,
+    /// Batches that were admitted beyond that capacity, because their partition has few producers.
+    pub producers_guaranteed: u64,
     /// Group commits.
     pub commits: u64,
     /// Journal frames submitted while an earlier frame was still in flight.

@@ -28,6 +28,9 @@ const FOLLOWER_OVERDRAFT_SHARE: usize = 8;
 /// A leader's known producers may overdraw it by less, so that the leader stops before its followers do.
 const LEADER_OVERDRAFT_SHARE: usize = 16;
 
+/// A follower guarantees a partition N times as many producers as a leader, whose shard may host fewer partitions.
+const FOLLOWER_GUARANTEE_FACTOR: usize = 2;
+
 /// Why a batch needs memory that no eviction would return.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum EntryDemand {
@@ -47,6 +50,7 @@ pub(super) struct ProducerBudget {
     pub(super) evicted: u64,
     pub(super) dropped: u64,
     pub(super) refused: u64,
+    pub(super) guaranteed: u64,
     /// The values of `dropped` and `refused` that the log has reported.
     logged: (u64, u64),
     log_limiter: LogRateLimiter,
@@ -62,6 +66,7 @@ impl ProducerBudget {
             evicted: 0,
             dropped: 0,
             refused: 0,
+            guaranteed: 0,
             logged: (0, 0),
             log_limiter: LogRateLimiter::default(),
         }
@@ -108,23 +113,40 @@ impl ProducerBudget {
         }
     }
 
+    /// Returns how many producers each of the shard's `partitions` may have, even if the budget admits none.
+    ///
+    /// The guarantee is not taken out of the shared budget, which memory pressure can shrink to what is already lent.
+    /// It counts producers instead of bytes, because replicas evict at different times.
+    pub(super) fn guarantee(&self, demand: EntryDemand, partitions: usize) -> usize {
+        let on_leader = (self.account.minimum() / PRODUCER_BYTES).div_ceil(partitions.max(1));
+        match demand {
+            EntryDemand::NewOnLeader | EntryDemand::GrowthOnLeader => on_leader,
+            EntryDemand::Replication => on_leader * FOLLOWER_GUARANTEE_FACTOR,
+        }
+    }
+
     pub(super) fn fill_stats(&self, stats: &mut ShardStats) {
         stats.producer_bytes = self.total.memory_bytes as u64;
         stats.producers_stored_percent = (self.total.producers * 100 / PRODUCERS_MAX) as u64;
         stats.producers_evicted = self.evicted;
         stats.producers_evicted_early = self.dropped;
         stats.producers_refused = self.refused;
+        stats.producers_guaranteed = self.guaranteed;
     }
 
-    pub(super) fn log_changes(&mut self, now: Instant) {
-        if (self.dropped, self.refused) == self.logged || self.log_limiter.admit(now).is_none() {
-            return;
-        }
+    /// Returns whether there are drops or refusals to log, and the rate limit allows it.
+    pub(super) fn should_log(&mut self, now: Instant) -> bool {
+        (self.dropped, self.refused) != self.logged && self.log_limiter.admit(now).is_some()
+    }
+
+    pub(super) fn log_changes(&mut self, largest_topics: &str) {
         let (dropped, refused) = (self.dropped - self.logged.0, self.refused - self.logged.1);
         self.logged = (self.dropped, self.refused);
+
         if dropped > 0 {
             tracing::warn!(
                 dropped,
+                largest_topics,
                 "a replica had more producers than a leader accepts, and dropped the oldest; this is expected only \
                  while it copies a log that is older than producer.id.expiration.ms"
             );
@@ -132,12 +154,14 @@ impl ProducerBudget {
         if refused > 0 && self.total.memory_bytes + PRODUCER_BYTES > self.account.backpressure_limit() {
             tracing::warn!(
                 refused,
+                largest_topics,
                 "refused producers for lack of memory; reuse producers, lower producer.id.expiration.ms, or give \
                  the broker more memory"
             );
         } else if refused > 0 {
             tracing::warn!(
                 refused,
+                largest_topics,
                 "refused producers because a partition or shard cannot store more producer state; reuse producers, or \
                  lower producer.id.expiration.ms"
             );
@@ -164,6 +188,13 @@ mod tests {
         assert_eq!(admitted(PRODUCERS_MAX - 1, 0), [true; 3]);
         assert_eq!(admitted(PRODUCERS_MAX, 0), [false, true, true]);
         assert_eq!(admitted(10 * PRODUCERS_MAX, 0), [false, true, true]);
+    }
+
+    #[test]
+    fn partitions_divide_the_guarantee_and_each_gets_a_producer() {
+        let budget = ProducerBudget::new(&SharedBudget::new(SHARED), 1_000 * PRODUCER_BYTES);
+        let guarantees = [1, 10, 5_000].map(|count| budget.guarantee(EntryDemand::NewOnLeader, count));
+        assert_eq!(guarantees, [1_000, 100, 1]);
     }
 
     #[test]

@@ -9,7 +9,13 @@
 //! 2. As a leader, it refuses new producers with a retriable error. None of their batches is in the log.
 //! 3. It overdraws the budget for known producers, and further as a follower. Finally it refuses every batch that would
 //!    enlarge the state, until memory is free again.
+//!
+//! Steps 2 and 3 spare a partition that has few producers, so that one application cannot lock out the others. The log
+//! does not record a producer's user, so the partition is the only holder on which all replicas agree.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::Disk;
@@ -18,8 +24,9 @@ use base::{Instant, SharedBudget};
 
 use super::producer_budget::{EntryDemand, ProducerBudget};
 use super::state::Partitions;
-use crate::log::producers::{EVICTION_STEP, OPEN_MAX, ProducerTally};
+use crate::log::producers::{EVICTION_STEP, OPEN_MAX, ProducerTable, ProducerTally};
 use crate::shard::context::counters::ShardStats;
+use crate::shard::context::env::ShardEnv;
 
 /// The maximum number of open transactions across a core's partitions.
 const OPEN_PER_CORE_MAX: usize = 128 * 1024;
@@ -27,6 +34,9 @@ const OPEN_PER_CORE_MAX: usize = 128 * 1024;
 /// The intervals at which all partitions are recounted, normally and while capacity is short.
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(30);
 const RECOUNT_INTERVAL_WHEN_SHORT: Duration = Duration::from_secs(1);
+
+/// The number of topics that a warning names.
+const TOPICS_LOGGED: usize = 3;
 
 impl<D: Disk> Partitions<D> {
     /// Charges the producer state beyond `minimum` to `memory` from now on.
@@ -54,12 +64,13 @@ impl<D: Disk> Partitions<D> {
     }
 
     /// Returns whether a batch needs more producer state than its partition or the shard can hold. Counts a refusal
-    /// if so.
+    /// if so. For a batch of a segment copy, `copied` is the state that will replace the partition's.
     pub(in crate::shard) fn exceeds_producer_budget(
         &mut self,
         slot: u32,
         header: &BatchHeader,
         is_leader: bool,
+        copied: Option<&ProducerTable>,
     ) -> bool {
         let (producer, slot) = (header.producer_id(), slot as usize);
         let Some(table) = self.partitions[slot].as_deref().map(|p| p.producers()) else { return false };
@@ -73,6 +84,7 @@ impl<D: Disk> Partitions<D> {
         if table.is_resident(producer) {
             return false;
         }
+
         let demand = match table.get(producer) {
             Some(entry) if !entry.can_grow() => return false,
             _ if !is_leader => EntryDemand::Replication,
@@ -80,8 +92,25 @@ impl<D: Disk> Partitions<D> {
             None => EntryDemand::NewOnLeader,
         };
         self.evict_producers_if_short(slot);
-        let is_refused = !self.producer_budget.admits(demand);
+        !self.producer_budget.admits(demand) && self.exceeds_guarantee(slot, producer, demand, copied)
+    }
+
+    /// Returns whether a partition would have more producers than it is guaranteed, and counts the outcome.
+    #[cold]
+    fn exceeds_guarantee(
+        &mut self,
+        slot: usize,
+        producer: i64,
+        demand: EntryDemand,
+        copied: Option<&ProducerTable>,
+    ) -> bool {
+        let Some(partition) = self.partitions[slot].as_deref() else { return false };
+        let table = copied.unwrap_or_else(|| partition.producers());
+        let producers = table.len() + usize::from(table.get(producer).is_none());
+        let is_refused = producers > self.producer_budget.guarantee(demand, self.count());
+
         self.producer_budget.refused += u64::from(is_refused);
+        self.producer_budget.guaranteed += u64::from(!is_refused);
         is_refused
     }
 
@@ -118,9 +147,14 @@ impl<D: Disk> Partitions<D> {
     }
 
     /// Returns memory that is no longer used or that other uses need, and logs the latest refusals.
-    pub(in crate::shard) fn tick_producers(&mut self, now: Instant) {
+    pub(in crate::shard) fn tick_producers(&mut self, now: Instant, env: &ShardEnv<D>) {
+        if self.producer_budget.should_log(now) {
+            let holders = self.iter().filter(|p| !p.producers().is_empty());
+            let largest = largest_topics(holders.map(|p| (env.topic_name(p.key()), p.producers().len())));
+            self.producer_budget.log_changes(&largest);
+        }
+
         let budget = &mut self.producer_budget;
-        budget.log_changes(now);
         let interval = if budget.is_short() { RECOUNT_INTERVAL_WHEN_SHORT } else { RECOUNT_INTERVAL };
         if now.since(budget.recounted_at) >= interval {
             budget.recounted_at = now;
@@ -156,5 +190,30 @@ impl<D: Disk> Partitions<D> {
             self.recount_producers();
         }
         self.producer_budget.total().open_transactions >= OPEN_PER_CORE_MAX
+    }
+}
+
+/// Lists the topics with the most producers, given each partition's topic and number of producers.
+fn largest_topics(partitions: impl Iterator<Item = (Rc<str>, usize)>) -> String {
+    let mut totals: BTreeMap<Rc<str>, usize> = BTreeMap::new();
+    for (topic, producers) in partitions {
+        *totals.entry(topic).or_default() += producers;
+    }
+
+    let mut totals: Vec<_> = totals.into_iter().collect();
+    totals.sort_by_key(|(_, producers)| Reverse(*producers));
+    let largest = totals.iter().take(TOPICS_LOGGED);
+    largest.map(|(topic, producers)| format!("{topic} ({producers} entries)")).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warning_names_the_topics_with_the_most_producers_over_all_partitions() {
+        let partitions = [("wide", 40), ("idle", 1), ("deep", 70), ("wide", 40), ("small", 2)];
+        let named = largest_topics(partitions.into_iter().map(|(topic, count)| (Rc::from(topic), count)));
+        assert_eq!(named, "wide (80 entries), deep (70 entries), small (2 entries)");
     }
 }

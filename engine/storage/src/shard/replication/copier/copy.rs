@@ -341,7 +341,9 @@ impl<D: Disk> SegmentCopier<D> {
             return Err(AppendError::NoSpace);
         }
         let (slot, ..) = copied.started_under;
-        if purpose.is_produced() && table.exceeds_producer_budget(slot, header, false) {
+        if purpose.is_produced()
+            && table.exceeds_producer_budget(slot, header, false, Some(&copied.producers))
+        {
             let producer = header.producer_id();
             return Err(AppendError::Producer(ProducerError::TooManyProducers { producer }));
         }

@@ -378,7 +378,8 @@ fn check_producer_limits<D: Disk>(
     if origin.is_local() && table.exceeds_open_transaction_limit(slot, header) {
         return Err(AppendError::Producer(ProducerError::TooManyOpen { producer }));
     }
-    if origin.purpose().is_produced() && table.exceeds_producer_budget(slot, header, origin.is_local()) {
+    if origin.purpose().is_produced() && table.exceeds_producer_budget(slot, header, origin.is_local(), None)
+    {
         return Err(AppendError::Producer(ProducerError::TooManyProducers { producer }));
     }
     Ok(())
