@@ -220,6 +220,8 @@ story! {
     groups_refused,
     /// Producers that were evicted to stay within the memory budget.
     producers_evicted,
+    /// Batches that a shard without free memory admitted, because their partition had few producers.
+    producers_guaranteed,
     /// Objects that were uploaded and committed.
     uploads,
     /// Fetches that returned records which only the bucket held.
@@ -271,7 +273,7 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// The events that occur only in `--cluster` runs.
-const BY_CLUSTER: [&str; 34] = [
+const BY_CLUSTER: [&str; 35] = [
     "failovers",
     "joined",
     "isolated",
@@ -287,6 +289,7 @@ const BY_CLUSTER: [&str; 34] = [
     "stalls_on_full_disks",
     "clean_restarts",
     "overloads",
+    "producers_guaranteed",
     "share_acks",
     "redeliveries",
     "dead_letters",
@@ -504,7 +507,11 @@ impl EventCounts {
                 .contains(&name)
         };
         let least = |name: &str| match name {
-            "full_disk_starts" | "stalls_on_full_disks" | "clean_restarts" | "overloads" => minimum(runs, 32),
+            "full_disk_starts"
+            | "stalls_on_full_disks"
+            | "clean_restarts"
+            | "overloads"
+            | "producers_guaranteed" => minimum(runs, 32),
             name if is_rare(name) || BY_OPTIONAL_CLIENTS.contains(&name) => minimum(runs, 8),
             _ => minimum(runs, 2),
         };

@@ -49,7 +49,7 @@ fn features_for(event: &str) -> Option<&'static [Feature]> {
         "telemetry_pushes" => &[Telemetry],
         "overloads" => &[Overload],
         "slow_requests" => &[SlowLinks],
-        "groups_refused" | "producers_evicted" => &[MemoryLimits],
+        "groups_refused" | "producers_evicted" | "producers_guaranteed" => &[MemoryLimits],
         "uploads" | "remote_reads" | "remote_expiries" | "objects_deleted" | "bucket_faults"
         | "tiering_changes" => &[Tiering],
         _ => return None,

@@ -146,6 +146,7 @@ impl Brokers {
             self.story.borrow_mut().directory_moves +=
                 core.counters.partitions_moved.get() - core.mover.completed_moves();
             self.story.borrow_mut().producers_evicted += core.shard.stats().producers_evicted;
+            self.story.borrow_mut().producers_guaranteed += core.shard.stats().producers_guaranteed;
             if core.id.0 == 0 {
                 self.story.borrow_mut().groups_refused += core.node.group_budget.refusals();
             }

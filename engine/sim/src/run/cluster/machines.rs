@@ -183,7 +183,7 @@ impl<'a> Machines<'a> {
         plan.backlog.draw_limit(self.universe.machine(broker)).apply_to_broker(&mut setup);
         plan.slow_links.iter().for_each(|links| links.shrink_buffers(&mut setup.sizes));
         if plan.has(Feature::MemoryLimits) {
-            memory_limits::shrink_budgets(&mut setup.sizes);
+            memory_limits::shrink_budgets(&mut setup.sizes, plan.seed);
             super::shared_budgets::contend(self.universe.machine(broker), &mut setup, &self.brokers);
             setup.sizes.fetch_bytes = super::freshness::SMALL_FETCH_BUDGET_BYTES;
         }

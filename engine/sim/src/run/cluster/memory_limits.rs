@@ -1,6 +1,7 @@
 //! Exhausts small memory budgets with abandoned groups and one-time producers, while the other workloads run.
 //!
-//! The one-time producers keep retrying their batches until the faults end, and no batch may be stored twice.
+//! The one-time producers keep retrying their batches until the faults end, and no batch may be stored twice. Most
+//! write to one partition. Some late ones write to the others, which a full shard admits only within their guarantee.
 //!
 //! The other workloads keep their invariants, although their producers are evicted too. Their groups may be refused
 //! until the faults end. The abandoned groups are then deleted, and the memory that this frees must let every workload
@@ -27,8 +28,9 @@ use super::producer::init;
 /// The budget holds the groups of all other workloads, but only a part of this one's.
 const GROUP_BUDGET_BYTES: usize = 512 << 10;
 
-/// With so few, the producers of every workload are evicted and refused whenever the shared budget is taken.
-const PRODUCERS_PER_CORE: usize = 4;
+/// With so few, the producers of every workload are evicted and refused whenever the shared budget is taken. Half of
+/// the runs use the larger number, which guarantees several producers to each partition.
+const PRODUCERS_PER_CORE: [usize; 2] = [4, 12];
 
 /// Long IDs let a few groups fill the budget, even if they are spread over two brokers.
 const GROUPS: usize = 32;
@@ -39,6 +41,10 @@ pub(super) const GROUP_RECORD_BYTES: u64 = 3 * (GROUPS * GROUP_ID_BYTES) as u64;
 
 const ONE_TIME_PRODUCERS: usize = 128;
 
+/// This many one-time producers fill a core's minimum. After them, one in [`SPREAD_EVERY`] picks any partition.
+const FILLING_PRODUCERS: usize = 48;
+const SPREAD_EVERY: usize = 3;
+
 /// The number under which the ledger knows the first one-time producer. It is above those of all other producers.
 const FIRST_LEDGER_PRODUCER: usize = 1 << 30;
 
@@ -47,20 +53,24 @@ const RETRIES_EVERY: usize = 4;
 
 const PAUSE_MS_MAX: u64 = 60;
 
-pub(super) fn shrink_budgets(sizes: &mut CoreSizes) {
-    (sizes.group_bytes_max, sizes.producer_bytes) = (GROUP_BUDGET_BYTES, PRODUCERS_PER_CORE * PRODUCER_BYTES);
+pub(super) fn shrink_budgets(sizes: &mut CoreSizes, seed: u64) {
+    let producers = PRODUCERS_PER_CORE[usize::from(seed.is_multiple_of(2))];
+    (sizes.group_bytes_max, sizes.producer_bytes) = (GROUP_BUDGET_BYTES, producers * PRODUCER_BYTES);
 }
 
 pub(super) struct MemoryLoad {
     seed: u64,
     partition: Rc<Partition>,
+    /// The partitions that late producers pick from.
+    spread: Vec<Rc<Partition>>,
     /// The groups that may exist.
     groups: RefCell<BTreeSet<String>>,
 }
 
 impl MemoryLoad {
-    pub(super) fn new(plan: &Plan, partition: Rc<Partition>) -> MemoryLoad {
-        MemoryLoad { seed: plan.seed, partition, groups: RefCell::default() }
+    pub(super) fn new(plan: &Plan, plain: &[Rc<Partition>]) -> MemoryLoad {
+        let spread = plain.iter().filter(|partition| !partition.may_lose).cloned().collect();
+        MemoryLoad { seed: plan.seed, partition: plain[0].clone(), spread, groups: RefCell::default() }
     }
 
     pub(super) fn start(self: &Rc<Self>, brokers: &Rc<Brokers>) {
@@ -127,23 +137,23 @@ impl MemoryLoad {
     }
 
     async fn run_producers(self: Rc<Self>, brokers: Rc<Brokers>, mut random: Random) {
-        let mut batches = Vec::new();
+        let mut batches: Vec<OneTimeBatch> = Vec::new();
         while !brokers.is_healed.get() {
             if batches.len() < ONE_TIME_PRODUCERS
                 && random.index(RETRIES_EVERY) > 0
                 && let Some(batch) = self.new_batch(&brokers, batches.len(), &mut random).await
             {
-                self.send(&brokers, &batch, &mut random).await;
+                batch.send(&brokers, &mut random).await;
                 batches.push(batch);
             } else if !batches.is_empty() {
-                self.send(&brokers, &batches[random.index(batches.len())], &mut random).await;
+                batches[random.index(batches.len())].send(&brokers, &mut random).await;
             }
             pause(&brokers, &mut random).await;
         }
     }
 
     /// Builds the only batch of a new producer.
-    async fn new_batch(&self, brokers: &Brokers, number: usize, random: &mut Random) -> Option<Vec<u8>> {
+    async fn new_batch(&self, brokers: &Brokers, number: usize, random: &mut Random) -> Option<OneTimeBatch> {
         let (id, epoch) = init(brokers, random).await?;
         let producer = FIRST_LEDGER_PRODUCER + number;
         let mut builder = BatchBuilder::new(Codec::None);
@@ -151,15 +161,27 @@ impl MemoryLoad {
         let value = [producer as u64, 0, id.0 as u64].map(u64::to_be_bytes).concat();
         builder.push(brokers.world.now().wall.0, None, Some(&value), &[]);
         let batch = builder.finish();
-        self.partition.ledger.borrow_mut().send(&batch, producer, 0, true);
-        Some(batch)
-    }
 
-    async fn send(&self, brokers: &Brokers, batch: &[u8], random: &mut Random) -> Option<()> {
+        let is_spread = number >= FILLING_PRODUCERS && number.is_multiple_of(SPREAD_EVERY);
+        let partition =
+            if is_spread { &self.spread[random.index(self.spread.len())] } else { &self.partition };
+        partition.ledger.borrow_mut().send(&batch, producer, 0, true);
+        Some(OneTimeBatch { partition: partition.clone(), bytes: batch })
+    }
+}
+
+/// The only batch of a one-time producer.
+struct OneTimeBatch {
+    partition: Rc<Partition>,
+    bytes: Vec<u8>,
+}
+
+impl OneTimeBatch {
+    async fn send(&self, brokers: &Brokers, random: &mut Random) -> Option<()> {
         const VERSION: i16 = 9;
         let Partition { topic, index, .. } = &*self.partition;
         let (leader, _) = brokers.leader(topic, *index, random).filter(|_| !brokers.is_healed.get())?;
-        let partitions = [produce::PartitionData { index: *index, records: Records::copied(batch) }];
+        let partitions = [produce::PartitionData { index: *index, records: Records::copied(&self.bytes) }];
         let topics =
             [produce::TopicData { name: topic, partition_data: List::of(&partitions), ..Default::default() }];
         let request = produce::Request {

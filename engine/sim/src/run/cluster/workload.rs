@@ -109,8 +109,7 @@ impl Workload {
             ShareGroup::new(plan, [&plain[..], &keyed[..]].concat(), history)
         });
         let streams_group = plan.has(Feature::StreamsGroups).then(|| Rc::new(StreamsGroup::new(plan)));
-        let memory_load =
-            plan.has(Feature::MemoryLimits).then(|| Rc::new(MemoryLoad::new(plan, plain[0].clone())));
+        let memory_load = plan.has(Feature::MemoryLimits).then(|| Rc::new(MemoryLoad::new(plan, &plain)));
         let tiering = plan.tiering.as_ref().map(|tiering| {
             let shared = plain.iter().chain(&keyed).chain(share_group.iter().map(ShareGroup::expiring));
             let history = auditor.as_ref().map(|auditor| auditor.history.clone());
