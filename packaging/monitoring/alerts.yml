@@ -143,7 +143,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The {{ $labels.share }} of {{ $labels.instance }} use {{ $value | humanizePercentage }} of the memory that they can get"
-          description: "New groups and transactional IDs are refused from 75%. Delete unused groups, reuse transactional IDs, or raise the broker's memory limit."
+          description: "From 75%, the applications that hold the most get no new groups or transactional IDs. Delete unused groups, reuse transactional IDs, or raise the broker's memory limit."
       - alert: RinglogSharedMemoryLow
         expr: ringlog_memory_borrowed_bytes >= 0.8 * ringlog_memory_shared_bytes
         labels: { severity: warning }

@@ -29,7 +29,7 @@ impl Coordinator {
         if let GroupRequest::Join(join) = &ask {
             self.look_for_patterns(&join.who.group, None, steady);
         }
-        let place = self.step_context(steady, now.wall);
+        let place = self.step_context(ask.group(), steady, now.wall);
         let Some(group) = self.groups.get(ask.group()).filter(|g| g.managed().is_some()) else {
             return Some(ask);
         };
@@ -104,7 +104,7 @@ impl Coordinator {
         ask: &ConsumerHeartbeatRequest,
     ) -> Result<Option<Vec<GroupChange>>, GroupRejection> {
         let steady = self.timers.steady(now.mono);
-        let place = self.step_context(steady, now.wall);
+        let place = self.step_context(&ask.group, steady, now.wall);
         let classic = self.groups.get(&ask.group).filter(|g| g.consumer.is_none() && !g.members.is_empty());
         let Some(group) = classic.filter(|_| ask.epoch == 0) else { return Ok(None) };
         let refuse = |reason: &str| {

@@ -183,8 +183,7 @@ impl Coordinator {
     /// If an invariant is violated.
     pub fn check(&self) {
         self.groups.values().for_each(Group::assert_consistent);
-        let classic = self.groups.values().flat_map(|g| g.members.values()).map(super::member::Member::bytes);
-        let bytes = classic.chain(self.groups.values().map(Group::managed_bytes)).sum::<usize>();
+        let bytes: usize = self.groups.values().map(Group::member_bytes).sum();
         assert_eq!(self.member_bytes, bytes, "member memory accounting is wrong");
         self.check_memory();
         self.share_states.assert_consistent();
@@ -300,6 +299,7 @@ impl Coordinator {
         }
         self.stored_bytes = self.groups.values().map(Group::stored_bytes).sum();
         self.charge.set_loaded(self.memory_bytes());
+        self.count_holders();
         self.check();
         damaged
     }
@@ -388,7 +388,7 @@ impl Coordinator {
             if !ask.who.member.is_empty() {
                 return refuse(GroupError::UnknownMemberId, out);
             }
-            if !self.charge.admits_new(new_group_bytes(name) + ask.bytes()) {
+            if !self.charge.admits_new(name, new_group_bytes(name) + ask.bytes()) {
                 return refuse(GroupError::CoordinatorNotAvailable, out);
             }
             self.group_mut(name, now.wall);

@@ -76,6 +76,8 @@ impl Coordinator {
 
     /// Deletes expired offsets and groups. Called every `offsets.retention.check.interval.ms`.
     pub fn expire(&mut self, now: Now, out: &mut Vec<Effect>) {
+        self.charge.expire_count();
+
         let retention = i64::try_from(self.settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         self.remove_deleted_share_topics(now, out);
         // Skip groups with offsets in an open transaction, whose outcome is not known yet. Also skip groups with

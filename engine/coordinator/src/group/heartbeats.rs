@@ -110,7 +110,7 @@ impl Coordinator {
         plan: impl FnOnce(&C::Group, &StepContext<'_>) -> Result<Step<C>, GroupRejection>,
     ) -> Result<Step<GroupChange>, GroupRejection> {
         let steady = self.timers.steady(now.mono);
-        let (cx, existing) = (self.step_context(steady, now.wall), self.groups.get(name));
+        let (cx, existing) = (self.step_context(name, steady, now.wall), self.groups.get(name));
         if let Some(group) = existing.and_then(group_type.select) {
             return Ok(plan(group, &cx)?.map(group_type.wrap));
         }
@@ -118,7 +118,7 @@ impl Coordinator {
         if !may_create || existing.is_some_and(|g| g.managed().is_some() || !(group_type.may_replace)(g)) {
             return Err(self.not_found(name, new.group_type()));
         }
-        if existing.is_none() && !self.charge.admits_new(new_group_bytes(name)) {
+        if existing.is_none() && !self.charge.admits_new(name, new_group_bytes(name)) {
             return Err(out_of_memory());
         }
         let mut step = plan(&new, &cx)?.map(group_type.wrap);
@@ -210,7 +210,7 @@ impl Coordinator {
 
     fn expel(&mut self, now: Now, name: &str, members: &[String], out: &mut Vec<Effect>) {
         let steady = self.timers.steady(now.mono);
-        let (cx, group) = (self.step_context(steady, now.wall), &self.groups[name]);
+        let (cx, group) = (self.step_context(name, steady, now.wall), &self.groups[name]);
         let step = match (&group.consumer, &group.share, &group.streams) {
             (Some(group), ..) => group.without(members, &cx).map(GroupChange::Consumer),
             (_, Some(group), _) => group.without(members, &cx).map(GroupChange::Share),

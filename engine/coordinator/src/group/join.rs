@@ -56,7 +56,7 @@ impl Group {
         {
             return Err(GroupError::GroupMaxSizeReached);
         }
-        if !desk.charge.admits_growth(ask.bytes()) {
+        if !desk.charge.admits_growth(&ask.who.group, ask.bytes()) {
             return Err(GroupError::CoordinatorNotAvailable);
         }
         if !id.is_empty() {
@@ -377,7 +377,7 @@ fn may_grow(
     if grows && *desk.member_bytes > MEMBER_BYTES_MAX {
         return Err(GroupError::GroupMaxSizeReached);
     }
-    if grows && !desk.charge.admits_growth(ask.bytes()) {
+    if grows && !desk.charge.admits_growth(&ask.who.group, ask.bytes()) {
         return Err(GroupError::CoordinatorNotAvailable);
     }
     Ok(())

@@ -32,6 +32,7 @@ pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
 
 /// The inputs for computing a group update, other than the group and the request.
 pub(crate) struct StepContext<'a> {
+    pub(crate) group_id: &'a str,
     pub(crate) image: &'a Image,
     pub(crate) authorizer: Option<&'a Authorizer>,
     pub(crate) patterns: &'a Patterns,
@@ -50,7 +51,7 @@ impl StepContext<'_> {
             let text = "The coordinator has reached its memory limit for group members.".to_owned();
             return Err(GroupRejection::new(GroupError::GroupMaxSizeReached, text));
         }
-        if !self.charge.admits_growth(0) {
+        if !self.charge.admits_growth(self.group_id, 0) {
             return Err(out_of_memory());
         }
         Ok(())

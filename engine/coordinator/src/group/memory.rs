@@ -10,6 +10,7 @@ use base::WallMs;
 use super::classic::Group;
 use super::context::AfterAppend;
 use super::coordinator::Coordinator;
+use super::member::Member;
 use super::response::OffsetAndMetadata;
 use super::sizes::{new_group_bytes, offset_bytes};
 use crate::budget::{BudgetCharge, StateBudget};
@@ -31,6 +32,11 @@ impl Group {
     pub(super) fn stored_bytes(&self) -> usize {
         let offsets = self.offsets.iter().map(|((topic, _), offset)| offset_bytes(topic, &offset.metadata));
         self.base_bytes() + offsets.sum::<usize>()
+    }
+
+    /// Returns the memory of the group's members, under any protocol.
+    pub(super) fn member_bytes(&self) -> usize {
+        self.members.values().map(Member::bytes).sum::<usize>() + self.managed_bytes()
     }
 
     /// Stores a committed offset, and updates the coordinator's `stored_bytes`.
@@ -83,6 +89,19 @@ impl Coordinator {
 
     pub(super) fn update_charge(&mut self) {
         self.charge.set(self.memory_bytes());
+        self.count_holders();
+    }
+
+    pub(super) fn count_holders(&mut self) {
+        let groups = self.groups.values().map(|g| (g.name.as_str(), g.stored_bytes() + g.member_bytes()));
+        // Include commits in flight, because their completion changes no size and therefore causes no count.
+        let commits = self.appends.waiting.iter().filter_map(|(_, after)| match after {
+            AfterAppend::Committed { group, reserved_bytes, .. } => Some((group.as_str(), *reserved_bytes)),
+            _ => None,
+        });
+
+        let others = self.open.sizes().chain(self.share_states.sizes()).chain(self.timers.sizes());
+        self.charge.count_holders(groups.chain(commits).chain(others));
     }
 
     pub(super) fn check_memory(&self) {

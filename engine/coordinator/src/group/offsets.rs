@@ -23,7 +23,7 @@ impl Coordinator {
             None if ask.who.generation >= 0 && ask.knows_epochs => Some(GroupError::GroupIdNotFound),
             None if ask.who.generation >= 0 => Some(GroupError::IllegalGeneration),
             None if name.len() > GROUP_ID_BYTES_MAX => Some(GroupError::InvalidGroupId),
-            None if !self.charge.admits_new(bytes()) => Some(GroupError::CoordinatorNotAvailable),
+            None if !self.charge.admits_new(name, bytes()) => Some(GroupError::CoordinatorNotAvailable),
             None => None,
         };
         let is_full = ask.transaction.is_some() && self.open.is_full();
@@ -162,7 +162,7 @@ impl Group {
             }
             None => offset_bytes(&offset.topic, &offset.metadata),
         };
-        if growth > 0 && !desk.charge.admits_growth(*reserved_bytes + growth) {
+        if growth > 0 && !desk.charge.admits_growth(&self.name, *reserved_bytes + growth) {
             return Err(GroupError::CoordinatorNotAvailable);
         }
         *reserved_bytes += growth;

@@ -32,6 +32,12 @@ impl PendingTxnOffsets {
         self.count * offset_bytes("", "")
     }
 
+    /// Lists the groups of each transaction with the memory of their pending offsets.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        let groups = self.by_producer.values().flatten();
+        groups.map(|(group, offsets)| (group.as_str(), offsets.len() * offset_bytes("", "")))
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.count >= OPEN_OFFSETS_MAX
     }

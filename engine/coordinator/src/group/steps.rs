@@ -68,8 +68,14 @@ impl Coordinator {
         waiting
     }
 
-    pub(super) fn step_context(&self, steady: Instant, wall: WallMs) -> StepContext<'_> {
+    pub(super) fn step_context<'a>(
+        &'a self,
+        group_id: &'a str,
+        steady: Instant,
+        wall: WallMs,
+    ) -> StepContext<'a> {
         StepContext {
+            group_id,
             image: &self.image,
             authorizer: self.authorizer.as_deref(),
             patterns: &self.patterns,

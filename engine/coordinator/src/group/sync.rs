@@ -54,7 +54,8 @@ impl Group {
                 if self.leader.as_ref() == Some(id) && !self.is_writing {
                     let bytes = ask.assignments.iter().map(|(_, part)| part.len()).sum::<usize>();
                     let replaced = self.members.values().map(|member| member.assignment.len()).sum::<usize>();
-                    let is_over_budget = bytes > replaced && !desk.charge.admits_growth(bytes - replaced);
+                    let is_over_budget =
+                        bytes > replaced && !desk.charge.admits_growth(&self.name, bytes - replaced);
                     if *desk.member_bytes + bytes > ASSIGNED_BYTES_MAX || is_over_budget {
                         self.members.get_mut(id).expect("the leader is a member").syncing = None;
                         return Err(GroupError::CoordinatorNotAvailable);

@@ -95,6 +95,11 @@ impl Timers {
         self.bytes
     }
 
+    /// Lists each timer's group and memory.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.list.values().map(|timer| (timer.group(), timer.bytes()))
+    }
+
     /// Sets a timer, or reschedules it if it is already set.
     pub(super) fn set(&mut self, at: Instant, timer: Timer) {
         self.next += 1;

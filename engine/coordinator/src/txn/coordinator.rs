@@ -72,6 +72,16 @@ fn state_bytes(id: &str, state: Option<&Transaction>) -> usize {
     state.map_or(0, |txn| ENTRY_BYTES + 2 * id.len() + partitions(txn))
 }
 
+/// Lists the id and memory of each durable or pending state.
+fn state_sizes<'a>(
+    entries: &'a BTreeMap<String, TxnEntry>,
+    appends: &'a VecDeque<(AppendId, PendingTransition)>,
+) -> impl Iterator<Item = (&'a str, usize)> {
+    let durable = entries.iter().map(|(id, entry)| (id.as_str(), entry.durable.as_ref()));
+    let pending = appends.iter().map(|(_, pending)| (pending.id.as_str(), pending.next.as_ref()));
+    durable.chain(pending).map(|(id, state)| (id, state_bytes(id, state)))
+}
+
 #[derive(Debug)]
 struct QueuedRequest {
     token: Token,
@@ -199,6 +209,7 @@ impl TxnCoordinator {
     pub fn on_loaded(&mut self, now: Now, out: &mut Vec<TxnEffect>) {
         self.bytes = self.count_bytes();
         self.charge.set_loaded(self.bytes);
+        self.count_holders();
         if planted(Bug::ForgetDecidedEnds) {
             return;
         }
@@ -208,9 +219,11 @@ impl TxnCoordinator {
     }
 
     fn count_bytes(&self) -> usize {
-        let durable = self.entries.iter().map(|(id, entry)| state_bytes(id, entry.durable.as_ref()));
-        let pending = self.appends.iter().map(|(_, pending)| state_bytes(&pending.id, pending.next.as_ref()));
-        durable.chain(pending).sum()
+        state_sizes(&self.entries, &self.appends).map(|(_, bytes)| bytes).sum()
+    }
+
+    fn count_holders(&mut self) {
+        self.charge.count_holders(state_sizes(&self.entries, &self.appends));
     }
 
     /// Returns whether the budget allows a request to change an id's state from `old` to `next`. Ending a transaction
@@ -218,8 +231,10 @@ impl TxnCoordinator {
     fn admits(&self, id: &str, old: Option<&Transaction>, next: &Transaction) -> bool {
         let growth = || state_bytes(id, Some(next)).saturating_sub(state_bytes(id, old));
         match old {
-            None => self.charge.admits_new(growth()),
-            Some(old) => next.partitions.len() <= old.partitions.len() || self.charge.admits_growth(growth()),
+            None => self.charge.admits_new(id, growth()),
+            Some(old) => {
+                next.partitions.len() <= old.partitions.len() || self.charge.admits_growth(id, growth())
+            }
         }
     }
 
@@ -249,6 +264,8 @@ impl TxnCoordinator {
     }
 
     fn process(&mut self, now: Now, waiting: QueuedRequest, out: &mut Vec<TxnEffect>) {
+        self.count_holders();
+
         let QueuedRequest { token, request, deadline } = waiting;
         let old = self.entries.get(&request.transactional_id).and_then(|entry| entry.durable.as_ref());
         let (txn_version, now_ms) = (self.txn_version, now.wall.0);
@@ -451,6 +468,8 @@ impl TxnCoordinator {
 
     /// Handles all deadlines that have passed.
     pub fn tick(&mut self, now: Now, out: &mut Vec<TxnEffect>) {
+        self.count_holders();
+
         while self.next_deadline().is_some_and(|at| at <= now.mono) {
             let (_, id) = self.timers.pop_first().expect("a deadline implies a timer");
             self.on_timer(now, &id, out);
@@ -492,6 +511,8 @@ impl TxnCoordinator {
 
     /// Removes ids that have been unused for `transactional.id.expiration.ms`.
     pub fn expire(&mut self, now: Now, out: &mut Vec<TxnEffect>) {
+        self.charge.expire_count();
+
         let expiration_ms = i64::try_from(self.settings.id_expiration.as_millis()).unwrap_or(i64::MAX);
         let is_expired = |entry: &TxnEntry, WallMs(now): WallMs| {
             let is_idle = !entry.append_pending && entry.waiting.is_empty();

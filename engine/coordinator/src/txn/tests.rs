@@ -551,22 +551,30 @@ fn a_transaction_always_ends_once_with_the_decided_outcome() {
 }
 
 #[test]
-fn a_full_budget_refuses_new_ids_and_partitions_but_lets_transactions_end() {
+fn a_full_budget_refuses_large_holders_and_new_partitions_but_lets_transactions_end() {
     const REFUSED: TxnResponse = Err(TransactionError::CoordinatorNotAvailable);
     let budget = crate::budget::StateBudget::new(16 << 10);
     let mut harness = Harness::new();
     harness.coordinator = TxnCoordinator::new(TransactionSettings::default(), 2).with_budget(budget.clone());
     let producer = harness.init(None).unwrap();
-    let is_refused = |id: i64| {
-        let init = TxnOperation::InitProducerId {
-            timeout_ms: TIMEOUT_MS,
-            expected: None,
-            new_producer_id: Some(id),
-        };
-        let token = harness.submit_for(&id.to_string(), init);
-        harness.take_response(token) == REFUSED
+    let init = |harness: &mut Harness, id: &str| {
+        let init =
+            TxnOperation::InitProducerId { timeout_ms: TIMEOUT_MS, expected: None, new_producer_id: Some(7) };
+        let token = harness.submit_for(id, init);
+        harness.take_response(token)
     };
-    assert!((1000..1100).any(is_refused));
+    assert!((0..100).any(|n| init(&mut harness, &format!("sink-{n}")) == REFUSED));
+    assert!(init(&mut harness, "billing-0").is_ok());
+
+    // The holders are the same after a failover to a broker with less memory.
+    let smaller = crate::budget::StateBudget::new(8 << 10);
+    let mut next = Harness::from_log(harness.log.clone(), harness.now_ms, 200);
+    next.coordinator = next.coordinator.with_budget(smaller.clone());
+    next.step(TxnCoordinator::on_loaded);
+    assert_eq!(smaller.largest_holders(1)[0].0, "sink-*");
+    assert_eq!(init(&mut next, "sink-100"), REFUSED);
+    assert!(init(&mut next, "audit-0").is_ok());
+
     let added = (0..1000).position(|partition| harness.add(producer, partition, false) == REFUSED);
     assert!(added.is_some_and(|added| added > 10), "{added:?}");
     assert!(budget.used() <= budget.limit());

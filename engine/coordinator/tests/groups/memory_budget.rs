@@ -58,8 +58,9 @@ fn new_groups_of_any_type_are_refused_until_another_coordinator_frees_memory() {
     let (mut full, mut world) = (load(&budget, &[]), load(&budget, &[]));
     abandon_groups(&mut full);
     assert!((LIMIT / 2..=LIMIT / 4 * 3).contains(&budget.used()));
-    // Use up the rest of the memory for new groups.
-    (1..20).for_each(|partition| assert_eq!(commit(&mut full, "app-0", partition), Ok(())));
+    // Use up the rest of the memory for new groups, with a different holder for each.
+    assert!((1..100).any(|length| commit(&mut full, &"x".repeat(length), 0) == Err(REFUSED)));
+    (1..20).for_each(|partition| assert_eq!(commit(&mut full, "x", partition), Ok(())));
 
     assert_eq!(commit(&mut world, GROUP, 0), Err(REFUSED));
     let id = world.join("", None, "a");
@@ -84,7 +85,7 @@ fn new_groups_of_any_type_are_refused_until_another_coordinator_frees_memory() {
         };
         assert_eq!(rejection.error, REFUSED);
     }
-    assert_eq!((world.coordinator.list().count(), budget.refusals()), (0, 6));
+    assert_eq!((world.coordinator.list().count(), budget.refusals()), (0, 7));
 
     for n in 0..4 {
         full.ask(GroupRequest::Delete { group: format!("app-{n}") });
@@ -98,9 +99,10 @@ fn new_groups_of_any_type_are_refused_until_another_coordinator_frees_memory() {
 fn commits_in_flight_count_against_the_limit_and_known_offsets_can_always_be_committed() {
     let budget = StateBudget::new(LIMIT);
     let mut world = load(&budget, &[]);
+    commit(&mut world, GROUP, 0).expect("the first group");
     abandon_groups(&mut world);
     world.hold();
-    let ids: Vec<_> = (1..1000).map(|partition| world.ask(commit_request("app-0", partition))).collect();
+    let ids: Vec<_> = (1..1000).map(|partition| world.ask(commit_request(GROUP, partition))).collect();
     world.let_go(Ok(()));
     assert_eq!((world.committed(ids[0]), world.committed(ids[998])), (Ok(()), Err(REFUSED)));
     assert!((LIMIT - 1024..=LIMIT).contains(&budget.used()), "{}", budget.used());
@@ -116,7 +118,24 @@ fn stored_groups_load_whole_above_the_limit_and_stay_usable() {
     let mut world = load(&budget, &before.log);
     assert_eq!(world.coordinator.committed_count(), groups);
     assert!(budget.used() > 2 * LIMIT);
-    assert_eq!(commit(&mut world, "new", 0), Err(REFUSED));
+    assert_eq!(commit(&mut world, "app-1000", 0), Err(REFUSED));
+    assert_eq!(commit(&mut world, "billing", 0), Ok(()));
+    assert_eq!(budget.largest_holders(1)[0].0, "app-*");
     assert_eq!(commit(&mut world, GROUP, 1), Ok(()));
+    world.stable();
+}
+
+#[test]
+fn an_application_that_creates_and_enlarges_groups_leaves_memory_for_others() {
+    let budget = StateBudget::new(LIMIT);
+    let (mut full, mut world) = (load(&budget, &[]), load(&budget, &[]));
+
+    abandon_groups(&mut full);
+    assert_eq!(commit(&mut world, "app-1000", 0), Err(REFUSED), "all coordinators know the holder");
+
+    assert!((1..1000).any(|partition| commit(&mut full, "app-0", partition) == Err(REFUSED)));
+    assert!((LIMIT / 8 * 7 - 1024..=LIMIT / 8 * 7).contains(&budget.used()), "{}", budget.used());
+
+    assert_eq!(commit(&mut full, "billing", 0), Ok(()));
     world.stable();
 }

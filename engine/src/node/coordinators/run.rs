@@ -33,6 +33,9 @@ const TICK: Duration = Duration::from_millis(100);
 /// The size up to which queued writes are combined into one batch.
 const BATCH_BYTES: usize = 256 << 10;
 
+/// The number of ID patterns that the warning about full memory names.
+const LOGGED_HOLDERS_MAX: usize = 3;
+
 impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
     /// Starts a coordinator for each partition of `M::TOPIC` that this core leads, and stops those whose partition was
     /// deleted, moved or has a new leader epoch. Passes the current metadata to the others.
@@ -124,6 +127,7 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
             tracing::warn!(
                 used_bytes = budget.used(),
                 limit_bytes = budget.limit(),
+                largest_holders = ?budget.largest_holders(LOGGED_HOLDERS_MAX),
                 suppressed,
                 "refused a request because the memory for {} state is full: {}, or give the broker more memory",
                 M::KIND,

@@ -129,12 +129,18 @@ impl ShareStateStore {
     /// always be updated.
     pub(crate) fn has_capacity(&self, group: &str, added: usize, charge: &BudgetCharge) -> bool {
         let bytes = added * entry_overhead(group);
-        added == 0 || self.bytes + bytes <= SHARE_STATE_BYTES_MAX && charge.admits_growth(NODE_SLACK * bytes)
+        added == 0
+            || self.bytes + bytes <= SHARE_STATE_BYTES_MAX && charge.admits_growth(group, NODE_SLACK * bytes)
     }
 
     /// Returns the memory of all delivery state.
     pub(crate) fn bytes(&self) -> usize {
         NODE_SLACK * self.bytes
+    }
+
+    /// Lists the groups with the memory of their delivery state.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.groups().map(move |group| (group.as_str(), NODE_SLACK * self.group_bytes(group)))
     }
 
     /// A group's partitions whose topics have been deleted.
