@@ -2,12 +2,14 @@
 //!
 //! Generation is deterministic. Exhausted input yields zeros, so a shorter input gives a simpler value, which helps
 //! property tests shrink. The memory of generated lists is leaked.
+//!
+//! [`Schema`] describes a message's fields, for tests that must visit all of them.
 
 use std::borrow::Cow;
 
 use uuid::Uuid;
 
-use crate::codec::{List, Records};
+use crate::codec::{Field, List, Records, Shape, Writer};
 use crate::{ApiKey, DecodeError, ErrorCode, Message};
 
 /// The maximum number of elements in a generated array.
@@ -50,6 +52,54 @@ impl<'e> Entropy<'e> {
 pub trait Sample<'a>: Sized {
     /// Generates a value for `version`. Fields that this version lacks keep their defaults.
     fn sample(entropy: &mut Entropy<'_>, version: i16) -> Self;
+
+    /// Describes the type's encoding in one version.
+    fn schema(_shape: Shape) -> Schema {
+        Schema::Fixed(size_of::<Self>())
+    }
+}
+
+/// The encoding of a type in one version.
+#[derive(Debug)]
+pub enum Schema {
+    /// A number, boolean or UUID of this many bytes.
+    Fixed(usize),
+    /// A string.
+    String,
+    /// Opaque bytes or record batches.
+    Bytes,
+    /// A value that may be null, at least in the latest version.
+    Nullable(Box<Schema>),
+    /// An array with this type of element.
+    Array(Box<Schema>),
+    /// A struct with these fields, in wire order.
+    Struct(Vec<FieldSchema>),
+}
+
+/// One field of a [`Schema::Struct`].
+#[derive(Debug)]
+pub struct FieldSchema {
+    /// The field's name.
+    pub name: &'static str,
+    /// The tag of a tagged field.
+    pub tag: Option<u32>,
+    /// The field's type.
+    pub schema: Schema,
+    /// The encoded default value.
+    pub default: Vec<u8>,
+}
+
+impl FieldSchema {
+    pub(crate) fn new<'a, T: Sample<'a> + Field<'a>>(
+        name: &'static str,
+        tag: Option<u32>,
+        default: &T,
+        shape: Shape,
+    ) -> Self {
+        let mut writer = Writer::new();
+        default.write(&mut writer, shape);
+        Self { name, tag, schema: T::schema(shape), default: writer.into_head() }
+    }
 }
 
 /// Generates a message of the given `version` from `entropy`.
@@ -96,11 +146,19 @@ impl<'a> Sample<'a> for &'a [u8] {
     fn sample(entropy: &mut Entropy<'_>, _: i16) -> Self {
         RECORDS[entropy.byte() as usize % RECORDS.len()]
     }
+
+    fn schema(_: Shape) -> Schema {
+        Schema::Bytes
+    }
 }
 
 impl<'a> Sample<'a> for Cow<'a, [u8]> {
     fn sample(entropy: &mut Entropy<'_>, version: i16) -> Self {
         Cow::Borrowed(<&[u8]>::sample(entropy, version))
+    }
+
+    fn schema(_: Shape) -> Schema {
+        Schema::Bytes
     }
 }
 
@@ -114,6 +172,10 @@ impl<'a> Sample<'a> for ErrorCode {
     fn sample(entropy: &mut Entropy<'_>, _: i16) -> Self {
         ErrorCode::ALL[entropy.byte() as usize % ErrorCode::ALL.len()]
     }
+
+    fn schema(_: Shape) -> Schema {
+        Schema::Fixed(size_of::<i16>())
+    }
 }
 
 impl<'a> Sample<'a> for Uuid {
@@ -126,11 +188,19 @@ impl<'a> Sample<'a> for &'a str {
     fn sample(entropy: &mut Entropy<'_>, _: i16) -> Self {
         TEXTS[entropy.byte() as usize % TEXTS.len()]
     }
+
+    fn schema(_: Shape) -> Schema {
+        Schema::String
+    }
 }
 
 impl<'a> Sample<'a> for Cow<'a, str> {
     fn sample(entropy: &mut Entropy<'_>, version: i16) -> Self {
         Cow::Borrowed(<&str>::sample(entropy, version))
+    }
+
+    fn schema(_: Shape) -> Schema {
+        Schema::String
     }
 }
 
@@ -141,11 +211,19 @@ impl<'a> Sample<'a> for Records<'a> {
             choice => Records::copied(RECORDS[choice as usize % RECORDS.len()]),
         }
     }
+
+    fn schema(_: Shape) -> Schema {
+        Schema::Bytes
+    }
 }
 
 impl<'a, T: Sample<'a>> Sample<'a> for Option<T> {
     fn sample(entropy: &mut Entropy<'_>, version: i16) -> Self {
         (entropy.byte() & 1 == 1).then(|| T::sample(entropy, version))
+    }
+
+    fn schema(shape: Shape) -> Schema {
+        Schema::Nullable(Box::new(T::schema(shape)))
     }
 }
 
@@ -153,10 +231,18 @@ impl<'a, T: Sample<'a>> Sample<'a> for Vec<T> {
     fn sample(entropy: &mut Entropy<'_>, version: i16) -> Self {
         (0..entropy.byte() % (ITEMS_MAX + 1)).map(|_| T::sample(entropy, version)).collect()
     }
+
+    fn schema(shape: Shape) -> Schema {
+        Schema::Array(Box::new(T::schema(shape)))
+    }
 }
 
 impl<'a, T: Sample<'a>> Sample<'a> for List<'a, T> {
     fn sample(entropy: &mut Entropy<'_>, version: i16) -> Self {
         List::of(Vec::leak(Vec::sample(entropy, version)))
+    }
+
+    fn schema(shape: Shape) -> Schema {
+        Schema::Array(Box::new(T::schema(shape)))
     }
 }

@@ -163,6 +163,23 @@ macro_rules! message {
                 )*
                 this
             }
+
+            fn schema(shape: $crate::codec::Shape) -> $crate::sample::Schema {
+                use $crate::sample::FieldSchema;
+
+                let (this, mut fields) = (Self::default(), Vec::new());
+                $(
+                    if matches!(shape.version, $versions) {
+                        fields.push(FieldSchema::new(stringify!($field), None, &this.$field, shape));
+                    }
+                )*
+                $(
+                    if shape.flexible && matches!(shape.version, $tversions) {
+                        fields.push(FieldSchema::new(stringify!($tfield), Some($tag), &this.$tfield, shape));
+                    }
+                )*
+                $crate::sample::Schema::Struct(fields)
+            }
         }
     };
 }
