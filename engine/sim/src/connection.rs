@@ -216,7 +216,12 @@ impl Connection {
         let mut writer = Writer::new();
         header.frame(body, &mut writer);
         let frame = writer.into_head();
-        self.line.requests.borrow_mut().push_back(frame[size_of::<i32>()..].to_vec());
+        self.send_encoded(frame[size_of::<i32>()..].to_vec());
+    }
+
+    /// Sends a request header and body that the caller has encoded, without a length prefix.
+    pub fn send_encoded(&self, frame: Vec<u8>) {
+        self.line.requests.borrow_mut().push_back(frame);
         self.line.request_added.notify();
     }
 
