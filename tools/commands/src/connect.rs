@@ -1,6 +1,7 @@
 //! The connection options of all commands that talk to a broker.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 
 use client::address::broker_address;
 use client::security::profiles::ProfileStore;
@@ -36,6 +37,16 @@ pub struct ConnectionArgs {
 }
 
 impl ConnectionArgs {
+    /// Returns the options for one of several clusters. They ignore the current profile and `RINGLOG_COMMAND_CONFIG`,
+    /// whose credentials may belong to another cluster.
+    pub(super) fn explicit(brokers: Vec<String>, command_config: Option<PathBuf>) -> ConnectionArgs {
+        ConnectionArgs {
+            brokers,
+            profile: None,
+            security: SecurityArgs { command_config, properties: Vec::new() },
+        }
+    }
+
     /// Returns the connection profile: at least one bootstrap broker, and the security settings.
     pub fn profile(&self) -> Result<ClientProfile, UsageError> {
         let mut profile =

@@ -34,6 +34,7 @@ pub mod exit;
 pub mod group;
 pub mod health;
 mod init;
+pub mod migrate;
 mod names;
 pub mod offsets;
 pub mod output;

@@ -7,18 +7,21 @@
 //!
 //! | Modules | Purpose |
 //! |---|---|
+//! | `aborted` | Filters out the records of aborted transactions |
 //! | `bench_usage` | The short help of `ringlog bench`, and advice for mistaken options |
 //! | `escape`, `format` | Delimiters and record templates |
 //! | `logging` | The filter and format of the process's own log |
 //!
 //! Doc comments on clap items are the `--help` text and the source of `docs/reference/commands.md`.
 
+mod aborted;
 mod bench_usage;
 pub mod consume;
 pub mod doctor;
 mod escape;
 mod format;
 mod logging;
+pub mod migrate;
 pub mod produce;
 pub mod reference;
 
@@ -133,6 +136,8 @@ pub enum Command {
     Produce(produce::ProduceArgs),
     /// Consume records and print them to standard output
     Consume(consume::ConsumeArgs),
+    /// Prepare and verify a migration from Kafka with MirrorMaker 2
+    Migrate(Box<migrate::MigrateArgs>),
     /// Check the health of one broker through its admin endpoint
     Health(health::HealthArgs),
     /// Show whether a broker has detected a wall clock jump, and accept the new time
@@ -172,6 +177,7 @@ impl Command {
                 | Command::User(_)
                 | Command::Acl(_)
                 | Command::Quota(_)
+                | Command::Migrate(_)
                 | Command::Health(_)
                 | Command::Clock(_)
                 | Command::Report(_)
@@ -248,6 +254,7 @@ fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
         Some(Command::Quota(args)) => quota::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Produce(args)) => produce::run(&args).map(ExitCode::from),
         Some(Command::Consume(args)) => consume::run(&args).map(ExitCode::from),
+        Some(Command::Migrate(args)) => migrate::run(&args).map(ExitCode::from),
         Some(Command::Health(args)) => health::run(&args).map(ExitCode::from),
         Some(Command::Clock(args)) => clock::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Log(args)) => log::run(args),

@@ -188,7 +188,7 @@ pub(super) struct GroupListing {
 }
 
 impl GroupListing {
-    fn has_type(&self, kind: &str) -> bool {
+    pub(super) fn has_type(&self, kind: &str) -> bool {
         kind.eq_ignore_ascii_case(if self.kind.is_empty() { "classic" } else { &self.kind })
     }
 }
@@ -219,7 +219,7 @@ pub(super) fn list_on(
 }
 
 /// The groups of all brokers, sorted by name.
-fn list(cluster: &mut Cluster, states: &[GroupStateFilter]) -> anyhow::Result<Vec<GroupListing>> {
+pub(super) fn list(cluster: &mut Cluster, states: &[GroupStateFilter]) -> anyhow::Result<Vec<GroupListing>> {
     let mut found = Vec::new();
     for node in cluster.nodes() {
         found.extend(list_on(cluster, node, states)?);

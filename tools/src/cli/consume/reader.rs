@@ -1,11 +1,11 @@
 //! Fetches records from partitions and prints them to standard output.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::io::{self, BufWriter, StdoutLock, Write};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use base::record::{BatchHeader, EndMarker, HEADER_BYTES, Records, payload};
+use base::record::{BatchHeader, Records, payload};
 use client::metadata::{NamedPartition, TopicInfo};
 use client::retry::BACKOFF;
 use client::{ClientError, refused};
@@ -15,6 +15,7 @@ use wire::{ErrorCode, List, fetch};
 
 use super::topics::{InitialPartitions, look};
 use super::{ConsumeArgs, PATIENCE};
+use crate::cli::aborted::AbortedTransactionFilter;
 use crate::cli::format::{ConsumedRecord, Format};
 
 /// The `max_wait_ms` of a fetch.
@@ -63,42 +64,6 @@ pub(super) struct Reader<'a> {
     turn: usize,
     /// The time at which the brokers became unavailable, or `None` while they are available.
     away_since: Option<Instant>,
-}
-
-/// Filters out aborted records for a `read_committed` consumer, using the aborted transactions in a fetch response.
-#[derive(Default)]
-struct AbortedTransactionFilter {
-    /// The first offset and producer ID of each aborted transaction not yet reached, in descending order.
-    coming: Vec<(i64, i64)>,
-    /// The producers that have an aborted transaction open at the current position.
-    open: HashSet<i64>,
-}
-
-impl AbortedTransactionFilter {
-    fn of(told: Option<Vec<fetch::AbortedTransaction>>) -> AbortedTransactionFilter {
-        let told = told.unwrap_or_default().into_iter();
-        let mut coming: Vec<(i64, i64)> = told.map(|t| (t.first_offset, t.producer_id)).collect();
-        coming.sort_unstable_by(|a, b| b.cmp(a));
-        AbortedTransactionFilter { coming, open: HashSet::new() }
-    }
-
-    /// Returns whether the next batch should be printed. Control batches and aborted batches are skipped.
-    fn lets_through(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
-        while let Some(&(first, producer)) = self.coming.last()
-            && first <= header.last_offset().0
-        {
-            self.coming.pop();
-            self.open.insert(producer);
-        }
-        if header.attributes().is_control() {
-            let end = batch.get(HEADER_BYTES..).and_then(|payload| EndMarker::read(header, payload));
-            if end.is_some_and(|end| !end.committed) {
-                self.open.remove(&header.producer_id());
-            }
-            return false;
-        }
-        !(header.attributes().is_transactional() && self.open.contains(&header.producer_id()))
-    }
 }
 
 impl<'a> Reader<'a> {

@@ -11,6 +11,7 @@ mod debug;
 mod group;
 mod group_types;
 mod lag;
+mod migrate;
 mod produce;
 mod profile;
 mod reference;

@@ -1,0 +1,118 @@
+//! Tests `ringlog migrate` between two Ringlog brokers. `server/tests/clients/migration.py` uses Kafka and MirrorMaker.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::commands::{Said, World, said};
+use crate::harness::batch_at;
+
+struct Clusters {
+    source: World,
+    target: World,
+    directory: tempfile::TempDir,
+}
+
+impl Clusters {
+    /// Starts both brokers. The source's topic `orders` inherits unlimited retention.
+    fn start() -> Clusters {
+        let source = World::with("0", &["log.retention.ms=-1"]);
+        source.ok(&["topic", "create", "orders", "-p", "1"]);
+        Clusters { source, target: World::start(), directory: tempfile::tempdir().expect("a directory") }
+    }
+
+    #[track_caller]
+    fn migrate(&self, args: &[&str], code: i32) -> Said {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        command.current_dir(self.directory.path()).arg("migrate").args(args).arg("orders");
+        command.arg("--source").arg(&self.source.address).arg("--target").arg(&self.target.address);
+
+        let result = said(command.output().expect("the binary runs"));
+        assert_eq!(result.code, Some(code), "{args:?}: {} {}", result.out, result.err);
+        result
+    }
+
+    #[track_caller]
+    fn verify(&self, code: i32) -> Value {
+        serde_json::from_str(&self.migrate(&["verify", "--json"], code).out).expect("one JSON object")
+    }
+}
+
+/// Produces one record with an old timestamp for each letter.
+fn produce(world: &World, letters: &str) {
+    let values: Vec<&[u8]> = letters.as_bytes().chunks(1).collect();
+    let (code, _) = world.broker.client().produce("orders", 0, -1, &batch_at(1000, &values));
+    assert_eq!(code, wire::ErrorCode::None);
+}
+
+fn commit(world: &World, offset: &str) {
+    world.ok(&["group", "reset-offsets", "pay", "-t", "orders", "--to-offset", offset, "--execute"]);
+}
+
+fn setting(world: &World, name: &str) -> Value {
+    let described = world.json(&["config", "describe", "topic/orders"]);
+    let settings = described["configs"].as_array().expect("a list");
+    settings.iter().find(|setting| setting["name"] == name).expect("the setting")["value"].clone()
+}
+
+#[test]
+fn prepare_carries_inherited_settings_and_defers_the_timestamp_type() {
+    let clusters = Clusters::start();
+    clusters.source.ok(&["config", "set", "topic/orders", "message.timestamp.type=LogAppendTime"]);
+    clusters.source.ok(&["config", "set", "topic/orders", "flush.messages=9"]);
+
+    assert!(clusters.migrate(&["prepare"], 0).out.contains("flush.messages=9"));
+    assert!(clusters.migrate(&["prepare"], 0).out.contains("Created 0 topics"));
+    assert_eq!(setting(&clusters.target, "retention.ms"), "-1");
+    assert_eq!(setting(&clusters.target, "message.timestamp.type"), "CreateTime");
+    assert_eq!(clusters.verify(0)["unfinished"], json!(["orders"]));
+
+    clusters.migrate(&["prepare", "--finish"], 0);
+    assert_eq!(setting(&clusters.target, "message.timestamp.type"), "LogAppendTime");
+    assert_eq!(clusters.verify(0)["unfinished"], json!([]));
+}
+
+#[test]
+fn prepare_overwrites_neither_a_file_nor_a_topic_nor_the_source() {
+    let mut clusters = Clusters::start();
+    std::fs::write(clusters.directory.path().join("mm2.properties"), "edited").expect("written");
+    assert!(clusters.migrate(&["prepare"], 1).err.contains("exists with other contents"));
+    assert!(clusters.migrate(&["verify"], 5).out.contains("does not exist on the target"));
+
+    clusters.target.ok(&["topic", "create", "orders", "-p", "2"]);
+    assert!(clusters.migrate(&["prepare"], 1).err.contains("partition count is 2 instead of 1"));
+    assert!(clusters.migrate(&["verify"], 5).out.contains("retention.ms is 604800000 instead of -1"));
+
+    clusters.target.address.clone_from(&clusters.source.address);
+    assert!(clusters.migrate(&["prepare", "--finish"], 2).err.contains("the same cluster"));
+}
+
+#[test]
+fn verify_counts_missing_missed_and_reread_records() {
+    let clusters = Clusters::start();
+    clusters.migrate(&["prepare"], 0);
+    produce(&clusters.source, "abcde");
+    produce(&clusters.target, "abc");
+    assert_eq!(clusters.verify(5)["topics"][0]["missing"], 2);
+
+    produce(&clusters.target, "cde");
+    commit(&clusters.source, "3");
+    assert_eq!(clusters.verify(5)["groups"][0]["without_offset"], json!(["orders:0"]));
+    clusters.migrate(&["verify", "--ignore-group", "p*"], 0);
+
+    commit(&clusters.target, "1");
+    assert_eq!(clusters.verify(0)["groups"][0]["reread"], 3);
+    commit(&clusters.target, "5");
+    assert_eq!(clusters.verify(5)["groups"][0]["missed"], 1);
+}
+
+#[test]
+fn verify_rejects_reordered_records() {
+    let clusters = Clusters::start();
+    clusters.migrate(&["prepare"], 0);
+    produce(&clusters.source, "abc");
+    produce(&clusters.target, "acb");
+
+    let result = clusters.migrate(&["verify"], 5);
+    assert!(result.out.contains("in another order") && result.err.contains("0 of 1 partitions compared"));
+}
