@@ -65,6 +65,7 @@ CHECKS = {
     "features": ["features.py", "{binary}", "{scratch}", "{built}"],
     "racks": ["racks.py", "{binary}", "{scratch}"],
     "connect": ["connect/connect.py", "{binary}", "{scratch}", "{built}"],
+    "migration": ["migration.py", "{binary}", "{scratch}", "{built}"],
     "hostile": ["hostile.py", "{binary}", "{scratch}"],
     "java_3_4": ["releases/releases.py", "{binary}", "{scratch}", "{built}", "java-3.4.1"],
     "rules": ["chaos/check_rules.py"],
