@@ -36,7 +36,7 @@ message! {
         /// The partition index.
         0.. => partition_index: i32;
         /// The replicas, starting with the preferred leader.
-        0.. => replicas: Option<Vec<i32>>;
+        0.., with attributes => replicas: Option<Vec<i32>>;
     }
 }
 

@@ -36,7 +36,7 @@ message! {
     /// The manual replica assignment of a new partition.
     pub struct Assignment {
         /// The broker IDs, starting with the preferred leader.
-        0.. => broker_ids: Vec<i32>;
+        0.., with attributes => broker_ids: Vec<i32>;
     }
 }
 

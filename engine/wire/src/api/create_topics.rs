@@ -46,7 +46,7 @@ message! {
         /// The partition.
         0.. => partition_index: i32;
         /// The broker IDs, starting with the preferred leader.
-        0.. => broker_ids: Vec<i32>;
+        0.., with attributes => broker_ids: Vec<i32>;
     }
 }
 

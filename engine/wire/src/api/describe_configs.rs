@@ -78,7 +78,7 @@ message! {
         /// The resource name.
         0.. => resource_name: &'a str;
         /// The config names to describe, or null for all.
-        0.. => configuration_keys: Option<Vec<&'a str>>;
+        0.., with attributes => configuration_keys: Option<Vec<&'a str>>;
     }
 }
 

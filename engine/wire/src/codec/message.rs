@@ -29,7 +29,7 @@ pub trait Message<'a>: Field<'a> {
 /// /// Documentation of the struct.
 /// pub struct Name<'a> {
 ///     /// Documentation of the field.
-///     VERSIONS [, null VERSIONS] => field: Type [= DEFAULT];
+///     VERSIONS [, null VERSIONS] [, with METHOD] => field: Type [= DEFAULT];
 /// }
 /// tags {
 ///     /// Documentation of the tagged field.
@@ -39,7 +39,8 @@ pub trait Message<'a>: Field<'a> {
 ///
 /// Fields are listed in wire order. `VERSIONS` is a range pattern, such as `0..` or `1..=3`. In other versions, a
 /// field is neither read nor written and keeps its default. `null` restricts the versions in which an `Option` may be
-/// null. A tagged field is written only if it differs from its default.
+/// null. A tagged field is written only if it differs from its default. `with` names a [`Reader`] method that reads
+/// the field.
 macro_rules! message {
     ($(#[$meta:meta])* pub struct $name:ident<$lt:lifetime> { $($fields:tt)* } $(tags { $($tags:tt)* })?) => {
         message!(@define [$(#[$meta])*] $name [<$lt>] $lt { $($fields)* } { $($($tags)*)? });
@@ -53,10 +54,15 @@ macro_rules! message {
         }
     };
     (@throttle $other:ident) => {};
+    (@read $r:ident $shape:ident) => { $crate::codec::Field::read($r, $shape) };
+    (@read $r:ident $shape:ident $method:ident) => { $r.$method($shape) };
     (@default) => { Default::default() };
     (@default $default:expr) => { $default };
     (@define [$(#[$meta:meta])*] $name:ident [$($generics:tt)*] $lt:lifetime
-        { $( $(#[$fmeta:meta])* $versions:pat $(, null $null:pat)? => $field:ident: $type:ty $(= $default:expr)?; )* }
+        { $(
+            $(#[$fmeta:meta])* $versions:pat $(, null $null:pat)? $(, with $method:ident)?
+                => $field:ident: $type:ty $(= $default:expr)?;
+        )* }
         { $( $(#[$tmeta:meta])* $tag:literal, $tversions:pat => $tfield:ident: $ttype:ty $(= $tdefault:expr)?; )* }
     ) => {
         $(#[$meta])*
@@ -96,7 +102,7 @@ macro_rules! message {
                 let mut this = Self::default();
                 $(
                     if matches!(shape.version, $versions) {
-                        this.$field = <$type as $crate::codec::Field>::read(r, shape)?;
+                        this.$field = message!(@read r shape $($method)?)?;
                         $(
                             if this.$field.is_none() && !matches!(shape.version, $null) {
                                 return Err($crate::codec::DecodeError::Null { at: r.position() });

@@ -5,8 +5,11 @@ use std::borrow::Cow;
 use uuid::Uuid;
 
 use super::{
-    ARRAY_MAX, DecodeError, ELEMENTS_MAX, REQUEST_ITEMS_MAX, REQUEST_STRING_BYTES_MAX, Shape, TAGS_MAX,
+    ARRAY_MAX, DecodeError, ELEMENTS_MAX, Field, REQUEST_ITEMS_MAX, REQUEST_STRING_BYTES_MAX, Shape, TAGS_MAX,
 };
+
+/// How many elements of an array of [attributes](Reader::attributes) count as one item.
+const ATTRIBUTES_PER_ITEM: u32 = ELEMENTS_MAX / REQUEST_ITEMS_MAX;
 
 /// A cursor over one frame. Positions are relative to the start of the frame.
 #[derive(Clone, Copy, Debug)]
@@ -155,6 +158,27 @@ impl<'a> Reader<'a> {
         let left = self.elements_left.checked_sub(count.saturating_sub(u32::from(self.is_request)));
         self.elements_left = left.ok_or_else(|| self.too_many_elements(count))?;
         Ok(Some(count))
+    }
+
+    /// Reads an array that only describes its parent item, such as the replicas of a partition. Its elements cost a
+    /// handler little, so several count as one item.
+    pub(crate) fn attributes<T: Field<'a>>(&mut self, shape: Shape) -> Result<T, DecodeError> {
+        if !self.is_request {
+            return T::read(self, shape);
+        }
+
+        let mut array = Reader { at: self.at, ..Reader::for_request(self.frame) };
+        let value = T::read(&mut array, shape)?;
+        self.at = array.at;
+
+        let left = self.elements_left.checked_sub((array.request_items() - 1) / ATTRIBUTES_PER_ITEM);
+        self.elements_left = left.ok_or(DecodeError::TooManyItems { at: self.at })?;
+        Ok(value)
+    }
+
+    /// Returns the number of items that a reader from [`Reader::for_request`] has counted.
+    pub fn request_items(&self) -> u32 {
+        REQUEST_ITEMS_MAX.saturating_sub(self.elements_left)
     }
 
     #[cold]

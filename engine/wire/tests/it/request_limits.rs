@@ -1,7 +1,7 @@
 //! Tests the string and item limits, which apply only to client requests.
 
 use wire::codec::Shape;
-use wire::{DecodeError, List, Message, Reader, Writer, describe_producers, fetch};
+use wire::{DecodeError, List, Message, Reader, Writer, describe_configs, describe_producers, fetch};
 
 const FLEXIBLE: Shape = Shape { version: 0, flexible: true };
 
@@ -35,6 +35,25 @@ fn each_partition_or_empty_topic_of_a_request_is_one_item() {
     for (topics, partitions) in [(1, 200_001), (200_001, 0), (3, 66_667)] {
         assert!(matches!(decode(topics, partitions), Some(DecodeError::TooManyItems { .. })));
     }
+}
+
+#[test]
+fn twenty_requested_keys_are_one_item() {
+    let items = |resources: usize, keys: usize| {
+        let resource =
+            describe_configs::Resource { configuration_keys: Some(vec![""; keys]), ..Default::default() };
+        let mut w = Writer::new();
+        describe_configs::Request { resources: vec![resource; resources], ..Default::default() }
+            .encode(4, &mut w);
+
+        let mut r = Reader::for_request(w.head());
+        describe_configs::Request::decode(4, &mut r).ok().map(|_| r.request_items())
+    };
+
+    assert_eq!(items(10_000, 30), Some(20_000));
+    assert_eq!(items(200_000, 3), Some(200_000));
+    assert_eq!(items(100_001, 21), None);
+    assert_eq!(items(1, 200_001), None);
 }
 
 #[test]
