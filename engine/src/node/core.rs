@@ -43,6 +43,7 @@ use super::quorum::state::MetadataQuorum;
 use super::remote_reads::state::RemoteReads;
 use super::repair::state::ReplicaRepair;
 use super::replicas::state::ReplicaManager;
+use super::request_items::InFlightItems;
 use super::share::state::ShareLeader;
 use super::share_state::client::ShareStateClient;
 use super::start::core_args::{ApplySettings, CoreArgs};
@@ -118,6 +119,8 @@ pub struct Core<R: Runtime> {
     pub offload: OffloadLimiter,
     /// A lock that lets the core process only one memory-intensive request at a time.
     pub large_requests: Rc<LocalLock>,
+    /// Limits the items of the requests that are handled concurrently.
+    pub(super) request_items: Rc<InFlightItems>,
     /// The audit log of changes and denied operations.
     pub(super) audit: Rc<Audit>,
     pub(super) apply_settings: ApplySettings,
@@ -256,6 +259,7 @@ impl<R: Runtime> Core<R> {
             inspector: RefCell::default(),
             offload: OffloadLimiter::default(),
             large_requests,
+            request_items: Rc::default(),
             audit: Rc::new(Audit::new(node.id, node.settings.security.audit_topic.as_deref())),
             apply_settings: apply,
             migration_handler: OnceCell::new(),

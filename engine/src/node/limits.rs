@@ -16,6 +16,9 @@ pub const FETCH_MEMORY_WAIT_MAX: Duration = Duration::from_secs(5);
 /// multiple of the request's size in memory. Requests that carry records or wait for other requests are exempt.
 pub const SMALL_REQUEST_BYTES_MAX: usize = 1024 * 1024;
 
+/// The size in bytes up to which a request's items are not charged, so that heartbeats never wait for wide requests.
+pub const UNCHARGED_REQUEST_BYTES_MAX: usize = 2048;
+
 /// The codec's limit on the items of a request, for handlers that count items differently.
 pub const ITEMS_PER_REQUEST_MAX: usize = wire::codec::REQUEST_ITEMS_MAX as usize;
 
@@ -51,7 +54,7 @@ pub const CROSS_CORE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// COORDINATOR_NOT_AVAILABLE.
 pub const COORDINATOR_APPENDS_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// The most topics created or deleted in one metadata change.
+/// The most topics created, reconfigured or deleted in one metadata change.
 pub const TOPICS_PER_REQUEST_MAX: usize = 1000;
 
 /// The most committed-offset series on the metrics page, across all cores. A metric counts the omitted ones.

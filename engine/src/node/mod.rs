@@ -56,6 +56,7 @@
 //! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
 //! | `mailbox`, `connection` | cross-core messages; response ordering and memory of client connections |
 //! | `sync`, `limits` | locks and queues; fixed limits |
+//! | `request_items` | bounding the working memory of request handlers |
 //! | `measure`, `topic_logs`, `directory_status` | data for the metrics and admin pages |
 //!
 //! # A replicated produce
@@ -113,6 +114,7 @@ mod quorum;
 mod remote_reads;
 mod repair;
 mod replicas;
+mod request_items;
 mod requests;
 mod sessions;
 mod set_aside_expiry;

@@ -54,7 +54,7 @@ use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::connection::slots::ConnectionSlot;
 use crate::node::core::Core;
-use crate::node::limits::SMALL_REQUEST_BYTES_MAX;
+use crate::node::limits::{SMALL_REQUEST_BYTES_MAX, UNCHARGED_REQUEST_BYTES_MAX};
 use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::node::measure::counters::CloseReason;
 use crate::telemetry::ClientSoftware;
@@ -121,7 +121,7 @@ impl<R: Runtime> RequestHandler<R> {
             produce::serve(core, &header, body, out, session).await?;
             return Ok(FrameOutcome::Accepted);
         }
-        let mut call = ApiCall { core, session, header, body, out };
+        let mut call = ApiCall { core, session, header, body, out, charge: None };
         let mut fetch = None;
         if call.header.api_key == ApiKey::Fetch {
             match fetch::serve_now(&mut call)? {
@@ -133,11 +133,17 @@ impl<R: Runtime> RequestHandler<R> {
         if fetch.is_none() && !served::is_enabled(core.catalog().image(), call.header.api_key) {
             return Err(DecodeError::ApiKey(call.header.api_key.code()).into());
         }
-        let large = frame.len() > SMALL_REQUEST_BYTES_MAX && !waits_for_others(call.header.api_key);
+
+        let is_charged = frame.len() > UNCHARGED_REQUEST_BYTES_MAX && !waits_for_others(call.header.api_key);
+        let large = is_charged && frame.len() > SMALL_REQUEST_BYTES_MAX;
         // Box every handler that can wait, except Produce, so that the handlers' state does not enlarge every
         // connection's future.
         Box::pin(async move {
             let _exclusive = if large { Some(core.large_requests.lock().await) } else { None };
+            if is_charged {
+                call.charge = Some(core.request_items.admit().await);
+            }
+
             match call.header.api_key {
                 ApiKey::Fetch => {
                     fetch::serve(call, fetch.expect("the fast path returned a pending fetch")).await

@@ -18,6 +18,7 @@ use crate::node::core::Core;
 use crate::node::fetch::retained::RetainedFetch;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, ITEMS_PER_YIELD};
 use crate::node::measure::counters::CloseReason;
+use crate::node::request_items::ItemCharge;
 use crate::node::requests::records::affinity::ConnectionAffinity;
 use crate::node::requests::share_groups::share_connection::ShareConnectionGuard;
 use crate::node::view::ListenerView;
@@ -75,6 +76,8 @@ pub(crate) struct ApiCall<'a, R: Runtime> {
     pub(crate) header: RequestHeader<'a>,
     pub(crate) body: Reader<'a>,
     pub(crate) out: &'a Rc<Outbox<RecordBytes<R>>>,
+    /// Accounts for the handler's working memory, unless the request is exempt.
+    pub(crate) charge: Option<ItemCharge>,
 }
 
 impl<'a, R: Runtime> ApiCall<'a, R> {
@@ -104,9 +107,13 @@ impl<'a, R: Runtime> ApiCall<'a, R> {
         self.core.audit.changed(self.core.now(), &self.session.caller, action, &names);
     }
 
-    /// Decodes the request body.
+    /// Decodes the request body and charges its items. Call this before the first `await`.
     pub(crate) fn decode<M: Message<'a>>(&mut self) -> Result<M, RequestError> {
-        Ok(M::decode(self.header.api_version, &mut self.body)?)
+        let request = M::decode(self.header.api_version, &mut self.body)?;
+        if let Some(charge) = &mut self.charge {
+            charge.set(self.body.request_items());
+        }
+        Ok(request)
     }
 
     /// Queues the response, setting `throttle_time_ms` if the client is over its quota.

@@ -1,0 +1,77 @@
+//! Bounds the working memory of one core's request handlers, by the number of items that they have decoded.
+//!
+//! An item can take one byte in a request and several hundred in its handler, so the receive budget is not enough.
+//! The count is known only after decoding. A request is therefore admitted while the total is within the limit, and may
+//! exceed it. One request alone never blocks another, and an admitted request never waits here again.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use base::Signal;
+use wire::codec::REQUEST_ITEMS_MAX;
+
+/// The number of items in the requests that one core is handling.
+#[derive(Debug, Default)]
+pub(crate) struct InFlightItems {
+    count: Cell<u32>,
+    released: Signal,
+}
+
+impl InFlightItems {
+    /// Waits until another request may be decoded. Set the charge before the next `await`.
+    pub(crate) async fn admit(self: &Rc<Self>) -> ItemCharge {
+        while self.count.get() > REQUEST_ITEMS_MAX {
+            self.released.wait().await;
+        }
+        ItemCharge { in_flight: self.clone(), items: 0 }
+    }
+}
+
+/// One request's part of [`InFlightItems`], which is released on drop.
+#[derive(Debug)]
+pub(crate) struct ItemCharge {
+    in_flight: Rc<InFlightItems>,
+    items: u32,
+}
+
+impl ItemCharge {
+    /// Sets the number of items that the request holds.
+    pub(crate) fn set(&mut self, items: u32) {
+        let count = &self.in_flight.count;
+        count.set(count.get() - self.items + items);
+        self.items = items;
+    }
+}
+
+impl Drop for ItemCharge {
+    fn drop(&mut self) {
+        self.set(0);
+        self.in_flight.released.notify();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Poll, Waker};
+
+    use super::*;
+
+    #[test]
+    fn a_request_waits_only_while_the_limit_is_exceeded() {
+        let in_flight = Rc::new(InFlightItems::default());
+        let mut context = Context::from_waker(Waker::noop());
+        let [_widest, second] = [REQUEST_ITEMS_MAX, 1].map(|items| {
+            let admission = pin!(in_flight.admit());
+            let Poll::Ready(mut charge) = admission.poll(&mut context) else { panic!("not admitted") };
+            charge.set(items);
+            charge
+        });
+
+        let mut third = pin!(in_flight.admit());
+        assert!(third.as_mut().poll(&mut context).is_pending());
+
+        drop(second);
+        assert!(third.poll(&mut context).is_ready());
+    }
+}
