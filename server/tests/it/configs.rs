@@ -538,3 +538,26 @@ fn group_settings_are_described_applied_listed_and_survive_a_restart() {
     assert_eq!(change(&mut client, G, &[(heartbeat, OPERATION_DELETE, None)], false).0, ErrorCode::None);
     until("the broker's interval", || interval(&mut client, "g") == 5_000);
 }
+
+#[test]
+fn wide_alteration_keeps_the_order_of_results_and_finds_distant_duplicates() {
+    let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
+    let mut names: Vec<String> = (0..2500).map(|index| format!("unknown-{}", index % 2499)).collect();
+    "t".clone_into(&mut names[1500]);
+    let resources = names.iter().map(|name| alter_configs::Resource {
+        resource_type: RESOURCE_TOPIC,
+        resource_name: name,
+        configs: vec![alter_configs::Config { name: "retention.ms", value: Some("5") }],
+    });
+
+    let body =
+        client.call(2, &alter_configs::Request { resources: resources.collect(), validate_only: false });
+    let response = alter_configs::Response::decode(2, &mut Reader::new(&body)).unwrap();
+
+    let mut expected = vec![ErrorCode::UnknownTopicOrPartition; 2500];
+    expected[0] = ErrorCode::InvalidRequest;
+    expected[1500] = ErrorCode::None;
+    expected[2499] = ErrorCode::InvalidRequest;
+    assert_eq!(response.responses.iter().map(|result| result.error_code).collect::<Vec<_>>(), expected);
+    assert_eq!(setting(&mut client, T.0, T.1, "retention.ms"), (Some("5".to_owned()), SOURCE_TOPIC));
+}
