@@ -1,6 +1,6 @@
 //! The coordinator for all groups of one `__consumer_offsets` partition.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -162,12 +162,12 @@ impl Coordinator {
     #[must_use]
     pub fn fetch(&self, group: &str, partitions: Option<&[(String, i32)]>) -> Vec<FetchedOffsets> {
         let offsets = self.groups.get(group).map(|g| &g.offsets);
-        let unstable: BTreeSet<_> = self.open.places(group).collect();
+        let is_unstable = self.open.unstable_in(group);
         let fetched = |place: &(String, i32), committed: Option<&OffsetAndMetadata>| FetchedOffsets {
             topic: place.0.clone(),
             partition: place.1,
             committed: committed.cloned(),
-            is_unstable: unstable.contains(place),
+            is_unstable: is_unstable(place),
         };
         match partitions {
             Some(list) => list.iter().map(|key| fetched(key, offsets.and_then(|o| o.get(key)))).collect(),

@@ -82,8 +82,8 @@ impl Coordinator {
         self.remove_deleted_share_topics(now, out);
         // Skip groups with offsets in an open transaction, whose outcome is not known yet. Also skip groups with
         // share delivery state, which never expires.
-        let in_transactions = self.open.all().map(|(group, _)| group);
-        let kept: BTreeSet<String> = in_transactions.chain(self.share_states.groups()).cloned().collect();
+        let in_transactions = self.open.groups().map(str::to_owned);
+        let kept: BTreeSet<String> = in_transactions.chain(self.share_states.groups().cloned()).collect();
         let (groups, mut desk) = self.groups_and_context(now, out);
         let in_use = desk.appends.groups_that_commit();
         for group in groups.values_mut().filter(|g| !g.is_stepping && !kept.contains(&g.name)) {
@@ -115,14 +115,14 @@ impl Coordinator {
 
     /// Deletes all committed offsets of a deleted topic.
     pub fn forget_topic(&mut self, now: Now, topic: &str, out: &mut Vec<Effect>) {
-        let in_transactions = self.open.all().filter(|(_, (t, _))| t == topic);
-        let open: Vec<_> = in_transactions.map(|(group, place)| (group.clone(), place.clone())).collect();
-        let (groups, mut desk) = self.groups_and_context(now, out);
-        // Include the commits that are still in flight.
-        let mut coming = desk.appends.commits_to(topic);
-        for (group, place) in open {
-            coming.entry(group).or_default().insert(place);
+        // Include the commits that are still in flight or in open transactions.
+        let mut coming = self.appends.commits_to(topic);
+        for group in self.open.groups() {
+            let open = self.open.places(group).filter(|(t, _)| t == topic).cloned();
+            coming.entry(group.to_owned()).or_default().extend(open);
         }
+
+        let (groups, mut desk) = self.groups_and_context(now, out);
         for group in groups.values() {
             let known = group.offsets.keys().filter(|(t, _)| t == topic).cloned();
             let mut partitions: BTreeSet<_> = coming.remove(&group.name).unwrap_or_default();

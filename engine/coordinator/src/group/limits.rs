@@ -30,6 +30,21 @@ pub(super) const METADATA_BYTES_MAX: usize = 32_767;
 /// every record's key repeats it. A larger commit fails with INVALID_COMMIT_OFFSET_SIZE.
 pub(super) const COMMIT_KEYS_BYTES_MAX: usize = 16 << 20;
 
+/// The limit on the length of a group ID times the number of the group's offsets, which bounds the tombstones of its
+/// deletion. Commits for further partitions fail with INVALID_COMMIT_OFFSET_SIZE.
+pub(super) const GROUP_KEYS_BYTES_MAX: usize = 64 << 20;
+
+/// The longest metadata with which a transaction may replace an offset while the budget is full. It lets running
+/// applications continue, including Kafka Streams, which commits a timestamp there.
+pub(super) const GUARANTEED_METADATA_BYTES: usize = 128;
+
+/// The maximum number of character classes in a regex that needs Unicode. The parser expands them before any size
+/// limit applies.
+pub(super) const REGEX_UNICODE_CLASSES_MAX: usize = 128;
+
+/// The same limit for a regex that also ignores case. Case folding can visit every code point of a class.
+pub(super) const REGEX_FOLDED_CLASSES_MAX: usize = 8;
+
 /// The maximum length of a subscription regex, in bytes.
 pub(super) const REGEX_PATTERN_BYTES_MAX: usize = 4096;
 

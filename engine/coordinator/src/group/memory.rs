@@ -78,7 +78,10 @@ impl Coordinator {
 
     /// Applies a durable offset commit, and creates its group if necessary.
     pub(super) fn store_offset(&mut self, name: &str, key: (String, i32), offset: OffsetAndMetadata) {
-        self.group_mut(name, WallMs(offset.timestamp));
+        // `group_mut` would copy the group ID for every offset.
+        if !self.groups.contains_key(name) {
+            self.group_mut(name, WallMs(offset.timestamp));
+        }
         self.groups.get_mut(name).expect("the group exists").put_offset(key, offset, &mut self.stored_bytes);
     }
 
@@ -107,6 +110,9 @@ impl Coordinator {
     pub(super) fn check_memory(&self) {
         let stored: usize = self.groups.values().map(Group::stored_bytes).sum();
         assert_eq!(self.stored_bytes, stored, "group memory accounting is wrong");
+        let pending: usize = self.open.sizes().map(|(_, bytes)| bytes).sum();
+        assert_eq!(self.open.bytes(), pending, "accounting of pending offsets is wrong");
+
         let reserved = self.appends.waiting.iter().map(|(_, after)| match after {
             AfterAppend::Committed { reserved_bytes, .. } => *reserved_bytes,
             _ => 0,

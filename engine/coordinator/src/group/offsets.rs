@@ -5,7 +5,10 @@ use base::{Bug, Now, Token, WallMs, planted};
 use super::classic::Group;
 use super::context::{AfterAppend, GroupContext};
 use super::coordinator::Coordinator;
-use super::limits::{COMMIT_KEYS_BYTES_MAX, GROUP_ID_BYTES_MAX, METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX};
+use super::limits::{
+    COMMIT_KEYS_BYTES_MAX, GROUP_ID_BYTES_MAX, GROUP_KEYS_BYTES_MAX, GUARANTEED_METADATA_BYTES,
+    METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX,
+};
 use super::managed::Record;
 use super::request::{CommitOffset, OffsetCommitRequest};
 use super::response::{Effect, GroupError, GroupResponse, OffsetAndMetadata, OffsetResult};
@@ -19,7 +22,9 @@ impl Coordinator {
         let offsets = || ask.offsets.iter().map(|offset| offset_bytes(&offset.topic, &offset.metadata));
         let bytes = || new_group_bytes(name) + offsets().sum::<usize>();
         let refused = match self.groups.get(name) {
-            Some(_) => None,
+            Some(group) => {
+                self.exceeds_key_limit(group, &ask.offsets).then_some(GroupError::InvalidCommitOffsetSize)
+            }
             None if ask.who.generation >= 0 && ask.knows_epochs => Some(GroupError::GroupIdNotFound),
             None if ask.who.generation >= 0 => Some(GroupError::IllegalGeneration),
             None if name.len() > GROUP_ID_BYTES_MAX => Some(GroupError::InvalidGroupId),
@@ -35,6 +40,14 @@ impl Coordinator {
         self.group_mut(name, now.wall);
         let (groups, mut desk) = self.groups_and_context(now, out);
         groups.get_mut(&ask.who.group).expect("the group exists").commit(token, ask, &mut desk);
+    }
+
+    /// Returns whether `offsets` adds a partition to a group that has reached [`GROUP_KEYS_BYTES_MAX`].
+    fn exceeds_key_limit(&self, group: &Group, offsets: &[CommitOffset]) -> bool {
+        let keys = group.offsets.len() + self.open.partition_count(&group.name);
+        let is_new =
+            |offset: &CommitOffset| !group.offsets.contains_key(&(offset.topic.clone(), offset.partition));
+        keys * group.name.len() >= GROUP_KEYS_BYTES_MAX && offsets.iter().any(is_new)
     }
 
     /// Lists the committed offsets as group, topic, partition and offset.
@@ -68,7 +81,7 @@ impl Group {
         let mut records = Vec::new();
         let (mut kept, mut reserved_bytes) = (Vec::new(), 0);
         for offset in ask.offsets {
-            let result = self.admit(&offset, &mut reserved_bytes, desk);
+            let result = self.admit(&offset, ask.transaction.is_some(), &mut reserved_bytes, desk);
             results.push(result);
             if result.is_ok() {
                 records.push(records::offset_record(&self.name, &offset, desk.wall, expires));
@@ -148,6 +161,7 @@ impl Group {
     fn admit(
         &self,
         offset: &CommitOffset,
+        in_transaction: bool,
         reserved_bytes: &mut usize,
         desk: &GroupContext<'_>,
     ) -> OffsetResult {
@@ -156,6 +170,10 @@ impl Group {
         }
         let known = self.offsets.get(&(offset.topic.clone(), offset.partition));
         let growth = match known {
+            // The old metadata stays in memory until the transaction ends.
+            Some(_) if in_transaction && offset.metadata.len() > GUARANTEED_METADATA_BYTES => {
+                offset.metadata.len()
+            }
             Some(known) => offset.metadata.len().saturating_sub(known.metadata.len()),
             None if self.offsets.len() >= OFFSETS_PER_GROUP_MAX => {
                 return Err(GroupError::CoordinatorNotAvailable);

@@ -1,6 +1,7 @@
 //! Offsets committed in open transactions, which take effect when their transaction commits (KIP-98, KIP-447).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use base::{ProducerId, WallMs};
 
@@ -15,27 +16,38 @@ pub(super) const OPEN_OFFSETS_MAX: usize = 200_000;
 /// A topic and a partition.
 type PendingOffsetKey = (String, i32);
 
+/// One transaction's offsets for one group, each with its partition's generation at the time of the commit.
+type TransactionOffsets = BTreeMap<PendingOffsetKey, (u64, OffsetAndMetadata)>;
+
+/// A partition for which a group has pending offsets.
+#[derive(Debug, Default)]
+struct PendingPartition {
+    transactions: usize,
+    /// Incrementing this supersedes the pending offsets without visiting their transactions.
+    generation: u64,
+}
+
 /// The offsets committed in open transactions, by producer, group and partition.
 #[derive(Debug, Default)]
 pub(super) struct PendingTxnOffsets {
-    /// The pending offsets of each producer. An offset is `None` if a later commit or deletion has superseded it.
-    by_producer:
-        BTreeMap<ProducerId, BTreeMap<String, BTreeMap<PendingOffsetKey, Option<OffsetAndMetadata>>>>,
-    /// An index into `by_producer`, so that a lookup does not visit the transactions of other groups.
-    producers_by_group: BTreeMap<String, BTreeSet<ProducerId>>,
+    /// Shares its group IDs with `by_group`, because they can be long.
+    by_producer: BTreeMap<ProducerId, BTreeMap<Rc<str>, TransactionOffsets>>,
+    by_group: BTreeMap<Rc<str>, BTreeMap<PendingOffsetKey, PendingPartition>>,
     count: usize,
+    bytes: usize,
 }
 
 impl PendingTxnOffsets {
-    /// Returns the memory of the pending offsets. They are short-lived, so their names and metadata are not counted.
+    /// Returns the memory of the pending offsets.
     pub(super) fn bytes(&self) -> usize {
-        self.count * offset_bytes("", "")
+        self.bytes
     }
 
-    /// Lists the groups of each transaction with the memory of their pending offsets.
+    /// Lists the parts of [`Self::bytes`] with their groups.
     pub(super) fn sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        let ids = self.by_group.keys().map(|group| (&**group, group.len()));
         let groups = self.by_producer.values().flatten();
-        groups.map(|(group, offsets)| (group.as_str(), offsets.len() * offset_bytes("", "")))
+        ids.chain(groups.map(|(group, offsets)| (&**group, transaction_bytes(offsets))))
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -49,74 +61,96 @@ impl PendingTxnOffsets {
         place: PendingOffsetKey,
         committed: OffsetAndMetadata,
     ) {
-        let groups = self.by_producer.entry(producer).or_default();
-        if !groups.contains_key(group) {
-            self.producers_by_group.entry(group.to_owned()).or_default().insert(producer);
-        }
+        let group: Rc<str> = if let Some((known, _)) = self.by_group.get_key_value(group) {
+            Rc::clone(known)
+        } else {
+            self.bytes += group.len();
+            Rc::from(group)
+        };
+        let partition = self.by_group.entry(Rc::clone(&group)).or_default().entry(place.clone()).or_default();
+        let offsets = self.by_producer.entry(producer).or_default().entry(group).or_default();
 
-        let before = groups.entry(group.to_owned()).or_default().insert(place, Some(committed));
-        self.count += usize::from(before.is_none());
+        let fixed = offset_bytes(&place.0, "");
+        self.bytes += fixed + committed.metadata.len();
+        if let Some((_, replaced)) = offsets.insert(place, (partition.generation, committed)) {
+            self.bytes -= fixed + replaced.metadata.len();
+        } else {
+            partition.transactions += 1;
+            self.count += 1;
+        }
     }
 
     /// Marks a group's pending transactional offsets for one partition as superseded, so that they never take effect.
     /// Call this after a later non-transactional commit or a deletion.
     pub(super) fn pass_over(&mut self, group: &str, place: &PendingOffsetKey) {
-        for producer in self.producers_by_group.get(group).into_iter().flatten() {
-            let offsets = self.by_producer.get_mut(producer).and_then(|groups| groups.get_mut(group));
-            if let Some(open) = offsets.and_then(|offsets| offsets.get_mut(place)) {
-                *open = None;
-            }
+        if let Some(partition) = self.by_group.get_mut(group).and_then(|pending| pending.get_mut(place)) {
+            partition.generation += 1;
         }
     }
 
     /// Marks all pending transactional offsets of a deleted group as superseded, so that they never take effect.
     pub(super) fn pass_over_all(&mut self, group: &str) {
-        for producer in self.producers_by_group.get(group).into_iter().flatten() {
-            let offsets = self.by_producer.get_mut(producer).and_then(|groups| groups.get_mut(group));
-            offsets.into_iter().flat_map(BTreeMap::values_mut).for_each(|open| *open = None);
+        for partition in self.by_group.get_mut(group).into_iter().flat_map(BTreeMap::values_mut) {
+            partition.generation += 1;
         }
-    }
-
-    /// Returns whether a group's partition has an offset in an open transaction.
-    pub(super) fn has(&self, group: &str, place: &PendingOffsetKey) -> bool {
-        self.of(group).any(|offsets| offsets.contains_key(place))
     }
 
     /// Returns the partitions for which a group has offsets in open transactions.
     pub(super) fn places(&self, group: &str) -> impl Iterator<Item = &PendingOffsetKey> {
-        self.of(group).flat_map(BTreeMap::keys)
+        self.by_group.get(group).into_iter().flat_map(BTreeMap::keys)
     }
 
-    fn of(
-        &self,
-        group: &str,
-    ) -> impl Iterator<Item = &BTreeMap<PendingOffsetKey, Option<OffsetAndMetadata>>> {
-        let producers = self.producers_by_group.get(group).into_iter().flatten();
-        producers.filter_map(move |producer| self.by_producer.get(producer)?.get(group))
+    /// Returns the number of partitions for which a group has offsets in open transactions.
+    pub(super) fn partition_count(&self, group: &str) -> usize {
+        self.by_group.get(group).map_or(0, BTreeMap::len)
     }
 
-    /// Returns every group and partition with an offset in an open transaction.
-    pub(super) fn all(&self) -> impl Iterator<Item = (&String, &PendingOffsetKey)> {
-        let groups = self.by_producer.values().flatten();
-        groups.flat_map(|(group, offsets)| offsets.keys().map(move |place| (group, place)))
+    /// Returns a test for whether a partition of `group` has an offset in an open transaction. The group is looked up
+    /// only once, because its ID can be long.
+    pub(super) fn unstable_in(&self, group: &str) -> impl Fn(&PendingOffsetKey) -> bool {
+        let partitions = self.by_group.get(group);
+        move |place: &PendingOffsetKey| partitions.is_some_and(|partitions| partitions.contains_key(place))
+    }
+
+    /// Returns the groups that have offsets in open transactions.
+    pub(super) fn groups(&self) -> impl Iterator<Item = &str> {
+        self.by_group.keys().map(|group| &**group)
     }
 
     /// Removes and returns the offsets of a producer's completed transaction, except for superseded ones.
-    pub(super) fn end(&mut self, producer: ProducerId) -> Vec<(String, PendingOffsetKey, OffsetAndMetadata)> {
+    pub(super) fn end(
+        &mut self,
+        producer: ProducerId,
+    ) -> Vec<(Rc<str>, PendingOffsetKey, OffsetAndMetadata)> {
         let mut ended = Vec::new();
         for (group, offsets) in self.by_producer.remove(&producer).into_iter().flatten() {
-            let producers = self.producers_by_group.get_mut(&group).expect("the group is in the index");
-            producers.remove(&producer);
-            if producers.is_empty() {
-                self.producers_by_group.remove(&group);
+            self.count -= offsets.len();
+            self.bytes -= transaction_bytes(&offsets);
+
+            let partitions = self.by_group.get_mut(&group).expect("the group is in the index");
+            for (place, (generation, committed)) in offsets {
+                let partition = partitions.get_mut(&place).expect("the partition is in the index");
+                let is_current = partition.generation == generation;
+                partition.transactions -= 1;
+                if partition.transactions == 0 {
+                    partitions.remove(&place);
+                }
+                if is_current {
+                    ended.push((Rc::clone(&group), place, committed));
+                }
             }
 
-            self.count -= offsets.len();
-            let offsets = offsets.into_iter().filter_map(|(place, open)| Some((place, open?)));
-            ended.extend(offsets.map(|(place, committed)| (group.clone(), place, committed)));
+            if partitions.is_empty() {
+                self.by_group.remove(&group);
+                self.bytes -= group.len();
+            }
         }
         ended
     }
+}
+
+fn transaction_bytes(offsets: &TransactionOffsets) -> usize {
+    offsets.iter().map(|((topic, _), (_, offset))| offset_bytes(topic, &offset.metadata)).sum()
 }
 
 /// Converts the offsets of a commit request into their stored form.

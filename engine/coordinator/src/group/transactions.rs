@@ -40,6 +40,6 @@ impl Coordinator {
     /// Returns whether a group's partition has a pending offset commit in an open transaction.
     #[must_use]
     pub fn is_unstable(&self, group: &str, place: &(String, i32)) -> bool {
-        self.open.has(group, place)
+        self.open.unstable_in(group)(place)
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use base::{ProducerEpoch, ProducerId, Verification};
+use coordinator::budget::StateBudget;
 use coordinator::group::{
     CommitOffset, Coordinator, Effect, GroupError, GroupRequest, GroupResponse, MemberRef,
     OffsetCommitRequest, Token, TransactionEnd, TxnContext,
@@ -179,4 +180,48 @@ fn long_group_id_is_not_copied_for_unlimited_offsets() {
     harness.log.clear();
     harness.ask(GroupRequest::DeleteOffsets { group, partitions: vec![(offset.topic, 0); 1000] });
     assert!(matches!(&harness.log[..], [Entry::Records(None, tombstones)] if tombstones.len() == 1));
+}
+
+/// Commits one offset in a transaction, and returns whether it was accepted.
+fn try_commit(
+    harness: &mut TxnOffsetHarness,
+    group: &str,
+    producer: i64,
+    partition: i32,
+    metadata_bytes: usize,
+) -> bool {
+    let who = MemberRef { group: group.to_owned(), generation: -1, ..MemberRef::default() };
+    let (topic, metadata) = ("orders".to_owned(), "m".repeat(metadata_bytes));
+    let offsets = vec![CommitOffset { topic, partition, offset: 1, leader_epoch: -1, metadata }];
+    let (producer, epoch) = (ProducerId(producer), ProducerEpoch(0));
+    let transaction = Some(TxnContext { producer, epoch, verification: Verification::ByEpoch });
+
+    let request = OffsetCommitRequest { who, knows_epochs: true, retention_ms: None, transaction, offsets };
+    harness.ask(GroupRequest::Commit(request)) == GroupResponse::Commit(vec![Ok(())])
+}
+
+#[test]
+fn pending_metadata_counts_against_the_budget() {
+    let (mut harness, budget) = (TxnOffsetHarness::of(Vec::new()), StateBudget::new(64 << 10));
+    harness.coordinator = harness.coordinator.with_budget(budget.clone());
+    assert!(try_commit(&mut harness, GROUP, 0, 0, 4000));
+    harness.end(0, true);
+    let before = budget.used();
+
+    assert!((1..20).any(|producer| !try_commit(&mut harness, GROUP, producer, 0, 4000)));
+    assert!((20..100).all(|producer| try_commit(&mut harness, GROUP, producer, 0, 16)));
+
+    (1..100).for_each(|producer| harness.end(producer, false));
+    assert_eq!(budget.used(), before);
+}
+
+#[test]
+fn long_group_id_limits_new_partitions_but_not_known_ones() {
+    let (mut harness, group) = (TxnOffsetHarness::of(Vec::new()), "g".repeat(32_000));
+    let accepted = (0..3000).position(|partition| !try_commit(&mut harness, &group, 1, partition, 0));
+    assert_eq!(accepted, Some(2098));
+
+    harness.end(1, true);
+    assert!(try_commit(&mut harness, &group, 1, 0, 0));
+    assert!(!try_commit(&mut harness, &group, 1, 2098, 0));
 }

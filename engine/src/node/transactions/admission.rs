@@ -20,6 +20,10 @@ use crate::node::peers::rpc_message::{VerifyTxnRequest, VerifyTxnResponse};
 /// The first Produce version that implicitly adds partitions to the transaction.
 const VERSION_WITH_IMPLICIT_ADD: i16 = 12;
 
+/// The most pairs of producer ID and epoch that are verified for one request. Clients send one, and each costs a
+/// coordinator call with a copy of the transactional ID.
+const VERIFIED_PRODUCERS_MAX: usize = 16;
+
 /// The result of checking a transactional batch with its coordinator: the proof of verification, if the append needs
 /// one, or the error for the producer.
 type Admission = Result<Option<Verification>, ErrorCode>;
@@ -92,7 +96,11 @@ impl<R: Runtime> Transactions<R> {
                 admissions.insert(&write, Ok(None));
             } else {
                 let producer = (write.header.producer_id(), write.header.producer_epoch());
-                by_producer.entry(producer).or_default().push(write);
+                if by_producer.len() < VERIFIED_PRODUCERS_MAX || by_producer.contains_key(&producer) {
+                    by_producer.entry(producer).or_default().push(write);
+                } else {
+                    admissions.insert(&write, Err(ErrorCode::InvalidProducerIdMapping));
+                }
             }
         }
         let adds = version >= VERSION_WITH_IMPLICIT_ADD;

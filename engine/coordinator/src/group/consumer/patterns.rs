@@ -8,8 +8,9 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use crate::group::GroupError;
 use crate::group::limits::{
-    PATTERNS_BYTES_MAX, REGEX_CHANGED_WORK_MAX, REGEX_COMPILED_BYTES_MAX, REGEX_MATCHED_BYTES_MAX,
-    REGEX_PATTERN_BYTES_MAX, REGEX_SIMPLE_BYTES, REGEX_WORK_MAX,
+    PATTERNS_BYTES_MAX, REGEX_CHANGED_WORK_MAX, REGEX_COMPILED_BYTES_MAX, REGEX_FOLDED_CLASSES_MAX,
+    REGEX_MATCHED_BYTES_MAX, REGEX_PATTERN_BYTES_MAX, REGEX_SIMPLE_BYTES, REGEX_UNICODE_CLASSES_MAX,
+    REGEX_WORK_MAX,
 };
 use crate::group::response::GroupRejection;
 
@@ -269,6 +270,10 @@ fn compile(pattern: &str) -> Result<Compiled, GroupRejection> {
     let whole = format!(r"\A(?:{pattern})\z");
     let mut refused = "it does not parse";
     for is_unicode in [false, true] {
+        if (is_unicode || may_set_flag(pattern, 'u')) && has_too_many_unicode_classes(pattern) {
+            return Err(refuse("it is malformed, or uses Unicode and has too many character classes"));
+        }
+
         for size in [REGEX_SIMPLE_BYTES, REGEX_COMPILED_BYTES_MAX] {
             // Compile the pattern alone first, so that `a)|(b` does not become valid by being wrapped in parentheses.
             match build(pattern, is_unicode, size).and_then(|_| build(&whole, is_unicode, size)) {
@@ -283,4 +288,40 @@ fn compile(pattern: &str) -> Result<Compiled, GroupRejection> {
         }
     }
     Err(refuse(refused))
+}
+
+/// Returns whether a pattern would be slow to compile in Unicode mode. Escaped text can make the count too high.
+fn has_too_many_unicode_classes(pattern: &str) -> bool {
+    let markers = ["[", r"\p", r"\P", r"\w", r"\W", "&&", "--", "~~"];
+    let classes: usize = markers.into_iter().map(|marker| pattern.matches(marker).count()).sum();
+    let limit = if may_set_flag(pattern, 'i') { REGEX_FOLDED_CLASSES_MAX } else { REGEX_UNICODE_CLASSES_MAX };
+    classes > limit
+}
+
+/// Returns whether a pattern appears to enable an inline flag, as `(?i)` and `(?si:a)` do.
+fn may_set_flag(pattern: &str, flag: char) -> bool {
+    pattern.split('?').skip(1).any(|text| {
+        let rest = text.trim_start_matches(['i', 'm', 's', 'u', 'x', 'R', 'U']);
+        rest.starts_with([')', ':', '-']) && text[..text.len() - rest.len()].contains(flag)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check;
+
+    #[test]
+    fn only_unicode_patterns_have_a_limit_on_classes() {
+        for (flags, class, count, is_valid) in [
+            ("(?i)", "[ab]", 129, true),
+            ("", "[aé]", 9, true),
+            ("", "[é]", 129, false),
+            ("(?i)", "[aé]", 8, true),
+            ("(?i)", "[aé]", 9, false),
+            ("(?iu)", "[ab]", 9, false),
+        ] {
+            let pattern = format!("{flags}{}", class.repeat(count));
+            assert_eq!(check(&pattern).is_ok(), is_valid, "{pattern}");
+        }
+    }
 }
