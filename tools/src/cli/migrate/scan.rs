@@ -23,11 +23,17 @@ const FETCH_BYTES: i32 = 4 << 20;
 /// How long a request is retried, for example during a leader election.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The number of consecutive empty responses after which the rest of a compacted partition counts as removed.
+const EMPTY_TAIL_FETCHES: u32 = 3;
+
 /// A reader of one partition that follows its leader.
 pub(super) struct PartitionScanner<'a> {
     cluster: &'a mut Cluster,
     topic: &'a mut TopicInfo,
     partition: NamedPartition,
+    /// Whether the last offsets may have no batch. Before KAFKA-17076, compaction could remove a log's last batch.
+    pub(super) may_have_empty_tail: bool,
+    empty_fetches: u32,
 }
 
 impl<'a> PartitionScanner<'a> {
@@ -37,7 +43,7 @@ impl<'a> PartitionScanner<'a> {
         index: i32,
     ) -> PartitionScanner<'a> {
         let partition = (topic.name.clone(), index);
-        PartitionScanner { cluster, topic, partition }
+        PartitionScanner { cluster, topic, partition, may_have_empty_tail: false, empty_fetches: 0 }
     }
 
     /// Returns the offsets from the log start offset to the last stable offset.
@@ -139,12 +145,28 @@ impl<'a> PartitionScanner<'a> {
         let response: fetch::Response<'_> =
             self.cluster.node(self.topic.leader_of(partition))?.call(&request)?;
         granted(operation.as_str(), response.error_code, None)?;
+
+        let mut is_tail_empty = false;
         for topic in response.responses.iter() {
             for data in topic.partitions {
                 granted(operation.as_str(), data.error_code, None)?;
+                let bytes = data.records.as_bytes().unwrap_or_default();
+                is_tail_empty = bytes.is_empty()
+                    && response.throttle_time_ms == 0
+                    && data.last_stable_offset >= unread.end;
+
                 let aborted = AbortedTransactionFilter::of(data.aborted_transactions);
-                visit_batches(data.records.as_bytes().unwrap_or_default(), aborted, unread, visit)?;
+                visit_batches(bytes, aborted, unread, visit)?;
             }
+        }
+
+        self.empty_fetches = if is_tail_empty { self.empty_fetches + 1 } else { 0 };
+        if self.may_have_empty_tail && self.empty_fetches >= EMPTY_TAIL_FETCHES {
+            eprintln!(
+                "warning: {}/{partition} returns no records from offset {fetch_offset} to {}; treating them as compacted",
+                self.topic.name, unread.end
+            );
+            unread.start = unread.end;
         }
 
         // A throttled fetch or a slow tiered read returns nothing, and is retried.

@@ -161,6 +161,7 @@ impl Verifier<'_> {
         } else {
             return Ok(ScannedLog::default());
         };
+        scanner.may_have_empty_tail = is_compacted && !is_on_target;
 
         let offsets = scanner.committed_range()?;
         let (mut unread, mut sequence) = (offsets.clone(), DefaultHasher::new());

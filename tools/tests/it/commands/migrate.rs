@@ -14,10 +14,14 @@ struct Clusters {
 }
 
 impl Clusters {
-    /// Starts both brokers. The source's topic `orders` inherits unlimited retention.
     fn start() -> Clusters {
+        Clusters::with_partitions("1")
+    }
+
+    /// Starts both brokers. The source's topic `orders` inherits unlimited retention.
+    fn with_partitions(count: &str) -> Clusters {
         let source = World::with("0", &["log.retention.ms=-1"]);
-        source.ok(&["topic", "create", "orders", "-p", "1"]);
+        source.ok(&["topic", "create", "orders", "-p", count]);
         Clusters { source, target: World::start(), directory: tempfile::tempdir().expect("a directory") }
     }
 
@@ -115,4 +119,22 @@ fn verify_rejects_reordered_records() {
 
     let result = clusters.migrate(&["verify"], 5);
     assert!(result.out.contains("in another order") && result.err.contains("0 of 1 partitions compared"));
+}
+
+#[test]
+fn verify_finds_one_missing_record_in_a_thousand_partitions() {
+    let clusters = Clusters::with_partitions("1000");
+    clusters.migrate(&["prepare"], 0);
+
+    // Every other partition stays empty, and the target lacks the last record.
+    for (world, end) in [(&clusters.source, 1000), (&clusters.target, 999)] {
+        let mut client = world.broker.client();
+        for partition in (1..end).step_by(2) {
+            let (code, _) = client.produce("orders", partition, -1, &batch_at(1000, &[b"a".as_slice()]));
+            assert_eq!(code, wire::ErrorCode::None);
+        }
+    }
+
+    let expected = json!([{"topic": "orders", "records": 500, "missing": 1, "expired": 0, "extra": 0}]);
+    assert_eq!(clusters.verify(5)["topics"], expected);
 }
