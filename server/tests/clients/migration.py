@@ -42,7 +42,7 @@ TIMEOUT = 180
 PARTITIONS = range(3)
 ORDERS = 10_000
 DAY_MS = 86_400_000
-GROUPS = {"payments": ORDERS // 2, "connect-warehouse": ORDERS - 10, "caught-up": ORDERS}
+GROUPS = {"payments": ORDERS // 2, "connect-warehouse": ORDERS, "caught-up": ORDERS}
 TOPICS = {
     "orders": {},
     "audit.log": {"message.timestamp.type": "LogAppendTime"},
@@ -157,10 +157,15 @@ def ringlog(*arguments, codes=(0,)):
     return json.loads(done.stdout)
 
 
-def migrate(target, *arguments, codes=(0,)):
+@cache
+def source_config():
+    """Writes the file only once, because MirrorMaker may read it at any time."""
     login = f'{LOGIN} username="mirror" password="{PASSWORD}";'
-    config = properties("source", {"security.protocol": "SASL_PLAINTEXT", "sasl.jaas.config": login})
-    clusters = ["--source", KAFKA_SASL, "--source-config", config, "--target", target]
+    return properties("source", {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.jaas.config": login})
+
+
+def migrate(target, *arguments, codes=(0,)):
+    clusters = ["--source", KAFKA_SASL, "--source-config", source_config(), "--target", target]
     return ringlog("migrate", *arguments, *clusters, codes=codes)
 
 
@@ -186,9 +191,9 @@ def read(address, topic, group="new"):
     return records
 
 
-def commit(address, group, offset):
+def commit(address, group, offset, partitions=PARTITIONS):
     with consumer(address, group) as client:
-        offsets = [TopicPartition("orders", partition, offset) for partition in PARTITIONS]
+        offsets = [TopicPartition("orders", partition, offset) for partition in partitions]
         return not any(result.error for result in client.commit(offsets=offsets, asynchronous=False))
 
 
@@ -196,6 +201,12 @@ def committed(address, group):
     with consumer(address, group) as client:
         offsets = client.committed([TopicPartition("orders", partition) for partition in PARTITIONS], 30)
         return [result.offset for result in offsets]
+
+
+def reset_untranslated(address, group):
+    """MirrorMaker cannot translate a position before its first offset sync, which it may send late."""
+    partitions = [partition for partition, offset in enumerate(committed(address, group)) if offset < 0]
+    return not partitions or commit(address, group, 0, partitions)
 
 
 def watermarks(address):
@@ -287,6 +298,8 @@ def by_the_guide(source):
 
         with java("mirror-prepared", MIRROR_MAKER, path, "--clusters", "ringlog") as mirror:
             until(mirror, "offsets of the group without lag", lambda: min(committed(target, "caught-up")) >= ORDERS)
+            until(mirror, "offsets of Connect's group", lambda: min(committed(target, "connect-warehouse")) >= ORDERS)
+            until(mirror, "offsets of the group with lag", lambda: reset_untranslated(target, "payments"))
             until(mirror, "problems", lambda: migrate(target, "verify", "*", codes=(0, 5))["problems"], [])
 
         migrate(target, "prepare", "--finish", "*")

@@ -73,7 +73,9 @@ sync.group.offsets.interval.seconds = 5
 emit.checkpoints.interval.seconds = 5
 refresh.groups.interval.seconds = 60
 offset.lag.max = 0
-ringlog.offset.flush.interval.ms = 5000
+
+# An idle task sends about ten pending offset syncs per flush, and every partition needs one.
+ringlog.offset.flush.interval.ms = 1000
 
 # MirrorMaker decompresses the records. The size limits apply before it compresses them again.
 ringlog.producer.compression.type = {compression}
