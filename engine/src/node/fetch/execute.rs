@@ -102,8 +102,8 @@ impl<R: Runtime> FetchPlanner<R> {
     ) -> bool {
         let nothing_to_wait_for = targets.len() == partitions && targets.iter().all(|t| t.is_skipped);
         nothing_to_wait_for
-            || targets.iter().any(|target| target.is_urgent() || target.is_full())
             || bytes_available(targets) >= self.bytes_min(request)
+            || targets.iter().any(|target| target.is_urgent() || target.is_full())
     }
 
     /// Reads the available records, or none if no memory becomes available in time. Returns the response's charges

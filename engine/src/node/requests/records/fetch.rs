@@ -22,9 +22,7 @@ use crate::node::connection::leases::ResponseLeases;
 use crate::node::fetch::plan::{FetchScratch, FetchSessionMode};
 use crate::node::fetch::retained::RetainedFetch;
 use crate::node::fetch::target::FetchTarget;
-use crate::node::limits::{
-    FETCH_SKIPPED_PER_READABLE_MAX, FETCH_SURPLUS_PARTITIONS_MAX, ITEMS_PER_REQUEST_MAX,
-};
+use crate::node::limits::{FETCH_SKIPPED_PER_READABLE_MAX, FETCH_SURPLUS_PARTITIONS_MAX};
 use crate::node::measure::stages::Stage;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
@@ -64,7 +62,11 @@ pub(crate) fn serve_now<'a, R: Runtime>(
 ) -> Result<FastPathOutcome<'a, R>, RequestError> {
     let core = call.core;
     let started = core.monotonic();
-    let mut request = decode(call)?;
+    let mut request: Request<'a> = call.decode()?;
+    if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
+        return Err(RequestError::FromReplica);
+    }
+
     let arrived = call.out.arrived();
     let count = || {
         core.counters.fetch_requests.add(1);
@@ -136,22 +138,6 @@ pub(crate) fn serve_now<'a, R: Runtime>(
     }
 }
 
-fn decode<'a, R: Runtime>(call: &mut ApiCall<'a, R>) -> Result<Request<'a>, RequestError> {
-    let bytes = call.body.remaining();
-    let request: Request<'a> = call.decode()?;
-    if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
-        return Err(RequestError::FromReplica);
-    }
-
-    // Counting parses the request again, and a request cannot have more items than bytes.
-    if bytes > ITEMS_PER_REQUEST_MAX {
-        let listed = request.topics.iter().map(|topic| topic.partitions.len());
-        let forgotten = request.forgotten_topics_data.iter().map(|topic| topic.partitions.len());
-        RequestError::check_item_counts(listed.chain(forgotten))?;
-    }
-    Ok(request)
-}
-
 fn partition_count(request: &Request<'_>) -> usize {
     request.topics.iter().map(|topic| topic.partitions.len()).sum()
 }
@@ -170,8 +156,10 @@ fn check_overdraft<R: Runtime>(call: &ApiCall<'_, R>, request: &Request<'_>) -> 
 /// Returns whether a fetch would hold memory mainly for unknown or unauthorized partitions. A session must keep some of
 /// them, because its client does not list them again when they become readable.
 fn is_mostly_skipped(targets: &[FetchTarget], partitions: usize) -> bool {
-    let skipped = targets.iter().filter(|target| target.is_skipped).count();
-    skipped > (partitions - skipped) * FETCH_SKIPPED_PER_READABLE_MAX
+    // A skipped partition is never idle, so the partitions without a target are readable.
+    let idle = partitions - targets.len();
+    let needed = partitions.div_ceil(FETCH_SKIPPED_PER_READABLE_MAX + 1).saturating_sub(idle);
+    targets.iter().filter(|target| !target.is_skipped).take(needed).count() < needed
 }
 
 /// Completes a fetch once `min_bytes` are available or `max_wait_ms` has elapsed.
