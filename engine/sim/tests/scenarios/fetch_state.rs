@@ -124,6 +124,41 @@ fn connections_that_stop_fetching_leave_their_memory_to_active_consumers() {
 }
 
 #[test]
+fn small_fetches_are_admitted_when_the_budget_is_exhausted() {
+    const BUDGET: usize = 64 * 1024;
+    let owner = World::new(1);
+    let world = owner.clone();
+    owner.run_until(async move {
+        let mut setup = setup(1, &[]);
+        setup.sizes.fetch_bytes = BUDGET;
+        let node = SimNode::start(&world, setup).await.expect("it starts");
+        let (mut client, core) = (node.connect(0), &node.cores[0]);
+        assert_eq!(create(&mut client, "t", 50).await, ErrorCode::None);
+
+        // The narrow fetches take the memory that the wide ones leave.
+        let widths = [50; 5].into_iter().chain([8; 12]);
+        let mut others: Vec<_> = widths.map(|width| consumer(&node, false, width)).collect();
+        for other in &mut others {
+            assert_eq!(other.fetch(0).await, Some(0));
+        }
+        let refused = core.counters.fetch_over_budget.get();
+        assert!(refused > 0 && core.fetch_state_bytes() > BUDGET);
+
+        for (earlier_batches, wants_session) in [(0, false), (1, true)] {
+            let (mut small, parked) = (consumer(&node, wants_session, 8), core.counters.fetch_parked.get());
+            assert_eq!(small.fetch(0).await, Some(earlier_batches));
+            small.send(30_000);
+            world.sleep(Duration::from_secs(1)).await;
+            assert_eq!(send(&mut client, "t", 7, "x").await.0, ErrorCode::None);
+
+            assert_eq!((small.receive().await, small.has_session()), (Some(1), wants_session));
+            assert_eq!(core.counters.fetch_parked.get(), parked + 1);
+        }
+        assert_eq!(core.counters.fetch_over_budget.get(), refused);
+    });
+}
+
+#[test]
 fn fetches_of_unknown_or_denied_partitions_retain_nothing() {
     const DENY_ALL: &[(&str, &str)] =
         &[("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")];
