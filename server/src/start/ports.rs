@@ -172,16 +172,41 @@ fn addresses_of(setting: &str, listener: &Listener) -> Result<Vec<SocketAddr>, S
         )));
     }
 
-    // The security checks take `localhost` for loopback, even if the hosts file gives it another address too.
-    if listener.is_loopback() && resolved.iter().any(|at| at.ip().is_loopback()) {
-        resolved.retain(|at| at.ip().is_loopback());
-    }
+    keep_on_loopback(listener, &mut resolved);
     Ok(local_addresses(&resolved))
+}
+
+/// Restricts `localhost` to loopback addresses, whatever the hosts file says, because the security checks rely on that.
+fn keep_on_loopback(listener: &Listener, resolved: &mut Vec<SocketAddr>) {
+    if !listener.is_loopback() {
+        return;
+    }
+
+    resolved.retain(|at| at.ip().is_loopback());
+    if resolved.is_empty() {
+        tracing::warn!("{listener} resolves to no loopback address; binding 127.0.0.1: check /etc/hosts");
+        resolved.push(SocketAddr::from((Ipv4Addr::LOCALHOST, listener.port)));
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn localhost_stays_on_loopback_whatever_it_resolves_to() {
+        let [v4, v6, other]: [SocketAddr; 3] =
+            ["127.0.0.1:9092", "[::1]:9092", "192.0.2.1:9092"].map(|text| text.parse().unwrap());
+        let kept = |host: &str, mut resolved: Vec<SocketAddr>| {
+            let listener = Listener { name: "PLAINTEXT".to_owned(), host: host.to_owned(), port: 9092 };
+            keep_on_loopback(&listener, &mut resolved);
+            resolved
+        };
+
+        assert_eq!(kept("localhost", vec![other, v6, v4]), [v6, v4]);
+        assert_eq!(kept("localhost", vec![other]), [v4]);
+        assert_eq!(kept("broker", vec![other, v4]), [other, v4]);
+    }
 
     #[test]
     fn every_core_binds_each_local_address_once() {
