@@ -263,6 +263,31 @@ fn full_follower_replicates_twice_the_producers_that_a_leader_guarantees() {
 }
 
 #[test]
+fn retries_of_producers_that_a_full_follower_admitted_get_their_offsets_after_restarts() {
+    let world = World::new(1);
+    world.run(async |w| {
+        let shard = open(&w, &SharedBudget::default()).await;
+        fill_as_follower(&w, &shard, 0);
+        fill_as_follower(&w, &shard, 1);
+        assert!(shard.stats().producers_guaranteed > 0);
+
+        // This commit also makes the replicated batches durable.
+        script::produce(&w, &shard, key(1), &script::batch(1, 10)).await;
+    });
+
+    // The first start replays the batches, and the next one has only a checkpoint.
+    for _ in 0..2 {
+        world.crash();
+        world.run(async |w| {
+            let shard = open(&w, &SharedBudget::default()).await;
+            for offset in 0..2 * GUARANTEED {
+                assert_eq!(send(&w, &shard, 2 * offset + 1, 0).await, Ok(Offset(offset)));
+            }
+        });
+    }
+}
+
+#[test]
 fn a_large_checkpoint_is_recovered_from_either_file() {
     // Their state is larger than one read, so recovery does not keep the first file while it reads the second.
     const PRODUCERS: i64 = 5_000;

@@ -8,6 +8,7 @@ mod large;
 mod limit;
 mod local_retention;
 mod recovery;
+mod retention_log;
 
 use std::time::Duration;
 
