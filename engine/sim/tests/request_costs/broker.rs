@@ -10,7 +10,7 @@ use sim_machine::World;
 use uuid::Uuid;
 use wire::{
     ErrorCode, Message, Reader, add_partitions_to_txn, create_acls, create_topics, find_coordinator,
-    init_producer_id, offset_commit,
+    init_producer_id, join_group, offset_commit,
 };
 
 const SETTINGS: &[(&str, &str)] = &[
@@ -48,6 +48,8 @@ pub(crate) struct Broker {
     pub(crate) node: SimNode,
     pub(crate) memory: SharedBudget,
     pub(crate) first_unused_number: usize,
+    /// The leader's member ID in the group that [`Broker::form_group`] formed last.
+    pub(crate) group_leader: String,
     topic_ids: Vec<Uuid>,
     producer_ids: Vec<i64>,
     pub(crate) world: World,
@@ -96,10 +98,33 @@ impl Broker {
             node,
             memory,
             first_unused_number: NUMBERS_PER_REQUEST,
+            group_leader: String::new(),
             topic_ids,
             producer_ids,
             world: owner,
         }
+    }
+
+    /// Forms a classic group with the first unused name and one static member per eight topics. The group then waits
+    /// for the leader's assignment in generation 2, unless the client has no access.
+    pub(crate) fn form_group(&mut self) {
+        let (world, group) = (self.world.clone(), name(self.first_unused_number));
+        let mut clients: Vec<_> = (0..self.topic_ids.len() / 8).map(|_| self.node.connect(0)).collect();
+
+        self.group_leader = run(&self.world, async move {
+            let body = clients[0].call(5, &join_request(&group, &name(0), "")).await.expect("a response");
+            let leader = decode::<join_group::Response<'_>>(5, &body).member_id.into_owned();
+
+            for (number, client) in clients.iter_mut().enumerate().skip(1) {
+                client.send(5, &join_request(&group, &name(number), ""));
+            }
+            world.sleep(Duration::from_millis(100)).await;
+            clients[0].call(5, &join_request(&group, &name(0), &leader)).await.expect("a response");
+
+            clients.into_iter().for_each(Connection::close);
+            world.sleep(Duration::from_millis(100)).await;
+            leader
+        });
     }
 
     /// Returns a topic's ID, or an unknown ID if there is no such topic.
@@ -125,6 +150,19 @@ pub(crate) fn run<T: 'static>(world: &World, task: impl Future<Output = T> + 'st
 
 fn decode<'a, M: Message<'a>>(version: i16, body: &'a [u8]) -> M {
     M::decode(version, &mut Reader::new(body)).expect("a valid response")
+}
+
+fn join_request<'a>(group_id: &'a str, instance_id: &'a str, member_id: &'a str) -> join_group::Request<'a> {
+    join_group::Request {
+        group_id,
+        session_timeout_ms: 300_000,
+        rebalance_timeout_ms: 300_000,
+        member_id,
+        group_instance_id: Some(instance_id),
+        protocol_type: "connect",
+        protocols: vec![join_group::Protocol { name: "default", metadata: b"metadata" }],
+        reason: None,
+    }
 }
 
 async fn create(client: &mut Connection, topics: &[(String, i32)]) -> Vec<Uuid> {

@@ -48,8 +48,7 @@ pub(crate) fn measure(
     let frame = encode(broker, api, shape, enlargement);
 
     let (cpu_before, allocated_before) = (cpu_time(), ALLOCATOR.stats().bytes_allocated);
-    let is_refused = call(broker, &connection, api, shape, frame).is_none();
-    run(&broker.world, broker.world.sleep(DEFERRED_WORK_TIME));
+    let is_refused = serve_request(broker, &connection, api, shape, frame).is_none();
     let (cpu, allocated) = (cpu_time() - cpu_before, ALLOCATOR.stats().bytes_allocated - allocated_before);
 
     // Close a clone, so that the client's receive buffer is not freed together with the broker's memory.
@@ -64,10 +63,36 @@ pub(crate) fn measure(
     RequestCost { is_refused, cpu, allocated, retained, connection_memory, connection_charge }
 }
 
+/// Like [`call`], but includes deferred work. Callgrind finds this function by its name.
+#[inline(never)]
+pub(crate) fn serve_request(
+    broker: &Broker,
+    connection: &Connection,
+    api: &Api,
+    shape: Shape,
+    frame: Vec<u8>,
+) -> Option<Vec<u8>> {
+    let response = call(broker, connection, api, shape, frame);
+    run(&broker.world, broker.world.sleep(DEFERRED_WORK_TIME));
+    response
+}
+
+pub(crate) fn send_ordinary_request(broker: &mut Broker, api: &Api, shape: Shape) -> Option<Vec<u8>> {
+    let connection = connect(broker, api);
+    let response =
+        serve_request(broker, &connection, api, shape, encode(broker, api, shape, Enlargement::NONE));
+    connection.close();
+    response
+}
+
 /// Opens a connection for one request, and reserves new names for that request.
 pub(crate) fn connect(broker: &mut Broker, api: &Api) -> Connection {
     broker.first_unused_number += NUMBERS_PER_REQUEST;
     let connection = broker.node.connect(0);
+
+    if matches!(api.key, ApiKey::Heartbeat | ApiKey::LeaveGroup | ApiKey::SyncGroup) {
+        broker.form_group();
+    }
 
     // Acknowledgements need a share session.
     if api.key == ApiKey::ShareAcknowledge {
@@ -79,7 +104,7 @@ pub(crate) fn connect(broker: &mut Broker, api: &Api) -> Connection {
 }
 
 /// Returns the response's body, or `None` if the broker closed the connection.
-pub(crate) fn call(
+fn call(
     broker: &Broker,
     connection: &Connection,
     api: &Api,

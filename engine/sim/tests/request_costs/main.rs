@@ -4,8 +4,8 @@
 //! of 1/16 of the size to a broker with 1/16 of the state. A linear cost differs by a factor of 16 between the two. A
 //! cost that is quadratic, or the product of the request and the state, differs by 256.
 //!
-//! Work is measured as the thread's CPU time, because no counter sees a loop that neither allocates nor yields. Only
-//! the ratio of two such times is judged, and a violation counts only if it recurs on new brokers.
+//! Work is judged by the instructions that callgrind counts, so the test requires valgrind. Callgrind is too slow for
+//! every request, so CPU time selects the requests to count. CPU time itself never fails the test.
 //!
 //! This binary contains a single test, because it counts every allocation in the process. To check only some APIs, set
 //! `REQUEST_COSTS_APIS=Fetch,ListGroups`. With `--nocapture`, the test prints the response to each ordinary request. If
@@ -14,6 +14,7 @@
 mod apis;
 mod broker;
 mod cost;
+mod instructions;
 mod request;
 mod values;
 
@@ -25,7 +26,7 @@ use wire::{ApiKey, Reader, RequestHeader};
 
 use crate::apis::{APIS, Api, FieldKind};
 use crate::broker::{Broker, ClientAccess};
-use crate::cost::{RequestCost, call, connect, measure};
+use crate::cost::{RequestCost, measure, send_ordinary_request};
 use crate::request::{Enlargement, Filling, encode};
 
 /// The number of topics, groups and transactions each on the large broker.
@@ -38,7 +39,8 @@ const SCALE: usize = 16;
 const GROWTH_MAX: usize = 3 * SCALE;
 
 /// Allowances for background work, such as a checkpoint, that coincides with a request.
-const CPU_ALLOWANCE: Duration = Duration::from_millis(15);
+const CPU_ALLOWANCE: Duration = Duration::from_millis(10);
+const INSTRUCTION_ALLOWANCE: usize = 10_000_000;
 const ALLOCATION_ALLOWANCE: usize = 8 << 20;
 const RETENTION_ALLOWANCE: usize = 256 << 10;
 
@@ -51,11 +53,15 @@ const ALLOCATED_MAX: usize = 32 << 20;
 const ARRAY_LENGTHS: [usize; 2] = [960, 9600];
 const STRING_LENGTHS: [usize; 2] = [4000, 32_000];
 
+const ARRAY_FILLINGS: [Filling; 3] = [Filling::Repeated, Filling::Unknown, Filling::Distinct];
+const STRING_FILLINGS: [Filling; 2] = [Filling::Text("x"), Filling::Text(r"\w")];
+
 /// A length that the broker must refuse in any string or array.
 const OVERLONG: usize = 250_000;
 
 /// The APIs after which the brokers are replaced, because later APIs would find a very different state.
-const DISRUPTIVE_APIS: [ApiKey; 7] = [
+const DISRUPTIVE_APIS: [ApiKey; 8] = [
+    ApiKey::SyncGroup,
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
     ApiKey::WriteTxnMarkers,
@@ -67,6 +73,10 @@ const DISRUPTIVE_APIS: [ApiKey; 7] = [
 
 #[test]
 fn every_request_has_a_bounded_cost() {
+    if let Ok(case) = std::env::var(instructions::CASE_VARIABLE) {
+        return instructions::run_case(&case);
+    }
+
     let missing = ApiKey::ALL.iter().filter(|key| APIS.iter().all(|api| api.key != **key));
     let mut violations: Vec<_> = missing.map(|key| format!("{key:?} is missing from apis.rs")).collect();
 
@@ -79,7 +89,24 @@ fn every_request_has_a_bounded_cost() {
         }
     }
 
+    if is_selected(ApiKey::ListGroups) {
+        violations.extend(check_group_filter().err());
+    }
+
     assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
+}
+
+/// Counts one request regardless of its CPU time, so that every run also tests the counting.
+fn check_group_filter() -> Result<(), String> {
+    let api = APIS.iter().find(|api| api.key == ApiKey::ListGroups).expect("every API is listed");
+    let shape = api.key.shape(api.key.served().max).expect("a served version");
+    let filter = Enlargement { path: ".states_filter", filling: Filling::Repeated, length: ARRAY_LENGTHS[1] };
+    check_instructions(api, shape, ClientAccess::Allowed, filter)
+        .map_err(|reason| format!("ListGroups, {}: {reason}", filter.path))
+}
+
+fn start_broker(divisor: usize, access: ClientAccess) -> Broker {
+    Broker::start(OBJECTS / divisor, ARRAY_LENGTHS[0] / divisor, access)
 }
 
 fn is_selected(key: ApiKey) -> bool {
@@ -119,11 +146,9 @@ impl CostChecker {
     fn check_field(&mut self, api: &Api, shape: Shape, path: &str, kind: FieldKind) -> Result<(), String> {
         let is_allowed = self.access == ClientAccess::Allowed;
         let (lengths, fillings): (&[usize], &[Filling]) = match kind {
-            FieldKind::Array if is_allowed => {
-                (&ARRAY_LENGTHS, &[Filling::Repeated, Filling::Unknown, Filling::Distinct])
-            }
+            FieldKind::Array if is_allowed => (&ARRAY_LENGTHS, &ARRAY_FILLINGS),
             FieldKind::Array => (&ARRAY_LENGTHS[1..], &[Filling::Distinct]),
-            _ if is_allowed => (&STRING_LENGTHS, &[Filling::Text("x"), Filling::Text(r"\w")]),
+            _ if is_allowed => (&STRING_LENGTHS, &STRING_FILLINGS),
             _ => (&STRING_LENGTHS[1..], &[Filling::Text(r"\w")]),
         };
 
@@ -153,20 +178,26 @@ impl CostChecker {
         enlargement: Enlargement<'_>,
     ) -> Result<(), String> {
         let access = self.access;
-        let check = |[small, large]: &mut [Broker; 2]| {
+        let check = |[small, large]: &mut [Broker; 2]| -> Result<bool, String> {
             let small =
                 measure(small, api, shape, Enlargement { length: enlargement.length / SCALE, ..enlargement });
             let large = measure(large, api, shape, enlargement);
-            check_growth(&small, &large)?;
-            check_memory(&large, enlargement.filling, access)
+            check_allocations(&small, &large)?;
+            check_memory(&large, enlargement.filling, access)?;
+            Ok(large.cpu > small.cpu * GROWTH_MAX as u32 + CPU_ALLOWANCE)
         };
-        let Err(reason) = self.on_brokers(|brokers| Ok(check(brokers)))? else { return Ok(()) };
+        let reason = match self.on_brokers(|brokers| Ok(check(brokers)))? {
+            Ok(false) => return Ok(()),
+            Ok(true) => "high CPU time".to_owned(),
+            Err(reason) => reason,
+        };
 
         // The cause may be a busy machine, or background work that an earlier request left.
         println!("{:?} {}: repeating on new brokers: {reason}", api.key, enlargement.path);
         self.brokers = None;
         self.on_brokers(|brokers| warm_up(brokers, api, shape))?;
-        self.on_brokers(check)
+        let is_slow = self.on_brokers(check)?;
+        if is_slow { check_instructions(api, shape, access, enlargement) } else { Ok(()) }
     }
 
     /// Runs `check`, and turns a panic into a violation, so that it does not hide the violations of later APIs.
@@ -175,7 +206,7 @@ impl CostChecker {
         check: impl FnOnce(&mut [Broker; 2]) -> Result<T, String>,
     ) -> Result<T, String> {
         let access = self.access;
-        let start = |divisor: usize| Broker::start(OBJECTS / divisor, ARRAY_LENGTHS[0] / divisor, access);
+        let start = |divisor| start_broker(divisor, access);
         let brokers = self.brokers.get_or_insert_with(|| [SCALE, 1].map(start));
 
         let outcome = catch_unwind(AssertUnwindSafe(|| check(brokers)));
@@ -189,14 +220,7 @@ impl CostChecker {
 
 /// Sends an ordinary request, so that one-time costs do not count. Returns the small broker's response as text.
 fn warm_up(brokers: &mut [Broker; 2], api: &Api, shape: Shape) -> Result<String, String> {
-    let [small, large] = brokers.each_mut().map(|broker| {
-        let connection = connect(broker, api);
-        let frame = encode(broker, api, shape, Enlargement::NONE);
-        let response = call(broker, &connection, api, shape, frame);
-        connection.close();
-        response
-    });
-
+    let [small, large] = brokers.each_mut().map(|broker| send_ordinary_request(broker, api, shape));
     let body = large.and(small).ok_or("an ordinary request closed the connection")?;
     Ok((api.format_response)(shape.version, &body))
 }
@@ -211,12 +235,25 @@ fn check_encoding(api: &Api, frame: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-fn check_growth(small: &RequestCost, large: &RequestCost) -> Result<(), String> {
+fn check_allocations(small: &RequestCost, large: &RequestCost) -> Result<(), String> {
     if large.allocated > small.allocated * GROWTH_MAX + ALLOCATION_ALLOWANCE {
         return Err(format!("allocations grew from {} to {} bytes", small.allocated, large.allocated));
     }
-    if large.cpu > small.cpu * GROWTH_MAX as u32 + CPU_ALLOWANCE {
-        return Err(format!("CPU time grew from {:.1?} to {:.1?}", small.cpu, large.cpu));
+    Ok(())
+}
+
+fn check_instructions(
+    api: &Api,
+    shape: Shape,
+    access: ClientAccess,
+    enlargement: Enlargement<'_>,
+) -> Result<(), String> {
+    let small = instructions::count(api, shape, access, enlargement, SCALE)?;
+    let large = instructions::count(api, shape, access, enlargement, 1)?;
+    println!("{:?} {}: {small} and {large} instructions", api.key, enlargement.path);
+
+    if large > small * GROWTH_MAX + INSTRUCTION_ALLOWANCE {
+        return Err(format!("instructions grew from {small} to {large}"));
     }
     Ok(())
 }

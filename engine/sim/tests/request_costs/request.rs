@@ -130,6 +130,7 @@ impl RequestEncoder<'_> {
                 text.as_bytes().repeat(self.enlargement.length / text.len())
             }
             (_, Some(FieldValue::Text(text))) => text.as_bytes().to_vec(),
+            (_, Some(FieldValue::GroupLeader)) => self.broker.group_leader.as_bytes().to_vec(),
             (_, Some(FieldValue::RecordBatch)) => sim_machine::script::batch(7, 1),
             _ => {
                 let id = if let Some(FieldValue::Id(id)) = value { id } else { Identifier::NewName };

@@ -23,6 +23,8 @@ pub(crate) enum FieldValue {
     Number(i64),
     Text(&'static str),
     RecordBatch,
+    /// The member ID of the leader of the group that was formed for this request.
+    GroupLeader,
     EmptyArray,
     /// An array or struct that is not null.
     Present,
@@ -54,6 +56,13 @@ pub(crate) fn value_of(key: ApiKey, shape: Shape, path: &str) -> Option<FieldVal
         (ShareAcknowledge, _, "share_session_epoch") => Number(1),
 
         // Groups
+        (Heartbeat | LeaveGroup | SyncGroup, _, "group_id") => Id(NewName),
+        (Heartbeat | LeaveGroup | SyncGroup, "", "member_id") => GroupLeader,
+        (Heartbeat | SyncGroup, _, "generation_id") => Number(2),
+        (LeaveGroup, "members", "group_instance_id") => Id(Name),
+        (LeaveGroup, "members", "member_id") => Text(""),
+        (SyncGroup, _, "protocol_type") => Text("connect"),
+        (SyncGroup, _, "protocol_name") => Text("default"),
         (JoinGroup | ConsumerGroupHeartbeat | ShareGroupHeartbeat | StreamsGroupHeartbeat, _, "group_id")
         | (AlterShareGroupOffsets, _, "group_id")
         | (ShareFetch | ShareAcknowledge, _, "group_id" | "member_id")
