@@ -4,6 +4,7 @@
 //! cycle of members in which each member passes a partition to the next, such that more partitions become rack-local.
 //! If no such cycle remains, the assignment is optimal for the members' partition counts.
 
+use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -18,6 +19,9 @@ const KINDS_MAX: usize = u64::BITS as usize;
 /// The maximum number of cyclic exchanges between members that are applied to improve rack locality. Each exchange
 /// moves as many equivalent partitions as possible.
 const CIRCLES_MAX: usize = 256;
+
+/// The search steps of a whole assignment. The `range` assignor searches once per set of co-partitioned topics.
+const STEPS_MAX: usize = CIRCLES_MAX * KINDS_MAX.pow(3);
 
 /// A member's rack and its sorted list of subscribed topics. Members with the same values are interchangeable in an
 /// assignment.
@@ -35,6 +39,7 @@ pub(super) struct Racks<'a> {
     /// For each subscriber, the index of its rack and subscription in `kinds`.
     kind_of: Vec<usize>,
     lies_in: LiesIn<'a>,
+    steps_left: Cell<usize>,
 }
 
 /// Partitions that must be assigned to the same member.
@@ -83,7 +88,7 @@ impl<'a> Racks<'a> {
             }
             kind_of.push(place);
         }
-        Some(Racks { kinds, kind_of, lies_in })
+        Some(Racks { kinds, kind_of, lies_in, steps_left: Cell::new(STEPS_MAX) })
     }
 
     /// Exchanges partition bundles between members, so that as many as possible have a replica in their member's
@@ -94,7 +99,11 @@ impl<'a> Racks<'a> {
             stock.entry(self.alike(lot)).or_default().push(place);
         }
         stock.values_mut().for_each(|places| places.sort_by_key(|place| Reverse(lots[*place].is_kept)));
+
         for _ in 0..CIRCLES_MAX {
+            let Some(left) = self.steps_left.get().checked_sub(self.kinds.len().pow(3)) else { return };
+            self.steps_left.set(left);
+
             let Some(circle) = find_improving_cycle(self.kinds.len(), stock.keys()) else { return };
             for _ in 0..circle.iter().map(|alike| stock[alike].len()).min().unwrap_or(0) {
                 let given: Vec<usize> =
