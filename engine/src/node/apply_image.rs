@@ -27,8 +27,11 @@ impl<R: Runtime> Core<R> {
         if new.broker() != old.broker() {
             (self.apply_settings)(new.broker());
         }
-        for entry in old.topics_changed_from(Some(&new)).filter(|t| new.topic_by_id(t.topic.id).is_none()) {
-            self.groups.delete_topic_offsets(&entry.topic.name);
+
+        let removed: Vec<_> =
+            old.topics_changed_from(Some(&new)).filter(|t| new.topic_by_id(t.topic.id).is_none()).collect();
+        self.groups.delete_topic_offsets(&removed.iter().map(|entry| entry.topic.name.as_str()).collect());
+        for entry in removed {
             self.context.traffic.remove(entry.topic.id);
             entry.topic.keyed().for_each(|(key, _)| self.shard.host().forget_moved(key));
             for key in self.context.own_partitions(entry) {

@@ -113,18 +113,18 @@ impl Coordinator {
         }
     }
 
-    /// Deletes all committed offsets of a deleted topic.
-    pub fn forget_topic(&mut self, now: Now, topic: &str, out: &mut Vec<Effect>) {
+    /// Deletes all committed offsets of deleted topics, in one pass over the groups.
+    pub fn forget_topics(&mut self, now: Now, topics: &BTreeSet<&str>, out: &mut Vec<Effect>) {
         // Include the commits that are still in flight or in open transactions.
-        let mut coming = self.appends.commits_to(topic);
+        let mut coming = self.appends.commits_to(topics);
         for group in self.open.groups() {
-            let open = self.open.places(group).filter(|(t, _)| t == topic).cloned();
+            let open = self.open.places(group).filter(|(topic, _)| topics.contains(topic.as_str())).cloned();
             coming.entry(group.to_owned()).or_default().extend(open);
         }
 
         let (groups, mut desk) = self.groups_and_context(now, out);
         for group in groups.values() {
-            let known = group.offsets.keys().filter(|(t, _)| t == topic).cloned();
+            let known = group.offsets.keys().filter(|(topic, _)| topics.contains(topic.as_str())).cloned();
             let mut partitions: BTreeSet<_> = coming.remove(&group.name).unwrap_or_default();
             partitions.extend(known);
             if !partitions.is_empty() {
@@ -151,12 +151,12 @@ impl Appends {
         self.waiting.iter().flat_map(|(_, after)| of_group(after)).collect()
     }
 
-    /// Returns the partitions of `topic` that have offset commits in flight, by group.
-    fn commits_to(&self, topic: &str) -> BTreeMap<String, BTreeSet<(String, i32)>> {
+    /// Returns the partitions of `topics` that have offset commits in flight, by group.
+    fn commits_to(&self, topics: &BTreeSet<&str>) -> BTreeMap<String, BTreeSet<(String, i32)>> {
         let mut list: BTreeMap<String, BTreeSet<(String, i32)>> = BTreeMap::new();
         for (_, after) in &self.waiting {
             let AfterAppend::Committed { group, offsets, .. } = after else { continue };
-            let of_topic = offsets.iter().filter(|o| o.topic == topic);
+            let of_topic = offsets.iter().filter(|o| topics.contains(o.topic.as_str()));
             let keys: BTreeSet<_> = of_topic.map(|o| (o.topic.clone(), o.partition)).collect();
             if !keys.is_empty() {
                 list.entry(group.clone()).or_default().extend(keys);

@@ -379,7 +379,7 @@ fn deleting_a_topic_deletes_its_offsets() {
     let id = world.commit(outsider(), 7);
     world.committed(id).expect("from outside");
     let mut out = Vec::new();
-    world.coordinator.forget_topic(at(world.now), "orders", &mut out);
+    world.coordinator.forget_topics(at(world.now), &["orders"].into(), &mut out);
     world.carry_out(out);
     assert_eq!(world.offset(), None);
     assert_eq!(world.restart(settings()).offset(), None);
@@ -565,7 +565,7 @@ fn topic_deletion_also_removes_an_in_flight_commit() {
     world.hold();
     world.commit(outsider(), 7);
     let mut out = Vec::new();
-    world.coordinator.forget_topic(at(world.now), "orders", &mut out);
+    world.coordinator.forget_topics(at(world.now), &["orders"].into(), &mut out);
     world.carry_out(out);
     world.let_go(Ok(()));
     assert_eq!(world.offset(), None);

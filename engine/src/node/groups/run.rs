@@ -1,5 +1,6 @@
 //! Operations on the consumer groups that this core coordinates, other than the membership protocol.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use base::io::Runtime;
@@ -84,9 +85,12 @@ impl<R: Runtime> Groups<R> {
         }
     }
 
-    /// Removes all groups' committed offsets for a deleted topic.
-    pub(in crate::node) fn delete_topic_offsets(&self, topic: &str) {
+    /// Removes all groups' committed offsets for deleted topics.
+    pub(in crate::node) fn delete_topic_offsets(&self, topics: &BTreeSet<&str>) {
+        if topics.is_empty() {
+            return;
+        }
         self.coordinators
-            .step_all(|coordinator, out| coordinator.forget_topic(self.context.now(), topic, out));
+            .step_all(|coordinator, out| coordinator.forget_topics(self.context.now(), topics, out));
     }
 }

@@ -32,6 +32,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             call.respond(&Response { error_code, ..Response::default() });
             return Ok(());
         }
+
+        // Each entry appends its transaction's whole state, so repeating one would multiply the work.
+        let mut ids = BTreeSet::new();
+        if !request.transactions.iter().all(|txn| ids.insert(txn.transactional_id)) {
+            call.respond(&Response { error_code: ErrorCode::InvalidRequest, ..Response::default() });
+            return Ok(());
+        }
+
         let mut results = Vec::with_capacity(request.transactions.len());
         for txn in &request.transactions {
             let producer = ProducerIdAndEpoch { id: txn.producer_id, epoch: txn.producer_epoch };
