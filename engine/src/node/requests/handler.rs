@@ -134,14 +134,16 @@ impl<R: Runtime> RequestHandler<R> {
             return Err(DecodeError::ApiKey(call.header.api_key.code()).into());
         }
 
-        let is_charged = frame.len() > UNCHARGED_REQUEST_BYTES_MAX && !waits_for_others(call.header.api_key);
-        let large = is_charged && frame.len() > SMALL_REQUEST_BYTES_MAX;
+        let request_bytes = frame.len();
+        let is_charged =
+            request_bytes > UNCHARGED_REQUEST_BYTES_MAX && !waits_for_others(call.header.api_key);
+        let large = is_charged && request_bytes > SMALL_REQUEST_BYTES_MAX;
         // Box every handler that can wait, except Produce, so that the handlers' state does not enlarge every
         // connection's future.
         Box::pin(async move {
             let _exclusive = if large { Some(core.large_requests.lock().await) } else { None };
             if is_charged {
-                call.charge = Some(core.request_items.admit().await);
+                call.charge = Some(core.request_items.admit(request_bytes).await);
             }
 
             match call.header.api_key {
