@@ -5,10 +5,12 @@
 //! |---|---|
 //! | [`budget`] | the memory that all coordinators of a broker may use |
 //! | [`group`] | classic, consumer, share and streams groups, and committed offsets |
+//! | [`re2`] | the syntax of patterns in requests |
 //! | [`share`] | the record locks and delivery counts of share partitions |
 //! | [`txn`] | the transaction coordinator |
 
 pub mod budget;
 pub mod group;
+pub mod re2;
 pub mod share;
 pub mod txn;

@@ -52,9 +52,9 @@ pub(super) const REGEX_PATTERN_BYTES_MAX: usize = 4096;
 /// with a higher limit.
 pub(super) const REGEX_SIMPLE_BYTES: usize = 4 << 10;
 
-/// The maximum size of a compiled regex automaton, in bytes. That is enough for a pattern that lists about a thousand
-/// characters of alternatives. Matching a topic name costs at most this size times the name's length.
-pub(super) const REGEX_COMPILED_BYTES_MAX: usize = 32 << 10;
+/// The maximum size of a compiled regex automaton, in bytes. That is enough to repeat a class for each character of
+/// the longest topic name. Matching a topic name costs at most this size times the name's length.
+pub(super) const REGEX_COMPILED_BYTES_MAX: usize = 64 << 10;
 
 /// The maximum regex matching work that is done at once, measured as topic name bytes × automaton KiB. For a simple
 /// pattern, that is 1,600 names of 20 bytes. Matching continues on later ticks, so that a pattern cannot stall a

@@ -13,6 +13,7 @@ use crate::group::limits::{
     REGEX_WORK_MAX,
 };
 use crate::group::response::GroupRejection;
+use crate::re2::{self, Alphabet};
 
 /// A compiled pattern's total memory, including its search tables, is estimated as this multiple of its automaton's
 /// size limit.
@@ -267,7 +268,12 @@ fn compile(pattern: &str) -> Result<Compiled, GroupRejection> {
         let mut builder = RegexBuilder::new(pattern);
         builder.unicode(is_unicode).size_limit(size).dfa_size_limit(2 * size).build()
     };
-    let whole = format!(r"\A(?:{pattern})\z");
+
+    let translated = re2::translate(pattern, Alphabet::Ascii);
+    let whole = format!(r"\A(?:{translated})\z");
+    // An empty quotation translates to nothing, so it could hide a flag from the class limit.
+    let pattern = &pattern.replace(r"\Q\E", "");
+
     let mut refused = "it does not parse";
     for is_unicode in [false, true] {
         if (is_unicode || may_set_flag(pattern, 'u')) && has_too_many_unicode_classes(pattern) {
@@ -276,7 +282,7 @@ fn compile(pattern: &str) -> Result<Compiled, GroupRejection> {
 
         for size in [REGEX_SIMPLE_BYTES, REGEX_COMPILED_BYTES_MAX] {
             // Compile the pattern alone first, so that `a)|(b` does not become valid by being wrapped in parentheses.
-            match build(pattern, is_unicode, size).and_then(|_| build(&whole, is_unicode, size)) {
+            match build(&translated, is_unicode, size).and_then(|_| build(&whole, is_unicode, size)) {
                 Ok(regex) => return Ok(Compiled { regex, size }),
                 Err(regex::Error::CompiledTooBig(_)) => refused = "it is too large",
                 // Retry in Unicode mode. Non-ASCII text is valid in a pattern, although it matches no topic.
@@ -308,7 +314,25 @@ fn may_set_flag(pattern: &str, flag: char) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::check;
+    use super::{check, compile};
+
+    #[test]
+    fn re2_patterns_match_as_in_kafka() {
+        for (pattern, matching, other) in [
+            (r"[\w-.]+", "a-b.c", ""),
+            (r"\Qa.b\E", "a.b", "a-b"),
+            ("[a-z0-9._-]{1,249}", "a-1", "A"),
+            (r"(?i)[\w.-]{1,249}", "a-1", ""),
+            (r"orders-\p{L}+", "orders-a", "orders-1"),
+            (r"\p{L}{1,20}-\d+", "ab-1", "a1-1"),
+            (r"\pL{9}.{1,240}", "abcdefghi1", "a"),
+            ("[^].]{1,255}", "a", "a.b"),
+            ("orders-{x}|a{2}", "aa", "orders-x"),
+        ] {
+            let regex = compile(pattern).expect(pattern).regex;
+            assert!(regex.is_match(matching.as_bytes()) && !regex.is_match(other.as_bytes()), "{pattern}");
+        }
+    }
 
     #[test]
     fn only_unicode_patterns_have_a_limit_on_classes() {

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use auth::java_regex;
 use base::CoreId;
 use base::io::Runtime;
+use coordinator::re2::{self, Alphabet};
 use coordinator::txn::{Transaction, TxnState};
 use metadata::{Operation, ResourceType};
 use regex::{Regex, RegexBuilder};
@@ -20,9 +20,12 @@ use crate::node::requests::common::call::{ApiCall, RequestError};
 /// [`COMPILED_BYTES_MAX`] applies.
 const PATTERN_BYTES_MAX: usize = 4096;
 
-/// The size limit of a compiled transactional ID pattern, in bytes. Together with the length of the IDs, it bounds
+/// The size limit of a pattern that is compiled with ASCII classes. Together with the length of the IDs, it bounds
 /// the matching time.
 const COMPILED_BYTES_MAX: usize = 128 << 10;
+
+/// The size limit with Unicode classes. They take more memory, but only a few states of each are active at a time.
+const UNICODE_BYTES_MAX: usize = 4 << 20;
 
 /// The filters of one request, except for its pattern.
 #[derive(Clone)]
@@ -120,8 +123,30 @@ async fn requested_pattern<R: Runtime>(
 
     // The queue for large tasks does not delay the validation of ordinary batches.
     let _reservation = core.offload.acquire(usize::MAX).await;
-    // As in Kafka, `\w` matches only ASCII, which keeps the automaton small, and `.` matches any character.
-    let anchored = format!("^(?:{})$", java_regex::translate(pattern));
-    let compile = move || RegexBuilder::new(&anchored).size_limit(COMPILED_BYTES_MAX).build();
-    core.runtime.run_offloaded(compile).await.map(Some).map_err(|_| InvalidPattern)
+    let pattern = pattern.to_owned();
+    core.runtime.run_offloaded(move || compile(&pattern)).await.map(Some).map_err(|_| InvalidPattern)
+}
+
+/// Compiles a pattern that matches whole IDs, if it is within both size limits.
+fn compile(pattern: &str) -> Result<Regex, regex::Error> {
+    let build = |alphabet, size| {
+        RegexBuilder::new(&format!("^(?:{})$", re2::translate(pattern, alphabet))).size_limit(size).build()
+    };
+    build(Alphabet::Ascii, COMPILED_BYTES_MAX)?;
+    build(Alphabet::Unicode, UNICODE_BYTES_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::compile;
+
+    #[test]
+    fn unicode_classes_may_repeat_within_the_limits() {
+        for pattern in [".{1,249}", "[^.]{1,255}", r"\p{L}{1,20}-\d+", r"\Qé\E[\w-.]+", "a-{x}|é-1"] {
+            assert!(compile(pattern).expect(pattern).is_match("é-1"), "{pattern}");
+        }
+        for pattern in ["(a?){9000}", "[éè]{1,9000}", r"\pL{200}"] {
+            assert!(compile(pattern).is_err(), "{pattern}");
+        }
+    }
 }
