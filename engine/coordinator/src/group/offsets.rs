@@ -45,8 +45,11 @@ impl Coordinator {
     /// Returns whether `offsets` adds a partition to a group that has reached [`GROUP_KEYS_BYTES_MAX`].
     fn exceeds_key_limit(&self, group: &Group, offsets: &[CommitOffset]) -> bool {
         let keys = group.offsets.len() + self.open.partition_count(&group.name);
-        let is_new =
-            |offset: &CommitOffset| !group.offsets.contains_key(&(offset.topic.clone(), offset.partition));
+        let is_pending = self.open.unstable_in(&group.name);
+        let is_new = |offset: &CommitOffset| {
+            let key = (offset.topic.clone(), offset.partition);
+            !group.offsets.contains_key(&key) && !is_pending(&key)
+        };
         keys * group.name.len() >= GROUP_KEYS_BYTES_MAX && offsets.iter().any(is_new)
     }
 

@@ -220,6 +220,7 @@ fn long_group_id_limits_new_partitions_but_not_known_ones() {
     let (mut harness, group) = (TxnOffsetHarness::of(Vec::new()), "g".repeat(32_000));
     let accepted = (0..3000).position(|partition| !try_commit(&mut harness, &group, 1, partition, 0));
     assert_eq!(accepted, Some(2098));
+    assert!(try_commit(&mut harness, &group, 1, 0, 0), "a pending partition is not new");
 
     harness.end(1, true);
     assert!(try_commit(&mut harness, &group, 1, 0, 0));
