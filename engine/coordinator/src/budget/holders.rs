@@ -12,18 +12,24 @@ const HOLDER_CHARS_MAX: usize = 128;
 /// The length of the shortest part of a UUID, which may consist of letters only.
 const HEX_WORD_CHARS_MIN: usize = 4;
 
+/// An ID without separators does not show where a random suffix begins, so only this much of it counts as fixed.
+const SINGLE_WORD_CHARS_MAX: usize = 4;
+
 /// Returns the holder of a group ID or transactional ID.
 pub(super) fn holder_of(id: &str) -> String {
-    let start = id.char_indices().nth(HOLDER_CHARS_MAX).map_or(id, |(end, _)| &id[..end]);
+    let start = first_chars(id, HOLDER_CHARS_MAX);
 
     let mut holder = String::with_capacity(start.len());
     for (index, piece) in start.split_inclusive(is_separator).enumerate() {
         let word = piece.trim_end_matches(is_separator);
         let separator = &piece[word.len()..];
 
-        // Random letters look like any other word, so the last of several words always counts as generated.
-        let is_suffix = index > 0 && separator.is_empty();
-        let fixed = if is_suffix { "" } else { fixed_part(word) };
+        // Random letters look like any other word, so the end of an ID always counts as generated.
+        let fixed = match (index, separator) {
+            (0, "") => first_chars(fixed_part(word), SINGLE_WORD_CHARS_MAX),
+            (_, "") => "",
+            _ => fixed_part(word),
+        };
 
         holder.push_str(fixed);
         if fixed.len() < word.len() {
@@ -32,6 +38,10 @@ pub(super) fn holder_of(id: &str) -> String {
         holder.push_str(separator);
     }
     holder
+}
+
+fn first_chars(text: &str, count: usize) -> &str {
+    text.char_indices().nth(count).map_or(text, |(end, _)| &text[..end])
 }
 
 fn is_separator(c: char) -> bool {
@@ -92,8 +102,12 @@ mod tests {
     fn a_holder_is_the_id_without_its_generated_parts() {
         for (id, holder) in [
             ("", ""),
-            ("billing", "billing"),
-            ("worker17", "worker*"),
+            ("bob", "bob"),
+            ("billing", "bill*"),
+            ("billingxkqlpwzr", "bill*"),
+            ("billingQwErTy17", "bill*"),
+            ("größenxkqlp", "größ*"),
+            ("worker17", "work*"),
             ("console-consumer-40213", "console-consumer-*"),
             ("flink-sink-3-1207", "flink-sink-*"),
             ("prod.eu1.billing.17", "prod.eu*.billing.*"),
@@ -104,6 +118,6 @@ mod tests {
         ] {
             assert_eq!(holder_of(id), holder);
         }
-        assert_eq!(holder_of(&"ü".repeat(10_000)), "ü".repeat(HOLDER_CHARS_MAX));
+        assert_eq!(holder_of(&"ü-".repeat(10_000)), "ü-".repeat(HOLDER_CHARS_MAX / 2));
     }
 }

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use base::SharedBudget;
+use base::{Instant, LogRateLimiter, SharedBudget};
 
 use self::holders::{HolderSizes, holder_of};
 
@@ -37,6 +37,8 @@ pub struct StateBudget {
     refusals: AtomicU64,
     /// The sum of all coordinators' latest counts. Requests lock it only while more than half of the budget is used.
     holders: Mutex<HolderSizes>,
+    /// Shared by all cores, because each would otherwise log the same warning.
+    warnings: Mutex<LogRateLimiter>,
 }
 
 impl StateBudget {
@@ -50,8 +52,17 @@ impl StateBudget {
     /// of what it could, because the state of a failed broker must load whole.
     #[must_use]
     pub fn borrowing(minimum: usize, shared: SharedBudget, expects_failover: bool) -> Arc<StateBudget> {
-        let (used, baseline, refusals, holders) = Default::default();
-        Arc::new(StateBudget { minimum, shared, expects_failover, used, baseline, refusals, holders })
+        let (used, baseline, refusals, holders, warnings) = Default::default();
+        Arc::new(StateBudget {
+            minimum,
+            shared,
+            expects_failover,
+            used,
+            baseline,
+            refusals,
+            holders,
+            warnings,
+        })
     }
 
     /// Returns the current size of the budget in bytes, which falls as other uses borrow.
@@ -95,6 +106,12 @@ impl StateBudget {
     #[must_use]
     pub fn largest_holders(&self, count: usize) -> Vec<(String, usize)> {
         self.holders().largest(count)
+    }
+
+    /// Returns `None` if a warning about a refusal must be suppressed, or else the number suppressed since the last one.
+    #[must_use]
+    pub fn admit_warning(&self, now: Instant) -> Option<u64> {
+        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).admit(now)
     }
 
     fn holders(&self) -> MutexGuard<'_, HolderSizes> {
@@ -303,7 +320,7 @@ mod tests {
 
         charge.expire_count();
         charge.count_holders(std::iter::once(("second", 99_999)));
-        assert_eq!(charge.budget.largest_holders(2), [("second".to_owned(), 99_999)]);
+        assert_eq!(charge.budget.largest_holders(2), [("seco*".to_owned(), 99_999)]);
     }
 
     #[test]

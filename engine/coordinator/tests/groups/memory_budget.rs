@@ -59,7 +59,7 @@ fn new_groups_of_any_type_are_refused_until_another_coordinator_frees_memory() {
     abandon_groups(&mut full);
     assert!((LIMIT / 2..=LIMIT / 4 * 3).contains(&budget.used()));
     // Use up the rest of the memory for new groups, with a different holder for each.
-    assert!((1..100).any(|length| commit(&mut full, &"x".repeat(length), 0) == Err(REFUSED)));
+    assert!((0..99).any(|dashes| commit(&mut full, &format!("x{}", "-".repeat(dashes)), 0) == Err(REFUSED)));
     (1..20).for_each(|partition| assert_eq!(commit(&mut full, "x", partition), Ok(())));
 
     assert_eq!(commit(&mut world, GROUP, 0), Err(REFUSED));

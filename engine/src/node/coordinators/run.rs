@@ -122,18 +122,21 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
     }
 
     fn log_refusal(&self, budget: &StateBudget) {
-        let limiter = &self.context.log_limiter;
-        if let Some(suppressed) = limiter.admit_reason(M::KIND.to_owned(), self.context.monotonic()) {
-            tracing::warn!(
-                used_bytes = budget.used(),
-                limit_bytes = budget.limit(),
-                largest_holders = ?budget.largest_holders(LOGGED_HOLDERS_MAX),
-                suppressed,
-                "refused a request because the memory for {} state is full: {}, or give the broker more memory",
-                M::KIND,
-                M::MEMORY_ADVICE,
-            );
-        }
+        let Some(suppressed) = budget.admit_warning(self.context.monotonic()) else { return };
+
+        // Clients choose the IDs, so control characters are escaped.
+        let describe =
+            |(holder, bytes): (String, usize)| format!("{} ({bytes} bytes)", holder.escape_debug());
+        let holders: Vec<_> = budget.largest_holders(LOGGED_HOLDERS_MAX).into_iter().map(describe).collect();
+        tracing::warn!(
+            used_bytes = budget.used(),
+            limit_bytes = budget.limit(),
+            largest_holders = holders.join(", ").as_str(),
+            suppressed,
+            "refused a request because the memory for {} state is running low: {}, or give the broker more memory",
+            M::KIND,
+            M::MEMORY_ADVICE,
+        );
     }
 
     /// Wakes the timer task if this coordinator's next deadline is earlier than the task's next wakeup.
