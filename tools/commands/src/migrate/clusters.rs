@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use client::address::broker_address;
-use client::granted;
 use client::metadata::TopicInfo;
+use client::{ClientError, granted};
 use metadata::config::topic::DURABILITY;
 use wire::ErrorCode;
 use wire::describe_configs::RESOURCE_TOPIC;
@@ -78,8 +78,8 @@ pub struct Migration {
 impl Migration {
     /// Connects to both clusters and describes the topics.
     pub fn connect(args: &MigrationArgs) -> anyhow::Result<Migration> {
-        let mut source = Cluster::connect(&args.source()).context("source")?;
-        let mut target = Cluster::connect(&args.target()).context("target")?;
+        let mut source = connect(&args.source(), "source")?;
+        let mut target = connect(&args.target(), "target")?;
 
         let names = selected_names(&args.topics, &mut source).context("source")?;
         let mut originals = describe(&mut source, &names).context("source")?;
@@ -106,6 +106,37 @@ impl Migration {
         }
         Ok(Migration { source, target, topics })
     }
+}
+
+/// Connects to the source or the target. An error keeps its type, which decides the exit code.
+fn connect(args: &ConnectionArgs, side: &'static str) -> anyhow::Result<Cluster> {
+    Cluster::connect(args).map_err(|mut error| {
+        match error.downcast_mut::<ClientError>() {
+            Some(ClientError::Access { reason, .. }) => *reason = adapt_advice(reason, side),
+            Some(ClientError::Io { source, .. }) => {
+                *source = std::io::Error::new(source.kind(), adapt_advice(&source.to_string(), side));
+            }
+            _ => {}
+        }
+        if let Some(usage) = error.downcast_mut::<UsageError>() {
+            *usage = UsageError::new(adapt_advice(&usage.to_string(), side));
+        }
+        error.context(side)
+    })
+}
+
+/// Rewrites the client's advice, because `ringlog migrate` has neither `--command-config` nor `-X`.
+fn adapt_advice(message: &str, side: &str) -> String {
+    if !message.contains(" -X ") {
+        return message.replace("`-X help`", "`ringlog topic list -X help`");
+    }
+
+    // MirrorMaker reads the same file, and understands only Java's names.
+    let advice = message
+        .replace("--command-config FILE, or ", "")
+        .replace("-X user and -X pass", "sasl.jaas.config and security.protocol")
+        .replace(" -X ", " ");
+    format!("{advice} in --{side}-config FILE")
 }
 
 fn selected_names(topics: &Topics, source: &mut Cluster) -> anyhow::Result<Vec<String>> {

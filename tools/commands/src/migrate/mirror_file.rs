@@ -8,6 +8,9 @@ use super::clusters::{Migration, MigrationArgs};
 use super::topic_settings::LARGEST_BATCH;
 use crate::connect::ConnectionArgs;
 
+/// The replication factor of MirrorMaker's topics, if the target has enough brokers.
+pub(super) const REPLICAS: usize = 3;
+
 /// Prefixes of the security settings that only librdkafka, rpk or Ringlog understand.
 const NOT_JAVA: [&str; 12] = [
     "tls.",
@@ -33,7 +36,7 @@ pub(super) fn render(
 ) -> anyhow::Result<String> {
     let source = connection("kafka", &args.source(), omitted)?;
     let target = connection("ringlog", &args.target(), omitted)?;
-    let replicas = migration.target.members.len().min(3);
+    let replicas = migration.target.members.len().min(REPLICAS);
 
     // MirrorMaker takes regular expressions, and the dot is the only special character in a topic name.
     let topics: Vec<String> =

@@ -12,6 +12,7 @@ use super::mirror_file;
 use super::topic_settings::differences;
 use crate::config::change::apply;
 use crate::config::settings::Resource;
+use crate::exit::UsageError;
 use crate::group;
 use crate::output::{OutputFormat, print_json};
 use crate::printable::printable;
@@ -44,6 +45,7 @@ pub fn run(args: &PrepareArgs, format: OutputFormat) -> anyhow::Result<()> {
     }
 
     migration.topics.iter().try_for_each(check_existing)?;
+    check_target_brokers(args, &mut migration)?;
     let mut omitted = omissions(args, &mut migration)?;
     let properties = mirror_file::render(&args.migration, &migration, &args.compression, &mut omitted)?;
     check_overwrite(&args.mirror_file, &properties)?;
@@ -82,6 +84,27 @@ fn check_existing(topic: &MigratedTopic) -> anyhow::Result<()> {
         topic.source.name,
         found.join(", ")
     );
+    Ok(())
+}
+
+/// Keeps an outage from lowering the replication factors, which are capped at the number of live brokers.
+fn check_target_brokers(args: &PrepareArgs, migration: &mut Migration) -> anyhow::Result<()> {
+    let live = migration.target.members.len();
+    let wanted = migration.topics.iter().map(source_replicas).fold(mirror_file::REPLICAS, usize::max);
+    let down = migration.target.out_of_reach(&[]).context("target")?;
+    if down.is_empty() || live >= wanted {
+        return Ok(());
+    }
+
+    let ids: Vec<String> = down.keys().map(i32::to_string).collect();
+    let problem = format!(
+        "the target has {} down (ID {}), which limits new topics, including MirrorMaker's, to {}",
+        counted(ids.len(), "broker"),
+        ids.join(", "),
+        counted(live, "replica")
+    );
+    ensure!(args.replication_factor.is_some(), "{problem}; start all brokers, or pass --replication-factor");
+    eprintln!("warning: {problem}");
     Ok(())
 }
 
@@ -149,10 +172,23 @@ fn omissions(args: &PrepareArgs, migration: &mut Migration) -> anyhow::Result<Ve
     Ok(lines)
 }
 
+/// Protects the real source when both clusters run Ringlog.
+fn check_direction(topic: &MigratedTopic) -> Result<(), UsageError> {
+    if topic.target.as_ref().is_some_and(|(_, settings)| topic.plan.is_reversed(settings)) {
+        return Err(UsageError::new(format!(
+            "--source and --target appear to be swapped: topic {} has the temporary settings of `prepare` only on \
+             the source; nothing was changed",
+            topic.source.name
+        )));
+    }
+    Ok(())
+}
+
 fn finish(migration: &mut Migration, format: OutputFormat) -> anyhow::Result<()> {
     if let Some(topic) = migration.topics.iter().find(|topic| topic.target.is_none()) {
         bail!("topic {} does not exist on the target; use --finish only after copying", topic.source.name);
     }
+    migration.topics.iter().try_for_each(check_direction)?;
 
     let mut finished = Vec::new();
     for topic in &migration.topics {

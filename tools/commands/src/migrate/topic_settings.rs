@@ -111,6 +111,17 @@ impl SettingsPlan {
         differences(&expected, target)
     }
 
+    /// Returns whether the source has the temporary settings of a prepared topic and the target does not. In the right
+    /// direction, a source with these values gives the target the same values, both before and after the last step.
+    pub(super) fn is_reversed(&self, target: &SettingValues) -> bool {
+        let is_prepared = |values: &SettingValues| {
+            WHILE_COPYING
+                .into_iter()
+                .all(|(name, value)| values.get(name).is_some_and(|found| found == value))
+        };
+        is_prepared(&self.carried) && !is_prepared(target)
+    }
+
     /// Returns whether the last step would still change a setting.
     pub fn needs_last_step(&self, target: &SettingValues) -> bool {
         WHILE_COPYING

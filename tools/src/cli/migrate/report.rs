@@ -10,6 +10,10 @@ use serde_json::{Value, json};
 
 use super::compare::{GroupCounts, RecordCounts};
 
+/// ListGroups omits unauthorized groups without an error, so the reason cannot be determined.
+const NO_GROUPS: &str = "no group was compared: the source's user may lack Describe on the groups, no group has \
+    committed offsets for these topics, or all such groups are ignored";
+
 #[derive(Default)]
 struct GroupTotals {
     counts: GroupCounts,
@@ -25,6 +29,8 @@ pub(super) struct VerifyReport {
     pub(super) problems: Vec<String>,
     /// The topics that still need `prepare --finish`.
     pub(super) unfinished: Vec<String>,
+    /// The partitions of each topic whose order was not compared, because the clusters hold different records.
+    pub(super) order_unchecked: BTreeMap<String, Vec<i32>>,
 }
 
 impl VerifyReport {
@@ -77,6 +83,15 @@ impl VerifyReport {
         self.problems.is_empty()
     }
 
+    /// Describes the checks that could not be made. They do not fail the verification.
+    fn warnings(&self) -> Vec<String> {
+        let order = self.order_unchecked.iter().map(|(topic, partitions)| {
+            let partitions = counted(partitions.len(), "partition");
+            format!("topic {topic}: the order was not checked in {partitions} with extra, missing or expired records")
+        });
+        self.groups.is_empty().then(|| NO_GROUPS.to_owned()).into_iter().chain(order).collect()
+    }
+
     fn print_as_json(&self) {
         let topics = self.topics.iter().map(|(topic, counts)| {
             json!({"topic": topic, "records": counts.records, "missing": counts.missing,
@@ -90,6 +105,7 @@ impl VerifyReport {
         print_json([
             ("passed", Value::Bool(self.problems.is_empty())),
             ("problems", json!(self.problems)),
+            ("warnings", json!(self.warnings())),
             ("unfinished", json!(self.unfinished)),
             ("topics", Value::Array(topics.collect())),
             ("groups", Value::Array(groups.collect())),
@@ -97,13 +113,18 @@ impl VerifyReport {
     }
 
     fn print_as_text(&self) {
-        if self.problems.is_empty() {
+        if self.problems.is_empty() && self.groups.is_empty() {
+            println!("Passed: no record is missing.");
+        } else if self.problems.is_empty() {
             println!("Passed: no record is missing, and no group would miss one.");
         } else {
             println!("Failed: do not switch the clients over yet.");
         }
         for problem in &self.problems {
             println!("  {}", printable(problem));
+        }
+        for warning in self.warnings() {
+            println!("  warning: {}", printable(&warning));
         }
 
         let topics = self.topics.iter().map(|(topic, counts)| {

@@ -60,6 +60,7 @@ pub(super) fn run(args: &VerifyArgs, format: OutputFormat) -> anyhow::Result<u8>
         }
         compared_ends.push(ends);
     }
+    eprintln!("{partitions} of {partitions} partitions compared");
 
     for (topic, ends) in topics.iter_mut().zip(&compared_ends) {
         verifier.check_source_is_idle(topic, ends)?;
@@ -126,9 +127,15 @@ impl Verifier<'_> {
         for (position, counts) in positions.iter().zip(groups) {
             self.report.add_group(name, index, position, counts);
         }
-        let has_same_records = !cleanup.compacts() && records.missing + records.expired + records.extra == 0;
-        if has_same_records && original.sequence != copy.sequence {
-            self.report.problems.push(format!("partition {name}/{index}: the records are in another order"));
+
+        if !cleanup.compacts() && records.records > 0 {
+            if records.missing + records.expired + records.extra > 0 {
+                self.report.order_unchecked.entry(name.clone()).or_default().push(index);
+            } else if original.sequence != copy.sequence {
+                self.report
+                    .problems
+                    .push(format!("partition {name}/{index}: the records are in another order"));
+            }
         }
 
         self.progress.done += 1;

@@ -4,6 +4,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
+use crate::commands::secured::Secured;
 use crate::commands::{Said, World, said};
 use crate::harness::batch_at;
 
@@ -108,6 +109,48 @@ fn verify_counts_missing_missed_and_reread_records() {
     assert_eq!(clusters.verify(0)["groups"][0]["reread"], 3);
     commit(&clusters.target, "5");
     assert_eq!(clusters.verify(5)["groups"][0]["missed"], 1);
+}
+
+#[test]
+fn verify_names_the_checks_that_it_could_not_make() {
+    let clusters = Clusters::start();
+    assert_eq!(clusters.verify(5)["problems"], json!(["topic orders does not exist on the target"]));
+
+    clusters.migrate(&["prepare"], 0);
+    produce(&clusters.source, "ab");
+    produce(&clusters.target, "bab");
+    let result = clusters.migrate(&["verify"], 0);
+    assert!(result.out.contains("no group was compared") && !result.out.contains("no group would miss"));
+    assert!(result.out.contains("the order was not checked in 1 partition"));
+    assert_eq!(result.err.lines().last(), Some("1 of 1 partitions compared"));
+}
+
+#[test]
+fn finish_refuses_swapped_clusters() {
+    let mut clusters = Clusters::start();
+    clusters.migrate(&["prepare"], 0);
+    std::mem::swap(&mut clusters.source, &mut clusters.target);
+
+    let before = setting(&clusters.target, "max.message.bytes");
+    assert!(clusters.migrate(&["prepare", "--finish"], 2).err.contains("swapped"));
+    assert_eq!(setting(&clusters.target, "max.message.bytes"), before);
+}
+
+#[test]
+fn security_advice_names_the_flag_of_the_cluster() {
+    for protocol in ["SASL_PLAINTEXT", "SSL"] {
+        let (mut clusters, secured) = (Clusters::start(), Secured::start(protocol, &[]));
+        clusters.target.address.clone_from(&secured.world.address);
+
+        for flag in ["--target-config", "--source-config"] {
+            let error = clusters.migrate(&["verify"], 4).err;
+            assert!(
+                error.contains(flag) && !error.contains("-X") && !error.contains("--command-config"),
+                "{error}"
+            );
+            std::mem::swap(&mut clusters.source, &mut clusters.target);
+        }
+    }
 }
 
 #[test]
