@@ -54,8 +54,7 @@ impl JavaRegex {
 
 /// Translates a Java pattern to Rust's regex syntax, by rewriting the constructs that Rust lacks or interprets
 /// differently.
-#[must_use]
-pub fn translate(pattern: &str) -> String {
+fn translate(pattern: &str) -> String {
     let (mut out, mut rest) = (String::new(), pattern);
     let mut is_unicode = false;
     while let Some(first) = rest.chars().next() {
