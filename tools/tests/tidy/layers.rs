@@ -24,7 +24,13 @@ const IMPORT_TABLES: &[(&str, ImportTable)] = &[
     ),
     (
         "engine/coordinator/src",
-        &[("budget", &[]), ("share", &[]), ("txn", &["budget"]), ("group", &["budget", "share"])],
+        &[
+            ("budget", &[]),
+            ("re2", &[]),
+            ("share", &[]),
+            ("txn", &["budget"]),
+            ("group", &["budget", "re2", "share"]),
+        ],
     ),
     (
         "engine/cluster/src",
