@@ -50,10 +50,18 @@ pub(super) struct Filler {
 
 impl Filler {
     pub(super) fn new(plan: &Plan) -> Filler {
+        if let Some(share) = plan.distinct_share() {
+            let sizes = Distribution::new(plan.sizes, Vec::new());
+            return Filler::distinct(&sizes, None, plan.batch_bytes, share, plan.seed);
+        }
+
         // Limit the pool to the number of records in a batch. Compression works within one batch, so more payloads
         // would make no difference.
-        let pool =
-            plan.payload_pool.min(plan.batch_bytes / plan.sizes.min).min(POOL_BYTES_MAX / plan.sizes.max);
+        let pool = plan
+            .payload_pool
+            .unwrap_or(1)
+            .min(plan.batch_bytes / plan.sizes.min)
+            .min(POOL_BYTES_MAX / plan.sizes.max);
         Filler::generate(plan.sizes.max, pool.max(1), &plan.payload, &mut Random::new(plan.seed))
     }
 

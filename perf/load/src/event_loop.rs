@@ -153,7 +153,7 @@ impl<'a> EventLoop<'a> {
                         .connect(node, Socket::of(connection, PRODUCE_RESPONSE_BYTES_MAX)?);
                 }
                 SocketOwner::Consumer { index, .. } => {
-                    let bytes_max = self.run.plan.fetch_bytes + FETCH_RESPONSE_BYTES_SLACK;
+                    let bytes_max = self.run.plan.fetch.max_bytes + FETCH_RESPONSE_BYTES_SLACK;
                     self.consumers[index].connect(node, Socket::of(connection, bytes_max)?);
                 }
             }

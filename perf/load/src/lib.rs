@@ -28,6 +28,7 @@
 //! | `delivery`, `produce_connection`, `sequencer` | Requests in flight, retries and sequence numbers |
 //! | `completion` | Counts and times acknowledged and failed batches |
 //! | `transaction`, `coordinator` | Transactions and the connection to the transaction coordinator |
+//! | `fetch_limits` | The size and time limits of a consumer's fetches |
 //! | `leaders`, `metadata_refresh`, `failover` | Tracks partition leaders and handles leader changes |
 //! | `slice` | Divides clients among workers and threads |
 //! | `launch`, `supervisor`, `reporter` | Starts the threads and connects them to the calling thread |
@@ -83,6 +84,7 @@ mod delay;
 mod delivery;
 mod event_loop;
 mod failover;
+mod fetch_limits;
 mod first_write;
 pub mod floors;
 pub mod group;

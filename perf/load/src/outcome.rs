@@ -50,6 +50,8 @@ pub struct Outcome {
     pub share_groups: Option<ShareStats>,
     /// All zero unless the consumers ask for fetch sessions.
     pub fetch_sessions: FetchSessionCounts,
+    /// The size of the measured batches before compression, divided by their size as sent. `None` without compression.
+    pub compression_ratio: Option<f64>,
     /// The data check's results, which cover all records sent.
     pub findings: DataCheckCounts,
     /// Whether the records were read and checked.
@@ -122,6 +124,8 @@ impl Outcome {
             groups: totals.groups,
             share_groups: totals.share_groups,
             fetch_sessions: totals.fetch_sessions,
+            compression_ratio: (totals.plain_batch_bytes != totals.encoded_batch_bytes)
+                .then_some(totals.plain_batch_bytes as f64 / totals.encoded_batch_bytes as f64),
             checked: verdict.as_ref().is_some_and(|verdict| verdict.checked),
             all_slices,
             findings: verdict.map(|verdict| verdict.total).unwrap_or_default(),

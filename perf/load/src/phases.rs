@@ -306,7 +306,9 @@ impl<'a> LoadPhases<'a> {
         let is_caught_up =
             |this: &EventLoop<'_>| this.consumers.iter().all(|c| c.is_caught_up(&this.tally.ends));
         // Wait longer with share groups, which may get no records until the locks of a lost session expire.
-        let quiet_max = QUIET_MAX + self.plan.queue.map_or(Duration::ZERO, |_| RECORD_LOCK_DURATION);
+        let quiet_max = QUIET_MAX
+            + self.plan.fetch.max_wait
+            + self.plan.queue.map_or(Duration::ZERO, |_| RECORD_LOCK_DURATION);
         let (mut read, mut read_ns) = (None, 0);
         loop {
             let consumers_pending = !self.event_loop.until_quiet(ROUND, is_caught_up)?;

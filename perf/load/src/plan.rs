@@ -7,6 +7,7 @@ use base::record::Codec;
 use client::connection_config::ConnectionConfig;
 use client::group::GroupProtocol;
 
+pub use super::fetch_limits::FetchLimits;
 pub use super::keys::KeySpread;
 pub use super::producer_limits::ProducerLimits;
 use super::profile::TopicProfiles;
@@ -352,8 +353,8 @@ pub struct Plan {
     pub size_weights: Vec<WeightedSize>,
     /// The contents of record values.
     pub payload: Payload,
-    /// The number of distinct random payloads.
-    pub payload_pool: usize,
+    /// The number of distinct random payloads. With `None`, payloads never repeat within a compressed batch.
+    pub payload_pool: Option<usize>,
     /// Number of distinct keys, or 0 for records without keys. A record's key determines its partition.
     pub keys: u64,
     /// The key distribution in an open loop.
@@ -406,8 +407,8 @@ pub struct Plan {
     pub preload_bytes: u64,
     /// Whether the load starts only when the preload is in remote storage and has left the leaders' disks.
     pub preload_remote: bool,
-    /// The consumers' `fetch.max.bytes`.
-    pub fetch_bytes: usize,
+    /// The consumers' fetch sizes and wait time.
+    pub fetch: FetchLimits,
     /// Whether consumers ask for fetch sessions (KIP-227).
     pub fetch_sessions: bool,
     /// Simulated network latency added to each round trip, half in each direction.
@@ -451,6 +452,25 @@ impl Plan {
     #[must_use]
     pub fn core(&self) -> Option<usize> {
         self.cpus.first().copied()
+    }
+
+    /// Returns the random share of `payload` if its values must differ within a batch, because a producer or the
+    /// broker compresses them. Other loads repeat one payload, which stays in the CPU cache.
+    #[must_use]
+    pub fn distinct_share(&self) -> Option<f64> {
+        let (Payload::Random { share }, None) = (&self.payload, self.payload_pool) else { return None };
+
+        let broker_compresses = self.topic_configs.iter().any(|(name, value)| {
+            name == "compression.type" && !matches!(value.as_str(), "producer" | "uncompressed")
+        });
+        let compresses = |codec: Codec| broker_compresses || codec != Codec::None;
+        let is_compressed = self.profiles.as_ref().map_or(compresses(self.codec), |profiles| {
+            profiles
+                .topics()
+                .iter()
+                .any(|topic| topic.weight > 0.0 && topic.random_share.is_none() && compresses(topic.codec))
+        });
+        is_compressed.then_some(*share)
     }
 
     /// Returns whether all batches have the same layout and payloads, so that a batch buffer can be reused by

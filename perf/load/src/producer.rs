@@ -523,6 +523,12 @@ impl Producer {
             self.traffic().map_or(run.plan.codec, Traffic::codec),
             &mut run.buffers.compressor.borrow_mut(),
         );
+
+        // The fetch modes write their batches before the measurement.
+        if tally.recorder.measures(now_ns) || !run.plan.mode.produces() {
+            tally.plain_batch_bytes += batch.plain_bytes as u64;
+            tally.encoded_batch_bytes += batch.encoded().bytes().len() as u64;
+        }
     }
 
     /// Whether every record scheduled before `end_ns` has been sent and completed.

@@ -6,9 +6,6 @@ use std::time::Duration;
 /// broker stall exhaust the host's memory.
 const SHARED_BUFFER_BYTES: usize = 512 << 20;
 
-/// The maximum timeout, because Kafka's timeouts are 32-bit millisecond values.
-const TIMEOUT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
-
 /// The buffer size and timeouts of one producer. The defaults are those of Java's producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerLimits {
@@ -31,6 +28,9 @@ impl Default for ProducerLimits {
 }
 
 impl ProducerLimits {
+    /// The maximum timeout, because Kafka's timeouts are 32-bit millisecond values.
+    pub const TIMEOUT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
+
     /// Returns the default limits for a run with `producers` producers. Each buffer holds at least one batch of
     /// `batch_bytes`.
     #[must_use]
@@ -43,13 +43,13 @@ impl ProducerLimits {
     /// Returns the request timeout in nanoseconds, capped so that adding it to a timestamp cannot overflow.
     #[must_use]
     pub fn request_timeout_ns(&self) -> u64 {
-        self.request_timeout.min(TIMEOUT_MAX).as_nanos() as u64
+        self.request_timeout.min(ProducerLimits::TIMEOUT_MAX).as_nanos() as u64
     }
 
     /// Returns the delivery timeout in nanoseconds, capped so that adding it to a timestamp cannot overflow.
     #[must_use]
     pub fn delivery_timeout_ns(&self) -> u64 {
-        self.delivery_timeout.min(TIMEOUT_MAX).as_nanos() as u64
+        self.delivery_timeout.min(ProducerLimits::TIMEOUT_MAX).as_nanos() as u64
     }
 }
 

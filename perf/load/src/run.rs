@@ -160,6 +160,9 @@ pub(super) struct RunCounters {
     pub(super) ends: Vec<i64>,
     pub(super) records_sent: u64,
     pub(super) bytes_sent: u64,
+    /// The size of the measured batches before and after compression.
+    pub(super) plain_batch_bytes: u64,
+    pub(super) encoded_batch_bytes: u64,
     pub(super) records_acked: u64,
     /// Records that received no response.
     pub(super) unanswered: u64,
@@ -192,6 +195,8 @@ impl RunCounters {
             commits: Commits::new(),
             group_stats: GroupStats::default(),
             fetch_sessions: FetchSessionCounts::default(),
+            plain_batch_bytes: 0,
+            encoded_batch_bytes: 0,
             share_stats: ShareStats::default(),
             checker: Checker::new(run_id, plan.producers, plan.existing_topic),
             ledgers: Ledgers::default(),
@@ -243,6 +248,8 @@ impl RunCounters {
             groups: run.plan.membership.map(|_| self.group_stats.clone()),
             share_groups: run.plan.queue.map(|_| self.share_stats),
             fetch_sessions: self.fetch_sessions,
+            plain_batch_bytes: self.plain_batch_bytes,
+            encoded_batch_bytes: self.encoded_batch_bytes,
             failovers: failed_over
                 .map(|partition| (partition, self.waits.get(&partition).copied().unwrap_or(0)))
                 .collect(),

@@ -78,6 +78,12 @@ pub struct Totals {
     /// All zero unless the consumers ask for fetch sessions.
     #[serde(default)]
     pub fetch_sessions: FetchSessionCounts,
+    /// The size of the measured batches before compression.
+    #[serde(default)]
+    pub plain_batch_bytes: u64,
+    /// The size of the same batches as they were sent.
+    #[serde(default)]
+    pub encoded_batch_bytes: u64,
     /// Partitions that lost their leader, each with the longest wait for an acknowledgement in nanoseconds.
     pub failovers: BTreeMap<usize, u64>,
     /// The longest time that a batch waited before its producer gave up on it. It is kept apart from `failovers`,
@@ -111,6 +117,8 @@ impl Totals {
         self.unanswered += other.unanswered;
         self.records_planned += other.records_planned;
         self.records_missed += other.records_missed;
+        self.plain_batch_bytes += other.plain_batch_bytes;
+        self.encoded_batch_bytes += other.encoded_batch_bytes;
         self.abandoned_wait_ns = self.abandoned_wait_ns.max(other.abandoned_wait_ns);
         for (code, records) in &other.errors {
             *self.errors.entry(*code).or_default() += records;

@@ -13,6 +13,9 @@ use super::stamp::STAMP_BYTES;
 const VALUE_BYTES_MAX: usize = 64 << 20;
 const BATCH_RECORDS_MAX: usize = 1 << 20;
 
+/// The largest `fetch.wait.max.ms` that librdkafka accepts.
+const FETCH_WAIT_MAX: Duration = Duration::from_secs(300);
+
 /// An error that makes a plan invalid.
 #[derive(Debug, thiserror::Error, PartialEq)]
 #[expect(missing_docs, reason = "the error messages describe the variants")]
@@ -91,6 +94,8 @@ pub enum PlanError {
     RequestTimeout,
     #[error("--delivery-timeout must be at least --linger plus --request-timeout")]
     DeliveryTimeout,
+    #[error("--fetch-max-wait must be whole milliseconds, and at most {} s", FETCH_WAIT_MAX.as_secs())]
+    FetchWait,
 }
 
 fn range(name: &'static str, got: usize, min: usize, max: usize) -> Result<(), PlanError> {
@@ -256,6 +261,14 @@ impl Plan {
     }
 
     fn check_consumers(&self) -> Result<(), PlanError> {
+        let fetch = self.fetch;
+        range("--fetch-max-bytes", fetch.max_bytes, 0, i32::MAX as usize)?;
+        range("--max-partition-fetch-bytes", fetch.partition_max_bytes, 0, i32::MAX as usize)?;
+        range("--fetch-min-bytes", fetch.min_bytes, 0, i32::MAX as usize)?;
+        if fetch.max_wait > FETCH_WAIT_MAX || !fetch.max_wait.subsec_nanos().is_multiple_of(1_000_000) {
+            return Err(PlanError::FetchWait);
+        }
+
         if self.membership.is_some() && self.mode != Mode::Both {
             return Err(PlanError::MembershipMode);
         }

@@ -92,9 +92,12 @@ fn notes(given: &[(String, String)], args: &BenchArgs, workload: &LoadOptions) -
         };
         names.entry(outcome).or_default().insert(name);
     }
+
+    let applied = workload.properties.as_deref().filter(|_| args.knobs.depth.is_none());
     names
         .into_iter()
         .map(|(outcome, names)| format!("{outcome}: {}", Vec::from_iter(names).join(", ")))
+        .chain(applied.and_then(properties::depth_note))
         .collect()
 }
 
@@ -136,7 +139,7 @@ mod tests {
         )
         .unwrap();
         assert_eq!((plan.acks, plan.idempotence, plan.linger.as_micros()), (Acks::Leader, false, 2_500));
-        assert_eq!((plan.batch_bytes, plan.fetch_bytes, plan.depth), (700, 9_000, 2));
+        assert_eq!((plan.batch_bytes, plan.fetch.max_bytes, plan.depth), (700, 9_000, 2));
         assert!(plan.pace.is_open(), "unlike --depth, a property does not select a closed loop");
         assert!(
             notes.contains("by flags): acks") && notes.contains("this load): enable.idempotence"),
@@ -174,6 +177,46 @@ mod tests {
                 (limits.buffer_bytes, limits.request_timeout.as_secs(), limits.delivery_timeout.as_secs()),
                 expected
             );
+        }
+    }
+
+    #[test]
+    fn the_two_fetch_limits_are_independent() {
+        for (properties, workload, expected) in [
+            ("", "", (1 << 20, 1 << 20, 1, 500)),
+            ("", "fetch-max-bytes = '8MiB'", (8 << 20, 8 << 20, 1, 500)),
+            ("max.partition.fetch.bytes=700", "", (50 << 20, 700, 1, 500)),
+            (
+                "fetch.max.bytes=9000000\nfetch.min.bytes=80\nfetch.wait.max.ms=7",
+                "",
+                (9_000_000, 1 << 20, 80, 7),
+            ),
+        ] {
+            let fetch = resolve("--apply-properties", properties, workload).unwrap().0.fetch;
+            let found =
+                (fetch.max_bytes, fetch.partition_max_bytes, fetch.min_bytes, fetch.max_wait.as_millis());
+            assert_eq!(found, expected);
+        }
+    }
+
+    #[test]
+    fn librdkafka_properties_keep_their_meanings() {
+        let applied = |properties: &str| resolve("--apply-properties", properties, "").unwrap();
+
+        let (plan, notes) = applied("max.in.flight=1000000\nmessage.timeout.ms=0");
+        assert_eq!((plan.depth, plan.limits.delivery_timeout.as_secs()), (4_096, 2_147_483));
+        assert!(notes.contains("capped at 4096"), "{notes}");
+
+        let (plan, _) = applied("message.timeout.ms=5000\nrequest.timeout.ms=30000\nlinger.ms=5");
+        assert_eq!(plan.limits.request_timeout.as_millis(), 4_995);
+
+        for (properties, batch_bytes) in [
+            ("batch.size=4000000\nmessage.max.bytes=1000000", 1_000_000),
+            ("batch.size=4000000\nqueue.buffering.max.kbytes=64", 65_536),
+            ("message.max.bytes=1000000", 16_384),
+            ("message.max.bytes=2000", 2_000),
+        ] {
+            assert_eq!(applied(properties).0.batch_bytes, batch_bytes, "{properties}");
         }
     }
 }

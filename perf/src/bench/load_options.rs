@@ -155,7 +155,8 @@ pub struct LoadOptions {
     /// Fraction of each value that is random; the rest is a repeated letter [default: 100%, or 50% with compression]
     #[arg(long, value_name = "SHARE", conflicts_with = "payload_file")]
     pub random_share: Option<Fraction>,
-    /// Number of distinct random values in a batch; raise it for realistic compression ratios [default: 1]
+    /// Repeat values after this many records of a batch, which inflates compression [default: compressed values never
+    /// repeat]
     #[arg(long, value_name = "N")]
     pub payload_pool: Option<usize>,
     /// Fill record values with the contents of this file, repeated as needed
@@ -196,9 +197,18 @@ pub struct LoadOptions {
     /// Connect with TLS; a local broker gets a temporary certificate
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub tls: Option<bool>,
-    /// Consumer fetch.max.bytes setting [default: 1MiB]
+    /// Consumer fetch.max.bytes setting [default: 1MiB, or 50MiB with --max-partition-fetch-bytes]
     #[arg(long, value_name = "SIZE")]
     pub fetch_max_bytes: Option<Bytes>,
+    /// Consumer max.partition.fetch.bytes setting; share groups have no such limit [default: --fetch-max-bytes]
+    #[arg(long, value_name = "SIZE")]
+    pub max_partition_fetch_bytes: Option<Bytes>,
+    /// Consumer fetch.min.bytes setting [default: 1]
+    #[arg(long, value_name = "SIZE")]
+    pub fetch_min_bytes: Option<Bytes>,
+    /// Consumer fetch.max.wait.ms setting [default: 500ms]
+    #[arg(long, value_name = "TIME")]
+    pub fetch_max_wait: Option<DurationArg>,
     /// Use incremental fetch sessions (KIP-227), as Java consumers do; ignored for share groups [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub fetch_sessions: Option<bool>,
@@ -243,6 +253,10 @@ pub struct LoadOptions {
     #[arg(skip)]
     #[serde(skip)]
     pub properties: Option<Box<LoadOptions>>,
+    /// The limit that librdkafka's properties put on the batch size, in bytes.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub batch_size_max: Option<u64>,
     /// Makes idempotence the default where `acks` and `depth` allow it.
     #[arg(skip)]
     #[serde(skip)]

@@ -32,6 +32,7 @@ pub(super) fn fill(report: &mut RunReport, outcome: &Outcome, plan: &Plan) {
     report.consumer_groups = consumer_groups(outcome, plan);
     report.share_groups = outcome.share_groups;
     report.fetch_sessions = plan.fetch_sessions.then_some(outcome.fetch_sessions);
+    report.compression_ratio = outcome.compression_ratio;
     report.partial_reasons.extend(missing_workers(outcome));
     if report.partial_reasons.is_empty() {
         let failed = outcome.failure.as_ref().map(|_| "stopped by an error");

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use load::plan::{DEPTH_MAX, ProducerLimits};
 
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::quantity::{Bytes, DurationArg};
@@ -31,6 +32,7 @@ const BYTES: &str = "a number of bytes";
 const MILLISECONDS: &str = "a number of milliseconds";
 const BOOLEAN: &str = "true or false";
 
+/// The producer properties, in the order in which they are applied.
 const PRODUCER: &[ClientProperty] = &[
     property(&["acks", "request.required.acks"], "acks", "all, 1 or 0", |o, v| {
         set(&mut o.acks, v.parse().ok())
@@ -38,6 +40,7 @@ const PRODUCER: &[ClientProperty] = &[
     property(&["batch.size"], "batch-size", BYTES, |o, v| {
         set(&mut o.batch_size, Some(Bytes(bytes(v)?.0.max(1))))
     }),
+    property(&["message.max.bytes"], "batch-size", BYTES, |o, v| limit_batch(o, bytes(v)?.0)),
     property(&["max.request.size"], "request-size", BYTES, |o, v| set(&mut o.request_size, bytes(v))),
     property(&["linger.ms", "queue.buffering.max.ms"], "linger", MILLISECONDS, |o, v| {
         set(&mut o.linger, millis(v))
@@ -50,29 +53,40 @@ const PRODUCER: &[ClientProperty] = &[
     ),
     property(&["enable.idempotence"], "idempotence", BOOLEAN, |o, v| set(&mut o.idempotence, v.parse().ok())),
     property(&["max.in.flight.requests.per.connection", "max.in.flight"], "depth", "a number", |o, v| {
-        set(&mut o.depth, v.parse().ok())
+        set(&mut o.depth, Some(v.parse::<usize>().ok()?.min(DEPTH_MAX)))
     }),
     property(&["buffer.memory"], "buffer-memory", BYTES, |o, v| set(&mut o.buffer_memory, bytes(v))),
     property(&["queue.buffering.max.kbytes"], "buffer-memory", "a number of KiB", |o, v| {
-        set(&mut o.buffer_memory, bytes(v)?.0.checked_mul(1 << 10).map(Bytes))
+        let size = bytes(v)?.0.checked_mul(1 << 10)?;
+        o.buffer_memory = Some(Bytes(size));
+        limit_batch(o, size)
     }),
     property(&["request.timeout.ms"], "request-timeout", MILLISECONDS, |o, v| {
         set(&mut o.request_timeout, millis(v))
     }),
     property(&["delivery.timeout.ms", "message.timeout.ms"], "delivery-timeout", MILLISECONDS, |o, v| {
-        set(&mut o.delivery_timeout, millis(v))
+        // In librdkafka, 0 means no limit, and the delivery timeout may end a request before the request timeout does.
+        let given = millis(v)?.0;
+        let timeout = if given.is_zero() { ProducerLimits::TIMEOUT_MAX } else { given };
+        let request_max = timeout.saturating_sub(o.linger.map_or(Duration::ZERO, |linger| linger.0));
+        o.request_timeout = o.request_timeout.map(|request| DurationArg(request.0.min(request_max)));
+        set(&mut o.delivery_timeout, Some(DurationArg(timeout)))
     }),
 ];
 
 /// The consumer properties, in the order in which they are applied.
 const CONSUMER: &[ClientProperty] = &[
-    property(&["fetch.max.bytes"], "fetch-max-bytes", BYTES, limit_fetch),
+    property(&["fetch.max.bytes"], "fetch-max-bytes", BYTES, |o, v| set(&mut o.fetch_max_bytes, bytes(v))),
     property(
         &["max.partition.fetch.bytes", "fetch.message.max.bytes"],
-        "fetch-max-bytes",
+        "max-partition-fetch-bytes",
         BYTES,
-        limit_fetch,
+        |o, v| set(&mut o.max_partition_fetch_bytes, bytes(v)),
     ),
+    property(&["fetch.min.bytes"], "fetch-min-bytes", BYTES, |o, v| set(&mut o.fetch_min_bytes, bytes(v))),
+    property(&["fetch.max.wait.ms", "fetch.wait.max.ms"], "fetch-max-wait", MILLISECONDS, |o, v| {
+        set(&mut o.fetch_max_wait, millis(v))
+    }),
     property(&["max.poll.records"], "max-poll-records", "a number", |o, v| {
         set(&mut o.max_poll_records, v.parse().ok())
     }),
@@ -145,6 +159,12 @@ pub(super) fn apply(
     Ok(())
 }
 
+/// Returns a note if the properties reached the generator's limit on requests in flight, as librdkafka's default does.
+pub(super) fn depth_note(options: &LoadOptions) -> Option<String> {
+    (options.depth == Some(DEPTH_MAX))
+        .then(|| format!("max.in.flight is capped at {DEPTH_MAX}, the load generator's limit"))
+}
+
 fn set<T>(option: &mut Option<T>, value: Option<T>) -> Option<()> {
     *option = Some(value?);
     Some(())
@@ -159,7 +179,7 @@ fn millis(value: &str) -> Option<DurationArg> {
     Duration::try_from_secs_f64(value.parse().ok()?).ok().map(|time| DurationArg(time / 1_000))
 }
 
-fn limit_fetch(options: &mut LoadOptions, value: &str) -> Option<()> {
-    let smallest = options.fetch_max_bytes.map_or(u64::MAX, |limit| limit.0).min(bytes(value)?.0);
-    set(&mut options.fetch_max_bytes, Some(Bytes(smallest)))
+fn limit_batch(options: &mut LoadOptions, max: u64) -> Option<()> {
+    let smallest = options.batch_size_max.unwrap_or(u64::MAX).min(max);
+    set(&mut options.batch_size_max, (smallest > 0).then_some(smallest))
 }

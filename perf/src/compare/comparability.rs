@@ -21,7 +21,7 @@ const OMB_WARNING: &str = "these runs translated their OpenMessaging workload di
     earlier releases used Poisson arrivals or one combined topic, so repeat the older runs";
 
 /// Settings that affect the load but are not in `report.load`, each with the value to assume if a report lacks it.
-const LOAD_SETTINGS: [(&str, &str); 8] = [
+const LOAD_SETTINGS: [(&str, &str); 7] = [
     ("group-protocol", "none"),
     ("commit-interval", "none"),
     ("processing-time", "none"),
@@ -29,11 +29,8 @@ const LOAD_SETTINGS: [(&str, &str); 8] = [
     ("release-fraction", "0%"),
     ("request-size", "none"),
     ("group-per-topic", "false"),
-    (FETCH_SESSIONS, "false"),
 ];
 
-/// A difference in this setting only warns, because `typical` ran without fetch sessions in earlier releases.
-const FETCH_SESSIONS: &str = "fetch-sessions";
 const SESSIONS_DENIED_WARNING: &str = "in only some runs, most fetches were full because the brokers granted too few \
     fetch sessions; check max.incremental.fetch.session.cache.slots";
 
@@ -94,9 +91,11 @@ pub fn mismatches(runs: &[&Run]) -> Mismatches {
         if name == TOTAL_PARTITIONS && reports().all(|report| report.load.total_partitions.is_none()) {
             continue;
         }
-        let tolerated =
-            across_correction || name == FETCH_SESSIONS || (name == "idempotence" && default_idempotence);
+        let tolerated = across_correction || (name == "idempotence" && default_idempotence);
         found.add(tolerated, Some(format!("the load differs in {name} ({values})")));
+    }
+    for (name, values) in differing_fields(&reports().map(client_fields).collect::<Vec<_>>()) {
+        found.add(true, Some(format!("the load differs in {name} ({values})")));
     }
     for (name, values) in differing_fields(&reports().map(setup_fields).collect::<Vec<_>>()) {
         found.add(true, Some(format!("the setup differs in {name} ({values})")));
@@ -138,6 +137,7 @@ pub fn unlike_durability(runs: &[&Run]) -> Option<String> {
 /// vary, because a trend exists to show their effect.
 pub(super) fn series_key(report: &RunReport) -> BTreeMap<String, String> {
     let mut key = load_fields(report);
+    key.extend(client_fields(report));
     key.extend(setup_fields(report));
     let product = report.broker.name.split_whitespace().next().unwrap_or_default();
     let machine = &report.machine;
@@ -247,6 +247,34 @@ fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
         }
     }
     out
+}
+
+/// Returns the fetch and payload settings by name. They changed between releases for the same workload, so a
+/// difference only warns. A report that lacks a setting gets the value that earlier releases used.
+fn client_fields(report: &RunReport) -> BTreeMap<String, String> {
+    let mut fields = BTreeMap::new();
+    let mut add = |name: &str, absent: &str| {
+        fields
+            .insert(name.to_string(), report.setting(&format!("load.{name}")).unwrap_or(absent).to_string());
+    };
+
+    if report.setting("load.mode") != Some("produce") {
+        add("fetch-sessions", "false");
+        add("fetch-max-bytes", "1MiB");
+        add("max-partition-fetch-bytes", report.setting("load.fetch-max-bytes").unwrap_or("1MiB"));
+        add("fetch-min-bytes", "1");
+        add("fetch-max-wait", "500ms");
+    }
+
+    let broker_compresses =
+        report.settings.iter().any(|setting| setting.value.starts_with("compression.type="));
+    if broker_compresses || report.load.compression != "none" {
+        add(
+            "values",
+            &format!("repeated from a pool of {}", report.setting("load.payload-pool").unwrap_or("1")),
+        );
+    }
+    fields
 }
 
 /// Removes duplicates, keeping the order of first appearance.
@@ -471,6 +499,26 @@ mod tests {
             machine.cores += more_cores;
             assert_eq!(mismatches(&[&first, &second]).blocking.is_empty(), comparable);
             assert_eq!(series_key(&first.document) == series_key(&second.document), comparable);
+        }
+    }
+
+    #[test]
+    fn differences_from_an_older_reports_fetches_and_values_are_named() {
+        for (name, value, expected) in [
+            ("fetch-max-wait", "500ms", None),
+            ("max-partition-fetch-bytes", "1MiB", None),
+            ("max-partition-fetch-bytes", "128KiB", Some("1MiB")),
+            ("values", "distinct", Some("repeated from a pool of 1")),
+        ] {
+            let [old, new] = [sample::run(7), run_with(&format!("load.{name}"), value)].map(|mut run| {
+                run.document.load.compression = "lz4".to_string();
+                run
+            });
+
+            let found = mismatches(&[&old, &new]);
+            let warning = expected.map(|before| format!("the load differs in {name} ({before}, {value})"));
+            assert!(found.blocking.is_empty(), "{found:?}");
+            assert_eq!(found.tolerated, Vec::from_iter(warning));
         }
     }
 }

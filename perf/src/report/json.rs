@@ -114,6 +114,9 @@ pub struct RunReport {
     /// Incremental and full fetches; `None` unless consumers asked for fetch sessions.
     #[serde(default)]
     pub fetch_sessions: Option<load::FetchSessionCounts>,
+    /// The size of the batches before compression, divided by their size as sent; `None` without compression.
+    #[serde(default)]
+    pub compression_ratio: Option<f64>,
     /// The generator's threads and workers.
     #[serde(default)]
     pub generator: GeneratorFacts,

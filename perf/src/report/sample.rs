@@ -150,6 +150,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         partial_reasons: Vec::new(),
         consumer_groups: None,
         fetch_sessions: None,
+        compression_ratio: None,
         share_groups: None,
         generator: Default::default(),
         remote: None,

@@ -69,6 +69,9 @@ pub fn figures(run: &Run) -> String {
     }
     faults(&mut out, document);
     throughput(&mut out, document);
+    if let Some(ratio) = document.compression_ratio {
+        line(&mut out, &format!("compression ratio {ratio:.2} (throughput counts uncompressed bytes)"));
+    }
     if let Some(transactions) = &document.transactions {
         line(&mut out, &format!("txn {}", transactions.sentence()));
     }

@@ -14,20 +14,12 @@ use crate::group::positions::{PartitionHandle, Positions};
 use crate::plan::Acks;
 use crate::run::{RunContext, RunCounters};
 
-/// Kafka's default `fetch.max.wait.ms`.
-pub(super) const FETCH_WAIT_MS: i32 = 500;
-
 /// The number of partitions per Fetch request when the data check reads the log after the load. Brokers respond
 /// slowly to requests for thousands of mostly idle partitions.
 const READ_BACK_PARTITIONS: usize = 32;
 
 pub(super) const NOT_REQUESTED: LoadError =
     LoadError::Unexpected { what: "a partition that was not requested" };
-
-/// Returns when the response to a fetch is due, even if the broker has no records.
-pub(super) fn response_due_ns(sent_ns: u64) -> u64 {
-    sent_ns + FETCH_WAIT_MS as u64 * 1_000_000
-}
 
 #[derive(Debug)]
 struct InFlight {
@@ -123,6 +115,8 @@ impl Fetcher {
     }
 
     fn encode_fetch(&mut self, limit: usize, positions: &Positions, run: &RunContext, out: &mut Writer) {
+        let limits =
+            if self.role == Role::ReadBack { run.plan.fetch.for_read_back() } else { run.plan.fetch };
         let offset = |handle| positions.get(handle).expect("revoked partitions were removed").offset;
         let mut listed: Vec<_> =
             self.partitions.iter().take(limit).map(|handle| (handle.0, offset(*handle))).collect();
@@ -142,7 +136,7 @@ impl Fetcher {
         let entry = |&(partition, fetch_offset): &(usize, i64)| fetch::Partition {
             partition: run.topics.locate(partition).1,
             fetch_offset,
-            partition_max_bytes: run.plan.fetch_bytes as i32,
+            partition_max_bytes: limits.partition_max_bytes as i32,
             ..fetch::Partition::default()
         };
         let entries: Vec<_> = listed.iter().map(entry).collect();
@@ -160,12 +154,12 @@ impl Fetcher {
             start += chunk.len();
         }
         let request = fetch::Request {
-            max_wait_ms: FETCH_WAIT_MS,
-            min_bytes: 1,
+            max_wait_ms: limits.max_wait.as_millis() as i32,
+            min_bytes: limits.min_bytes as i32,
             // Use `read_committed` with transactions. The generator never aborts a transaction, so the consumer has
             // no aborted records to filter out.
             isolation_level: i8::from(run.plan.transaction.is_some()),
-            max_bytes: run.plan.fetch_bytes as i32,
+            max_bytes: limits.max_bytes as i32,
             session_id,
             session_epoch,
             topics: List::of(&topics),

@@ -7,7 +7,7 @@ use client::group::requests::MemberIdentity;
 use wire::Writer;
 
 use super::assignment::{ConsumerAssignment, Role};
-use super::fetcher::{Fetcher, response_due_ns};
+use super::fetcher::Fetcher;
 use super::source::RecordSource;
 use crate::check::Checker;
 use crate::group::member::Member;
@@ -143,7 +143,7 @@ impl RecordSource for LogSource {
         tally: &mut RunCounters,
     ) -> Result<(), LoadError> {
         let fetcher = self.fetchers.get_mut(&node).expect("the node is connected");
-        let due_ns = fetcher.sent_ns().map_or(u64::MAX, response_due_ns);
+        let due_ns = fetcher.sent_ns().map_or(u64::MAX, |sent_ns| run.plan.fetch.response_due_ns(sent_ns));
         let read_before = tally.checker.records_read();
         let effects = fetcher.receive(frame, &mut self.positions, run, tally)?;
         if let Some(member) = self.member.as_mut().filter(|_| effects.advanced) {

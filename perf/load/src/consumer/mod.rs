@@ -222,7 +222,8 @@ impl Consumer {
             return Err(error);
         }
         if self.connections[node].take().is_some() {
-            tally.lose_broker(node, self.source.sent_ns(node).map_or(u64::MAX, fetcher::response_due_ns));
+            let due_ns = self.source.sent_ns(node).map(|sent_ns| run.plan.fetch.response_due_ns(sent_ns));
+            tally.lose_broker(node, due_ns.unwrap_or(u64::MAX));
             self.source.on_disconnect(node, tally);
         }
         Ok(())
@@ -231,8 +232,7 @@ impl Consumer {
 
 /// Returns the timeout of a fetch: the broker's maximum wait for records plus the request timeout.
 fn fetch_timeout(run: &RunContext) -> Duration {
-    Duration::from_nanos(run.plan.limits.request_timeout_ns())
-        + Duration::from_millis(fetcher::FETCH_WAIT_MS as u64)
+    Duration::from_nanos(run.plan.limits.request_timeout_ns()) + run.plan.fetch.max_wait
 }
 
 /// Closes the consumers' fetch sessions (blocking). Kafka protects an abandoned session from eviction for two minutes,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::share::{Acknowledgements, PartitionId, ShareMembership, ShareSession, is_transient};
 use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader, Writer, share_fetch};
 
-use super::fetcher::{FETCH_WAIT_MS, NOT_REQUESTED, failure, response_due_ns};
+use super::fetcher::{NOT_REQUESTED, failure};
 use super::queue_worker::{AcceptedRecords, QueueWorker};
 use crate::LoadError;
 use crate::check::Acceptance;
@@ -89,8 +89,9 @@ impl ShareFetcher {
         self.requested.clear();
         self.requested.extend(&wanted);
         let request = share_fetch::Request {
-            max_wait_ms: FETCH_WAIT_MS,
-            max_bytes: run.plan.fetch_bytes as i32,
+            max_wait_ms: run.plan.fetch.max_wait.as_millis() as i32,
+            min_bytes: run.plan.fetch.min_bytes as i32,
+            max_bytes: run.plan.fetch.max_bytes as i32,
             max_records: self.max_records,
             batch_size: self.max_records,
             ..self.session.fetch(member.identity(), wanted, std::mem::take(&mut self.acknowledgements))
@@ -131,7 +132,7 @@ impl ShareFetcher {
             if data.error_code.is_err() {
                 self.back_off(data.error_code, received_ns, tally)?;
                 if has_moved(data.error_code) && run.leaders.are_several() {
-                    tally.strays.push((flat, self.node, response_due_ns(sent_ns)));
+                    tally.strays.push((flat, self.node, run.plan.fetch.response_due_ns(sent_ns)));
                 }
             } else if !data.acquired_records.is_empty() {
                 let records =

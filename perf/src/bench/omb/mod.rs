@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use base::record::Codec;
-use load::plan::{Arrivals, KeySpread, Mode, StartAt, TransactionSize};
+use load::plan::{Arrivals, FetchLimits, KeySpread, Mode, StartAt, TransactionSize};
 use load::stamp::STAMP_BYTES;
 use serde::Deserialize;
 use yaml::parse;
@@ -261,6 +261,8 @@ impl Omb {
             group_protocol: Some(GroupProtocolArg::Classic),
             commit_interval: Some(DurationArg(Duration::ZERO)),
             request_size: Some(Bytes(REQUEST_BYTES)),
+            max_partition_fetch_bytes: Some(Bytes(FetchLimits::JAVA.partition_max_bytes as u64)),
+            fetch_sessions: Some(true),
             prefer_idempotence: true,
             omb_revision: Some(REVISION),
             duration: minutes(w.test_duration_minutes),
@@ -370,6 +372,7 @@ impl Omb {
         }
         let ignored =
             clients::apply(&mut self.knobs, &d.common_config, &d.producer_config, &d.consumer_config)?;
+        self.notes.extend(super::properties::depth_note(&self.knobs));
         if !ignored.is_empty() {
             self.note(format!(
                 "ignored client settings that do not apply to this load generator: {}",

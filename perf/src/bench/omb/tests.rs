@@ -27,7 +27,8 @@ fn backlog_workload_and_driver_are_read_unmodified() {
     assert_eq!((p.keys, p.key_spread), (10_000, KeySpread::RoundRobin));
     assert_eq!((p.acks, p.codec, p.batch_bytes, p.depth), (Acks::All, Codec::Lz4, 131_072, 3));
     assert_eq!((p.linger, p.warm_up), (Duration::from_millis(1), Duration::from_secs(60)));
-    assert_eq!((p.fetch_bytes, p.replication, p.duration.as_secs()), (10_485_760, 1, 300));
+    assert_eq!((p.fetch.max_bytes, p.fetch_sessions), (50 << 20, true));
+    assert_eq!((p.fetch.partition_max_bytes, p.replication, p.duration.as_secs()), (10_485_760, 1, 300));
     let configs: Vec<String> = p.topic_configs.iter().map(|(n, v)| format!("{n}={v}")).collect();
     assert_eq!(configs, ["min.insync.replicas=1", "flush.messages=1", "flush.ms=0"]);
     assert!(omb.knobs.payload_file.is_some_and(|file| file.ends_with("payload-1Kb.data")));
@@ -62,7 +63,7 @@ fn a_max_rate_workload_is_a_closed_loop_that_keeps_its_topics_and_subscriptions(
     let p = plan(&omb);
     assert_eq!((p.pace, p.partitions, p.producers, p.consumers), (Pace::Closed, 1, 10, 10));
     let groups = p.membership.expect("consumer groups");
-    assert_eq!((p.topics, groups.per_topic, p.payload_pool), (10, true, 1000));
+    assert_eq!((p.topics, groups.per_topic, p.payload_pool), (10, true, Some(1000)));
     assert_eq!((groups.protocol, groups.commit_interval), (GroupProtocol::Classic, Duration::ZERO));
     let settings = settle(&LoadOptions::default(), &omb.knobs, String::new()).settings;
     assert!(settings.iter().any(|setting| setting.name == "load.omb-revision"));

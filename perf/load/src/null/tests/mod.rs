@@ -104,7 +104,7 @@ fn plan(broker: &NullBroker) -> Plan {
         bytes_max: u64::MAX,
         preload_bytes: 0,
         preload_remote: false,
-        fetch_bytes: 1 << 20,
+        fetch: crate::plan::FetchLimits { max_bytes: 1 << 20, ..crate::plan::FetchLimits::JAVA },
         fetch_sessions: false,
         rtt: Duration::ZERO,
         // A generous timeout for busy machines. The run still ends as soon as all responses arrive.
@@ -114,7 +114,7 @@ fn plan(broker: &NullBroker) -> Plan {
         topics: 1,
         existing_topic: false,
         size_weights: Vec::new(),
-        payload_pool: 1,
+        payload_pool: None,
         request_bytes: None,
         limits: Default::default(),
         membership: None,
@@ -137,6 +137,30 @@ fn spoiled(plant: Option<InjectedFault>, change: impl FnOnce(&mut Plan)) -> Outc
     let outcome = run(&plan, &AtomicBool::new(false), &mut |_| {}).expect("a run");
     assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
     outcome
+}
+
+#[test]
+fn large_batches_compress_like_their_random_share() {
+    for (codec, share, pool, expected) in [
+        (Codec::Lz4, 1.0, None, 0.95..1.05),
+        (Codec::Zstd, 0.5, None, 1.5..2.1),
+        (Codec::Lz4, 1.0, Some(1), 5.0..1e3),
+    ] {
+        let outcome = drive(|plan| {
+            (plan.codec, plan.payload, plan.payload_pool) = (codec, Payload::Random { share }, pool);
+            (plan.pace, plan.warm_up, plan.duration) = (Pace::Closed, Duration::ZERO, Duration::from_secs(5));
+            (plan.batch_bytes, plan.bytes_max) = (900_000, 4_000_000);
+            plan.sizes = Sizes { min: 512, max: 512 };
+        });
+
+        let ratio = outcome.compression_ratio.expect("compressed batches");
+        assert!(expected.contains(&ratio), "{codec:?}, {share}: {ratio}");
+        assert_eq!(
+            outcome.findings,
+            DataCheckCounts { read: outcome.records_sent, ..DataCheckCounts::default() }
+        );
+    }
+    assert_eq!(drive(|_| {}).compression_ratio, None);
 }
 
 #[test]

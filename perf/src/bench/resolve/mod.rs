@@ -1,6 +1,8 @@
 //! Builds a plan from load options. The order of precedence is flags, client properties, workload file, defaults.
 //! Each value is recorded with its origin for the report.
 
+mod clients;
+
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,15 +10,17 @@ use std::time::Duration;
 use base::record::Codec;
 use client::connection_config::ConnectionConfig;
 use load::plan::{
-    Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, ProducerLimits,
+    Acks, Arrivals, FetchLimits, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, ProducerLimits,
     QueueSettings, Stage, TopicDurability,
 };
 use load::schedule;
 use load::warm::WarmRule;
 
+use self::clients::{batch_bytes, fetch_limits, producer_limits};
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::quantity::{
-    AcksArg, Bytes, CodecArg, DurationArg, RatePlan, SettingArg, SizeRange, ThreadsArg, TransactionSizeArg,
+    AcksArg, Bytes, CodecArg, DurationArg, Fraction, RatePlan, SettingArg, SizeRange, ThreadsArg,
+    TransactionSizeArg,
 };
 use super::slo::Slo;
 use super::topic_profile::{self, TopicProfileArg};
@@ -156,6 +160,8 @@ pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> Resolve
     }
     topic_profile::apply(&topic_profiles(&mut p), &mut plan);
     plan.limits = producer_limits(&mut p, &plan);
+    plan.fetch = fetch_limits(&mut p, &plan);
+    note_distinct_values(&mut p, &plan);
     (plan.pace, plan.stages) = pace(&mut p, plan.record_bytes_mean(), plan.duration);
     let threads = p.maybe("threads", |k| &k.threads);
     if let Some(ThreadsArg::Count(count)) = threads {
@@ -206,10 +212,10 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         sizes: sizes.bounds(),
         size_weights: sizes.weights(),
         payload: payload(p, codec),
-        payload_pool: p.maybe("payload-pool", |k| &k.payload_pool).unwrap_or(1),
+        payload_pool: p.maybe("payload-pool", |k| &k.payload_pool),
         keys: p.pick("keys", |k| &k.keys, || 0),
         key_spread: p.maybe("key-spread", |k| &k.key_spread).unwrap_or_default(),
-        batch_bytes: p.pick("batch-size", |k| &k.batch_size, || Bytes(16 << 10)).0 as usize,
+        batch_bytes: batch_bytes(p),
         linger: p.pick("linger", |k| &k.linger, || DurationArg(Duration::ZERO)).0,
         request_bytes: p.maybe("request-size", |k| &k.request_size).map(|bytes| bytes.0 as usize),
         limits: ProducerLimits::default(),
@@ -235,7 +241,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         bytes_max: p.maybe("bytes", |k| &k.bytes).map_or(u64::MAX, |bytes| bytes.0),
         preload_bytes: preload_bytes(p, mode),
         preload_remote: p.maybe("preload-remote", |k| &k.preload_remote).unwrap_or(false),
-        fetch_bytes: p.pick("fetch-max-bytes", |k| &k.fetch_max_bytes, || Bytes(1 << 20)).0 as usize,
+        fetch: FetchLimits::JAVA,
         fetch_sessions: false,
         rtt: p.maybe("rtt", |k| &k.rtt).map_or(Duration::ZERO, |rtt| rtt.0),
         answers_max: RESPONSE_WAIT_MAX,
@@ -245,20 +251,6 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         cpus: Vec::new(),
         worker: None,
     }
-}
-
-/// Resolves the producer's buffer size and timeouts. Each default timeout is adjusted to fit the other, so that
-/// either can be given alone.
-fn producer_limits(p: &mut OptionResolver<'_>, plan: &Plan) -> ProducerLimits {
-    let defaults = ProducerLimits::for_producers(plan.producers, plan.batch_bytes);
-    let buffer = p.pick("buffer-memory", |k| &k.buffer_memory, || Bytes(defaults.buffer_bytes as u64));
-    let given = p.given(|k| &k.delivery_timeout).map(|(timeout, _)| timeout);
-    let request_max = given.map_or(Duration::MAX, |delivery| delivery.0.saturating_sub(plan.linger));
-    let request = DurationArg(defaults.request_timeout.min(request_max));
-    let request_timeout = p.pick("request-timeout", |k| &k.request_timeout, || request).0;
-    let delivery = DurationArg(defaults.delivery_timeout.max(request_timeout.saturating_add(plan.linger)));
-    let delivery_timeout = p.pick("delivery-timeout", |k| &k.delivery_timeout, || delivery).0;
-    ProducerLimits { buffer_bytes: buffer.0 as usize, request_timeout, delivery_timeout }
 }
 
 fn preload_bytes(p: &mut OptionResolver<'_>, mode: Mode) -> u64 {
@@ -408,6 +400,18 @@ fn payload(p: &mut OptionResolver<'_>, codec: Codec) -> Payload {
     Payload::Random { share: share.unwrap_or(if codec == Codec::None { 1.0 } else { 0.5 }) }
 }
 
+/// Records that values do not repeat, so that a comparison can tell this run from one in which they did.
+fn note_distinct_values(p: &mut OptionResolver<'_>, plan: &Plan) {
+    let Some(share) = plan.distinct_share().filter(|_| p.given(|k| &k.payload_file).is_none()) else {
+        return;
+    };
+
+    p.note("values", &"distinct", Origin::Derived);
+    if p.given(|k| &k.random_share).is_none() {
+        p.note("random-share", &Fraction(share), Origin::Derived);
+    }
+}
+
 /// The plan as the report's `load` section.
 #[must_use]
 pub fn load_settings(plan: &Plan) -> LoadSettings {
@@ -550,5 +554,27 @@ mod tests {
             settle(&knobs("mb-rate = 1\nrecord-size = '100:9,1100:1'"), &knobs(""), String::new()).plan;
         assert!(matches!(plan.pace, Pace::Open { records_per_s: 5_000.0, .. }), "{:?}", plan.pace);
         assert_eq!(load_settings(&plan).record_bytes, 200);
+    }
+
+    #[test]
+    fn only_compressed_random_values_are_distinct() {
+        for (file, expected) in [
+            ("", false),
+            ("compression = 'lz4'", true),
+            ("compression = 'lz4'\npayload-pool = 1", false),
+            ("compression = 'lz4'\npayload-file = 'f'", false),
+            ("[[topic-profile]]\ncompression = 'lz4'", true),
+            ("[topic-config]\n'compression.type' = 'zstd'", true),
+        ] {
+            let settings = settle(&knobs(""), &knobs(file), String::new()).settings;
+            assert_eq!(settings.iter().any(|s| s.name == "load.values"), expected, "{file}");
+        }
+    }
+
+    #[test]
+    fn fetch_limits_must_fit_a_fetch_request() {
+        for file in ["fetch-max-bytes = '2GiB'", "fetch-max-wait = '500us'", "fetch-max-wait = '6m'"] {
+            assert!(settle(&knobs(""), &knobs(file), String::new()).plan.check().is_err(), "{file}");
+        }
     }
 }
