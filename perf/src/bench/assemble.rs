@@ -69,6 +69,7 @@ pub(super) fn description(
         remote: None,
         hosts: Vec::new(),
         monitoring_notes: Vec::new(),
+        limited_by: None,
         workload_approximations: settled.approximations.clone(),
         attribution: None,
         floors: None,

@@ -205,7 +205,7 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
         } else if achieved_share < 1.0 && was_late {
             "the late sends may account for this"
         } else if achieved_share < 1.0 {
-            "the broker could not keep up"
+            "the rest was still queued or in flight"
         } else {
             "a backlog from the warm-up was cleared during the measurement"
         };
@@ -216,9 +216,12 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
     let idle = idle && outcome.errors.is_empty() && outcome.failure.is_none();
     // Skip workers that have no producer. With fewer producers than workers, the last workers only consume.
     if idle && !outcome.interrupted && outcome.result.slice.index < plan.producers.max(1) {
-        reasons.push(
-            "the broker stalled: no records were acknowledged or read during the measurement".to_string(),
-        );
+        let reason = if outcome.budget_spent {
+            "the --bytes limit was used up before anything was measured; raise it, or pass --warmup 0s"
+        } else {
+            "no records were acknowledged or read during the measurement"
+        };
+        reasons.push(reason.to_string());
     }
     if let Some(StealTime { share, host }) = steal.filter(|steal| is_steal_excessive(steal.share)) {
         let host = host.map(|host| format!("on broker host {host}, ")).unwrap_or_default();
@@ -308,7 +311,7 @@ mod tests {
         for broker in brokers {
             let (outcome, plan) = simulated(0..7_000, broker);
             let found = validity(&outcome, &plan, None);
-            assert!(found.reasons.concat().contains("the broker could not keep up"), "{found:?}");
+            assert!(found.reasons.concat().contains("the rest was still queued or in flight"), "{found:?}");
         }
     }
 
@@ -324,7 +327,9 @@ mod tests {
 
     #[test]
     fn delays_far_below_the_round_trip_do_not_explain_a_missed_rate() {
-        for (round_trip_ms, cause) in [(500, "the broker could not keep up"), (5, "may account for this")] {
+        for (round_trip_ms, cause) in
+            [(500, "the rest was still queued or in flight"), (5, "may account for this")]
+        {
             let (mut outcome, plan) = simulated(0..7_000, |ms| ms + ms / 10 + 500);
             outcome.measured.counts.late_sends = 1_000;
             outcome.send_delay.insert(load::interval::latency_histogram()).record(3 * MS).unwrap();
@@ -348,6 +353,15 @@ mod tests {
             let bounds = found.send_delay.unwrap().bounds;
             let low_ms: Vec<u64> = bounds.iter().map(|bounds| (bounds.low_us / 1e3).round() as u64).collect();
             assert_eq!(low_ms, [50, 50, 50 - delay_ms]);
+        }
+    }
+
+    #[test]
+    fn a_byte_limit_that_the_warm_up_spent_is_named() {
+        let (mut outcome, plan) = simulated(0..100, |ms| ms + 1);
+        for spent in [false, true] {
+            outcome.budget_spent = spent;
+            assert_eq!(validity(&outcome, &plan, None).reasons.concat().contains("--warmup 0s"), spent);
         }
     }
 

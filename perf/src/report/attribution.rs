@@ -13,6 +13,9 @@ const SENTENCES_MAX: usize = 3;
 /// Two intervals count as adjacent if the gap between them is shorter than this.
 const ADJACENT_S: f64 = 0.001;
 
+/// The evidence of a peak during which a broker throttled clients.
+pub(crate) const CLIENT_QUOTA: &str = "enforced a client quota";
+
 /// Explains the peaks of produce latency.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Attribution {

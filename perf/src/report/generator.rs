@@ -54,7 +54,7 @@ pub struct WorkerFacts {
 
 impl GeneratorFacts {
     /// The busy share of the busiest thread.
-    fn busy_share_max(&self) -> f64 {
+    pub(super) fn busy_share_max(&self) -> f64 {
         self.threads.iter().map(|thread| thread.busy_share).fold(0.0, f64::max)
     }
 

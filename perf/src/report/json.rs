@@ -27,9 +27,10 @@ use super::generator::GeneratorFacts;
 use super::groups::ConsumerGroups;
 use super::hosts::{HostRole, HostUsage};
 use super::iops::IopsShortage;
+use super::limited_by::LimitedBy;
 use super::placement::ProcessPlacement;
 use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
-use super::remote::RemoteCluster;
+use super::remote::{RemoteBroker, RemoteCluster};
 use super::replicas::ReplicaHealth;
 use super::send_delay::SendDelay;
 use super::tail::{BrokerLoad, ConsumerLag, SlowPartition};
@@ -64,6 +65,9 @@ pub struct RunReport {
     pub partial_reasons: Vec<String>,
     /// `valid`, `invalid` or `data_check_failed`.
     pub verdict: Verdict,
+    /// The result of [`Self::limited_by()`], for readers of `report.json`. Older reports lack it.
+    #[serde(default)]
+    pub limited_by: Option<LimitedBy>,
     /// The command line that reproduces the run.
     pub command_line: String,
     /// The durability that an acknowledgement guaranteed.
@@ -177,6 +181,10 @@ impl RunReport {
     pub fn broker_cpu_seconds(&self) -> Option<f64> {
         let remote = self.remote.as_ref().filter(|cluster| !cluster.brokers.is_empty());
         self.broker.cpu_seconds.or_else(|| remote?.brokers.iter().map(|broker| broker.cpu_seconds).sum())
+    }
+
+    pub(super) fn remote_brokers(&self) -> impl Iterator<Item = &RemoteBroker> {
+        self.remote.iter().flat_map(|cluster| &cluster.brokers)
     }
 
     /// The monitored hosts that ran a broker.

@@ -31,6 +31,7 @@ pub mod identity;
 pub mod index;
 pub mod iops;
 pub mod json;
+pub mod limited_by;
 pub mod live;
 pub mod machine;
 pub mod page;

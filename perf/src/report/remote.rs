@@ -38,7 +38,7 @@ pub struct TopicDurability {
     pub flush_ms: Option<i64>,
 }
 
-/// One broker of a remote cluster. All but its id and address come from Ringlog's admin endpoint.
+/// One broker of a remote cluster. All but its id, address and round trip come from Ringlog's admin endpoint.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RemoteBroker {
@@ -46,6 +46,8 @@ pub struct RemoteBroker {
     pub id: i32,
     /// The broker's advertised address.
     pub address: String,
+    /// The round trip of a Metadata request while the run was being set up.
+    pub round_trip_us: Option<f64>,
     /// The address of the broker's admin endpoint.
     pub admin: Option<String>,
     /// Product and version, for example `ringlog 0.1.0 (a1b2c3d)`.
@@ -104,13 +106,12 @@ impl RemoteBroker {
 
     /// The p99 of one stage of Produce requests.
     pub(super) fn produce_p99_us(&self, stage: &str) -> Option<f64> {
-        self.stages
-            .as_ref()?
-            .time_us
-            .iter()
-            .find(|time| time.api == "produce" && time.stage == stage)?
-            .figures
-            .p99
+        self.stages.as_ref()?.produce(stage)?.p99
+    }
+
+    /// The sum of the p99 of journal writes and of flushes. On a write-through device, the write does the flush's work.
+    pub(super) fn flush_p99_us(&self) -> Option<f64> {
+        Some(self.produce_p99_us("journal")? + self.produce_p99_us("flush")?)
     }
 
     /// Formats the broker's main figures as one line. Returns `None` if there are none.
@@ -121,7 +122,7 @@ impl RemoteBroker {
             self.machine.as_ref().map(MachineFingerprint::size),
             Some(format!("busiest core {}", units::percent(self.busiest_core()?))),
             self.written_mb_per_s().map(|rate| format!("disk {} MB/s", units::significant(rate))),
-            self.produce_p99_us("flush").map(|us| format!("flush p99 {}", units::latency((us * 1e3) as u64))),
+            self.flush_p99_us().map(|us| format!("write + flush p99 {}", units::latency((us * 1e3) as u64))),
         ];
         Some(format!("broker {}: {}", self.id, parts.into_iter().flatten().collect::<Vec<_>>().join(" · ")))
     }

@@ -53,6 +53,7 @@ impl Run {
         self.document.fetch_us = Percentiles::of(self.latency.fetch.as_ref());
         self.document.events.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
         self.document.intervals = self.intervals.iter().map(IntervalDocument::from).collect();
+        self.document.limited_by = Some(self.document.limited_by());
         self
     }
 

@@ -156,6 +156,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         remote: None,
         hosts: Vec::new(),
         monitoring_notes: Vec::new(),
+        limited_by: None,
         workload_approximations: Vec::new(),
         attribution: None,
         verdict: Verdict::Valid,

@@ -90,6 +90,7 @@ pub fn run(seed: u64) -> Run {
         machine: Some(report.machine.clone()),
         cpu_seconds: report.broker.cpu_seconds,
         busy_polls: false,
+        round_trip_us: Some(110.0),
         rss_bytes: report.broker.rss_bytes_max,
         stages: report.broker.stages.clone(),
         backlog: report.broker.backlog,

@@ -1,48 +1,73 @@
-//! Decides whether a run saturated its broker. Its latency then measures a queue, and a ratio to it means little.
+//! Detects exhausted broker CPUs and queues in the producers. Latency then measures a queue, and a ratio to it means
+//! little.
 
 use super::hosts::HostRole;
 use super::json::{Produce, RunReport};
+use super::limited_by::LimitingPart;
 use super::units;
 
-/// The share of its CPUs from which a broker counts as saturated even though it reaches the planned rate.
-const CPU_SHARE_MAX: f64 = 0.9;
+/// The utilization from which a CPU, a CPU quota or a disk has no headroom.
+pub(super) const BUSY_SHARE: f64 = 0.9;
 
 /// The share of the planned rate above which the excess is a queue, even if it is within the records in flight.
 const ACHIEVED_SHARE_MAX: f64 = 1.05;
 
 /// A shorter wait in the producers is not a queue. Bursts cause it, and so do partitions that take turns on a connection.
-const QUEUE_US_MIN: f64 = 50_000.0;
-
-/// The default of `max.in.flight.requests.per.connection`.
-const USUAL_DEPTH: u32 = 5;
+pub(super) const QUEUE_US_MIN: f64 = 50_000.0;
 
 impl RunReport {
-    /// Returns the evidence that the broker was saturated, if there is any.
+    /// Returns the evidence that the run was saturated, unless its limit is known to be outside the brokers.
     pub fn saturation(&self) -> Option<String> {
-        let doubt =
-            self.client_limit().map(|flag| format!(", possibly because of {flag}")).unwrap_or_default();
-        if self.broker_missed_rate() {
-            let share = units::percent(self.validity.achieved_share);
-            return Some(format!("the broker reached only {share} of the planned rate{doubt}"));
+        let is_outside =
+            || matches!(self.limited_by().part, LimitingPart::ClientWindow | LimitingPart::Network);
+        self.cpu_limit().or_else(|| self.producer_queue().filter(|_| !is_outside()))
+    }
+
+    /// Describes a queue in the producers of an open loop. The queue does not show which part caused it.
+    pub(super) fn producer_queue(&self) -> Option<String> {
+        let share = units::percent(self.validity.achieved_share);
+        if self.fell_short_of_rate() {
+            return Some(format!("only {share} of the planned rate was acknowledged"));
         }
         if self.broker_drained_queue() {
-            let share = units::percent(self.validity.achieved_share);
-            return Some(format!(
-                "the broker drained a queue from the warm-up, at {share} of the planned rate"
-            ));
+            return Some(format!("a queue from the warm-up drained, at {share} of the planned rate"));
         }
-        if let Some(wait_us) = self.standing_queue_us() {
-            let wait = units::with_unit(wait_us, "us");
-            return Some(format!(
-                "most records for a broker queued in the producers for about {wait}{doubt}"
-            ));
-        }
+        let wait = units::with_unit(self.standing_queue_us()?, "us");
+        Some(format!("most records for a broker queued in the producers for about {wait}"))
+    }
+
+    /// Returns the evidence that a broker had no CPU time left.
+    pub(super) fn cpu_limit(&self) -> Option<String> {
+        let throttled = self.broker.containers.iter().find_map(|container| {
+            let periods = container.throttling()?;
+            (container.throttled_periods as f64 >= BUSY_SHARE * container.periods as f64)
+                .then(|| format!("broker {} used up its CPU quota in {periods}", container.broker))
+        });
+
         // A broker that polls uses its whole CPU at any rate.
         let polls = self
             .settings
             .iter()
             .any(|setting| setting.name.ends_with("busy_poll_us") && setting.value != "0")
-            || self.remote.iter().flat_map(|cluster| &cluster.brokers).any(|broker| broker.busy_polls);
+            || self.remote_brokers().any(|broker| broker.busy_polls);
+        throttled.or_else(|| self.busy_cpus().or_else(|| self.busy_core()).filter(|_| !polls))
+    }
+
+    /// Cores share no work, so one of them can limit a broker whose other cores are idle.
+    fn busy_core(&self) -> Option<String> {
+        let single = self.broker.stages.iter().map(|stages| ("the broker".to_string(), &stages.cores));
+        let local = self.broker.nodes.iter().map(|node| (node.id, &node.cores));
+        let remote =
+            self.remote_brokers().filter_map(|broker| Some((broker.id, &broker.stages.as_ref()?.cores)));
+        let numbered = local.chain(remote).map(|(id, cores)| (format!("broker {id}"), cores));
+
+        numbered.chain(single).find_map(|(name, cores)| {
+            let core = cores.iter().find(|core| core.busy_share >= BUSY_SHARE)?;
+            Some(format!("a core of {name} was {} busy", units::percent(core.busy_share)))
+        })
+    }
+
+    fn busy_cpus(&self) -> Option<String> {
         let cpus = self.broker.cpus_available.unwrap_or(self.broker.cores.len());
         let total = self
             .broker
@@ -71,16 +96,9 @@ impl RunReport {
             .map(|(name, used, cpus)| (used / cpus as f64, name, cpus));
         let (share, name, cpus) =
             shares.filter(|(share, ..)| share.is_finite()).max_by(|a, b| a.0.total_cmp(&b.0))?;
-        (!polls && share >= CPU_SHARE_MAX).then(|| {
+        (share >= BUSY_SHARE).then(|| {
             format!("{name} used {} of {}", units::percent(share), units::counted(cpus as u64, "CPU"))
         })
-    }
-
-    /// An option that can limit the rate even if the broker has capacity left.
-    fn client_limit(&self) -> Option<String> {
-        let depth = self.setting("load.depth").and_then(|depth| depth.parse::<u32>().ok());
-        let depth = depth.filter(|depth| *depth < USUAL_DEPTH).map(|depth| format!("--depth {depth}"));
-        depth.or_else(|| (self.load.rtt_ms > 0.0).then(|| "--rtt".to_string()))
     }
 
     /// Whether the broker was still acknowledging a queue of records that were due before the measurement.
@@ -112,7 +130,7 @@ impl RunReport {
     }
 
     /// Whether the run missed its rate by more than the load generator, the host or failed requests explain.
-    fn broker_missed_rate(&self) -> bool {
+    fn fell_short_of_rate(&self) -> bool {
         let validity = &self.validity;
         let explained = self.partial
             || self.generator.bottleneck
@@ -184,12 +202,10 @@ mod tests {
     fn a_broker_is_saturated_by_a_missed_rate_or_by_busy_cpus() {
         let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
         assert_eq!(system.run(500.0).document.saturation(), None);
-        assert!(summary::figures(&system.run(1_000.0)).contains("SATURATED: the broker used 95"));
+        assert!(summary::figures(&system.run(1_000.0)).contains("limited by broker CPU: the broker used 95"));
         let mut overloaded = system.run(2_000.0).document;
         overloaded.broker.cpu_seconds = None;
         assert!(overloaded.saturation().unwrap().contains("only 50"));
-        overloaded.load.rtt_ms = 50.0;
-        assert!(overloaded.saturation().unwrap().ends_with("possibly because of --rtt"));
         overloaded.generator.bottleneck = true;
         assert_eq!(overloaded.saturation(), None);
     }

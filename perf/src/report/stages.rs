@@ -25,6 +25,13 @@ pub struct BrokerStages {
     pub marks: Vec<BrokerEvent>,
 }
 
+impl BrokerStages {
+    /// The latency of one stage of Produce requests.
+    pub(super) fn produce(&self, stage: &str) -> Option<Percentiles> {
+        Some(self.time_us.iter().find(|time| time.api == "produce" && time.stage == stage)?.figures)
+    }
+}
+
 /// A kind of broker event that can affect latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -56,9 +56,6 @@ pub fn figures(run: &Run) -> String {
     let mut out = String::new();
     let document = &run.document;
     table(&mut out, &run.latency);
-    if let Some(evidence) = document.saturation() {
-        line(&mut out, &format!("SATURATED: {evidence}, so these latencies include queueing"));
-    }
     one_replica(&mut out, document);
     slowest_brokers(&mut out, document);
     for (name, figures, meaning) in document.transactions.iter().flat_map(Transactions::rows) {
@@ -91,6 +88,7 @@ pub fn figures(run: &Run) -> String {
         line(&mut out, &format!("queue: {}", share_sentence(stats)));
     }
     disk(&mut out, document);
+    line(&mut out, &document.limited_by().to_string());
     check(&mut out, document);
     out
 }
@@ -106,9 +104,6 @@ fn generator(out: &mut String, document: &RunReport) {
     if !generator.is_empty() {
         line(out, &format!("generator: {}", generator.sentence()));
     }
-    if let Some(warning) = generator.bottleneck_warning() {
-        line(out, &format!("GENERATOR-BOUND: {warning}"));
-    }
 }
 
 fn remote(out: &mut String, document: &RunReport) {
@@ -122,7 +117,7 @@ fn cores(out: &mut String, document: &RunReport) {
         line(out, &format!("per core: {balance}"));
     }
     let local = document.broker.nodes.iter().map(|node| (node.id, &node.cores));
-    let remote = document.remote.iter().flat_map(|cluster| &cluster.brokers);
+    let remote = document.remote_brokers();
     let remote = remote.filter_map(|broker| Some((broker.id, &broker.stages.as_ref()?.cores)));
     for (id, balance) in local.chain(remote).filter_map(|(id, cores)| Some((id, core_balance(cores)?))) {
         line(out, &format!("broker {id} per core: {balance}"));

@@ -8,6 +8,7 @@ mod commands;
 mod compare;
 #[path = "../../../server/tests/harness/mod.rs"]
 mod harness;
+mod limited_by;
 mod self_check;
 mod series;
 mod versus;

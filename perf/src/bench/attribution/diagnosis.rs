@@ -11,7 +11,7 @@
 use super::activity::{BrokerActivity, StageSeconds};
 use super::history::{BrokerHistory, MetricsGap};
 use super::window::EvidenceWindow;
-use crate::report::attribution::{AttributedInterval, LatencyCause, LatencyPeak};
+use crate::report::attribution::{AttributedInterval, CLIENT_QUOTA, LatencyCause, LatencyPeak};
 use crate::report::events::{EventKind, TimelineEvent};
 use crate::report::units;
 
@@ -205,7 +205,9 @@ impl Diagnosis<'_> {
     /// Detects an overloaded broker, which makes records queue in the producers although no single request is slow.
     fn backpressure(&self, id: i32, activity: &BrokerActivity) -> Option<Finding> {
         let in_flight = activity.requests_in_flight();
-        if !self.waited_to_be_sent() || in_flight < EXPLAINED_SHARE * self.load.in_flight_max {
+        // If the slow requests spent their time elsewhere, such as on the link to another broker, this one is only busy.
+        let held_them = activity.slowest.total >= EXPLAINED_SHARE * self.service_s;
+        if !held_them || !self.waited_to_be_sent() || in_flight < EXPLAINED_SHARE * self.load.in_flight_max {
             return None;
         }
         let (cause, stage, seconds) = self.longest_stage(activity.sum);
@@ -269,7 +271,7 @@ impl Diagnosis<'_> {
             format!("--linger and --rtt add up to {}", time(self.load.client_delay_s))
         } else if let Some((id, _)) = self.during_wait().find(|(_, activity)| activity.exceeded_client_quota)
         {
-            format!("broker {id} enforced a client quota")
+            format!("broker {id} {CLIENT_QUOTA}")
         } else if self.waited_to_be_sent() {
             "the record spent most of its time in the producer".to_string()
         } else {

@@ -189,6 +189,7 @@ fn overload_is_found_although_no_request_is_slow() {
     let queued = LatencyPeak { service_max_us: 5e4, ..PEAK };
     let full = [history(1, |_, broker| broker.serve(100, 50, &["flush", "total"]))];
     assert_eq!(diagnose(queued, LOAD, &full).cause, Disk);
+    assert_eq!(diagnose(LatencyPeak { service_max_us: 3e5, ..PEAK }, LOAD, &full).broker, None);
     assert_eq!(diagnose(PEAK, LOAD, &full).cause, Unexplained);
     assert_eq!(diagnose(queued, LOAD, &[healthy(1)]).cause, Unexplained);
 }

@@ -107,7 +107,7 @@ impl Collector {
                 state.awaited[index] = awaited;
             });
         };
-        let settings = discovery::admin_settings(&broker, &self.access);
+        let settings = discovery::admin_settings(&mut broker, &self.access);
         let backlog = settings.as_ref().ok().and_then(Option::as_ref).map(|settings| settings.backlog);
         let endpoint = self.discover(&mut broker, settings);
         let cluster_id = self.shared.lock().cluster.cluster_id.clone();

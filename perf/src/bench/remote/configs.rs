@@ -1,6 +1,7 @@
 //! Reads a remote cluster's brokers and effective settings over the Kafka protocol.
 
 use std::collections::HashMap;
+use std::time::Instant;
 
 use anyhow::ensure;
 use client::{Client, host_port};
@@ -23,6 +24,17 @@ fn metadata<'c>(client: &'c mut Client, topics: &[String]) -> anyhow::Result<met
         ..Default::default()
     };
     Ok(client.call(&request)?)
+}
+
+/// Times the faster of two empty Metadata requests, because the first may run cold code.
+pub(super) fn round_trip_us(client: &mut Client) -> anyhow::Result<f64> {
+    let mut fastest = u128::MAX;
+    for _ in 0..2 {
+        let sent = Instant::now();
+        metadata(client, &[])?;
+        fastest = fastest.min(sent.elapsed().as_micros());
+    }
+    Ok(fastest as f64)
 }
 
 /// The cluster id and the live brokers, by node id.

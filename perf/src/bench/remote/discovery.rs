@@ -26,13 +26,16 @@ pub(super) struct AdminSettings {
     pub(super) busy_polls: bool,
 }
 
-/// Reads a broker's admin settings; `None` if it has no such settings and so is not Ringlog.
+/// Reads a broker's admin settings; `None` if it has no such settings and so is not Ringlog. Also records the
+/// round trip to the broker.
 pub(super) fn admin_settings(
-    broker: &RemoteBroker,
+    broker: &mut RemoteBroker,
     access: &ConnectionConfig,
 ) -> anyhow::Result<Option<AdminSettings>> {
     // Only the broker itself knows its static settings.
     let mut client = Client::connect(&broker.address, access)?;
+    broker.round_trip_us = Some(configs::round_trip_us(&mut client)?);
+
     let keys = [LISTEN, KEYSTORE, BUSY_POLL, BacklogSettings::LIMIT, BacklogSettings::FILE_SIZE];
     let mut described = configs::describe(&mut client, RESOURCE_BROKER, &[broker.id.to_string()], &keys)?;
     let mut configs = described.pop().unwrap_or_default();

@@ -227,7 +227,7 @@ fn series(
         caveat: caveat(&[report]),
         conditions: report
             .saturation()
-            .map(|_| "broker saturated".to_string())
+            .map(|_| "saturated".to_string())
             .into_iter()
             .chain(report.deferred_work())
             .reduce(|a, b| format!("{a}; {b}")),

@@ -105,7 +105,7 @@ impl IndexEntry {
     }
 
     fn with_saturation(mut self, is_saturated: bool) -> IndexEntry {
-        self.detail.extend(is_saturated.then_some(" · broker saturated"));
+        self.detail.extend(is_saturated.then_some(" · saturated"));
         self
     }
 

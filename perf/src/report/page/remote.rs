@@ -18,7 +18,7 @@ pub(super) fn remote(document: &RunReport) -> String {
         .rows()
         .map(|(name, value)| format!("<div class=\"tile\"><dt>{name}</dt><dd>{value}</dd></div>"));
     let overview = if cluster.brokers.iter().any(|broker| broker.stages.is_some()) {
-        let heads = ["busiest core", "memory", "disk writes", "flush p99", "produce p99"];
+        let heads = ["busiest core", "memory", "disk writes", "write + flush p99", "produce p99"];
         table(&["broker", "version and hardware"], &heads, cluster.brokers.iter().map(overview_row))
     } else {
         let row = |broker: &RemoteBroker| {
@@ -49,7 +49,7 @@ fn overview_row(broker: &RemoteBroker) -> String {
         number(broker.busiest_core().map(units::percent)),
         number(broker.rss_bytes.map(units::bytes)),
         number(broker.written_mb_per_s().map(|rate| format!("{} MB/s", units::significant(rate)))),
-        number(broker.produce_p99_us("flush").map(latency)),
+        number(broker.flush_p99_us().map(latency)),
         number(broker.produce_p99_us("total").map(latency)),
     ]
     .concat()

@@ -49,7 +49,7 @@ fn a_throttled_cluster_is_not_blamed_on_the_generator() {
     });
     run.assert_delivered(1800);
     let reasons = run.get("validity.reasons").to_string();
-    assert!(reasons.contains("the broker could not keep up") && !reasons.contains("generator"));
+    assert!(reasons.contains("the rest was still queued or in flight") && !reasons.contains("generator"));
     assert_eq!(run.exit_code, exit::SLO);
 }
 
@@ -65,7 +65,7 @@ fn a_paused_generator_is_not_blamed_on_the_brokers() {
         }
     });
     run.assert_delivered(300);
-    assert!(!run.get("validity.reasons").to_string().contains("the broker could not keep up"));
+    assert!(!run.get("validity.reasons").to_string().contains("the rest was still queued or in flight"));
     assert_eq!(run.exit_code, exit::INVALID);
 }
 
