@@ -30,8 +30,11 @@ impl ClockSync {
         }
         let (low, high) =
             self.round.drain(..).fold((i64::MIN, i64::MAX), |a, b| (a.0.max(b.0), a.1.min(b.1)));
+
+        // The midpoint is wrong by half of the route's asymmetry, so keep a clock that may already be synchronized.
+        let offset_ns = if (low..=high).contains(&0) { 0 } else { low.midpoint(high) };
         let ClockOffset { offset_ns, error_ns } =
-            self.estimate.get_or_insert(ClockOffset { offset_ns: low.midpoint(high), error_ns: 0 });
+            self.estimate.get_or_insert(ClockOffset { offset_ns, error_ns: 0 });
         *error_ns = offset_ns.abs_diff(low).max(offset_ns.abs_diff(high)).max(*error_ns);
     }
 
@@ -52,6 +55,13 @@ mod tests {
             let (sent, queued) = (probe * 1_000_000, if probe == 7 { 0 } else { 50_000 });
             sync.record(sent, sent + 100 + queued + worker_ahead_ns, sent + 400 + 3 * queued);
         }
+    }
+
+    #[test]
+    fn a_synchronized_clock_is_kept_on_an_asymmetric_route() {
+        let mut sync = ClockSync::default();
+        round(&mut sync, 0);
+        assert_eq!(sync.estimate(), Some(ClockOffset { offset_ns: 0, error_ns: 300 }));
     }
 
     #[test]
