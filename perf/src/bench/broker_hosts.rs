@@ -87,6 +87,7 @@ impl ClusterLauncher {
                 let package = BrokerPackage::fetch(self.definition.clone(), &cache)?;
                 let bytes = disk::cluster_bytes(args, &settled.plan) / nodes as u64;
                 let deployment = Deployment::over_ssh(&args.ssh.options(), &[&package], bytes, stop)?;
+                deployment.check_space(&package, &args.set, bytes, bytes)?;
                 self.certificate = self.tls.then(|| deployment.certificate().map(Arc::new)).transpose()?;
                 empty.insert((package, deployment))
             }

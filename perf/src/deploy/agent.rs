@@ -11,9 +11,9 @@ use anyhow::Context;
 use serde::Serialize;
 
 use super::disk_idle::DiskIdleMonitor;
-use super::probes;
 use super::protocol::{AgentMessage, AgentRequest};
 use super::supervisor::SupervisedBroker;
+use super::{health, probes};
 use crate::exit;
 use crate::ssh::TIMEOUT_DEFAULT;
 use crate::ssh::channel::{Liveness, MessageReader, spawn_writer};
@@ -68,6 +68,7 @@ impl Agent {
         match request {
             AgentRequest::Timeout(timeout) => self.timeout = timeout,
             AgentRequest::Inspect { dir } => self.send(response(probes::inspect(&dir)?)),
+            AgentRequest::CheckHealth { dir } => self.respond_later(move || health::check(&dir))?,
             AgentRequest::CheckPrograms { programs, java } => {
                 self.respond_later(move || probes::check_programs(&programs, java))?;
             }

@@ -31,6 +31,8 @@ pub(crate) struct RunningCluster {
     pub(crate) ready: Duration,
     /// The first broker's command line for the report, with placeholders and without the user's settings.
     pub(crate) command: Vec<String>,
+    /// The definition's description, followed by the first broker's tuning.
+    pub(crate) about: String,
     has_admin: bool,
     members: Vec<ClusterMember>,
 }
@@ -55,6 +57,13 @@ impl RunningCluster {
         stop: &AtomicBool,
     ) -> anyhow::Result<RunningCluster> {
         let launches = launch::launches(definition, spec, &placements)?;
+        let mut about = definition.about.clone();
+        if let Some(tuning) = &definition.tuning {
+            let tuning = format!("{}, unless a setting changes them", launches[0].placeholders.fill(tuning));
+            crate::report::terminal::note(&format!("tuning  {tuning}"));
+            about = format!("{about}; {tuning}");
+        }
+
         let endpoints = |port| placements.iter().map(|broker| broker.endpoint(port)).collect();
         let mut cluster = RunningCluster {
             addresses: endpoints(CLIENT_PORT),
@@ -65,6 +74,7 @@ impl RunningCluster {
                 .iter()
                 .map(|word| word.replace("{heap}", &placements[0].heap()))
                 .collect(),
+            about,
             has_admin: definition.start.admin,
             members: Vec::new(),
         };

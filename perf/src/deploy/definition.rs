@@ -27,6 +27,8 @@ pub(crate) struct BrokerDefinition {
     /// A description of the broker for the report.
     #[serde(default)]
     pub(crate) about: String,
+    /// How a temporary broker is fitted to its host, for the report. It may use `{heap}`, `{cpus}` and the thread counts.
+    pub(crate) tuning: Option<String>,
     /// Programs that must be in `PATH` where the broker runs.
     #[serde(default)]
     pub(crate) needs: Vec<String>,

@@ -11,11 +11,13 @@ use serde::de::DeserializeOwned;
 use super::cluster::RunningCluster;
 use super::connection::{AgentConnection, LOCAL_HOST};
 use super::disk_idle::DiskIdleWait;
+use super::health::HostHealth;
 use super::launch::{BrokerPlacement, ClusterSpec};
 use super::package::BrokerPackage;
 use super::preflight::{self, PreparedHosts};
 use super::probes;
 use super::protocol::{AgentRequest, HostFacts};
+use super::space;
 use crate::certificate::Certificate;
 use crate::exit::{PreconditionError, UsageError};
 use crate::report::data::MachineFingerprint;
@@ -80,12 +82,16 @@ impl Deployment {
         self.ssh.as_ref().map(|(_, hosts)| hosts.brokers.len())
     }
 
-    /// Returns the name and fingerprint of each broker host.
-    pub(crate) fn machines(&self) -> Vec<(String, MachineFingerprint)> {
+    /// Returns the name, fingerprint and health of each broker host.
+    pub(crate) fn machines(&self) -> Vec<(String, MachineFingerprint, HostHealth)> {
         let Some((_, hosts)) = &self.ssh else {
-            return vec![(LOCAL_HOST.to_owned(), self.disks[0].facts.machine.clone())];
+            return vec![(LOCAL_HOST.to_owned(), self.disks[0].facts.machine.clone(), HostHealth::default())];
         };
-        hosts.brokers.iter().map(|host| (host.destination.clone(), host.machine.clone())).collect()
+        hosts
+            .brokers
+            .iter()
+            .map(|host| (host.destination.clone(), host.machine.clone(), host.health.clone()))
+            .collect()
     }
 
     /// Returns the value of `--remote-binary` for the client hosts.
@@ -121,6 +127,25 @@ impl Deployment {
                 problems.is_empty(),
                 PreconditionError::new(format!("cannot run {}: {problems}", definition.title))
             );
+        }
+        Ok(())
+    }
+
+    /// Checks that each SSH host has space for `stored` bytes of records, and for the journals of a Ringlog broker that
+    /// receives `written` bytes in total.
+    pub(crate) fn check_space(
+        &self,
+        package: &BrokerPackage,
+        settings: &[String],
+        stored: u64,
+        written: u64,
+    ) -> anyhow::Result<()> {
+        let with_journals = self.ssh.iter().filter(|_| package.definition.start.admin);
+        for (host, disk) in with_journals.flat_map(|(_, hosts)| &hosts.brokers).zip(&self.disks) {
+            let journals = space::journal_bytes(settings, disk.facts.cpus, written);
+            if let Some(problem) = space::shortage(&host.dir, disk.facts.free_bytes, stored, journals) {
+                return Err(PreconditionError::new(format!("{}: {problem}", host.destination)).into());
+            }
         }
         Ok(())
     }
@@ -185,6 +210,7 @@ impl Deployment {
             address: LOOPBACK.to_owned(),
             ports: ports.to_vec(),
             cores: cores.as_ref().map(|lists| lists[index].clone()),
+            host_cpus: disk.facts.cpus / spec.nodes,
             memory_bytes: disk.facts.memory_bytes / spec.nodes as u64,
             data_dir: disk.dir.clone(),
             home: package.home.display().to_string(),
@@ -207,6 +233,7 @@ impl Deployment {
                 address: host.address.clone(),
                 ports: (0..PORTS_PER_BROKER).map(|offset| options.first_port + offset).collect(),
                 cores: None,
+                host_cpus: facts.cpus,
                 memory_bytes: facts.memory_bytes.min(facts.machine.memory_bytes / sharing as u64),
                 data_dir: dir.clone(),
                 home: host.homes.get(&package.definition.name).cloned().unwrap_or_default(),

@@ -87,6 +87,8 @@ pub(super) struct BrokerPlacement {
     pub(super) address: String,
     pub(super) ports: Vec<u16>,
     pub(super) cores: Option<String>,
+    /// The broker's share of its host's CPUs, which applies without `cores`.
+    pub(super) host_cpus: usize,
     pub(super) memory_bytes: u64,
     pub(super) data_dir: PathBuf,
     pub(super) home: String,
@@ -96,6 +98,17 @@ impl BrokerPlacement {
     /// Returns `HOST:PORT` for the port at `index`.
     pub(super) fn endpoint(&self, index: usize) -> String {
         host_port(&self.address, self.ports[index].into())
+    }
+
+    /// Returns the placeholders that depend on the number of CPUs. The minimums are Kafka's defaults.
+    fn thread_counts(&self) -> [(&'static str, usize); 4] {
+        let cpus = self.cores.as_ref().map_or(self.host_cpus, |list| load::cpus::listed(list).len());
+        [
+            ("cpus", cpus.max(1)),
+            ("network-threads", (cpus / 2).max(3)),
+            ("io-threads", cpus.max(8)),
+            ("fetchers", (cpus / 4).max(1)),
+        ]
     }
 
     /// Returns the JVM heap size. Most of the memory is left to the page cache, on which Kafka depends.
@@ -119,6 +132,9 @@ pub(super) fn launches(
         placeholders.set("node", id);
         placeholders.set("home", home);
         placeholders.set("heap", broker.heap());
+        for (name, count) in broker.thread_counts() {
+            placeholders.set(name, count);
+        }
         placeholders
             .set("host", if address.contains(':') { format!("[{address}]") } else { address.clone() });
         for (name, port) in ["port", "port2", "port3", "port4"].into_iter().zip(&ports) {
@@ -256,6 +272,27 @@ mod tests {
         }
         for (launch, heap) in launches.iter().zip(["-Xmx1024m", "-Xmx4096m", "-Xmx6144m"]) {
             assert!(launch.placeholders.fill_all(&launch.command).contains(&heap.to_owned()), "{heap}");
+        }
+    }
+
+    #[test]
+    fn kafka_gets_automatic_socket_buffers_and_threads_for_its_cpus() {
+        for (cores, [network, io, fetchers]) in [(None, [8, 16, 4]), (Some("3".to_owned()), [3, 8, 1])] {
+            let placement = BrokerPlacement {
+                ports: vec![1, 2, 3, 4],
+                cores,
+                host_cpus: 16,
+                ..BrokerPlacement::default()
+            };
+            let launch =
+                launches(&definition("kafka"), &spec(1, Vec::new()), &[placement]).unwrap().remove(0);
+
+            let properties = launch.placeholders.fill(&launch.files["server.properties"]);
+            let threads = format!(
+                "num.network.threads={network}\nnum.io.threads={io}\nnum.replica.fetchers={fetchers}\n"
+            );
+            assert!(properties.contains(&threads), "{properties}");
+            assert_eq!(properties.matches(".buffer.bytes=-1\n").count(), 3);
         }
     }
 

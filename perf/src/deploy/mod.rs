@@ -15,6 +15,7 @@
 //! | `agent` | The agent's request loop |
 //! | `supervisor`, `process_group` | The agent's broker |
 //! | `probes` | Checks of a host's memory, programs and ports |
+//! | `health`, `space` | A broker host's IOPS and `doctor` warnings, and the disk space that it needs |
 //! | [`disk_idle`] | Waits for an idle disk between runs |
 //!
 //! Invariants:
@@ -28,6 +29,7 @@ mod connection;
 mod definition;
 mod deployment;
 pub mod disk_idle;
+pub(crate) mod health;
 mod install;
 mod launch;
 mod package;
@@ -36,6 +38,7 @@ mod preflight;
 mod probes;
 mod process_group;
 mod protocol;
+mod space;
 mod supervisor;
 
 pub(crate) use agent::run_agent;

@@ -14,6 +14,8 @@
 //! | `{replicas}`, `{min-isr}` | The replication factor and minimum ISR size for internal topics |
 //! | `{secret}` | A random string that the cluster's brokers share |
 //! | `{heap}` | A JVM heap size: a quarter of the broker's share of the memory, from 1 to 6 GiB |
+//! | `{cpus}` | The number of CPUs that the broker may use |
+//! | `{network-threads}`, `{io-threads}`, `{fetchers}` | Half, all and a quarter of `{cpus}`, but at least 3, 8 and 1 |
 //! | `{keystore}` | In `tls`, a PEM file with a key and a certificate for `{host}` |
 //! | `{cores}` | The CPUs that the broker may use |
 //! | `{ringlog}` | The path of this binary on the broker's host |

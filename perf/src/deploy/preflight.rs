@@ -10,14 +10,14 @@ use anyhow::{bail, ensure};
 use client::host_port;
 
 use super::connection::{AgentConnection, check_interrupt};
+use super::health::HostHealth;
 use super::install::{self, Bundle, UnwritableDir};
 use super::package::BrokerPackage;
-use super::probes;
 use super::protocol::{AgentRequest, HostFacts};
+use super::{probes, space};
 use crate::exit::{PreconditionError, sentence};
 use crate::report::data::MachineFingerprint;
 use crate::report::{terminal, units};
-use crate::scratch::MARGIN_BYTES;
 use crate::ssh::{BrokerHost, HostOptions, PENDING_LOGINS_MAX, PORTS_PER_BROKER, REMOTE_DIR_DEFAULT};
 
 /// The ports that each kind of host connects to, as offsets from `--broker-port`: 0 is the plaintext listener, 1 the
@@ -25,6 +25,10 @@ use crate::ssh::{BrokerHost, HostOptions, PENDING_LOGINS_MAX, PORTS_PER_BROKER, 
 const PORTS_FROM_BROKERS: &[u16] = &[0, 1];
 const PORTS_FROM_CLIENTS: &[u16] = &[0, 2];
 const PORTS_FROM_COORDINATOR: &[u16] = &[0, 2, 3];
+
+/// Temporary brokers do not authenticate clients, so moving the coordinator is safer than exposing them.
+const BASTION_ADVICE: &str =
+    "if the hosts are behind a bastion, run this command on a client host; otherwise ";
 
 const MEMORY_FILE_SYSTEMS: [&str; 2] = ["tmpfs", "ramfs"];
 const NETWORK_FILE_SYSTEMS: [&str; 14] = [
@@ -64,6 +68,7 @@ pub(super) struct PreparedHost {
     /// The directory of each copied package, by the name of its definition.
     pub(super) homes: BTreeMap<String, String>,
     pub(super) machine: MachineFingerprint,
+    pub(super) health: HostHealth,
 }
 
 /// A host whose agent is running.
@@ -139,7 +144,15 @@ pub(super) fn prepare(
     preflight.check_network(&mut brokers, &mut clients, &mut problems);
     check_interrupt(stop)?;
     problems.into_result()?;
+
+    let check_health = |broker: &mut ConnectedHost| {
+        let dir = Path::new(&broker.host.dir).join("data");
+        broker.host.health = broker.agent.call(AgentRequest::CheckHealth { dir }, stop)?;
+        anyhow::Ok(())
+    };
+    in_parallel(&mut brokers, check_health).into_iter().collect::<anyhow::Result<()>>()?;
     describe(&brokers, &clients);
+
     let worker_binary = clients.first().or(brokers.first()).map(|first| first.host.binary.clone());
     let brokers = brokers.into_iter().map(|each| each.host).collect();
     Ok(PreparedHosts { brokers, worker_binary: worker_binary.unwrap_or_default() })
@@ -200,6 +213,7 @@ impl Preflight<'_> {
                 .collect(),
             dir: installed.dir,
             machine: facts.machine,
+            health: HostHealth::default(),
         };
         Ok(ConnectedHost { host, agent, free_bytes: facts.free_bytes })
     }
@@ -253,13 +267,14 @@ impl Preflight<'_> {
                 found => problems.add(&broker.host.destination, found),
             }
         }
-        let local = self
-            .blocked_ports(&listening, PORTS_FROM_COORDINATOR, |addresses| Ok(probes::connect(&addresses)));
+        let local = self.blocked_ports(&listening, PORTS_FROM_COORDINATOR, BASTION_ADVICE, |addresses| {
+            Ok(probes::connect(&addresses))
+        });
         problems.add("this machine", local);
         for (sources, offsets) in [(brokers, PORTS_FROM_BROKERS), (clients, PORTS_FROM_CLIENTS)] {
             let probe = |source: &mut ConnectedHost| {
                 let connect = |addresses| source.agent.call(AgentRequest::Connect { addresses }, self.stop);
-                (source.host.destination.clone(), self.blocked_ports(&listening, offsets, connect))
+                (source.host.destination.clone(), self.blocked_ports(&listening, offsets, "", connect))
             };
             in_parallel(sources, probe).into_iter().for_each(|(host, found)| problems.add(&host, found));
         }
@@ -287,6 +302,7 @@ impl Preflight<'_> {
         self,
         brokers: &[(String, String)],
         offsets: &[u16],
+        first_advice: &str,
         connect: impl FnOnce(Vec<String>) -> anyhow::Result<Vec<Option<String>>>,
     ) -> anyhow::Result<Vec<String>> {
         let ports = || offsets.iter().map(|offset| i32::from(self.options.first_port + offset));
@@ -298,8 +314,8 @@ impl Preflight<'_> {
             let blocked = ports().zip(errors).filter(|(_, error)| error.is_some());
             let blocked: Vec<String> = blocked.map(|(port, _)| host_port(address, port)).collect();
             Some(format!(
-                "cannot connect to {host} at {}: {reason}; open the firewall, or change --broker-port or the \
-                 address (--broker-hosts {host}=ADDRESS)",
+                "cannot connect to {host} at {}: {reason}; {first_advice}open the firewall for this source only, or \
+                 change --broker-port or the address (--broker-hosts {host}=ADDRESS)",
                 blocked.join(", ")
             ))
         });
@@ -324,33 +340,32 @@ fn single_interface_address(
 }
 
 fn disk_problem(dir: &str, filesystem: &str, free_bytes: u64, data_bytes: u64) -> Option<String> {
-    let needed = data_bytes.saturating_add(MARGIN_BYTES);
     let problem = if MEMORY_FILE_SYSTEMS.contains(&filesystem) {
         format!("is in memory ({filesystem}), where flushes have no effect; choose a disk")
     } else if NETWORK_FILE_SYSTEMS.contains(&filesystem) {
         format!("is on {filesystem}, so the benchmark would measure the file server; choose a local disk")
-    } else if free_bytes < needed {
-        let [free, needed, margin] = [free_bytes, needed, MARGIN_BYTES].map(units::bytes);
-        format!(
-            "has {free} free, but the benchmark needs {needed}, including {margin} that must remain free; write \
-             less data, or choose a larger disk"
-        )
     } else {
-        return None;
+        return space::shortage(dir, free_bytes, data_bytes, 0);
     };
     Some(format!("{dir} {problem} with --remote-dir"))
 }
 
 fn describe(brokers: &[ConnectedHost], clients: &[ConnectedHost]) {
     for ConnectedHost { host, free_bytes, .. } in brokers {
-        let PreparedHost { destination, address, dir, machine, .. } = host;
+        let PreparedHost { destination, address, dir, machine, health, .. } = host;
+        let iops = health.write_iops.map_or("unknown".to_owned(), units::grouped);
         terminal::note(&format!(
-            "host    {destination} at {address} · {} · {} · {} free in {dir} ({})",
+            "host    {destination} at {address} · {} · {} · {} free in {dir} ({}) · {} · {iops} write IOPS",
             units::counted(machine.cores.into(), "CPU"),
             units::bytes(machine.memory_bytes),
             units::bytes(*free_bytes),
-            machine.filesystem
+            machine.filesystem,
+            format!("{} {}", machine.device, machine.device_model).trim_end()
         ));
+        for warning in &health.warnings {
+            terminal::note(&format!("warning {destination}: {warning}"));
+        }
+
         if clients
             .iter()
             .any(|client| client.host.destination == *destination || client.host.address == *address)
@@ -377,6 +392,7 @@ fn in_parallel<H: Send, T: Send>(hosts: &mut [H], task: impl Fn(&mut H) -> T + S
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::scratch::MARGIN_BYTES;
 
     #[test]
     fn broker_data_needs_a_local_disk_with_a_margin() {

@@ -27,6 +27,7 @@ pub(super) fn inspect(dir: &Path) -> anyhow::Result<HostFacts> {
     let machine = machine::fingerprint(dir);
     Ok(HostFacts {
         free_bytes: disk_idle::free(dir),
+        cpus: std::thread::available_parallelism().map_or(1, usize::from),
         memory_bytes: cgroup_memory_limit().unwrap_or(u64::MAX).min(machine.memory_bytes),
         boot_id: fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default(),
         machine,

@@ -16,6 +16,8 @@ pub(super) enum AgentRequest {
     Timeout(Duration),
     /// Creates `dir` and deletes the abandoned scratch directories in it. Returns [`HostFacts`].
     Inspect { dir: PathBuf },
+    /// Measures the disk of `dir` and runs `ringlog doctor`. Returns a `HostHealth`.
+    CheckHealth { dir: PathBuf },
     /// Returns a message for each missing program, and for a Java that is older than `java`.
     CheckPrograms { programs: Vec<String>, java: Option<u32> },
     /// Returns the IP address on which a broker that advertises `address` would listen.
@@ -53,6 +55,8 @@ pub(super) enum AgentMessage {
 pub(super) struct HostFacts {
     pub(super) machine: MachineFingerprint,
     pub(super) free_bytes: u64,
+    /// The CPUs that the agent's affinity and cgroup allow.
+    pub(super) cpus: usize,
     /// The machine's memory, or the cgroup's limit if that is lower.
     pub(super) memory_bytes: u64,
     /// Equal for containers that share a kernel, and therefore its memory.

@@ -4,9 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::report::backlog::BacklogGrowth;
 use crate::report::curve::ConsumerProgress;
-use crate::report::data::Arrivals;
+use crate::report::data::{Arrivals, BrokerFacts};
 use crate::report::hosts::HostUsage;
 use crate::report::json::{IntervalDocument, RunReport};
+use crate::report::limited_by::LimitingPart;
 use crate::report::replicas::ReplicaHealth;
 use crate::report::validity;
 
@@ -24,6 +25,16 @@ pub struct RunConditions {
     pub own_rate: bool,
     /// The evidence that the broker was saturated, if there is any.
     pub saturation: Option<String>,
+    /// The part that limited the run, with the evidence.
+    pub limited_by: Option<String>,
+    /// Whether that part is a broker's disk.
+    pub disk_limited: bool,
+    /// Whether a Ringlog broker used epoll instead of io_uring.
+    pub epoll: bool,
+    /// Whether the checks before the comparison warned about a broker host.
+    pub host_warning: bool,
+    /// The bound on the error of end-to-end latency, if several hosts generated the load.
+    pub clock_error_us: Option<f64>,
     /// Whether the run missed its planned rate, even if steal time or the load generator could explain that.
     pub missed_rate: bool,
     /// Whether the load generator was the bottleneck.
@@ -56,11 +67,20 @@ impl RunConditions {
     pub fn of(report: &RunReport) -> Self {
         let closed_loop = report.load.arrivals.records_per_s().is_none();
         let without_timeline = |host: &HostUsage| HostUsage { timeline: Vec::new(), ..host.clone() };
+        let limit = report.limited_by();
+        let mut brokers = report.remote.iter().flat_map(|remote| &remote.brokers);
+
         Self {
             closed_loop,
             own_rate: report.load.max_records_per_s.is_some()
                 || matches!(report.load.arrivals, Arrivals::Closed { depth: 2.. }),
             saturation: report.saturation(),
+            limited_by: Some(format!("{}: {}", limit.part, limit.evidence)),
+            disk_limited: limit.part == LimitingPart::Disk,
+            epoll: report.broker.uses_epoll()
+                || brokers.any(|broker| broker.io_backend.as_deref() == Some(BrokerFacts::EPOLL)),
+            host_warning: false,
+            clock_error_us: report.generator.clock_error_us.filter(|_| report.generator.workers.len() > 1),
             missed_rate: !closed_loop && !report.validity.kept_up(),
             generator_saturated: report.generator.bottleneck,
             backlog: report.backlog_growth(),

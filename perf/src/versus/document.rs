@@ -11,7 +11,9 @@ pub use super::conditions::RunConditions;
 use crate::compare::metric_comparison::MetricComparison;
 use crate::compare::stats::{BetterDirection, Comparison, Finding};
 use crate::deploy::disk_idle::DiskIdleWait;
+pub use crate::deploy::health::HostHealth;
 use crate::report::data::{MachineFingerprint, WarmUpFacts};
+use crate::report::units;
 
 /// Schema version of `versus.json`. It is incremented when a key is removed or changes its meaning.
 pub const SCHEMA_VERSION: u32 = 1;
@@ -60,6 +62,21 @@ impl VersusReport {
             .collect()
     }
 
+    /// Returns the warnings about the hosts and the clock error, each once and as plain text. The page and the table
+    /// must list them, because the mark `host warning` refers to them.
+    pub fn host_notes(&self) -> Vec<String> {
+        let mut hosts_by_warning = BTreeMap::<&str, Vec<&str>>::new();
+        for host in &self.hosts {
+            for warning in &host.health.warnings {
+                hosts_by_warning.entry(warning).or_default().push(&host.host);
+            }
+        }
+
+        let warnings =
+            hosts_by_warning.iter().map(|(warning, hosts)| format!("{}: {warning}", hosts.join(", ")));
+        warnings.chain(clock_note(self.rows.iter().flat_map(|row| &row.slots))).collect()
+    }
+
     /// Returns the name and version of Ringlog, and of the other broker if any row has one. They come from the rows,
     /// because `brokers` omits brokers that were started for a single run.
     pub fn names(&self) -> Vec<&str> {
@@ -73,6 +90,15 @@ impl VersusReport {
     }
 }
 
+/// States the largest clock error among `slots`, if several hosts generated their load.
+pub(super) fn clock_note<'a>(slots: impl Iterator<Item = &'a SlotDocument>) -> Option<String> {
+    let error_us = slots.filter_map(|slot| slot.conditions.clock_error_us).reduce(f64::max)?;
+    Some(format!(
+        "end-to-end latency has a clock error of up to ±{}",
+        units::latency((error_us * 1e3) as u64)
+    ))
+}
+
 /// A host that ran one broker of each temporary cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct HostDocument {
@@ -80,6 +106,9 @@ pub struct HostDocument {
     pub host: String,
     /// The host's hardware and kernel.
     pub machine: MachineFingerprint,
+    /// The disk's measured IOPS, and the warnings that [`VersusReport::host_notes`] lists.
+    #[serde(default)]
+    pub health: HostHealth,
 }
 
 /// The warm-up and disk-idle rules that applied to every run.
@@ -106,7 +135,7 @@ pub struct BrokerDocument {
     pub title: String,
     /// The broker's version.
     pub version: String,
-    /// A description of the broker for the report.
+    /// A description of the broker and its tuning, which the page must show in full.
     pub about: String,
     /// The broker's start command, with placeholders unexpanded.
     pub command: Vec<String>,

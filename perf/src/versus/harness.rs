@@ -87,6 +87,12 @@ impl<'a> Harness<'a> {
         for key in plan.loads().map(|load| &load.cluster).collect::<BTreeSet<_>>() {
             if let Some((deployment, package)) = deployment.as_ref().zip(packages.get(&key.system)) {
                 deployment.check(package, key.nodes, &key.settings)?;
+
+                // Journals outlive topics, and a cluster runs each load twice. A load of unknown size fills them.
+                let sizes = plan.loads().filter(|load| load.cluster == *key).map(per_disk);
+                let written = sizes.map(|size| if size == 0 { u64::MAX } else { size.saturating_mul(2) });
+                let written = written.fold(0, u64::saturating_add);
+                deployment.check_space(package, &key.settings, bytes.max(BYTES_MIN), written)?;
             }
         }
         let with_tls = deployment.as_ref().filter(|_| plan.loads().any(|load| load.tls));
@@ -106,7 +112,10 @@ impl<'a> Harness<'a> {
     /// Describes the brokers' SSH hosts.
     pub(super) fn hosts(&self) -> Vec<HostDocument> {
         let remote = self.deployment.iter().filter(|_| !self.plan.args.has_local_brokers());
-        remote.flat_map(Deployment::machines).map(|(host, machine)| HostDocument { host, machine }).collect()
+        remote
+            .flat_map(Deployment::machines)
+            .map(|(host, machine, health)| HostDocument { host, machine, health })
+            .collect()
     }
 
     pub(super) fn is_started(&self) -> bool {
@@ -187,7 +196,7 @@ impl<'a> Harness<'a> {
             peer: system.definition.name.clone(),
             title: system.definition.title.clone(),
             version: system.definition.version.clone(),
-            about: system.definition.about.clone(),
+            about: cluster.as_ref().map_or(&system.definition.about, |cluster| &cluster.about).clone(),
             command: cluster.as_ref().map(|cluster| cluster.command.clone()).unwrap_or_default(),
             ready_ms: cluster.as_ref().map_or(0.0, |cluster| cluster.ready.as_secs_f64() * 1e3),
             warm_runs_mb_per_s: Vec::new(),

@@ -10,7 +10,7 @@ type Mark = (&'static str, fn(&SlotDocument) -> bool, &'static str);
 const SATURATED: &str = "saturated";
 const BACKLOG: &str = "growing backlog";
 
-const MARKS: [Mark; 15] = [
+const MARKS: [Mark; 18] = [
     (FAILED, |slot| slot.verdict == FAILED, "The run has no result."),
     (
         "retried",
@@ -27,6 +27,21 @@ const MARKS: [Mark; 15] = [
         |slot| slot.conditions.saturation.is_some(),
         "The broker missed the planned rate, kept or drained a queue from the warm-up, or used nearly all of its CPU \
          time. Its latency measures a queue, so it gets no factor.",
+    ),
+    (
+        "disk limit",
+        |slot| slot.conditions.disk_limited,
+        "A broker's disk limited the run. Choose a faster volume with --remote-dir or --data.",
+    ),
+    (
+        "epoll",
+        |slot| slot.conditions.epoll,
+        "Ringlog used epoll, its fallback where io_uring is not available. See ringlog doctor on the broker's host.",
+    ),
+    (
+        "host warning",
+        |slot| slot.conditions.host_warning,
+        "A broker host failed a check of ringlog doctor, or stores the data on its root volume.",
     ),
     (
         BACKLOG,

@@ -113,10 +113,15 @@ impl<'a> ComparisonResults<'a> {
         ceilings: &BTreeMap<String, f64>,
     ) {
         let suite = &self.plan.suite;
+        let cluster = &run.load.cluster;
+        let host_warning = self.plan.systems[&cluster.system].existing.is_none()
+            && self.report.hosts.iter().take(cluster.nodes).any(|host| !host.health.warnings.is_empty());
+
         for &(resolved, side) in &run.rows {
             self.update(resolved, |row| {
                 row.ceiling_mb_per_s = row.ceiling_mb_per_s.or(ceilings.get(&row.name).copied());
-                let slot = outcome.document(suite, run, (&resolved.row, side), row.ceiling_mb_per_s);
+                let mut slot = outcome.document(suite, run, (&resolved.row, side), row.ceiling_mb_per_s);
+                slot.conditions.host_warning = host_warning;
                 if run.is_pinned() {
                     row.slots.push(slot);
                 } else {

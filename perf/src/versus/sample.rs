@@ -6,8 +6,8 @@ use std::io;
 use std::path::Path;
 
 use super::document::{
-    BrokerDocument, GoalDocument, GoalVerdict, HostDocument, ResultDocument, RowDocument, RuleDocument,
-    RunConditions, SCHEMA_VERSION, Side, SideDocument, SlotDocument, SlotTime, VersusReport,
+    BrokerDocument, GoalDocument, GoalVerdict, HostDocument, HostHealth, ResultDocument, RowDocument,
+    RuleDocument, RunConditions, SCHEMA_VERSION, Side, SideDocument, SlotDocument, SlotTime, VersusReport,
 };
 use super::figures;
 use crate::compare::metric::MetricSpec;
@@ -110,7 +110,11 @@ fn made_of(
         command_line: "ringlog bench versus sample --full".to_string(),
         started_unix_ms,
         hosts: ["broker-1", "broker-2", "broker-3"]
-            .map(|host| HostDocument { host: host.to_string(), machine: machine.clone() })
+            .map(|host| HostDocument {
+                host: host.to_string(),
+                machine: machine.clone(),
+                health: HostHealth::default(),
+            })
             .to_vec(),
         machine,
         broker_cores: "all".to_string(),

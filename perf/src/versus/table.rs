@@ -1,6 +1,6 @@
 //! Formats the results for the terminal and as a table.
 
-use super::document::{ResultDocument, RowDocument, RunsSummary, Side, SlotTime, VersusReport};
+use super::document::{ResultDocument, RowDocument, RunsSummary, Side, SlotTime, VersusReport, clock_note};
 use super::marks;
 use crate::compare::table::in_markdown;
 use crate::report::{terminal, units};
@@ -55,8 +55,11 @@ pub(super) fn markdown(document: &VersusReport) -> String {
     for (mark, meaning) in marks::legend(&document.marks()) {
         text.push_str(&format!("- *{mark}*: {meaning}\n"));
     }
-    for caveat in document.brokers.iter().filter_map(|broker| broker.warm_up_caveat()) {
-        text.push_str(&format!("\n{}.\n", in_markdown(&caveat)));
+
+    let warm_ups = document.brokers.iter().filter_map(|broker| broker.warm_up_caveat());
+    let tuning = document.brokers.iter().map(|broker| format!("{}: {}", broker.title, broker.about));
+    for note in warm_ups.chain(document.host_notes()).chain(tuning) {
+        text.push_str(&format!("\n{}.\n", in_markdown(note.trim_end_matches('.'))));
     }
     text
 }
@@ -186,11 +189,14 @@ fn results(row: &RowDocument) -> String {
         }
     }
     for (name, side) in names.iter().zip([Side::Ours, Side::Theirs]) {
-        if let Some(run) = row.median_run(side).filter(|run| !run.conditions.hosts.is_empty()) {
+        let Some(run) = row.median_run(side) else { continue };
+        lines.extend(run.conditions.limited_by.iter().map(|limit| format!("{name} limited by {limit}")));
+        if !run.conditions.hosts.is_empty() {
             lines.push(format!("hosts in the median run of {name}"));
             lines.extend(run.conditions.hosts.iter().map(|host| format!("  {}", host.sentence())));
         }
     }
+    lines.extend(clock_note(row.slots.iter()));
     lines.iter().map(|line| format!("        {line}\n")).collect()
 }
 
@@ -255,6 +261,27 @@ mod tests {
             (document.brokers[1].warm_runs_mb_per_s, document.brokers[1].warm_agreed) =
                 (vec![1.0], is_stable);
             assert_eq!(markdown(&document).contains("not yet stable"), !is_stable);
+        }
+    }
+
+    #[test]
+    fn epoll_host_warnings_and_the_clock_error_are_each_stated_once() {
+        let mut report = crate::report::sample::run(7).document;
+        report.broker.io_backend = Some("epoll".to_string());
+        let mut document = crate::versus::sample::document();
+        for host in &mut document.hosts {
+            host.health.warnings.push("slow volume".to_string());
+        }
+
+        let row = &mut document.rows[0];
+        row.slots[0].conditions = crate::versus::document::RunConditions::of(&report);
+        row.slots[0].conditions.clock_error_us = Some(81_000.0);
+        row.slots[1].conditions.clock_error_us = Some(5.0);
+        row.results[0].ours_runs.marks = marks::of(&[&row.slots[0]], true);
+
+        let table = markdown(&document);
+        for expected in ["- *epoll*: ", "slow volume", "clock error of up to ±81"] {
+            assert_eq!(table.matches(expected).count(), 1, "{expected}: {table}");
         }
     }
 

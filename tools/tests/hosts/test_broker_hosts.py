@@ -66,6 +66,12 @@ class BrokerHosts(BrokerHostsCase):
             self.assertEqual(report["remote"]["topic"]["replication_factor"], 3)
             self.assertCountEqual([host["host"] for host in slot["conditions"]["hosts"]], HOSTS)
         self.assertIn("Apache Kafka", (self.out / "index.html").read_text())
+
+        for text in (output, comparison["brokers"][1]["about"], (self.out / "index.html").read_text()):
+            self.assertRegex(text, r"automatic socket buffers, .*num.replica.fetchers=\d")
+        self.assertIn("replica.socket.receive.buffer.bytes = -1", (self.out / "theirs-1.log").read_text())
+        self.assertRegex(output, r"host +a at .*\d write IOPS")
+        self.assertNotIn("doctor failed", output)
         self.assert_only_the_cache_remains()
 
     def test_plain_runs_copy_once_and_leave_foreign_files(self):
@@ -119,6 +125,20 @@ class BrokerHosts(BrokerHostsCase):
         self.finish(self.bench("--broker-hosts=a", "--hosts=d", "--unpinned"), *COMPLETED)
         self.assert_measured(".", brokers=["a"], clients=["d"])
         self.assert_only_the_cache_remains()
+
+    def test_a_failed_doctor_check_warns_and_marks_the_result(self):
+        self.append(self.bed.home("a") / ".bashrc", "ulimit -n 4000\n")
+        output = self.finish(self.versus("ringlog", "--broker-hosts=a", *ONE_PAIR), 0)
+        for text in (output, (self.out / "table.md").read_text(), (self.out / "index.html").read_text()):
+            self.assertIn("a: open files: 4000", text)
+            self.assertIn("host warning", text)
+        self.assert_only_the_cache_remains()
+
+    def test_journals_that_do_not_fit_are_refused_before_any_broker_starts(self):
+        hosts = ("--broker-hosts=a", "--set=server.shards=64", f"--set=journal.file_bytes={1 << 40}")
+        self.assertRegex(self.finish(self.versus("ringlog", *hosts, *ONE_PAIR), 3), r"a: .* for journals")
+        self.assertRegex(self.finish(self.bench(*hosts, "--unpinned", out="plain"), 3), r"a: .* for journals")
+        self.assertEqual(list(self.dir.rglob("*.log")), [])
 
     def test_curve(self):
         self.finish(self.bench("curve", *ALL_HOSTS, "--rates=50,100", "--repeats=1", "--unpinned"), 0)
@@ -259,7 +279,7 @@ class BrokerHosts(BrokerHostsCase):
             r" e: .*architecture is riscv64",
             r" d: cannot connect to c at 10.0.0.3:19092:",
             r" a: cannot connect to c at 10.0.0.3:19093:",
-            r" this machine: cannot connect to c at 10.0.0.3:19095:",
+            r" this machine: cannot connect to c at 10.0.0.3:19095:.*bastion, run this command on a client host",
         ):
             self.assertRegex(output, problem)
         self.wait_for_processes_to_exit()
