@@ -27,13 +27,11 @@ const MIN_ISR: &str = "min.insync.replicas";
 /// Starts the chosen broker on the hosts, once or repeatedly.
 #[derive(Debug)]
 pub(super) struct ClusterLauncher {
-    definition: BrokerDefinition,
+    pub(super) definition: BrokerDefinition,
     tls: bool,
     /// `None` until the first start, so that an invalid load is refused before any host is contacted.
     installed: Option<(BrokerPackage, Deployment)>,
     certificate: Option<Arc<Certificate>>,
-    /// How long new brokers run the load before the first measurement.
-    pub(super) warm_up: Duration,
 }
 
 impl ClusterLauncher {
@@ -49,6 +47,11 @@ impl ClusterLauncher {
         let name = args.broker.as_deref().unwrap_or(RINGLOG);
         let definition =
             BrokerDefinition::read(&builtin::lab(None)?.join("peers"), name).map_err(UsageError::because)?;
+        ensure!(
+            args.broker_binary.is_none() || args.starts_ringlog(),
+            UsageError::new(format!("a ringlog binary cannot run as {name}; drop --broker"))
+        );
+        let definition = definition.with_binary(args.broker_binary.as_deref())?;
         definition.check(nodes, !args.set.is_empty(), true)?;
         let tls = args.knobs.tls.or(workload.tls) == Some(true);
         ensure!(
@@ -67,8 +70,7 @@ impl ClusterLauncher {
         }
         default_replication(args, workload);
         definition.topic.iter().for_each(|(name, value)| default_topic_config(workload, name, value));
-        let warm_up = args.broker_warmup.or(definition.warm.at_least).map_or(Duration::ZERO, |time| time.0);
-        Ok(Some(ClusterLauncher { definition, tls, installed: None, certificate: None, warm_up }))
+        Ok(Some(ClusterLauncher { definition, tls, installed: None, certificate: None }))
     }
 
     /// Starts the brokers and points `args` at them, as if the user had named them with `--brokers`.

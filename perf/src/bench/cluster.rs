@@ -11,6 +11,8 @@ use load::provision::await_leaders;
 use load::{Phase, Progress};
 
 use super::BenchArgs;
+use super::experiment::first_cpus;
+use super::load_options::LoadOptions;
 use super::resolve::ResolvedLoad;
 use super::target::Target;
 use crate::exit::{UsageError, sentence};
@@ -19,6 +21,41 @@ use crate::report::data::BrokerFacts;
 
 /// Broker settings that `--nodes` sets, and that the user may not override.
 const OURS: [&str; 3] = ["node.id", "interbroker.listen", "controller.quorum.voters"];
+
+/// Derives `--broker-cores` from `server.cores` or a variant's core count, and refuses settings that would have no
+/// effect. A local broker gets its CPUs, directories and listener as flags, which override its settings.
+pub(super) fn apply_settings(args: &mut BenchArgs, file: &LoadOptions) -> Result<(), UsageError> {
+    if !args.set.is_empty() && (args.null || !args.brokers.is_empty()) {
+        return Err(UsageError::new(
+            "--set and broker settings cannot be applied to --brokers or the null broker",
+        ));
+    }
+    if !args.is_local() || args.null {
+        return Ok(());
+    }
+
+    let given = |name: &str| args.set.iter().rev().find_map(|set| set.strip_prefix(name)?.strip_prefix('='));
+    if given("log.dirs").or(given("listeners")).is_some() {
+        return Err(UsageError::new("the benchmark sets log.dirs and listeners itself; use --data or --tls"));
+    }
+    let (flag, setting) = (args.broker_cores.as_deref(), given("server.cores"));
+    let from_file = file.broker_config.iter().rfind(|setting| setting.name == "server.cores");
+    let from_file = from_file.map(|setting| setting.value.as_str());
+    // The command in a report repeats the workload's settings with --set.
+    if flag.is_some() && setting.is_some() && setting != flag && setting != from_file {
+        return Err(UsageError::new("--broker-cores and server.cores differ; use only one of them"));
+    }
+
+    let list = flag.or(setting).or(from_file);
+    args.broker_cores = match args.core_count {
+        Some(count) => {
+            let available = flag.map_or_else(load::cpus::usable_cpus, crate::topology::parse_cpus);
+            Some(first_cpus(&available, count.saturating_mul(args.knobs.nodes.or(file.nodes).unwrap_or(1)))?)
+        }
+        None => list.map(str::to_owned),
+    };
+    Ok(())
+}
 
 /// Checks that the cluster options are compatible with the load.
 ///

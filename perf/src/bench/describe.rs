@@ -155,6 +155,7 @@ fn local_args(args: &BenchArgs) -> Vec<String> {
     }
     push_each(&mut words, "broker-cores", &args.broker_cores);
     push_each(&mut words, "broker-binary", args.broker_binary.as_deref().map(path_text));
+    push_each(&mut words, "broker-warmup", args.broker_warmup);
     push_each(&mut words, "load-core", args.load_core);
     push_each(&mut words, "set", args.set.iter().map(|set| redacted(set)));
     words
@@ -167,7 +168,6 @@ fn target_args(args: &BenchArgs) -> Vec<String> {
         // The other options were derived from the temporary cluster, and would not apply to the next one.
         words.extend(args.ssh.flags());
         push_each(&mut words, "broker", &args.broker);
-        push_each(&mut words, "broker-warmup", args.broker_warmup);
         return words;
     }
     push_each(&mut words, "brokers", &args.brokers);

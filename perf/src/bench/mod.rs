@@ -44,7 +44,7 @@
 //! | `sweep`, `limit` | `bench search` and `bench curve` |
 //! | `describe` | Run header, settings list and the command that repeats a run |
 //! | `run` | The steps of a single run |
-//! | `series` | Consecutive runs, each on a new broker |
+//! | `experiment` | Runs variants in interleaved repeats; `--vary` and the brokers' warm-up |
 //! | `noise` | `bench noise`: variation between identical runs |
 //! | `pairs`, `side` | `bench compare`: interleaved runs of two settings, binaries or brokers |
 //! | `floors` | `bench floors`: hardware limits, measured without a broker |
@@ -71,6 +71,7 @@ pub(crate) mod describe;
 pub mod disk;
 mod disk_stats;
 pub mod distributed;
+pub(crate) mod experiment;
 mod faults;
 mod first_run;
 pub mod floors;
@@ -97,7 +98,6 @@ pub mod resolve;
 mod run;
 mod run_floors;
 pub mod self_check;
-mod series;
 mod session;
 mod side;
 pub mod slo;
@@ -121,6 +121,7 @@ pub use crate::quantity;
 use crate::ssh::{HostArgs, MonitoredHost};
 use crate::versus::{self, VersusArgs};
 pub use describe::quoted as shell_quoted;
+pub use experiment::Variation;
 pub use faults::ScheduledCommand;
 pub use run::{run, run_default};
 pub(crate) use run_floors::generator_ceiling;
@@ -154,7 +155,7 @@ pub enum BenchCommand {
     /// Repeat a run ten times to measure run-to-run noise, and save it for comparisons
     #[command(visible_alias = "aa")]
     Noise(Box<noise::NoiseArgs>),
-    /// Compare two settings, binaries or brokers in interleaved runs
+    /// Compare two settings, binaries or brokers, or several values of one parameter, in interleaved runs
     #[command(visible_aliases = ["pairs", "ab"], after_help = pairs::AFTER)]
     Compare(Box<pairs::CompareArgs>),
     /// List the built-in workloads
@@ -206,7 +207,7 @@ pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
         Some(BenchCommand::Compare(args)) => pairs::run(args, known),
         Some(BenchCommand::Workloads(args)) => workload::print(args).map(|()| 0),
         Some(BenchCommand::Floors(args)) => floors::run(args),
-        Some(BenchCommand::Versus(args)) => versus::run(args),
+        Some(BenchCommand::Versus(args)) => versus::run(args, known),
         Some(BenchCommand::SelfCheck(args)) => self_check::run(args),
         Some(BenchCommand::SshWorker) => ssh_worker::run(),
         Some(BenchCommand::HostAgent) => crate::deploy::run_agent(),
@@ -215,7 +216,7 @@ pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
 }
 
 /// Options for local brokers and for running ones.
-const NOT_WITH_BROKER_HOSTS: [&str; 13] = [
+const NOT_WITH_BROKER_HOSTS: [&str; 12] = [
     "brokers",
     "broker_pid",
     "broker_name",
@@ -228,7 +229,6 @@ const NOT_WITH_BROKER_HOSTS: [&str; 13] = [
     "keep_data",
     "min_free",
     "broker_cores",
-    "broker_binary",
 ];
 
 /// The load, the broker under test and the output options.
@@ -322,6 +322,9 @@ pub struct BenchArgs {
     /// Skip the final verification read in --mode produce and after a leader change
     #[arg(long, help_heading = "Generator")]
     pub no_read_back: bool,
+    /// The number of CPUs that a variant gives each local broker.
+    #[arg(skip)]
+    pub core_count: Option<usize>,
     /// The values of `--at`, which subcommands do not accept.
     #[arg(skip)]
     pub commands: Vec<ScheduledCommand>,
@@ -338,8 +341,7 @@ pub struct BenchArgs {
     #[arg(
         long,
         value_name = "TIME",
-        requires = "broker_hosts",
-        conflicts_with = "brokers",
+        conflicts_with_all = ["brokers", "null"],
         help_heading = "SSH hosts"
     )]
     pub broker_warmup: Option<quantity::DurationArg>,

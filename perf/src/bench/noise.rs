@@ -1,20 +1,17 @@
 //! Implements `ringlog bench noise`, which repeats one load on fresh local brokers and measures how much the runs
 //! differ. Comparisons on this machine ignore changes below the resulting A/A noise floor.
 
-use std::path::PathBuf;
-
-use anyhow::{Context, bail};
+use std::path::{Path, PathBuf};
 
 use super::BenchArgs;
+use super::experiment::{self, Experiment};
 use super::quantity::DurationArg;
-use super::series::Series;
-use super::session::BenchSession;
+use crate::compare;
 use crate::compare::noise::counts;
-use crate::compare::{self, runs};
 use crate::default_dirs;
 use crate::exit;
 use crate::report::json::RunReport;
-use crate::report::{terminal, validity};
+use crate::report::{page, terminal, validity};
 
 /// Minimum number of unusable runs before the command may stop without measuring a noise floor.
 const MISSED_MIN: usize = 2;
@@ -45,37 +42,51 @@ pub struct NoiseArgs {
 /// # Errors
 /// If a run cannot start or the noise floor cannot be stored.
 pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
-    if args.bench.floors.is_some() {
-        bail!(exit::UsageError::new(
-            "--floors applies to a single run and cannot be used with `bench noise`"
-        ));
+    let load = ("identical runs".to_owned(), args.bench.clone());
+    let mut experiment = Experiment::open(vec![load], Some(args.quiet_max))?;
+    let out = experiment.variants[0].session.out().to_path_buf();
+
+    let measured = measure(args, &mut experiment, &out);
+    let stopped = experiment.stop();
+    let sets = experiment.results()?;
+    if !sets.is_empty() {
+        experiment::write_page(&out, page::sweep("noise", &sets, &out), false)?;
     }
-    let mut session = BenchSession::open(&args.bench)?;
-    let mut series = Series::start(crate::default_dirs::split(&args.bench.data)[0], args.quiet_max)?;
+    if !measured? {
+        eprintln!("runs    {}", out.display());
+        return stopped.map(|()| exit::INVALID);
+    }
+
+    let store = args.store.clone().unwrap_or_else(default_dirs::noise);
+    let table = compare::keep_noise(&sets[0], &store, args.disturbed)?;
+    if args.bench.json {
+        println!("{}", serde_json::to_string_pretty(&compare::noise::measured(&sets[0], args.disturbed)?)?);
+    } else {
+        print!("{table}");
+        experiment::print_limit(&sets[0]);
+        println!("runs    {}", out.display());
+    }
+    stopped.map(|()| 0)
+}
+
+/// Repeats the load, and returns whether enough runs were usable.
+fn measure(args: &NoiseArgs, experiment: &mut Experiment, out: &Path) -> anyhow::Result<bool> {
     let (mut counted, mut missed) = (0, 0);
     while counted < args.runs as usize {
-        let (document, code) = series.run(&mut session, &args.bench.knobs, &format!(" of {}", args.runs))?;
-        if !matches!(code, 0 | exit::INVALID | exit::SLO) {
-            return Ok(code);
-        }
+        let document = experiment.repeat(0, &format!("of {}", args.runs))?;
+        experiment::write_page(out, page::sweep("noise", &experiment.results()?, out), true)?;
+
         if counts(&document, args.disturbed) {
             counted += 1;
         } else {
             missed += 1;
         }
         if missed >= MISSED_MIN && missed >= counted {
-            session.stop().context("cleanup failed after the last run")?;
             terminal::note(&given_up(&document, missed, missed + counted));
-            eprintln!("runs    {}", session.out().display());
-            return Ok(exit::INVALID);
+            return Ok(false);
         }
     }
-    let stopped = session.stop();
-    let store = args.store.clone().unwrap_or_else(default_dirs::noise);
-    print!("{}", compare::keep_noise(&runs::read(session.out())?, &store, args.disturbed)?);
-    println!("runs    {}", session.out().display());
-    stopped.context("cleanup failed after the last run")?;
-    Ok(0)
+    Ok(true)
 }
 
 /// Returns a message that explains why no noise floor was measured and what to do next.

@@ -1,17 +1,20 @@
 //! Implements `ringlog bench compare A B`, which runs the same load alternately on two settings, binaries or brokers.
-//! It gives the same verdict as `ringlog report compare`.
+//! It gives the same verdict as `ringlog report compare`. With `--vary`, each value is a side.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use load::clock;
 
+use super::experiment::{self, Experiment, Variation};
 use super::quantity::DurationArg;
-use super::series::Series;
-use super::session::BenchSession;
 use super::side::{BrokerSettingChecks, SideOverrides};
 use super::{BenchArgs, describe};
-use crate::compare::{self, CompareOptions, runs, text};
+use crate::compare::overlay::source_id;
+use crate::compare::runs::RunSet;
+use crate::compare::source::Source;
+use crate::compare::writer::TextFormat;
+use crate::compare::{self, CompareOptions, overlay_text, text};
 use crate::default_dirs;
 use crate::exit;
 use crate::report::terminal::{self, Screen};
@@ -28,11 +31,12 @@ A is the baseline and B is the candidate. Quote a side that has several settings
   ringlog bench compare default 'linger=5ms batch-size=64KiB'   defaults against two changes
   ringlog bench compare /usr/bin/ringlog target/release/ringlog two broker binaries
   ringlog bench compare localhost:9092 localhost:9093           two running brokers
+  ringlog bench compare --vary partitions=10,100,1000           several values of one parameter
 Add broker-name=NAME to a side to name its running broker in the reports, and
 command-config=FILE to give it its own TLS and SASL settings instead of --command-config and -X.
 A single argument is compared with `default`. Flags such as --workload and --rate apply to both sides.
 
-Exit codes: 0 no regression · 5 a data check failed · 6 no verdict · 10 B is slower";
+Exit codes: 0 no regression · 5 a data check failed · 6 no verdict · 10 B is slower · 99 an SLO was violated";
 
 /// Arguments of `ringlog bench compare`.
 #[derive(clap::Args, Clone, Debug)]
@@ -46,7 +50,11 @@ pub struct CompareArgs {
     /// Add one setting, binary or address to B without splitting it at spaces; may be repeated
     #[arg(long, value_name = "ITEM", help_heading = "Comparison")]
     pub b: Vec<String>,
-    /// Number of A/B pairs to run; a verdict needs at least 5
+    /// Run each value of a load option, a topic or broker setting, `cores` or `binary`; separate values that contain
+    /// commas with semicolons
+    #[arg(long, value_name = "NAME=V1,V2,…", conflicts_with_all = ["sides", "a", "b"], help_heading = "Comparison")]
+    pub vary: Option<Variation>,
+    /// Runs of each side or value; a verdict needs at least 5
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=500), help_heading = "Comparison")]
     pub pairs: u32,
     /// Metric that determines the verdict; may be repeated [default: throughput and produce_p99]
@@ -71,54 +79,82 @@ pub struct CompareArgs {
 /// # Errors
 /// If a side is invalid or a run fails.
 pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> {
-    if args.bench.floors.is_some() {
-        bail!(exit::UsageError::new(
-            "--floors applies to a single run and cannot be used with `bench compare`"
-        ));
-    }
     compare::check_metrics(&args.metric)?;
-    let sides = sides(args, known)?;
-    let mut loads = [sides[0].of(&args.bench, known)?, sides[1].of(&args.bench, known)?];
-    // Idempotence is the default only for external brokers, but both sides must run the same load.
-    let external = loads.iter().any(|load| !load.is_local());
-    loads.iter_mut().for_each(|load| load.knobs.prefer_idempotence = external);
-    let hardware_id = machine::fingerprint(crate::default_dirs::split(&args.bench.data)[0]).hardware_id;
+    let mut loads = variants(args, known)?;
+
+    let hardware_id = machine::fingerprint(default_dirs::split(&args.bench.data)[0]).hardware_id;
     let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &hardware_id);
     let out = folder::create(args.bench.out.as_deref(), &format!("compare-{run_id}"))?;
-    let dirs = ["a", "b"].map(|side| out.join(side));
-    let side_args = |side: usize| BenchArgs { out: Some(dirs[side].clone()), ..loads[side].clone() };
-    let first = BenchSession::open(&side_args(0))?;
-    let second = first.open_alternate(side_args(1))?;
-    let mut sessions = [first, second];
-    let mut seconds = 0.0;
-    for (session, load) in sessions.iter().zip(&loads) {
-        let plan = session.settle(&load.knobs, None)?.plan;
-        seconds += (session.broker_warm_up() + plan.warm_up + plan.duration).as_secs_f64() + AROUND_A_RUN_S;
+    for (index, (_, load)) in loads.iter_mut().enumerate() {
+        load.out = Some(out.join(source_id(index).to_lowercase()));
     }
-    announce(&sides, args.pairs, seconds * f64::from(args.pairs));
-    let mut series = Series::start(crate::default_dirs::split(&args.bench.data)[0], args.quiet_max)?;
-    let mut taken = 0;
-    for pair in 0..args.pairs {
-        // Run in the order A B B A, so that drift affects both sides equally.
-        for side in if pair % 2 == 0 { [0, 1] } else { [1, 0] } {
-            let word = format!(" of {} {}", 2 * args.pairs, ["A", "B"][side]);
-            let (document, code) = series.run(&mut sessions[side], &loads[side].knobs, &word)?;
-            if !matches!(code, 0 | exit::INVALID | exit::SLO) {
-                return Ok(code);
-            }
-            taken += usize::from(validity::is_invalid_only_from_steal(&document));
+    let mut experiment = Experiment::open(loads, Some(args.quiet_max))?;
+    announce(&experiment, args.pairs, &out)?;
+    if args.vary.is_some() {
+        folder::claim(&out, "sweep.json").map_err(exit::UsageError::because)?;
+    }
+    // An earlier verdict must not pass for that of this experiment.
+    let _ = std::fs::remove_file(out.join("comparison.json"));
+
+    let measured = measure(args, &mut experiment, &out);
+    let stopped = experiment.stop();
+    let sets = experiment.results()?;
+    if measured.is_err() && !sets.is_empty() {
+        experiment::write_page(&out, overview(args, &sets, &out), false)?;
+    }
+    measured?;
+
+    let code = judge(args, &sets, &out)?;
+    stopped.map(|()| code)
+}
+
+/// Returns the label and the options of each side or value.
+fn variants(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<Vec<(String, BenchArgs)>> {
+    let mut loads = Vec::new();
+    if let Some(Variation { name, values }) = &args.vary {
+        for value in values {
+            let side = SideOverrides::read(&[format!("{name}={value}")], known)?;
+            loads.push((value.clone(), side.of(&args.bench, known)?));
         }
-        if pair == 0 && taken > 0 {
+    } else {
+        for side in sides(args, known)? {
+            loads.push((side.name(), side.of(&args.bench, known)?));
+        }
+    }
+
+    let any_external = loads.iter().any(|(_, load)| !load.is_local());
+    let any_started = loads.iter().any(|(_, load)| load.brokers.is_empty());
+    for (_, load) in &mut loads {
+        // Idempotence is the default only for external brokers, but all sides must run the same load.
+        load.knobs.prefer_idempotence = any_external;
+        if any_started && !load.brokers.is_empty() {
+            // --set is for the other side's brokers.
+            load.set.clear();
+        }
+        if let Some(binary) = &load.broker_binary {
+            anyhow::ensure!(!load.null, exit::UsageError::new("the null broker has no binary; drop --null"));
+            super::child::version_of(binary).map_err(exit::UsageError::because)?;
+        }
+    }
+    Ok(loads)
+}
+
+fn measure(args: &CompareArgs, experiment: &mut Experiment, out: &Path) -> anyhow::Result<()> {
+    let (count, mut has_steal) = (experiment.variants.len(), false);
+    for pair in 1..=args.pairs {
+        for index in experiment::interleaved((0..count).collect(), pair) {
+            let progress = format!("of {} {}", count * args.pairs as usize, source_id(index));
+            has_steal |= validity::is_only_steal(&experiment.repeat(index, &progress)?);
+            experiment::write_page(out, overview(args, &experiment.results()?, out), true)?;
+        }
+        if pair == 1 && has_steal {
             terminal::note(
                 "note    CPU steal time is high. It affects both sides equally, so the verdict is valid, \
                  but a small change may go undetected",
             );
         }
     }
-    let stopped = sessions.iter_mut().try_for_each(BenchSession::stop);
-    let code = judge(args, &sides, &dirs, &out)?;
-    stopped.context("cleanup failed after the last run")?;
-    Ok(code)
+    Ok(())
 }
 
 /// Parses the two sides. If only one is given, it is compared with the unmodified load.
@@ -142,27 +178,31 @@ fn sides(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<[Side
     Ok(sides)
 }
 
-fn announce(sides: &[SideOverrides; 2], pairs: u32, seconds: f64) {
-    for (name, side) in ["A", "B"].into_iter().zip(sides) {
-        terminal::note(&format!("{name}       {}", side.name()));
+/// Validates every load, and prints the variants and their total time.
+fn announce(experiment: &Experiment, pairs: u32, out: &Path) -> anyhow::Result<()> {
+    let mut seconds = 0.0;
+    for (index, variant) in experiment.variants.iter().enumerate() {
+        let plan = variant.session.settle(&variant.knobs, None)?.plan;
+        seconds +=
+            (variant.session.broker_warm_up() + plan.warm_up + plan.duration).as_secs_f64() + AROUND_A_RUN_S;
+        terminal::note(&format!("{:<8}{}", source_id(index), variant.label));
     }
+
+    let time = units::about(seconds * f64::from(pairs));
     terminal::note(&format!(
-        "time    about {}: {pairs} pairs of runs, A B B A …; --duration makes them shorter",
-        units::about(seconds)
+        "time    about {time}: {pairs} × each, A B B A …; --duration makes the runs shorter"
     ));
+    terminal::note(&format!("live    {}, after each run", out.join("index.html").display()));
+    Ok(())
 }
 
-/// Compares the runs of both sides, prints the result and writes it to `out`.
-fn judge(
-    args: &CompareArgs,
-    sides: &[SideOverrides; 2],
-    dirs: &[PathBuf; 2],
-    out: &Path,
-) -> anyhow::Result<u8> {
-    let read = |side: usize| -> anyhow::Result<runs::RunSet> {
-        Ok(runs::RunSet { label: Some(sides[side].name()), ..runs::read(&dirs[side])? })
-    };
-    let (a, b) = (read(0)?, read(1)?);
+/// Renders all variants without a verdict.
+fn overview(args: &CompareArgs, sets: &[RunSet], here: &Path) -> String {
+    page::sweep(args.vary.as_ref().map_or("side", |vary| vary.name.as_str()), sets, here)
+}
+
+/// Compares the runs of all variants, prints the result and writes it to `out`.
+fn judge(args: &CompareArgs, sets: &[RunSet], out: &Path) -> anyhow::Result<u8> {
     let question = CompareOptions {
         metrics: args.metric.clone(),
         deliberate: true,
@@ -170,23 +210,51 @@ fn judge(
         ..CompareOptions::default()
     };
     let stores = args.noise.as_ref().map_or_else(default_dirs::all_noise, |store| vec![store.clone()]);
-    let document = compare::answer(&a, &b, &stores, question)?;
-    let json = format!("{}\n", serde_json::to_string_pretty(&document)?);
-    let write = |file: &Path, text: &str| {
-        std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
-    };
-    // Write the JSON first, because the HTML page links to it.
-    write(&out.join("comparison.json"), &json)?;
-    let index = out.join("index.html");
-    for file in std::iter::once(&index).chain(&args.html) {
-        let here = file.parent().unwrap_or(Path::new(""));
-        write(file, &page::comparison(&document, &a, &b, here))?;
+    let publish =
+        |name: &str, json: String, table: String, html: &dyn Fn(&Path) -> String| -> anyhow::Result<()> {
+            let write = |file: &Path, text: String| {
+                std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+            };
+            // Write the JSON first, because the HTML page links to it.
+            write(&out.join(name), format!("{json}\n"))?;
+            experiment::write_page(out, html(out), false)?;
+            if let Some(file) = &args.html {
+                write(file, html(file.parent().unwrap_or(Path::new(""))))?;
+            }
+
+            if args.bench.json {
+                println!("{json}");
+            } else {
+                print!("{table}");
+                sets.iter().for_each(experiment::print_limit);
+                println!("report  {}", out.join("index.html").display());
+            }
+            Ok(())
+        };
+
+    if let (None, [a, b]) = (&args.vary, sets) {
+        let document = compare::answer(a, b, &stores, question)?;
+        let (json, table) =
+            (serde_json::to_string_pretty(&document)?, text::terminal(&document, Screen::output()));
+        publish("comparison.json", json, table, &|here: &Path| page::comparison(&document, a, b, here))?;
+        return Ok(document.exit_code());
     }
-    if args.bench.json {
-        print!("{json}");
-    } else {
-        print!("{}", text::terminal(&document, Screen::output()));
-        println!("report  {}", index.display());
+
+    let sources: Vec<Source> = sets.iter().cloned().map(Source::from).collect();
+    let mut document = compare::compare_sources(&sources, &stores, &question)?;
+    // The variants differ on purpose.
+    document.warnings.clear();
+    let (json, table) =
+        (serde_json::to_string_pretty(&document)?, overlay_text::render(&document, TextFormat::Plain));
+    publish("sweep.json", json, table, &|here: &Path| overview(args, sets, here))?;
+
+    // A slower value is the result of a sweep, so only a violated SLO fails it.
+    let mut code = 0;
+    for set in sets {
+        if compare::answer(&sets[0], set, &stores, question.clone())?.exit_code() == exit::SLO {
+            eprintln!("ringlog: the value {} violated an SLO", set.label.as_deref().unwrap_or_default());
+            code = exit::SLO;
+        }
     }
-    Ok(document.exit_code())
+    Ok(code)
 }

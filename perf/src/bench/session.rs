@@ -21,6 +21,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use super::broker_hosts::{ClusterLauncher, warm_up_load};
 use super::cpu_claims::CpuClaims;
 use super::distributed::Role;
+use super::experiment::warm_up;
 use super::live_metrics::LiveMetrics;
 use super::load_options::LoadOptions;
 use super::measurement::{self, Measurement};
@@ -37,9 +38,6 @@ use crate::report::{Run, calendar, folder, machine, terminal};
 
 /// Maximum size of the file that supplies record values.
 const PAYLOAD_FILE_BYTES_MAX: u64 = 64 << 20;
-
-/// The warm-up of a temporary cluster deletes its topics this often, to limit its disk usage.
-const WARM_UP_ROUND: Duration = Duration::from_secs(15);
 
 /// A benchmark command, from setup to cleanup.
 #[derive(Debug)]
@@ -81,6 +79,7 @@ impl BenchSession {
             exit::UsageError::new("the null broker runs on this machine; drop --broker-hosts")
         );
         let mut file = workload::of(&args)?;
+        cluster::apply_settings(&mut args, &file)?;
         let launcher = ClusterLauncher::new(&args, &mut file)?;
         args.security.properties.retain(|assignment| !client_config::is_load_property(assignment));
         let sets: Vec<String> = file.broker_config.iter().map(ToString::to_string).collect();
@@ -230,19 +229,15 @@ impl BenchSession {
 
     /// How long the warm-up after each start of the brokers takes.
     pub(super) fn broker_warm_up(&self) -> Duration {
-        self.launcher.as_ref().map_or(Duration::ZERO, |launcher| launcher.warm_up)
+        let default = self.launcher.as_ref().and_then(|launcher| launcher.definition.warm.at_least);
+        self.args.broker_warmup.or(default).map_or(Duration::ZERO, |time| time.0)
     }
 
     fn warm_up_brokers(&self, target: &Target, measured: &ResolvedLoad) -> anyhow::Result<()> {
-        let mut left = self.broker_warm_up();
-        while !left.is_zero() {
-            terminal::note(&format!(
-                "warm-up {}, {} left (--broker-warmup)",
-                self.broker.name,
-                DurationArg(left)
-            ));
-            let topic = format!("ringlog-warm-up-{}", left.as_secs());
-            let mut round = warm_up_load(measured, left.min(WARM_UP_ROUND), topic)?;
+        let (time, mut steps) = (self.broker_warm_up(), 0);
+        warm_up::in_steps(&self.broker.name, time, time, |duration| {
+            steps += 1;
+            let mut round = warm_up_load(measured, duration, format!("ringlog-warm-up-{steps}"))?;
             (round.plan.brokers, round.plan.access) = (self.brokers.clone(), self.access.clone());
             round.plan.threads = measured.plan.threads;
             let outcome = self.role.drive(&self.args, &round, &self.stop, &AtomicBool::new(false), &mut drop);
@@ -253,8 +248,8 @@ impl BenchSession {
             );
             outcome?.failure.map_or(Ok(()), Err)?;
             target.delete_topics(&round.plan)?;
-            left = left.saturating_sub(WARM_UP_ROUND);
-        }
+            Ok(true)
+        })?;
         Ok(())
     }
 

@@ -7,12 +7,15 @@ use clap::{Args, Command, FromArgMatches};
 use client::security::secrets::redacted;
 
 use super::BenchArgs;
+use super::experiment::{Parameter, core_count};
 use super::load_options::{LoadOptions, PACES};
 use super::quantity::SettingArg;
 use crate::exit::UsageError;
 
 /// The name of a side that overrides nothing.
 const PLAIN: &str = "default";
+
+const CORES: &str = "server.cores=";
 
 /// Callbacks that validate settings for this binary's broker, without starting it.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +35,7 @@ pub(super) struct SideOverrides {
     load: Vec<(String, String)>,
     topic: Vec<SettingArg>,
     broker: Vec<String>,
+    core_count: Option<usize>,
     binary: Option<PathBuf>,
     brokers: Vec<String>,
     broker_name: Option<String>,
@@ -67,16 +71,17 @@ impl SideOverrides {
     }
 
     fn set(&mut self, name: &str, value: &str, word: &str, known: BrokerSettingChecks) -> anyhow::Result<()> {
-        if is_knob(name) {
-            self.load.push((name.to_string(), value.to_string()));
-        } else if name == "broker-name" {
-            self.broker_name = Some(value.to_string());
-        } else if name == "command-config" {
-            self.command_config = Some(PathBuf::from(value));
-        } else if (known.is_of_topics)(name) {
-            self.topic.push(word.parse().map_err(|why: String| UsageError::new(why))?);
-        } else {
-            self.broker.push(word.to_string());
+        match (name, Parameter::named(name, known.is_of_topics)) {
+            ("broker-name", _) => self.broker_name = Some(value.to_string()),
+            ("command-config", _) => self.command_config = Some(PathBuf::from(value)),
+            ("broker-cores", _) => self.broker.push(format!("{CORES}{value}")),
+            (_, Parameter::LoadOption) => self.load.push((name.to_string(), value.to_string())),
+            (_, Parameter::TopicSetting) => {
+                self.topic.push(word.parse().map_err(|why: String| UsageError::new(why))?)
+            }
+            (_, Parameter::BrokerSetting) => self.broker.push(word.to_string()),
+            (_, Parameter::Cores) => self.core_count = Some(core_count(value)?),
+            (_, Parameter::Binary) => self.binary = Some(std::path::absolute(value)?),
         }
         Ok(())
     }
@@ -110,6 +115,7 @@ impl SideOverrides {
         args.knobs.topic_config.extend(self.topic.iter().cloned());
         args.set.extend(self.broker.iter().cloned());
         self.select_brokers(&mut args)?;
+        self.select_cores(&mut args)?;
         if !args.brokers.is_empty() && (!self.broker.is_empty() || args.broker_binary.is_some()) {
             let what = self.broker.first().map_or_else(
                 || "a binary".to_string(),
@@ -129,21 +135,38 @@ impl SideOverrides {
         Ok(args)
     }
 
+    fn select_cores(&self, args: &mut BenchArgs) -> Result<(), UsageError> {
+        let has_list = self.broker.iter().any(|set| set.starts_with(CORES));
+        let starts_ringlog = args.brokers.is_empty() && !args.null && args.starts_ringlog();
+        if (has_list || self.core_count.is_some()) && !starts_ringlog {
+            return Err(UsageError::new("cores apply only to Ringlog brokers that the benchmark starts"));
+        }
+
+        match self.core_count {
+            Some(_) if args.set.iter().any(|set| set.starts_with(CORES)) => {
+                return Err(UsageError::new("cores and server.cores both select CPUs; use only one of them"));
+            }
+            Some(count) if args.is_local() => args.core_count = Some(count),
+            Some(count) => args.set.push(format!("{CORES}0-{}", count - 1)),
+            None if has_list => args.broker_cores = None,
+            None => {}
+        }
+        Ok(())
+    }
+
     fn select_brokers(&self, args: &mut BenchArgs) -> Result<(), UsageError> {
         if !self.brokers.is_empty() {
             args.brokers.clone_from(&self.brokers);
             // These options describe the other side's brokers.
             args.ssh.broker_hosts.clear();
             args.monitor_hosts.clear();
+            args.broker_warmup = None;
             (args.ssh.remote_dir, args.ssh.broker_port) = (None, None);
         }
         if (self.broker_name.is_some() || self.command_config.is_some()) && args.brokers.is_empty() {
             return Err(UsageError::new(
                 "broker-name and command-config apply to a running broker; add its HOST:PORT to the same side",
             ));
-        }
-        if self.binary.is_some() && !args.ssh.broker_hosts.is_empty() {
-            return Err(UsageError::new("a binary applies only to local brokers; drop --broker-hosts"));
         }
         if self.command_config.is_some() {
             // The other side's credentials must not be sent to these brokers.
@@ -158,13 +181,6 @@ impl SideOverrides {
 
 fn knobs_command() -> Command {
     LoadOptions::augment_args(Command::new("side").no_binary_name(false))
-}
-
-fn is_knob(name: &str) -> bool {
-    let named = |arg: &clap::Arg| {
-        arg.get_long() == Some(name) || arg.get_all_aliases().unwrap_or_default().contains(&name)
-    };
-    knobs_command().get_arguments().any(named)
 }
 
 fn is_address(word: &str) -> bool {

@@ -146,6 +146,20 @@ impl BrokerDefinition {
         Ok(peer)
     }
 
+    /// Makes Ringlog's definition run `binary`, if given, which is then copied to the hosts like any other package.
+    pub(crate) fn with_binary(mut self, binary: Option<&Path>) -> anyhow::Result<BrokerDefinition> {
+        let Some(binary) = binary.map(std::path::absolute).transpose()? else { return Ok(self) };
+        let version = crate::bench::child::version_of(&binary).map_err(UsageError::because)?;
+        let path = binary.display().to_string();
+
+        self.version = version.replacen("ringlog ", "", 1);
+        self.name = format!("ringlog-{:08x}", crc32c::crc32c(path.as_bytes()));
+        self.start.command.iter_mut().for_each(|word| *word = word.replace("{ringlog}", "{home}/ringlog"));
+        let proof = "ringlog".to_owned();
+        self.fetch = Some(DownloadSpec { program: Some(path), needs: Vec::new(), steps: Vec::new(), proof });
+        Ok(self)
+    }
+
     /// Returns the program in `PATH` that replaces the download.
     pub(super) fn installed_program(&self) -> Option<PathBuf> {
         find_program(self.fetch.as_ref()?.program.as_ref()?)

@@ -160,7 +160,7 @@ impl Deployment {
         self.check(package, spec.nodes, &spec.settings)?;
         let placements = match &self.ssh {
             None => self.local_placements(package, spec)?,
-            Some((options, hosts)) => self.ssh_placements(package, spec.nodes, options, hosts),
+            Some((options, hosts)) => self.ssh_placements(package, spec, options, hosts),
         };
         let connect = |index: usize| {
             let Some((options, hosts)) = &self.ssh else { return AgentConnection::local() };
@@ -221,19 +221,19 @@ impl Deployment {
     fn ssh_placements(
         &self,
         package: &BrokerPackage,
-        nodes: usize,
+        spec: &ClusterSpec,
         options: &HostOptions,
         hosts: &PreparedHosts,
     ) -> Vec<BrokerPlacement> {
-        let disks = &self.disks[..nodes];
+        let disks = &self.disks[..spec.nodes];
         let placements = hosts.brokers.iter().zip(disks).map(|(host, DataDisk { dir, facts, .. })| {
             let sharing = disks.iter().filter(|other| other.facts.boot_id == facts.boot_id).count();
             BrokerPlacement {
                 destination: Some(host.destination.clone()),
                 address: host.address.clone(),
                 ports: (0..PORTS_PER_BROKER).map(|offset| options.first_port + offset).collect(),
-                cores: None,
                 host_cpus: facts.cpus,
+                cores: spec.cores.clone(),
                 memory_bytes: facts.memory_bytes.min(facts.machine.memory_bytes / sharing as u64),
                 data_dir: dir.clone(),
                 home: host.homes.get(&package.definition.name).cloned().unwrap_or_default(),

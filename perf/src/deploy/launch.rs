@@ -45,7 +45,7 @@ const RESERVED_SETTINGS: [&str; 11] = [
 #[derive(Debug, Clone)]
 pub(crate) struct ClusterSpec {
     pub(crate) nodes: usize,
-    /// The CPUs to divide among local brokers. `None`, and any broker on an SSH host, uses all CPUs.
+    /// The CPUs to divide among local brokers, or to use on each SSH host. `None` uses all CPUs.
     pub(crate) cores: Option<String>,
     /// Broker settings as `NAME=VALUE`.
     pub(crate) settings: Vec<String>,

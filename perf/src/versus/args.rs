@@ -6,7 +6,7 @@ use client::address::broker_address;
 use client::security::secrets::redacted;
 
 use crate::bench::quantity::{DurationArg, SettingArg};
-use crate::bench::shell_quoted;
+use crate::bench::{Variation, shell_quoted};
 use crate::ssh::{HostArgs, MonitoredHost};
 use crate::{default_dirs, topology};
 
@@ -36,6 +36,10 @@ pub struct VersusArgs {
     /// Records per second, instead of the workload's rate; 0 sends as fast as the broker responds
     #[arg(long, value_name = "N")]
     pub rate: Option<String>,
+    /// Repeat each scenario for each value of a load option, a topic or broker setting, `cores` or Ringlog's `binary`;
+    /// our:NAME or their:NAME varies a broker setting of one system
+    #[arg(long, value_name = "NAME=V1,V2,…")]
+    pub vary: Option<Variation>,
     /// Run one scenario, in about ten minutes; the default for brokers on this machine
     #[arg(long, conflicts_with_all = ["full", "row"])]
     pub quick: bool,
@@ -63,7 +67,7 @@ pub struct VersusArgs {
     /// Warm-up at the start of each run [default: that of --workload, otherwise until the results are stable]
     #[arg(long, value_name = "TIME")]
     pub warmup: Option<DurationArg>,
-    /// Warm-up of the other broker after each start [default: from its definition; 2m to 4m for Kafka]
+    /// Warm-up of each system after each start [default: 2m to 4m for Kafka; one run of up to 30s for Ringlog]
     #[arg(long, value_name = "TIME")]
     pub broker_warmup: Option<DurationArg>,
     /// Setting for Ringlog's brokers; may be repeated
@@ -165,6 +169,7 @@ impl VersusArgs {
             ("--workload", self.workloads()),
             ("--driver", texts(&self.driver)),
             ("--row", row.map_or_else(|| self.row.clone(), |row| texts([row]))),
+            ("--vary", texts(&self.vary)),
             ("--rate", texts(&self.rate)),
             ("--duration", texts(self.duration)),
             ("--warmup", texts(self.warmup)),

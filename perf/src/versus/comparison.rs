@@ -8,9 +8,10 @@ use anyhow::{Context, ensure};
 use super::args::VersusArgs;
 use super::document::Side;
 use super::loads::{self, BrokerLoad, ResolvedRow, RowResolver};
-use super::suite::Suite;
+use super::suite::{Row, Suite};
 use super::system::{self, Systems};
 use super::workload_rows;
+use crate::bench::experiment::Parameter;
 use crate::exit::UsageError;
 
 /// A validated comparison.
@@ -27,16 +28,20 @@ pub(super) struct ComparisonPlan {
 
 impl ComparisonPlan {
     /// Reads and checks the files that `args` selects in the directory `lab`.
-    pub(super) fn read(args: VersusArgs, lab: &Path) -> anyhow::Result<ComparisonPlan> {
+    pub(super) fn read(
+        args: VersusArgs,
+        lab: &Path,
+        is_topic_setting: fn(&str) -> bool,
+    ) -> anyhow::Result<ComparisonPlan> {
         let suite = Suite::read_with(lab, args.suite.as_deref()).map_err(UsageError::because)?;
         let systems = system::read(&args, &lab.join("peers"))?;
         let mut plan =
             ComparisonPlan { args, suite, systems, rows: Vec::new(), workloads: lab.join("workloads") };
-        plan.resolve_rows().map_err(UsageError::because)?;
+        plan.resolve_rows(is_topic_setting).map_err(UsageError::because)?;
         Ok(plan)
     }
 
-    fn resolve_rows(&mut self) -> anyhow::Result<()> {
+    fn resolve_rows(&mut self, is_topic_setting: fn(&str) -> bool) -> anyhow::Result<()> {
         let ComparisonPlan { args, suite, systems, rows, workloads } = self;
         loads::check_load_flags(&args.load_flags)?;
         let named = args.workloads();
@@ -45,13 +50,35 @@ impl ComparisonPlan {
         }
         let all = args.full || (!args.uses_lab_rows() && !args.quick && args.row.is_empty());
         let resolver = RowResolver { args, suite, systems, workloads };
-        for row in suite.rows(all, &args.row)? {
-            let mut resolved = resolver.resolve(row).with_context(|| format!("row {}", row.name))?;
-            if row.is_user_workload {
-                resolved.row.figures = workload_rows::figures(&resolved.ours.plan);
+        let values = args.vary.as_ref().map_or(vec![None], |vary| {
+            let parameter = Parameter::named(&vary.name, is_topic_setting);
+            vary.values.iter().map(|value| Some((parameter, vary.name.clone(), value.clone()))).collect()
+        });
+
+        for base in suite.rows(all, &args.row)? {
+            for varied in &values {
+                let mut row =
+                    Row { varied: varied.clone(), derived_from: Some(base.name.clone()), ..base.clone() };
+                if let Some(messages) = resolver.typed_flush_messages(&row)?.filter(|_| row.is_user_workload)
+                {
+                    workload_rows::set_durability(&mut row, messages == "1");
+                }
+                workload_rows::name_after_value(&mut row);
+
+                let mut resolved = resolver.resolve(&row).with_context(|| format!("row {}", row.name))?;
+                if row.is_user_workload {
+                    resolved.row.figures = workload_rows::figures(&resolved.ours.plan);
+                }
+                // A workload's two rows become the same if the command line sets their durability.
+                if rows.iter().all(|other| other.row.name != row.name) {
+                    rows.push(resolved);
+                }
             }
-            rows.push(resolved);
         }
+
+        let derived =
+            rows.iter().map(|it| &it.row).filter(|row| row.derived_from.as_ref() != Some(&row.name));
+        suite.row.extend(derived.cloned());
         ensure!(!rows.is_empty(), "no row is selected; use --row, --full or --workload");
         Ok(())
     }
@@ -83,7 +110,9 @@ impl ComparisonPlan {
     /// Plans the words that follow `ringlog bench versus`, with the built-in lab.
     #[cfg(test)]
     pub(super) fn parse(line: &str) -> anyhow::Result<ComparisonPlan> {
-        ComparisonPlan::read(VersusArgs::parse(line), Path::new(env!("CARGO_MANIFEST_DIR")))
+        ComparisonPlan::read(VersusArgs::parse(line), Path::new(env!("CARGO_MANIFEST_DIR")), |name| {
+            name == "segment.ms"
+        })
     }
 }
 
@@ -138,7 +167,7 @@ mod tests {
         for plan in [
             with_file("kafka --workload", "[broker-config]\n'log.flush.interval.messages' = 1000"),
             with_file("kafka --workload", "[broker-config]\n'log.flush.interval.messages' = 1"),
-            ComparisonPlan::parse("kafka --row depth1-flushed -- --promise relaxed"),
+            ComparisonPlan::parse("kafka --workload typical -- --promise relaxed"),
         ] {
             for load in plan.unwrap().loads() {
                 let flushes = topic_setting(load, "flush.messages").map(|messages| messages == "1");
@@ -173,6 +202,29 @@ mod tests {
     }
 
     #[test]
+    fn a_relaxed_promise_gives_one_row_in_which_neither_system_flushes() {
+        let plan = ComparisonPlan::parse("kafka --workload typical -- --promise relaxed").unwrap();
+        assert_eq!(plan.rows[0].row.name, "typical-relaxed");
+        assert_eq!(plan.loads().map(|load| load.document.flushed).collect::<Vec<_>>(), [false, false]);
+    }
+
+    #[test]
+    fn each_kind_of_varied_parameter_reaches_its_systems() {
+        let values = |vary: &str, read: fn(&BrokerLoad) -> String| {
+            let plan = ComparisonPlan::parse(&format!("kafka --row depth1 --broker-cores 4-7 --vary {vary}"))
+                .unwrap();
+            plan.loads().map(read).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(values("partitions=2,3", |load| load.plan.total_partitions().to_string()), "2 2 3 3");
+        assert_eq!(
+            values("segment.ms=8,9", |load| topic_setting(load, "segment.ms").unwrap().to_owned()),
+            "8 8 9 9"
+        );
+        assert_eq!(values("their:a=1,2", |load| load.cluster.settings.concat()), " a=1  a=2");
+        assert_eq!(values("cores=1,2", |load| load.cluster.cores.clone().unwrap()), "4 4 4,5 4,5");
+    }
+
+    #[test]
     fn several_client_hosts_get_a_fixed_warm_up() {
         let plan = with_file("kafka --broker-hosts a --hosts d,e --workload", "rate = 5").unwrap();
         assert!(plan.loads().all(|load| load.plan.warm_rule.is_none() && load.plan.warm_up.as_secs() == 10));
@@ -186,6 +238,9 @@ mod tests {
             ("--hosts d", "add --broker-hosts"),
             ("--broker-hosts a --hosts d,e --workload fetch-hot", "run on one host"),
             ("--rate fast", "records per second"),
+            ("--row depth1-flushed -- --promise relaxed", "use --workload"),
+            ("--vary cores=1,2", "--broker-cores"),
+            ("--vary partitions=1,many", "many"),
             ("-- --out x", "only load options"),
             ("-- --replication-factor 3", "needs 3 brokers"),
             ("-- --existing-topic", "its own topics"),

@@ -212,6 +212,9 @@ pub struct RowDocument {
     pub title: String,
     /// A description of the scenario.
     pub about: String,
+    /// The parameter of `--vary`, and its value in this row.
+    #[serde(default)]
+    pub varied: Option<(String, String)>,
     /// The command line that reproduces this row.
     pub command: String,
     /// Ringlog's side of the row.

@@ -67,7 +67,10 @@ fn start_seconds(load: &BrokerLoad, systems: &Systems) -> f64 {
     match load.cluster.kind {
         _ if system.existing.is_some() => 0.0,
         Kind::Footprint => START_S + super::footprint::IDLE.as_secs_f64(),
-        Kind::Load => START_S + system.definition.warm.at_least.map_or(0.0, |time| time.0.as_secs_f64()),
+        Kind::Load => {
+            let rehearsal = system.rehearsal(load.plan.duration);
+            START_S + system.definition.warm.at_least.map_or(rehearsal, |time| time.0).as_secs_f64()
+        }
     }
 }
 
@@ -101,13 +104,13 @@ mod tests {
     }
 
     #[test]
-    fn every_start_of_the_peer_adds_its_warm_up() {
+    fn every_start_adds_its_warm_up() {
         let plan = ComparisonPlan::parse("kafka --workload typical --pairs 3 --broker-warmup 100s").unwrap();
         let runs = schedule::runs(&plan, |_, _, _| false);
         let mut estimator = TimeEstimator::default();
         assert_eq!(
             estimator.seconds(&runs, &plan.systems, false),
-            9.0 * (35.0 + OVERHEAD_S) + 4.0 * START_S + 200.0
+            9.0 * (35.0 + OVERHEAD_S) + 4.0 * START_S + 400.0
         );
         assert_eq!(estimator.seconds(&runs[8..], &plan.systems, true), 35.0 + OVERHEAD_S);
 

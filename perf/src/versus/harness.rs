@@ -20,6 +20,7 @@ use super::slot::{BenchProcess, check_interrupt};
 use super::suite::Kind;
 use super::{flags, footprint, warm_up};
 use crate::bench::disk;
+use crate::bench::experiment::warm_up::in_steps;
 use crate::certificate::Certificate;
 use crate::deploy::disk_idle::DiskIdleWait;
 use crate::deploy::{BrokerPackage, ClusterSpec, Deployment, RunningCluster};
@@ -52,7 +53,8 @@ pub(super) struct Harness<'a> {
     active: Option<ActiveSystem>,
     /// `None` if both sides are existing clusters.
     deployment: Option<Deployment>,
-    packages: BTreeMap<Side, BrokerPackage>,
+    /// The package of each system, and of each binary in `--vary`.
+    packages: BTreeMap<(Side, Option<PathBuf>), BrokerPackage>,
     certificate: Option<Arc<Certificate>>,
     /// The latest start of each system.
     pub(super) brokers: BTreeMap<Side, BrokerDocument>,
@@ -72,9 +74,11 @@ impl<'a> Harness<'a> {
             disk::check(&args.data, bytes)?;
         }
         let mut packages = BTreeMap::new();
-        for (side, system) in plan.systems.iter().filter(|(_, system)| system.existing.is_none()) {
-            packages
-                .insert(*side, BrokerPackage::fetch(system.definition.clone(), &args.data.join("peers"))?);
+        let builds: BTreeSet<_> =
+            plan.loads().map(|load| (load.cluster.system, load.cluster.binary.clone())).collect();
+        for (side, binary) in builds.into_iter().filter(|(side, _)| plan.systems[side].existing.is_none()) {
+            let definition = plan.systems[&side].definition.clone().with_binary(binary.as_deref())?;
+            packages.insert((side, binary), BrokerPackage::fetch(definition, &args.data.join("peers"))?);
         }
         let deployment = if args.has_local_brokers() {
             Some(Deployment::local(&args.data.join("versus"))?)
@@ -85,7 +89,9 @@ impl<'a> Harness<'a> {
             None
         };
         for key in plan.loads().map(|load| &load.cluster).collect::<BTreeSet<_>>() {
-            if let Some((deployment, package)) = deployment.as_ref().zip(packages.get(&key.system)) {
+            if let Some((deployment, package)) =
+                deployment.as_ref().zip(packages.get(&(key.system, key.binary.clone())))
+            {
                 deployment.check(package, key.nodes, &key.settings)?;
 
                 // Journals outlive topics, and a cluster runs each load twice. A load of unknown size fills them.
@@ -179,10 +185,12 @@ impl<'a> Harness<'a> {
         let system = &self.plan.systems[&key.system];
         let loads: Vec<&BrokerLoad> = runs.iter().map(|run| run.load).collect();
         let mut cluster = None;
-        if let Some((deployment, package)) = self.deployment.as_ref().zip(self.packages.get(&key.system)) {
+        if let Some((deployment, package)) =
+            self.deployment.as_ref().zip(self.packages.get(&(key.system, key.binary.clone())))
+        {
             let spec = ClusterSpec {
                 nodes: key.nodes,
-                cores: self.broker_cores(is_pinned),
+                cores: self.broker_cores(runs[0].load, is_pinned),
                 settings: key.settings.clone(),
                 certificate: self.certificate.clone().filter(|_| loads.iter().any(|load| load.tls)),
                 log_prefix: self.out.join(key.system.word()),
@@ -231,7 +239,7 @@ impl<'a> Harness<'a> {
                 .run(&self.out.join(format!("warm/{}-{step:02}", side.word())))
         };
         let mut spent = Duration::ZERO;
-        for load in warm_up::rehearsals(loads, at_least) {
+        for load in warm_up::rehearsals(loads, plan.systems[&side].rehearsal(loads[0].plan.duration)) {
             eprintln!("warm    {}: {}, {}", document.title, load.document.workload, load.document.mode);
             // A load that the broker cannot run fails its own row, not the whole comparison.
             if let Err(error) = run(&load) {
@@ -240,22 +248,19 @@ impl<'a> Harness<'a> {
             }
             spent += load.plan.duration;
         }
-        while spent < at_least || (!document.warm_agreed && spent < at_most) {
-            let left = if spent < at_least { at_least - spent } else { at_most - spent };
-            // Steps of equal length have comparable throughput.
-            let steps = left.div_duration_f64(warm_up::STEP_MAX).ceil();
-            let (duration, began) = (left.div_f64(steps).max(warm_up::STEP_MIN), Instant::now());
+
+        let (at_least, at_most) = (at_least.saturating_sub(spent), at_most.saturating_sub(spent));
+        spent += in_steps(&document.title, at_least, at_most, |duration| {
             let report = run(&warm_up::saturating(plan, loads, duration))?;
-            // A fast broker reaches the byte limit early.
-            spent += duration.min(began.elapsed());
             let mb_per_s = report["throughput"]["mb_per_s"].as_f64().unwrap_or(0.0);
             let rate = units::significant(mb_per_s);
-            eprintln!("warm    {}: {rate} MB/s after {:.0} s", document.title, spent.as_secs_f64());
+            eprintln!("warm    {}: {rate} MB/s", document.title);
             let agrees =
                 |before: &f64| (before - mb_per_s).abs() <= plan.suite.rule.tolerance * before.max(mb_per_s);
             document.warm_agreed = document.warm_runs_mb_per_s.last().is_some_and(agrees);
             document.warm_runs_mb_per_s.push(mb_per_s);
-        }
+            Ok(document.warm_agreed)
+        })?;
         document.warm_s = spent.as_secs_f64();
         if let Some(caveat) = document.warm_up_caveat() {
             eprintln!("note    {caveat}");
@@ -291,11 +296,11 @@ impl<'a> Harness<'a> {
         Ok((Some(quiet), fitting.min(load.plan.bytes_max)))
     }
 
-    /// Returns the CPUs of local brokers.
-    fn broker_cores(&self, is_pinned: bool) -> Option<String> {
+    /// Returns the CPUs of the brokers, or `None` if they have their hosts to themselves.
+    fn broker_cores(&self, measured: &BrokerLoad, is_pinned: bool) -> Option<String> {
         let args = &self.plan.args;
-        args.has_local_brokers()
-            .then(|| if is_pinned { args.broker_cores.clone() } else { load::cpus::all_cpus() })
+        let local = || if is_pinned { args.broker_cores.clone() } else { load::cpus::all_cpus() };
+        measured.cluster.cores.clone().filter(|_| is_pinned).or_else(|| args.has_local_brokers().then(local))
     }
 
     fn process<'b>(
@@ -345,7 +350,9 @@ impl<'a> Harness<'a> {
             all.push(format!("--brokers={}", addresses.join(",")));
             all.extend(cluster.local_pids().iter().map(|pid| format!("--broker-pid={pid}")));
             all.extend(cluster.admin_overrides().iter().map(|admin| format!("--broker-admin={admin}")));
-            all.extend(self.broker_cores(active.is_pinned).map(|cores| format!("--broker-cores={cores}")));
+            let cores =
+                self.broker_cores(load, active.is_pinned).filter(|_| self.plan.args.has_local_brokers());
+            all.extend(cores.map(|cores| format!("--broker-cores={cores}")));
             let certificate = self.certificate.as_ref().filter(|_| load.tls);
             all.extend(certificate.map(|certificate| format!("--command-property={}", certificate.trust())));
             monitored = cluster.monitored_hosts();

@@ -13,11 +13,13 @@ use super::document::{Side, SideDocument};
 use super::flags;
 use super::suite::{Kind, Row, Suite};
 use super::system::Systems;
+use crate::bench::experiment::{Parameter, core_count, first_cpus};
 use crate::bench::load_options::LoadOptions;
 use crate::bench::quantity::{DurationArg, SettingArg};
 use crate::bench::resolve::settle;
 use crate::bench::{Bench, BenchArgs, disk, omb, workload};
 use crate::deploy::Mode;
+use crate::topology::parse_cpus;
 
 /// Default measurement duration of a suite's rows.
 const DURATION: DurationArg = DurationArg(Duration::from_secs(10));
@@ -36,6 +38,9 @@ pub(super) struct ClusterKey {
     pub(super) kind: Kind,
     pub(super) nodes: usize,
     pub(super) settings: Vec<String>,
+    /// The CPUs and the Ringlog binary that `--vary` selects.
+    pub(super) cores: Option<String>,
+    pub(super) binary: Option<PathBuf>,
 }
 
 /// One load on one system.
@@ -176,15 +181,34 @@ impl RowResolver<'_> {
         // Neither the load nor the brokers' defaults may contradict the row's durability mode.
         let sets_flush = topic_setting(&asked.plan, "flush.messages")
             .is_some_and(|messages| row.is_user_workload || (messages == "1") != mode.flushed);
-        if sets_flush {
+        let typed_flush = self.typed_flush_messages(row)?;
+        ensure!(
+            typed_flush.as_deref().is_none_or(|messages| (messages == "1") == mode.flushed),
+            "this row sets its own durability; use --workload to choose another"
+        );
+        if sets_flush && typed_flush.is_none() {
             notes.push(format!("workload {name}: its durability is ignored, because each row sets its own"));
         }
         let settings = self.settings(row, side, &file, &mut notes);
+        let mut cluster = ClusterKey {
+            system: side,
+            kind: row.kind,
+            nodes: brokers(side),
+            settings,
+            cores: None,
+            binary: None,
+        };
+        let variant = self.vary_cluster(row, &mut cluster)?;
+        let settings = cluster.settings.clone();
         let has_own_defaults =
             system.existing.is_some() || settings.iter().any(|setting| setting.contains("log.flush."));
         if sets_flush || (mode.topic.is_empty() && has_own_defaults) {
             flags = flags::without(&flags, &["promise", "relaxed"]);
-            flags.extend(texts(["--promise", if mode.flushed { "durable" } else { "relaxed" }]));
+            flags.extend(match typed_flush {
+                _ if mode.flushed => texts(["--promise", "durable"]),
+                Some(messages) => vec![format!("--relaxed={messages}")],
+                None => texts(["--promise", "relaxed"]),
+            });
         }
         let knobs = LoadOptions { prefer_idempotence: true, ..parse(&flags)?.knobs };
         let plan = settle(&knobs, &file, "ringlog-bench".to_string()).plan;
@@ -206,7 +230,7 @@ impl RowResolver<'_> {
         let checksum = crc32c::crc32c(format!("{file:?}").as_bytes());
         Ok(BrokerLoad {
             identity: format!(
-                "{} {}, {}, {:?}, {} nodes, workload {checksum:08x} {} {}",
+                "{} {}, {}, {:?}, {} nodes, workload {checksum:08x} {} {}{variant}",
                 side.word(),
                 document.broker,
                 mode.name,
@@ -216,7 +240,7 @@ impl RowResolver<'_> {
                 document.settings.join(" ")
             ),
             fills_disk: !(row.is_user_workload && disk::limits_retention(&plan, &settings)),
-            cluster: ClusterKey { system: side, kind: row.kind, nodes: brokers(side), settings },
+            cluster,
             tls: options.knobs.tls.or(file.tls) == Some(true),
             warm: row.warm,
             document,
@@ -225,6 +249,65 @@ impl RowResolver<'_> {
             plan,
             notes,
         })
+    }
+
+    /// Applies the row's value of `--vary` to a cluster. Returns what that adds to a load's identity besides settings.
+    fn vary_cluster(&self, row: &Row, cluster: &mut ClusterKey) -> anyhow::Result<String> {
+        let Some((parameter, name, value)) = &row.varied else { return Ok(String::new()) };
+        let (system, is_ours) = (&self.systems[&cluster.system], cluster.system == Side::Ours);
+        let (own, other) = if is_ours { ("our:", "their:") } else { ("their:", "our:") };
+        let mut set = |name: &str, value: &str| {
+            cluster.settings.retain(|setting| setting.split('=').next() != Some(name));
+            cluster.settings.push(format!("{name}={value}"));
+        };
+
+        let identity = match parameter {
+            Parameter::BrokerSetting if !name.starts_with(other) => {
+                set(name.trim_start_matches(own), value);
+                String::new()
+            }
+            Parameter::Cores => {
+                let (count, is_local) = (core_count(value)?, self.args.has_local_brokers());
+                let list = if is_local {
+                    first_cpus(&parse_cpus(&self.args.broker_cores), count.saturating_mul(cluster.nodes))?
+                } else {
+                    format!("0-{}", count - 1)
+                };
+                // By default, Ringlog would leave one of these CPUs unused.
+                if system.definition.name.starts_with("ringlog") {
+                    set("server.cores", if is_local { "all" } else { &list });
+                }
+                format!(" on CPU {}", cluster.cores.insert(list))
+            }
+            Parameter::Binary if is_ours => {
+                let size = std::fs::metadata(value).with_context(|| format!("cannot read {value}"))?.len();
+                cluster.binary = Some(PathBuf::from(value));
+                format!(" from {value}, {size} bytes")
+            }
+            _ => return Ok(String::new()),
+        };
+        ensure!(
+            system.existing.is_none(),
+            "{name} cannot be varied on the existing cluster {}",
+            system.title()
+        );
+        Ok(identity)
+    }
+
+    /// Returns the load options after `--`, with the row's value of `--vary`.
+    fn typed_flags(&self, row: &Row) -> Vec<String> {
+        let varied = match &row.varied {
+            Some((Parameter::LoadOption, name, value)) => Some(format!("--{name}={value}")),
+            Some((Parameter::TopicSetting, name, value)) => Some(format!("--topic-config={name}={value}")),
+            _ => None,
+        };
+        flags::merged(&self.args.load_flags, varied.as_slice())
+    }
+
+    /// Returns the `flush.messages` that the command line asks for, as with `--promise`.
+    pub(super) fn typed_flush_messages(&self, row: &Row) -> anyhow::Result<Option<String>> {
+        let plan = settle(&parse(&self.typed_flags(row))?.knobs, &LoadOptions::default(), String::new()).plan;
+        Ok(topic_setting(&plan, "flush.messages").map(str::to_owned))
     }
 
     /// Looks for a workload among the user's files and then in the lab. Otherwise, it must be built in.
@@ -247,7 +330,8 @@ impl RowResolver<'_> {
         ];
         let options =
             texts(options.into_iter().filter_map(|(flag, value)| Some([flag.to_string(), value?])).flatten());
-        let layers = [row_flags, &options, &args.load_flags];
+        let typed = self.typed_flags(row);
+        let layers = [row_flags, &options, &typed];
         let all = layers.iter().fold(self.suite.rule.flags.clone(), |all, layer| flags::merged(&all, layer));
         // This machine's hardware limits say nothing about brokers on other hosts.
         if args.is_all_local() { all } else { flags::without(&all, &["floors", "share-of-limit"]) }

@@ -15,6 +15,7 @@ use super::outcome::{FAILED, RunOutcome};
 use super::resume::RecordedInputs;
 use super::schedule::{ScheduledRun, UNPINNED};
 use super::{figures, goals, table};
+use crate::bench::experiment;
 use crate::exit::UsageError;
 use crate::report::data::MachineFingerprint;
 use crate::report::{folder, identity, page};
@@ -147,7 +148,7 @@ impl<'a> ComparisonResults<'a> {
         });
         let row = &mut rows[index];
         change(row);
-        row.command = plan.args.command_line(Some(&spec.name));
+        row.command = plan.args.command_line(Some(spec.derived_from.as_deref().unwrap_or(&spec.name)));
         row.seconds = row.slots.iter().map(|slot| slot.time.seconds()).sum();
         row.results = match row.not_measured {
             Some(_) => Vec::new(),
@@ -160,7 +161,7 @@ impl<'a> ComparisonResults<'a> {
     }
 
     /// Writes every row, `versus.json`, the page and the table.
-    pub(super) fn save(&mut self) -> anyhow::Result<()> {
+    pub(super) fn save(&mut self, is_running: bool) -> anyhow::Result<()> {
         let (suite, out, report) = (&self.plan.suite, self.out, &mut self.report);
         self.inputs.save()?;
         report.rows.sort_by_key(|row| suite.row.iter().position(|known| known.name == row.name));
@@ -172,8 +173,7 @@ impl<'a> ComparisonResults<'a> {
             report.started_unix_ms = report.started_unix_ms.min(row.started_unix_ms);
         }
         document::write(&out.join("versus.json"), report)?;
-        folder::write_atomically(&out.join("index.html"), page::versus(report, out))
-            .context("cannot write the page")?;
+        experiment::write_page(out, page::versus(report, out), is_running)?;
         folder::write_atomically(&out.join("table.md"), table::markdown(report))
             .context("cannot write the table")
     }
@@ -210,6 +210,7 @@ fn empty_row(ResolvedRow { row, ours, theirs }: &ResolvedRow) -> RowDocument {
         name: row.name.clone(),
         title: row.title.clone(),
         about: row.about.clone(),
+        varied: row.varied.clone().map(|(_, name, value)| (name, value)),
         command: String::new(),
         ours: ours.document.clone(),
         theirs: theirs.as_ref().ok().map(|load| load.document.clone()),
@@ -257,7 +258,7 @@ mod tests {
             time: Default::default(),
         };
         results.add(&left(&results)[0], &failure, &BTreeMap::new());
-        results.save().unwrap();
+        results.save(false).unwrap();
         assert_eq!((left(&results).len(), left(&open()).len()), (0, 4));
     }
 }

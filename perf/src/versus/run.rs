@@ -18,7 +18,8 @@ use super::schedule::{self, ScheduledRun};
 use super::slot::check_interrupt;
 use super::suite::Kind;
 use super::{flags, table};
-use crate::bench::{Bench, builtin, generator_ceiling};
+use crate::bench::{Bench, BrokerSettingChecks, builtin, experiment, generator_ceiling};
+use crate::compare::runs::{RunSet, side_of};
 use crate::exit;
 use crate::report::{calendar, folder, machine, units};
 use crate::ssh::shell::quoted;
@@ -27,8 +28,8 @@ use crate::ssh::shell::quoted;
 ///
 /// # Errors
 /// If the comparison cannot start or a broker cannot run. Runs that have already finished are kept.
-pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
-    let plan = ComparisonPlan::read(args.clone(), &builtin::lab(args.lab.as_ref())?)?;
+pub fn run(args: &VersusArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> {
+    let plan = ComparisonPlan::read(args.clone(), &builtin::lab(args.lab.as_ref())?, known.is_of_topics)?;
     std::fs::create_dir_all(&args.data).with_context(|| format!("cannot create {}", args.data.display()))?;
     let machine = machine::fingerprint(&args.data);
     let run_id = calendar::run_id(now_unix_ms(), &machine.hardware_id);
@@ -40,8 +41,12 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
     let is_pending = |name: &str| runs.iter().flat_map(|run| &run.rows).any(|(it, _)| it.row.name == name);
     results.report.rows.iter().filter(|row| !is_pending(&row.name)).for_each(table::print);
     let stop = crate::stop::on_signal_or_hangup()?;
-    let measured = if runs.is_empty() { results.save() } else { measure(&plan, &mut results, &out, &stop) };
+    let mut measured = if runs.is_empty() { Ok(()) } else { measure(&plan, &mut results, &out, &stop) };
+    if runs.is_empty() || remaining(&plan, &results).len() < runs.len() {
+        measured = measured.and(results.save(false));
+    }
     if out.join("versus.json").exists() {
+        print_limits(&results.report, &out);
         println!("report  {}", out.join("index.html").display());
         println!("table   {}", out.join("table.md").display());
     }
@@ -99,7 +104,7 @@ fn measure(
         estimator.record(run.load, &plan.systems, &outcome.time, !is_started);
         results.add(run, &outcome, &ceilings);
         results.set_brokers(&harness.brokers);
-        results.save()?;
+        results.save(true)?;
         let next = remaining(plan, results);
         if !next.first().is_some_and(|next| run.shares_cluster(next)) {
             harness.stop_cluster();
@@ -108,6 +113,17 @@ fn measure(
         (runs, finished) = (next, finished + 1);
     }
     Ok(())
+}
+
+fn print_limits(report: &VersusReport, out: &Path) {
+    for (row, side) in report.rows.iter().flat_map(|row| [(row, Side::Ours), (row, Side::Theirs)]) {
+        let slots = row.slots.iter().filter(|slot| slot.side == side && slot.verdict != FAILED);
+        let folders: Vec<_> = slots.map(|slot| out.join(&slot.folder)).collect();
+        // The user may have deleted the runs of an earlier invocation.
+        if let Ok(set) = side_of(out, &folders) {
+            experiment::print_limit(&RunSet { label: Some(format!("{}, {}", row.name, side.word())), ..set });
+        }
+    }
 }
 
 fn print_finished_rows(run: &ScheduledRun<'_>, next: &[ScheduledRun<'_>], results: &ComparisonResults<'_>) {

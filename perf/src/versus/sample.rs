@@ -69,6 +69,7 @@ fn made_of(
         command: "ringlog bench versus sample --row durable-tail".to_string(),
         ours: side("Ringlog 0.1.0", "flushed", true, "written and flushed before the acknowledgement"),
         theirs: Some(side("Sample 1.0", "page-cache", false, "acknowledged from memory, written later")),
+        varied: None,
         not_measured: None,
         started_unix_ms,
         seconds: 640.0,

@@ -10,6 +10,7 @@ use super::comparison::ComparisonPlan;
 use super::document::Side;
 use super::loads::{BrokerLoad, ResolvedRow};
 use super::suite::Kind;
+use crate::bench::experiment::interleaved;
 
 /// Maximum number of distinct loads in a group. It bounds the time between the two runs of a pair.
 const GROUP_LOADS_MAX: usize = 16;
@@ -104,10 +105,7 @@ fn runs_of_pair<'a>(
         let (a, b) = (&a.load.cluster, &b.load.cluster);
         a.system.cmp(&b.system).then(b.cmp(a))
     });
-    if pair.is_multiple_of(2) {
-        runs.reverse();
-    }
-    runs
+    interleaved(runs, pair)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::Context;
 use serde::Deserialize;
 
+use crate::bench::experiment::Parameter;
 use crate::bench::quantity::{Bytes, DurationArg};
 use crate::compare::metric::MetricSpec;
 
@@ -86,6 +87,12 @@ pub(super) struct Row {
     /// Whether the row stems from `--workload`. Its own duration, warm-up and byte limit then replace the rules.
     #[serde(skip)]
     pub(super) is_user_workload: bool,
+    /// The parameter, its name and this row's value, with `--vary`.
+    #[serde(skip)]
+    pub(super) varied: Option<(Parameter, String, String)>,
+    /// The name that `--row` takes, if the command line derived this row from another.
+    #[serde(skip)]
+    pub(super) derived_from: Option<String>,
     /// Ringlog's durability mode: `flushed` or `unflushed`.
     #[serde(default = "flushed")]
     pub(super) ours: String,

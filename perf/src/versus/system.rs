@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use client::Client;
@@ -17,6 +18,12 @@ use crate::ssh::MonitoredHost;
 /// Name of Ringlog's own broker definition.
 const OURS: &str = "ringlog";
 
+/// The longest default warm-up of a broker whose definition has none.
+const REHEARSAL_MAX: Duration = Duration::from_secs(30);
+
+/// The share of a definition's warm-up in which the measured loads run.
+const REHEARSAL_SHARE: f64 = 0.3;
+
 /// The system on each side.
 pub(super) type Systems = BTreeMap<Side, ComparedSystem>;
 
@@ -27,6 +34,8 @@ pub(super) struct ComparedSystem {
     /// Broker settings from the command line.
     pub(super) settings: Vec<String>,
     pub(super) existing: Option<ExistingCluster>,
+    /// The value of `--broker-warmup`.
+    warm_up: Option<Duration>,
 }
 
 /// A cluster that the comparison neither starts, stops, configures nor warms up.
@@ -40,6 +49,16 @@ pub(super) struct ExistingCluster {
 }
 
 impl ComparedSystem {
+    /// Returns how long new brokers run the measured loads before a first run of length `run`. A broker without a JVM
+    /// needs this too, because it creates its files under the first load.
+    pub(super) fn rehearsal(&self, run: Duration) -> Duration {
+        match self.definition.warm.at_least {
+            _ if self.existing.is_some() => Duration::ZERO,
+            Some(time) => time.0.mul_f64(REHEARSAL_SHARE),
+            None => self.warm_up.unwrap_or(run.min(REHEARSAL_MAX)),
+        }
+    }
+
     /// Returns the name and version for reports.
     pub(super) fn title(&self) -> String {
         format!("{} {}", self.definition.title, self.definition.version)
@@ -81,10 +100,11 @@ pub(super) fn read(args: &VersusArgs, peers: &Path) -> anyhow::Result<Systems> {
             (definition.warm.at_least, definition.warm.at_most) = (None, None);
             let (addresses, config, hosts) = (addresses.clone(), config.clone(), hosts.clone());
             existing = Some(ExistingCluster { addresses, config, hosts, broker_count });
-        } else if side == Side::Theirs && args.broker_warmup.is_some() {
+        } else if definition.warm.at_least.is_some() && args.broker_warmup.is_some() {
             (definition.warm.at_least, definition.warm.at_most) = (args.broker_warmup, args.broker_warmup);
         }
-        systems.insert(side, ComparedSystem { definition, settings: texts(settings), existing });
+        let warm_up = args.broker_warmup.map(|time| time.0);
+        systems.insert(side, ComparedSystem { definition, settings: texts(settings), existing, warm_up });
     }
     Ok(systems)
 }

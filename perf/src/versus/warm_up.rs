@@ -13,10 +13,8 @@ use super::args::texts;
 use super::comparison::ComparisonPlan;
 use super::flags;
 use super::loads::BrokerLoad;
+use crate::bench::experiment::warm_up::STEP_MIN;
 use crate::bench::quantity::DurationArg;
-
-/// The share of the minimum warm-up time for the measured loads.
-const REHEARSAL_SHARE: f64 = 0.3;
 
 /// A slow load is sped up to the lower of these rates, or it would make too few calls for the JVM to compile them.
 const REHEARSAL_RECORDS_PER_S: f64 = 5_000.0;
@@ -24,17 +22,12 @@ const REHEARSAL_BYTES_PER_S: f64 = 5e6;
 
 const SATURATING_WORKLOAD: &str = "durable-16p";
 
-/// Bounds on the duration of one warm-up run.
-pub(super) const STEP_MIN: Duration = Duration::from_secs(1);
-pub(super) const STEP_MAX: Duration = Duration::from_secs(15);
-
 /// The most that one warm-up run writes, and preloads.
 const BYTES_MAX: u64 = 8 << 30;
 const PRELOAD_BYTES_MAX: u64 = 64 << 20;
 
-/// Returns shortened copies of the distinct `loads`, as many as fit into their share of `warm_up`.
-pub(super) fn rehearsals(loads: &[&BrokerLoad], warm_up: Duration) -> Vec<BrokerLoad> {
-    let time = warm_up.mul_f64(REHEARSAL_SHARE);
+/// Returns shortened copies of the distinct `loads`, as many as fit into `time`.
+pub(super) fn rehearsals(loads: &[&BrokerLoad], time: Duration) -> Vec<BrokerLoad> {
     let mut seen = BTreeSet::new();
     let distinct = loads.iter().filter(|load| load.warm && seen.insert(&load.identity));
     let chosen: Vec<_> = distinct.take(time.div_duration_f64(STEP_MIN) as usize).collect();
@@ -104,11 +97,11 @@ mod tests {
         let options = |load: &BrokerLoad| {
             Bench::parse(["bench".to_string()].iter().chain(&load.flags)).unwrap().args.knobs
         };
-        let steps = rehearsals(&loads.repeat(2), Duration::from_secs(20));
+        let steps = rehearsals(&loads.repeat(2), Duration::from_secs(6));
         assert_eq!(texts(steps.iter().map(|step| &step.document.workload)), ["depth1", "fetch-cold"]);
         let cold = options(&steps[1]);
         assert_eq!((cold.duration.unwrap().0.as_secs(), cold.preload.unwrap().0), (3, PRELOAD_BYTES_MAX));
         assert!(rehearsals(&loads, Duration::ZERO).is_empty());
-        assert_eq!(options(&saturating(&plan, &loads, STEP_MAX)).mode, Some(Mode::Both));
+        assert_eq!(options(&saturating(&plan, &loads, STEP_MIN)).mode, Some(Mode::Both));
     }
 }

@@ -1,4 +1,4 @@
-//! Builds the rows for `--workload`, and chooses the figures that suit a load.
+//! Builds the rows for `--workload` and `--vary`, and chooses the figures that suit a load.
 
 use std::path::Path;
 
@@ -7,6 +7,7 @@ use load::plan::{Mode, Pace, Plan};
 
 use super::args::texts;
 use super::suite::{Row, Suite};
+use crate::bench::experiment::Parameter;
 use crate::deploy::BrokerDefinition;
 
 /// Replaces the suite's rows with up to two for each workload: against the flushing peer, and against the peer's
@@ -49,6 +50,30 @@ pub(super) fn replace_rows(
         }
     }
     Ok(())
+}
+
+/// Makes both systems flush, or neither, in the row of a workload.
+pub(super) fn set_durability(row: &mut Row, flushed: bool) {
+    let (suffix, mode, durability) = if flushed {
+        ("flushed", "flushed", "both flushed")
+    } else {
+        ("relaxed", "unflushed", "neither flushed")
+    };
+    row.name = format!("{}-{suffix}", row.name.rsplit_once('-').unwrap_or_default().0);
+    row.title = format!("{}, {durability}", row.title.rsplit_once(", ").unwrap_or_default().0);
+    (row.ours, row.theirs) = (mode.to_owned(), Some(mode.to_owned()));
+}
+
+/// Adds the value of `--vary` to a row's name and title.
+pub(super) fn name_after_value(row: &mut Row) {
+    let Some((parameter, name, value)) = &row.varied else { return };
+    // The name becomes a directory and part of links.
+    let is_plain = *parameter != Parameter::Binary && value.chars().all(|c| c.is_ascii_alphanumeric());
+    let suffix = if is_plain { value.clone() } else { format!("{:08x}", crc32c::crc32c(value.as_bytes())) };
+    row.name = format!("{}-{suffix}", row.name);
+    row.title = format!("{}, {name}={value}", row.title);
+    // Goals are defined for the unchanged row.
+    row.goal.clear();
 }
 
 /// Returns the figures for a load, with the headline first: latency at a fixed rate, and otherwise throughput.

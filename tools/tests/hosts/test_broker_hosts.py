@@ -58,7 +58,7 @@ class BrokerHosts(BrokerHostsCase):
         self.assertRegex(output, r"run +6 of 6, about .* left")
         comparison = self.read("versus.json")
         self.assertEqual([row["theirs"]["flushed"] for row in comparison["rows"]], [True, False])
-        self.assertEqual([broker["warm_s"] > 0 for broker in comparison["brokers"]], [False, True])
+        self.assertEqual([broker["warm_s"] > 0 for broker in comparison["brokers"]], [True, True])
         self.assertEqual(len(self.slots()), 8)
         for slot in self.slots():
             report = self.assert_measured(slot["folder"])

@@ -127,6 +127,12 @@ fn identical_or_invalid_sides_are_rejected() {
         (&["partitions=2", "partitions=2"][..], "A and B are the same"),
         (&[], "A and B are the same"),
         (&["nothing", "partitions=2"], "not NAME=VALUE"),
+        (&["--vary", "partitions=2"], "2 to 64 values"),
+        (&["--vary", "partitions=2,2"], "given twice"),
+        (&["--vary", "cores=1,60000"], "need 60000 CPUs"),
+        (&["--vary", "cores=1,2", "--null"], "cores apply only"),
+        (&["--vary", "binary=missing,absent"], "missing"),
+        (&["server.shards=2", "--null"], "cannot be applied"),
         (&["log.segment.bites=1"], "log.segment.bites"),
     ] {
         let output = ringlog(&place, &[&["bench", "compare"], sides].concat());
@@ -163,4 +169,43 @@ fn invalid_run_reports_usable_results_and_next_steps() {
     {
         assert!(page.contains(words), "{words}");
     }
+}
+
+/// Runs a short comparison into `out`, and returns its exit code and output.
+fn compare(place: &Place, line: &str) -> (Option<i32>, String) {
+    let line = format!("bench compare {line} --rate 500 --out out");
+    let output = ringlog(place, &line.split(' ').chain(SHORT).collect::<Vec<_>>());
+    (output.status.code(), text(&output.stdout) + &text(&output.stderr))
+}
+
+#[test]
+fn a_sweep_interleaves_its_values_and_counts_only_its_own_runs() {
+    let place = directory();
+    let out = place.path().join("out");
+    let (code, said) = compare(&place, "--null --vary partitions=2,3,4 --pairs 2");
+    assert_eq!((code, said.matches(": limited by ").count()), (Some(0), 3), "{said}");
+    for (run, partitions) in [("a/01", 2), ("b/02", 3), ("c/03", 4), ("c/04", 4), ("b/05", 3), ("a/06", 2)] {
+        assert_eq!(json(&out.join(run).join("report.json"))["load"]["partitions"], partitions, "{run}");
+    }
+
+    compare(&place, "--null --vary partitions=5,6 --pairs 1");
+    assert_eq!(json(&out.join("sweep.json"))["sources"][0]["runs"], 1);
+    assert!(out.join("a/earlier/06").is_dir() && !out.join("a/06").exists());
+}
+
+#[test]
+fn each_variant_gets_its_own_cores() {
+    for line in ["--vary cores=1,2", "server.cores=0 broker-cores=0,1"] {
+        let place = directory();
+        let (_, said) = compare(&place, &format!("{line} --pairs 1"));
+        let cores = ["out/a/01/report.json", "out/b/02/report.json"]
+            .map(|run| json(&place.path().join(run))["broker"]["cores"].as_array().map(Vec::len));
+        assert_eq!(cores, [Some(1), Some(2)], "{line}: {said}");
+    }
+}
+
+#[test]
+fn a_failed_run_ends_the_comparison_with_its_reason() {
+    let (code, said) = compare(&directory(), "max.message.bytes=100");
+    assert!(code != Some(0) && said.contains("MESSAGE_TOO_LARGE"), "{said}");
 }

@@ -223,3 +223,24 @@ fn a_killed_comparison_leaves_no_process_and_resumes_after_its_last_finished_run
     let after = &document(dir)["rows"][0]["slots"];
     assert_eq!((&after[0], after.as_array().map(Vec::len)), (&before[0], Some(4)));
 }
+
+#[test]
+fn varying_the_binary_gives_a_row_for_each_build_and_warms_up_both_systems() {
+    let place = crate::harness::directory();
+    let (dir, exe) = (place.path(), env!("CARGO_BIN_EXE_ringlog"));
+    lab(dir);
+    let builds = ["old", "new"].map(|name| dir.join(name).display().to_string());
+    for build in &builds {
+        fs::write(build, format!("#!/bin/sh\necho \"$1\" >> {build}.calls\nexec {exe} \"$@\"\n"))
+            .expect("a script");
+        fs::set_permissions(build, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("executable");
+    }
+
+    versus(dir, &["--vary", &format!("binary={}", builds.join(",")), "--broker-warmup", "1s"]);
+    let document = document(dir);
+    for (index, build) in builds.iter().enumerate() {
+        assert_eq!(document["rows"][index]["varied"], serde_json::json!(["binary", build]));
+        assert!(fs::read_to_string(format!("{build}.calls")).expect("calls").contains("serve"), "{build}");
+        assert_eq!(document["brokers"][index]["warm_s"], 1.0);
+    }
+}

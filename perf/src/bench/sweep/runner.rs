@@ -1,5 +1,6 @@
 //! Runs the rates of a sweep and saves the results.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -9,11 +10,10 @@ use load::plan::Pace;
 
 use super::bisection::{self, Trial};
 use super::text;
+use crate::bench::experiment::{self, Experiment};
 use crate::bench::limit::LatencyLimit;
 use crate::bench::load_options::LoadOptions;
 use crate::bench::quantity::{DurationArg, Fraction};
-use crate::bench::run::exit_code;
-use crate::bench::session::BenchSession;
 use crate::bench::{BenchArgs, describe};
 use crate::exit;
 use crate::report::curve::{self, CurveDocument, CurveKind, CurveLimit, CurvePoint, LimitingFactor};
@@ -38,7 +38,7 @@ pub(super) enum Rate {
 const CLOSED_LOOP: Rate = Rate::Records(0.0);
 
 pub(super) struct Sweep {
-    session: BenchSession,
+    experiment: Experiment,
     knobs: LoadOptions,
     json: bool,
     distributed: bool,
@@ -61,7 +61,8 @@ impl Sweep {
         limit: Option<LatencyLimit>,
         largest: Rate,
     ) -> anyhow::Result<Sweep> {
-        let mut session = BenchSession::open(args)?;
+        let mut experiment = Experiment::open(vec![(String::new(), args.clone())], None)?;
+        let session = &mut experiment.variants[0].session;
         let mut knobs = args.knobs.clone();
         session.default_times(&mut knobs, POINT_WINDOW, POINT_WARM_UP);
         let distributed = !args.ssh.hosts.is_empty();
@@ -89,7 +90,7 @@ impl Sweep {
         let processing_time = plan.queue.map(|queue| queue.processing_time).filter(|time| !time.is_zero());
         Ok(Sweep {
             queue_capacity: processing_time.map(|time| plan.consumers as f64 / time.as_secs_f64()),
-            session,
+            experiment,
             knobs,
             json: args.json,
             distributed,
@@ -164,18 +165,19 @@ impl Sweep {
             duration: Some(DurationArg(CALIBRATION)),
             ..at(&self.knobs, CLOSED_LOOP)
         };
-        let settled = self.session.settle(&knobs, Some(0))?;
-        let (run, outcome) = self.session.measure(&knobs, settled, Some("maximum"))?;
-        let (code, maximum) = (exit_code(&run.document, &outcome), run.document.throughput.records_per_s);
-        if let Some(failure) = outcome.failure {
-            return Err(failure.into());
-        }
-        if !matches!(code, 0 | exit::INVALID | exit::SLO) || maximum == 0.0 {
-            let message = format!(
-                "cannot measure the maximum rate; see {}",
-                self.session.out().join("maximum").display()
-            );
-            bail!(exit::RunFailed { message, code: code.max(exit::FAILED) });
+        let session = &mut self.experiment.variants[0].session;
+        let settled = session.settle(&knobs, Some(0))?;
+        let (run, outcome) = session.measure(&knobs, settled, Some("maximum"))?;
+
+        let failed =
+            || format!("cannot measure the maximum rate; see {}", session.out().join("maximum").display());
+        experiment::check_run(&run.document, outcome).with_context(failed)?;
+        let maximum = run.document.throughput.records_per_s;
+        if maximum == 0.0 {
+            bail!(exit::RunFailed {
+                message: failed(),
+                code: run.document.verdict.exit_code().max(exit::FAILED)
+            });
         }
         Ok(*self.max_records_per_s.insert(maximum))
     }
@@ -191,11 +193,8 @@ impl Sweep {
             }
             rate => rate,
         };
-        let index = self.points().iter().flat_map(CurvePoint::trials).count();
-        let knobs = at(&self.knobs, rate);
-        let settled = self.session.settle(&knobs, Some(index + 1))?;
-        let name = format!("{:02}", index + 1);
-        let (run, outcome) = self.session.measure(&knobs, settled, Some(&name))?;
+        let (name, run, outcome) = self.experiment.measure(0, &at(&self.knobs, rate))?;
+        let session = &self.experiment.variants[0].session;
         self.max_records_per_s = self.max_records_per_s.or(outcome.max_records_per_s);
         self.interrupted |= outcome.interrupted;
         let planned = match outcome.pace {
@@ -208,11 +207,11 @@ impl Sweep {
         point.stopped_by.take_if(|factor| outcome.interrupted && *factor == LimitingFactor::Incomplete);
         let document = self.document.get_or_insert_with(|| CurveDocument {
             kind: self.kind,
-            run_id: self.session.run_id().to_string(),
+            run_id: session.run_id().to_string(),
             started_unix_ms: self.started_unix_ms,
             command_line: describe::as_typed(),
             max_records_per_s: self.max_records_per_s,
-            ignored_rate_plan: self.session.rate_plan().map(ToString::to_string),
+            ignored_rate_plan: session.rate_plan().map(ToString::to_string),
             partial: true,
             ..CurveDocument::new(&run.document, self.limit.clone())
         });
@@ -222,21 +221,24 @@ impl Sweep {
         }
         document.conclude();
         terminal::note(&text::line(document, &point));
-        save(&self.session, document)?;
+        save(session.out(), document)?;
+        let page = std::fs::read_to_string(session.out().join("index.html"))?;
+        experiment::write_page(session.out(), page, true)?;
         outcome.failure.map_or(Ok(()), |failure| Err(failure.into()))
     }
 
     /// Stops local brokers and reports the results, even if a run failed. Returns the exit code.
     pub(super) fn close(mut self, result: anyhow::Result<()>) -> anyhow::Result<u8> {
-        let stopped = self.session.stop().context("cleanup failed after the last run");
+        let stopped = self.experiment.stop();
+        let out = self.experiment.variants[0].session.out();
         let Some(mut document) = self.document else { return result.and(stopped).map(|()| 0) };
         document.partial = self.interrupted || result.is_err();
-        save(&self.session, &document)?;
+        save(out, &document)?;
         if self.json {
             println!("{}", serde_json::to_string_pretty(&document)?);
         } else {
             terminal::print(&text::summary(&document));
-            println!("report  {}", self.session.out().join("index.html").display());
+            println!("report  {}", out.join("index.html").display());
         }
         match result.and(stopped) {
             // As in a single run, a failed data check takes precedence.
@@ -247,8 +249,7 @@ impl Sweep {
     }
 }
 
-fn save(session: &BenchSession, document: &CurveDocument) -> anyhow::Result<()> {
-    let out = session.out();
+fn save(out: &Path, document: &CurveDocument) -> anyhow::Result<()> {
     curve::write(out, document).with_context(|| format!("cannot write curve.json to {}", out.display()))
 }
 

@@ -1,0 +1,209 @@
+//! An experiment is a list of *variants*, which run in interleaved repeats on local brokers, SSH hosts or existing
+//! clusters. `compare` has one variant for each side or value, and `noise`, `curve` and `search` have a single one.
+//!
+//! `versus` uses the same order, variations and warm-up steps, but makes each run in a process of its own.
+
+mod variation;
+pub(crate) mod warm_up;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use load::Outcome;
+
+use super::BenchArgs;
+use super::load_options::LoadOptions;
+use super::quantity::DurationArg;
+use super::session::BenchSession;
+use crate::compare::runs::{self, RunSet};
+use crate::default_dirs;
+use crate::deploy::disk_idle::DiskIdleMonitor;
+use crate::exit::{self, RunFailed, UsageError};
+use crate::report::json::RunReport;
+use crate::report::{Run, folder, page, terminal, units};
+pub use variation::Variation;
+pub(crate) use variation::{Parameter, core_count, first_cpus};
+
+/// The next run waits until dirty memory is below this size, the disk is idle and the previous run's space has been
+/// freed.
+const DIRTY_MAX: u64 = 16 << 20;
+
+/// One configuration of the load and the brokers.
+#[derive(Debug)]
+pub(super) struct Variant {
+    pub(super) label: String,
+    pub(super) session: BenchSession,
+    pub(super) knobs: LoadOptions,
+    /// The directories of this experiment's runs. A reused `--out` may contain others.
+    runs: Vec<PathBuf>,
+}
+
+/// The runs of one command.
+#[derive(Debug)]
+pub(super) struct Experiment {
+    pub(super) variants: Vec<Variant>,
+    /// Present if every run gets new brokers and an idle disk.
+    disk: Option<DiskIdleMonitor>,
+}
+
+impl Experiment {
+    /// Opens one or more labelled variants. With `quiet_max`, each run starts its own brokers, after waiting that long
+    /// at most for an idle disk. Otherwise the caller starts the brokers once.
+    pub(super) fn open(
+        loads: Vec<(String, BenchArgs)>,
+        quiet_max: Option<DurationArg>,
+    ) -> anyhow::Result<Experiment> {
+        let shared = &loads[0].1;
+        ensure!(
+            shared.floors.is_none(),
+            UsageError::new("--floors applies to a single run; use it with plain `ringlog bench`")
+        );
+
+        let mut disk = None;
+        if let Some(max) = quiet_max {
+            let data = default_dirs::split(&shared.data)[0];
+            std::fs::create_dir_all(data).with_context(|| format!("cannot create {}", data.display()))?;
+            disk = Some(DiskIdleMonitor::new(data, DIRTY_MAX, max.0));
+        }
+
+        let mut variants: Vec<Variant> = Vec::new();
+        for (label, args) in loads {
+            let knobs = args.knobs.clone();
+            let session = match variants.first() {
+                Some(first) => first.session.open_alternate(args)?,
+                None => BenchSession::open(&args)?,
+            };
+            variants.push(Variant { label, session, knobs, runs: Vec::new() });
+        }
+        Ok(Experiment { variants, disk })
+    }
+
+    /// Runs the load `knobs` on the brokers of variant `index`. Also returns the name of the run's directory.
+    pub(super) fn measure(
+        &mut self,
+        index: usize,
+        knobs: &LoadOptions,
+    ) -> anyhow::Result<(String, Run, Outcome)> {
+        let number = 1 + self.variants.iter().map(|variant| variant.runs.len()).sum::<usize>();
+        let Variant { session, runs, .. } = &mut self.variants[index];
+        let settled = session.settle(knobs, Some(number))?;
+        if let Some(disk) = &mut self.disk {
+            let waited = disk.await_space();
+            disk.wait(waited);
+            session.start(&settled)?;
+            if number == 1 {
+                session.header(&settled);
+            }
+        }
+
+        let name = format!("{number:02}");
+        let measured = session.measure(knobs, settled, Some(&name));
+        let paused = if self.disk.is_some() { session.pause() } else { Ok(()) };
+        let (run, outcome) = measured?;
+        runs.push(session.out().join(&name));
+        paused.context("cleanup failed after a run")?;
+        Ok((name, run, outcome))
+    }
+
+    /// Runs a variant's own load and prints its figures, with `progress` after the run's number.
+    ///
+    /// # Errors
+    /// If the run ends the experiment.
+    pub(super) fn repeat(&mut self, index: usize, progress: &str) -> anyhow::Result<RunReport> {
+        let knobs = self.variants[index].knobs.clone();
+        let (name, run, outcome) = self.measure(index, &knobs)?;
+        terminal::note(&format!("run {name} {progress}  {}", line(&run.document)));
+        check_run(&run.document, outcome)
+            .with_context(|| format!("run {name} ({})", self.variants[index].label))?;
+        Ok(run.document)
+    }
+
+    /// Reads the runs of each variant that has any.
+    pub(super) fn results(&self) -> anyhow::Result<Vec<RunSet>> {
+        let read = |variant: &Variant| -> anyhow::Result<RunSet> {
+            let set = runs::side_of(variant.session.out(), &variant.runs)?;
+            Ok(RunSet { label: Some(variant.label.clone()), ..set })
+        };
+        self.variants.iter().filter(|variant| !variant.runs.is_empty()).map(read).collect()
+    }
+
+    /// Stops the brokers and deletes their data.
+    pub(super) fn stop(&mut self) -> anyhow::Result<()> {
+        let mut stopped = Ok(());
+        for variant in &mut self.variants {
+            stopped = stopped.and(variant.session.stop()).and(variant.move_earlier_runs());
+        }
+        stopped.context("cleanup failed after the last run")
+    }
+}
+
+impl Variant {
+    /// Moves the remaining runs of an earlier experiment to a subdirectory, where `ringlog report` does not count them.
+    fn move_earlier_runs(&self) -> anyhow::Result<()> {
+        let out = self.session.out();
+        let is_numbered = |dir: &Path| {
+            dir.file_name().is_some_and(|name| name.as_encoded_bytes().iter().all(u8::is_ascii_digit))
+        };
+        let mut earlier = runs::folders(out).unwrap_or_default();
+        earlier.retain(|dir| dir != out && is_numbered(dir) && !self.runs.contains(dir));
+        if earlier.is_empty() || self.runs.is_empty() {
+            return Ok(());
+        }
+
+        let target = default_dirs::create_unique_dir(&out.join("earlier"))?;
+        for dir in earlier {
+            std::fs::rename(&dir, target.join(dir.strip_prefix(out)?))?;
+        }
+        terminal::note(&format!("note    runs that do not count were moved to {}", target.display()));
+        Ok(())
+    }
+}
+
+/// Fails with the reason and its exit code if a run ends its experiment.
+pub(super) fn check_run(report: &RunReport, outcome: Outcome) -> anyhow::Result<()> {
+    let (code, message) = match (report.judgement().stops_experiment(), outcome.failure) {
+        (Some((exit::DATA_CHECK, reason)), _) => (exit::DATA_CHECK, reason),
+        (_, Some(failure)) => return Err(failure.into()),
+        _ if outcome.interrupted => (exit::INTERRUPTED, "interrupted".to_owned()),
+        (Some(stop), None) => stop,
+        (None, None) => return Ok(()),
+    };
+    bail!(RunFailed { message, code })
+}
+
+/// Orders the variants of a repeat, which counts from 1. In the order A B B A, drift affects all variants equally.
+pub(crate) fn interleaved<T>(mut variants: Vec<T>, repeat: u32) -> Vec<T> {
+    if repeat.is_multiple_of(2) {
+        variants.reverse();
+    }
+    variants
+}
+
+/// Replaces the page in `out`. The page of a running experiment reloads itself.
+pub(crate) fn write_page(out: &Path, html: String, is_running: bool) -> anyhow::Result<()> {
+    let (file, html) = (out.join("index.html"), if is_running { page::while_running(&html) } else { html });
+    folder::write_atomically(&file, html).with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// Prints the part that limited most of a variant's runs, with the evidence from the last such run.
+pub(crate) fn print_limit(set: &RunSet) {
+    let limits: Vec<_> = set.runs.iter().map(|run| run.document.limited_by()).collect();
+    let usual =
+        limits.iter().max_by_key(|limit| limits.iter().filter(|other| other.part == limit.part).count());
+    if let Some((label, limit)) = set.label.as_ref().zip(usual) {
+        terminal::print(&format!("{label}: {limit}\n"));
+    }
+}
+
+fn line(document: &RunReport) -> String {
+    let ms =
+        |us: Option<f64>| us.map_or_else(|| "-".to_string(), |us| units::milliseconds((us * 1e3) as u64));
+    let latency = document.produce.response_us.or(document.fetch_us);
+    let [p50, _, p99, p999, _] = latency.map(|l| l.ladder()).unwrap_or_default().map(ms);
+    let moved = document.throughput_read.filter(|_| document.throughput.records == 0);
+    format!(
+        "{:>7.1} MB/s  p50 {p50:>5}  p99 {p99:>5}  p99.9 {p999:>5} ms  {}",
+        moved.unwrap_or(document.throughput).mb_per_s,
+        document.verdict.word()
+    )
+}
