@@ -189,7 +189,7 @@ class BrokerHosts(BrokerHostsCase):
 
     def versus_in_second_run(self, timeout="1h"):
         """With a timeout of an hour, only a closed connection can stop the agents."""
-        self.arguments = ("ringlog", *ALL_HOSTS, *ONE_PAIR, f"--ssh-timeout={timeout}")
+        self.arguments = ("ringlog", *ALL_HOSTS, *ONE_PAIR, "--broker-warmup=0s", f"--ssh-timeout={timeout}")
         versus = self.versus(*self.arguments)
         self.run_until(versus, lambda: self.slots() and not self.pids("ssh-worker"), "the first result")
         self.first_run = snapshot(self.out / "mine-flushed/01-ours")

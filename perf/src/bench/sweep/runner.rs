@@ -221,6 +221,7 @@ impl Sweep {
         }
         document.conclude();
         terminal::note(&text::line(document, &point));
+        terminal::note(&format!("   {}", run.document.limited_by()));
         save(session.out(), document)?;
         let page = std::fs::read_to_string(session.out().join("index.html"))?;
         experiment::write_page(session.out(), page, true)?;
