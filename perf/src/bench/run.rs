@@ -10,7 +10,8 @@ use super::{BenchArgs, faults, first_run, slo};
 use crate::exit;
 use crate::exit::sentence;
 use crate::report::json::RunReport;
-use crate::report::{Run, summary, terminal, validity};
+use crate::report::judgement::RunProblem;
+use crate::report::{Run, summary, terminal};
 
 /// Runs a benchmark and returns its exit code.
 ///
@@ -81,19 +82,17 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) ->
     Ok(code)
 }
 
-/// Returns the exit code of a finished run. A failed data check takes precedence, followed by a failure of the load.
-/// Late sends by the generator take precedence over a violated SLO, because they may have caused the violation.
+/// Returns the exit code of a finished run: that of its judgement, refined by what the report does not record.
 pub(super) fn exit_code(report: &RunReport, outcome: &Outcome) -> u8 {
-    let verdict = report.verdict.exit_code();
-    // A single worker ignores SLOs that it cannot measure alone. `report merge` evaluates them later.
-    let broken = report.slo.iter().any(|slo| !slo.held && (outcome.all_slices || slo.value.is_some()));
-    let is_late = verdict == exit::INVALID && validity::generator_was_late(report);
-    match &outcome.failure {
-        _ if verdict == exit::DATA_CHECK => verdict,
-        Some(failure) => exit::of_load(failure),
-        None if outcome.interrupted => exit::INTERRUPTED,
-        None if report.partial => exit::INVALID,
-        None if broken && !is_late => exit::SLO,
-        None => verdict,
+    let judgement = report.judgement();
+    match (judgement.exit_code, &outcome.failure) {
+        (exit::DATA_CHECK, _) => exit::DATA_CHECK,
+        (_, Some(failure)) => exit::of_load(failure),
+        _ if outcome.interrupted => exit::INTERRUPTED,
+        // A single worker ignores SLOs that it cannot measure alone. `report merge` evaluates them later.
+        (exit::SLO, _) if !outcome.all_slices && !judgement.has(RunProblem::SloViolated) => {
+            report.verdict.exit_code()
+        }
+        (code, _) => code,
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::report::Run;
-use crate::report::data::{BrokerFacts, BufferMode, CheckVerdict, DurabilityMode, Origin, Verdict};
+use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode, Origin, Verdict};
 use crate::report::json::RunReport;
 use crate::report::machine::client_hardware_id;
 
@@ -286,24 +286,6 @@ fn distinct(values: impl Iterator<Item = String>) -> Vec<String> {
         }
     }
     out
-}
-
-/// A warning if the run is invalid or partial, or did not pass a data check.
-pub(super) fn run_warning(report: &RunReport) -> Option<String> {
-    let problem = match (report.verdict, report.partial) {
-        (Verdict::Valid, false) if report.check.verdict == CheckVerdict::NotChecked => {
-            "has no complete data check".to_string()
-        }
-        (Verdict::Valid, false) => return None,
-        (Verdict::Valid, true) if report.partial_reasons.is_empty() => "was interrupted".to_string(),
-        (Verdict::Valid, true) => format!("is partial ({})", report.partial_reasons.join("; ")),
-        (Verdict::DataCheckFailed, _) => "failed its data check".to_string(),
-        (Verdict::Invalid, _) => format!(
-            "is invalid: {}",
-            report.validity.reasons.first().map_or("no reason given", String::as_str)
-        ),
-    };
-    Some(format!("run {} {problem}; it is still included", report.run_id))
 }
 
 /// Returns the IDs of the runs whose data check failed, which makes their speed irrelevant.

@@ -50,7 +50,7 @@ impl RatioKind {
     /// Returns the heading of the ratio column.
     pub fn head(self) -> &'static str {
         match self {
-            Self::Change => "B / A",
+            Self::Change => "paired change",
             Self::TimesBetter => "times better",
         }
     }
@@ -116,6 +116,12 @@ impl MetricComparison {
         value.map_or_else(|| "–".to_string(), |value| units::with_unit(value, &self.unit))
     }
 
+    /// Returns whether the medians differ clearly in one direction, and most pairs in the other.
+    fn medians_contradict_pairs(&self) -> bool {
+        let paired = stats::median(self.runs.iter().map(|(a, b)| b - a)).unwrap_or(0.0);
+        self.a.zip(self.b).is_some_and(|(a, b)| (b - a) * paired < 0.0 && (b - a).abs() > 0.05 * a)
+    }
+
     /// Describes the finding in words that suit the unit. For example, memory is "smaller" rather than "faster".
     pub fn words(&self) -> String {
         let (good, bad) = match self.unit.as_str() {
@@ -126,7 +132,10 @@ impl MetricComparison {
         };
         match self.finding {
             Finding::Faster => good.to_string(),
-            Finding::Slower => bad.to_string(),
+            Finding::Slower | Finding::Failed => bad.to_string(),
+            Finding::NoChange if self.medians_contradict_pairs() => {
+                "no change found (the runs vary: medians and pairs disagree)".to_string()
+            }
             Finding::NoChange => match self.smallest_seen {
                 Some(seen) => format!("no change found (detection limit {})", units::percent(seen)),
                 None => "no change found".to_string(),

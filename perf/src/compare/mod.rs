@@ -53,6 +53,8 @@ use runs::RunSet;
 use source::Source;
 use verdict::{ComparisonDocument, VerdictOptions};
 
+use crate::report::judgement::RunProblem;
+
 /// Options for a comparison.
 #[derive(Debug, Clone, Default)]
 pub struct CompareOptions {
@@ -199,6 +201,11 @@ fn default_metrics(a: &RunSet, b: &RunSet) -> Vec<String> {
         is_fixed && report.validity.kept_up()
     }) {
         metrics.retain(|name| name != "throughput");
+    }
+
+    // Faster producers are no gain if consumers that already lag read even less.
+    if produces && [a, b].iter().all(|side| side.usual(RunProblem::ConsumersBehind).is_some()) {
+        metrics.push("throughput_read".to_string());
     }
     metrics
 }

@@ -24,6 +24,9 @@ pub struct OverlayDocument {
     pub sources: Vec<OverlayEntry>,
     /// Reasons why the Ringlog runs are not directly comparable.
     pub warnings: Vec<String>,
+    /// One line for each kind of problem in the Ringlog runs.
+    #[serde(skip)]
+    pub caveats: Vec<String>,
     /// For each setting that differs, the ids of the sources that have each value.
     pub differences: BTreeMap<String, BTreeMap<String, Vec<String>>>,
     /// The command line that reproduces the comparison.
@@ -105,11 +108,18 @@ impl OverlayDocument {
             sources.iter().flat_map(|source| &source.runs).flat_map(|set| &set.runs).collect();
         let comparability::Mismatches { blocking, tolerated } = comparability::mismatches(&runs);
         let warnings = [tolerated, blocking].concat();
+        let sets = entries
+            .iter()
+            .zip(sources)
+            .filter_map(|(entry, source)| Some((entry.id.as_str(), source.runs.as_ref()?)));
+        let caveats = super::runs::caveats(sets);
+
         Self {
             schema_version: 1,
             kind: "overlay",
             sources: entries,
             warnings,
+            caveats,
             differences: differences(sources),
             command_line,
         }
@@ -132,10 +142,7 @@ impl OverlayDocument {
     /// Verdicts, warnings and the sources' notes. A note that several sources share appears once.
     pub fn notes(&self) -> Vec<String> {
         let mut shared: Vec<(&String, Vec<&str>)> = Vec::new();
-        // List the notes of imported sources first, so that they are not cut off by a long list of invalid runs.
-        let (imports, native): (Vec<_>, Vec<_>) =
-            self.sources.iter().partition(|entry| entry.facts.runs.is_none());
-        for entry in imports.into_iter().chain(native) {
+        for entry in self.sources.iter().filter(|entry| entry.facts.runs.is_none()) {
             for note in &entry.facts.notes {
                 match shared.iter_mut().find(|(known, _)| *known == note) {
                     Some((_, ids)) => ids.push(&entry.id),
@@ -150,6 +157,7 @@ impl OverlayDocument {
         verdicts
             .chain(self.warnings.iter().map(|warning| format!("Not directly comparable: {warning}.")))
             .chain(shared.iter().map(|(note, ids)| format!("{}: {note}", ids.join(", "))))
+            .chain(self.caveats.iter().cloned())
             .collect()
     }
 

@@ -1,9 +1,11 @@
 //! Reads one side of a comparison from a run directory, or from a directory of run directories.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::report::data::{Interval, LatencySet};
+use crate::report::judgement::RunProblem;
 use crate::report::run::{self, ReadRunError};
 use crate::report::{Run, units};
 
@@ -29,23 +31,35 @@ pub struct RunSet {
 }
 
 impl RunSet {
-    /// Warnings about runs with lagging replicas or a growing journal backlog. Each quotes the last such run.
-    pub(super) fn deferred_work(&self) -> Vec<String> {
-        let reports = || self.runs.iter().map(|run| &run.document);
-        let replicas: Vec<String> = reports().filter_map(|report| report.lagging_replicas()).collect();
-        let backlog: Vec<String> = reports()
-            .filter_map(|report| Some(format!("the result {}", report.backlog_growth()?.brief())))
-            .collect();
-        let warning = |found: &Vec<String>| {
-            Some(format!(
-                "in {} of {}, {}",
-                found.len(),
-                units::counted(self.runs.len() as u64, "run"),
-                found.last()?
-            ))
-        };
-        [replicas, backlog].iter().filter_map(warning).collect()
+    /// Returns each problem of these runs, with the number of runs that have it and the evidence of the last one.
+    pub(super) fn problems(&self) -> BTreeMap<RunProblem, (usize, String)> {
+        let mut found = BTreeMap::<_, (usize, String)>::new();
+        for (problem, evidence) in self.runs.iter().flat_map(|run| run.document.judgement().problems) {
+            let entry = found.entry(problem).or_default();
+            *entry = (entry.0 + 1, evidence);
+        }
+        found
     }
+
+    /// Returns the evidence for `problem` if at least half of the runs have it. As in a search, an outlier does not
+    /// decide.
+    pub(super) fn usual(&self, problem: RunProblem) -> Option<String> {
+        let (count, evidence) = self.problems().remove(&problem)?;
+        (2 * count >= self.runs.len()).then_some(evidence)
+    }
+}
+
+/// Returns one caveat for each kind of problem in the named sets. It counts the affected runs and quotes the last.
+pub(super) fn caveats<'a>(sets: impl IntoIterator<Item = (&'a str, &'a RunSet)>) -> Vec<String> {
+    let mut found = BTreeMap::<_, (Vec<String>, String)>::new();
+    for (name, set) in sets {
+        for (problem, (count, evidence)) in set.problems() {
+            let (counts, last) = found.entry(problem).or_default();
+            counts.push(format!("{name} in {count} of {}", units::counted(set.runs.len() as u64, "run")));
+            *last = evidence;
+        }
+    }
+    found.into_values().map(|(counts, last)| format!("{}: {last}", counts.join(", "))).collect()
 }
 
 /// An error in reading a set of runs.

@@ -7,9 +7,10 @@ use serde::Serialize;
 
 use super::runs::RunSet;
 use super::stats;
-use crate::report::data::{CheckVerdict, LatencySet, Verdict};
+use crate::report::data::{CheckVerdict, LatencySet};
 use crate::report::identity;
 use crate::report::json::{Percentiles, RunReport};
+use crate::report::judgement::RunProblem;
 
 /// The operation that a latency measures. Charts use the order of the variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -199,10 +200,7 @@ impl From<RunSet> for Source {
             data_check: worst_first
                 .into_iter()
                 .find(|verdict| reports().any(|report| report.check.verdict == *verdict)),
-            notes: reports()
-                .filter_map(super::comparability::run_warning)
-                .chain(set.deferred_work())
-                .collect(),
+            notes: set.problems().into_values().map(|(_, evidence)| evidence).collect(),
         };
         let curve = |(_, operation): (&str, Operation)| {
             Some((operation, Distribution::Samples(operation.samples(&set.latency)?.clone())))
@@ -213,21 +211,17 @@ impl From<RunSet> for Source {
 
 /// The most serious reason to distrust any of these runs.
 pub(super) fn caveat(reports: &[&RunReport]) -> Option<&'static str> {
-    let any = |verdict| reports.iter().any(|report| report.verdict == verdict);
-    if any(Verdict::DataCheckFailed) {
-        Some("data check failed")
-    } else if reports.iter().any(|report| report.partial) {
-        Some("partial")
-    } else if any(Verdict::Invalid) {
-        Some("invalid")
-    } else if reports.iter().any(|report| report.lagging_replicas().is_some()) {
-        Some("replicas behind")
-    } else if reports.iter().any(|report| report.backlog_growth().is_some()) {
-        Some("growing backlog")
-    } else {
-        reports
-            .iter()
-            .any(|report| report.check.verdict == CheckVerdict::NotChecked)
-            .then_some("data not checked")
-    }
+    let problems = reports.iter().flat_map(|report| report.judgement().problems);
+    Some(match problems.map(|(problem, _)| problem).min()? {
+        RunProblem::DataCheckFailed => "data check failed",
+        RunProblem::Partial => "partial",
+        RunProblem::Invalid | RunProblem::MissedRate | RunProblem::ExceededRate | RunProblem::Disturbed => {
+            "invalid"
+        }
+        RunProblem::ReplicasBehind => "replicas behind",
+        RunProblem::ConsumersBehind => "consumers behind",
+        RunProblem::SloViolated | RunProblem::SloNotAssessed => "SLO not met",
+        RunProblem::GrowingBacklog => "growing backlog",
+        RunProblem::Unchecked => "data not checked",
+    })
 }

@@ -70,6 +70,8 @@ pub enum Finding {
     NoChange,
     /// There are fewer than [`PAIRS_MIN`] pairs, so there is no verdict.
     TooFewPairs,
+    /// The candidate does not meet an SLO. Only a whole comparison has this finding.
+    Failed,
 }
 
 /// Compares the `(first, second)` values of paired runs. Pairs with a negative or NaN value are excluded and counted.

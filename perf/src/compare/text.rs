@@ -40,7 +40,7 @@ pub fn terminal(document: &ComparisonDocument, screen: Screen) -> String {
 }
 
 fn table(document: &ComparisonDocument) -> Table<'_> {
-    Table { sides: ["A", "B"], says: RatioKind::Change, rows: &document.metrics }
+    Table { sides: ["median A", "median B"], says: RatioKind::Change, rows: &document.metrics }
 }
 
 /// Formats a noise floor for a terminal.
@@ -119,8 +119,17 @@ pub(super) fn pairs_words(document: &ComparisonDocument) -> String {
 
 /// Returns the one-sentence verdict, based on the primary metrics.
 pub fn verdict(document: &ComparisonDocument) -> String {
-    let mut parts: Vec<String> = Vec::new();
-    for row in document.primary() {
+    let mut parts = Vec::from_iter(document.failure.as_ref().map(|failure| {
+        let result = if document.exit_code() == crate::exit::INVALID {
+            "no verdict on the candidate"
+        } else {
+            "the candidate FAILED"
+        };
+        format!("{result}: {}", failure.reason)
+    }));
+
+    // A candidate that failed gets no credit for its speed.
+    for row in document.primary().filter(|row| document.failure.is_none() || row.finding == Finding::Slower) {
         let comparison = &row.comparison;
         let change = units::change(comparison.median_ratio);
         parts.push(match row.finding {
@@ -137,6 +146,7 @@ pub fn verdict(document: &ComparisonDocument) -> String {
     if parts.is_empty() {
         parts.push("no verdict: the requested metrics were not measured".to_string());
     } else if document.finding == Finding::TooFewPairs
+        && document.failure.is_none()
         && document.primary().all(|row| row.finding != document.finding)
     {
         parts.insert(0, "no verdict: a requested metric was not measured".to_string());

@@ -8,10 +8,12 @@ use super::comparability::{self, Difference};
 use super::metric::{self, LatencyMetric};
 use super::metric_comparison::MetricComparison;
 use super::noise::Noise;
-use super::runs::RunSet;
+use super::runs::{self, RunSet};
 use super::stats::{Finding, PAIRS_MIN};
+use crate::exit;
 use crate::report::Run;
 use crate::report::json::Percentiles;
+use crate::report::judgement::RunProblem;
 
 /// Schema version of the comparison document.
 pub const COMPARISON_SCHEMA_VERSION: u32 = 1;
@@ -41,14 +43,65 @@ pub struct ComparisonDocument {
     pub noise: Noise,
     /// One row per metric that both sides have.
     pub metrics: Vec<MetricComparison>,
-    /// The worst finding among the primary metrics.
+    /// The worst finding among the primary metrics. A candidate with a `failure` is never `faster` or `no_change`.
     pub finding: Finding,
+    /// Why the candidate fails whatever its metrics show.
+    #[serde(default)]
+    pub failure: Option<CandidateFailure>,
     /// Warnings about invalid runs, excluded runs and forced comparisons.
     pub warnings: Vec<String>,
     /// The settings and properties that differ between the sides.
     pub differences: Vec<Difference>,
     /// The command line that reproduces the comparison.
     pub command_line: String,
+}
+
+/// An unmet SLO, failed records, or consumers or replicas that fell behind, in at least half of the candidate's runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CandidateFailure {
+    /// The comparison's exit code, unless a primary metric regressed.
+    pub exit_code: u8,
+    /// The evidence from the last such run.
+    pub reason: String,
+}
+
+impl CandidateFailure {
+    fn of(a: &RunSet, b: &RunSet, pairs: usize) -> Option<Self> {
+        let slo = [RunProblem::SloViolated, RunProblem::SloNotAssessed].map(|problem| {
+            let reason = b.usual(problem)?;
+            // The other runs had late sends, which may have caused the violation.
+            let certain = b.runs.iter().filter(|run| run.document.judgement().exit_code == exit::SLO).count();
+            Some(Self {
+                exit_code: if 2 * certain >= b.runs.len() { exit::SLO } else { exit::INVALID },
+                reason,
+            })
+        });
+
+        let is_closed_loop = b.runs[0].document.load.arrivals.records_per_s().is_none();
+        let lag = [RunProblem::ConsumersBehind, RunProblem::ReplicasBehind].map(|problem| {
+            let reason = b.usual(problem)?;
+            match a.usual(problem) {
+                None if pairs >= PAIRS_MIN => Some(Self { exit_code: exit::REGRESSION, reason }),
+                // A closed loop is meant to overload both sides.
+                Some(_) if is_closed_loop => None,
+                _ => Some(Self { exit_code: exit::INVALID, reason }),
+            }
+        });
+
+        // Failed records have no latency, so the remaining ones prove nothing.
+        let is_unproven = |Run { document, .. }: &Run| {
+            let moved = document.throughput.records + document.throughput_read.map_or(0, |read| read.records);
+            document.validity.failed_share > 0.0 || moved == 0
+        };
+        let invalid = b.usual(RunProblem::Invalid).filter(|_| b.runs.iter().any(is_unproven));
+        let invalid = invalid.map(|reason| Self { exit_code: exit::INVALID, reason });
+
+        lag.into_iter()
+            .chain(slo)
+            .chain([invalid])
+            .flatten()
+            .min_by_key(|failure| failure.exit_code == exit::INVALID)
+    }
 }
 
 /// One side of a comparison.
@@ -103,6 +156,16 @@ pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) ->
         pairs.retain(|(a, b)| !a.document.partial && !b.document.partial);
     }
     let metrics = compare_metrics(&pairs, &noise, &choices.primary);
+
+    let failure = CandidateFailure::of(a, b, pairs.len());
+    let finding = match (worst(&choices.primary, &metrics), failure.as_ref().map(|failure| failure.exit_code))
+    {
+        (finding, None) => finding,
+        (Finding::Slower, _) | (_, Some(exit::REGRESSION)) => Finding::Slower,
+        (_, Some(exit::SLO)) => Finding::Failed,
+        _ => Finding::TooFewPairs,
+    };
+
     let first = &a.runs[0].document;
     ComparisonDocument {
         schema_version: COMPARISON_SCHEMA_VERSION,
@@ -112,7 +175,8 @@ pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) ->
         hardware_id: first.machine.hardware_id.clone(),
         pairs: pairs.len(),
         interleaved: is_interleaved(&pairs),
-        finding: worst(&choices.primary, &metrics),
+        finding,
+        failure,
         warnings: warnings(a, b, pairs.len(), &metrics, &choices),
         differences: comparability::differences(&a.runs, &b.runs),
         a: side(a),
@@ -147,7 +211,7 @@ fn compare_metrics(pairs: &[(&Run, &Run)], noise: &Noise, primary: &[String]) ->
 /// metric.
 fn worst(primary: &[String], rows: &[MetricComparison]) -> Finding {
     let rank = |finding: &Finding| match finding {
-        Finding::Slower => 0,
+        Finding::Slower | Finding::Failed => 0,
         Finding::TooFewPairs => 1,
         Finding::Faster => 2,
         Finding::NoChange => 3,
@@ -177,23 +241,18 @@ fn warnings(
     choices: &VerdictOptions,
 ) -> Vec<String> {
     let mut out = choices.warnings.clone();
-    for (id, side) in [("A", a), ("B", b)] {
-        out.extend(side.deferred_work().iter().map(|warning| format!("{id}: {warning}")));
-    }
+    out.extend(runs::caveats([("A", a), ("B", b)]));
+
     if a.runs.len() != b.runs.len() {
         let (few, many) = (a.runs.len().min(b.runs.len()), a.runs.len().max(b.runs.len()));
         let alone =
             if many - few == 1 { "1 run has".to_string() } else { format!("{} runs have", many - few) };
         out.push(format!("{alone} no partner on the other side: excluded from the pairs"));
     }
-    out.extend(a.runs.iter().chain(&b.runs).filter_map(|Run { document, .. }| {
-        match document.partial_reason().filter(|_| excludes_partial_runs(a, b)) {
-            Some(reason) => {
-                Some(format!("run {} is partial ({reason}); its pair is excluded", document.run_id))
-            }
-            None => comparability::run_warning(document),
-        }
-    }));
+    if pairs < a.runs.len().min(b.runs.len()) {
+        out.push("pairs with a partial run are excluded".to_string());
+    }
+
     for row in metrics.iter().filter(|row| row.comparison.pairs < pairs) {
         let missing = pairs - row.comparison.pairs;
         out.push(format!(
@@ -249,12 +308,12 @@ impl ComparisonDocument {
         self.metrics.iter().filter(|row| row.primary)
     }
 
-    /// Returns the exit code of `ringlog report compare`: 10 for a regression, 6 if there is no verdict, and 0
-    /// otherwise.
+    /// Returns the exit code: 10 for a regression, 99 for an unmet SLO, 6 if there is no verdict, and 0 otherwise.
     pub fn exit_code(&self) -> u8 {
         match self.finding {
-            Finding::Slower => crate::exit::REGRESSION,
-            Finding::TooFewPairs => crate::exit::INVALID,
+            Finding::Slower => exit::REGRESSION,
+            Finding::TooFewPairs => exit::INVALID,
+            Finding::Failed => exit::SLO,
             Finding::Faster | Finding::NoChange => 0,
         }
     }

@@ -2,8 +2,9 @@
 //! met every SLO.
 
 use super::backlog::GROWING_BACKLOG;
-use super::data::{CheckVerdict, SloResult, Verdict};
+use super::data::{SloResult, Verdict};
 use super::json::RunReport;
+use super::judgement::RunProblem;
 use super::{units, validity};
 
 /// The colour of a label.
@@ -34,12 +35,16 @@ impl RunReport {
         let has_slo = |severity| self.slo.iter().any(|slo| self.slo_severity(slo) == severity);
         let unchecked = if self.check.is_incomplete() { "DATA CHECK INCOMPLETE" } else { "DATA NOT CHECKED" };
         let is_disturbed = validity::is_only_disturbed(self);
+        let judgement = self.judgement();
+        let warning = |problem, label| judgement.has(problem).then_some((Severity::Warn, label));
+
         let qualifiers = [
             is_disturbed.then_some((Severity::Warn, "LATENCIES ARE UPPER BOUNDS")),
-            self.partial.then_some((Severity::Warn, "PARTIAL")),
-            (self.check.verdict == CheckVerdict::NotChecked).then_some((Severity::Warn, unchecked)),
-            self.lagging_replicas().map(|_| (Severity::Warn, "REPLICAS BEHIND")),
-            self.backlog_growth().map(|_| (Severity::Warn, GROWING_BACKLOG)),
+            warning(RunProblem::Partial, "PARTIAL"),
+            warning(RunProblem::Unchecked, unchecked),
+            warning(RunProblem::ReplicasBehind, "REPLICAS BEHIND"),
+            warning(RunProblem::ConsumersBehind, "CONSUMERS BEHIND"),
+            warning(RunProblem::GrowingBacklog, GROWING_BACKLOG),
             has_slo(Severity::Bad).then_some((Severity::Bad, "SLO VIOLATED")),
             has_slo(Severity::Warn).then_some((Severity::Warn, "SLO NOT ASSESSED")),
             self.slo.iter().find_map(|slo| self.uncounted_s(slo)).map(|_| (Severity::Warn, "LATER SPIKES")),

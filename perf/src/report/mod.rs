@@ -32,6 +32,7 @@ pub mod index;
 pub mod iops;
 pub mod json;
 pub mod limited_by;
+pub mod judgement;
 pub mod live;
 pub mod machine;
 pub mod page;

@@ -91,31 +91,27 @@ pub fn is_steal_excessive(steal_share: f64) -> bool {
     steal_share > STEAL_SHARE_MAX
 }
 
+/// Describes high CPU steal time and late sends. Each accounts for one of the reasons of an invalid run.
+pub(super) fn disturbances(document: &RunReport) -> Vec<String> {
+    let steal = document.validity.steal_share.filter(|share| is_steal_excessive(*share));
+    let steal = steal.map(|share| format!("CPU steal time was {}", units::percent(share)));
+    let late = generator_was_late(document)
+        .then(|| format!("{} of sends were late", units::percent(document.validity.late_share)));
+    steal.into_iter().chain(late).collect()
+}
+
 /// Returns whether the run is invalid only because of CPU steal time, late sends or both. Its latencies are then
 /// upper bounds.
 pub fn is_only_disturbed(document: &RunReport) -> bool {
-    let has_steal = is_steal_excessive(document.validity.steal_share.unwrap_or(0.0));
-    let disturbances = usize::from(has_steal) + usize::from(generator_was_late(document));
-    document.verdict == Verdict::Invalid && document.validity.reasons.len() == disturbances
+    document.verdict == Verdict::Invalid && document.validity.reasons.len() == disturbances(document).len()
 }
 
-/// Returns whether CPU steal time is the only reason that the run is invalid.
-pub fn is_invalid_only_from_steal(document: &RunReport) -> bool {
-    let validity = &document.validity;
-    document.verdict == Verdict::Invalid
-        && validity.reasons.len() == 1
-        && is_steal_excessive(validity.steal_share.unwrap_or(0.0))
-}
-
-/// Like [`is_invalid_only_from_steal`], but also allows late sends. They are attributed to steal time unless the
-/// generator was saturated.
+/// Returns whether CPU steal time is the only reason that the run is invalid. Late sends are attributed to it unless
+/// the generator was saturated.
 pub fn is_only_steal(document: &RunReport) -> bool {
-    let validity = &document.validity;
-    let is_open_loop = document.load.arrivals.records_per_s().is_some();
-    let late_from_steal = is_open_loop && generator_was_late(document) && !document.generator.bottleneck;
-    document.verdict == Verdict::Invalid
-        && is_steal_excessive(validity.steal_share.unwrap_or(0.0))
-        && validity.reasons.len() == 1 + usize::from(late_from_steal)
+    is_only_disturbed(document)
+        && document.validity.stalled_share().is_some()
+        && !(generator_was_late(document) && document.generator.bottleneck)
 }
 
 /// The usable results of an invalid run, and suggested next steps.
@@ -253,7 +249,7 @@ mod tests {
     #[test]
     fn a_run_with_steal_time_lists_its_data_check_and_bounds_as_usable_results() {
         let document = run(0.05, 1.0);
-        assert!(is_invalid_only_from_steal(&document));
+        assert!(is_only_steal(&document));
         let rest = rest(&document).expect("it does not count");
         for (holds, words) in rest.holds.iter().zip(["data check", "lower bound", "upper bounds"]) {
             assert!(holds.contains(words), "{holds}");

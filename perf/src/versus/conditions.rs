@@ -54,6 +54,8 @@ pub struct RunConditions {
     pub check_incomplete: bool,
     /// Whether the run is invalid only because of CPU steal time or late sends.
     pub only_disturbed: bool,
+    /// Whether the broker is a JVM whose warm-up was skipped, or ended before its throughput was stable.
+    pub warming_up: bool,
     /// What could not be monitored, such as the ISR. A condition may then have been missed.
     pub monitoring_notes: Vec<String>,
     /// How the workload differs from the traffic that it was captured from.
@@ -90,6 +92,7 @@ impl RunConditions {
             records_expired: report.check.found.expired > 0,
             check_incomplete: report.check.is_incomplete(),
             only_disturbed: validity::is_only_disturbed(report),
+            warming_up: false,
             monitoring_notes: report.monitoring_notes.clone(),
             workload_approximations: report.workload_approximations.clone(),
             hosts: report.hosts.iter().map(without_timeline).collect(),

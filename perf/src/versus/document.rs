@@ -150,6 +150,12 @@ pub struct BrokerDocument {
 }
 
 impl BrokerDocument {
+    /// Returns whether the broker is a JVM that may still be compiling its hot code.
+    pub(super) fn is_warming_up(&self) -> bool {
+        let is_jvm = self.command.iter().any(|word| word.ends_with("java"));
+        is_jvm && (!self.warm_agreed || self.warm_runs_mb_per_s.is_empty())
+    }
+
     /// Returns a sentence if the warm-up ended before the broker's throughput was stable.
     pub(super) fn warm_up_caveat(&self) -> Option<String> {
         (!self.warm_agreed && !self.warm_runs_mb_per_s.is_empty()).then(|| {

@@ -42,6 +42,18 @@ pub(super) fn results(lab: &Suite, figures: &[String], slots: &[SlotDocument]) -
     figures.iter().filter_map(|name| Some(result(name, lab.figure.get(name)?, slots))).collect()
 }
 
+/// Returns why the pair of `slot` must not contribute to any factor.
+fn flaw(slot: &SlotDocument) -> Option<&'static str> {
+    let invalid = (slot.verdict == "invalid").then_some("too many runs were invalid");
+    invalid.or(slot.conditions.warming_up.then_some("a JVM was still warming up"))
+}
+
+/// Returns the flaw if at least half of the pairs have one. The remaining pairs would not be representative.
+pub(super) fn distrust(slots: &[SlotDocument]) -> Option<&'static str> {
+    let flaws: Vec<_> = pairs(slots).filter_map(|(ours, theirs)| flaw(ours).or(flaw(theirs))).collect();
+    flaws.first().copied().filter(|_| 2 * flaws.len() >= pairs(slots).count())
+}
+
 /// Compares one metric over all pairs.
 pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) -> ResultDocument {
     let of = |slot: &SlotDocument| slot.values.get(name).copied().flatten();
@@ -49,6 +61,10 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
     // Exceeding the planned rate only makes up for an earlier delay, so it is no better than reaching it.
     let limit = if figure.path == "validity.achieved_share" { 1.0 } else { f64::INFINITY };
     let score = |slot: &SlotDocument| of(slot).map_or(f64::NAN, |value| value.min(limit));
+    let distrust = distrust(slots);
+    // A withheld factor keeps all its pairs, because nobody quotes it.
+    let score =
+        |slot: &SlotDocument| if distrust.is_some() || flaw(slot).is_none() { score(slot) } else { f64::NAN };
     let pairs: Vec<(f64, f64)> = pairs(slots)
         .map(|(ours, theirs)| {
             let (ours, theirs) = (score(ours), score(theirs));
@@ -71,6 +87,12 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
     let any = |applies: fn(&RunConditions) -> bool| slots.iter().any(|slot| applies(&slot.conditions));
     // Like latency, CPU time per byte is comparable only if both sides did the same work.
     let needs_same_work = is_latency || figure.path == "broker.cpu_seconds";
+    let is_within_clock_error = |slot: &SlotDocument| {
+        of(slot)
+            .zip(slot.conditions.clock_error_us)
+            .is_some_and(|(value, error_us)| value <= error_us * figure.scale)
+    };
+
     let reasons = [
         (slots.iter().any(SlotDocument::failed_check), "a data check failed"),
         (
@@ -82,8 +104,13 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
         (needs_same_work && any(|run| run.missed_rate), "a run missed the planned rate"),
         (needs_same_work && any(|run| run.replicas_behind.is_some()), "replicas fell behind"),
         (needs_same_work && any(|run| run.consumers_behind), "consumers fell behind"),
+        (
+            figure.path.starts_with("end_to_end_us.") && slots.iter().any(is_within_clock_error),
+            "the latency is within the clock error",
+        ),
     ];
-    let no_factor = reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason));
+    let no_factor = reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason)).or(distrust);
+
     ResultDocument {
         figure: name.to_string(),
         label: figure.label.clone(),
@@ -157,6 +184,37 @@ mod tests {
             slots[lagging].conditions.replicas_behind = Some("left the ISR".to_string());
             let reasons = ["p99", "share"].map(|name| result(name, &lab().figure[name], &slots).no_factor);
             assert_eq!(reasons, [Some("replicas fell behind".to_string()), None]);
+        }
+    }
+
+    #[test]
+    fn invalid_runs_and_cold_jvms_never_contribute_to_a_factor() {
+        let flaws: [fn(&mut SlotDocument); 2] =
+            [|slot| slot.verdict = "invalid".to_string(), |slot| slot.conditions.warming_up = true];
+        for spoil in flaws {
+            let mut slots: Vec<_> = (1..=3)
+                .flat_map(|pair| [slot(pair, Side::Ours, 1.0), slot(pair, Side::Theirs, 2.0)])
+                .collect();
+            spoil(&mut slots[1]);
+            let found = result("share", &lab().figure["share"], &slots);
+            assert_eq!((found.times_better.pairs, found.no_factor), (2, None));
+
+            spoil(&mut slots[2]);
+            assert!(result("share", &lab().figure["share"], &slots).no_factor.is_some());
+        }
+    }
+
+    #[test]
+    fn an_end_to_end_latency_within_the_clock_error_has_no_factor() {
+        let mut slots = [slot(1, Side::Ours, 100.0), slot(1, Side::Theirs, 900.0)];
+        for (path, error_us, has_factor) in [
+            ("end_to_end_us.p99", 200.0, false),
+            ("end_to_end_us.p99", 20.0, true),
+            ("fetch_us.p99", 200.0, true),
+        ] {
+            slots[0].conditions.clock_error_us = Some(error_us);
+            let figure = MetricSpec { path: path.to_string(), ..lab().figure["p99"].clone() };
+            assert_eq!(result("p99", &figure, &slots).no_factor.is_none(), has_factor);
         }
     }
 

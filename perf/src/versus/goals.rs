@@ -14,30 +14,22 @@
 
 use std::path::Path;
 
-use serde_json::Value;
-
 use super::document::{GoalDocument, GoalVerdict, ResultDocument, RowDocument, Side, SlotDocument};
 use super::outcome::FAILED;
 use super::suite::{Goal, Suite};
 use crate::compare::stats;
-use crate::report::validity::{is_late, is_steal_excessive};
+use crate::report::json::RunReport;
+use crate::report::judgement::RunProblem;
 
 /// The report key that holds the ratios to hardware limits.
 const FLOORS: &str = "share_of_floor";
-
-/// Returns whether CPU steal time or late sends disturbed a run.
-pub(super) fn disturbed(report: &Value) -> bool {
-    let share = |name: &str| report["validity"][name].as_f64().unwrap_or(0.0);
-    let is_material = report["validity"]["send_delay"]["material"].as_bool().unwrap_or(true);
-    is_steal_excessive(share("steal_share")) || (is_late(share("late_share")) && is_material)
-}
 
 /// Re-evaluates a previously measured row against the current goals and rules. `out` contains the row's reports.
 pub(super) fn reevaluate_goals(lab: &Suite, row: &mut RowDocument, out: &Path) {
     for slot in row.slots.iter_mut().filter(|slot| slot.disturbed.is_none()) {
         let report = std::fs::read_to_string(out.join(&slot.folder).join("report.json"));
-        let report = report.ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
-        slot.disturbed = report.as_ref().map(disturbed);
+        let report = report.ok().and_then(|text| serde_json::from_str::<RunReport>(&text).ok());
+        slot.disturbed = report.map(|report| report.judgement().has(RunProblem::Disturbed));
     }
     // A row without stored goals was compared with a broker that the goals do not apply to, so leave it unchanged.
     let goals = lab.row.iter().find(|known| known.name == row.name && !row.goals.is_empty());
@@ -73,7 +65,9 @@ pub(super) fn judge(
         return say(GoalVerdict::NotMeasured, format!("the row does not measure {}", goal.figure));
     };
     // A goal on a closed loop is about the latency at saturation.
-    let needs_factor = goal.better_by.is_some() && !slots.iter().any(|slot| slot.conditions.closed_loop);
+    let is_closed_loop = slots.iter().any(|slot| slot.conditions.closed_loop);
+    let needs_factor =
+        goal.better_by.is_some() && (!is_closed_loop || super::figures::distrust(slots).is_some());
     if let Some(reason) = result.no_factor.as_ref().filter(|_| needs_factor) {
         return say(GoalVerdict::NotMeasured, format!("no factor, because {reason}"));
     }
@@ -138,7 +132,7 @@ fn is_in_doubt(lab: &Suite, goal: &Goal, verdict: GoalVerdict, slots: &[SlotDocu
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::super::figures;
     use super::super::fixture::{lab, slot};
@@ -234,7 +228,6 @@ mod tests {
         let path = dir.path().join(&row.slots[0].folder).join("report.json");
         let text = std::fs::read_to_string(&path).expect("a report");
         let mut report: Value = serde_json::from_str(&text).expect("JSON");
-        assert!(!disturbed(&report));
         report["validity"]["steal_share"] = json!(0.5);
         std::fs::write(&path, report.to_string()).expect("written");
         reevaluate_goals(&lab, &mut row, dir.path());

@@ -44,6 +44,8 @@ mod flags;
 mod footprint;
 mod goals;
 mod harness;
+#[cfg(test)]
+mod judgement_tests;
 mod loads;
 pub(crate) mod marks;
 mod outcome;

@@ -6,12 +6,13 @@ use load::warm::WarmEnd;
 use serde_json::Value;
 
 use super::document::{RunConditions, Side, SlotDocument, SlotTime};
+use super::figures;
 use super::schedule::ScheduledRun;
 use super::suite::{Row, Suite};
-use super::{figures, goals};
 use crate::deploy::disk_idle::DiskIdleWait;
 use crate::report::data::{GENERATOR_SHARE_MAX, WarmUpFacts};
 use crate::report::json::RunReport;
+use crate::report::judgement::RunProblem;
 use crate::report::units;
 
 /// The verdict of a run without a report.
@@ -65,14 +66,17 @@ impl RunOutcome {
         }
         let Ok(report) = &self.report else { return slot };
         slot.verdict = report["verdict"].as_str().unwrap_or(FAILED).to_string();
-        slot.disturbed = Some(goals::disturbed(report));
+        slot.disturbed = Some(false);
         slot.values = figures::values(suite, &row.figures, report);
-        let reasons = report["validity"]["reasons"].as_array().into_iter().flatten();
-        notes.extend(reasons.filter_map(Value::as_str).map(str::to_string));
-        notes.extend(faults(&report["check"]));
+
         match serde_json::from_str::<RunReport>(&report.to_string()) {
             Ok(parsed) => {
-                notes.extend(parsed.deferred_work());
+                let judgement = parsed.judgement();
+                slot.disturbed = Some(judgement.has(RunProblem::Disturbed));
+                // Rows that only produce skip the data check on purpose.
+                let problems =
+                    judgement.problems.into_iter().filter(|(kind, _)| *kind != RunProblem::Unchecked);
+                notes.extend(problems.map(|(_, evidence)| evidence));
                 slot.conditions = RunConditions::of(&parsed);
             }
             Err(error) => slot.conditions.monitoring_notes.push(format!("cannot assess the report: {error}")),
@@ -99,14 +103,6 @@ impl RunOutcome {
             .extend(ceiling.filter(|_| run.is_pinned()).and_then(|ceiling| generator_bound(report, ceiling)));
         slot
     }
-}
-
-/// Summarizes the faults that a data check found, or returns `None` if there are none.
-fn faults(check: &Value) -> Option<String> {
-    let count = |name: &str| check[name].as_u64().filter(|n| *n > 0).map(|n| format!("{n} {name}"));
-    let found: Vec<String> =
-        ["lost", "duplicate", "reordered", "corrupt"].into_iter().filter_map(count).collect();
-    (!found.is_empty()).then(|| format!("acknowledged records: {}", found.join(", ")))
 }
 
 /// Returns a note if the run's throughput is so close to the load generator's maximum that the generator may have

@@ -113,6 +113,11 @@ impl<'a> ComparisonResults<'a> {
         outcome: &RunOutcome,
         ceilings: &BTreeMap<String, f64>,
     ) {
+        let is_cold =
+            |broker: &BrokerDocument| broker.side == run.load.cluster.system && broker.is_warming_up();
+        let warming_up =
+            run.load.cluster.kind == super::suite::Kind::Load && self.report.brokers.iter().any(is_cold);
+
         let suite = &self.plan.suite;
         let cluster = &run.load.cluster;
         let host_warning = self.plan.systems[&cluster.system].existing.is_none()
@@ -124,6 +129,7 @@ impl<'a> ComparisonResults<'a> {
                 let mut slot = outcome.document(suite, run, (&resolved.row, side), row.ceiling_mb_per_s);
                 slot.conditions.host_warning = host_warning;
                 if run.is_pinned() {
+                    slot.conditions.warming_up = warming_up;
                     row.slots.push(slot);
                 } else {
                     row.unpinned.push(slot);

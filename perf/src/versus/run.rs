@@ -102,8 +102,8 @@ fn measure(
         );
         let outcome = harness.measure(on_cluster)?;
         estimator.record(run.load, &plan.systems, &outcome.time, !is_started);
-        results.add(run, &outcome, &ceilings);
         results.set_brokers(&harness.brokers);
+        results.add(run, &outcome, &ceilings);
         results.save(true)?;
         let next = remaining(plan, results);
         if !next.first().is_some_and(|next| run.shares_cluster(next)) {

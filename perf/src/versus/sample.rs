@@ -178,8 +178,8 @@ fn slot(pair: u32, side: Side, folder: String, mb_per_s: f64, p99: Option<f64>) 
         side,
         folder,
         tries: if settled { 1 } else { 2 },
-        verdict: if settled { "valid" } else { "invalid" }.to_string(),
-        notes: if settled { Vec::new() } else { vec!["the planned rate was not held".to_string()] },
+        verdict: "valid".to_string(),
+        notes: if settled { Vec::new() } else { vec!["the disk was not idle".to_string()] },
         disturbed: Some(false),
         conditions: RunConditions { hosts: sample_hosts::hosts(2, mb_per_s), ..RunConditions::default() },
         warm_up: Some(WarmUpFacts {

@@ -252,7 +252,7 @@ fn invalid_run_is_included_with_a_warning() {
     let said = compared(root.path(), &[]);
     assert_eq!(said.code, Some(10), "{}", said.err);
     assert!(
-        said.out.contains("run run-09 is invalid: the rate was not reached; it is still included"),
+        said.out.contains("B in 1 of 5 runs: the run is invalid: the rate was not reached"),
         "{}",
         said.out
     );
@@ -446,7 +446,8 @@ fn comparison_page_is_self_contained_small_and_escaped() {
     assert_eq!(said.code, Some(0), "{}", said.err);
     let page = fs::read_to_string(root.path().join("page.html")).expect("a page");
     assert!(page.len() <= page::PAGE_BYTES_MAX, "{} bytes", page.len());
-    assert!(!page.contains("<img") && page.matches("&lt;img").count() > 60);
+    assert!(!page.contains("<img"));
+    assert_eq!(page.matches("is invalid: &lt;img").count(), 1, "one caveat for all 60 runs");
     assert_eq!(page.matches("<script").count(), 1, "only the script of the controls");
     for forbidden in ["http:", "https:", "<iframe", "@import", "url(", "javascript:"] {
         assert!(!page.contains(forbidden), "{forbidden}");

@@ -70,7 +70,7 @@ fn row_shows_its_runs_curves_warm_ups_goals_and_notes() {
     assert!(page.contains("it has no mode that flushes"));
     assert!(page.contains("pair 5") && page.contains("MB/s while warming up"));
     assert_eq!(page.matches("s1 single").count() + page.matches("s3 single").count(), 10, "a line per slot");
-    assert!(page.contains("the planned rate was not held") && page.contains("tried 2 times"));
+    assert!(page.contains("the disk was not idle") && page.contains("tried 2 times"));
 }
 
 #[test]

@@ -5,9 +5,9 @@ use load::histogram_math;
 
 use super::consumers::ConsumerProgress;
 use super::document::{CurveLimit, latency_limits, limited_percentiles};
-use super::point::{CurvePoint, LimitingFactor, PointLatency, rate_text};
-use crate::report::data::{CheckVerdict, Interval, latency_histogram};
-use crate::report::json::RunReport;
+use super::point::{CurvePoint, LimitingFactor, PointLatency};
+use crate::report::data::{Interval, latency_histogram};
+use crate::report::judgement::RunProblem;
 use crate::report::percentile::Percentile;
 use crate::report::replicas::ReplicaHealth;
 use crate::report::{Run, units, validity};
@@ -56,43 +56,44 @@ fn objection(
     limit: Option<&CurveLimit>,
     refused: bool,
 ) -> Option<Objection> {
-    use LimitingFactor::{
-        Consumers, Data, Generator, Host, Incomplete, Latency, Rate, Refused, Samples, Slo,
-    };
-    let report = &run.document;
-    if report.check.verdict == CheckVerdict::Failed {
-        return Some((Data, Data.words().to_string()));
-    }
-    if let Some(reason) = report.partial_reason() {
-        return Some((Incomplete, reason));
-    }
-    if refused {
-        return Some((Refused, Refused.words().to_string()));
-    }
-    // A late or saturated generator cannot make followers fall behind, so it does not excuse this failure.
-    if let Some(reason) = report.lagging_replicas() {
-        return Some((LimitingFactor::Replicas, reason));
-    }
+    use LimitingFactor::{Consumers, Data, Incomplete, Rate, Refused, Replicas, Samples, Slo};
+    let judgement = run.document.judgement();
+    let found = |problem, factor| judgement.evidence(problem).map(|text| (factor, text.to_string()));
+
+    // Neither the load generator nor steal time excuses these.
+    let certain = found(RunProblem::DataCheckFailed, Data)
+        .or_else(|| found(RunProblem::Partial, Incomplete))
+        .or_else(|| refused.then(|| (Refused, Refused.words().to_string())))
+        .or_else(|| found(RunProblem::ReplicasBehind, Replicas));
+
     // Report a missed rate or lagging consumers first, because the resulting backlog also violates the latency
     // limits.
-    let found =
-        [missed_rate(report), lagging(report, consumers), limit.and_then(|limit| exceeded(run, limit))];
-    let found =
-        found.into_iter().flatten().chain(violated_slos(report)).min_by_key(|(factor, _)| *factor == Samples);
+    let slow = [
+        found(RunProblem::MissedRate, Rate),
+        found(RunProblem::ConsumersBehind, Consumers),
+        limit.and_then(|limit| exceeded(run, limit)),
+        found(RunProblem::SloViolated, Slo),
+        found(RunProblem::SloNotAssessed, Samples),
+    ];
+    let slow = slow.into_iter().flatten().min_by_key(|(factor, _)| *factor == Samples);
+
+    // A disturbance or an exceeded rate can only make results worse, so a rate that passes despite them is sustainable.
+    certain
+        .or_else(|| slow.map(|slow| attributed(run, consumers, limit, slow)))
+        .or_else(|| found(RunProblem::Invalid, Incomplete))
+}
+
+/// Attributes an objection to the load generator or to steal time, if either can explain it.
+fn attributed(
+    run: &Run,
+    consumers: Option<ConsumerProgress>,
+    limit: Option<&CurveLimit>,
+    (factor, text): Objection,
+) -> Objection {
+    use LimitingFactor::{Consumers, Generator, Host, Latency, Rate, Slo};
+    let report = &run.document;
     let (late, steal) = (report.validity.late_share, report.validity.steal_share.unwrap_or(0.0));
-    let Some((factor, text)) = found else {
-        // Latency is measured from the scheduled send, so late sends and steal time can only make results worse. A
-        // rate that passes despite them is sustainable. So is a rate that the cluster exceeded because it also
-        // cleared a backlog from the warm-up.
-        let cleared_backlog = !report.validity.kept_up();
-        let excused: usize =
-            [validity::generator_was_late(report), validity::is_steal_excessive(steal), cleared_backlog]
-                .map(usize::from)
-                .iter()
-                .sum();
-        return (report.validity.reasons.len() > excused)
-            .then(|| (Incomplete, report.validity.reasons.join("; ")));
-    };
+
     // The run's own verdict already says whether its send delay can explain a violated SLO.
     let delay_explains = (factor != Slo || validity::generator_was_late(report))
         && !exceeded_without(run, limit, late, 0.0)
@@ -112,7 +113,8 @@ fn objection(
                 && !exceeded_without(run, limit, late, stalled * report.throughput.wall_s * 1e6)
         }
     });
-    Some(match factor {
+
+    match factor {
         Rate | Consumers if report.generator.bottleneck => {
             (Generator, format!("{text}, but the load generator was saturated"))
         }
@@ -125,7 +127,7 @@ fn objection(
             (Host, format!("{text}, but CPU steal time was {}", units::percent(steal)))
         }
         _ => (factor, text),
-    })
+    }
 }
 
 /// Whether a latency limit is exceeded by more than `margin_us` even without the `slowest_share` of the samples.
@@ -142,18 +144,6 @@ fn exceeded_without(run: &Run, limit: Option<&CurveLimit>, slowest_share: f64, m
             })
     };
     latency_limits(limit, &run.document.slo).into_iter().any(exceeded)
-}
-
-fn missed_rate(report: &RunReport) -> Option<Objection> {
-    let share = report.validity.achieved_share;
-    let text = format!("producers reached {} of the rate", units::percent(share));
-    (share < 1.0 && !report.validity.kept_up()).then_some((LimitingFactor::Rate, text))
-}
-
-fn lagging(report: &RunReport, consumers: Option<ConsumerProgress>) -> Option<Objection> {
-    let consumed = rate_text(consumers.filter(|consumers| !consumers.kept_up)?.records_per_s);
-    let produced = rate_text(report.throughput.records_per_s);
-    Some((LimitingFactor::Consumers, format!("consumers fell behind, at {consumed} of {produced} records/s")))
 }
 
 /// Checks the latency limit over the whole run and over each half. Checking the halves catches latency that grows
@@ -178,15 +168,4 @@ fn response_us(intervals: &[Interval], percentile: Percentile) -> Option<f64> {
         histogram_math::add(&mut sum, histogram).ok()?;
     }
     percentile.us(&sum)
-}
-
-fn violated_slos(report: &RunReport) -> impl Iterator<Item = Objection> {
-    report.slo.iter().filter(|slo| !slo.held).map(|slo| {
-        let Some(value) = slo.value else {
-            return (LimitingFactor::Samples, format!("{} was not measured or has too few samples", slo.key));
-        };
-        let unit = if slo.key.contains("_us.") && !slo.key.ends_with(".count") { "us" } else { "" };
-        let value = units::with_unit(value, unit);
-        (LimitingFactor::Slo, format!("{} {} was missed with {}", slo.key, slo.limit, value.trim_end()))
-    })
 }

@@ -44,7 +44,7 @@ pub(super) struct TableHeadings<'a> {
 pub(super) fn class(finding: Finding) -> &'static str {
     match finding {
         Finding::Faster => "good",
-        Finding::Slower => "bad",
+        Finding::Slower | Finding::Failed => "bad",
         Finding::NoChange | Finding::TooFewPairs => "plain",
     }
 }

@@ -1,0 +1,102 @@
+//! Gives the same bad runs to a plain run, `compare`, `curve` and `search`, and `versus`.
+
+use std::path::PathBuf;
+
+use super::document::{RunConditions, Side};
+use super::{figures, fixture};
+use crate::compare::runs::RunSet;
+use crate::compare::{self, CompareOptions};
+use crate::exit;
+use crate::report::data::SloResult;
+use crate::report::json::RunReport;
+use crate::report::sample_sweep::SampleSystem;
+use crate::report::{Run, curve};
+
+fn run(rate: f64, change: impl FnOnce(&mut RunReport)) -> Run {
+    let mut run = SampleSystem { produce_max: 2_000.0, consume_max: 1_000.0, idle_us: 500.0 }.run(rate);
+    change(&mut run.document);
+    run.with_derived_fields()
+}
+
+fn invalid(rate: f64, reason: &str, change: impl FnOnce(&mut RunReport)) -> Run {
+    run(rate, |report| {
+        report.validity.reasons.push(reason.to_string());
+        change(report);
+    })
+}
+
+/// The exit code and warnings of a comparison with a healthy baseline whose producers are slower.
+fn compared(candidate: &Run) -> (u8, String) {
+    let baseline = SampleSystem { produce_max: 2_000.0, consume_max: 1e6, idle_us: 5_000.0 }.run(500.0);
+    let [a, b] = [&baseline, candidate].map(|run| RunSet {
+        path: PathBuf::new(),
+        label: None,
+        runs: vec![run.clone(); 5],
+        dirs: Vec::new(),
+        latency: run.latency.clone(),
+        intervals: Vec::new(),
+    });
+
+    match compare::answer(&a, &b, &[], CompareOptions { deliberate: true, ..CompareOptions::default() }) {
+        Ok(document) => {
+            assert_eq!(
+                compare::text::verdict(&document).contains("FAILED"),
+                document.failure.is_some() && document.exit_code() != 6
+            );
+            (document.exit_code(), document.warnings.concat())
+        }
+        Err(error) => (exit::code(&error), error.to_string()),
+    }
+}
+
+fn has_factor(report: &RunReport) -> bool {
+    let mut slots = [fixture::slot(1, Side::Ours, 1.0), fixture::slot(1, Side::Theirs, 2.0)];
+    slots[1].verdict = serde_json::json!(report.verdict).as_str().unwrap().to_string();
+    slots[1].conditions = RunConditions::of(report);
+    figures::result("p99", &fixture::lab().figure["p99"], &slots).no_factor.is_none()
+}
+
+#[test]
+fn every_command_judges_the_same_bad_runs() {
+    let slo =
+        |value, held| vec![SloResult { key: "fetch_us.p99".into(), limit: "< 3ms".into(), value, held }];
+    let late = |slo| invalid(500.0, "late", |report| (report.validity.late_share, report.slo) = (0.5, slo));
+    let lost = run(500.0, |report| report.check.found.lost = 1);
+    let stopped =
+        invalid(500.0, "TOO_LARGE", |report| report.partial_reasons.push("stopped by an error".into()));
+    let rejected = invalid(500.0, "rejected", |report| report.validity.failed_share = 0.005);
+    let spent = invalid(500.0, "the byte limit", |report| {
+        (report.throughput.records, report.throughput_read) = (0, None)
+    });
+    let replicas =
+        run(500.0, |report| report.replicas.as_mut().unwrap().fell_behind = Some("left the ISR".into()));
+
+    // The exit codes of a plain run and of a comparison, whether the rate passes, and whether there is a factor.
+    for (words, run, expected) in [
+        ("data check", lost, (5, 5, false, false)),
+        ("TOO_LARGE", stopped, (1, 6, false, false)),
+        ("rejected", rejected, (6, 6, false, false)),
+        ("the byte limit", spent, (6, 6, false, false)),
+        ("producers reached", invalid(4_000.0, "slow", |_| {}), (6, 10, false, false)),
+        ("consumers fell behind", run(1_500.0, |_| {}), (0, 10, false, false)),
+        ("left the ISR", replicas, (0, 10, false, false)),
+        ("was missed", run(500.0, |report| report.slo = slo(Some(9e3), false)), (99, 99, false, true)),
+        ("not measured or", run(500.0, |report| report.slo = slo(None, false)), (99, 99, false, true)),
+        ("was missed", late(slo(Some(9e3), false)), (6, 6, false, false)),
+        ("upper bounds", late(slo(Some(1e3), true)), (0, 0, true, false)),
+        ("upper bounds", late(Vec::new()), (6, 0, true, false)),
+    ] {
+        let judgement = run.document.judgement();
+        let (compare_code, warnings) = compared(&run);
+        let passes = curve::assess(&run, "01", 500.0, None, false).held;
+
+        assert_eq!(
+            (judgement.exit_code, compare_code, passes, has_factor(&run.document)),
+            expected,
+            "{words}"
+        );
+        assert_eq!(warnings.matches(words).count(), 1, "{words}: {warnings}");
+        let gives_reason = judgement.stops_experiment().map(|(_, reason)| reason.contains(words));
+        assert_eq!(gives_reason, matches!(expected.0, 1 | 5).then_some(true), "{words}");
+    }
+}
