@@ -59,7 +59,7 @@ pub struct ComparisonDocument {
 /// An unmet SLO, failed records, or consumers or replicas that fell behind, in at least half of the candidate's runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CandidateFailure {
-    /// The comparison's exit code, unless a primary metric regressed.
+    /// The comparison's exit code, except that a regression replaces 6.
     pub exit_code: u8,
     /// The evidence from the last such run.
     pub reason: String,
@@ -96,8 +96,8 @@ impl CandidateFailure {
         let invalid = b.usual(RunProblem::Invalid).filter(|_| b.runs.iter().any(is_unproven));
         let invalid = invalid.map(|reason| Self { exit_code: exit::INVALID, reason });
 
-        lag.into_iter()
-            .chain(slo)
+        slo.into_iter()
+            .chain(lag)
             .chain([invalid])
             .flatten()
             .min_by_key(|failure| failure.exit_code == exit::INVALID)
@@ -161,8 +161,8 @@ pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) ->
     let finding = match (worst(&choices.primary, &metrics), failure.as_ref().map(|failure| failure.exit_code))
     {
         (finding, None) => finding,
-        (Finding::Slower, _) | (_, Some(exit::REGRESSION)) => Finding::Slower,
         (_, Some(exit::SLO)) => Finding::Failed,
+        (Finding::Slower, _) | (_, Some(exit::REGRESSION)) => Finding::Slower,
         _ => Finding::TooFewPairs,
     };
 

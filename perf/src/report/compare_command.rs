@@ -209,9 +209,7 @@ fn show_overlay(args: &CompareArgs, sources: &[Source], document: &OverlayDocume
     if document.data_check_failed() && !args.force {
         return Ok(exit::DATA_CHECK);
     }
-    if !document.regressed()
-        && document.sources.iter().any(|entry| entry.finding == Some(compare::stats::Finding::Failed))
-    {
+    if document.sources.iter().any(|entry| entry.finding == Some(compare::stats::Finding::Failed)) {
         return Ok(exit::SLO);
     }
     Ok(if document.regressed() { exit::REGRESSION } else { 0 })
