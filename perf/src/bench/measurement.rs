@@ -25,10 +25,9 @@ use super::resolve::ResolvedLoad;
 use super::target::Target;
 use super::watch::LocalObserver;
 use super::{BenchArgs, assemble, outcome};
-use crate::exit::sentence;
-use crate::report::Run;
 use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint};
 use crate::report::json::RunReport;
+use crate::report::{Run, identity};
 
 /// The capacity of the queue of progress updates. Updates that do not fit are not displayed, so a blocked terminal
 /// cannot stall the load. Reports still include them.
@@ -61,6 +60,8 @@ impl Measurement<'_> {
         let space = matches!(target, Target::Own { .. }).then(|| SpaceGuard::of(self.args));
         let faults = &Mutex::new(FaultInjector::new(&self.args.commands, &self.settled.plan, self.dir)?);
         let mut observer = RunObserver::new(self, target, faults);
+        let mut has_live_page = false;
+
         let outcome = std::thread::scope(|scope| {
             let (updates, received) = sync_channel(PROGRESS_QUEUE);
             let thread = std::thread::Builder::new().name("load".to_string());
@@ -68,11 +69,29 @@ impl Measurement<'_> {
                 thread.spawn_scoped(scope, move || self.drive(partial, faults, space, &updates))?;
             for progress in received {
                 observer.update(&progress);
+                if !has_live_page && report_interval(self.args).is_some() {
+                    has_live_page = true;
+                    let title = identity::title(&self.settled.name, self.broker);
+                    self.warn_if_unwritten(Run::write_starting_page(self.dir, &title));
+                }
                 observer.report_if_due(partial);
             }
             generator.join().map_err(|_| anyhow::anyhow!("the load generator panicked"))?
-        })?;
-        Ok((observer.finish(&outcome), outcome))
+        });
+
+        if outcome.is_err() && has_live_page {
+            let _ = Run::withdraw_live_page(self.dir);
+        }
+        outcome.map(|outcome| (observer.finish(&outcome), outcome))
+    }
+
+    fn warn_if_unwritten(self, written: std::io::Result<()>) {
+        if let Err(error) = written {
+            eprintln!(
+                "ringlog: cannot write the report to {}: {error}; the run continues",
+                self.dir.display()
+            );
+        }
     }
 
     /// Runs the load. Fault injection, metrics and free-space checks run here, because the observer thread may lag or
@@ -103,6 +122,18 @@ impl Measurement<'_> {
             self.role.drive(self.args, self.settled, self.stop, self.owns_topics, &mut on_progress)?;
         outcome.failure = shortage.map(Into::into).or(outcome.failure);
         Ok(outcome)
+    }
+}
+
+/// The time between interim reports, or `None` if they are disabled.
+fn report_interval(args: &BenchArgs) -> Option<Duration> {
+    Some(args.report_interval.map_or(REPORT_INTERVAL, |interval| interval.0)).filter(|time| !time.is_zero())
+}
+
+/// Prints the path of the page that updates during the run, if there is one.
+pub(super) fn print_live_page(args: &BenchArgs, dir: &Path) {
+    if report_interval(args).is_some() {
+        eprintln!("live    {}", dir.join("index.html").display());
     }
 }
 
@@ -203,8 +234,8 @@ impl<'a> RunObserver<'a> {
     }
 
     fn report_if_due(&mut self, partial: &Mutex<PartialRun>) {
-        let interval = self.load.args.report_interval.map_or(REPORT_INTERVAL, |interval| interval.0);
-        if interval.is_zero() || self.reported.is_none_or(|at| at.elapsed() < interval) {
+        let Some(interval) = report_interval(self.load.args) else { return };
+        if self.reported.is_none_or(|at| at.elapsed() < interval) {
             return;
         }
         self.local.read_kernel_counters(self.target);
@@ -217,9 +248,8 @@ impl<'a> RunObserver<'a> {
         self.stages.annotate(&mut run.document, &self.load.settled.plan, &run.intervals);
         run.document.partial_reasons = vec!["still running, or killed".to_string()];
         let run = assemble::judged(run, &outcome, &self.load.settled.slos);
-        if let Err(error) = save(self.load.role, &run, &outcome, self.load.dir) {
-            eprintln!("ringlog: {}; the run continues", sentence(&error));
-        }
+        let Measurement { role, dir, .. } = self.load;
+        self.load.warn_if_unwritten(run.write_interim(dir).and_then(|()| role.save(&run, &outcome, dir)));
         self.reported = Some(Instant::now());
     }
 

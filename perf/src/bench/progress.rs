@@ -9,8 +9,9 @@ use load::{Phase, Progress};
 
 use crate::report::{LiveSample, ProgressLine, quantile};
 
-/// The update interval of the progress bar. Rates over a shorter time are too noisy.
-const BAR_PERIOD: Duration = Duration::from_millis(100);
+/// The progress bar appears soon after a phase starts, and then slows down so that each p99 covers more samples.
+const BAR_PERIOD_MIN: Duration = Duration::from_millis(100);
+const BAR_PERIOD_MAX: Duration = Duration::from_secs(1);
 
 /// The reporting interval of `kafka-producer-perf-test`.
 const LOG_PERIOD: Duration = Duration::from_secs(5);
@@ -56,8 +57,10 @@ impl PhaseDisplay {
         self.pending += progress.since;
         self.counts.add(&progress.counts);
         progress.add_response_to(&mut self.response);
+
+        let bar_period = (progress.elapsed / 2).clamp(BAR_PERIOD_MIN, BAR_PERIOD_MAX);
         match &self.bar {
-            Some(bar) if self.pending >= BAR_PERIOD => bar.update(&self.sample(progress)),
+            Some(bar) if self.pending >= bar_period => bar.update(&self.sample(progress)),
             None if self.pending >= LOG_PERIOD => eprintln!("{}", self.log_line(progress)),
             _ => return,
         }
@@ -83,9 +86,23 @@ impl PhaseDisplay {
             records_in_per_s: per_s(self.counts.records_in),
             records_out_per_s: per_s(self.counts.records_out),
             lag_records: progress.lag_records,
-            p99_ns: quantile::has_enough_samples(response.len(), 100)
-                .then(|| quantile::value_ns(response, 0.99)),
+            p99_ns: (!response.is_empty()).then(|| quantile::value_ns(response, 0.99)),
             late_share: self.phase_counts.late_sends as f64 / self.phase_counts.sends.max(1) as f64,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_low_rate_has_a_live_p99() {
+        let progress = Progress::default();
+        let mut display = PhaseDisplay::start(&progress);
+        assert_eq!(display.sample(&progress).p99_ns, None);
+
+        display.response.record_n(700, 5).unwrap();
+        assert_eq!(display.sample(&progress).p99_ns, Some(700));
     }
 }

@@ -43,6 +43,7 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) ->
     let mut turns = SingleReplicaBaseline::beside(&settled, &args.knobs).filter(|_| args.commands.is_empty());
     turns.as_mut().map_or(Ok(()), |turns| turns.take(&mut session))?;
     let slos = settled.slos.clone();
+    super::measurement::print_live_page(args, &out);
     let measured = session.measure(&args.knobs, settled, None);
     let measured = measured.and_then(|(mut run, outcome)| {
         around.after(args, &mut run.document)?;

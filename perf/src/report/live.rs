@@ -19,7 +19,7 @@ pub struct LiveSample {
     pub records_out_per_s: f64,
     /// Acknowledged records that no consumer has read yet.
     pub lag_records: u64,
-    /// p99 produce response time of the last interval in nanoseconds, if it has enough samples.
+    /// p99 produce response time of the last interval in nanoseconds. Below 100 samples, it is their maximum.
     pub p99_ns: Option<u64>,
     /// Fraction of sends so far that were late, from 0 to 1.
     pub late_share: f64,

@@ -72,16 +72,42 @@ impl Run {
     /// # Errors
     /// If a file cannot be written.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir_all(dir)?;
-        Run::claim_files(dir)?;
-        folder::publish(dir, |staging| self.write_files(staging))
+        self.write_with_page(dir, &page::page(self))
     }
 
-    fn write_files(&self, dir: &Path) -> io::Result<()> {
+    /// Like [`Run::write`], but the page reloads itself.
+    pub(crate) fn write_interim(&self, dir: &Path) -> io::Result<()> {
+        self.write_with_page(dir, &page::while_running(&page::page(self)))
+    }
+
+    /// Writes a page that the user can open before there are any results.
+    pub(crate) fn write_starting_page(dir: &Path, title: &str) -> io::Result<()> {
+        fs::create_dir_all(dir)?;
+        Run::claim_files(dir)?;
+        folder::write_atomically(&dir.join("index.html"), page::starting(title))
+    }
+
+    /// Replaces the reloading page of a failed run with the page of the report in `dir`, or removes it if there is none.
+    pub(crate) fn withdraw_live_page(dir: &Path) -> io::Result<()> {
+        folder::check_documents(dir)?;
+        let file = dir.join("index.html");
+        match read(dir) {
+            Ok(run) => folder::write_atomically(&file, page::page(&run)),
+            Err(_) => fs::remove_file(file),
+        }
+    }
+
+    fn write_with_page(&self, dir: &Path, page: &str) -> io::Result<()> {
+        fs::create_dir_all(dir)?;
+        Run::claim_files(dir)?;
+        folder::publish(dir, |staging| self.write_files(staging, page))
+    }
+
+    fn write_files(&self, dir: &Path, page: &str) -> io::Result<()> {
         let mut text = serde_json::to_string_pretty(&self.document).map_err(io::Error::other)?;
         text.push('\n');
         fs::write(dir.join("report.json"), text)?;
-        fs::write(dir.join("index.html"), page::page(self))?;
+        fs::write(dir.join("index.html"), page)?;
         fs::write(dir.join("latency.hlog"), hlog::interval_log(self)?)?;
         for (tag, histogram) in tagged(&self.latency) {
             if let Some(histogram) = histogram.filter(|histogram| !histogram.is_empty()) {
@@ -268,4 +294,25 @@ fn agree(run: &Run, dir: &Path) -> Result<(), ReadRunError> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_page_of_an_unfinished_run_reloads() {
+        let (dir, run) = (tempfile::tempdir().unwrap(), crate::report::sample_distributed::run(7));
+        let dir = dir.path();
+        let reloads_after = |step: io::Result<()>| {
+            step.unwrap();
+            fs::read_to_string(dir.join("index.html")).ok().map(|page| page.contains("id=\"running\""))
+        };
+
+        assert_eq!(reloads_after(Run::write_starting_page(dir, "load")), Some(true));
+        assert_eq!(reloads_after(Run::withdraw_live_page(dir)), None);
+        assert_eq!(reloads_after(run.write_interim(dir)), Some(true));
+        assert_eq!(reloads_after(Run::withdraw_live_page(dir)), Some(false));
+        assert_eq!(reloads_after(run.write(dir)), Some(false));
+    }
 }

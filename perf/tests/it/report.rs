@@ -343,6 +343,21 @@ fn page_shows_the_verdict_and_its_reasons() {
 }
 
 #[test]
+fn a_page_with_many_caveats_leads_with_the_result_and_states_each_once() {
+    let mut run = SAMPLE.clone();
+    let reason = |number: usize| format!("reason {}: {}", number / 2, "word ".repeat(80));
+    run.document.validity.reasons = (0..20).map(reason).collect();
+    let page = written(&run).2;
+    let (shown, _) = page.split_once("<details").expect("a fold");
+
+    for expected in ["records in", "limited by", "Latency by percentile", "reason 0:"] {
+        assert!(shown.contains(expected), "{expected}");
+    }
+    assert!(!shown.contains("reason 3:"));
+    assert!((0..20).all(|number| page.matches(&reason(number)).count() == 1));
+}
+
+#[test]
 fn percentiles_with_too_few_samples_are_omitted_from_all_outputs() {
     let mut run = SAMPLE.clone();
     let mut few = latency_histogram();

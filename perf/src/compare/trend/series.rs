@@ -79,6 +79,9 @@ pub struct TrendSeries {
     pub runs: Vec<TrendRun>,
     /// The primary metrics, and the informational ones that were measured.
     pub metrics: Vec<TrendMetric>,
+    /// The report of the latest run, for the page.
+    #[serde(skip)]
+    pub latest: RunReport,
 }
 
 /// One run of a series.
@@ -240,6 +243,7 @@ fn series(
         status: status(latest, &metrics),
         runs: runs.iter().copied().map(describe).collect(),
         metrics,
+        latest: latest.clone(),
     }
 }
 

@@ -1,4 +1,6 @@
 // Adds the zoom and export controls. They are not part of the HTML, so a page without scripts has no dead buttons.
+const RELOAD_MS = 5000;
+
 function addElement(parent, name, properties) {
   return parent.appendChild(Object.assign(document.createElement(name), properties));
 }
@@ -42,3 +44,31 @@ for (const table of document.querySelectorAll(".card > table")) {
   const bar = addElement(table.parentElement, "div", { className: "controls" });
   addElement(bar, "button", { textContent: "CSV", title: "Save this table", onclick });
 }
+
+function unfold(hash) {
+  const target = document.getElementById(hash.slice(1));
+  for (let fold = target?.closest("details"); fold; fold = fold.parentElement.closest("details")) fold.open = true;
+  target?.scrollIntoView();
+}
+
+addEventListener("click", event => unfold(event.target.closest("a[href^='#']")?.getAttribute("href") ?? ""));
+addEventListener("hashchange", () => unfold(location.hash));
+
+const folds = [...document.querySelectorAll("details")], foldTitle = fold => fold.firstElementChild.textContent;
+
+addEventListener("beforeprint", () => {
+  const closed = folds.filter(fold => !fold.open);
+  closed.forEach(fold => fold.open = true);
+  addEventListener("afterprint", () => closed.forEach(fold => fold.open = false), { once: true });
+});
+
+// Rendering takes CPU time from a local benchmark, so a hidden tab does not reload. Nor does a zoomed page.
+function reloadIfWatched() {
+  if (document.hidden || document.querySelector(".zoomed, .selection")) return;
+  history.replaceState({ unfolded: folds.filter(fold => fold.open).map(foldTitle) }, "");
+  location.reload();
+}
+
+if (history.state) folds.forEach(fold => fold.open = history.state.unfolded.includes(foldTitle(fold)));
+else unfold(location.hash);
+if (document.getElementById("running")) setInterval(reloadIfWatched, RELOAD_MS);

@@ -1,9 +1,10 @@
-//! Renders the page header: the workload, the verdict and the key results.
+//! Renders the top of a run's page: the first screen, the caveats and the key results.
 
 use std::fmt::Write;
 
 use super::facts::{self, shortened, term};
 use super::html::{escaped, figure};
+use super::shell;
 use crate::report::assessment::Severity;
 use crate::report::data::{CheckVerdict, OTHERS_SHARE_MAX};
 use crate::report::json::{Percentiles, Rates, RunReport};
@@ -19,131 +20,127 @@ const TITLE_SHOWN_MAX: usize = 200;
 const REASONS_SHOWN_MAX: usize = 20;
 /// Maximum characters per reason.
 const REASON_SHOWN_MAX: usize = 500;
+/// Caveats beyond this many words are folded, so that the page shows at most 600.
+const CAVEAT_WORDS_MAX: usize = 220;
 
-/// Renders the title, the verdict with its reasons, and the key results.
-pub(super) fn header(document: &RunReport) -> String {
-    let mut out = String::new();
-    let badge = |(severity, label): (Severity, &str)| {
-        format!("<span class=\"badge {}\">{label}</span>", severity.class())
+/// Renders the part of the page that is not folded. `chart` is HTML.
+pub(super) fn header(document: &RunReport, chart: &str) -> String {
+    let badges = document.badges();
+    let class = badges.iter().map(|(severity, _)| *severity).fold(Severity::Good, Ord::max).class();
+    let badges: Vec<String> = badges
+        .iter()
+        .map(|(severity, label)| format!("<span class=\"badge {}\">{label}</span>", severity.class()))
+        .collect();
+    let mut out = shell::first_screen(
+        &shortened(&identity::title(&document.workload, &document.broker), TITLE_SHOWN_MAX),
+        &shell::load_line(document),
+        &format!("{}.", result(document)),
+        &format!("<div class=\"status\">{}</div>\n{chart}", term("Validity", &badges.join(" "))),
+    );
+
+    let _ = writeln!(out, "<div class=\"why {class}\">{}</div>", caveat_list(&caveats(document)));
+    tiles(&mut out, document);
+    out + &origin(document)
+}
+
+/// States a run's throughput, latency and limit in plain text, without a full stop.
+pub(super) fn result(document: &RunReport) -> String {
+    let (verb, rates, operation, figures) = match &document.throughput_read {
+        Some(read) if document.throughput.records == 0 && read.records > 0 => {
+            ("read", read, "fetch", &document.fetch_us)
+        }
+        _ => ("produced", &document.throughput, "produce", &document.produce.response_us),
     };
-    let badges: Vec<String> = document.badges().into_iter().map(badge).collect();
-    let _ = write!(
-        out,
-        "<header>\n<div>\n<p class=\"over\">Ringlog bench</p>\n<h1>{}</h1>\n\
-         <p class=\"sub\">Target <strong>{}</strong> · generator {}</p>\n<p class=\"sub\">{} · {} s measured after {} s of \
-         warm-up · machine <code>{}</code></p>\n<p class=\"sub\">{}</p>\n<p class=\"sub\"><strong>{}</strong> · {}</p>\n\
-         </div>\n<div>{}</div>\n</header>\n",
-        escaped(&shortened(&identity::title(&document.workload, &document.broker), TITLE_SHOWN_MAX)),
+    let tail = figures.as_ref().map(|figures| {
+        let (name, us) = figures.p99.map_or(("maximum", figures.max), |us| ("p99", us));
+        format!(" with a {operation} {name} of {}", latency(us))
+    });
+
+    format!(
+        "{} records/s ({} MB/s) {verb}{}, {}",
+        units::grouped(rates.records_per_s.round() as u64),
+        units::significant(rates.mb_per_s),
+        tail.unwrap_or_default(),
+        document.limited_by(),
+    )
+}
+
+fn origin(document: &RunReport) -> String {
+    let backend = document.broker.io_backend.as_ref().map(|name| format!(" on {name}"));
+    format!(
+        "<p class=\"sub\">Target <strong>{}</strong>{} · generator {} · {} · {} s measured after {} s of warm-up</p>\n",
         escaped(&shortened(&identity::target(&document.broker), TITLE_SHOWN_MAX)),
+        escaped(&backend.unwrap_or_default()),
         escaped(&shortened(&document.tool_version, TITLE_SHOWN_MAX)),
         calendar::utc(document.started_unix_ms),
         units::significant_trimmed(document.throughput.wall_s),
         units::significant_trimmed(document.warm_up_s),
-        escaped(&document.machine.hardware_id),
-        escaped(&load_words(document)),
-        term("Durability", &escaped(document.durability.displayed())),
-        escaped(&broker_words(document)),
-        term("Validity", &badges.join(" ")),
-    );
-    verdict(&mut out, document);
-    tiles(&mut out, document);
-    out
-}
-
-fn broker_words(document: &RunReport) -> String {
-    let Some(cluster) = &document.remote else {
-        let backend =
-            document.broker.io_backend.as_ref().map(|name| format!("{name} · ")).unwrap_or_default();
-        return format!("{backend}buffers {}", document.broker.buffers_text());
-    };
-    let [replicas, in_sync, ..] = cluster.topic.rows().map(|(name, value)| format!("{name} {value}"));
-    format!("{replicas} · {in_sync}")
-}
-
-fn consumers(document: &RunReport) -> String {
-    let consumers = units::counted(document.load.consumers.into(), "consumer");
-    match document.consumer_groups {
-        Some(_) => {
-            format!("{} of {consumers}", units::counted(document.load.groups.into(), "committing group"))
-        }
-        None if document.share_groups.is_some() => {
-            format!("{} of {consumers}", units::counted(document.load.groups.into(), "share group"))
-        }
-        None => consumers,
-    }
-}
-
-fn load_words(document: &RunReport) -> String {
-    let load = &document.load;
-    format!(
-        "{} · {} records in {} batches, {} · {} · {} · {}{}{}",
-        load.arrivals.label(),
-        units::bytes(load.record_bytes),
-        units::bytes(load.batch_bytes),
-        if load.compression == "none" { "uncompressed" } else { &load.compression },
-        load.layout(),
-        units::counted(load.producers.into(), "producer"),
-        consumers(document),
-        load.extras(),
-        if load.rtt_ms > 0.0 {
-            format!(" · {} ms added to each round trip", load.rtt_ms)
-        } else {
-            String::new()
-        },
     )
 }
 
-fn verdict(out: &mut String, document: &RunReport) {
+/// Returns the data check's result and then the caveats as HTML, the most serious first.
+fn caveats(document: &RunReport) -> Vec<String> {
     let validity = &document.validity;
-    let class =
-        document.badges().iter().map(|(severity, _)| *severity).fold(Severity::Good, Ord::max).class();
-    let _ =
-        write!(out, "<div class=\"why {class}\">{} {}", plan_sentence(document), check_sentence(document));
-    let other_counts = document.check.other_counts();
-    if !other_counts.is_empty() {
-        let _ = write!(out, " Other records: {}.", other_counts.join(", "));
-    }
-    if let Some(share) = validity.generator_ceiling_share.filter(|_| validity.generator_bound) {
-        let _ = write!(
-            out,
-            " <strong>Generator-bound</strong>: the run reached {} of the load generator's maximum \
-             against a null broker, so the generator may be limiting the results.",
+    let text = |text: &str| escaped(&shortened(text, REASON_SHOWN_MAX));
+    let labelled = |label: &str, reason: &str| format!("<strong>{label}</strong>: {}", text(reason));
+
+    let mut items = vec![check_sentence(document)];
+    items.extend(document.partial_reason().map(|reason| labelled("The results are partial", &reason)));
+    items.extend(validity.reasons.iter().take(REASONS_SHOWN_MAX).map(|reason| labelled("Invalid", reason)));
+    items.extend(document.slo_lines().take(REASONS_SHOWN_MAX).map(|line| format!("SLO {}", text(&line))));
+
+    if let Some(warning) = document.generator.bottleneck_warning() {
+        items.push(labelled("Generator-bound", warning));
+    } else if let Some(share) = validity.generator_ceiling_share.filter(|_| validity.generator_bound) {
+        items.push(format!(
+            "<strong>Generator-bound</strong>: the run reached {} of the load generator's maximum against a null broker",
             figure("validity.generator_ceiling_share", share, &units::percent(share))
-        );
+        ));
     }
+    if validity.others_share.is_some_and(|others| others >= OTHERS_SHARE_MAX) {
+        items.push(labelled("Disturbed", "other processes competed for the CPUs"));
+    }
+    items.extend(document.caveats().iter().map(|caveat| labelled("Note", caveat)));
+    items
+}
+
+/// Lists each of the HTML `items` once, and folds those that exceed [`CAVEAT_WORDS_MAX`].
+fn caveat_list(items: &[String]) -> String {
+    let (mut shown, mut more, mut words) = (String::new(), String::new(), 0);
+    for (_, item) in items.iter().enumerate().filter(|(at, item)| !items[..*at].contains(item)) {
+        words += item.split_whitespace().count();
+        let list = if words <= CAVEAT_WORDS_MAX { &mut shown } else { &mut more };
+        let _ = write!(list, "<li>{item}</li>");
+    }
+
+    if !more.is_empty() {
+        more = format!("<details><summary>More caveats</summary><ul>{more}</ul></details>");
+    }
+    format!("<ul>{shown}</ul>{more}")
+}
+
+/// Renders the folded measurements behind the verdict, with advice for an invalid run.
+pub(super) fn validity_details(document: &RunReport) -> String {
+    let validity = &document.validity;
+    let mut items = vec![plan_sentence(document)];
     if let (Some(steal), Some(others)) = (validity.steal_share, validity.others_share) {
-        let _ = write!(
-            out,
-            " {}Other processes and kernel threads used {} of the CPU time. CPU steal time was {}.",
-            if others >= OTHERS_SHARE_MAX { "<strong>Disturbed</strong>: " } else { "" },
+        items.push(format!(
+            "Other processes and kernel threads used {} of the CPU time. CPU steal time was {}.",
             figure("validity.others_share", others, &share(others)),
             figure("validity.steal_share", steal, &share(steal)),
-        );
+        ));
     }
-    if let Some(warning) = document.generator.bottleneck_warning() {
-        let _ = write!(out, " <strong>Generator-bound</strong>: {warning}.");
+    let other_counts = document.check.other_counts();
+    if !other_counts.is_empty() {
+        items.push(format!("Other records: {}.", other_counts.join(", ")));
     }
-    if let Some(reason) = document.partial_reason() {
-        let _ = write!(
-            out,
-            " <strong>The results are partial</strong>: {}.",
-            escaped(&shortened(&reason, REASON_SHOWN_MAX))
-        );
-    }
-    let caveats = document.caveats().into_iter().map(|caveat| format!("Note: {caveat}"));
-    let slos = document.slo_lines().take(REASONS_SHOWN_MAX).map(|line| format!("SLO {line}"));
     let delay = validity.send_delay.iter().flat_map(SendDelay::lines).take(REASONS_SHOWN_MAX);
-    let items =
-        validity.reasons.iter().take(REASONS_SHOWN_MAX).cloned().chain(slos).chain(delay).chain(caveats);
-    let items: String =
-        items.map(|item| format!("<li>{}</li>", escaped(&shortened(&item, REASON_SHOWN_MAX)))).collect();
-    if !items.is_empty() {
-        let _ = write!(out, "<ul>{items}</ul>");
-    }
-    out.push_str("</div>\n");
-    if let Some(rest) = validity::rest(document) {
-        rest_of(out, &rest);
-    }
+    items.extend(delay.map(|line| escaped(&shortened(&line, REASON_SHOWN_MAX))));
+
+    let mut out = format!("<ul class=\"notes\"><li>{}</li></ul>\n", items.join("</li><li>"));
+    let Some(rest) = validity::rest(document) else { return shell::folded("Validity", &out) };
+    rest_of(&mut out, &rest);
+    shell::folded("Validity, usable results and next steps", &out)
 }
 
 /// Renders the usable results of an invalid run and the suggested next steps.
@@ -170,7 +167,7 @@ fn plan_sentence(document: &RunReport) -> String {
     } else if validity.valid {
         "The load generator stayed on schedule"
     } else {
-        "<strong>This run is invalid</strong>"
+        "Schedule"
     };
     format!(
         "{opening}: {late} of sends were late, {achieved} of the planned rate was reached{}.",
@@ -229,10 +226,6 @@ const LATENCY_TILES: [LatencyTile; 3] =
     [("p50", "p50", |p| p.p50), ("p99", "p99", |p| p.p99), ("p99.9", "p999", |p| p.p999)];
 
 fn tiles(out: &mut String, document: &RunReport) {
-    let mark = document
-        .saturation()
-        .map(|evidence| format!("<strong title=\"{evidence}\">broker saturated</strong> · "))
-        .unwrap_or_default();
     out.push_str("<dl class=\"tiles\">\n");
     rate_tile(out, "Throughput in", "throughput", Some(&document.throughput));
     let response = document.produce.response_us.as_ref();
@@ -247,7 +240,7 @@ fn tiles(out: &mut String, document: &RunReport) {
             &format!("Produce {name}"),
             &format!("produce.response_us.{suffix}"),
             response.map(of),
-            &format!("{mark}{note}"),
+            &note,
         );
     }
     rate_tile(out, "Throughput out", "throughput_read", document.throughput_read.as_ref());
@@ -258,7 +251,7 @@ fn tiles(out: &mut String, document: &RunReport) {
             &format!("End to end {name}"),
             &format!("end_to_end_us.{suffix}"),
             figures,
-            &format!("{mark}scheduled send to consumer"),
+            "scheduled send to consumer",
         );
     }
     out.push_str("</dl>\n");

@@ -11,8 +11,8 @@
 //! | `capacity`, `rate_histograms`, `budget` | The page that compares searches and curves |
 //! | `rate_chart`, `rate_table` | Charts and tables by rate, shared by those two pages |
 //! | `ratios` | The ratio chart and table shared by the comparison and versus pages |
-//! | `shell` | The enclosing HTML document and its size limit |
-//! | `navigation`, `controls.js`, `zoom.js`, `export.js` | Section links, zoom, and CSV and SVG export on every page |
+//! | `shell` | The enclosing HTML document, its first screen, folds and size limit |
+//! | `controls.js`, `zoom.js`, `export.js` | Unfolding, reloading, zoom, and CSV and SVG export on every page |
 //! | `overlay_timeline`, `interval_values` | Several runs on one time axis, and the values per interval |
 //! | `header`, `facts`, `cluster`, `remote`, `hosts`, `generator`, `groups`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | Page sections |
 //! | `breakdown`, `distribution`, `events` | Latency per broker and partition, the distribution chart, and timeline events |
@@ -52,7 +52,6 @@ mod index;
 mod interval_values;
 mod listing;
 mod load_curve;
-mod navigation;
 mod overlay;
 mod overlay_chart;
 mod overlay_timeline;
@@ -89,7 +88,8 @@ pub(super) use comparison::badge as comparison_badge;
 pub(crate) use index::INDEX_SIGNATURE;
 pub use index::page as index;
 pub use overlay::page as overlay;
-pub use shell::PAGE_BYTES_MAX;
+pub(crate) use run::starting;
+pub use shell::{PAGE_BYTES_MAX, while_running};
 pub use trend::page as trend;
 
 /// Renders the HTML page of a run.

@@ -66,6 +66,28 @@ const FETCH: [Operation; 1] = [Operation {
     samples: |set| set.fetch.as_ref(),
 }];
 
+/// Renders a section, or nothing if the report lacks its data.
+type Section = fn(&RunReport) -> String;
+
+const CLIENT_SECTIONS: [Section; 5] = [
+    transactions::transactions,
+    groups::consumer_groups,
+    groups::share_groups,
+    groups::fetch_sessions,
+    generator::generator,
+];
+
+const BROKER_SECTIONS: [Section; 8] = [
+    hosts::hosts,
+    cluster::cluster,
+    remote::remote,
+    containers,
+    stages::stages,
+    disk::disk,
+    profile::profile,
+    floors::floors,
+];
+
 /// Returns the operations to show for this run.
 fn operations(document: &RunReport) -> &'static [Operation] {
     if OPERATIONS.iter().any(|operation| (operation.figures)(document).is_some()) {
@@ -94,40 +116,46 @@ pub(super) fn page(run: &Run) -> String {
     );
     let intervals = coarsened(intervals);
     let series = series(latency, document);
+    let chart = if series.is_empty() {
+        "<p class=\"lead\">No latency was recorded.</p>\n".to_string()
+    } else {
+        format!("<figure>{}</figure>\n", percentile_curve(&series))
+    };
+
+    let history = [timelines(&intervals, document), heat(&intervals, document), worst_intervals(document)];
+    let latencies = [percentiles(document), distribution::section(&series)];
+    let fold = |title: &str, sections: &[Section]| {
+        shell::folded(title, &sections.iter().map(|section| section(document)).collect::<String>())
+    };
     shell::html(
         &title,
         &[
-            header::header(document),
-            listing::approximations(&document.workload_approximations),
-            percentiles(&series, document),
-            timelines(&intervals, document),
-            faults::faults(document),
-            heat(&intervals, document),
-            worst_intervals(document),
-            distribution::section(&series),
-            breakdown::brokers(document),
-            breakdown::partitions(document),
-            transactions::transactions(document),
-            groups::consumer_groups(document),
-            groups::share_groups(document),
-            groups::fetch_sessions(document),
-            hosts::hosts(document),
-            cluster::cluster(document),
-            remote::remote(document),
-            containers(document),
-            stages::stages(document),
-            disk::disk(document),
-            generator::generator(document),
-            profile::profile(document),
-            floors::floors(document),
-            warm::warm_up(document),
-            facts::settings(document),
-            facts::machine(document),
-            facts::reproduce(document, latency),
-            facts::method(document),
+            header::header(document, &chart),
+            shell::folded(
+                "How this load differs from the captured traffic",
+                &listing::approximations(&document.workload_approximations),
+            ),
+            header::validity_details(document),
+            shell::folded("Throughput and latency over time", &history.concat()),
+            fold("Injected faults", &[faults::faults]),
+            shell::folded("Percentiles and distribution", &latencies.concat()),
+            fold("Latency by broker and partition", &[breakdown::brokers, breakdown::partitions]),
+            fold("Clients", &CLIENT_SECTIONS),
+            fold("Brokers, disks and hosts", &BROKER_SECTIONS),
+            fold("Setup", &[warm::warm_up, facts::settings, facts::machine]),
+            shell::folded("Command and data files", &facts::reproduce(document, latency)),
+            fold("Method", &[facts::method]),
             facts::footer(document),
         ],
     )
+}
+
+/// Renders the page of a run that has no results yet.
+pub(crate) fn starting(title: &str) -> String {
+    let title = facts::shortened(title, 300);
+    let screen =
+        shell::first_screen(&title, "", "The first results follow the warm-up and one report interval.", "");
+    shell::while_running(&shell::html(&title, &[screen]))
 }
 
 fn series<'a>(latency: &'a LatencySet, document: &RunReport) -> Vec<Series<'a>> {
@@ -138,26 +166,25 @@ fn series<'a>(latency: &'a LatencySet, document: &RunReport) -> Vec<Series<'a>> 
     series.collect()
 }
 
-fn percentiles(series: &[Series<'_>], document: &RunReport) -> String {
+fn percentiles(document: &RunReport) -> String {
     let mut rows = String::new();
     for operation in operations(document) {
         let Some(figures) = (operation.figures)(document) else { continue };
         table_row(&mut rows, operation, figures);
     }
-    if series.is_empty() {
-        return "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">No latency was recorded.</p>\n</section>\n"
-            .to_string();
+    if rows.is_empty() {
+        return rows;
     }
+
     let heads: String =
         STANDARD_PERCENTILES.iter().map(|rung| format!("<th class=\"num\">{}</th>", rung.label)).collect();
     format!(
-        "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">Each step to the right covers ten \
+        "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">In the main chart, each step to the right covers ten \
          times fewer samples. Filled points are the percentiles of the table; hollow points are the nine \
-         slowest samples, too few for a reliable percentile.</p>\n<figure>{}</figure>\n<div \
+         slowest samples, too few for a reliable percentile.</p>\n<div \
          class=\"card\"><table>\n<thead><tr><th>milliseconds</th>{heads}<th class=\"num\">max</th><th \
          class=\"num\">mean</th><th class=\"num\">samples</th></tr></thead>\n<tbody>\n{rows}</tbody>\n\
-         </table></div>\n</section>\n",
-        percentile_curve(series)
+         </table></div>\n</section>\n"
     )
 }
 

@@ -5,12 +5,17 @@ use std::fmt::Write;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
+use super::facts::shortened;
 use super::html::escaped;
-use super::navigation::with_navigation;
 use super::stacked::labelled;
+use crate::report::json::RunReport;
+use crate::report::units;
 
 /// The default size limit of a page.
 pub const PAGE_BYTES_MAX: usize = 2_000_000;
+
+/// Maximum characters of each text on the first screen.
+const TEXT_SHOWN_MAX: usize = 1_000;
 
 const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = concat!(
@@ -19,6 +24,66 @@ const SCRIPT: &str = concat!(
     include_str!("zoom.js"),
     include_str!("controls.js")
 );
+
+/// Renders what a reader sees without scrolling. `title`, `load` and `result` are plain text. An element of class
+/// `status` in `chart_html` appears next to the title.
+pub(super) fn first_screen(title: &str, load: &str, result: &str, chart_html: &str) -> String {
+    let [title, load, result] = [title, load, result].map(|text| escaped(&shortened(text, TEXT_SHOWN_MAX)));
+    format!(
+        "<div class=\"first-screen\">\n<h1>{title}</h1>\n<p class=\"sub load\">{load}</p>\n\
+         <p class=\"result\">{result}</p>\n{chart_html}</div>\n"
+    )
+}
+
+/// Hides `body_html` until the reader clicks `title`, which is plain text. An empty body yields nothing.
+pub(super) fn folded(title: &str, body_html: &str) -> String {
+    if body_html.is_empty() {
+        return String::new();
+    }
+    format!("<details class=\"fold\"><summary>{}</summary>\n{body_html}</details>\n", escaped(title))
+}
+
+/// Describes the load and durability of a run in plain text.
+pub(super) fn load_line(report: &RunReport) -> String {
+    let load = &report.load;
+    let groups = |kind| format!("{} of ", units::counted(load.groups.into(), kind));
+    let groups = match (&report.consumer_groups, &report.share_groups) {
+        (Some(_), _) => groups("committing group"),
+        (None, Some(_)) => groups("share group"),
+        (None, None) => String::new(),
+    };
+    let mut parts = vec![
+        load.arrivals.label(),
+        format!(
+            "{} records in {} batches, {}",
+            units::bytes(load.record_bytes),
+            units::bytes(load.batch_bytes),
+            if load.compression == "none" { "uncompressed" } else { &load.compression },
+        ),
+        load.layout(),
+        units::counted(load.producers.into(), "producer"),
+        format!("{groups}{}{}", units::counted(load.consumers.into(), "consumer"), load.extras()),
+        report.durability.displayed().to_string(),
+    ];
+
+    if let Some(cluster) = &report.remote {
+        let [replicas, in_sync, ..] = cluster.topic.rows().map(|(name, value)| format!("{name} {value}"));
+        parts.extend([replicas, in_sync]);
+    } else if let Some(factor) = report.setting("load.replication-factor").filter(|factor| *factor != "-1") {
+        parts.push(format!("replication factor {factor}"));
+    }
+    parts.extend((load.rtt_ms > 0.0).then(|| format!("{} ms added to each round trip", load.rtt_ms)));
+    parts.join(" · ")
+}
+
+/// Makes a page reload itself until its file is replaced with the final page. `controls.js` does the reloading.
+pub fn while_running(html: &str) -> String {
+    html.replacen(
+        "<body>",
+        "<body>\n<p id=\"running\">Unfinished: this page updates while the benchmark runs.</p>",
+        1,
+    )
+}
 
 /// Wraps `sections` in an HTML document. Its content security policy forbids all network requests.
 pub(super) fn html(title: &str, sections: &[String]) -> String {
@@ -54,7 +119,7 @@ pub(super) fn scripted(title: &str, head: &str, sections: &[String], script: &st
          <title>{}</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n",
         escaped(title)
     );
-    out.push_str(&with_navigation(&labelled(&sections.concat())));
+    out.push_str(&labelled(&sections.concat()));
     out.extend(["<script>", script.as_str(), "</script>\n</body>\n</html>\n"]);
     out
 }

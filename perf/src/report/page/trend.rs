@@ -4,12 +4,13 @@ use std::fmt::Write;
 use std::path::Path;
 
 use super::facts::{self, shortened};
+use super::header::result;
 use super::html::{escaped, figure};
 use super::listing::{note_list, run_link, table};
 use super::shell::{self, PAGE_BYTES_MAX};
 use super::trend_chart::{self, RUNS_DRAWN_MAX};
-use crate::compare::trend::detector::{BASELINE_RUNS_MAX, BASELINE_RUNS_MIN};
-use crate::compare::trend::series::{TrendDocument, TrendSeries, TrendStatus};
+use crate::compare::trend::detector::{BASELINE_RUNS_MAX, BASELINE_RUNS_MIN, TrendChange};
+use crate::compare::trend::series::{TrendDocument, TrendMetric, TrendSeries, TrendStatus};
 use crate::compare::trend::text::{describe, headline, listed_runs, mark};
 use crate::report::{calendar, units};
 
@@ -18,7 +19,7 @@ const DESCRIPTION_MAX: usize = 600;
 
 /// Renders the trend page. Its links to the runs are relative to the directory `here`.
 pub fn page(document: &TrendDocument, here: &Path) -> String {
-    let mut sections = vec![header(document), note_list(&document.warnings)];
+    let mut sections: Vec<String> = Vec::new();
     for (index, series) in document.series.iter().enumerate() {
         let html = section(index, series, here);
         // Leave a quarter of the size limit for the style sheet and for the labels that `shell` adds to table cells.
@@ -31,26 +32,66 @@ pub fn page(document: &TrendDocument, here: &Path) -> String {
         }
         sections.push(html);
     }
-    sections.push(method(document));
+
+    let (first, others) = sections.split_at(sections.len().min(1));
+    let sections = [
+        header(document),
+        shell::folded(
+            &units::counted(document.warnings.len() as u64, "warning"),
+            &note_list(&document.warnings),
+        ),
+        shell::folded("All metrics and runs of this series", &first.concat()),
+        shell::folded(&format!("{} other series", document.series.len().saturating_sub(1)), &others.concat()),
+        shell::folded("Method", &method(document)),
+    ];
     shell::html("Trend · ringlog", &sections)
 }
 
+/// Renders the first screen from the first series, because failing series are sorted first.
 fn header(document: &TrendDocument) -> String {
     let class = match document.status {
         TrendStatus::DataCheckFailed | TrendStatus::Regression => "bad",
         TrendStatus::NoRegression => "good",
         TrendStatus::NoVerdict => "warn",
     };
-    format!(
-        "<header>\n<div>\n<p class=\"over\">Ringlog trend</p>\n<h1>Runs over time</h1>\n<p class=\"sub\">Red diamonds are \
-         regressions and green dots are improvements. Shading is the range expected from earlier runs. Hollow \
-         points are runs with a caveat, such as a partial run.</p>\n</div>\n\
-         <div>{}</div>\n</header>\n",
-        facts::term(
-            "Verdict",
-            &format!("<span class=\"badge {class}\">{}</span>", headline(document.status))
-        )
+    let badge = format!("<span class=\"badge {class}\">{}</span>", headline(document.status));
+    let status = format!("<div class=\"status\">{}</div>\n", facts::term("Verdict", &badge));
+    let Some(series) = document.series.first() else {
+        return shell::first_screen("Runs over time", "", "No run could be read.", &status);
+    };
+
+    // The history drops the intervals and disk figures, which are evidence for what limited the run.
+    let complete = series.runs.last().and_then(|run| crate::report::run::read(Path::new(&run.path)).ok());
+    let latest = complete.as_ref().map_or(&series.latest, |run| &run.document);
+
+    let mut metrics: Vec<_> = series.metrics.iter().collect();
+    metrics.sort_by_key(|metric| regression(metric).is_none());
+    let charts: String =
+        metrics.iter().take(2).map(|metric| trend_chart::chart(&series.runs, metric)).collect();
+    let finding =
+        series.metrics.iter().find_map(regression).unwrap_or_else(|| headline(series.status).to_lowercase());
+    shell::first_screen(
+        &format!("Runs over time: {}", shortened(&series.title, NAME_MAX)),
+        &shell::load_line(latest),
+        &format!(
+            "Latest of {}: {finding}; {}.",
+            units::counted(series.runs.len() as u64, "run"),
+            result(latest)
+        ),
+        &format!(
+            "{status}{charts}<p class=\"sub\">Red diamonds are regressions and green dots are improvements. Shading is \
+             the range expected from earlier runs. Hollow points are runs with a caveat.</p>\n"
+        ),
     )
+}
+
+/// Describes the latest run's regression of a primary metric.
+fn regression(metric: &TrendMetric) -> Option<String> {
+    let point = metric
+        .points
+        .last()?
+        .filter(|point| metric.primary && point.change() == Some(TrendChange::Regression))?;
+    Some(format!("{} in {}", mark(&point)?, metric.label))
 }
 
 fn section(index: usize, series: &TrendSeries, here: &Path) -> String {
