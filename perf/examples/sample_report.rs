@@ -1,5 +1,5 @@
 //! Writes each kind of benchmark report from synthetic data: a valid run, an invalid run, comparisons, a trend, a
-//! capacity search and a `versus` comparison.
+//! sweep, a capacity search and a `versus` comparison.
 //!
 //! Usage: `cargo run -p perf --example sample_report -- DIR [--one-run]`. The flag writes only the valid run.
 
@@ -50,6 +50,7 @@ fn main() -> anyhow::Result<()> {
     distributed.document.profile = None;
     distributed.write(&dir.join("distributed"))?;
     write_overlay(&dir)?;
+    write_sweep(&dir)?;
     write_trend(&dir, &run)?;
 
     let Run { mut document, latency, intervals } = sample::run(7);
@@ -99,6 +100,24 @@ fn write_capacity(dir: &Path) -> anyhow::Result<()> {
     std::fs::write(dir.join("capacity.json"), serde_json::to_string_pretty(&document)?)?;
     std::fs::write(dir.join("capacity.html"), page::capacity(&document, dir))?;
     println!("curves  {}", dir.join("capacity.html").display());
+    Ok(())
+}
+
+/// Writes a sweep over the partition count. The figures on its page have the keys of an overlay.
+fn write_sweep(dir: &Path) -> anyhow::Result<()> {
+    let mut sets = Vec::new();
+    for (seed, partitions, slowness) in [(300, 10, 1.0), (301, 100, 1.3), (302, 1_000, 2.6)] {
+        let (mut run, folder) = (sample::slowed(seed, slowness), dir.join(format!("sweep/{partitions}")));
+        run.document.load.partitions = partitions;
+        run.write(&folder)?;
+        sets.push(runs::RunSet { label: Some(format!("{partitions}")), ..runs::read(&folder)? });
+    }
+    std::fs::write(dir.join("sweep.html"), page::sweep("partitions", &sets, dir))?;
+
+    let sources: Vec<_> = sets.into_iter().map(compare::source::Source::from).collect();
+    let document = compare::overlay::OverlayDocument::new(&sources, String::new());
+    std::fs::write(dir.join("sweep.json"), serde_json::to_string_pretty(&document)?)?;
+    println!("sweep   {}", dir.join("sweep.html").display());
     Ok(())
 }
 

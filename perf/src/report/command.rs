@@ -93,7 +93,7 @@ fn run_page(dir: &Path) -> anyhow::Result<()> {
         })?;
         page::comparison(&document, &side(&dir.join("a"))?, &side(&dir.join("b"))?, dir)
     } else if dir.join("curve.json").is_file() {
-        page::curve(&curve::read(dir)?)
+        page::curve_in(&curve::read(dir)?, dir)
     } else {
         page::page(&run::read(dir)?)
     };

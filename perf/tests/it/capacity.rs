@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use perf::compare::capacity::{CapacityDocument, SweepInput};
+use perf::compare::runs::{self, RunSet};
 use perf::report::curve::{self, RateStatus};
 use perf::report::page;
 use perf::report::sample_sweep::{SampleSystem, write_systems};
@@ -40,7 +41,8 @@ fn pages_show_the_latency_limit_percentile_consumers_cpu_and_histograms() {
     let dir = tempfile::tempdir().unwrap();
     let inputs = write_systems(dir.path()).unwrap();
     let search = curve::read(&inputs[0].dir).unwrap();
-    let html = page::curve(&search);
+    let html = page::curve_in(&search, &inputs[0].dir);
+    assert!(html.contains("The rate varies") && html.contains("href=\"01/index.html\""));
     let keys = [
         "sustainable.records_per_s",
         "max_records_per_s",
@@ -62,12 +64,11 @@ fn pages_show_the_latency_limit_percentile_consumers_cpu_and_histograms() {
         &json!(document),
         &["systems.2.points.0.other_end_to_end_us.p95", "systems.1.points.3.cpu_seconds_per_gb"],
     );
-    let cards = html.split("<article").skip(1).map(|card| card.split("</article>").next().unwrap());
-    for (card, point) in cards.zip(["0.points.0", "1.points.1", "2.points.1"]) {
-        assert!(
-            card.contains(&format!("{point}.cpu_seconds_per_gb")) && card.contains("range.high"),
-            "{card}"
-        );
+    let summary = html.split("</table>").next().unwrap();
+    let rows: Vec<_> = summary.split("<tr><td").skip(1).collect();
+    assert_eq!(rows.len(), 3);
+    for (row, point) in rows.into_iter().zip(["0.points.0", "1.points.1", "2.points.1"]) {
+        assert!(row.contains(&format!("{point}.cpu_seconds_per_gb")) && row.contains("range.high"), "{row}");
     }
     assert!(html.contains(">saturated</small>"));
     let has_curve = |rate: usize, name: &str| {
@@ -138,4 +139,28 @@ fn largest_comparison_fits_the_page_limit_and_escapes_text() {
     assert!(CapacityDocument::read(&vec![input; 65], String::new()).is_err());
     edit(&file, |curve| curve["points"][0]["run"] = json!("../01"));
     assert!(curve::read(dir.path()).unwrap_err().to_string().contains("subdirectory"));
+}
+
+#[test]
+fn a_sweep_plots_numbers_in_order_and_names_as_given() {
+    let dir = tempfile::tempdir().unwrap();
+    SYSTEM.write(dir.path(), &[500.0], None).unwrap();
+    let set = runs::read(&dir.path().join("01")).unwrap();
+
+    for (values, expected) in [
+        (&["1000", "10", "100"][..], &["10", "100", "1000"][..]),
+        (&["zstd", "<lz4>", "-1"][..], &["zstd", "&lt;lz4&gt;", "-1"][..]),
+        (&["0"][..], &["0"][..]),
+    ] {
+        let sets: Vec<_> =
+            values.iter().map(|&value| RunSet { label: Some(value.to_string()), ..set.clone() }).collect();
+        let html = page::sweep("x", &sets, dir.path());
+
+        let chart = html.split("</svg>").next().unwrap();
+        let plotted: Vec<_> =
+            chart.split("<title>p50 at x ").skip(1).map(|rest| rest.split(':').next().unwrap()).collect();
+        assert_eq!(plotted, expected);
+        assert!(html.contains("records/s against x") && html.contains("Latency by percentile"));
+        assert!(!html.contains("<lz4>") && !chart.contains("NaN"));
+    }
 }

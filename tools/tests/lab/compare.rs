@@ -420,7 +420,7 @@ fn comparison_page_values_match_the_json() {
         let shown = |index: usize| figures.iter().any(|(key, _)| *key == format!("metrics.{index}.{name}"));
         assert!((0..rows).all(shown), "{name} of each metric is on the page");
     }
-    assert!(page.find("Latency by percentile").unwrap() < page.find("class=\"why").unwrap());
+    assert!(page.find("Latency by percentile").unwrap() < page.find("<table").unwrap());
     assert!(page.contains(">FASTER<") && page.contains("class=\"heat ") && page.contains("own single"));
 }
 

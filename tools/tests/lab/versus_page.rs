@@ -44,6 +44,35 @@ fn drawn(change: impl FnOnce(&mut VersusReport)) -> (tempfile::TempDir, Value, S
     (dir, serde_json::from_str(&text).expect("JSON"), page)
 }
 
+fn runs_in_main_chart(page: &str) -> usize {
+    page.split("</svg>").next().expect("a chart").matches("own single").count()
+}
+
+#[test]
+fn page_opens_with_the_load_and_each_caveat_once_and_lists_the_tuning() {
+    let (_dir, _, page) = drawn(|document| {
+        document.brokers[1].about = "tuned ".repeat(200) + "last.setting=1";
+        for row in &mut document.rows {
+            row.slots.iter_mut().for_each(|slot| slot.conditions.clock_error_us = Some(900.0));
+            row.results.iter_mut().for_each(|result| result.ours_runs.marks.push("epoll".to_string()));
+        }
+    });
+
+    let open = page.split("<details class=\"fold").next().expect("a first screen");
+    for text in [" records in ", "<th>limited by", "Ringlog used epoll", "clock error"] {
+        assert_eq!(open.matches(text).count(), 1, "{text}");
+    }
+    assert!(page.contains("last.setting=1"));
+}
+
+#[test]
+fn swept_rows_are_plotted_against_their_value() {
+    let (_dir, _, page) =
+        drawn(|document| document.rows[0].varied = Some(("partitions".into(), "10".into())));
+    let chart = page.split("</svg>").next().expect("a chart");
+    assert_eq!(chart.matches("p99 at partitions 10:").count(), 2);
+}
+
 #[test]
 fn page_values_match_versus_json() {
     let (_dir, document, page) = drawn(|_| {});
@@ -69,8 +98,8 @@ fn row_shows_its_runs_curves_warm_ups_goals_and_notes() {
     assert!(page.contains("1 of 2 goals reached") && page.contains(">MISSED<"));
     assert!(page.contains("it has no mode that flushes"));
     assert!(page.contains("pair 5") && page.contains("MB/s while warming up"));
-    assert_eq!(page.matches("s1 single").count() + page.matches("s3 single").count(), 10, "a line per slot");
     assert!(page.contains("the disk was not idle") && page.contains("tried 2 times"));
+    assert_eq!(runs_in_main_chart(&page), 10, "a line per slot");
 }
 
 #[test]
@@ -78,8 +107,8 @@ fn saturated_row_shows_ranges_marks_histograms_and_hosts_but_no_latency_factor()
     let (_dir, _, page) = drawn(|document| drop(document.rows.drain(..2)));
     assert!(page.contains("results.0.theirs") && !page.contains("results.0.times_better"));
     assert!(page.contains("results.1.times_better.low") && page.contains("range of 3 pairs"));
-    for text in [">saturated</small>", "lasts up to 14 minutes", "bins s1", "bins s3", "Sample 1.0 · broker"]
-    {
+    assert_eq!(page.matches("bins own").count(), 2);
+    for text in [">saturated</small>", "lasts up to 14 minutes", "Sample 1.0 · broker"] {
         assert!(page.contains(text), "{text}");
     }
 }
@@ -111,7 +140,7 @@ fn run_with_missing_files_is_reported_and_not_plotted() {
     fs::remove_file(dir.path().join(folder).join("latency.hlog")).expect("removed");
     let page = page::versus(&serde_json::from_value(document.clone()).expect("a document"), dir.path());
     assert!(page.contains("could not be read") && page.contains(folder));
-    assert_eq!(page.matches("s1 single").count() + page.matches("s3 single").count(), 9);
+    assert_eq!(runs_in_main_chart(&page), 9);
 }
 
 #[test]

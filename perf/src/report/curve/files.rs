@@ -21,7 +21,7 @@ const NAME_BYTES_MAX: usize = 255;
 /// If a file cannot be written.
 pub fn write(dir: &Path, curve: &CurveDocument) -> io::Result<()> {
     folder::write_atomically(&dir.join("curve.json"), serde_json::to_string_pretty(curve)? + "\n")?;
-    folder::write_atomically(&dir.join("index.html"), page::curve(curve))
+    folder::write_atomically(&dir.join("index.html"), page::curve_in(curve, dir))
 }
 
 /// Reads the `curve.json` in `dir`. If it was saved by a release that ignored consumers and `--slo`, its rates are

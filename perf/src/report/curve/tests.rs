@@ -244,7 +244,7 @@ fn the_sweep_result_and_exit_code_are_derived_from_the_tested_rates() {
             "{factors:?}"
         );
         assert!((document.notes().concat() + &document.sustainable.sentence).contains(words), "{words}");
-        assert_eq!(crate::report::page::curve(&document).contains("why good"), code == 0, "{factors:?}");
+        assert_eq!(crate::report::page::curve(&document).contains("badge good"), code == 0, "{factors:?}");
         document.limit = None;
         assert_eq!(
             document.exit_code(),

@@ -1,255 +1,142 @@
-//! The page that compares the capacity of several systems.
+//! Adapts searches and curves, of one system or of several, to the comparison page.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
 use super::budget::{ByteBudget, RATE_PAGE_BYTES_MAX};
-use super::html::{figure, place};
-use super::listing::{self, note_list, run_link};
-use super::overlay_chart::{classes, highlight_rules, key};
-use super::rate_chart::{self, RateChart, RateLine, RateMetric, section};
+use super::html::{address, figure};
+use super::layout::{ComparisonPage, common_load, distinct, each_once, paragraph};
+use super::line_chart::{ChartLine, ChartPoint, HorizontalAxis, LineChart};
+use super::listing::{approximations, run_link};
+use super::overlay_chart::{classes, elided, key, name_cell};
 use super::rate_table::{self, RateRow, latency_figure};
-use super::table::text;
-use super::{facts, rate_histograms, shell};
-use crate::compare::capacity::{CapacityDocument, SystemCapacity};
-use crate::report::curve::{CurvePoint, PointLatency, RateStatus, rate_text};
+use super::table::{self, number, text};
+use super::{facts, rate_histograms, shell, variants};
+use crate::compare::capacity::CapacityDocument;
+use crate::compare::overlay::source_id;
+use crate::report::curve::{self, CurveDocument, CurvePoint, PointLatency, RateStatus, rate_text};
+use crate::report::json::RunReport;
 use crate::report::percentile::Percentile;
 use crate::report::{calendar, identity, units};
 
-/// The bytes of the page's size limit that are reserved for the summary, notes and navigation, with up to 64 systems.
+/// The bytes of the page's size limit that are reserved for the summary and notes, with up to 64 systems.
 const RESERVED_BYTES: usize = 4_000_000;
+const MARKERS: &str =
+    "◉ highest sustainable rate &ensp; ●&nbsp;passed &ensp; ✕&nbsp;failed &ensp; ○&nbsp;not&nbsp;assessed";
+
+/// One system's search or curve.
+struct RateSeries<'a> {
+    name: &'a str,
+    sweep: &'a CurveDocument,
+    dir: &'a Path,
+    /// The prefix of its keys in the page's JSON document.
+    key: String,
+    /// The index of the point whose figures are in the summary.
+    shown: Option<usize>,
+    /// The run that shows the limit: the first above the highest sustainable rate, or else that rate's own.
+    deciding: Option<RunReport>,
+}
+
+impl<'a> RateSeries<'a> {
+    fn read(
+        name: &'a str,
+        sweep: &'a CurveDocument,
+        dir: &'a Path,
+        key: String,
+        shown: Option<usize>,
+    ) -> Self {
+        let (best, next) = curve::bracket(&sweep.points);
+        let deciding =
+            next.or(best).and_then(|point| curve::read_run(dir, sweep, point).ok()).map(|run| run.document);
+        Self { name, sweep, dir, key, shown, deciding }
+    }
+
+    fn line(
+        &self,
+        index: usize,
+        name: &str,
+        here: &Path,
+        value: impl Fn(&CurvePoint) -> Option<f64>,
+    ) -> ChartLine {
+        let points = self.sweep.points.iter().filter(|point| point.records_per_s > 0.0).filter_map(|point| {
+            Some(ChartPoint {
+                x: point.records_per_s,
+                label: format!("{} records/s", rate_text(point.records_per_s)),
+                value: value(point)?,
+                status: point.status(),
+                note: Some(point.status().word()),
+                link: Some(address(here, &self.dir.join(&point.run).join("index.html"))),
+                is_highest: self.sweep.highest_sustainable().is_some_and(|best| std::ptr::eq(best, point)),
+            })
+        });
+        ChartLine::new(index, name, points.collect())
+    }
+}
+
+/// Renders the page of the search or curve in `dir`, whose runs provide the load and the limit.
+pub fn curve_in(document: &CurveDocument, dir: &Path) -> String {
+    let best = document.highest_sustainable();
+    let shown = best.and_then(|best| document.points.iter().position(|point| std::ptr::eq(point, best)));
+    let series = [RateSeries::read(&document.broker.name, document, dir, String::new(), shown)];
+    let mut budget = ByteBudget::new(RATE_PAGE_BYTES_MAX - RESERVED_BYTES);
+
+    let mut page = parts(&series, dir, &document.command_line, &mut budget);
+    page.caveats = document.notes();
+    page.badge = Some(match document.status() {
+        _ if document.data_check_failed() => ("bad", "DATA CHECK FAILED"),
+        _ if document.partial => ("warn", "PARTIAL"),
+        RateStatus::Passed => ("good", "SUSTAINABLE RATE FOUND"),
+        RateStatus::Failed => ("bad", "NO SUSTAINABLE RATE"),
+        RateStatus::NotAssessed => ("warn", "NOT ASSESSED"),
+    });
+    page.details
+        .push(("Machine and data", facts::machine_card(&document.machine) + &facts::file("curve.json")));
+    page.html()
+}
 
 /// Renders the capacity page. Its links to the runs are relative to the directory `here`.
 pub fn page(document: &CapacityDocument, here: &Path) -> String {
-    let title = match &document.systems[..] {
-        [only] => format!("Capacity of {}", only.name),
-        [a, b] => format!("Capacity of {} and {}", a.name, b.name),
-        systems => format!("Capacity of {} systems", systems.len()),
-    };
-    let title = facts::shortened(&title, 200);
+    let systems = || document.systems.iter();
+    let series = systems().enumerate().map(|(index, system)| {
+        RateSeries::read(
+            &system.name,
+            &system.sweep,
+            Path::new(&system.path),
+            format!("systems.{index}."),
+            document.common_point(index),
+        )
+    });
     let mut budget = ByteBudget::new(RATE_PAGE_BYTES_MAX - RESERVED_BYTES);
-    let tested_rates = budget.spend(|| tested_rates(document, here));
-    let efficiency = budget.spend(|| cpu(document) + &throughput(document));
-    let sections = [
-        rate_chart::STYLE.to_string(),
-        highlight_rules(document.systems.len()),
-        header(document, &title),
-        summary(document),
-        approximations(document),
-        latency(document, &mut budget),
-        efficiency,
-        rate_histograms::section(document, here, &mut budget),
-        tested_rates,
-        setups(document, here),
-        format!(
-            "<section>\n<h2>Compare again</h2>\n<pre>{}</pre>\n</section>\n",
-            facts::command(&document.command_line)
-        ),
-        facts::explained(
-            "How to read this page",
-            &rate_table::TERMS.map(|(term, text)| (term, text.to_string())),
-        ),
-    ];
-    shell::html_within(RATE_PAGE_BYTES_MAX, &format!("{title} · ringlog"), &sections)
+    let mut page = parts(&series.collect::<Vec<_>>(), here, &document.command_line, &mut budget);
+
+    let loads = systems().filter_map(|system| Some(format!("{} · {}", system.load()?, system.durability())));
+    page.load = common_load(&loads.collect::<Vec<_>>());
+    let failed = document.data_check_failed().then_some(("bad", "DATA CHECK FAILED"));
+    page.badge = failed.or((!document.warnings.is_empty()).then_some(("warn", "SETUPS DIFFER")));
+
+    // The document's notes end with those of each system, which often repeat.
+    let own: Vec<_> = systems()
+        .flat_map(|system| system.notes.iter().map(move |note| (system.id.clone(), note.clone())))
+        .collect();
+    page.caveats = document.notes();
+    page.caveats.truncate(page.caveats.len() - own.len());
+    page.caveats.extend(each_once(own));
+
+    page.details.insert(0, ("Histograms at one rate", rate_histograms::section(document, here, &mut budget)));
+    page.html()
 }
 
-fn header(document: &CapacityDocument, title: &str) -> String {
-    let shared = |value: fn(&SystemCapacity) -> Option<String>| {
-        let first = value(document.systems.first()?)?;
-        document
-            .systems
-            .iter()
-            .all(|system| value(system).as_ref() == Some(&first))
-            .then(|| text(&first) + " · ")
-    };
-    let load = [
-        shared(|system| {
-            Some(system.sweep.workload.clone()).filter(|name| name != identity::DEFAULT_WORKLOAD)
-        }),
-        shared(SystemCapacity::load),
-    ];
-    let badges = [
-        (document.data_check_failed(), "bad", "DATA CHECK FAILED"),
-        (!document.warnings.is_empty(), "warn", "SETUPS DIFFER"),
-    ];
-    let badges = badges.iter().filter(|(applies, ..)| *applies);
-    format!(
-        "<header>\n<div>\n<p class=\"over\">Ringlog compare</p>\n<h1>{}</h1>\n<p class=\"sub\">{}<a href=\"#systems\">what was \
-         compared</a></p>\n</div>\n<div>{}</div>\n</header>\n",
-        text(title),
-        load.into_iter().flatten().collect::<String>(),
-        badges
-            .map(|(_, class, text)| format!("<span class=\"badge {class}\">{text}</span>"))
-            .collect::<String>()
-    )
-}
+fn parts<'a>(
+    series: &[RateSeries<'_>],
+    here: &Path,
+    command: &'a str,
+    budget: &mut ByteBudget,
+) -> ComparisonPage<'a> {
+    let main = CurveDocument::main_percentile(&series.iter().map(|one| one.sweep).collect::<Vec<_>>());
+    let load = series.iter().find_map(|one| one.deciding.as_ref()).map(shell::load_line);
+    let approximated = distinct(series.iter().flat_map(|one| one.sweep.workload_approximations.clone()));
 
-fn summary(document: &CapacityDocument) -> String {
-    let highest =
-        document.systems.iter().map(|system| system.sweep.sustainable.records_per_s).fold(1.0, f64::max);
-    let mut out = String::from("<div class=\"systems\">\n");
-    for (index, system) in document.systems.iter().enumerate() {
-        let limits = system.sweep.limits().join(", ");
-        let _ = writeln!(
-            out,
-            "<article class=\"{}\"><h3>{}</h3><p>{}<br>{}</p><div><p>Highest sustainable rate{}</p>{}<p>{}</p></div>\
-             <div class=\"meter\"><i style=\"width:{}%\"></i></div><div>{}</div><p class=\"next\">{}</p></article>",
-            classes(index),
-            key(index, &system.name),
-            text(&system.target),
-            text(&system.durability()),
-            if limits.is_empty() { limits } else { format!(" with {}", text(&limits)) },
-            headline(index, system),
-            system.sweep.deciding_trials(),
-            place(100.0 * system.sweep.sustainable.records_per_s / highest),
-            figures_at_common_rate(document, index).unwrap_or_default(),
-            text(&system.sweep.next_rate_verdict())
-        );
-    }
-    let notes = note_list(&document.notes());
-    out + "</div>\n"
-        + &if notes.is_empty() { notes } else { format!("<div class=\"why warn caveats\">{notes}</div>\n") }
-}
-
-/// Lists each approximation once, and names its systems unless it applies to all.
-fn approximations(document: &CapacityDocument) -> String {
-    let systems = &document.systems;
-    let mut seen = BTreeSet::new();
-    let distinct = systems
-        .iter()
-        .flat_map(|system| &system.sweep.workload_approximations)
-        .filter(|note| seen.insert(*note));
-    let notes = distinct.map(|note| {
-        let affected = systems.iter().filter(|system| system.sweep.workload_approximations.contains(note));
-        let ids: Vec<&str> = affected.map(|system| system.id.as_str()).collect();
-        if ids.len() == systems.len() { note.clone() } else { format!("{}: {note}", ids.join(", ")) }
-    });
-    listing::approximations(&notes.collect::<Vec<_>>())
-}
-
-fn headline(index: usize, system: &SystemCapacity) -> String {
-    let range = system.sweep.sustainable.range;
-    let bound = |name: &str, rate: f64| {
-        figure(&format!("systems.{index}.sustainable.range.{name}"), rate, &rate_text(rate))
-    };
-    let html = match system.sweep.status() {
-        _ if system.sweep.data_check_failed() => "Data check failed".to_string(),
-        RateStatus::Failed => "None".to_string(),
-        RateStatus::NotAssessed => "Not assessed".to_string(),
-        RateStatus::Passed => {
-            let (low, unit) = (bound("low", range.low), "<small>records/s</small>");
-            match range.high {
-                Some(high) => format!("{low} <small>to</small> {} {unit}", bound("high", high)),
-                None => format!("<small>at least</small> {low} {unit}"),
-            }
-        }
-    };
-    let condition = system
-        .sweep
-        .backlog_growth()
-        .map(|growth| format!("<p><b>This {}.</b></p>", growth.brief()))
-        .unwrap_or_default();
-    format!(
-        "<strong class=\"{}\">{html}</strong>{condition}",
-        rate_table::status_class(system.sweep.status())
-    )
-}
-
-fn figures_at_common_rate(document: &CapacityDocument, index: usize) -> Option<String> {
-    let (system, percentile) = (&document.systems[index], document.main_percentile());
-    let at = document.common_point(index)?;
-    let (point, key) = (&system.sweep.points[at], format!("systems.{index}.points.{at}"));
-    let plain =
-        |name, value: f64, unit| figure(&format!("{key}.{name}"), value, &units::with_unit(value, unit));
-    let cpu_spread = rate_table::spread(point.spread(|trial| trial.cpu_seconds_per_gb), "s/GB");
-    let totals = [
-        ("throughput".to_string(), Some(plain("mb_per_s", point.mb_per_s, "MB/s"))),
-        (
-            "broker CPU".to_string(),
-            point.cpu_seconds_per_gb.map(|cpu| plain("cpu_seconds_per_gb", cpu, "s/GB") + &cpu_spread),
-        ),
-    ];
-    let latencies = PointLatency::ALL.map(|latency| {
-        let spread = rate_table::spread(point.spread(|trial| trial.latency_us(latency, percentile)), "us");
-        let html = latency_figure(&key, point, latency, percentile).map(|html| html + &spread);
-        (format!("{} {percentile}", latency.word()), html)
-    });
-    let entry = |(name, html): (String, Option<String>)| {
-        format!("<div><dt>{name}</dt><dd>{}</dd></div>", html.as_deref().unwrap_or("–"))
-    };
-    Some(format!(
-        "<p class=\"common\">At the common rate: <b>{} records/s</b>, {}</p><dl>{}</dl>",
-        rate_text(point.records_per_s),
-        units::counted(point.trials().count() as u64, "trial"),
-        totals.into_iter().chain(latencies).map(entry).collect::<String>()
-    ))
-}
-
-/// A chart with one line for each system.
-fn chart(
-    document: &CapacityDocument,
-    prefix: &str,
-    metric: RateMetric,
-    limits: Vec<(f64, String)>,
-    value: impl Fn(&CurvePoint) -> Option<f64>,
-) -> String {
-    let systems = document.systems.iter().enumerate();
-    let lines = systems.filter_map(|(index, system)| {
-        RateLine::new(index, &format!("{} {}", system.id, system.name), &system.sweep, &value)
-    });
-    let rates = document.rates();
-    RateChart { metric, lines: lines.collect(), limits, link: &|point| rate_histograms::link(&rates, point) }
-        .figure(prefix)
-}
-
-/// Renders the produce and end-to-end latency charts, with a tab for each percentile.
-fn latency(document: &CapacityDocument, budget: &mut ByteBudget) -> String {
-    let sweeps = || document.systems.iter().map(|system| &system.sweep);
-    let draw = |latency: PointLatency, percentile: Percentile| {
-        let limits = sweeps()
-            .flat_map(|sweep| sweep.latency_limits())
-            .filter(|limit| (limit.0, limit.1) == (latency, percentile));
-        let limits = limits.map(|(.., us)| (us, format!("limit {}", units::with_unit(us, "us")))).collect();
-        chart(document, &format!("{percentile} "), RateMetric::Latency(latency), limits, |point| {
-            point.latency_us(latency, percentile)
-        })
-    };
-    let main = document.main_percentile();
-    let mut charts = BTreeMap::new();
-    // Render the main percentile first, so that it is the last to be omitted if the page grows too large.
-    for percentile in [main].into_iter().chain(rate_table::plotted_percentiles(sweeps())) {
-        charts.entry(percentile).or_insert_with(|| {
-            budget.spend(|| PointLatency::ALL.map(|latency| draw(latency, percentile)).concat())
-        });
-    }
-    let (mut tabs, mut panels) = (String::new(), String::new());
-    for (percentile, html) in charts.iter().filter(|(_, html)| !html.is_empty()) {
-        let (class, checked) = (percentile.key(), if *percentile == main { " checked" } else { "" });
-        let _ = write!(
-            tabs,
-            "<label><input type=\"radio\" name=\"percentile\" value=\"{class}\"{checked}>{percentile}</label>"
-        );
-        let _ = writeln!(
-            panels,
-            "<style>.tabs:has([value={class}]:checked) ~ .{class} {{ --panel: block; }}</style><div class=\"panel {class}\">{html}</div>"
-        );
-    }
-    let lead = "Lower and further right is better. Select a point to open the histograms of its rate.";
-    section("Latency against rate", lead, &format!("<div class=\"tabs\">{tabs}</div>\n{panels}"))
-}
-
-fn cpu(document: &CapacityDocument) -> String {
-    let lead = "The CPU time of all brokers for the acknowledged keys and values, including replication and fetches. One second \
-        per GB is one nanosecond per byte. Lower is better.";
-    section(
-        "Broker CPU per byte",
-        lead,
-        &chart(document, "", RateMetric::Cpu, Vec::new(), |point| point.cpu_seconds_per_gb),
-    )
-}
-
-fn throughput(document: &CapacityDocument) -> String {
     let delivered = |point: &CurvePoint| {
         Some(
             point
@@ -258,43 +145,196 @@ fn throughput(document: &CapacityDocument) -> String {
                 .min(point.achieved_records_per_s),
         )
     };
-    let lead = "The lower of the produced and the consumed rate. A line flattens where its system no longer keeps up.";
-    section(
-        "Throughput against rate",
-        lead,
-        &chart(document, "delivered ", RateMetric::Throughput, Vec::new(), delivered),
+    let efficiency = || {
+        chart("records/s produced and consumed", "records/s", lines(series, here, delivered), Vec::new())
+            + &chart(
+                "broker CPU seconds per GB",
+                "s/GB",
+                lines(series, here, |point| point.cpu_seconds_per_gb),
+                Vec::new(),
+            )
+    };
+
+    ComparisonPage {
+        title: match series {
+            [only] => format!("Capacity of {}", only.name),
+            [a, b] => format!("Capacity of {} and {}", elided(a.name, 28), elided(b.name, 28)),
+            _ => format!("Capacity of {} systems", series.len()),
+        },
+        load: load.map_or_else(|| common_load(&[]), |load| format!("The rate varies. Deciding run: {load}")),
+        result: result(series),
+        chart: latency(series, PointLatency::Response, main, here, budget),
+        table: summary(series, main) + &approximations(&approximated),
+        badge: None,
+        caveats: Vec::new(),
+        details: vec![
+            ("Tested rates", budget.spend(|| tested_rates(series, main, here))),
+            ("End-to-end latency", latency(series, PointLatency::EndToEnd, main, here, budget)),
+            ("Throughput and broker CPU", budget.spend(efficiency)),
+        ],
+        method: rate_table::TERMS.to_vec(),
+        command,
+    }
+}
+
+fn result(series: &[RateSeries<'_>]) -> String {
+    let mut ranked: Vec<_> = series.iter().collect();
+    ranked.sort_by(|a, b| a.sweep.sustainable.records_per_s.total_cmp(&b.sweep.sustainable.records_per_s));
+    let words = |one: &RateSeries<'_>| {
+        let found = match one.sweep.status() {
+            _ if one.sweep.data_check_failed() => "failed its data check".to_string(),
+            RateStatus::Passed => format!("sustains {} records/s", one.sweep.sustainable.range.text()),
+            RateStatus::Failed => "sustains no tested rate".to_string(),
+            RateStatus::NotAssessed => "could not be assessed".to_string(),
+        };
+        let condition =
+            if one.sweep.backlog_growth().is_some() { " with a growing journal backlog" } else { "" };
+        format!("{} {found}{condition}", elided(one.name, 45))
+    };
+
+    match ranked[..] {
+        [] => String::new(),
+        [only] => format!("{}.", only.sweep.sustainable.sentence),
+        [low, .., high] => format!("{}, and {}.", words(high), words(low)),
+    }
+}
+
+fn summary(series: &[RateSeries<'_>], main: Percentile) -> String {
+    let rows = series.iter().enumerate().map(|(index, one)| {
+        let found = &one.sweep.sustainable;
+        let rate =
+            |name: &str, rate: f64| figure(&format!("{}sustainable.{name}", one.key), rate, &rate_text(rate));
+        let highest = (one.sweep.status() == RateStatus::Passed).then(|| {
+            let range = found.range.high.map_or_else(
+                || found.range.text(),
+                |high| format!("{} to {}", rate("range.low", found.range.low), rate("range.high", high)),
+            );
+            format!("{}<small>{range}</small>", rate("records_per_s", found.records_per_s))
+        });
+        let figures =
+            one.shown.map(|at| figures(&format!("{}points.{at}", one.key), &one.sweep.points[at], main));
+        let figures = figures.unwrap_or_default().map(number).concat();
+        [
+            name_cell(index, one.name),
+            variants::limit_cell(one.deciding.iter(), series.len()),
+            number(highest),
+            figures,
+        ]
+        .concat()
+    });
+
+    let [produce, end_to_end] = PointLatency::ALL.map(|latency| format!("{} {main}", latency.word()));
+    table::table(
+        &["", "limited by"],
+        &["sustainable records/s", "at records/s", &produce, &end_to_end, "broker CPU"],
+        rows,
     )
 }
 
-fn tested_rates(document: &CapacityDocument, here: &Path) -> String {
-    let mut tables = String::new();
-    for (index, system) in document.systems.iter().enumerate() {
-        let rows = system.sweep.by_rate().into_iter().map(|(at, point)| RateRow {
-            label: run_link(here, &format!("{}/{}", system.path, point.run), &rate_text(point.records_per_s)),
-            key: format!("systems.{index}.points.{at}"),
-            point,
-        });
-        let table = rate_table::table("records/s", &rows.collect::<Vec<_>>(), document.main_percentile());
-        let _ = write!(tables, "<h3 class=\"{}\">{}</h3>\n{table}", classes(index), key(index, &system.name));
-    }
-    section("Tested rates", "Each rate is a separate run with its own report.", &tables)
+/// A point's rate, latencies and CPU cost, with their spread over its trials.
+fn figures(key: &str, point: &CurvePoint, main: Percentile) -> [Option<String>; 4] {
+    let [produce, end_to_end] = PointLatency::ALL.map(|latency| {
+        let spread = rate_table::spread(point.spread(|trial| trial.latency_us(latency, main)), "us");
+        latency_figure(key, point, latency, main).map(|html| html + &spread)
+    });
+    let cpu = point.cpu_seconds_per_gb.map(|cpu| {
+        figure(&format!("{key}.cpu_seconds_per_gb"), cpu, &units::with_unit(cpu, "s/GB"))
+            + &rate_table::spread(point.spread(|trial| trial.cpu_seconds_per_gb), "s/GB")
+    });
+    [Some(rate_text(point.records_per_s)), produce, end_to_end, cpu]
 }
 
-fn setups(document: &CapacityDocument, here: &Path) -> String {
-    let mut rows = String::new();
-    for (index, system) in document.systems.iter().enumerate() {
+fn lines(
+    series: &[RateSeries<'_>],
+    here: &Path,
+    value: impl Fn(&CurvePoint) -> Option<f64>,
+) -> Vec<ChartLine> {
+    series
+        .iter()
+        .enumerate()
+        .map(|(index, one)| one.line(index, &format!("{} {}", source_id(index), one.name), here, &value))
+        .collect()
+}
+
+fn chart(title: &str, unit: &str, lines: Vec<ChartLine>, limits: Vec<(f64, String)>) -> String {
+    let axis = HorizontalAxis { title: "planned records/s", values: Vec::new() };
+    LineChart { title, unit, axis: &axis, lines, limits }.figure(400.0, MARKERS)
+}
+
+/// One system has a line for each percentile. Several systems have a line each, and a tab for each percentile.
+fn latency(
+    series: &[RateSeries<'_>],
+    latency: PointLatency,
+    main: Percentile,
+    here: &Path,
+    budget: &mut ByteBudget,
+) -> String {
+    let (word, percentiles) =
+        (latency.word(), rate_table::plotted_percentiles(series.iter().map(|one| one.sweep)));
+    let limits = |only: Option<Percentile>| -> Vec<(f64, String)> {
+        let all = series.iter().flat_map(|one| one.sweep.latency_limits());
+        all.filter(|limit| limit.0 == latency && only.is_none_or(|only| limit.1 == only))
+            .map(|(_, percentile, us)| (us, format!("{percentile} limit {}", units::with_unit(us, "us"))))
+            .collect()
+    };
+    if let [only] = series {
+        let lines = percentiles.iter().enumerate().map(|(index, percentile)| {
+            only.line(index, &percentile.to_string(), here, |point| point.latency_us(latency, *percentile))
+        });
+        return chart(&format!("{word} latency"), "us", lines.collect(), limits(None));
+    }
+
+    let mut charts = BTreeMap::new();
+    // Render the main percentile first, so that it is the last to be omitted if the page grows too large.
+    for percentile in distinct([main].into_iter().chain(percentiles)) {
+        let lines = lines(series, here, |point| point.latency_us(latency, percentile));
+        let title = format!("{percentile} {word} latency");
+        charts.insert(percentile, budget.spend(|| chart(&title, "us", lines, limits(Some(percentile)))));
+    }
+
+    let (mut tabs, mut panels) = (String::new(), String::new());
+    for (percentile, html) in charts.iter().filter(|(_, html)| !html.is_empty()) {
+        let (class, checked) = (percentile.key(), if *percentile == main { " checked" } else { "" });
+        let _ = write!(
+            tabs,
+            "<label><input type=\"radio\" name=\"{word}\" value=\"{class}\"{checked}>{percentile}</label>"
+        );
         let _ = writeln!(
-            rows,
-            "<tr class=\"{}\"><td>{}</td><td>{}</td><td>{}</td><td>{}</td><td>{}<br>by ringlog {}</td></tr>",
-            classes(index),
-            key(index, &system.name),
-            text(&system.target),
-            text(&system.durability()),
-            text(system.load().as_deref().unwrap_or("unknown")),
-            run_link(here, &system.path, &calendar::utc(system.sweep.started_unix_ms)),
-            text(&system.sweep.tool_version)
+            panels,
+            "<style>.tabs:has([value={class}]:checked) ~ .{class} {{ --panel: block; }}</style><div class=\"panel {class}\">{html}</div>"
         );
     }
-    let table = listing::table("sources", &["", "target", "durability", "load", "measured"], &[], &rows);
-    format!("<section>\n<h2 id=\"systems\">What was compared</h2>\n{table}</section>\n")
+    if tabs.is_empty() { tabs } else { format!("<div><div class=\"tabs\">{tabs}</div>\n{panels}</div>") }
+}
+
+fn tested_rates(series: &[RateSeries<'_>], main: Percentile, here: &Path) -> String {
+    let mut out = String::new();
+    for (index, RateSeries { name, sweep, dir, key: prefix, deciding, .. }) in series.iter().enumerate() {
+        let setup = [
+            identity::target(&sweep.broker),
+            sweep.durability.displayed().to_string(),
+            format!("{} by ringlog {}", calendar::utc(sweep.started_unix_ms), sweep.tool_version),
+        ];
+        let _ = writeln!(
+            out,
+            "<h3 class=\"{}\">{}</h3><p class=\"sub\">{}</p>",
+            classes(index),
+            key(index, name),
+            text(&setup.join(" · "))
+        );
+        out.extend(deciding.iter().map(|run| paragraph(&format!("Deciding run: {}", shell::load_line(run)))));
+        out += &paragraph(&[sweep.limits(), vec![sweep.deciding_trials()]].concat().join(" · "));
+        if let Some(most) = sweep.max_records_per_s {
+            let most = figure(&format!("{prefix}max_records_per_s"), most, &rate_text(most));
+            let _ = writeln!(out, "<p class=\"lead\">A closed loop reached {most} records/s.</p>");
+        }
+
+        let rows = sweep.by_rate().into_iter().map(|(at, point)| RateRow {
+            label: run_link(here, &dir.join(&point.run).to_string_lossy(), &rate_text(point.records_per_s)),
+            key: format!("{prefix}points.{at}"),
+            point,
+        });
+        out += &rate_table::table("records/s", &rows.collect::<Vec<_>>(), main);
+    }
+    out
 }

@@ -9,7 +9,6 @@ use hdrhistogram::Histogram;
 use super::axis::{Scale, log_range, log_ticks};
 use super::frame::{self, Band, EndLabel, LEFT, RIGHT};
 use super::html::{escaped, path, place};
-use crate::report::data::{LatencySet, SamplesOf};
 use crate::report::quantile::{SAMPLES_BEYOND_MIN, STANDARD_PERCENTILES, has_enough_samples, value_ns};
 use crate::report::units;
 
@@ -36,25 +35,6 @@ pub(super) struct Series<'a> {
     /// The runs that were merged into this series, each drawn as a thin line within a shaded band. Empty for a single
     /// run.
     pub(super) runs: Vec<&'a Histogram<u64>>,
-}
-
-impl<'a> Series<'a> {
-    /// Creates a series for the operation `of`, from the individual runs and their merged samples. Returns `None` if
-    /// there are no samples.
-    pub(super) fn of(
-        (class, name): (&'static str, &'a str),
-        merged: &'a LatencySet,
-        runs: impl IntoIterator<Item = &'a LatencySet>,
-        of: SamplesOf,
-    ) -> Option<Self> {
-        let runs: Vec<&Histogram<u64>> = runs.into_iter().filter_map(of).collect();
-        Some(Series {
-            class,
-            name,
-            histogram: of(merged)?,
-            runs: if runs.len() > 1 { runs } else { Vec::new() },
-        })
-    }
 }
 
 /// Draws the curves. Returns an empty string if there are no samples.

@@ -3,13 +3,10 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `run` | The page for a single run |
-//! | `comparison` | The page for an A/B comparison |
-//! | `overlay`, `trend`, their `_chart` files, `listing` | The pages for any number of runs and for `report trend` |
-//! | `index` | The page for `report index` |
-//! | `versus`, `versus_row` | The page for `bench versus` |
-//! | `load_curve` | The page for `bench search` and `bench curve` |
-//! | `capacity`, `rate_histograms`, `budget` | The page that compares searches and curves |
-//! | `rate_chart`, `rate_table` | Charts and tables by rate, shared by those two pages |
+//! | `layout`, `variants`, `budget` | The one page of all comparisons, and its parts that come from runs |
+//! | `comparison`, `overlay`, `capacity`, `versus`, `versus_row` | Its adapters for pairs, overlays and sweeps, rates, and `bench versus` |
+//! | `overlay_chart`, `rate_histograms`, `rate_table`, `listing` | Its histograms and tables |
+//! | `trend`, `trend_chart`, `index` | The pages for `report trend` and `report index` |
 //! | `ratios` | The ratio chart and table shared by the comparison and versus pages |
 //! | `shell` | The enclosing HTML document, its first screen, folds and size limit |
 //! | `controls.js`, `zoom.js`, `export.js` | Unfolding, reloading, zoom, and CSV and SVG export on every page |
@@ -18,7 +15,7 @@
 //! | `breakdown`, `distribution`, `events` | Latency per broker and partition, the distribution chart, and timeline events |
 //! | `attribution` | The sections on the worst intervals and on container limits |
 //! | `axis`, `frame` | Chart scales, ticks and plot area |
-//! | `curve`, `timeline`, `broker_events`, `heatmap`, `forest`, `slots`, `spread` | SVG charts |
+//! | `curve`, `timeline`, `broker_events`, `heatmap`, `forest`, `line_chart`, `spread` | SVG charts |
 //! | `table`, `stacked` | Tables, and their layout for narrow screens |
 //! | `html` | Escaping, and `<data>` elements that carry a value's JSON key |
 //!
@@ -50,20 +47,19 @@ mod hosts;
 mod html;
 mod index;
 mod interval_values;
+mod layout;
+mod line_chart;
 mod listing;
-mod load_curve;
 mod overlay;
 mod overlay_chart;
 mod overlay_timeline;
 mod profile;
-mod rate_chart;
 mod rate_histograms;
 mod rate_table;
 mod ratios;
 mod remote;
 mod run;
 mod shell;
-mod slots;
 mod spread;
 mod stacked;
 mod stages;
@@ -72,6 +68,7 @@ mod timeline;
 mod transactions;
 mod trend;
 mod trend_chart;
+mod variants;
 mod versus;
 mod versus_row;
 mod warm;
@@ -83,13 +80,13 @@ use crate::compare::verdict::ComparisonDocument;
 use crate::report::Run;
 use crate::report::curve::CurveDocument;
 
-pub use capacity::page as capacity;
+pub use capacity::{curve_in, page as capacity};
 pub(super) use comparison::badge as comparison_badge;
 pub(crate) use index::INDEX_SIGNATURE;
 pub use index::page as index;
-pub use overlay::page as overlay;
 pub(crate) use run::starting;
 pub use shell::{PAGE_BYTES_MAX, while_running};
+pub use overlay::{page as overlay, sweep};
 pub use trend::page as trend;
 
 /// Renders the HTML page of a run.
@@ -102,9 +99,9 @@ pub fn comparison(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: &
     comparison::page(document, a, b, here)
 }
 
-/// Renders the HTML page of a search or a latency-versus-load curve.
+/// Renders the HTML page of a search or a latency-versus-load curve in the current directory.
 pub fn curve(document: &CurveDocument) -> String {
-    load_curve::page(document)
+    curve_in(document, Path::new(""))
 }
 
 /// Renders the HTML page of a `bench versus` comparison. Samples are read from the run directories in `dir`.

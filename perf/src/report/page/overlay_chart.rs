@@ -11,14 +11,14 @@ use crate::compare::source::{Distribution, Operation, Source};
 use crate::report::quantile::value_ns;
 
 /// The number of colour classes (`c0`…) and dash pattern classes (`d0`…) in the style sheet.
-const COLOURS: usize = 10;
+pub(super) const COLOURS: usize = 10;
 const DASHES: usize = 4;
 /// Individual runs and sample markers are drawn only in charts with at most this many curves, because they would
 /// otherwise hide the lines.
 const DETAILED_CURVES_MAX: usize = 5;
 /// The CSS class and height of each chart layout. Phones get a taller chart, because they scale it to a third of its
 /// size.
-const LAYOUTS: [(&str, f64); 2] = [("broad", 500.0), ("narrow", 960.0)];
+const LAYOUTS: [(&str, f64); 2] = [("broad", 420.0), ("narrow", 960.0)];
 /// The maximum lengths of a source's name next to the chart, in a two-column legend and in a table.
 const END_LABEL_MAX: usize = 13;
 const LEGEND_NAME_MAX: usize = 45;
@@ -70,27 +70,39 @@ fn distinctive(name: &str, all: &[&str], max: usize) -> String {
     if long(name) && !words.is_empty() { words.join(" ") } else { name.to_string() }
 }
 
-/// A section with the percentile and distribution charts, followed by the HTML in `below`.
-pub(super) fn section(
+/// The table cell that names a source.
+pub(super) fn name_cell(index: usize, name: &str) -> String {
+    format!("<td class=\"{}\">{}</td>", classes(index), key(index, name))
+}
+
+/// A section with the percentile and distribution charts.
+pub(super) fn section(sources: &[Source], operation: Operation, curves: &[(usize, &Distribution)]) -> String {
+    let (title, percentiles) = (operation.title(), percentiles(sources, operation, curves));
+    format!(
+        "<section class=\"overlay\">\n<h2>{title}</h2>\n{percentiles}{}</section>\n",
+        distributions(sources, curves)
+    )
+}
+
+/// The percentile chart with its legend.
+pub(super) fn percentiles(
     sources: &[Source],
     operation: Operation,
     curves: &[(usize, &Distribution)],
-    below: &str,
 ) -> String {
-    let mut out =
-        format!("<section class=\"overlay\">\n<h2>{} by percentile</h2>\n<figure>", operation.title());
+    let mut out = String::from("<figure class=\"overlay\">");
     for (class, height) in LAYOUTS {
         let _ = write!(out, "<div class=\"{class}\">{}</div>", chart(sources, operation, curves, height));
     }
     out.push_str(&legend(sources, curves.iter().map(|(index, _)| *index)));
     let merged =
         sources.iter().any(|source| source.facts.runs > Some(1)) && curves.len() <= DETAILED_CURVES_MAX;
-    let _ = write!(
+    let _ = writeln!(
         out,
-        "<figcaption>Lower is better. Select names to highlight their curves. A dotted tail has fewer than ten \
-         samples.{}</figcaption></figure>\n{}{below}</section>\n",
-        if merged { " Thin lines and shading show the single runs behind a curve." } else { "" },
-        distributions(sources, curves)
+        "<figcaption><b>{}.</b> Lower is better. Select names to highlight them. A dotted tail has fewer than ten \
+         samples.{}</figcaption></figure>",
+        operation.title(),
+        if merged { " Thin lines are single runs." } else { "" }
     );
     out
 }
@@ -114,7 +126,7 @@ pub(super) fn legend(sources: &[Source], indexes: impl Iterator<Item = usize>) -
 
 /// Renders the distribution chart. Omits sources without a histogram, because percentiles do not determine the shape
 /// between them.
-fn distributions(sources: &[Source], curves: &[(usize, &Distribution)]) -> String {
+pub(super) fn distributions(sources: &[Source], curves: &[(usize, &Distribution)]) -> String {
     let histograms = curves.iter().filter_map(|(index, distribution)| match distribution {
         Distribution::Samples(histogram) => Some((*index, histogram)),
         Distribution::Quantiles { .. } => None,

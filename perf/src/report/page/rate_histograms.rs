@@ -1,5 +1,5 @@
-//! The overlaid histograms of each rate on the capacity page. The fragment of the page's address selects the rate, so charts
-//! can link to it without JavaScript.
+//! The overlaid histograms of each rate on the capacity page. The fragment of the page's address selects the rate, so the
+//! tabs work without JavaScript.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -11,12 +11,7 @@ use super::rate_table::{self, RateRow};
 use crate::compare::capacity::{CapacityDocument, NEAREST_RATE_SHARE, SystemCapacity};
 use crate::compare::overlay::charts;
 use crate::compare::source::{Distribution, Operation, Source, SourceFacts};
-use crate::report::curve::{CurvePoint, rate_text};
-
-/// Returns the URL fragment that shows a point's histograms. `rates` lists all tested rates in ascending order.
-pub(super) fn link(rates: &[f64], point: &CurvePoint) -> String {
-    format!("#rate-{}", rates.partition_point(|rate| *rate < point.records_per_s))
-}
+use crate::report::curve::rate_text;
 
 /// One panel for each rate, and one with every system at its highest sustainable rate.
 pub(super) fn section(document: &CapacityDocument, here: &Path, budget: &mut ByteBudget) -> String {
@@ -48,7 +43,7 @@ pub(super) fn section(document: &CapacityDocument, here: &Path, budget: &mut Byt
     }
     format!(
         "<style>{selectors} {{ --panel: block; --tab: var(--ink); --tab-text: var(--sheet); }}</style>\n\
-         <section class=\"histograms\">{anchors}\n<h2>Histograms at one rate</h2>\n<p class=\"lead\">Select a rate in records/s. A \
+         <section class=\"histograms\">{anchors}\n<p class=\"lead\">Select a rate in records/s. A \
          system that was not tested at it appears with its nearest rate within {:.0} %.</p>\n\
          <nav class=\"tabs\" aria-label=\"Rate\">{links}</nav>\n{panels}</section>\n",
         NEAREST_RATE_SHARE * 100.0
@@ -75,7 +70,7 @@ fn panel(document: &CapacityDocument, points: &[Option<usize>], here: &Path) -> 
     let mut out = rate_table::table("", &rows.collect::<Vec<_>>(), document.main_percentile());
     let sources: Vec<_> = systems().map(|(system, at)| source(system, at)).collect();
     for (operation, curves) in charts(&sources) {
-        out += &overlay_chart::section(&sources, operation, &curves, "");
+        out += &overlay_chart::section(&sources, operation, &curves);
     }
     out
 }

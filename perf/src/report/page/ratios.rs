@@ -41,7 +41,7 @@ pub(super) struct TableHeadings<'a> {
 }
 
 /// Returns the CSS class for a finding.
-pub(super) fn class(finding: Finding) -> &'static str {
+fn class(finding: Finding) -> &'static str {
     match finding {
         Finding::Faster => "good",
         Finding::Slower | Finding::Failed => "bad",
@@ -63,7 +63,8 @@ pub(super) fn drawing(lines: &[Line], says: RatioKind) -> String {
             primary: row.primary,
         })
     };
-    forest(&lines.iter().filter_map(drawn).collect::<Vec<_>>(), says)
+    let svg = forest(&lines.iter().filter_map(drawn).collect::<Vec<_>>(), says);
+    if svg.is_empty() { svg } else { format!("<figure class=\"broad\">{svg}</figure>\n") }
 }
 
 /// Renders the table of ratios.

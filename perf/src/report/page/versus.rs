@@ -1,241 +1,315 @@
-//! Renders the page of a `bench versus` comparison: an overview of the ratios, followed by the details of each row.
+//! Adapts `bench versus` to the comparison page. Each side of each row is a variant.
 
-use std::fmt::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use super::budget::ByteBudget;
 use super::facts::{self, shortened};
-use super::html::{escaped, figure};
+use super::layout::{command, distinct, each_once, paragraph};
+use super::listing::approximations;
 use super::ratios::{self, Line, TableHeadings};
-use super::versus_row::{self, LINE_SHOWN_MAX, LINES_SHOWN_MAX, chip, class};
-use super::{PAGE_BYTES_MAX, shell};
+use super::table::{self, text, titled};
+use super::versus_row::{self, LINES_SHOWN_MAX, chip};
+use super::{PAGE_BYTES_MAX, overlay_chart, variants};
 use crate::compare::metric_comparison::RatioKind;
-use crate::report::{calendar, units};
-use crate::versus::document::{GoalVerdict, HostDocument, SideDocument, VersusReport};
+use crate::compare::overlay::charts;
+use crate::compare::runs::{self, RunSet};
+use crate::compare::source::Source;
+use crate::report::{calendar, run, units};
+use crate::versus::document::{GoalVerdict, HostDocument, RowDocument, Side, SideDocument, VersusReport};
 use crate::versus::marks;
 
 /// Maximum number of rows on the page.
 const ROWS_SHOWN_MAX: usize = 60;
-/// Once the page reaches this size, further rows get no charts. One row's charts are far smaller than the remaining
-/// space.
-const DRAWN_BYTES_MAX: usize = PAGE_BYTES_MAX / 2;
-/// Once the page reaches this size, further rows are omitted and appear only in `versus.json`.
-const ROWS_BYTES_MAX: usize = PAGE_BYTES_MAX * 3 / 4;
 
-/// Renders the page. Samples are read from the run directories in `dir`, and unreadable directories are listed on the
-/// page.
+const METHOD: [(&str, &str); 5] = [
+    (
+        "Interleaving",
+        "The brokers take turns in the order A B B A, with the same load generator. Brokers that the comparison starts use the same CPUs and disks, and only one system runs at a time.",
+    ),
+    (
+        "Times better",
+        "×2 means that Ringlog has twice the throughput or half the latency. Each pair of runs gives one ratio. The table shows the median and a 95 % bootstrap interval, or the range of fewer than five pairs.",
+    ),
+    (
+        "In doubt",
+        "At least half of the runs that could have caused the verdict had high CPU steal time or late sends. A goal is also in doubt if it was reached with a growing backlog or lagging replicas.",
+    ),
+    ("Durability", "Results without flushing measure writes to memory."),
+    (
+        "Unpinned",
+        "In an unpinned run, the broker shares all CPUs with the load generator. It does not affect any verdict.",
+    ),
+];
+
+/// The runs of one side of a row. Rows that share their runs share a variant.
+struct VersusVariant<'a> {
+    system: String,
+    /// The value of the swept parameter.
+    value: &'a str,
+    first_folder: &'a str,
+}
+
+/// Renders the page. Samples are read from the run directories in `dir`.
 pub(super) fn page(document: &VersusReport, dir: &Path) -> String {
-    let mut sections = vec![header(document), overview(document)];
-    let mut bytes = 0;
-    let mut shown = 0;
-    for (index, row) in document.rows.iter().enumerate().take(ROWS_SHOWN_MAX) {
-        if bytes > ROWS_BYTES_MAX {
-            break;
+    let rows = &document.rows[..document.rows.len().min(ROWS_SHOWN_MAX)];
+    let parameter = rows.iter().find_map(|row| row.varied.as_ref()).map(|varied| varied.0.as_str());
+    let scenarios = rows.iter().filter(|row| row.varied == rows[0].varied);
+    let several_loads = distinct(scenarios.map(|row| (&row.ours.workload, &row.ours.flags))).len() > 1;
+    let mut unread = Vec::new();
+    let (found, sources) = read_variants(rows, dir, several_loads, &mut unread);
+    let (goals, rule) = (goal_badge(document), rule(document));
+
+    let mut page = variants::page(&sources, dir, &document.command_line);
+    page.title = document.names().join(" and ");
+    page.badge = goals.as_ref().map(|(class, words)| (*class, words.as_str()));
+    page.caveats = caveats(document, &unread);
+    page.method.extend(METHOD.into_iter().chain([("Warm-up", rule.as_str())]));
+
+    let (ratio_chart, ratio_table) = overview(rows);
+    if let Some(parameter) = parameter {
+        let places: Vec<_> = found.iter().map(|variant| (variant.system.as_str(), variant.value)).collect();
+        variants::plot_sweep(&mut page, parameter, &sources, &places);
+    } else if several_loads && !ratio_chart.is_empty() {
+        // Only ratios can be compared across unrelated loads.
+        page.chart = ratio_chart;
+        page.result = factor_range(rows);
+    }
+    let slots = rows.iter().flat_map(|row| &row.slots);
+    page.table += &ratio_table;
+    page.table +=
+        &approximations(&distinct(slots.flat_map(|slot| slot.conditions.workload_approximations.clone())));
+
+    page.details.insert(0, ("Tuning of both systems", tuning(document)));
+    page.details.push(("Hosts and data", machines(document)));
+    let (mut tables, mut drawings) =
+        (ByteBudget::new(PAGE_BYTES_MAX / 2), ByteBudget::new(2 * PAGE_BYTES_MAX));
+    for (index, row) in rows.iter().enumerate() {
+        let mut body = tables.spend(|| versus_row::section(row, index) + &versus_row::run_charts(row));
+        for (operation, mut curves) in
+            charts(&sources).into_iter().filter(|_| several_loads || parameter.is_some())
+        {
+            curves.retain(|(at, _)| row.slots.iter().any(|slot| slot.folder == found[*at].first_folder));
+            if !curves.is_empty() {
+                body += &drawings.spend(|| overlay_chart::section(&sources, operation, &curves));
+            }
         }
-        let drawings = if bytes < DRAWN_BYTES_MAX {
-            versus_row::drawings(row, dir)
-        } else {
-            "<p class=\"lead\">Charts were omitted to limit the page size. Each run's directory has the \
-             raw data.</p>"
-                .to_string()
+        page.details.push((row.title.as_str(), body));
+    }
+    page.html()
+}
+
+fn sides(row: &RowDocument) -> impl Iterator<Item = (Side, &SideDocument)> {
+    [(Side::Ours, &row.ours)].into_iter().chain(row.theirs.as_ref().map(|side| (Side::Theirs, side)))
+}
+
+fn system(row: &RowDocument, side: Side, setup: &SideDocument) -> String {
+    format!("{} {}", row.side_names()[usize::from(side == Side::Theirs)], setup.mode)
+}
+
+/// Reads the runs of each variant, and adds the folders that cannot be read to `unread`.
+fn read_variants<'a>(
+    rows: &'a [RowDocument],
+    dir: &Path,
+    name_rows: bool,
+    unread: &mut Vec<&'a str>,
+) -> (Vec<VersusVariant<'a>>, Vec<Source>) {
+    let (mut found, mut sources) = (Vec::<VersusVariant<'a>>::new(), Vec::new());
+    for (row, (side, setup)) in rows.iter().flat_map(|row| sides(row).map(move |side| (row, side))) {
+        let reported = row.slots.iter().filter(|slot| slot.side == side && slot.verdict != "failed");
+        let folders: Vec<&str> = reported.map(|slot| slot.folder.as_str()).collect();
+        let value = row.varied.as_ref().map_or("default", |varied| varied.1.as_str());
+        if found.iter().any(|known| known.value == value && folders.contains(&known.first_folder)) {
+            continue;
+        }
+
+        let read = |folders: &[&str]| {
+            runs::side_of(dir, &folders.iter().map(|folder| dir.join(folder)).collect::<Vec<PathBuf>>())
         };
-        let drawings = drawings + &versus_row::links(row, dir);
-        let section = versus_row::section(row, index, &drawings);
-        bytes += section.len();
-        shown += 1;
-        sections.push(section);
+        let set = read(&folders).or_else(|_| {
+            let (good, bad): (Vec<&str>, Vec<&str>) =
+                folders.iter().copied().partition(|folder| run::read(&dir.join(folder)).is_ok());
+            unread.extend(bad);
+            read(&good)
+        });
+        let Some(set) = set.ok().filter(|set| !set.runs.is_empty()) else { continue };
+
+        let varied = row.varied.as_ref().map(|(name, value)| format!(", {name}={value}")).unwrap_or_default();
+        let scenario = if name_rows {
+            format!(", {}", row.title.strip_suffix(varied.as_str()).unwrap_or(&row.title))
+        } else {
+            String::new()
+        };
+        let system = system(row, side, setup) + &scenario;
+        let label = format!("{system}{varied}");
+
+        // The histograms of every second of a long comparison would take too much memory.
+        sources.push(Source::from(RunSet { label: Some(label), intervals: Vec::new(), ..set }));
+        found.push(VersusVariant { system, value, first_folder: folders[0] });
     }
-    if shown < document.rows.len() {
-        let more = document.rows.len() - shown;
-        sections.push(format!(
-            "<p class=\"lead\">{more} more rows do not fit here; they are in versus.json.</p>\n"
-        ));
-    }
-    if !document.brokers.is_empty() {
-        sections.push(brokers(document));
-    }
-    sections.push(machines(document));
-    sections.push(format!(
-        "<section>\n<h2>Run it again</h2>\n<pre>{}</pre>\n</section>\n",
-        facts::command(&document.command_line)
-    ));
-    sections.push(method(document));
-    sections.push(format!(
-        "<footer>ringlog {} · schema {} · {}</footer>\n",
-        escaped(&document.tool_version),
-        document.schema_version,
-        facts::file("versus.json")
-    ));
-    shell::html(&format!("{} · ringlog versus", names(document)), &sections)
+    (found, sources)
 }
 
-fn names(document: &VersusReport) -> String {
-    shortened(&document.names().join(" and "), LINE_SHOWN_MAX)
-}
+fn goal_badge(document: &VersusReport) -> Option<(&'static str, String)> {
+    if document.data_check_failed() {
+        return Some(("bad", "DATA CHECK FAILED".to_string()));
+    }
 
-fn header(document: &VersusReport) -> String {
     let goals = || document.rows.iter().flat_map(|row| &row.goals);
     let count = |verdict| goals().filter(|goal| goal.verdict == verdict && !goal.in_doubt).count();
-    let (reached, missed) = (count(GoalVerdict::Reached), count(GoalVerdict::Missed));
-    let badge = if missed > 0 {
-        "bad"
-    } else if reached < goals().count() {
-        "warn"
-    } else {
-        "good"
+    let (reached, all) = (count(GoalVerdict::Reached), goals().count());
+    let class = match count(GoalVerdict::Missed) {
+        0 if reached == all => "good",
+        0 => "warn",
+        _ => "bad",
     };
-    let badge = match goals().count() {
-        _ if document.data_check_failed() => "<span class=\"badge bad\">DATA CHECK FAILED</span>".to_string(),
-        0 => String::new(),
-        all => format!("<span class=\"badge {badge}\">{reached} of {all} goals reached</span>"),
-    };
-    let place = if !document.hosts.is_empty() {
-        format!(" · brokers on {}", host_names(&document.hosts))
-    } else if matches!(document.broker_cores.as_str(), "" | "all") {
-        String::new()
-    } else {
-        format!(
-            " · brokers on CPU {}, generator {} · machine <code>{}</code>",
-            escaped(&document.broker_cores),
-            document.load_core.map_or("not pinned".to_string(), |cpu| format!("on CPU {cpu}")),
-            escaped(&document.machine.hardware_id)
-        )
-    };
+    (all > 0).then(|| (class, format!("{reached} of {all} goals reached")))
+}
+
+fn factor_range(rows: &[RowDocument]) -> String {
+    let main = rows.iter().filter_map(|row| row.results.first());
+    let quoted = main.filter(|result| result.no_factor.is_none() && result.times_better.pairs > 0);
+    let factors: Vec<f64> = quoted.map(|result| result.times_better.median_ratio).collect();
+    let ends =
+        [factors.iter().copied().fold(f64::MAX, f64::min), factors.iter().copied().fold(0.0, f64::max)];
+    let range = distinct(ends.map(|factor| RatioKind::TimesBetter.words(factor))).join(" to ");
     format!(
-        "<header>\n<div>\n<p class=\"over\">Ringlog versus</p>\n<h1>{}</h1>\n<p class=\"sub\">{} · \
-         interleaved runs (A B B A){place}</p>\n</div>\n<div>{badge}</div>\n</header>\n",
-        escaped(&names(document)),
-        calendar::utc(document.started_unix_ms),
+        "{} of {} scenarios give a factor: {range}, where more than 1 favours Ringlog.",
+        factors.len(),
+        rows.len()
     )
 }
 
-fn host_names(hosts: &[HostDocument]) -> String {
-    let names: Vec<_> = hosts.iter().map(|host| host.host.as_str()).collect();
-    escaped(&shortened(&names.join(", "), LINE_SHOWN_MAX))
-}
-
-/// Describes the brokers' machines. Consecutive hosts with the same hardware and kernel share a table.
-fn machines(document: &VersusReport) -> String {
-    if document.hosts.is_empty() {
-        return facts::machine_table(&document.machine);
+/// Each mark once, with its meaning and the systems that have it, and the notes on the setup.
+fn caveats(document: &VersusReport, unread: &[&str]) -> Vec<String> {
+    let mut notes = Vec::new();
+    for row in document.rows.iter().take(ROWS_SHOWN_MAX) {
+        for (index, (side, setup)) in sides(row).enumerate() {
+            let used: Vec<&str> = row
+                .results
+                .iter()
+                .flat_map(|result| &result.sides()[index].1.marks)
+                .map(String::as_str)
+                .collect();
+            let explained =
+                marks::legend(&used).into_iter().map(|(mark, meaning)| format!("{mark} – {meaning}"));
+            let gaps = row
+                .slots
+                .iter()
+                .filter(|slot| slot.side == side)
+                .flat_map(|slot| slot.conditions.monitoring_notes.clone());
+            notes.extend(explained.chain(gaps).map(|note| (system(row, side, setup), note)));
+        }
     }
-    let alike = |a: &HostDocument, b: &HostDocument| {
-        a.machine.hardware_id == b.machine.hardware_id && a.machine.kernel == b.machine.kernel
-    };
-    let card = |hosts: &[HostDocument]| {
-        format!(
-            "<p class=\"lead below\">{}</p>\n{}\n",
-            host_names(hosts),
-            facts::machine_card(&hosts[0].machine)
-        )
-    };
-    let cards: String = document.hosts.chunk_by(alike).take(LINES_SHOWN_MAX).map(card).collect();
-    format!("<section>\n<h2>Broker hosts</h2>\n{cards}</section>\n")
+
+    let mut caveats = [each_once(notes), document.host_notes()].concat();
+    if !unread.is_empty() {
+        caveats.push(format!("Not drawn, because their files could not be read: {}.", unread.join(", ")));
+    }
+    if document.rows.len() > ROWS_SHOWN_MAX {
+        caveats.push(format!("Only the first {ROWS_SHOWN_MAX} rows are shown; versus.json has all of them."));
+    }
+    caveats
 }
 
-fn overview(document: &VersusReport) -> String {
-    let has_goals = document.rows.iter().any(|row| !row.goals.is_empty());
-    let lines = document.rows.iter().enumerate().take(ROWS_SHOWN_MAX).map(|(index, row)| {
-        let label = row.results.first().map(|result| escaped(&result.label)).unwrap_or_default();
-        let mode = |side: Option<&SideDocument>| {
-            side.map_or_else(String::new, |side| format!("<small>{}</small>", escaped(&side.mode)))
-        };
-        let why = || shortened(row.not_measured.as_deref().unwrap_or("no runs"), LINE_SHOWN_MAX);
+/// The chart and the table of each row's main metric.
+fn overview(rows: &[RowDocument]) -> (String, String) {
+    let has_goals = rows.iter().any(|row| !row.goals.is_empty());
+    let lines = rows.iter().enumerate().map(|(index, row)| {
+        let main = row.results.first();
+        let why = || shortened(row.not_measured.as_deref().unwrap_or("no runs"), 400);
         let goals: String = row.goals.iter().take(LINES_SHOWN_MAX).map(chip).collect();
-        let [ours, theirs] = row.results.first().map(versus_row::captions).unwrap_or_default();
         Line {
             at: format!("rows.{index}.results.0"),
             name: shortened(&row.name, 30),
-            cell: format!(
-                "<td class=\"op flat\"><a href=\"#row-{index}\">{}</a><small>{label}</small></td>",
-                escaped(&shortened(&row.title, LINE_SHOWN_MAX)),
+            cell: titled(
+                &row.title,
+                &main.map(|result| format!("{}, median of the runs", result.label)).unwrap_or_default(),
             ),
             compared: row.compared().into_iter().next().ok_or_else(why),
-            no_ratio: row.results.first().and_then(|result| result.no_factor.clone()),
-            below: [ours + &mode(Some(&row.ours)), theirs + &mode(row.theirs.as_ref())],
+            no_ratio: main.and_then(|result| result.no_factor.clone()),
+            below: [Some(&row.ours), row.theirs.as_ref()].map(|side| {
+                side.map(|side| format!("<small>{}</small>", text(&side.mode))).unwrap_or_default()
+            }),
             more: if has_goals { format!("<td>{goals}</td>") } else { String::new() },
         }
     });
     let lines: Vec<Line> = lines.collect();
-    let mut baselines: Vec<_> =
-        document.rows.iter().filter(|row| row.theirs.is_some()).map(|row| row.side_names()[1]).collect();
-    baselines.dedup();
-    let drawing = ratios::drawing(&lines, RatioKind::TimesBetter);
-    let drawing =
-        if drawing.is_empty() { drawing } else { format!("<figure class=\"broad\">{drawing}</figure>\n") };
-    let explain = |(mark, meaning)| format!("<li><strong>{mark}</strong>: {meaning}</li>\n");
-    let legend: String = marks::legend(&document.marks()).into_iter().map(explain).collect();
+
+    let baselines = distinct(rows.iter().filter(|row| row.theirs.is_some()).map(|row| row.side_names()[1]));
     let heads = TableHeadings {
         name: "row",
         sides: ["Ringlog", if let [only] = baselines[..] { only } else { "baseline" }],
         says: RatioKind::TimesBetter,
         more: if has_goals { &["goal"] } else { &[] },
     };
-    format!(
-        "<section>\n<h2>How many times better</h2>\n<p class=\"lead\">The main metric of each row, with \
-         the median and range of its runs. ×2 means that Ringlog has twice the throughput or half the latency. \
-         Select a row's name for details.</p>\n{drawing}{}<ul class=\"notes\">{legend}</ul>\n</section>\n",
-        ratios::table(&lines, heads)
-    )
+    (ratios::drawing(&lines, heads.says), ratios::table(&lines, heads))
 }
 
-fn brokers(document: &VersusReport) -> String {
-    let mut rows = String::new();
-    for (index, broker) in document.brokers.iter().enumerate().take(4) {
-        let runs: Vec<String> =
-            broker.warm_runs_mb_per_s.iter().take(12).map(|mb| units::significant(*mb)).collect();
+fn tuning(document: &VersusReport) -> String {
+    let setups = document.rows.iter().flat_map(sides).map(|(_, side)| {
+        let nodes = side.nodes.map(|nodes| units::counted(nodes as u64, "broker")).unwrap_or_default();
+        let topic = side.topic.iter().map(|(name, value)| format!("topic: {name}={value}"));
+        let settings: Vec<String> =
+            side.settings.iter().cloned().chain(topic).map(|setting| text(&setting)).collect();
+        let mode = format!("{} ({})", side.mode, if side.flushed { "flushed" } else { "not flushed" });
+        format!(
+            "{}{}<td><code>{}</code></td>",
+            titled(&side.broker, &nodes),
+            titled(&mode, &side.meaning),
+            settings.join("<br>")
+        )
+    });
+    let mut out = table::table(&["system", "durability", "settings"], &[], distinct(setups).into_iter());
+
+    for broker in document.brokers.iter().take(4) {
+        let runs: Vec<String> = broker.warm_runs_mb_per_s.iter().map(|mb| units::significant(*mb)).collect();
         let warm_up = if runs.is_empty() {
             "none".to_string()
         } else {
             let end = if broker.warm_agreed { "stable" } else { "not yet stable" };
-            format!("{} MB/s in {} s, {end}", runs.join(", "), units::significant(broker.warm_s))
+            format!("{end} after {} s, with {} MB/s", units::significant(broker.warm_s), runs.join(", "))
         };
-        let _ = writeln!(
-            rows,
-            "<tr><td><span class=\"key {}\"></span><strong>{} {}</strong></td><td>{}</td><td class=\"num\">{}</td>\
-             <td>{warm_up}</td></tr><tr><td></td><td colspan=\"3\"><code>{}</code></td></tr>",
-            class(broker.side),
-            escaped(&shortened(&broker.title, LINE_SHOWN_MAX)),
-            escaped(&shortened(&broker.version, LINE_SHOWN_MAX)),
-            escaped(&shortened(&broker.about, 2 * LINE_SHOWN_MAX)),
-            figure(
-                &format!("brokers.{index}.ready_ms"),
-                broker.ready_ms,
-                &super::spread::latency(broker.ready_ms * 1e3)
-            ),
-            escaped(&shortened(&broker.command.join(" "), 4 * LINE_SHOWN_MAX))
-        );
+        let ready = units::with_unit(broker.ready_ms * 1e3, "us");
+        out += &paragraph(&format!(
+            "{} {} started in {ready}. Warm-up: {warm_up}.",
+            broker.title, broker.version
+        ));
+        out += &(paragraph(&broker.about) + &command(&broker.command.join(" ")));
     }
-    format!(
-        "<section>\n<h2>Brokers</h2>\n<div class=\"card\"><table>\n\
-         <thead><tr><th>broker</th><th>about</th><th class=\"num\">startup time</th><th>initial warm-up \
-         runs</th></tr></thead>\n<tbody>\n{rows}</tbody>\n</table></div>\n</section>\n"
-    )
+    out
 }
 
-fn method(document: &VersusReport) -> String {
+/// Describes the brokers' machines. Consecutive hosts with the same hardware and kernel share a table.
+fn machines(document: &VersusReport) -> String {
+    let alike = |a: &HostDocument, b: &HostDocument| {
+        a.machine.hardware_id == b.machine.hardware_id && a.machine.kernel == b.machine.kernel
+    };
+    let card = |hosts: &[HostDocument]| {
+        let iops = |host: &HostDocument| host.health.write_iops.map_or("unknown".to_string(), units::grouped);
+        let names: Vec<_> =
+            hosts.iter().map(|host| format!("{} ({} write IOPS)", host.host, iops(host))).collect();
+        paragraph(&names.join(", ")) + &facts::machine_card(&hosts[0].machine)
+    };
+    let cards: String = document.hosts.chunk_by(alike).take(LINES_SHOWN_MAX).map(card).collect();
+
+    let about = format!(
+        "{} by ringlog {} · broker CPUs: {} · generator CPU: {}",
+        calendar::utc(document.started_unix_ms),
+        document.tool_version,
+        document.broker_cores,
+        document.load_core.map_or("not pinned".to_string(), |cpu| cpu.to_string())
+    );
+    paragraph(&about) + &cards + &facts::file("versus.json")
+}
+
+fn rule(document: &VersusReport) -> String {
     let rule = &document.rule;
-    let mut entries = vec![
-        ("Interleaving", "The brokers take turns in the order A B B A, with the same load generator. Brokers that \
-             the comparison starts use the same CPUs and disks, and only one system runs at a time.".to_string()),
-        ("Warm-up", format!("A scenario without a warm-up chart has a fixed warm-up, which each run's report states. \
-             Otherwise, measurement starts when every partition has a record and two consecutive windows of {} s agree \
-             within {}, or after {} s at most. The warm-up chart shows these windows.", units::significant_trimmed(rule.window_s), units::percent(rule.tolerance), units::significant_trimmed(rule.warm_max_s))),
-        ("Between runs", format!("The topic is deleted. For brokers that it started, the comparison then waits up \
-             to {} s for the disks to become idle.", units::significant_trimmed(rule.quiet_max_s))),
-        ("Times better", "Each pair of runs gives one ratio. The table shows the median and a 95 % bootstrap interval \
-             over pairs. With fewer than five pairs it shows their range, and gives no verdict.".to_string()),
-        ("In doubt", "At least half of the runs that could have caused the verdict had high CPU steal time or late \
-             sends. Both make a broker look slower than it is. A goal is also in doubt if it was reached with a \
-             growing backlog or lagging replicas.".to_string()),
-        ("Durability", "Each side is labelled with whether it flushes records before acknowledging them. Results \
-             without flushing measure writes to memory.".to_string()),
-        ("Percentiles", "The .hlog histograms of all of a broker's runs are merged, never averaged. Response time starts \
-             at the scheduled send.".to_string()),
-    ];
-    if document.rows.iter().any(|row| !row.unpinned.is_empty()) {
-        let text = "After all pairs, each broker is restarted for one run in which it shares all CPUs with the load \
-             generator. This run shows the effect of CPU pinning and does not affect any verdict.";
-        entries.push(("Unpinned", text.to_string()));
-    }
-    facts::explained("How it was measured", &entries)
+    let [window, warm, quiet] =
+        [rule.window_s, rule.warm_max_s, rule.quiet_max_s].map(units::significant_trimmed);
+    format!(
+        "Unless the warm-up is fixed, measurement starts when every partition has a record and two consecutive windows of \
+         {window} s agree within {}, or after {warm} s. Between runs, the topic is deleted and the disks of temporary brokers get up \
+         to {quiet} s to become idle.",
+        units::percent(rule.tolerance)
+    )
 }

@@ -1,0 +1,140 @@
+//! The one page of all comparisons. Each kind of experiment only supplies its parts.
+
+use super::budget::RATE_PAGE_BYTES_MAX;
+use super::facts::{self, shortened};
+use super::html::escaped;
+use super::listing::note_list;
+use super::overlay_chart::highlight_rules;
+use super::shell;
+use super::table::text;
+
+const STYLE: &str = concat!("<style>\n", include_str!("rates.css"), "</style>\n");
+/// Further caveats are folded.
+const CAVEATS_OPEN_MAX: usize = 8;
+/// The number of variants that can be highlighted: two for each row of `versus`.
+const VARIANTS_MAX: usize = 120;
+
+/// The parts of a comparison page. Only `chart`, `table` and the bodies of
+/// `details` are HTML.
+pub(super) struct ComparisonPage<'a> {
+    pub(super) title: String,
+    pub(super) load: String,
+    pub(super) result: String,
+    /// The main chart, which has all variants in it.
+    pub(super) chart: String,
+    pub(super) table: String,
+    /// The CSS class and text of the verdict.
+    pub(super) badge: Option<(&'a str, &'a str)>,
+    pub(super) caveats: Vec<String>,
+    /// The title and body of each folded part. Empty parts are omitted.
+    pub(super) details: Vec<(&'a str, String)>,
+    /// Terms and their definitions.
+    pub(super) method: Vec<(&'a str, &'a str)>,
+    pub(super) command: &'a str,
+}
+
+impl ComparisonPage<'_> {
+    pub(super) fn html(&self) -> String {
+        let title = shortened(&self.title, 200);
+        let badge = self.badge.map(|(class, word)| {
+            format!("<div class=\"status\"><span class=\"badge {class}\">{}</span></div>", text(word))
+        });
+        let mut parts = vec![
+            STYLE.to_string() + &highlight_rules(VARIANTS_MAX),
+            shell::first_screen(&title, &self.load, &self.result, &(badge.unwrap_or_default() + &self.chart)),
+            self.table.clone(),
+        ];
+
+        let caveats = distinct(self.caveats.iter().cloned());
+        let (open, more) = caveats.split_at(caveats.len().min(CAVEATS_OPEN_MAX));
+        if !open.is_empty() {
+            parts.push(format!("<div class=\"why warn\">{}</div>\n", note_list(open)));
+        }
+
+        let terms: Vec<_> = self.method.iter().map(|&(term, meaning)| (term, meaning.to_string())).collect();
+        let method = facts::explained("How to read this page", &terms) + &command(self.command);
+        let (first, last) = ([("More caveats", note_list(more))], [("Method and command", method)]);
+        let folded = first.iter().chain(&self.details).chain(&last);
+        parts.extend(folded.map(|(title, body)| shell::folded(&shortened(title, 200), body)));
+
+        shell::html_within(RATE_PAGE_BYTES_MAX, &format!("{title} · ringlog"), &parts)
+    }
+}
+
+pub(super) fn command(line: &str) -> String {
+    format!("<pre>{}</pre>\n", facts::command(line))
+}
+
+/// Renders plain text as a paragraph.
+pub(super) fn paragraph(words: &str) -> String {
+    format!("<p class=\"lead below\">{}</p>\n", escaped(&shortened(words, 4_000)))
+}
+
+/// Returns each value once, in the order of first appearance.
+pub(super) fn distinct<T: PartialEq>(values: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut kept = Vec::new();
+    for value in values {
+        if !kept.contains(&value) {
+            kept.push(value);
+        }
+    }
+    kept
+}
+
+/// Merges the variants' load lines. A part that differs lists its values, or the first and last of many.
+pub(super) fn common_load(loads: &[String]) -> String {
+    let parts = (0..usize::MAX).map_while(|at| {
+        let values = distinct(loads.iter().filter_map(|load| load.split(" · ").nth(at)));
+        match values[..] {
+            [] => None,
+            [first, _, _, .., last] => Some(format!("{first} … {last}")),
+            _ => Some(values.join(" / ")),
+        }
+    });
+    parts.reduce(|line, part| format!("{line} · {part}")).unwrap_or_else(|| "The load is unknown".to_string())
+}
+
+/// Lists each caveat once, with the variants that it applies to. Caveats that differ only in their figures are the
+/// same caveat, and the first stands for the others.
+pub(super) fn each_once(caveats: impl IntoIterator<Item = (String, String)>) -> Vec<String> {
+    let mut groups: Vec<(String, Vec<String>, Vec<String>)> = Vec::new();
+    for (variant, caveat) in caveats {
+        let is_figure =
+            |word: &str| word.trim_start_matches(['(', '±']).starts_with(|c: char| c.is_ascii_digit());
+        let kind: String = caveat.split(' ').filter(|word| !is_figure(word)).collect();
+        if let Some((_, variants, texts)) = groups.iter_mut().find(|(known, ..)| *known == kind) {
+            variants.push(variant);
+            texts.push(caveat);
+        } else {
+            groups.push((kind, vec![variant], vec![caveat]));
+        }
+    }
+
+    let line = |(_, variants, texts): (String, Vec<String>, Vec<String>)| {
+        let varies = texts.iter().any(|other| *other != texts[0]);
+        let example = if varies { format!(" (first of {} cases)", texts.len()) } else { String::new() };
+        format!("{}{example}: {}", shortened(&distinct(variants).join(", "), 100), texts[0])
+    };
+    groups.into_iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_differing_parts_of_loads_are_repeated() {
+        assert_eq!(
+            common_load(&["1 KiB · flushed", "1 KiB · relaxed"].map(String::from)),
+            "1 KiB · flushed / relaxed"
+        );
+    }
+
+    #[test]
+    fn caveats_that_differ_only_in_figures_appear_once() {
+        let caveats =
+            [("A", "6 % steal"), ("A", "7.5 % steal"), ("B", "9 % steal"), ("A", "no p50"), ("B", "no p99")];
+        let listed = each_once(caveats.map(|(variant, caveat)| (variant.to_string(), caveat.to_string())));
+        assert_eq!(listed, ["A, B (first of 3 cases): 6 % steal", "A: no p50", "B: no p99"]);
+    }
+}

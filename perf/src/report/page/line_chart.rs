@@ -1,0 +1,310 @@
+//! A chart of any figure against the planned rate, or against the values of a parameter.
+
+use std::fmt::Write;
+
+use super::axis::{Scale, Tick, linear_ticks, log_range, log_ticks};
+use super::frame::{self, Band, LEFT, RIGHT};
+use super::html::{escaped, place};
+use super::overlay_chart::{classes, elided};
+use crate::report::curve::RateStatus;
+use crate::report::units;
+
+/// An axis is logarithmic if its largest value exceeds its smallest by more than this factor.
+const LINEAR_SPAN_MAX: f64 = 30.0;
+/// The range to which plotted values are clamped, so that the axes stay finite whatever a saved file contains.
+const AXIS_RANGE: (f64, f64) = (1e-3, 1e15);
+/// The maximum lengths of a name next to the chart and in the legend.
+const END_LABEL_MAX: usize = 16;
+const NAME_MAX: usize = 60;
+
+pub(super) struct HorizontalAxis<'a> {
+    pub(super) title: &'a str,
+    /// The position and label of each value, in ascending order. If it is empty, round numbers are labelled.
+    pub(super) values: Vec<(f64, &'a str)>,
+}
+
+impl<'a> HorizontalAxis<'a> {
+    /// Places numbers to scale, and names at equal distances in their given order.
+    pub(super) fn of_values(title: &'a str, labels: &[&'a str]) -> Self {
+        let number = |label: &&str| label.parse::<f64>().ok().filter(|x| (0.0..=AXIS_RANGE.1).contains(x));
+        let numbers: Option<Vec<f64>> = labels.iter().map(number).collect();
+        let positions = numbers.unwrap_or_else(|| (0..labels.len()).map(|index| index as f64).collect());
+
+        let mut values: Vec<_> = positions.into_iter().zip(labels.iter().copied()).collect();
+        values.sort_by(|a, b| a.0.total_cmp(&b.0));
+        Self { title, values }
+    }
+
+    /// A plain point at one of the axis's labels.
+    pub(super) fn point(&self, label: &str, value: f64) -> ChartPoint {
+        let x = self.values.iter().find(|known| known.1 == label).map_or(0.0, |known| known.0);
+        let label = elided(&format!("{} {label}", self.title), NAME_MAX);
+        ChartPoint { x, label, value, status: RateStatus::Passed, note: None, link: None, is_highest: false }
+    }
+}
+
+pub(super) struct ChartPoint {
+    pub(super) x: f64,
+    /// `x` in words.
+    pub(super) label: String,
+    pub(super) value: f64,
+    /// Selects the marker: a dot, a cross or a ring.
+    pub(super) status: RateStatus,
+    pub(super) note: Option<&'static str>,
+    pub(super) link: Option<String>,
+    /// Whether this is the highest sustainable rate.
+    pub(super) is_highest: bool,
+}
+
+pub(super) struct ChartLine {
+    /// Selects the colour and dash pattern.
+    index: usize,
+    name: String,
+    points: Vec<ChartPoint>,
+}
+
+impl ChartLine {
+    pub(super) fn new(index: usize, name: &str, mut points: Vec<ChartPoint>) -> Self {
+        points.sort_by(|a, b| a.x.total_cmp(&b.x));
+        Self { index, name: elided(name, NAME_MAX), points }
+    }
+}
+
+pub(super) struct LineChart<'a> {
+    /// The title of the vertical axis.
+    pub(super) title: &'a str,
+    pub(super) unit: &'a str,
+    pub(super) axis: &'a HorizontalAxis<'a>,
+    pub(super) lines: Vec<ChartLine>,
+    /// Horizontal lines, with their labels.
+    pub(super) limits: Vec<(f64, String)>,
+}
+
+impl LineChart<'_> {
+    /// The chart with its legend; empty without points. `markers` is HTML that explains the markers.
+    pub(super) fn figure(mut self, height: f64, markers: &str) -> String {
+        self.lines.retain(|line| !line.points.is_empty());
+        if self.lines.is_empty() {
+            return String::new();
+        }
+
+        // Draw a taller version for phones, because they scale a chart to a third of its size.
+        let (broad, narrow) = (self.svg(height, 1.0), self.svg(2.0 * height, 2.4));
+        let key = |line: &ChartLine| {
+            format!(
+                r#"<label class="{}"><input type="checkbox"><svg class="swatch" aria-hidden="true"><path class="line own" d="M1 5H27"/></svg>{}</label>"#,
+                classes(line.index),
+                escaped(&line.name)
+            )
+        };
+        format!(
+            "<figure class=\"overlay by-rate\"><div class=\"broad\">{broad}</div><div class=\"narrow\">{narrow}</div>\
+             <div class=\"keys\">{}<span>{markers}</span></div></figure>\n",
+            self.lines.iter().map(key).collect::<String>()
+        )
+    }
+
+    fn points(&self) -> impl Iterator<Item = &ChartPoint> {
+        self.lines.iter().flat_map(|line| &line.points)
+    }
+
+    fn is_latency(&self) -> bool {
+        matches!(self.unit, "us" | "µs")
+    }
+
+    /// A value in the unit of the axis, which is nanoseconds for latency.
+    fn on_axis(&self, value: f64) -> f64 {
+        (value * if self.is_latency() { 1e3 } else { 1.0 }).clamp(AXIS_RANGE.0, AXIS_RANGE.1)
+    }
+
+    /// Draws the chart as SVG. `zoom` enlarges the markers.
+    fn svg(&self, height: f64, zoom: f64) -> String {
+        let band = Band { top: 34.0, bottom: height - 56.0 };
+        let mut out = String::new();
+        frame::open(&mut out, height, &format!("{} against {}", self.title, self.axis.title));
+        let upward = self.value_axis(&mut out, band);
+        let across = self.horizontal_axis(&mut out, band, zoom);
+        let position = |point: &ChartPoint| (across.at(point.x), upward.at(self.on_axis(point.value)));
+
+        let mut lines: Vec<_> =
+            self.lines.iter().filter_map(|line| Some((line, position(line.points.last()?)))).collect();
+        lines.sort_by(|(_, a), (_, b)| a.1.total_cmp(&b.1));
+        let labels = frame::spread_labels(
+            Band { bottom: band.bottom - 10.0, ..band },
+            lines.iter().map(|(_, end)| end.1),
+        );
+        let labels_fit = labels.first().is_some_and(|y| *y >= band.top / 2.0);
+        for ((line, _), label_y) in lines.into_iter().zip(labels) {
+            let _ = write!(out, "<g class=\"{}\">", classes(line.index));
+            let places: Vec<_> = line.points.iter().map(position).collect();
+            // Only a rate can lie beyond the sustainable ones.
+            let is_solid =
+                |point: &ChartPoint| point.status == RateStatus::Passed || !self.axis.values.is_empty();
+            let sustained = line.points.iter().rposition(is_solid).unwrap_or(0);
+            for (class, part) in [("own", &places[..=sustained]), ("own beyond", &places[sustained..])] {
+                if part.len() > 1 {
+                    frame::line(&mut out, class, part);
+                }
+            }
+            if labels_fit {
+                // Do not connect the label to its line, because that would suggest that the metric stays flat at
+                // untested rates.
+                let (x, y, name) =
+                    (RIGHT + 14.0, place(label_y), escaped(&elided(&line.name, END_LABEL_MAX)));
+                let _ = write!(out, r#"<text class="name own" x="{x}" y="{y}" dy=".34em">{name}</text>"#);
+            }
+            for (point, &at) in line.points.iter().zip(&places) {
+                self.marker(&mut out, line, point, at, band, zoom);
+            }
+            out += "</g>";
+        }
+        self.draw_limits(&mut out, band, upward, zoom);
+        frame::close(&mut out);
+        out
+    }
+
+    fn value_axis(&self, out: &mut String, band: Band) -> Scale {
+        /// The axis extends to at least this multiple of each limit, to leave space for the label above the limit's
+        /// line.
+        const LIMIT_HEADROOM: f64 = 2.0;
+        let limits = self.limits.iter().flat_map(|(limit, _)| [*limit, limit * LIMIT_HEADROOM]);
+        let (low, high) =
+            extent(self.points().map(|point| point.value).chain(limits).map(|value| self.on_axis(value)));
+        let is_latency = self.is_latency();
+        let logarithmic = is_latency || is_wide(low, high);
+        let (scale, ticks) = axis((low, high), logarithmic, 4, band.upwards());
+        frame::value_axis(
+            out,
+            band,
+            scale,
+            &ticks,
+            self.title,
+            if is_latency { frame::latency_label } else { number_label },
+        );
+        scale
+    }
+
+    fn horizontal_axis(&self, out: &mut String, band: Band, zoom: f64) -> Scale {
+        let values = &self.axis.values;
+        let positions = self.points().map(|point| point.x).chain(values.iter().map(|value| value.0));
+        let (low, high) = extent(positions.map(|x| x.clamp(AXIS_RANGE.0, AXIS_RANGE.1)));
+        let logarithmic = is_wide(low, high);
+
+        let (scale, labels): (Scale, Vec<(f64, String)>) = if values.is_empty() {
+            let (scale, ticks) =
+                axis((low, high), logarithmic, if zoom > 1.0 { 6 } else { 10 }, (LEFT, RIGHT));
+            (
+                scale,
+                ticks
+                    .iter()
+                    .filter(|tick| tick.labelled)
+                    .map(|tick| (tick.value, number_label(tick.value)))
+                    .collect(),
+            )
+        } else {
+            // The margins keep the outer labels inside the chart.
+            let (range, places) = ((low, high.max(low * 1.001)), (LEFT + 50.0 * zoom, RIGHT - 50.0 * zoom));
+            let scale =
+                if logarithmic { Scale::logarithmic(range, places) } else { Scale::linear(range, places) };
+            (scale, values.iter().map(|&(x, label)| (x, elided(label, END_LABEL_MAX))).collect())
+        };
+
+        let mut free_from = 0.0;
+        for (value, label) in labels {
+            let (at, half_width) = (scale.at(value), 3.6 * zoom * label.chars().count() as f64);
+            let (x, y) = (place(at), band.bottom + 19.0);
+            let _ = write!(out, r#"<path class="grid" d="M{x} {}V{}"/>"#, band.top, band.bottom);
+            if at - half_width >= free_from {
+                let _ = write!(out, r#"<text class="tick mid" x="{x}" y="{y}">{}</text>"#, escaped(&label));
+                free_from = at + half_width;
+            }
+        }
+
+        let (x, y, note) =
+            (f64::midpoint(LEFT, RIGHT), band.bottom + 44.0, if logarithmic { ", logarithmic" } else { "" });
+        let title = escaped(&elided(self.axis.title, NAME_MAX));
+        let _ = write!(out, r#"<text class="axis mid" x="{x}" y="{y}">{title}{note}</text>"#);
+        scale
+    }
+
+    /// Draws a horizontal line for each limit. The labels stay inside the plot area and do not overlap the axis title
+    /// or each other.
+    fn draw_limits(&self, out: &mut String, band: Band, upward: Scale, zoom: f64) {
+        let mut limits: Vec<_> =
+            self.limits.iter().map(|(limit, label)| (upward.at(self.on_axis(*limit)), label)).collect();
+        limits.sort_by(|a, b| a.0.total_cmp(&b.0));
+        limits.dedup();
+        let mut label_y = band.top;
+        for (y, label) in limits {
+            label_y = (y - 5.0 * zoom).max(label_y + 13.0 * zoom);
+            let _ = write!(
+                out,
+                r#"<path class="limit" d="M{LEFT} {}H{RIGHT}"/><text class="limit-label" x="{}" y="{}">{}</text>"#,
+                place(y),
+                LEFT + 8.0,
+                place(label_y),
+                escaped(label)
+            );
+        }
+    }
+
+    fn marker(
+        &self,
+        out: &mut String,
+        line: &ChartLine,
+        point: &ChartPoint,
+        (x, y): (f64, f64),
+        band: Band,
+        zoom: f64,
+    ) {
+        let (x, y) = (place(x), place(y));
+        if point.is_highest {
+            let _ = write!(out, r#"<path class="drop" d="M{x} {y}V{}"/>"#, band.bottom);
+        }
+        let shape = match point.status {
+            RateStatus::Passed if point.is_highest => {
+                r#"<circle class="hollow own" r="8"/><circle class="dot own" r="4.5"/>"#
+            }
+            RateStatus::Passed => r#"<circle class="dot own" r="3.8"/>"#,
+            RateStatus::Failed => r#"<path class="cross" d="M-4 -4l8 8m0 -8l-8 8"/>"#,
+            RateStatus::NotAssessed => r#"<circle class="hollow own" r="3.8"/>"#,
+        };
+        let marker = format!(
+            r#"<g transform="translate({x} {y}) scale({zoom})"><title>{} at {}: {}{}</title><circle class="hit" r="9"/>{shape}</g>"#,
+            escaped(&line.name),
+            escaped(&point.label),
+            escaped(&units::with_unit(point.value, self.unit)),
+            point.note.map(|note| format!(" ({note})")).unwrap_or_default()
+        );
+
+        // Keyboard navigation skips the markers, because the tables have the same links.
+        let linked =
+            point.link.as_ref().map(|link| format!(r#"<a href="{link}" tabindex="-1">{marker}</a>"#));
+        out.push_str(&linked.unwrap_or(marker));
+    }
+}
+
+fn extent(values: impl Iterator<Item = f64>) -> (f64, f64) {
+    values.fold((f64::MAX, 0.0), |(low, high), value| (low.min(value), high.max(value)))
+}
+
+/// Whether values need a logarithmic axis, which cannot start below 1.
+fn is_wide(low: f64, high: f64) -> bool {
+    low >= 1.0 && high / low > LINEAR_SPAN_MAX
+}
+
+fn axis((low, high): (f64, f64), logarithmic: bool, steps: u32, places: (f64, f64)) -> (Scale, Vec<Tick>) {
+    if logarithmic {
+        let range = log_range(low, high);
+        return (Scale::logarithmic(range, places), log_ticks(range, 3.4));
+    }
+    let (top, ticks) = linear_ticks(high, steps);
+    (Scale::linear((0.0, top), places), ticks)
+}
+
+/// Formats a number compactly, such as `500`, `2.5k` or `1M`.
+fn number_label(value: f64) -> String {
+    let (unit, suffix) =
+        [(1e6, "M"), (1e3, "k")].into_iter().find(|(unit, _)| value >= *unit).unwrap_or((1.0, ""));
+    format!("{}{suffix}", units::significant_trimmed(value / unit))
+}

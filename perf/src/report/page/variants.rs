@@ -1,0 +1,241 @@
+//! Fills the comparison page from the runs of its variants, for `compare`, overlays, sweeps and `versus`.
+
+use std::path::Path;
+
+use super::html::address;
+use super::layout::{ComparisonPage, common_load, distinct};
+use super::line_chart::{ChartLine, ChartPoint, HorizontalAxis, LineChart};
+use super::overlay_chart::{self, elided, name_cell};
+use super::table::{self, number, text, titled};
+use super::{facts, overlay_timeline, shell};
+use crate::compare::overlay::{charts, short_names, source_id};
+use crate::compare::overlay_text::{FACT_HEADINGS, fact_cells};
+use crate::compare::source::{LatencySummary, Operation, Source};
+use crate::compare::stats;
+use crate::report::curve::{RateStatus, rate_text};
+use crate::report::json::RunReport;
+use crate::report::units;
+
+/// The columns of [`LatencySummary`] in the table and in a sweep's chart: p50, p99 and p99.9.
+const PERCENTILES: [usize; 3] = [0, 2, 3];
+const EVIDENCE_ROWS_MAX: usize = 3;
+const RUN_LINKS_MAX: usize = 60;
+
+const METHOD: [(&str, &str); 3] = [
+    (
+        "Percentiles",
+        "Each curve and the first table come from one histogram of all samples of a variant's runs. Percentiles are never averaged. A dash means that the value is unknown, or that fewer than ten samples lie beyond it. An OMB curve joins the percentiles in its file.",
+    ),
+    (
+        "Response and service time",
+        "Response time starts when a record was scheduled, so it includes any wait in the client. Service time starts when the request was sent.",
+    ),
+    (
+        "Significance",
+        "A difference between single runs may be noise. A verdict needs at least five pairs of comparable runs.",
+    ),
+];
+
+/// The page of `sources`, which the caller adapts. Links are relative to the directory `here`.
+pub(super) fn page<'a>(sources: &[Source], here: &Path, command: &'a str) -> ComparisonPage<'a> {
+    let mut curves = charts(sources);
+    let (chart, mut histograms) = curves
+        .pop_first()
+        .map(|(operation, main)| {
+            (
+                overlay_chart::percentiles(sources, operation, &main),
+                overlay_chart::distributions(sources, &main),
+            )
+        })
+        .unwrap_or_default();
+    histograms
+        .extend(curves.iter().map(|(operation, curves)| overlay_chart::section(sources, *operation, curves)));
+
+    ComparisonPage {
+        title: match short_names(sources)[..] {
+            [a, b] => format!("{} and {}", elided(a, 32), elided(b, 32)),
+            _ => format!("Latency of {}", units::counted(sources.len() as u64, "result")),
+        },
+        load: common_load(&sources.iter().filter_map(load).collect::<Vec<_>>()),
+        result: result(sources),
+        chart,
+        table: summary_table(sources),
+        badge: None,
+        caveats: Vec::new(),
+        details: vec![
+            ("More histograms", histograms),
+            ("Over time", overlay_timeline::sections(sources)),
+            ("What was compared", setups(sources, here)),
+        ],
+        method: METHOD.to_vec(),
+        command,
+    }
+}
+
+fn reports(source: &Source) -> impl Iterator<Item = &RunReport> {
+    source.runs.iter().flat_map(|set| &set.runs).map(|run| &run.document)
+}
+
+fn load(source: &Source) -> Option<String> {
+    reports(source).next().map(shell::load_line)
+}
+
+/// The median produce rate, or the consume rate of a load that only reads.
+fn rate(source: &Source) -> Option<f64> {
+    let read =
+        stats::median(reports(source).filter_map(|report| Some(report.throughput_read?.records_per_s)));
+    source.facts.records_per_s.filter(|rate| *rate > 0.0).or(read)
+}
+
+/// The operation of the main chart, and each source's percentiles in it.
+fn main_latency(sources: &[Source]) -> (Operation, Vec<LatencySummary>) {
+    let (operation, curves) = charts(sources).pop_first().unwrap_or((Operation::Unknown, Vec::new()));
+    let mut summaries = vec![LatencySummary::default(); sources.len()];
+    for (index, distribution) in curves {
+        summaries[index] = distribution.summary();
+    }
+    (operation, summaries)
+}
+
+/// The few words that qualify a source's figures.
+fn mark(source: &Source) -> Option<&'static str> {
+    source.facts.caveat.or(source.facts.saturated.then_some("saturated"))
+}
+
+/// States the range of the p99, or of the median if a variant has too few samples, and of the throughput.
+fn result(sources: &[Source]) -> String {
+    let ((operation, summaries), names) = (main_latency(sources), short_names(sources));
+    let column =
+        if summaries.iter().any(|summary| summary.p50.is_some() && summary.p99.is_none()) { 0 } else { 2 };
+    let mut values: Vec<(usize, f64)> = summaries
+        .iter()
+        .enumerate()
+        .filter_map(|(index, summary)| Some((index, summary.values()[column]?)))
+        .collect();
+    values.sort_by(|a, b| a.1.total_cmp(&b.1));
+
+    let shown = |(index, us): (usize, f64)| {
+        let mark = mark(&sources[index]).map(|mark| format!(", {mark}")).unwrap_or_default();
+        format!("{} ({}{mark})", units::with_unit(us, "us"), elided(names[index], 60))
+    };
+    let range = match values[..] {
+        [] => return "There are too few samples for a result.".to_string(),
+        [only] => format!("is {}", shown(only)),
+        [low, .., high] => format!("ranges from {} to {}", shown(low), shown(high)),
+    };
+
+    let rates = || sources.iter().filter_map(rate);
+    let ends = distinct(rates().reduce(f64::min).into_iter().chain(rates().reduce(f64::max)).map(rate_text));
+    let at = if ends.is_empty() { String::new() } else { format!(", at {} records/s", ends.join(" to ")) };
+    format!("{} {} {range}{at}.", operation.title(), LatencySummary::COLUMNS[column].1)
+}
+
+/// A table cell with the part that limited most of these runs. The evidence is folded if the table has many `rows`.
+pub(super) fn limit_cell<'a>(reports: impl Iterator<Item = &'a RunReport>, rows: usize) -> String {
+    let limits: Vec<_> = reports.map(RunReport::limited_by).collect();
+    let counted =
+        limits.iter().map(|limit| (limits.iter().filter(|other| other.part == limit.part).count(), limit));
+    let Some((count, limit)) = counted.max_by_key(|(count, _)| *count) else {
+        return "<td class=\"none\">unknown</td>".to_string();
+    };
+
+    let share =
+        if count == limits.len() { String::new() } else { format!(" in {count} of {} runs", limits.len()) };
+    let part = format!("{}{share}", limit.part);
+    if rows <= EVIDENCE_ROWS_MAX {
+        return titled(&part, &limit.evidence);
+    }
+    format!("<td><details><summary>{}</summary> {}</details></td>", text(&part), text(&limit.evidence))
+}
+
+fn summary_table(sources: &[Source]) -> String {
+    let ((_, summaries), names) = (main_latency(sources), short_names(sources));
+    let rows = sources.iter().enumerate().map(|(index, source)| {
+        let end_to_end = source.latency.get(&Operation::EndToEnd).and_then(|samples| samples.summary().p99);
+        let latencies =
+            PERCENTILES.map(|column| summaries[index].values()[column]).into_iter().chain([end_to_end]);
+        let latencies: String = latencies.map(|us| number(us.map(|us| units::with_unit(us, "us")))).collect();
+        [
+            name_cell(index, names[index]),
+            limit_cell(reports(source), sources.len()),
+            number(rate(source).map(rate_text)),
+            latencies,
+        ]
+        .concat()
+    });
+    table::table(&["", "limited by"], &["records/s", "p50", "p99", "p99.9", "end-to-end p99"], rows)
+}
+
+fn setups(sources: &[Source], here: &Path) -> String {
+    let names = short_names(sources);
+    let rows = sources.iter().enumerate().map(|(index, source)| {
+        let pages =
+            source.runs.iter().flat_map(|set| &set.dirs).map(|dir| address(here, &dir.join("index.html")));
+        let links: String = pages
+            .take(RUN_LINKS_MAX)
+            .enumerate()
+            .map(|(run, page)| format!("<a href=\"{page}\">{}</a> ", run + 1))
+            .collect();
+        let cells = fact_cells(&source.facts).map(|cell| format!("<td>{}</td>", text(&cell))).concat();
+        let setup = titled(
+            source.facts.durability.as_deref().unwrap_or("unknown"),
+            &load(source).unwrap_or_default(),
+        );
+        let origin = if links.is_empty() { source.facts.format } else { links.as_str() };
+        format!("{}{cells}{setup}<td>{origin}</td>", name_cell(index, names[index]))
+    });
+
+    let headings = [&[""][..], &FACT_HEADINGS, &["durability and load", "runs"]].concat();
+    let machine = sources.iter().flat_map(reports).next().map(|first| facts::machine_table(&first.machine));
+    format!(
+        "<div class=\"sources\">{}</div>{}",
+        table::table(&headings, &[], rows),
+        machine.unwrap_or_default()
+    )
+}
+
+/// Plots percentiles and throughput against `parameter`, and moves the overlaid histograms below the table. `places`
+/// has the system and the parameter's value of each source.
+pub(super) fn plot_sweep(
+    page: &mut ComparisonPage<'_>,
+    parameter: &str,
+    sources: &[Source],
+    places: &[(&str, &str)],
+) {
+    let axis = HorizontalAxis::of_values(parameter, &distinct(places.iter().map(|place| place.1)));
+    let systems = distinct(places.iter().map(|place| place.0));
+    let (operation, summaries) = main_latency(sources);
+    let line = |style: usize, system: &str, name: &str, value: &dyn Fn(usize) -> Option<f64>| {
+        let own = places.iter().enumerate().filter(|(_, place)| place.0 == system);
+        let points = own.filter_map(|(index, place)| {
+            let note = mark(&sources[index]);
+            let status = if note.is_some() { RateStatus::NotAssessed } else { RateStatus::Passed };
+            Some(ChartPoint { status, note, ..axis.point(place.1, value(index)?) })
+        });
+        ChartLine::new(style, format!("{system} {name}").trim(), points.collect())
+    };
+
+    let (mut latency, mut throughput) = (Vec::new(), Vec::new());
+    for (colour, &system) in systems.iter().enumerate() {
+        for (rank, column) in PERCENTILES.into_iter().enumerate() {
+            // With several systems, the colour shows the system and the dash pattern shows the percentile.
+            let style = if systems.len() == 1 { rank } else { colour + rank * overlay_chart::COLOURS };
+            latency.push(line(style, system, LatencySummary::COLUMNS[column].1, &|index| {
+                summaries[index].values()[column]
+            }));
+        }
+        throughput.push(line(colour, system, if system.is_empty() { "throughput" } else { "" }, &|index| {
+            rate(&sources[index])
+        }));
+    }
+
+    let plots = [(operation.title(), "us", 240.0, latency), ("records/s", "records/s", 180.0, throughput)]
+        .map(|(title, unit, height, lines)| {
+            LineChart { title, unit, axis: &axis, lines, limits: Vec::new() }.figure(height, "")
+        });
+    page.table += &std::mem::replace(&mut page.chart, plots.concat());
+    page.method.push((
+        "Hollow points",
+        "A hollow point has a saturated run or one with a caveat. Point at it for the reason.",
+    ));
+}
