@@ -62,7 +62,7 @@ pub(in crate::report) fn badge(finding: Finding) -> (&'static str, &'static str)
     match finding {
         Finding::Faster => ("good", "FASTER"),
         Finding::Slower => ("bad", "SLOWER"),
-        Finding::Failed => ("bad", "FAILED"),
+        Finding::Failed => ("bad", "SLO NOT MET"),
         Finding::NoChange => ("plain", "NO CHANGE FOUND"),
         Finding::TooFewPairs => ("warn", "NO VERDICT"),
     }

@@ -8,7 +8,7 @@ use super::line_chart::{ChartLine, ChartPoint, HorizontalAxis, LineChart};
 use super::overlay_chart::{self, elided, name_cell};
 use super::table::{self, number, text, titled};
 use super::{facts, overlay_timeline, shell};
-use crate::compare::overlay::{charts, short_names, source_id};
+use crate::compare::overlay::{charts, short_names};
 use crate::compare::overlay_text::{FACT_HEADINGS, fact_cells};
 use crate::compare::source::{LatencySummary, Operation, Source};
 use crate::compare::stats;
