@@ -99,7 +99,7 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
             is_percentile && (lacks_samples(Side::Ours) || lacks_samples(Side::Theirs)),
             "the runs have too few samples",
         ),
-        (is_latency && any(|run| run.saturation.is_some()), "a broker was saturated"),
+        (is_latency && any(|run| run.saturation.is_some()), "a run was saturated"),
         (is_latency && any(|run| run.own_rate), "each side ran at its own rate"),
         (needs_same_work && any(|run| run.missed_rate), "a run missed the planned rate"),
         (needs_same_work && any(|run| run.replicas_behind.is_some()), "replicas fell behind"),

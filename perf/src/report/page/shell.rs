@@ -73,6 +73,7 @@ pub(super) fn load_line(report: &RunReport) -> String {
         parts.push(format!("replication factor {factor}"));
     }
     parts.extend((load.rtt_ms > 0.0).then(|| format!("{} ms added to each round trip", load.rtt_ms)));
+    parts.extend(report.compression_ratio.map(|ratio| format!("compression ratio {ratio:.2}")));
     parts.join(" · ")
 }
 
