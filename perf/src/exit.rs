@@ -106,9 +106,6 @@ pub fn code(error: &anyhow::Error) -> u8 {
         if cause.is::<UsageError>() {
             return USAGE;
         }
-        if cause.is::<crate::versus::Interrupted>() {
-            return INTERRUPTED;
-        }
         if cause.is::<disk::DiskCheckError>() || cause.is::<PreconditionError>() {
             return PRECONDITION;
         }

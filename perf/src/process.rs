@@ -1,5 +1,6 @@
-//! Helpers for the benchmark's child processes: sending signals, waiting for exit and extracting the last log line.
+//! Spawns, awaits and stops child processes. Every broker runs as a [`SupervisedProcess`], here or on an SSH host.
 
+use std::fs::File;
 use std::io;
 use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
@@ -44,12 +45,41 @@ pub(crate) fn signal(child: &Child, signal: Signal) {
 /// # Errors
 /// If the process's status cannot be read.
 pub(crate) fn end_within(child: &mut Child, time: Duration) -> io::Result<Option<ExitStatus>> {
-    let deadline = Instant::now() + time;
+    poll_until(time, LOOK, || child.try_wait())
+}
+
+/// Calls `probe` at every `interval` until it returns a value or fails. Returns `None` after `timeout`.
+pub(crate) fn poll_until<T, E>(
+    timeout: Duration,
+    interval: Duration,
+    mut probe: impl FnMut() -> Result<Option<T>, E>,
+) -> Result<Option<T>, E> {
+    let began = Instant::now();
     loop {
-        match child.try_wait()? {
-            None if Instant::now() < deadline => std::thread::sleep(LOOK),
-            ended => return Ok(ended),
+        match probe()? {
+            None if began.elapsed() < timeout => std::thread::sleep(interval),
+            found => return Ok(found),
         }
+    }
+}
+
+/// A process that writes all its output to a log, and is killed on drop.
+#[derive(Debug)]
+pub(crate) struct SupervisedProcess {
+    pub(crate) child: Child,
+    pub(crate) started: Instant,
+}
+
+impl SupervisedProcess {
+    pub(crate) fn spawn(command: &mut Command, log: File) -> io::Result<Self> {
+        Ok(Self { started: Instant::now(), child: command.stdout(log.try_clone()?).stderr(log).spawn()? })
+    }
+}
+
+impl Drop for SupervisedProcess {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }
 

@@ -46,6 +46,14 @@ pub(crate) fn on_signal_or_hangup() -> anyhow::Result<Arc<AtomicBool>> {
     Ok(stop)
 }
 
+/// Fails with the exit code of an interruption if `stop` is set.
+pub(crate) fn check_interrupt(stop: &AtomicBool) -> anyhow::Result<()> {
+    if stop.load(Ordering::Relaxed) {
+        anyhow::bail!(exit::RunFailed { code: exit::INTERRUPTED, message: "interrupted".to_owned() });
+    }
+    Ok(())
+}
+
 fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask =

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{self, TryRecvError};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use load::cpus::cpus_of;
@@ -15,7 +13,7 @@ use rustix::process::{Pid, Signal};
 use rustix::thread::{sched_getaffinity, sched_setaffinity};
 
 use crate::certificate::Certificate;
-use crate::process::{end_within, last_output_line, signal};
+use crate::process::{SupervisedProcess, end_within, last_output_line, poll_until, signal};
 
 /// Timeout for a broker to print its `ready` line.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,7 +31,7 @@ pub(super) const TICKS_PER_S: f64 = 100.0;
 /// A running broker process.
 #[derive(Debug)]
 pub struct BrokerProcess {
-    child: Child,
+    process: SupervisedProcess,
     /// Whether the benchmark killed the broker, in which case an unsuccessful exit is expected.
     killed: bool,
     /// The client `host:port` from the broker's `ready` line.
@@ -77,18 +75,7 @@ impl BrokerProcess {
     /// Starts `ringlog serve` on a free port and waits for its `ready` line. All its output goes to `log`.
     pub fn start(data: &Path, cores: &str, sets: &[String], log: &Path) -> anyhow::Result<BrokerProcess> {
         let exe = std::env::current_exe().context("cannot locate the ringlog executable")?;
-        BrokerProcess::start_other(&exe, data, cores, sets, log)
-    }
-
-    /// Like [`BrokerProcess::start`], but runs the Ringlog binary at `exe`.
-    pub fn start_other(
-        exe: &Path,
-        data: &Path,
-        cores: &str,
-        sets: &[String],
-        log: &Path,
-    ) -> anyhow::Result<BrokerProcess> {
-        Ok(all_ready(vec![BrokerProcess::launch(exe, data, cores, sets, None, log)?])?.remove(0))
+        Ok(all_ready(vec![BrokerProcess::launch(&exe, data, cores, sets, None, log)?])?.remove(0))
     }
 
     /// Starts a broker without waiting for it, because the brokers of a cluster only become ready together.
@@ -99,8 +86,7 @@ impl BrokerProcess {
         sets: &[String],
         certificate: Option<&Certificate>,
         log: &Path,
-    ) -> anyhow::Result<StartingBroker> {
-        let begun = Instant::now();
+    ) -> anyhow::Result<BrokerProcess> {
         let log_file = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
         let mut command = Command::new(exe);
         command.args(["serve", "--stop-at-eof", "--cores", cores]);
@@ -115,40 +101,44 @@ impl BrokerProcess {
         for set in std::iter::once("admin.listen=127.0.0.1:0").chain(sets.iter().map(String::as_str)) {
             command.args(["--set", set]);
         }
-        let mut child = command
-            // However the benchmark exits, this pipe closes and the broker then stops.
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(log_file.try_clone()?)
-            // Use a separate process group, so that Ctrl-C reaches only the benchmark, which then stops the broker
-            // gracefully.
-            .process_group(0)
-            .spawn()
+
+        // However the benchmark exits, the pipe closes and the broker then stops. In its own process group, the broker
+        // survives Ctrl-C until the benchmark stops it gracefully.
+        let process = SupervisedProcess::spawn(command.stdin(Stdio::piped()).process_group(0), log_file)
             .with_context(|| format!("cannot start the broker {}", exe.display()))?;
-        let stdout = child.stdout.take().context("cannot capture the broker's output")?;
-        let (tell, found) = mpsc::channel();
-        std::thread::spawn(move || forward(BufReader::new(stdout), log_file, &tell));
-        let broker = BrokerProcess {
-            child,
-            killed: false,
-            address: String::new(),
-            admin: None,
-            ready: Duration::ZERO,
-            log: log.to_path_buf(),
+        let (address, log) = (String::new(), log.to_path_buf());
+        Ok(BrokerProcess { process, killed: false, address, admin: None, ready: Duration::ZERO, log })
+    }
+
+    /// Reads the addresses from the `ready` line, if the broker has printed it.
+    fn poll_ready(&mut self) -> anyhow::Result<()> {
+        let (status, output) = (self.process.child.try_wait()?, self.said());
+        let Some((line, _)) = output.split_once("ready BROKERS=").and_then(|(_, rest)| rest.split_once('\n'))
+        else {
+            let (code, said) = (status.and_then(|status| status.code()), last_output_line(&output).into());
+            let is_starting = status.is_none() && self.process.started.elapsed() < READY_TIMEOUT;
+            ensure!(is_starting, BrokerStartError { code, said });
+            return Ok(());
         };
-        Ok(StartingBroker { broker, begun, found })
+
+        let mut words = line.split_ascii_whitespace();
+        self.address = words.next().context("the broker's ready line has no address")?.to_string();
+        self.admin = words.find_map(|word| word.strip_prefix("ADMIN=")).map(str::to_string);
+        self.ready = self.process.started.elapsed();
+        super::io_backend::show_fallback_warning(&output);
+        Ok(())
     }
 
     /// Returns the broker's output so far.
     #[must_use]
     pub fn said(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
+        String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 
     /// Returns the broker's process ID.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.child.id()
     }
 
     /// Returns the CPU that each broker core is pinned to, in core order. Unpinned cores are omitted.
@@ -178,7 +168,7 @@ impl BrokerProcess {
     /// Kills the broker with SIGKILL, to simulate a crash.
     pub(super) fn kill(&mut self) {
         self.killed = true;
-        signal(&self.child, Signal::KILL);
+        signal(&self.process.child, Signal::KILL);
     }
 
     /// Shuts the broker down gracefully and waits for it to exit. Kills it after a timeout.
@@ -189,52 +179,15 @@ impl BrokerProcess {
 
     /// Sends SIGTERM to start a graceful shutdown.
     pub(super) fn drain(&self) {
-        signal(&self.child, Signal::TERM);
+        signal(&self.process.child, Signal::TERM);
     }
 
     /// Waits for the broker to exit after `drain`. Kills it after a timeout.
     pub(super) fn end(mut self) -> anyhow::Result<()> {
-        match end_within(&mut self.child, STOP_TIMEOUT)? {
+        match end_within(&mut self.process.child, STOP_TIMEOUT)? {
             Some(status) if status.success() || self.killed => Ok(()),
             Some(status) => bail!("the broker exited with {status}"),
             None => bail!("the broker did not stop within {STOP_TIMEOUT:?} and was killed"),
-        }
-    }
-}
-
-/// A broker that was started and may not be ready yet.
-#[derive(Debug)]
-pub(super) struct StartingBroker {
-    broker: BrokerProcess,
-    begun: Instant,
-    found: mpsc::Receiver<ReadyLine>,
-}
-
-/// The client address and admin address from a `ready` line, and the time when it was printed.
-type ReadyLine = (String, Option<String>, Instant);
-
-impl StartingBroker {
-    /// Returns whether the broker has printed its `ready` line.
-    fn is_ready(&mut self, deadline: Instant) -> anyhow::Result<bool> {
-        let broker = &mut self.broker;
-        if !broker.address.is_empty() {
-            return Ok(true);
-        }
-        match self.found.try_recv() {
-            Ok((address, admin, at)) => {
-                (broker.address, broker.admin, broker.ready) = (address, admin, at - self.begun);
-                super::io_backend::show_fallback_warning(&broker.said());
-                Ok(true)
-            }
-            Err(TryRecvError::Empty) if Instant::now() < deadline => Ok(false),
-            Err(_) => {
-                let _ = broker.child.kill();
-                let status = broker.child.wait()?;
-                bail!(BrokerStartError {
-                    code: status.code(),
-                    said: last_output_line(&broker.said()).to_string()
-                })
-            }
         }
     }
 }
@@ -243,27 +196,13 @@ impl StartingBroker {
 ///
 /// # Errors
 /// Returns the [`BrokerStartError`] of the first broker that exits, because the others may be waiting for it.
-pub(super) fn all_ready(mut starting: Vec<StartingBroker>) -> anyhow::Result<Vec<BrokerProcess>> {
-    let deadline = Instant::now() + READY_TIMEOUT;
-    loop {
-        let mut all = true;
-        for broker in &mut starting {
-            all &= broker.is_ready(deadline)?;
-        }
-        if all {
-            return Ok(starting.into_iter().map(|starting| starting.broker).collect());
-        }
-        std::thread::sleep(READY_LOOK);
-    }
-}
-
-impl Drop for BrokerProcess {
-    fn drop(&mut self) {
-        if let Ok(None) = self.child.try_wait() {
-            let _ = self.child.kill();
-            let _ = self.child.wait();
-        }
-    }
+pub(super) fn all_ready(mut brokers: Vec<BrokerProcess>) -> anyhow::Result<Vec<BrokerProcess>> {
+    let is_starting = |broker: &BrokerProcess| broker.address.is_empty();
+    poll_until(Duration::MAX, READY_LOOK, || {
+        brokers.iter_mut().filter(|broker| is_starting(broker)).try_for_each(BrokerProcess::poll_ready)?;
+        anyhow::Ok((!brokers.iter().any(is_starting)).then_some(()))
+    })?;
+    Ok(brokers)
 }
 
 /// Returns the `--version` output of a Ringlog binary, such as `ringlog 0.1.0`.
@@ -286,18 +225,6 @@ pub struct BrokerStartError {
     pub code: Option<i32>,
     /// The last line of the broker's output.
     pub said: String,
-}
-
-fn forward(from: impl BufRead, mut log: File, tell: &mpsc::Sender<ReadyLine>) {
-    for line in from.lines().map_while(Result::ok) {
-        if let Some(rest) = line.strip_prefix("ready BROKERS=") {
-            let mut words = rest.split_ascii_whitespace();
-            let brokers = words.next().unwrap_or_default().to_string();
-            let admin = words.find_map(|word| word.strip_prefix("ADMIN=")).map(str::to_string);
-            let _ = tell.send((brokers, admin, Instant::now()));
-        }
-        let _ = writeln!(log, "{line}");
-    }
 }
 
 /// Parses the contents of `/proc/PID/stat` and `/proc/PID/status`. Missing values are zero.

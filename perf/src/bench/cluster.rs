@@ -1,7 +1,6 @@
 //! Configures a local cluster (`--nodes`) and kills one of its brokers (`--kill-one`).
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -118,11 +117,8 @@ pub(super) fn settings(nodes: usize) -> anyhow::Result<Vec<Vec<String>>> {
     if nodes == 1 {
         return Ok(vec![Vec::new()]);
     }
-    // Keep all listeners open until every port is known, so that no port is chosen twice.
-    let held: Result<Vec<TcpListener>, _> = (0..nodes).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
-    let places: Result<Vec<String>, _> =
-        held.and_then(|held| held.iter().map(|port| port.local_addr().map(|at| at.to_string())).collect());
-    let places = places.context("cannot find free ports for the inter-broker listeners")?;
+    let ports = crate::deploy::free_ports(nodes).context("cannot find free inter-broker ports")?;
+    let places: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let voters: Vec<String> = (1..).zip(&places).map(|(id, at)| format!("{id}@{at}")).collect();
     let voters = voters.join(",");
     // Brokers with authentication or ACLs need the inter-broker secret even on loopback.

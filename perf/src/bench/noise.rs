@@ -49,10 +49,9 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
     let measured = measure(args, &mut experiment, &out);
     let stopped = experiment.stop();
     let sets = experiment.results()?;
-    if !sets.is_empty() {
-        experiment::write_page(&out, page::sweep("noise", &sets, &out), false)?;
-    }
-    if !measured? {
+    let has_enough = measured?;
+    experiment::write_page(&out, page::sweep("noise", &sets, &out), false)?;
+    if !has_enough {
         eprintln!("runs    {}", out.display());
         return stopped.map(|()| exit::INVALID);
     }
@@ -72,21 +71,19 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
 /// Repeats the load, and returns whether enough runs were usable.
 fn measure(args: &NoiseArgs, experiment: &mut Experiment, out: &Path) -> anyhow::Result<bool> {
     let (mut counted, mut missed) = (0, 0);
-    while counted < args.runs as usize {
-        let document = experiment.repeat(0, &format!("of {}", args.runs))?;
-        experiment::write_page(out, page::sweep("noise", &experiment.results()?, out), true)?;
-
-        if counts(&document, args.disturbed) {
+    experiment.repeat("noise", args.runs as usize, out, |document| {
+        if counts(document, args.disturbed) {
             counted += 1;
         } else {
             missed += 1;
         }
         if missed >= MISSED_MIN && missed >= counted {
-            terminal::note(&given_up(&document, missed, missed + counted));
-            return Ok(false);
+            terminal::note(&given_up(document, missed, missed + counted));
+            return false;
         }
-    }
-    Ok(true)
+        counted < args.runs as usize
+    })?;
+    Ok(counted == args.runs as usize)
 }
 
 /// Returns a message that explains why no noise floor was measured and what to do next.

@@ -98,13 +98,9 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
 
     let measured = measure(args, &mut experiment, &out);
     let stopped = experiment.stop();
-    let sets = experiment.results()?;
-    if measured.is_err() && !sets.is_empty() {
-        experiment::write_page(&out, overview(args, &sets, &out), false)?;
-    }
     measured?;
 
-    let code = judge(args, &sets, &out)?;
+    let code = judge(args, &experiment.results()?, &out)?;
     stopped.map(|()| code)
 }
 
@@ -141,20 +137,18 @@ fn variants(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<Ve
 
 fn measure(args: &CompareArgs, experiment: &mut Experiment, out: &Path) -> anyhow::Result<()> {
     let (count, mut has_steal) = (experiment.variants.len(), false);
-    for pair in 1..=args.pairs {
-        for index in experiment::interleaved((0..count).collect(), pair) {
-            let progress = format!("of {} {}", count * args.pairs as usize, source_id(index));
-            has_steal |= validity::is_only_steal(&experiment.repeat(index, &progress)?);
-            experiment::write_page(out, overview(args, &experiment.results()?, out), true)?;
-        }
-        if pair == 1 && has_steal {
+    let (planned, mut finished) = (count * args.pairs as usize, 0);
+    experiment.repeat(parameter(args), planned, out, |report| {
+        finished += 1;
+        has_steal |= validity::is_only_steal(report);
+        if finished == count && has_steal {
             terminal::note(
                 "note    CPU steal time is high. It affects both sides equally, so the verdict is valid, \
                  but a small change may go undetected",
             );
         }
-    }
-    Ok(())
+        finished < planned
+    })
 }
 
 /// Parses the two sides. If only one is given, it is compared with the unmodified load.
@@ -196,9 +190,9 @@ fn announce(experiment: &Experiment, pairs: u32, out: &Path) -> anyhow::Result<(
     Ok(())
 }
 
-/// Renders all variants without a verdict.
-fn overview(args: &CompareArgs, sets: &[RunSet], here: &Path) -> String {
-    page::sweep(args.vary.as_ref().map_or("side", |vary| vary.name.as_str()), sets, here)
+/// Names what the variants differ in.
+fn parameter(args: &CompareArgs) -> &str {
+    args.vary.as_ref().map_or("side", |vary| vary.name.as_str())
 }
 
 /// Compares the runs of all variants, prints the result and writes it to `out`.
@@ -246,7 +240,7 @@ fn judge(args: &CompareArgs, sets: &[RunSet], out: &Path) -> anyhow::Result<u8> 
     document.warnings.clear();
     let (json, table) =
         (serde_json::to_string_pretty(&document)?, overlay_text::render(&document, TextFormat::Plain));
-    publish("sweep.json", json, table, &|here: &Path| overview(args, sets, here))?;
+    publish("sweep.json", json, table, &|here: &Path| page::sweep(parameter(args), sets, here))?;
 
     // A slower value is the result of a sweep, so only a violated SLO fails it.
     let mut code = 0;

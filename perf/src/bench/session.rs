@@ -242,10 +242,7 @@ impl BenchSession {
             round.plan.threads = measured.plan.threads;
             let outcome = self.role.drive(&self.args, &round, &self.stop, &AtomicBool::new(false), &mut drop);
             target.check(&self.args)?;
-            ensure!(
-                !self.stop.load(Ordering::Relaxed),
-                exit::RunFailed { message: "interrupted".to_owned(), code: exit::INTERRUPTED }
-            );
+            crate::stop::check_interrupt(&self.stop)?;
             outcome?.failure.map_or(Ok(()), Err)?;
             target.delete_topics(&round.plan)?;
             Ok(true)

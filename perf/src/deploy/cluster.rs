@@ -12,13 +12,14 @@ use client::connection_config::ConnectionConfig;
 use wire::describe_configs::{self, ConfigType, RESOURCE_BROKER};
 use wire::metadata;
 
-use super::connection::{AgentConnection, POLL, check_interrupt};
+use super::connection::{AgentConnection, POLL};
 use super::definition::BrokerDefinition;
 use super::launch::{self, ADMIN_PORT, BrokerPlacement, CLIENT_PORT, ClusterSpec, TLS_PORT};
 use super::protocol::{AgentRequest, StartedBroker};
 use crate::exit::{self, RunFailed};
-use crate::process::last_output_line;
+use crate::process::{last_output_line, poll_until};
 use crate::ssh::{MonitoredHost, PENDING_LOGINS_MAX};
+use crate::stop::check_interrupt;
 
 /// The brokers are killed and their data is deleted on drop.
 #[derive(Debug)]
@@ -106,28 +107,27 @@ impl RunningCluster {
     fn await_metadata(&self, timeout: Duration, stop: &AtomicBool) -> anyhow::Result<Duration> {
         let (began, wanted) = (Instant::now(), self.members.len());
         for (member, address) in self.members.iter().zip(&self.addresses) {
-            let pause = |time| {
-                thread::sleep(time);
+            let mut request = None;
+            let listed = poll_until(timeout.saturating_sub(began.elapsed()), POLL, || {
                 check_interrupt(stop)?;
                 self.check()?;
-                if began.elapsed() < timeout {
-                    return Ok(());
+
+                if request.is_none() {
+                    // A starting broker can accept a connection long before it responds, so a thread sends the request.
+                    let target = address.clone();
+                    request = Some(thread::Builder::new().spawn(move || listed_brokers(&target))?);
+                } else if let Some(finished) = request.take_if(|request| request.is_finished()) {
+                    if finished.join().is_ok_and(|listed| listed >= Some(wanted)) {
+                        return anyhow::Ok(Some(()));
+                    }
+                    // This keeps the error of the result near 2 % without flooding a slow broker with connections.
+                    thread::sleep((began.elapsed() / 50).saturating_sub(POLL));
                 }
-                Err(member.add_log(anyhow!("{address} did not list all brokers within {timeout:?}")))
-            };
-            loop {
-                // A starting broker can accept a connection long before it responds, so the request runs on a thread.
-                let target = address.clone();
-                let request = thread::Builder::new().spawn(move || listed_brokers(&target))?;
-                while !request.is_finished() {
-                    pause(POLL)?;
-                }
-                if request.join().is_ok_and(|listed| listed >= Some(wanted)) {
-                    break;
-                }
-                // This keeps the error of the result near 2 % without flooding a slow broker with connections.
-                pause(began.elapsed() / 50)?;
-            }
+                Ok(None)
+            })?;
+            listed.ok_or_else(|| {
+                member.add_log(anyhow!("{address} did not list all brokers within {timeout:?}"))
+            })?;
         }
         Ok(began.elapsed())
     }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -17,6 +17,7 @@ use super::protocol::{AgentMessage, AgentRequest};
 use crate::exit::{self, RunFailed};
 use crate::ssh::channel::{Liveness, MessageReader, spawn_writer};
 use crate::ssh::{HostOptions, SshProcess};
+use crate::stop::check_interrupt;
 
 /// The name of this machine in messages.
 pub(super) const LOCAL_HOST: &str = "localhost";
@@ -162,14 +163,6 @@ impl Drop for AgentConnection {
             let _ = child.wait();
         }
     }
-}
-
-/// Fails if the user has interrupted the command.
-pub(super) fn check_interrupt(stop: &AtomicBool) -> anyhow::Result<()> {
-    if stop.load(Ordering::Relaxed) {
-        bail!(RunFailed { code: exit::INTERRUPTED, message: "interrupted".to_owned() });
-    }
-    Ok(())
 }
 
 fn read(mut messages: MessageReader<ChildStdout>, is_ssh: bool, inbox: &Mutex<Inbox>) -> Option<()> {

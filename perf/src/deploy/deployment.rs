@@ -243,7 +243,7 @@ impl Deployment {
     }
 }
 
-fn free_ports(count: usize) -> std::io::Result<Vec<u16>> {
+pub(crate) fn free_ports(count: usize) -> std::io::Result<Vec<u16>> {
     // Keep all listeners open until every port is known, so that no port is chosen twice.
     let held: Vec<TcpListener> =
         (0..count).map(|_| TcpListener::bind((LOOPBACK, 0))).collect::<Result<_, _>>()?;

@@ -44,6 +44,6 @@ mod supervisor;
 pub(crate) use agent::run_agent;
 pub(crate) use cluster::RunningCluster;
 pub(crate) use definition::{BrokerDefinition, Mode};
-pub(crate) use deployment::Deployment;
+pub(crate) use deployment::{Deployment, free_ports};
 pub(crate) use launch::ClusterSpec;
 pub(crate) use package::BrokerPackage;

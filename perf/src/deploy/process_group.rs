@@ -25,8 +25,9 @@ impl ProcessGroup {
         Ok(ProcessGroup { leader: shell.process_group(0).spawn()? })
     }
 
-    pub(super) fn spawn(&self, command: &mut Command) -> io::Result<Child> {
-        command.process_group(self.leader.id().cast_signed()).spawn()
+    /// Makes `command` start in this group.
+    pub(super) fn enrol<'a>(&self, command: &'a mut Command) -> &'a mut Command {
+        command.process_group(self.leader.id().cast_signed())
     }
 
     pub(super) fn signal(&self, signal: Signal) {
@@ -53,14 +54,15 @@ mod tests {
         let mut bash = Command::new("bash");
         bash.args(["--posix", "-c", LEADER_SCRIPT]).env("TMOUT", "0.01").stdin(Stdio::piped());
         let group = ProcessGroup { leader: bash.process_group(0).spawn().unwrap() };
-        assert!(group.spawn(Command::new("sleep").arg("0.5")).unwrap().wait().unwrap().success());
+        assert!(group.enrol(Command::new("sleep").arg("0.5")).status().unwrap().success());
     }
 
     #[test]
     fn closing_the_pipe_kills_members_and_their_children() {
         let mut group = ProcessGroup::new().unwrap();
         let script = "(echo; sleep 30; echo survived) & wait";
-        let mut member = group.spawn(Command::new("sh").args(["-c", script]).stdout(Stdio::piped())).unwrap();
+        let mut member =
+            group.enrol(Command::new("sh").args(["-c", script]).stdout(Stdio::piped())).spawn().unwrap();
         member.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
         drop(group.leader.stdin.take());
         assert_eq!(member.wait_with_output().unwrap().stdout, b"");

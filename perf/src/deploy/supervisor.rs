@@ -6,8 +6,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::Instant;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail, ensure};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
@@ -17,7 +16,7 @@ use super::process_group::ProcessGroup;
 use super::protocol::{BrokerLaunch, StartedBroker};
 use super::{disk_idle, probes};
 use crate::exit::PreconditionError;
-use crate::process::end_within;
+use crate::process::{SupervisedProcess, end_within};
 use crate::report::units;
 use crate::scratch::{ScratchDir, remove_abandoned};
 
@@ -33,8 +32,8 @@ pub(super) struct SupervisedBroker {
     launch: BrokerLaunch,
     /// The commands that have not been started. The last one is the broker.
     pending: VecDeque<Vec<String>>,
-    /// The running command and its start time.
-    current: Option<(Child, Instant)>,
+    /// The running command.
+    current: Option<SupervisedProcess>,
     group: ProcessGroup,
     // Declared before `scratch`, because NFS cannot delete a directory that holds an open file.
     log: File,
@@ -79,7 +78,7 @@ impl SupervisedBroker {
                 units::bytes(self.launch.min_free_bytes)
             )));
         }
-        if let Some((child, started)) = &mut self.current {
+        if let Some(SupervisedProcess { child, started }) = &mut self.current {
             let (is_broker, timeout) = (self.pending.is_empty(), self.launch.prepare_timeout);
             match child.try_wait()? {
                 None if is_broker || started.elapsed() < timeout => return Ok(None),
@@ -89,13 +88,12 @@ impl SupervisedBroker {
             }
         }
         let command = self.pending.pop_front().unwrap_or_default();
-        let child = self.spawn(&command)?;
-        let started = StartedBroker { pid: child.id(), dir: self.scratch.path().display().to_string() };
-        self.current = Some((child, Instant::now()));
+        let pid = self.current.insert(self.spawn(&command)?).child.id();
+        let started = StartedBroker { pid, dir: self.scratch.path().display().to_string() };
         Ok(self.pending.is_empty().then_some(started))
     }
 
-    fn spawn(&self, line: &[String]) -> anyhow::Result<Child> {
+    fn spawn(&self, line: &[String]) -> anyhow::Result<SupervisedProcess> {
         let [program, arguments @ ..] = line else { bail!("the broker definition has an empty command") };
         let log = File::options().append(true).open(self.scratch.path().join(LOG_FILE))?;
         let mut command = Command::new(program);
@@ -109,10 +107,9 @@ impl SupervisedBroker {
             .envs(self.launch.env.iter().map(|(name, value)| (name, self.launch.placeholders.fill(value))))
             .envs(&self.launch.setting_env)
             .current_dir(self.scratch.path().join("run"))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log);
-        self.group.spawn(&mut command).with_context(|| format!("cannot run {program}"))
+            .stdin(Stdio::null());
+        SupervisedProcess::spawn(self.group.enrol(&mut command), log)
+            .with_context(|| format!("cannot run {program}"))
     }
 
     /// Returns the output since the previous call, if there is any.
@@ -125,16 +122,13 @@ impl SupervisedBroker {
 
 impl Drop for SupervisedBroker {
     fn drop(&mut self) {
-        if let Some(((child, _), timeout)) = self.current.as_mut().zip(self.launch.stop_timeout) {
+        if let Some((process, timeout)) = self.current.as_mut().zip(self.launch.stop_timeout) {
             self.group.signal(Signal::TERM);
-            let _ = end_within(child, timeout);
+            let _ = end_within(&mut process.child, timeout);
         }
         self.group.signal(Signal::KILL);
-        if let Some((child, _)) = &mut self.current {
-            // The broker may have left the group.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        // This kills a broker that has left the group.
+        self.current = None;
         // Delete the data before the scratch marker, so that the next deployment finishes an interrupted cleanup.
         for name in SUBDIRECTORIES {
             let _ = fs::remove_dir_all(self.scratch.path().join(name));

@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::report::backlog::BacklogGrowth;
-use crate::report::curve::ConsumerProgress;
 use crate::report::data::{Arrivals, BrokerFacts};
 use crate::report::hosts::HostUsage;
 use crate::report::json::{IntervalDocument, RunReport};
+use crate::report::judgement::RunProblem;
 use crate::report::limited_by::LimitingPart;
 use crate::report::replicas::ReplicaHealth;
 use crate::report::validity;
@@ -46,6 +46,8 @@ pub struct RunConditions {
     pub replicas_behind: Option<String>,
     /// Whether the consumers' backlog grew.
     pub consumers_behind: bool,
+    /// Whether the run did not meet an SLO, so that a plain run would exit with 99.
+    pub slo_unmet: bool,
     /// Whether a closed loop's throughput changed by more than 20 % between its first and last third.
     pub not_steady: bool,
     /// Whether retention deleted records before the consumers read them.
@@ -69,7 +71,7 @@ impl RunConditions {
     pub fn of(report: &RunReport) -> Self {
         let closed_loop = report.load.arrivals.records_per_s().is_none();
         let without_timeline = |host: &HostUsage| HostUsage { timeline: Vec::new(), ..host.clone() };
-        let limit = report.limited_by();
+        let (limit, judgement) = (report.limited_by(), report.judgement());
         let mut brokers = report.remote.iter().flat_map(|remote| &remote.brokers);
 
         Self {
@@ -83,11 +85,13 @@ impl RunConditions {
                 || brokers.any(|broker| broker.io_backend.as_deref() == Some(BrokerFacts::EPOLL)),
             host_warning: false,
             clock_error_us: report.generator.clock_error_us.filter(|_| report.generator.workers.len() > 1),
-            missed_rate: !closed_loop && !report.validity.kept_up(),
+            missed_rate: !closed_loop
+                && (judgement.has(RunProblem::MissedRate) || judgement.has(RunProblem::ExceededRate)),
             generator_saturated: report.generator.bottleneck,
             backlog: report.backlog_growth(),
             replicas_behind: report.replicas.as_ref().and_then(ReplicaHealth::caveat),
-            consumers_behind: ConsumerProgress::of(report).is_some_and(|consumers| !consumers.kept_up),
+            consumers_behind: judgement.has(RunProblem::ConsumersBehind),
+            slo_unmet: judgement.exit_code == crate::exit::SLO,
             not_steady: closed_loop && has_drifted(&report.intervals),
             records_expired: report.check.found.expired > 0,
             check_incomplete: report.check.is_incomplete(),

@@ -16,7 +16,7 @@ use super::document::{BrokerDocument, HostDocument, Side, SlotTime};
 use super::loads::BrokerLoad;
 use super::outcome::RunOutcome;
 use super::schedule::ScheduledRun;
-use super::slot::{BenchProcess, check_interrupt};
+use super::slot::BenchProcess;
 use super::suite::Kind;
 use super::{flags, footprint, warm_up};
 use crate::bench::disk;
@@ -26,6 +26,7 @@ use crate::deploy::disk_idle::DiskIdleWait;
 use crate::deploy::{BrokerPackage, ClusterSpec, Deployment, RunningCluster};
 use crate::exit::{PreconditionError, sentence};
 use crate::report::units;
+use crate::stop::check_interrupt;
 
 /// Maximum number of attempts for a run that produces no report.
 const TRIES_MAX: u32 = 2;

@@ -56,6 +56,14 @@ fn has_factor(report: &RunReport) -> bool {
     figures::result("p99", &fixture::lab().figure["p99"], &slots).no_factor.is_none()
 }
 
+fn versus_code(report: &RunReport, side: Side) -> u8 {
+    let mut document = super::sample::document();
+    document.rows.truncate(1);
+    document.rows[0].slots = vec![fixture::slot(1, side, 1.0)];
+    document.rows[0].slots[0].conditions = RunConditions::of(report);
+    super::run::exit_code(&document)
+}
+
 #[test]
 fn every_command_judges_the_same_bad_runs() {
     let slo =
@@ -96,6 +104,8 @@ fn every_command_judges_the_same_bad_runs() {
             "{words}"
         );
         assert_eq!(warnings.matches(words).count(), 1, "{words}: {warnings}");
+        let fails_slo = [Side::Ours, Side::Theirs].map(|side| versus_code(&run.document, side) == exit::SLO);
+        assert_eq!(fails_slo, [expected.0 == exit::SLO, false], "{words}");
         let gives_reason = judgement.stops_experiment().map(|(_, reason)| reason.contains(words));
         assert_eq!(gives_reason, matches!(expected.0, 1 | 5).then_some(true), "{words}");
     }

@@ -68,4 +68,3 @@ pub use document::{
     VersusReport,
 };
 pub use run::run;
-pub use slot::Interrupted;

@@ -15,7 +15,6 @@ use super::harness::Harness;
 use super::outcome::FAILED;
 use super::results::{ComparisonResults, now_unix_ms};
 use super::schedule::{self, ScheduledRun};
-use super::slot::check_interrupt;
 use super::suite::Kind;
 use super::{flags, table};
 use crate::bench::{Bench, BrokerSettingChecks, builtin, experiment, generator_ceiling};
@@ -23,6 +22,7 @@ use crate::compare::runs::{RunSet, side_of};
 use crate::exit;
 use crate::report::{calendar, folder, machine, units};
 use crate::ssh::shell::quoted;
+use crate::stop::check_interrupt;
 
 /// Runs a comparison and returns its exit code.
 ///
@@ -41,10 +41,8 @@ pub fn run(args: &VersusArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> 
     let is_pending = |name: &str| runs.iter().flat_map(|run| &run.rows).any(|(it, _)| it.row.name == name);
     results.report.rows.iter().filter(|row| !is_pending(&row.name)).for_each(table::print);
     let stop = crate::stop::on_signal_or_hangup()?;
-    let mut measured = if runs.is_empty() { Ok(()) } else { measure(&plan, &mut results, &out, &stop) };
-    if runs.is_empty() || remaining(&plan, &results).len() < runs.len() {
-        measured = measured.and(results.save(false));
-    }
+    let measured = if runs.is_empty() { Ok(()) } else { measure(&plan, &mut results, &out, &stop) };
+    let measured = measured.and_then(|()| results.save(false));
     if out.join("versus.json").exists() {
         print_limits(&results.report, &out);
         println!("report  {}", out.join("index.html").display());
@@ -78,9 +76,9 @@ fn announce(plan: &ComparisonPlan, earlier: &VersusReport, runs: &[ScheduledRun<
     }
 }
 
-fn measure(
+fn measure<'a>(
     plan: &ComparisonPlan,
-    results: &mut ComparisonResults<'_>,
+    results: &mut ComparisonResults<'a>,
     out: &Path,
     stop: &AtomicBool,
 ) -> anyhow::Result<()> {
@@ -88,8 +86,15 @@ fn measure(
     results.set_hosts(harness.hosts())?;
     let ceilings = generator_ceilings(plan, results, stop)?;
     let (mut runs, mut finished) = (remaining(plan, results), 0);
-    let mut estimator = TimeEstimator::default();
-    while let Some(on_cluster) = runs.chunk_by(ScheduledRun::shares_cluster).next() {
+    let planned = runs.len();
+    let (mut estimator, mut needs_new_cluster) = (TimeEstimator::default(), false);
+
+    let run_next = |results: &mut ComparisonResults<'a>| {
+        let Some(on_cluster) = runs.chunk_by(ScheduledRun::shares_cluster).next() else { return Ok(false) };
+        // Stopping can take long, so it happens after the previous run was saved.
+        if needs_new_cluster {
+            harness.stop_cluster();
+        }
         let (run, is_started) = (&on_cluster[0], harness.is_started());
         eprintln!(
             "run     {} of {}, about {} left: {}, {} {}",
@@ -104,15 +109,16 @@ fn measure(
         estimator.record(run.load, &plan.systems, &outcome.time, !is_started);
         results.set_brokers(&harness.brokers);
         results.add(run, &outcome, &ceilings);
-        results.save(true)?;
+
         let next = remaining(plan, results);
-        if !next.first().is_some_and(|next| run.shares_cluster(next)) {
-            harness.stop_cluster();
-        }
+        needs_new_cluster = !next.first().is_some_and(|next| run.shares_cluster(next));
         print_finished_rows(run, &next, results);
         (runs, finished) = (next, finished + 1);
-    }
-    Ok(())
+        Ok(true)
+    };
+    experiment::run_all(results, run_next, |results, is_running| {
+        if remaining(plan, results).len() < planned { results.save(is_running) } else { Ok(()) }
+    })
 }
 
 fn print_limits(report: &VersusReport, out: &Path) {
@@ -171,7 +177,7 @@ fn generator_ceilings(
     Ok(by_row)
 }
 
-fn exit_code(report: &VersusReport) -> u8 {
+pub(super) fn exit_code(report: &VersusReport) -> u8 {
     let slots = || report.rows.iter().flat_map(|row| row.slots.iter().chain(&row.unpinned));
     let lossy: Vec<&str> = slots().filter(|slot| slot.failed_check()).map(|slot| &*slot.folder).collect();
     if !lossy.is_empty() {
@@ -183,5 +189,15 @@ fn exit_code(report: &VersusReport) -> u8 {
         eprintln!("ringlog: {failed} runs produced no report; see their notes in versus.json");
         return exit::FAILED;
     }
-    0
+
+    // As in `compare`, an SLO fails if at least half of the runs do not meet it.
+    let mut code = 0;
+    for row in &report.rows {
+        let ours = || row.slots.iter().filter(|slot| slot.side == Side::Ours);
+        if 2 * ours().filter(|slot| slot.conditions.slo_unmet).count() >= ours().count().max(1) {
+            eprintln!("ringlog: Ringlog violated an SLO in row {}", row.name);
+            code = exit::SLO;
+        }
+    }
+    code
 }

@@ -4,7 +4,7 @@
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
@@ -13,9 +13,12 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde_json::Value;
 
 use crate::deploy::RunningCluster;
-use crate::process::{end_within, last_output_line, signal, tie_to_this_thread};
+use crate::process::{
+    SupervisedProcess, end_within, last_output_line, poll_until, signal, tie_to_this_thread,
+};
+use crate::stop::check_interrupt;
 
-/// Polling interval for the cluster's health and the stop flag.
+/// Polling interval for the cluster's health and the stop flag. Frequent wake-ups would take CPU time from the run.
 const POLL: Duration = Duration::from_millis(100);
 
 /// Time allowed beyond a run's warm-up and measurement before the run is terminated. It covers topic creation,
@@ -24,16 +27,6 @@ const OVERTIME: Duration = Duration::from_secs(600);
 
 /// Time for a terminated run to delete its topics before it is killed.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// The error for a comparison that was interrupted with Ctrl-C.
-#[derive(Debug, thiserror::Error)]
-#[error("interrupted")]
-pub struct Interrupted;
-
-pub(super) fn check_interrupt(stop: &AtomicBool) -> anyhow::Result<()> {
-    ensure!(!stop.load(Ordering::Relaxed), Interrupted);
-    Ok(())
-}
 
 /// One invocation of `ringlog bench`.
 #[derive(Debug)]
@@ -59,12 +52,10 @@ impl BenchProcess<'_> {
             // Remove an earlier attempt's report, so that it cannot be mistaken for this one's.
             fs::remove_file(&document).with_context(|| format!("cannot remove {}", document.display()))?;
         }
-        let mut child = self.spawn(out, File::create(&log)?).context("cannot start the load")?;
-        let status = self.wait(&mut child).inspect_err(|_| {
-            signal(&child, self.stop_signal());
-            let _ = end_within(&mut child, CLEANUP_TIMEOUT);
-            let _ = child.kill();
-            let _ = child.wait();
+        let mut process = self.spawn(out, File::create(&log)?).context("cannot start the load")?;
+        let status = self.wait(&mut process.child).inspect_err(|_| {
+            signal(&process.child, self.stop_signal());
+            let _ = end_within(&mut process.child, CLEANUP_TIMEOUT);
         })?;
         let text = fs::read_to_string(&document).map_err(|_| {
             let output = fs::read_to_string(&log).unwrap_or_default();
@@ -87,7 +78,7 @@ impl BenchProcess<'_> {
         if self.cluster.is_some() { Signal::KILL } else { Signal::TERM }
     }
 
-    fn spawn(&self, out: &Path, log: File) -> anyhow::Result<Child> {
+    fn spawn(&self, out: &Path, log: File) -> anyhow::Result<SupervisedProcess> {
         let mut command =
             Command::new(std::env::current_exe().context("cannot locate the ringlog executable")?);
         command.arg("bench").args(&self.flags).arg("--out").arg(out);
@@ -95,28 +86,24 @@ impl BenchProcess<'_> {
         command.env_remove(client::security::CONFIG_VARIABLE);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         tie_to_this_thread(&mut command, self.stop_signal());
-        let Some(cpu) = self.confined_to else { return Ok(command.spawn()?) };
+        let mut spawn = || command.spawn().map(|child| SupervisedProcess { child, started: Instant::now() });
+        let Some(cpu) = self.confined_to else { return Ok(spawn()?) };
         // A child inherits the affinity of the thread that starts it.
         let (before, mut only) = (sched_getaffinity(None)?, CpuSet::new());
         ensure!(cpu < CpuSet::MAX_CPU, "there is no CPU {cpu}");
         only.set(cpu);
         sched_setaffinity(None, &only).with_context(|| format!("cannot use CPU {cpu}"))?;
-        let child = command.spawn();
+        let child = spawn();
         sched_setaffinity(None, &before)?;
         Ok(child?)
     }
 
     fn wait(&self, child: &mut Child) -> anyhow::Result<ExitStatus> {
-        let began = Instant::now();
-        loop {
-            // Sleep between polls, because frequent wake-ups would take CPU time from the run.
-            std::thread::sleep(POLL);
+        let status = poll_until(self.duration + OVERTIME, POLL, || {
             check_interrupt(self.stop)?;
             self.cluster.map_or(Ok(()), RunningCluster::check)?;
-            if let Some(status) = child.try_wait()? {
-                return Ok(status);
-            }
-            ensure!(began.elapsed() < self.duration + OVERTIME, "the benchmark run timed out");
-        }
+            anyhow::Ok(child.try_wait()?)
+        })?;
+        status.context("the benchmark run timed out")
     }
 }

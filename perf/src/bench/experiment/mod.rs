@@ -1,7 +1,7 @@
 //! An experiment is a list of *variants*, which run in interleaved repeats on local brokers, SSH hosts or existing
 //! clusters. `compare` has one variant for each side or value, and `noise`, `curve` and `search` have a single one.
 //!
-//! `versus` uses the same order, variations and warm-up steps, but makes each run in a process of its own.
+//! All of them and `versus` are driven by [`run_all`]. `versus` makes each run in a process of its own.
 
 mod variation;
 pub(crate) mod warm_up;
@@ -15,6 +15,7 @@ use super::BenchArgs;
 use super::load_options::LoadOptions;
 use super::quantity::DurationArg;
 use super::session::BenchSession;
+use crate::compare::overlay::source_id;
 use crate::compare::runs::{self, RunSet};
 use crate::default_dirs;
 use crate::deploy::disk_idle::DiskIdleMonitor;
@@ -27,6 +28,23 @@ pub(crate) use variation::{Parameter, core_count, first_cpus};
 /// The next run waits until dirty memory is below this size, the disk is idle and the previous run's space has been
 /// freed.
 const DIRTY_MAX: u64 = 16 << 20;
+
+/// The loop of every experiment. `run_next` chooses and measures a run, and returns whether to continue. `save`
+/// writes the results after each run, and with `is_running` unset after a failure. The caller writes the final results.
+pub(crate) fn run_all<S>(
+    state: &mut S,
+    mut run_next: impl FnMut(&mut S) -> anyhow::Result<bool>,
+    mut save: impl FnMut(&mut S, bool) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    loop {
+        // A failed run is the cause to report, even if saving fails too.
+        let has_more = run_next(state).inspect_err(|_| drop(save(state, false)))?;
+        save(state, true)?;
+        if !has_more {
+            return Ok(());
+        }
+    }
+}
 
 /// One configuration of the load and the brokers.
 #[derive(Debug)]
@@ -105,17 +123,33 @@ impl Experiment {
         Ok((name, run, outcome))
     }
 
-    /// Runs a variant's own load and prints its figures, with `progress` after the run's number.
-    ///
-    /// # Errors
-    /// If the run ends the experiment.
-    pub(super) fn repeat(&mut self, index: usize, progress: &str) -> anyhow::Result<RunReport> {
-        let knobs = self.variants[index].knobs.clone();
-        let (name, run, outcome) = self.measure(index, &knobs)?;
-        terminal::note(&format!("run {name} {progress}  {}", line(&run.document)));
-        check_run(&run.document, outcome)
-            .with_context(|| format!("run {name} ({})", self.variants[index].label))?;
-        Ok(run.document)
+    /// Runs the variants in interleaved repeats while `wants_more` accepts the latest report, and keeps the page in `out`
+    /// current. `planned` is the expected number of runs.
+    pub(super) fn repeat(
+        &mut self,
+        parameter: &str,
+        planned: usize,
+        out: &Path,
+        mut wants_more: impl FnMut(&RunReport) -> bool,
+    ) -> anyhow::Result<()> {
+        let count = self.variants.len();
+        let mut order = (1..).flat_map(|repeat| interleaved((0..count).collect(), repeat));
+        let run_next = |this: &mut Self| {
+            let index = order.next().expect("the repeats are endless");
+            let knobs = this.variants[index].knobs.clone();
+            let (name, run, outcome) = this.measure(index, &knobs)?;
+
+            let id = if count > 1 { format!(" {}", source_id(index)) } else { String::new() };
+            terminal::note(&format!("run {name} of {planned}{id}  {}", line(&run.document)));
+            check_run(&run.document, outcome)
+                .with_context(|| format!("run {name} ({})", this.variants[index].label))?;
+            Ok(wants_more(&run.document))
+        };
+
+        run_all(self, run_next, |this, is_running| match &this.results()?[..] {
+            [] => Ok(()),
+            sets => write_page(out, page::sweep(parameter, sets, out), is_running),
+        })
     }
 
     /// Reads the runs of each variant that has any.

@@ -129,12 +129,12 @@ pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
     }
     let largest = args.rates.iter().copied().reduce(f64::max).map_or(Rate::OfMax(1.0), Rate::Records);
     let mut sweep = Sweep::open(&args.bench, CurveKind::Curve, None, largest)?;
+    let trials = trials(args.repeats, asked);
     let result = if args.rates.is_empty() {
-        sweep.walk(args.shares.iter().map(|share| Rate::OfMax(share.0)))
+        sweep.walk(args.shares.iter().map(|share| Rate::OfMax(share.0)), trials, None)
     } else {
-        sweep.walk(args.rates.iter().copied().map(Rate::Records))
+        sweep.walk(args.rates.iter().copied().map(Rate::Records), trials, None)
     };
-    let result = result.and_then(|()| sweep.refine(trials(args.repeats, asked), &|_| None));
     sweep.close(result)
 }
 

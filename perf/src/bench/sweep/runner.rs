@@ -103,49 +103,46 @@ impl Sweep {
         })
     }
 
-    /// Runs the rates of a curve.
-    pub(super) fn walk(&mut self, rates: impl Iterator<Item = Rate>) -> anyhow::Result<()> {
-        for rate in rates {
-            self.run(rate, None)?;
-            if self.interrupted {
-                break;
-            }
-        }
-        Ok(())
-    }
-
     /// Runs the rates of a search.
     pub(super) fn bisect(&mut self, steps: usize, tolerance: f64, trials: usize) -> anyhow::Result<()> {
         let first = match self.queue_capacity {
             Some(capacity) => Rate::Records((self.maximum()? / 2.0).min(QUEUE_OVERLOAD_MAX * capacity)),
             None => Rate::OfMax(0.5),
         };
-        self.run(first, None)?;
-        if self.interrupted {
-            return Ok(());
-        }
-        let max = self.maximum()?;
-        self.refine(trials, &|points| {
-            bisection::next_rate(points, max, tolerance).filter(|_| points.len() < steps)
-        })
+        self.walk(std::iter::once(first), trials, Some((steps, tolerance)))
     }
 
-    /// Runs the rates that `new_rate` proposes, and repeats the deciding rates until each has had `trials` runs.
-    pub(super) fn refine(
+    /// Runs `rates`, then bisects within the steps and tolerance of a `search`. Each deciding rate gets `trials` runs.
+    pub(super) fn walk(
         &mut self,
+        mut rates: impl Iterator<Item = Rate>,
         trials: usize,
-        new_rate: &dyn Fn(&[CurvePoint]) -> Option<f64>,
+        search: Option<(usize, f64)>,
     ) -> anyhow::Result<()> {
-        while !self.interrupted {
-            let points = self.points();
-            let (rate, repeated) = match bisection::next_trial(points, new_rate(points), trials) {
-                Some(Trial::New(rate)) => (rate, None),
-                Some(Trial::Repeat(index)) => (points[index].records_per_s, Some(index)),
-                None => break,
-            };
-            self.run(Rate::Records(rate), repeated)?;
-        }
-        Ok(())
+        let run_next = |this: &mut Self| {
+            if let Some(rate) = rates.next() {
+                return this.run(rate, None);
+            }
+
+            let mut new_rate = None;
+            if let Some((_, tolerance)) = search.filter(|(steps, _)| this.points().len() < *steps) {
+                let max = this.maximum()?;
+                new_rate = bisection::next_rate(this.points(), max, tolerance);
+            }
+            match bisection::next_trial(this.points(), new_rate, trials) {
+                Some(Trial::New(rate)) => this.run(Rate::Records(rate), None),
+                Some(Trial::Repeat(at)) => this.run(Rate::Records(this.points()[at].records_per_s), Some(at)),
+                None => Ok(false),
+            }
+        };
+
+        // The sweep is saved as partial, so that a killed process leaves its results.
+        experiment::run_all(self, run_next, |this, is_running| {
+            let Some(document) = &this.document else { return Ok(()) };
+            let out = this.experiment.variants[0].session.out();
+            save(out, document)?;
+            experiment::write_page(out, std::fs::read_to_string(out.join("index.html"))?, is_running)
+        })
     }
 
     fn points(&self) -> &[CurvePoint] {
@@ -182,9 +179,9 @@ impl Sweep {
         Ok(*self.max_records_per_s.insert(maximum))
     }
 
-    /// Runs one rate and saves the sweep as partial, so that a killed process leaves its results.
+    /// Runs one rate, and returns whether the sweep may continue.
     /// `repeated` is the index of the rate's point, if the rate has run before.
-    fn run(&mut self, rate: Rate, repeated: Option<usize>) -> anyhow::Result<()> {
+    fn run(&mut self, rate: Rate, repeated: Option<usize>) -> anyhow::Result<bool> {
         let rate = match rate {
             // Use an absolute rate if the maximum is already known, or if the load is distributed, because workers on
             // several hosts cannot measure the maximum within a run.
@@ -222,10 +219,7 @@ impl Sweep {
         document.conclude();
         terminal::note(&text::line(document, &point));
         terminal::note(&format!("   {}", run.document.limited_by()));
-        save(session.out(), document)?;
-        let page = std::fs::read_to_string(session.out().join("index.html"))?;
-        experiment::write_page(session.out(), page, true)?;
-        outcome.failure.map_or(Ok(()), |failure| Err(failure.into()))
+        outcome.failure.map_or(Ok(!self.interrupted), |failure| Err(failure.into()))
     }
 
     /// Stops local brokers and reports the results, even if a run failed. Returns the exit code.
