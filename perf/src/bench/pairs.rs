@@ -91,7 +91,7 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
     let mut experiment = Experiment::open(loads, Some(args.quiet_max))?;
     announce(&experiment, args.pairs, &out)?;
     if args.vary.is_some() {
-        folder::claim(&out, "sweep.json").map_err(exit::UsageError::because)?;
+        folder::check_json(&out.join("sweep.json")).map_err(exit::UsageError::because)?;
     }
     // An earlier verdict must not pass for that of this experiment.
     let _ = std::fs::remove_file(out.join("comparison.json"));

@@ -106,6 +106,11 @@ pub(crate) fn check_documents(dir: &Path) -> io::Result<()> {
     foreign.map_or(Ok(()), |(name, _)| Err(would_overwrite(&dir.join(name))))
 }
 
+/// Fails if the JSON document at `path` was not written by Ringlog.
+pub(crate) fn check_json(path: &Path) -> io::Result<()> {
+    if has_signature(path, JSON_SIGNATURE) == Some(false) { Err(would_overwrite(path)) } else { Ok(()) }
+}
+
 /// Reserves `name` in the manifest and returns its path. It is meant for logs and other files whose content does not
 /// identify them as Ringlog's. Fails if the file exists, unless the manifest already lists it or `dir` holds a report
 /// from a release that wrote no manifest.
