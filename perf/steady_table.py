@@ -13,7 +13,7 @@ UNCAPPED = "writes not capped"
 KEY = """\
 Figures are medians, with the range of the runs. The bold factor is Ringlog's advantage, as the median over the pairs of runs,
 so a factor below 1 favors Kafka. A latency has no factor if either broker was saturated,
-missed the planned rate or had lagging replicas or consumers.
+missed the planned rate or had lagging replicas or consumers. Pairs with an invalid run or a cold JVM are left out of every factor.
 Ringlog and durable Kafka (`flush.messages=1`) flush before they acknowledge. Kafka's default and a relaxed topic do not.
 """
 
