@@ -84,9 +84,9 @@ pub use capacity::{curve_in, page as capacity};
 pub(super) use comparison::badge as comparison_badge;
 pub(crate) use index::INDEX_SIGNATURE;
 pub use index::page as index;
+pub use overlay::{page as overlay, sweep};
 pub(crate) use run::starting;
 pub use shell::{PAGE_BYTES_MAX, while_running};
-pub use overlay::{page as overlay, sweep};
 pub use trend::page as trend;
 
 /// Renders the HTML page of a run.
