@@ -100,10 +100,7 @@ fn compressing_in_the_broker_exhausts_its_cpu() {
 
     // A broker cannot fill a CPU that other programs take from it.
     let taken = report.validity.others_share.unwrap_or(0.0) + report.validity.steal_share.unwrap_or(0.0);
-    if report.limited_by().part != LimitingPart::BrokerCpu {
-        assert!(taken > 0.1 && report.broker.cpu_seconds.unwrap() < 0.9 * report.throughput.wall_s);
-        eprintln!("NOT CHECKED: other programs took the broker's CPU");
-    }
+    assert_eq!(report.limited_by().part, LimitingPart::BrokerCpu, "CPU share of other programs: {taken:.2}");
 }
 
 #[test]
