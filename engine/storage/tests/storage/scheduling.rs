@@ -211,6 +211,21 @@ fn saturating_producers_get_nearly_all_the_bandwidth_and_backfill_gets_it_afterw
     }
 }
 
+#[test]
+fn copies_stay_deferred_while_commits_outlast_the_congestion_window() {
+    for bandwidth in [4_000_000, 2_000_000, 1_000_000] {
+        on_rig(async move |rig| {
+            rig.cap(IoCap::token_bucket(0, bandwidth), false);
+            for _ in 0..8 {
+                rig.saturate();
+            }
+
+            let run = rig.measure(10, 20).await;
+            assert!(run.bytes_in > bandwidth * 80 / 100, "{bandwidth} {run:?}");
+        });
+    }
+}
+
 /// Measures a producer at a quarter of `CATCH_UP_BANDWIDTH`, first alone and then with a consumer and the scrubber.
 async fn catch_up_under_load(
     rig: &Rig,

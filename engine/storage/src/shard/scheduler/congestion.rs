@@ -53,8 +53,10 @@ impl Commit {
 #[derive(Default)]
 pub(super) struct CommitWindow {
     pub(super) start: Instant,
-    /// The time for which the scheduler held commits back.
+    /// The time for which the budget held commits back.
     pub(super) paced: Duration,
+    /// The time for which commits yielded to the metadata log.
+    pub(super) yielded: Duration,
     /// The total size of the frames.
     pub(super) bytes: u64,
     frames: u64,
@@ -94,6 +96,11 @@ impl CommitWindow {
         self.bytes / self.frames.max(1)
     }
 
+    /// Whether commits were held up without completing. The window then looks idle, however long the disk's queue is.
+    pub(super) fn is_stalled(&self, now: Instant, oldest_frame_age: Duration) -> bool {
+        oldest_frame_age + self.yielded > now.since(self.start) / QUEUED_DIVISOR
+    }
+
     /// Whether the disk made appends queue. Most frames must show it, because a noisy disk also has a few slow frames,
     /// each followed by a large one. A queue that the scheduler itself caused says nothing about the disk.
     pub(super) fn is_congested(&self, now: Instant, had_backpressure: bool) -> bool {
@@ -102,7 +109,8 @@ impl CommitWindow {
         // A journal that writes for less than half of the time leaves enough for the copies.
         let is_write_bound = self.write_bound_frames * 2 > self.queued_frames && self.queued > length / 2;
         let lacks_bandwidth = self.slow > length / SLOW_DIVISOR || is_write_bound;
-        self.paced <= length / QUEUED_DIVISOR && (had_backpressure || is_queued && lacks_bandwidth)
+        self.paced + self.yielded <= length / QUEUED_DIVISOR
+            && (had_backpressure || is_queued && lacks_bandwidth)
     }
 }
 

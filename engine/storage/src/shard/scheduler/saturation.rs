@@ -72,7 +72,8 @@ impl Saturation {
         let stays_congested = std::mem::replace(&mut self.was_congested, is_congested) && is_congested;
         if is_congested {
             // One burst can congest a window in which the disk was partly idle, so that does not lower the rates.
-            let merge = if stays_congested { u64::midpoint } else { u64::max };
+            // Neither does a stall.
+            let merge = if stays_congested && journaled > 0 { u64::midpoint } else { u64::max };
             let recent = self.overload.filter(|overload| now.since(overload.hold_until) <= RELAPSE_TIME);
             let before = recent.unwrap_or(Overload { began: now, hold_until: now, written, transferred });
             self.overload = Some(Overload {

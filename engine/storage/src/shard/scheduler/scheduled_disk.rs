@@ -54,6 +54,7 @@ struct CommitStats {
     window: CommitWindow,
     /// The mean size of the frames in the previous window.
     mean_frame_bytes: u64,
+    was_congested: bool,
     /// The shard's count of appends that met backpressure, at the start of `window`.
     appends_waited: u64,
     /// The load of the last commit, which predicts that of the next.
@@ -147,6 +148,9 @@ impl<D: Disk> ScheduledDisk<D> {
         while self.scheduler.get().is_some_and(|shared| shared.must_yield_to_metadata(|| self.disk.now())) {
             self.sleep_for(class, METADATA_POLL).await;
             yielded += METADATA_POLL;
+            if class == IoClass::Commit {
+                self.commits.borrow_mut().window.yielded += METADATA_POLL;
+            }
         }
 
         let Some(budget) = self.budget_for(load) else { return yielded };
@@ -157,6 +161,9 @@ impl<D: Disk> ScheduledDisk<D> {
             budget.reserve(class, load, now);
             let _reservation = Reservation(budget, class, load);
             self.sleep_for(class, delay).await;
+            if class == IoClass::Commit {
+                self.commits.borrow_mut().window.paced += delay;
+            }
         }
         yielded + delay
     }
@@ -187,9 +194,7 @@ impl<D: Disk> ScheduledDisk<D> {
     /// Waits until the next durable frame may be sealed. Returns false if it did not have to wait.
     pub(in crate::shard) async fn pace_commit(&self) -> bool {
         let load = self.commits.borrow().last_load;
-        let delay = self.pace(IoClass::Commit, load).await;
-        self.commits.borrow_mut().window.paced += delay;
-        !delay.is_zero()
+        !self.pace(IoClass::Commit, load).await.is_zero()
     }
 
     /// Runs the I/O of a commit that writes `buffers`, and notes whether the disk keeps it waiting.
@@ -252,15 +257,22 @@ impl<D: Disk> ScheduledDisk<D> {
     }
 
     /// Reports the shard's commits to the scheduler if a window has ended. Call it on every tick.
-    pub(in crate::shard) fn report_commits(&self, appends_waited: u64) {
+    pub(in crate::shard) fn report_commits(&self, appends_waited: u64, oldest_frame_age: Duration) {
         let (stats, now) = (&mut *self.commits.borrow_mut(), self.disk.now());
         let Some(scheduler) = self.scheduler.get().filter(|_| now.since(stats.window.start) >= WINDOW) else {
             return;
         };
+
         let had_backpressure = std::mem::replace(&mut stats.appends_waited, appends_waited) < appends_waited;
         let window = std::mem::replace(&mut stats.window, CommitWindow::starting_at(now));
-        stats.mean_frame_bytes = window.mean_frame_bytes();
-        scheduler.report_window(now, window.bytes, window.is_congested(now, had_backpressure));
+
+        // A stall must not end the congestion, because copies and backfill would then lengthen the queue further.
+        let stays_congested = stats.was_congested && window.is_stalled(now, oldest_frame_age);
+        stats.was_congested = stays_congested || window.is_congested(now, had_backpressure);
+        if window.bytes > 0 || !stays_congested {
+            stats.mean_frame_bytes = window.mean_frame_bytes();
+        }
+        scheduler.report_window(now, window.bytes, stats.was_congested);
     }
 
     fn record(&self, load: Load) {
