@@ -45,7 +45,7 @@ impl<R: Runtime> MetadataQuorum<R> {
     /// Fetches committed metadata from other brokers until the task is stopped.
     pub(in crate::node) async fn run_metadata_fetcher(self: Rc<Self>) {
         self.confirm_metadata().await;
-        let mut last = None;
+        let (mut last, mut witness) = (None, None);
         let mut leader_seen_at = self.context.monotonic();
         let (mut reconnects, mut reported) = (Reconnects::default(), leader_seen_at);
         loop {
@@ -66,7 +66,10 @@ impl<R: Runtime> MetadataQuorum<R> {
                     continue;
                 }
             }
-            let Some(source) = reconnected.or_else(|| self.next_metadata_source(last)) else {
+
+            let Some(source) = reconnected.or(witness.take()).or_else(|| self.next_metadata_source(last))
+            else {
+                self.reported_leader.set(None);
                 self.context.runtime.sleep(RETRY_BACKOFF).await;
                 continue;
             };
@@ -83,8 +86,11 @@ impl<R: Runtime> MetadataQuorum<R> {
                     reconnects.complete(source);
                     self.apply_fetched_metadata(source, after, response).await;
                 }
-                None if self.reported_leader.get() == Some(source) => self.reported_leader.set(None),
-                None => {}
+                None if self.reported_leader.get() == Some(source) => {
+                    witness = self.witness_of(source);
+                    self.reported_leader.set(witness.and(Some(source)));
+                }
+                None => self.reported_leader.set(None),
             }
         }
     }
@@ -103,6 +109,20 @@ impl<R: Runtime> MetadataQuorum<R> {
             self.reported_leader.get().filter(|leader| !self.is_voter() && connected.contains(leader));
         let next = || connected.iter().copied().find(|node| Some(*node) > last);
         leader.or_else(next).or(connected.first().copied())
+    }
+
+    /// Another voter that an observer can ask about a silent active controller. A controller that only waits for its
+    /// disk serves no fetches, but keeps sending heartbeats to the voters.
+    fn witness_of(&self, controller: NodeId) -> Option<NodeId> {
+        let (outgoing, incoming) = (self.peers.connected(), self.peers.incoming_brokers());
+        let is_connected = |node: &NodeId| outgoing.contains(node) && incoming.contains(node);
+        if self.is_voter() || !is_connected(&controller) {
+            return None;
+        }
+
+        // The voter after the controller continues the rotation, so no silent broker is asked twice.
+        let others = self.voter_nodes().into_iter().filter(|voter| *voter != controller);
+        others.filter(is_connected).min_by_key(|voter| (*voter < controller, *voter))
     }
 
     pub(super) async fn wait_for_fetched_metadata(

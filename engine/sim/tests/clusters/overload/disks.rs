@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base::NodeId;
-use sim::run::cluster::overload::{Limit, LoadShape, Scenario};
+use sim::run::cluster::overload::{Limit, LoadShape, Scenario, script};
 
 use super::{DISK, HEAVY, IOPS, LIGHT, PARTITIONS, SECOND, ensure, overload, reaches, run, times};
 use crate::cluster::{BROKERS, id};
@@ -32,6 +32,29 @@ fn controller_is_kept_while_metadata_writes_outlast_the_election_timeout() {
             }
 
             ensure(cluster.image().position().term == term, "a controller was elected")
+        });
+    }
+}
+
+#[test]
+fn observers_keep_a_controller_whose_writes_outlast_their_fetches() {
+    const BROKERS: usize = 5;
+    for delay_ms in [1_300, 1_800, 2_300] {
+        script(1, BROKERS, 1, &mut |cluster| {
+            cluster.create(LIGHT.topic, BROKERS)?;
+            cluster.produce(LoadShape { connections: BROKERS, ..LIGHT });
+            for step in 1..=4 {
+                let delay = Duration::from_millis(delay_ms) * step / 4;
+                (0..BROKERS).for_each(|broker| delay_writes(cluster, broker, delay));
+                cluster.pass(2 * SECOND)?;
+            }
+
+            cluster.begin_checks();
+            cluster.pass(12 * SECOND)?;
+
+            // A request that needs several writes in a row exceeds the probes' time limit on such disks.
+            let violations = cluster.end_checks().err().unwrap_or_default();
+            ensure(!violations.contains("no active controller"), &violations)
         });
     }
 }
