@@ -75,6 +75,15 @@ pub struct FollowerVerdict {
     pub is_pace_excessive: bool,
 }
 
+impl FollowerVerdict {
+    /// Whether the follower is neither stalled nor far slower than `other`.
+    #[must_use]
+    pub fn keeps_up_with(&self, other: &FollowerVerdict) -> bool {
+        let drained = self.drained as f64;
+        drained >= CATCH_UP_RATE_MIN * PERIOD.as_secs_f64() && drained * FAR_SLOWER >= other.drained as f64
+    }
+}
+
 /// Counts the sample intervals in which any core saw a state.
 #[derive(Clone, Copy, Debug, Default)]
 struct Intervals {

@@ -28,12 +28,21 @@ pub enum Traffic {
     CatchUp,
 }
 
+#[derive(Debug)]
+struct SentRequest {
+    traffic: Traffic,
+    bytes: usize,
+    sent: Instant,
+    /// The bytes in flight up to and including this request.
+    queued: usize,
+}
+
 /// Each kind of [`Traffic`] may fill the window while the other kind has nothing to send. Otherwise catch-up gets a
 /// third of it.
 #[derive(Debug)]
 pub struct StreamWindow {
-    /// The kind, size and sending time of each request, by request ID.
-    requests: BTreeMap<u64, (Traffic, usize, Instant)>,
+    /// The requests in flight, by request ID.
+    requests: BTreeMap<u64, SentRequest>,
     /// The bytes in flight, indexed by [`Traffic`].
     bytes: [usize; 2],
     drained: RecentBytes,
@@ -88,7 +97,13 @@ impl StreamWindow {
     #[must_use]
     pub fn is_queueing(&self, now: Instant) -> bool {
         let unqueued_max = self.horizon.round_trip + QUEUE_TIME / 4;
-        self.requests.values().next().is_some_and(|(_, _, sent)| now.since(*sent) > unqueued_max)
+        self.requests.values().next().is_some_and(|request| now.since(request.sent) > unqueued_max)
+    }
+
+    /// Whether recent requests queued for so long that the window shrank.
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
+        self.minimum < INITIAL_WINDOW_BYTES
     }
 
     /// Whether bulk data has been queueing for long. Backpressure can keep the window of a slow follower from filling.
@@ -97,7 +112,7 @@ impl StreamWindow {
         let undelayed_max = self.horizon.round_trip + CONGESTED_TIME / 2;
         let oldest = self.requests.values().next();
         self.in_flight() >= MINIMUM_BYTES_MIN
-            && oldest.is_some_and(|(_, _, sent)| now.since(*sent) > undelayed_max)
+            && oldest.is_some_and(|request| now.since(request.sent) > undelayed_max)
     }
 
     /// Recomputes the limit. `budget` returns the memory that the core's other streams leave to this one, and is called
@@ -113,8 +128,8 @@ impl StreamWindow {
 
     /// Records that a request was sent.
     pub fn record_sent(&mut self, request_id: u64, traffic: Traffic, bytes: usize, now: Instant) {
-        self.requests.insert(request_id, (traffic, bytes, now));
         self.bytes[traffic as usize] += bytes;
+        self.requests.insert(request_id, SentRequest { traffic, bytes, sent: now, queued: self.in_flight() });
     }
 
     /// Records a response. Returns the kind and size of its request, or `None` if that request was given up.
@@ -125,7 +140,7 @@ impl StreamWindow {
         commit_time: Duration,
         now: Instant,
     ) -> Option<(Traffic, usize)> {
-        let (traffic, bytes, sent) = self.requests.remove(&request_id)?;
+        let SentRequest { traffic, bytes, sent, queued } = self.requests.remove(&request_id)?;
         self.bytes[traffic as usize] -= bytes;
 
         // The follower's own producers share its disk. With a shorter horizon than theirs, replication would starve.
@@ -134,9 +149,15 @@ impl StreamWindow {
         let credit = if is_disk_bound { self.horizon.credit(bytes, now.since(sent)) } else { bytes };
         self.drained.add(credit, now, self.horizon.time());
 
-        let is_congested = now.since(sent) > CONGESTED_TIME + 2 * (self.horizon.round_trip + commit_time);
-        let minimum =
-            if is_congested { self.minimum.saturating_sub(bytes / 2) } else { self.minimum + bytes / 8 };
+        let uncongested_max = CONGESTED_TIME + 2 * (self.horizon.round_trip + commit_time);
+        let minimum = if now.since(sent) > uncongested_max {
+            // Shrinking only with each acknowledged byte would take longer than a follower may lag.
+            let drained_in_time =
+                queued.max(self.minimum) as f64 * uncongested_max.div_duration_f64(now.since(sent));
+            self.minimum.saturating_sub(bytes / 2).min(drained_in_time as usize)
+        } else {
+            self.minimum + bytes / 8
+        };
         self.minimum = minimum.clamp(MINIMUM_BYTES_MIN, INITIAL_WINDOW_BYTES);
         Some((traffic, bytes))
     }
@@ -146,7 +167,7 @@ impl StreamWindow {
     /// # Panics
     /// If an invariant is violated.
     pub fn check(&self) {
-        let bytes: usize = self.requests.values().map(|(_, bytes, _)| bytes).sum();
+        let bytes: usize = self.requests.values().map(|request| request.bytes).sum();
         assert!(bytes == self.in_flight(), "a stream miscounts its bytes in flight");
     }
 }

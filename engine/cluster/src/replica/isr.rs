@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::{Bug, Instant, NodeId, Offset, planted};
+use base::{Bug, CoreId, Instant, NodeId, Offset, planted};
 use smallvec::SmallVec;
 
 use super::follower_state::{Follower, JOIN_TIMEOUT};
@@ -17,12 +17,12 @@ const HEALTHY_ISR_MIN: usize = 2;
 
 impl LeaderState {
     /// Runs the periodic checks and returns a new ISR to propose, if one is needed. A follower that has not caught up
-    /// for `lag_max` is removed. A follower whose disk `is_slow` does not join, and is removed if enough replicas
+    /// for its `lag_max` is removed. A follower whose disk `is_slow` does not join, and is removed if enough replicas
     /// remain. Report the outcome with [`LeaderState::finish_proposal`] or [`LeaderState::reject_proposal`].
     pub fn tick(
         &mut self,
         now: Instant,
-        lag_max: Duration,
+        lag_max: impl Fn(NodeId) -> Duration,
         is_slow: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
         self.update_announcement();
@@ -33,7 +33,10 @@ impl LeaderState {
             return None;
         }
 
-        let members = self.followers.iter().filter(|follower| self.belongs_in_isr(follower, now, lag_max));
+        let members = self
+            .followers
+            .iter()
+            .filter(|follower| self.belongs_in_isr(follower, now, lag_max(follower.node)));
         let mut proposed: SmallVec<[NodeId; 8]> = members.map(|follower| follower.node).collect();
         proposed.push(self.leader);
         let is_healthy = |node: NodeId| node == self.leader || !is_slow(node);
@@ -45,6 +48,16 @@ impl LeaderState {
             proposed.len() == self.isr.len() && proposed.iter().all(|node| self.is_in_sync(*node));
         let has_stale_elr = self.has_elr && !self.is_under_min_isr();
         (!is_unchanged || self.is_in_doubt || has_stale_elr).then(|| self.begin_proposal(proposed.into_vec()))
+    }
+
+    /// The broker and core of each in-sync follower that has lagged for longer than `lag_max`.
+    pub fn overdue_followers(
+        &self,
+        now: Instant,
+        lag_max: Duration,
+    ) -> impl Iterator<Item = (NodeId, CoreId)> {
+        let overdue = self.followers.iter().filter(move |f| f.lag(now) > lag_max && self.is_in_sync(f.node));
+        overdue.map(|follower| (follower.node, follower.core))
     }
 
     /// Ends expired backoffs, and starts or abandons the joins of followers outside the ISR.

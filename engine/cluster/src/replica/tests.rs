@@ -122,15 +122,15 @@ fn a_stalled_follower_leaves_the_isr_and_rejoins_after_catching_up() {
     let mut leader = new_leader();
     probe(&mut leader, 2, 10, 1);
     probe(&mut leader, 3, 10, 1);
-    assert_eq!(leader.tick(at(10), LAG_MAX, |_| false), None);
+    assert_eq!(leader.tick(at(10), |_| LAG_MAX, |_| false), None);
     leader.advance_log_end(Offset(20), Offset(20));
     let plan = leader.next_request(NodeId(2)).expect("batches are pending");
     leader.record_sent(NodeId(2), &plan, Offset(20));
     respond(&mut leader, 2, ReplicateResult::Appended(Offset(20)), None, 11);
-    assert_eq!(leader.tick(at(60), LAG_MAX, |_| false), None);
-    assert_eq!(leader.tick(at(5_000), LAG_MAX, |_| false), None, "the lag is within the limit");
-    assert_eq!(leader.tick(at(6_000), LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2)]));
-    assert_eq!(leader.tick(at(6_050), LAG_MAX, |_| false), None, "the proposal is in flight");
+    assert_eq!(leader.tick(at(60), |_| LAG_MAX, |_| false), None);
+    assert_eq!(leader.tick(at(5_000), |_| LAG_MAX, |_| false), None, "the lag is within the limit");
+    assert_eq!(leader.tick(at(6_000), |_| LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2)]));
+    assert_eq!(leader.tick(at(6_050), |_| LAG_MAX, |_| false), None, "the proposal is in flight");
     assert_eq!(leader.advance_high_watermark(), Some(Offset(10)), "the old ISR applies until the commit");
     leader.set_isr(&[LEADER, NodeId(2)], 2, at(6_100));
     leader.finish_proposal(true);
@@ -139,7 +139,7 @@ fn a_stalled_follower_leaves_the_isr_and_rejoins_after_catching_up() {
     let plan = leader.next_request(NodeId(3)).expect("broker 3 is lagging");
     leader.record_sent(NodeId(3), &plan, Offset(20));
     respond(&mut leader, 3, ReplicateResult::Appended(Offset(20)), None, 6_200);
-    assert_eq!(leader.tick(at(6_200), LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
+    assert_eq!(leader.tick(at(6_200), |_| LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
     leader.advance_log_end(Offset(21), Offset(21));
     let plan = leader.next_request(NodeId(2)).expect("batches are pending");
     leader.record_sent(NodeId(2), &plan, Offset(21));
@@ -153,7 +153,7 @@ fn a_caught_up_follower_is_sent_the_high_watermark_and_log_start() {
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
     assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
     assert_eq!(leader.next_request(NodeId(2)), None, "no batches are pending");
-    [50, 100].into_iter().for_each(|ms| assert_eq!(leader.tick(at(ms), LAG_MAX, |_| false), None));
+    [50, 100].into_iter().for_each(|ms| assert_eq!(leader.tick(at(ms), |_| LAG_MAX, |_| false), None));
     for node in [2, 3] {
         let plan = leader.next_request(NodeId(node)).expect("an idle log announces its high watermark");
         assert_eq!((plan.has_batches, plan.from), (false, Offset(10)));
@@ -161,7 +161,7 @@ fn a_caught_up_follower_is_sent_the_high_watermark_and_log_start() {
         assert_eq!(leader.next_request(NodeId(node)), None, "the announcement is sent once");
     }
     leader.set_log_start(Offset(4));
-    assert_eq!(leader.tick(at(150), LAG_MAX, |_| false), None);
+    assert_eq!(leader.tick(at(150), |_| LAG_MAX, |_| false), None);
     for node in [2, 3] {
         let appended = ReplicateResult::Appended(Offset(10));
         leader.handle_response(NodeId(node), (0, appended), |_, _| None, Offset(4), at(160));
@@ -181,7 +181,7 @@ fn a_follower_that_missed_a_deletion_does_not_join_the_isr() {
     leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
     leader.set_log_start(Offset(4));
-    assert_eq!(leader.tick(at(50), LAG_MAX, |_| false), None, "broker 3 still has the deleted records");
+    assert_eq!(leader.tick(at(50), |_| LAG_MAX, |_| false), None, "broker 3 still has the deleted records");
     let plan = leader.next_request(NodeId(3)).expect("records are deleted");
     leader.record_sent(NodeId(3), &plan, plan.from);
     leader.handle_response(
@@ -191,7 +191,7 @@ fn a_follower_that_missed_a_deletion_does_not_join_the_isr() {
         Offset(4),
         at(60),
     );
-    assert_eq!(leader.tick(at(100), LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
+    assert_eq!(leader.tick(at(100), |_| LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
 }
 
 #[test]
@@ -231,7 +231,7 @@ fn joining() -> LeaderState {
     leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
     assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
-    assert_eq!(leader.tick(at(50), LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
+    assert_eq!(leader.tick(at(50), |_| LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
     leader.advance_log_end(Offset(15), Offset(15));
     let plan = leader.next_request(NodeId(2)).expect("batches are pending");
     leader.record_sent(NodeId(2), &plan, Offset(15));
@@ -247,7 +247,7 @@ fn a_follower_that_dies_while_joining_stops_blocking_the_high_watermark() {
     leader.finish_proposal(true);
     leader.reprobe((NodeId(3), CoreId(0)));
     for n in 1..30 {
-        if leader.tick(at(50 + n * 50), LAG_MAX, |_| false).is_some() {
+        if leader.tick(at(50 + n * 50), |_| LAG_MAX, |_| false).is_some() {
             leader.finish_proposal(true);
         }
     }
@@ -260,12 +260,15 @@ fn the_high_watermark_waits_for_a_joining_follower_while_the_isr_proposal_is_in_
     leader.finish_proposal(false);
     leader.reprobe((NodeId(3), CoreId(0)));
     for n in 1..20 {
-        assert!(leader.tick(at(1_000 * n), Duration::MAX, |_| false).is_some(), "the proposal is repeated");
+        assert!(
+            leader.tick(at(1_000 * n), |_| Duration::MAX, |_| false).is_some(),
+            "the proposal is repeated"
+        );
         assert_eq!(leader.advance_high_watermark(), None);
         leader.finish_proposal(false);
     }
     leader.finish_proposal(true);
-    leader.tick(at(20_000), Duration::MAX, |_| false);
+    leader.tick(at(20_000), |_| Duration::MAX, |_| false);
     assert_eq!(leader.advance_high_watermark(), Some(Offset(15)));
 }
 
@@ -274,18 +277,18 @@ fn a_slow_follower_leaves_the_isr_if_two_replicas_remain() {
     let slow = |node| move |other| other == NodeId(node);
     let mut leader = new_leader();
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
-    assert_eq!(leader.tick(at(50), LAG_MAX, slow(3)), Some(vec![LEADER, NodeId(2)]));
+    assert_eq!(leader.tick(at(50), |_| LAG_MAX, slow(3)), Some(vec![LEADER, NodeId(2)]));
     leader.set_isr(&[LEADER, NodeId(2)], 1, at(60));
     leader.finish_proposal(true);
-    assert_eq!(leader.tick(at(100), LAG_MAX, slow(3)), None, "a slow follower does not join");
+    assert_eq!(leader.tick(at(100), |_| LAG_MAX, slow(3)), None, "a slow follower does not join");
     assert_eq!(
-        leader.tick(at(150), LAG_MAX, slow(2)),
+        leader.tick(at(150), |_| LAG_MAX, slow(2)),
         Some(vec![LEADER, NodeId(3)]),
         "broker 3 replaces slow broker 2"
     );
     leader.set_isr(&[LEADER, NodeId(3)], 1, at(160));
     leader.finish_proposal(true);
-    assert_eq!(leader.tick(at(200), LAG_MAX, |_| true), None, "the ISR keeps two replicas");
+    assert_eq!(leader.tick(at(200), |_| LAG_MAX, |_| true), None, "the ISR keeps two replicas");
 }
 
 #[test]
@@ -304,7 +307,7 @@ fn refusals_back_off_exponentially_until_a_request_succeeds() {
             at(now),
         );
         let retry_at = (now..).find(|ms| {
-            leader.tick(at(*ms), LAG_MAX, |_| false);
+            leader.tick(at(*ms), |_| LAG_MAX, |_| false);
             leader.next_request(NodeId(2)).is_some()
         });
         waits.push(retry_at.expect("the backoff ends") - now);
@@ -321,7 +324,7 @@ fn refusals_back_off_exponentially_until_a_request_succeeds() {
         Offset(2),
         at(now),
     );
-    leader.tick(at(now + 10), LAG_MAX, |_| false);
+    leader.tick(at(now + 10), |_| LAG_MAX, |_| false);
     assert!(leader.next_request(NodeId(2)).is_some(), "success resets the backoff");
 }
 
@@ -331,10 +334,10 @@ fn a_rejected_proposal_abandons_the_join_and_backs_off() {
     leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
     let all = Some(vec![LEADER, NodeId(2), NodeId(3)]);
-    assert_eq!(leader.tick(at(50), LAG_MAX, |_| false), all);
+    assert_eq!(leader.tick(at(50), |_| LAG_MAX, |_| false), all);
     leader.reject_proposal(at(60));
     assert!(!leader.waits_for(NodeId(3)));
-    let retry_at = (61..).find(|ms| leader.tick(at(*ms), LAG_MAX, |_| false).is_some());
+    let retry_at = (61..).find(|ms| leader.tick(at(*ms), |_| LAG_MAX, |_| false).is_some());
     assert_eq!(retry_at, Some(560));
 }
 
@@ -355,7 +358,7 @@ fn a_high_latency_follower_joins_under_continuous_writes() {
             at(50 * *n as u64),
         );
         leader
-            .tick(at(50 * *n as u64), LAG_MAX, |_| false)
+            .tick(at(50 * *n as u64), |_| LAG_MAX, |_| false)
             .is_some_and(|proposed| proposed.contains(&NodeId(3)))
     });
     assert!(joined.is_some());
@@ -368,7 +371,7 @@ fn time_while_the_partition_is_idle_does_not_count_as_follower_lag() {
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
     assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
     assert!(!leader.try_quiesce(), "the high watermark is not announced yet");
-    [50, 100].into_iter().for_each(|ms| assert_eq!(leader.tick(at(ms), LAG_MAX, |_| false), None));
+    [50, 100].into_iter().for_each(|ms| assert_eq!(leader.tick(at(ms), |_| LAG_MAX, |_| false), None));
     for node in [2, 3].map(NodeId) {
         assert!(!leader.try_quiesce());
         let plan = leader.next_request(node).expect("an announcement is due");
@@ -379,9 +382,9 @@ fn time_while_the_partition_is_idle_does_not_count_as_follower_lag() {
     assert!(leader.wake(|| at(HOUR)), "the partition was quiesced");
     leader.advance_log_end(Offset(20), Offset(20));
     assert!(!leader.wake(|| at(HOUR)) && !leader.try_quiesce(), "there are records to send");
-    assert_eq!(leader.tick(at(HOUR + 50), LAG_MAX, |_| false), None, "quiesced time is not lag");
+    assert_eq!(leader.tick(at(HOUR + 50), |_| LAG_MAX, |_| false), None, "quiesced time is not lag");
     assert_eq!(
-        leader.tick(at(HOUR + 6_000), LAG_MAX, |_| false),
+        leader.tick(at(HOUR + 6_000), |_| LAG_MAX, |_| false),
         Some(vec![LEADER]),
         "both followers have stalled"
     );
@@ -415,7 +418,7 @@ fn a_follower_of_a_tiered_partition_joins_the_isr_while_the_local_start_moves() 
         let has_joined = (2..10).any(|start| {
             leader.set_log_start(Offset(start));
             let ms = 50 * start.unsigned_abs();
-            let proposal = leader.tick(at(ms), LAG_MAX, |_| false);
+            let proposal = leader.tick(at(ms), |_| LAG_MAX, |_| false);
             if leader.next_request(NodeId(3)).is_some() {
                 probe(&mut leader, 3, 10, ms);
             }
@@ -449,7 +452,7 @@ fn first_proposal_with_delays(isr: &[NodeId], delays: [i64; 2]) -> Option<Vec<No
         leader.advance_high_watermark();
 
         // A follower that is marked as slow does not join before the lag has built up.
-        leader.tick(at(ms), LAG_MAX, |node| n < 100 && !isr.contains(&node))
+        leader.tick(at(ms), |_| LAG_MAX, |node| n < 100 && !isr.contains(&node))
     })
 }
 

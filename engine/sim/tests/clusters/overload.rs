@@ -130,6 +130,26 @@ fn acks_1_overload_leaves_the_isrs_of_other_topics_whole() {
 }
 
 #[test]
+fn acks_1_overload_of_many_streams_leaves_the_isrs_of_other_topics_whole() {
+    const NARROW: Limit = Limit::Link(700_000);
+    for (cores, partitions) in [(2, 3), (3, 6), (4, 3), (4, 9)] {
+        script(3, BROKERS, cores, &mut |cluster| {
+            let acks_all = LoadShape { request_bytes: 8 << 10, spans_partitions: true, ..times(4, NARROW) };
+            let acks_one = LoadShape { topic: "acks-1", acks: 1, ..acks_all };
+            cluster.create(acks_all.topic, partitions)?;
+            cluster.create(acks_one.topic, 2 * PARTITIONS)?;
+            cluster.limit_all(NARROW);
+            cluster.produce(acks_all);
+            cluster.produce(acks_one);
+
+            cluster.begin_checks();
+            cluster.pass(12 * SECOND)?;
+            cluster.end_checks()
+        });
+    }
+}
+
+#[test]
 fn light_producer_on_an_uncongested_path_is_not_held() {
     run(|cluster| {
         cluster.create_on(HEAVY.topic, vec![vec![0, 1]; 2])?;

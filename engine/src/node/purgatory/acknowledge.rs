@@ -94,6 +94,11 @@ impl<R: Runtime> Purgatory<R> {
         }
     }
 
+    /// Whether a produce request waits for this partition's high watermark.
+    pub(in crate::node) fn has_delayed_produces(&self, key: PartitionKey) -> bool {
+        self.watchers.borrow().has_produces(key)
+    }
+
     /// Times out the delayed produce requests whose `timeout_ms` has elapsed.
     pub(in crate::node) fn expire_produces(&self) {
         if self.watchers.borrow_mut().expire(self.context.monotonic()) {

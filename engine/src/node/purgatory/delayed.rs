@@ -260,6 +260,10 @@ impl<P> WatchLists<P> {
         !waiting.is_empty()
     }
 
+    pub(super) fn has_produces(&self, key: PartitionKey) -> bool {
+        self.partitions.get(&key).is_some_and(|watchers| !watchers.produces.is_empty())
+    }
+
     /// Times out the produces whose deadline has passed. Returns whether there were any.
     pub(crate) fn expire(&mut self, now: Instant) -> bool {
         if now < self.earliest_deadline {

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{Instant, NodeId};
+use base::{Instant, NodeId, PartitionKey};
 use cluster::replica::LeaderState;
 use metadata::config::LivenessSettings;
 use smallvec::SmallVec;
 
 use super::state::ReplicaManager;
+use super::stream_state::StreamKind;
+use crate::node::peers::queues::PeerCore;
 
 /// Kafka's default `replica.lag.time.max.ms`.
 const BUSY_LAG_MAX: Duration = Duration::from_secs(30);
@@ -41,9 +43,29 @@ impl<R: Runtime> ReplicaManager<R> {
         own.durable.since(own.sealed).max(self.admission.verdict(node).commit_time)
     }
 
-    /// How long the followers of a partition may lag. The default limit is extended while their disks are busy but not
+    /// How long each follower of a partition may lag. The default limit is extended while disks or links are busy but not
     /// slow, because removing a follower would only pass the overload to the next one.
-    pub(super) fn lag_max(&self, leader: &LeaderState, now: Instant) -> Duration {
+    pub(super) fn lag_max(
+        &self,
+        key: PartitionKey,
+        leader: &LeaderState,
+        now: Instant,
+    ) -> impl Fn(NodeId) -> Duration + use<R> {
+        let lag_max = self.lag_max_for_disks(leader, now);
+
+        // Without `acks=all`, nothing limits the partition's backlog, so its followers would not catch up anyway.
+        let is_extended = |peer: &PeerCore| {
+            !self.context.node.settings.liveness.is_replica_lag_set
+                && self.purgatory.has_delayed_produces(key)
+                && self.shares_busy_link(leader, *peer, now)
+        };
+        let extended: SmallVec<[NodeId; 2]> =
+            leader.overdue_followers(now, lag_max).filter(is_extended).map(|(node, _)| node).collect();
+
+        move |node| if extended.contains(&node) { BUSY_LAG_MAX } else { lag_max }
+    }
+
+    fn lag_max_for_disks(&self, leader: &LeaderState, now: Instant) -> Duration {
         let liveness = self.context.node.settings.liveness;
         let Some((last, _)) =
             leader.follower_ends().filter(|(node, _)| leader.is_in_sync(*node)).min_by_key(|(_, end)| *end)
@@ -52,6 +74,17 @@ impl<R: Runtime> ReplicaManager<R> {
         };
 
         follower_lag_max(liveness, self.admission.verdict(last).commit_time, || self.is_slow(last, now))
+    }
+
+    /// Whether a healthy follower lags because other streams and topics leave this partition a small share of the link.
+    fn shares_busy_link(&self, leader: &LeaderState, peer: PeerCore, now: Instant) -> bool {
+        let (streams, lag_max) = (self.streams.borrow(), self.context.node.settings.liveness.replica_lag_max);
+        let Some(stream) = streams.get(&(peer, StreamKind::of(leader))) else { return false };
+
+        let verdict = self.admission.verdict(peer.0);
+        stream.is_congested_but_responding(now, lag_max)
+            && !self.is_slow(peer.0, now)
+            && leader.follower_ends().all(|(other, _)| verdict.keeps_up_with(&self.admission.verdict(other)))
     }
 
     /// Returns a `saturated` follower for which a partition waits, if another of its in-sync followers has been mostly

@@ -126,7 +126,7 @@ impl<R: Runtime> ReplicaManager<R> {
 
         let far_slower = self.far_slower_follower(leader, saturated);
         let is_slow = |node| far_slower == Some(node) || self.is_slow(node, now);
-        let proposal = leader.tick(now, self.lag_max(leader, now), is_slow);
+        let proposal = leader.tick(now, self.lag_max(key, leader, now), is_slow);
         leader.announce_high_watermark(|peer, offset| {
             self.replication_stream(peer, kind).announce(key, epoch, offset)
         });

@@ -108,6 +108,14 @@ impl ReplicationStream {
         self.has_queued(Traffic::InSync) || self.has_queued(Traffic::CatchUp)
     }
 
+    /// Whether in-sync batches are queueing, although the follower has responded within `time`.
+    pub(super) fn is_congested_but_responding(&self, now: Instant, time: Duration) -> bool {
+        let window = self.window.borrow();
+        let is_busy = window.in_flight() > 0 || self.building.get().is_some();
+        (self.has_queued(Traffic::InSync) || is_busy && window.is_congested())
+            && now.since(self.last_progress.get()) < time
+    }
+
     /// Returns the kind of the next request, or `None` if nothing can be sent now. The kinds never share a request,
     /// because the follower responds to a request as a whole.
     pub(super) fn next_traffic(&self, preferred: Traffic) -> Option<Traffic> {
