@@ -67,7 +67,7 @@ pub struct VersusArgs {
     /// Warm-up at the start of each run [default: that of --workload, otherwise until the results are stable]
     #[arg(long, value_name = "TIME")]
     pub warmup: Option<DurationArg>,
-    /// Warm-up of each system after each start [default: 2m to 4m for Kafka; one run of up to 30s for Ringlog]
+    /// Warm-up of each system after each start [default: 2m to 6m for Kafka; one run of up to 30s for Ringlog]
     #[arg(long, value_name = "TIME")]
     pub broker_warmup: Option<DurationArg>,
     /// Setting for Ringlog's brokers; may be repeated

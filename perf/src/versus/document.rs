@@ -145,7 +145,7 @@ pub struct BrokerDocument {
     pub warm_runs_mb_per_s: Vec<f64>,
     /// Total duration of the warm-up runs.
     pub warm_s: f64,
-    /// Whether the last two warm-up runs agreed.
+    /// Whether the throughput of the warm-up runs had stopped rising.
     pub warm_agreed: bool,
 }
 

@@ -256,10 +256,10 @@ impl<'a> Harness<'a> {
             let mb_per_s = report["throughput"]["mb_per_s"].as_f64().unwrap_or(0.0);
             let rate = units::significant(mb_per_s);
             eprintln!("warm    {}: {rate} MB/s", document.title);
-            let agrees =
-                |before: &f64| (before - mb_per_s).abs() <= plan.suite.rule.tolerance * before.max(mb_per_s);
-            document.warm_agreed = document.warm_runs_mb_per_s.last().is_some_and(agrees);
+
             document.warm_runs_mb_per_s.push(mb_per_s);
+            document.warm_agreed =
+                warm_up::has_stopped_rising(&document.warm_runs_mb_per_s, plan.suite.rule.tolerance);
             Ok(document.warm_agreed)
         })?;
         document.warm_s = spent.as_secs_f64();

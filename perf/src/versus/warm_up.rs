@@ -26,6 +26,17 @@ const SATURATING_WORKLOAD: &str = "durable-16p";
 const BYTES_MAX: u64 = 8 << 30;
 const PRELOAD_BYTES_MAX: u64 = 64 << 20;
 
+/// The number of steps whose throughput is averaged, because single steps of a warm JVM can differ by a quarter.
+const WINDOW_STEPS: usize = 3;
+
+/// Returns whether the last window of steps was at most `tolerance` faster than the window before it. Fewer steps
+/// prove nothing, because a cold JVM's throughput also pauses. A warm-up of two minutes has enough.
+pub(super) fn has_stopped_rising(mb_per_s: &[f64], tolerance: f64) -> bool {
+    let mut sums = mb_per_s.rchunks_exact(WINDOW_STEPS).map(|window| window.iter().sum::<f64>());
+    let (Some(last), Some(before)) = (sums.next(), sums.next()) else { return false };
+    last > 0.0 && last <= (1.0 + tolerance) * before
+}
+
 /// Returns shortened copies of the distinct `loads`, as many as fit into `time`.
 pub(super) fn rehearsals(loads: &[&BrokerLoad], time: Duration) -> Vec<BrokerLoad> {
     let mut seen = BTreeSet::new();
@@ -89,6 +100,18 @@ fn lasting(mut load: BrokerLoad, duration: Duration) -> BrokerLoad {
 mod tests {
     use super::*;
     use crate::bench::Bench;
+
+    #[test]
+    fn a_broker_is_warm_when_its_mean_throughput_stops_rising() {
+        let steps_needed = |steps: &[f64]| (0..=steps.len()).find(|&n| has_stopped_rising(&steps[..n], 0.05));
+
+        // Two starts of Kafka on one CPU: a noisy plateau, and a rise whose last two steps agree.
+        assert_eq!(steps_needed(&[4.49, 6.59, 9.33, 9.46, 12.9, 17.7, 19.4, 14.0, 17.9, 20.5]), Some(10));
+        assert_eq!(steps_needed(&[4.95, 5.73, 4.71, 8.09, 11.6, 16.2, 14.4, 16.2, 18.4, 18.9]), None);
+
+        assert_eq!(steps_needed(&[100.0; 8]), Some(6));
+        assert_eq!(steps_needed(&[0.0; 8]), None);
+    }
 
     #[test]
     fn each_load_is_rehearsed_once_unless_it_measures_first_use() {
