@@ -14,6 +14,7 @@ KEY = """\
 Figures are medians, with the range of the runs. The bold factor is Ringlog's advantage, as the median over the pairs of runs,
 so a factor below 1 favors Kafka. A latency has no factor if either broker was saturated,
 missed the planned rate or had lagging replicas or consumers. Pairs with an invalid run or a cold JVM are left out of every factor.
+Rows with several brokers have no factor, because their JVMs share one CPU.
 Ringlog and durable Kafka (`flush.messages=1`) flush before they acknowledge. Kafka's default and a relaxed topic do not.
 """
 
@@ -27,7 +28,7 @@ def _unit(result: Result) -> tuple[str, float]:
     return ("ms", 1e-3) if result["unit"] == "µs" else (result["unit"], 1)
 
 
-def _cell(result: Result, side: str, *more_marks: str) -> str:
+def _cell(result: Result, side: str, *more_marks: str, with_factor: bool = False) -> str:
     runs, (_, scale), factor = result[f"{side}_runs"], _unit(result), result["times_better"]
     marks = ", ".join([*runs["marks"], *more_marks])
     if result[side] is None:
@@ -35,9 +36,20 @@ def _cell(result: Result, side: str, *more_marks: str) -> str:
     text = _number(result[side] * scale)
     if runs["range"]:
         text += f" ({'–'.join(_number(value * scale) for value in runs['range'])})"
-    if side == "theirs" and factor["pairs"] and not result["no_factor"]:
+    if with_factor and factor["pairs"] and not result["no_factor"]:
         text += f" **{factor['median_ratio']:,.{2 if factor['median_ratio'] < 2 else 1}f}×**"
     return f"{text} *{marks}*" if marks else text
+
+
+def warm_up(rows: list[Row]) -> str:
+    """Describes Kafka's warm-up. Each comparison records only that of its last start."""
+    starts = [start for row in rows if (start := row.get("their_last_start"))]
+    if not starts:
+        return "warm-up not recorded"
+
+    seconds = " or ".join(map(str, sorted({round(start["warm_s"]) for start in starts})))
+    end = "until its throughput stopped rising" if all(start["warm_agreed"] for start in starts) else "but not yet stable"
+    return f"warmed up {end} ({seconds}s at its last start)"
 
 
 def markdown(heading: list[str], rows: list[Row], uncapped: set[str]) -> str:
@@ -46,9 +58,11 @@ def markdown(heading: list[str], rows: list[Row], uncapped: set[str]) -> str:
     cells: dict[tuple[str, str, str], list[str]] = {}
     for row in rows:
         marks = [UNCAPPED] if row["name"] in uncapped else []
+        # Several JVMs on one CPU say nothing about a real cluster.
+        is_single = row["ours"]["nodes"] == 1
         for result in row["results"]:
             start = (row["title"].removesuffix(" (Kafka unflushed)"), f"{result['label']}, {_unit(result)[0]}", _cell(result, "ours"))
-            cells.setdefault(start, ["–", "–"])[0 if row["theirs"]["flushed"] else 1] = _cell(result, "theirs", *marks)
+            cells.setdefault(start, ["–", "–"])[0 if row["theirs"]["flushed"] else 1] = _cell(result, "theirs", *marks, with_factor=is_single)
     lines, previous = [], None
     for (title, figure, ours), theirs in cells.items():
         lines.append(loads.table_row("" if title == previous else title, figure, ours, *theirs))
