@@ -88,6 +88,7 @@ pub fn with_unit(value: f64, unit: &str) -> String {
         "µs" | "us" => latency((value * 1e3).round() as u64),
         "ms" => latency((value * 1e6).round() as u64),
         "bytes" => bytes(value.round() as u64),
+        "of 1" => percent(value),
         _ if value.abs() >= 1e4 => format!("{} {unit}", grouped(value.round() as u64)),
         _ => format!("{} {unit}", significant(value)),
     }

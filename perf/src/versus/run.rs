@@ -18,7 +18,6 @@ use super::schedule::{self, ScheduledRun};
 use super::suite::Kind;
 use super::{flags, table};
 use crate::bench::{Bench, BrokerSettingChecks, builtin, experiment, generator_ceiling};
-use crate::compare::runs::{RunSet, side_of};
 use crate::exit;
 use crate::report::{calendar, folder, machine, units};
 use crate::ssh::shell::quoted;
@@ -44,7 +43,6 @@ pub fn run(args: &VersusArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> 
     let measured = if runs.is_empty() { Ok(()) } else { measure(&plan, &mut results, &out, &stop) };
     let measured = measured.and_then(|()| results.save(false));
     if out.join("versus.json").exists() {
-        print_limits(&results.report, &out);
         println!("report  {}", out.join("index.html").display());
         println!("table   {}", out.join("table.md").display());
     }
@@ -119,17 +117,6 @@ fn measure<'a>(
     experiment::run_all(results, run_next, |results, is_running| {
         if remaining(plan, results).len() < planned { results.save(is_running) } else { Ok(()) }
     })
-}
-
-fn print_limits(report: &VersusReport, out: &Path) {
-    for (row, side) in report.rows.iter().flat_map(|row| [(row, Side::Ours), (row, Side::Theirs)]) {
-        let slots = row.slots.iter().filter(|slot| slot.side == side && slot.verdict != FAILED);
-        let folders: Vec<_> = slots.map(|slot| out.join(&slot.folder)).collect();
-        // The user may have deleted the runs of an earlier invocation.
-        if let Ok(set) = side_of(out, &folders) {
-            experiment::print_limit(&RunSet { label: Some(format!("{}, {}", row.name, side.word())), ..set });
-        }
-    }
 }
 
 fn print_finished_rows(run: &ScheduledRun<'_>, next: &[ScheduledRun<'_>], results: &ComparisonResults<'_>) {

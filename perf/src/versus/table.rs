@@ -233,6 +233,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_terminal_shows_a_fraction_as_a_percentage() {
+        let mut row = crate::versus::sample::document().rows.remove(0);
+        (row.results[0].unit, row.results[0].ours) = ("of 1".to_string(), Some(0.987));
+        assert!(results(&row).contains("98.7 %"));
+    }
+
+    #[test]
     fn a_long_latency_is_shown_in_seconds() {
         let mut document = crate::versus::sample::document();
         let result = &mut document.rows[0].results[0];

@@ -74,6 +74,14 @@ fn swept_rows_are_plotted_against_their_value() {
 }
 
 #[test]
+fn chart_of_several_loads_includes_the_rows_without_a_factor() {
+    let (_dir, _, page) = drawn(|document| document.rows[2].ours.workload = "another".to_string());
+    let chart = page.split("</svg>").next().expect("a chart");
+    assert!(chart.contains(">durable-tail</text>") && chart.contains(">price</text>"));
+    assert_eq!(chart.matches(">no factor</text>").count(), 2);
+}
+
+#[test]
 fn page_values_match_versus_json() {
     let (_dir, document, page) = drawn(|_| {});
     let mut keys = Vec::new();

@@ -38,8 +38,8 @@ pub(super) struct Ratio {
     pub(super) primary: bool,
 }
 
-/// Draws the forest plot. Returns an empty string if there are no rows.
-pub(super) fn forest(rows: &[Ratio], says: RatioKind) -> String {
+/// Draws `rows`, followed by the names in `without_factor`. Returns an empty string if `rows` is empty.
+pub(super) fn forest(rows: &[Ratio], without_factor: &[&str], says: RatioKind) -> String {
     let name = says.head();
     if rows.is_empty() {
         return String::new();
@@ -57,7 +57,7 @@ pub(super) fn forest(rows: &[Ratio], says: RatioKind) -> String {
     let (low, high) = (reach(f64::min).min(-noise) * 1.08, reach(f64::max).max(noise) * 1.08);
     let range = (low.exp(), high.exp());
     let across = Scale::logarithmic(range, (LEFT, RIGHT));
-    let bottom = TOP + ROW * rows.len() as f64;
+    let bottom = TOP + ROW * (rows.len() + without_factor.len()) as f64;
 
     let mut out = String::new();
     frame::open(&mut out, bottom + 38.0, name);
@@ -71,6 +71,16 @@ pub(super) fn forest(rows: &[Ratio], says: RatioKind) -> String {
         write!(out, r#"<text class="axis" x="{}" y="{}">{}</text>"#, LEFT, place(TOP - 12.0), escaped(name));
     for (index, row) in rows.iter().enumerate() {
         draw(&mut out, row, says, across, TOP + ROW * (index as f64 + 0.5));
+    }
+    for (index, label) in without_factor.iter().enumerate() {
+        let y = place(TOP + ROW * ((rows.len() + index) as f64 + 0.5));
+        let _ = write!(
+            out,
+            r#"<text class="label end" x="{}" y="{y}" dy=".34em">{}</text><text class="tick" x="{}" y="{y}" dy=".34em">no factor</text>"#,
+            LEFT - 14.0,
+            escaped(label),
+            RIGHT + 18.0
+        );
     }
     frame::close(&mut out);
     out
@@ -196,8 +206,8 @@ mod tests {
 
     #[test]
     fn row_with_too_few_pairs_is_hollow_and_has_no_interval() {
-        assert_eq!(forest(&[], RatioKind::Change), "");
-        let drawn = forest(&[row(1.1, 4), row(1.2, 5)], RatioKind::Change);
+        assert_eq!(forest(&[], &[], RatioKind::Change), "");
+        let drawn = forest(&[row(1.1, 4), row(1.2, 5)], &[], RatioKind::Change);
         assert_eq!(drawn.matches("class=\"hollow").count(), 1);
         assert_eq!(drawn.matches("class=\"line good\"").count(), 1);
         assert_eq!(drawn.matches("class=\"pair ").count(), 9);

@@ -49,7 +49,7 @@ fn class(finding: Finding) -> &'static str {
     }
 }
 
-/// Draws the rows that have a ratio. Returns an empty string if there are none.
+/// Draws the chart of ratios. Returns an empty string if no row has one.
 pub(super) fn drawing(lines: &[Line], says: RatioKind) -> String {
     let drawn = |line: &Line| {
         let row =
@@ -63,7 +63,12 @@ pub(super) fn drawing(lines: &[Line], says: RatioKind) -> String {
             primary: row.primary,
         })
     };
-    let svg = forest(&lines.iter().filter_map(drawn).collect::<Vec<_>>(), says);
+
+    // Between brokers, each row is a scenario, and omitting one could hide a loss.
+    let undrawn = lines.iter().filter(|line| says == RatioKind::TimesBetter && drawn(line).is_none());
+    let without_factor: Vec<&str> = undrawn.map(|line| line.name.as_str()).collect();
+
+    let svg = forest(&lines.iter().filter_map(drawn).collect::<Vec<_>>(), &without_factor, says);
     if svg.is_empty() { svg } else { format!("<figure class=\"broad\">{svg}</figure>\n") }
 }
 
