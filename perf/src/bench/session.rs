@@ -205,9 +205,9 @@ impl BenchSession {
         knobs.warmup = knobs.warmup.or(self.file.warmup).or(Some(DurationArg(warm_up)));
     }
 
-    /// Returns the rate plan of the flags or the workload.
+    /// Returns the rate plan of the workload.
     pub(super) fn rate_plan(&self) -> Option<&RatePlan> {
-        self.args.knobs.rate_plan.as_ref().or(self.file.rate_plan.as_ref())
+        self.file.rate_plan.as_ref()
     }
 
     /// Starts local or temporary brokers, if any. `settled` is the largest load of the session.

@@ -194,6 +194,29 @@ fn a_sweep_interleaves_its_values_and_counts_only_its_own_runs() {
 }
 
 #[test]
+fn curve_and_search_apply_or_refuse_rate_flags() {
+    let place = directory();
+    let run = |line: &str, flag: &str| {
+        let line = format!(
+            "bench {line} --null --warmup 0s --duration 300ms --record-size 100 --repeats 1 --out out"
+        );
+        ringlog(&place, &line.split(' ').chain([flag]).collect::<Vec<_>>())
+    };
+
+    for (line, flag, count, last) in [
+        ("curve --rates 500", "--rate=500", 1, 500.0),
+        ("curve --rates 500", "--mb-rate=0.25", 2, 2_500.0),
+        ("search --steps 1", "--rate=700", 2, 700.0),
+    ] {
+        let output = run(line, flag);
+        let curve = json(&place.path().join("out/curve.json"));
+        assert_eq!(curve["points"].as_array().map(Vec::len), Some(count), "{output:?}");
+        assert_eq!(curve["points"][count - 1]["records_per_s"], last, "{line} {flag}");
+        assert_eq!(run(line, "--rate-plan=9 for 1s").status.code(), Some(2), "{line}");
+    }
+}
+
+#[test]
 fn each_variant_gets_its_own_cores() {
     for line in ["--vary cores=1,2", "server.cores=0 broker-cores=0,1"] {
         let place = directory();

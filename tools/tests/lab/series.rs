@@ -84,8 +84,18 @@ fn search_and_curve_write_one_document_and_a_directory_per_rate() {
     assert!((1..=3).contains(&points.len()) && curve["kind"] == "search");
     assert!(curve["max_records_per_s"].as_f64().is_some_and(|n| n > 1_000.0), "{curve}");
     assert!(curve["found"]["sentence"].as_str().is_some_and(|text| !text.is_empty()), "{curve}");
-    let (output, curve, points) =
-        run(&["curve", "--rates", "1000,2000", "--repeats", "2", "--rate-plan", "9 for 1s"]);
+
+    let workload = dir.path().join("plan.toml");
+    std::fs::write(&workload, "rate-plan = '9 for 1s'").expect("a workload");
+    let (output, curve, points) = run(&[
+        "curve",
+        "--rates",
+        "1000,2000",
+        "--repeats",
+        "2",
+        "--workload",
+        workload.to_str().expect("UTF-8"),
+    ]);
     assert_eq!(output.status.code(), Some(0));
     assert_eq!((points.len(), &points[1]["records_per_s"]), (2, &2000.0.into()));
     assert_eq!(curve["ignored_rate_plan"], "9 for 1s");

@@ -32,7 +32,7 @@ const OMB_LIMIT: PercentileSpec = P99;
 /// Arguments of `ringlog bench search`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct SearchArgs {
-    /// The benchmark options that define the load. The rate options are ignored.
+    /// The benchmark options that define the load. A rate flag adds one point.
     #[command(flatten)]
     pub bench: BenchArgs,
     /// Upper limit on a metric, such as end_to_end_p99=50ms; a percentile alone is the produce response time
@@ -53,7 +53,7 @@ pub struct SearchArgs {
 /// Arguments of `ringlog bench curve`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct CurveArgs {
-    /// The benchmark options that define the load. The rate options are ignored.
+    /// The benchmark options that define the load. A rate flag adds one point.
     #[command(flatten)]
     pub bench: BenchArgs,
     /// Rates to try, in records per second
@@ -86,9 +86,10 @@ pub struct CurveArgs {
 /// # Errors
 /// If a run cannot start or a report cannot be written.
 pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
-    if args.tolerance.0 <= 0.0 || !(1..=POINTS_MAX).contains(&args.steps) {
+    let most = points_max(&args.bench);
+    if args.tolerance.0 <= 0.0 || !(1..=most).contains(&args.steps) {
         bail!(exit::UsageError::new(format!(
-            "--tolerance must be above 0 % and --steps between 1 and {POINTS_MAX}"
+            "--tolerance must be above 0 % and --steps between 1 and {most}"
         )));
     }
     let mut bench = args.bench.clone();
@@ -124,8 +125,9 @@ pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
 /// If a run cannot start or a report cannot be written.
 pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
     let asked = if args.rates.is_empty() { args.shares.len() } else { args.rates.len() };
-    if !(1..=POINTS_MAX).contains(&asked) {
-        bail!(exit::UsageError::new(format!("a curve needs between 1 and {POINTS_MAX} rates")));
+    let most = points_max(&args.bench);
+    if !(1..=most).contains(&asked) {
+        bail!(exit::UsageError::new(format!("a curve needs between 1 and {most} rates")));
     }
     let largest = args.rates.iter().copied().reduce(f64::max).map_or(Rate::OfMax(1.0), Rate::Records);
     let mut sweep = Sweep::open(&args.bench, CurveKind::Curve, None, largest)?;
@@ -136,6 +138,11 @@ pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
         sweep.walk(args.rates.iter().copied().map(Rate::Records), trials, None)
     };
     sweep.close(result)
+}
+
+/// The maximum number of rates, apart from the one that a rate flag adds.
+fn points_max(args: &BenchArgs) -> usize {
+    POINTS_MAX - usize::from(args.knobs.is_paced())
 }
 
 /// The number of trials of each deciding rate. A single rate is a spot check and cannot locate the capacity.

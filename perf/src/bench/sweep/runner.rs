@@ -14,6 +14,7 @@ use crate::bench::experiment::{self, Experiment};
 use crate::bench::limit::LatencyLimit;
 use crate::bench::load_options::LoadOptions;
 use crate::bench::quantity::{DurationArg, Fraction};
+use crate::bench::session::BenchSession;
 use crate::bench::{BenchArgs, describe};
 use crate::exit;
 use crate::report::curve::{self, CurveDocument, CurveKind, CurveLimit, CurvePoint, LimitingFactor};
@@ -46,6 +47,8 @@ pub(super) struct Sweep {
     limit: Option<CurveLimit>,
     /// The records per second that the consumers of a share group can process.
     queue_capacity: Option<f64>,
+    /// The rate of `--rate`, `--mb-rate` or `--rate-of-max`.
+    flag_rate: Option<Rate>,
     /// The results so far. `None` until the first run has finished.
     document: Option<CurveDocument>,
     max_records_per_s: Option<f64>,
@@ -65,6 +68,15 @@ impl Sweep {
         let session = &mut experiment.variants[0].session;
         let mut knobs = args.knobs.clone();
         session.default_times(&mut knobs, POINT_WINDOW, POINT_WARM_UP);
+
+        let flag_rate = flag_rate(session, &knobs)?;
+        let largest = match (largest, flag_rate) {
+            (_, None) => largest,
+            (Rate::Records(listed), Some(Rate::Records(flag))) if flag > 0.0 => {
+                Rate::Records(listed.max(flag))
+            }
+            _ => Rate::OfMax(1.0),
+        };
         let distributed = !args.ssh.hosts.is_empty();
         let largest = if distributed && matches!(largest, Rate::OfMax(_)) { CLOSED_LOOP } else { largest };
         let largest = session.settle(&at(&knobs, largest), None)?;
@@ -82,7 +94,7 @@ impl Sweep {
         session.header(&largest);
         if let Some(plan) = session.rate_plan() {
             terminal::note(&format!(
-                "note    --rate-plan \"{plan}\" is ignored, because search and curve test constant rates; \
+                "note    the workload's rate plan \"{plan}\" is replaced, because search and curve test constant rates; \
                  run the plan with plain `ringlog bench`"
             ));
         }
@@ -96,6 +108,7 @@ impl Sweep {
             distributed,
             kind,
             limit: limit.map(LatencyLimit::facts),
+            flag_rate,
             document: None,
             max_records_per_s: None,
             interrupted: false,
@@ -119,6 +132,7 @@ impl Sweep {
         trials: usize,
         search: Option<(usize, f64)>,
     ) -> anyhow::Result<()> {
+        let mut extra_rate = self.extra_rate()?;
         let run_next = |this: &mut Self| {
             if let Some(rate) = rates.next() {
                 return this.run(rate, None);
@@ -129,6 +143,13 @@ impl Sweep {
                 let max = this.maximum()?;
                 new_rate = bisection::next_rate(this.points(), max, tolerance);
             }
+            // The extra rate comes last, because one with too few samples would end a search.
+            let is_new =
+                |rate: &f64| this.points().iter().all(|point| (point.records_per_s - rate).abs() > 1e-6);
+            if let Some(rate) = extra_rate.take_if(|_| new_rate.is_none()).filter(is_new) {
+                return this.run(Rate::Records(rate), None);
+            }
+
             match bisection::next_trial(this.points(), new_rate, trials) {
                 Some(Trial::New(rate)) => this.run(Rate::Records(rate), None),
                 Some(Trial::Repeat(at)) => this.run(Rate::Records(this.points()[at].records_per_s), Some(at)),
@@ -143,6 +164,16 @@ impl Sweep {
             save(out, document)?;
             experiment::write_page(out, std::fs::read_to_string(out.join("index.html"))?, is_running)
         })
+    }
+
+    /// The records per second of the point that a rate flag adds. A closed loop measures the maximum instead.
+    fn extra_rate(&mut self) -> anyhow::Result<Option<f64>> {
+        match self.flag_rate {
+            None => Ok(None),
+            Some(Rate::Records(rate)) if rate > 0.0 => Ok(Some(rate)),
+            Some(Rate::OfMax(share)) if share > 0.0 => Ok(Some(share * self.maximum()?)),
+            Some(_) => self.maximum().map(|_| None),
+        }
     }
 
     fn points(&self) -> &[CurvePoint] {
@@ -242,6 +273,23 @@ impl Sweep {
         }
         Ok(document.exit_code())
     }
+}
+
+/// Returns the rate that the flags in `knobs` request. A workload's rate does not count, because the sweep replaces it.
+fn flag_rate(session: &BenchSession, knobs: &LoadOptions) -> anyhow::Result<Option<Rate>> {
+    if knobs.rate_plan.is_some() {
+        bail!(exit::UsageError::new(
+            "search and curve test constant rates; drop --rate-plan, or use it with plain `ringlog bench`"
+        ));
+    }
+    if knobs.rate.is_none() && knobs.mb_rate.is_none() {
+        return Ok(knobs.rate_of_max.as_ref().map(|share| Rate::OfMax(share.0)));
+    }
+
+    Ok(Some(match session.settle(knobs, None)?.plan.pace {
+        Pace::Open { records_per_s, .. } => Rate::Records(records_per_s),
+        Pace::Closed | Pace::OfMax { .. } => CLOSED_LOOP,
+    }))
 }
 
 fn save(out: &Path, document: &CurveDocument) -> anyhow::Result<()> {
