@@ -86,15 +86,13 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
     let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &hardware_id);
     let out = folder::create(args.bench.out.as_deref(), &format!("compare-{run_id}"))?;
     for (index, (_, load)) in loads.iter_mut().enumerate() {
-        load.out = Some(out.join(source_id(index).to_lowercase()));
+        load.out = Some(experiment::saved::variant_dir(&out, index));
     }
     let mut experiment = Experiment::open(loads, Some(args.quiet_max))?;
     announce(&experiment, args.pairs, &out)?;
     if args.vary.is_some() {
         folder::check_json(&out.join("sweep.json")).map_err(exit::UsageError::because)?;
     }
-    // An earlier verdict must not pass for that of this experiment.
-    let _ = std::fs::remove_file(out.join("comparison.json"));
 
     let measured = measure(args, &mut experiment, &out);
     let stopped = experiment.stop();
@@ -236,6 +234,7 @@ fn judge(args: &CompareArgs, sets: &[RunSet], out: &Path) -> anyhow::Result<u8> 
 
     let sources: Vec<Source> = sets.iter().cloned().map(Source::from).collect();
     let mut document = compare::compare_sources(&sources, &stores, &question)?;
+    document.parameter = Some(parameter(args).to_owned());
     // The variants differ on purpose.
     document.warnings.clear();
     let (json, table) =

@@ -20,6 +20,9 @@ pub struct OverlayDocument {
     pub schema_version: u32,
     /// Always `overlay`.
     pub kind: &'static str,
+    /// The name of the parameter that a sweep varies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parameter: Option<String>,
     /// The sources, in command-line order.
     pub sources: Vec<OverlayEntry>,
     /// Reasons why the Ringlog runs are not directly comparable.
@@ -117,6 +120,7 @@ impl OverlayDocument {
         Self {
             schema_version: 1,
             kind: "overlay",
+            parameter: None,
             sources: entries,
             warnings,
             caveats,

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 
 use super::compare_command::{self, COMPARE_HELP, CompareArgs, TREND_HELP, TrendArgs};
 use super::index::{self, command::IndexArgs};
+use crate::bench::experiment::saved;
 use crate::bench::merge::{self, MergeArgs};
 use crate::compare;
 use crate::compare::runs::{self, RunSet};
@@ -92,6 +93,12 @@ fn run_page(dir: &Path) -> anyhow::Result<()> {
             format!("{} is not a valid comparison", dir.join("comparison.json").display())
         })?;
         page::comparison(&document, &side(&dir.join("a"))?, &side(&dir.join("b"))?, dir)
+    } else if let Some((parameter, values)) = saved::sweep(dir) {
+        let mut sets = Vec::new();
+        for (index, value) in values.into_iter().enumerate() {
+            sets.push(RunSet { label: Some(value), ..side(&saved::variant_dir(dir, index))? });
+        }
+        page::sweep(&parameter, &sets, dir)
     } else if dir.join("curve.json").is_file() {
         page::curve_in(&curve::read(dir)?, dir)
     } else {

@@ -100,6 +100,12 @@ pub(crate) fn current(dir: &Path, name: &str) -> PathBuf {
     Some(dir.join(COMMITTED).join(name)).filter(|path| path.exists()).unwrap_or_else(|| dir.join(name))
 }
 
+/// Returns whether `dir` has a page or JSON document called `name` that Ringlog wrote.
+pub(crate) fn has_document(dir: &Path, name: &str) -> bool {
+    let signature = SIGNATURES.iter().find(|entry| entry.0 == name).map_or(JSON_SIGNATURE, |entry| entry.1);
+    has_signature(&dir.join(name), signature) == Some(true)
+}
+
 /// Fails if `dir` contains a file that has the name of a report's page or document but was not written by Ringlog.
 pub(crate) fn check_documents(dir: &Path) -> io::Result<()> {
     let foreign = SIGNATURES.iter().find(|(name, text)| has_signature(&dir.join(name), text) == Some(false));

@@ -190,7 +190,28 @@ fn a_sweep_interleaves_its_values_and_counts_only_its_own_runs() {
 
     compare(&place, "--null --vary partitions=5,6 --pairs 1");
     assert_eq!(json(&out.join("sweep.json"))["sources"][0]["runs"], 1);
-    assert!(out.join("a/earlier/06").is_dir() && !out.join("a/06").exists());
+    for run in ["a/06", "c/03"] {
+        assert!(out.join("earlier").join(run).is_dir() && !out.join(run).exists(), "{run}");
+    }
+}
+
+#[test]
+fn a_reused_directory_keeps_the_earlier_sweep_and_the_users_files() {
+    let place = directory();
+    let out = place.path().join("out");
+    compare(&place, "--null --vary partitions=2,3 --pairs 1");
+    let page = fs::read_to_string(out.join("index.html")).expect("a page");
+    fs::create_dir(out.join("a/2026")).expect("a directory");
+    fs::write(out.join("a/2026/report.json"), "{}").expect("a file");
+
+    let (_, said) = compare(&place, "--null partitions=4 partitions=5 --pairs 1");
+    assert!(out.join("comparison.json").is_file() && !out.join("sweep.json").exists(), "{said}");
+    assert!(out.join("a/2026/report.json").is_file());
+
+    fs::remove_file(out.join("earlier/index.html")).expect("the earlier page");
+    let output = ringlog(&place, &["report", "page", "out/earlier"]);
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(fs::read_to_string(out.join("earlier/index.html")).expect("a page"), page);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //!
 //! All of them and `versus` are driven by [`run_all`]. `versus` makes each run in a process of its own.
 
+pub(crate) mod saved;
 mod variation;
 pub(crate) mod warm_up;
 
@@ -132,6 +133,8 @@ impl Experiment {
         out: &Path,
         mut wants_more: impl FnMut(&RunReport) -> bool,
     ) -> anyhow::Result<()> {
+        saved::move_earlier(out, self.variants.iter().map(|variant| variant.session.out()))?;
+
         let count = self.variants.len();
         let mut order = (1..).flat_map(|repeat| interleaved((0..count).collect(), repeat));
         let run_next = |this: &mut Self| {
@@ -165,31 +168,9 @@ impl Experiment {
     pub(super) fn stop(&mut self) -> anyhow::Result<()> {
         let mut stopped = Ok(());
         for variant in &mut self.variants {
-            stopped = stopped.and(variant.session.stop()).and(variant.move_earlier_runs());
+            stopped = stopped.and(variant.session.stop());
         }
         stopped.context("cleanup failed after the last run")
-    }
-}
-
-impl Variant {
-    /// Moves the remaining runs of an earlier experiment to a subdirectory, where `ringlog report` does not count them.
-    fn move_earlier_runs(&self) -> anyhow::Result<()> {
-        let out = self.session.out();
-        let is_numbered = |dir: &Path| {
-            dir.file_name().is_some_and(|name| name.as_encoded_bytes().iter().all(u8::is_ascii_digit))
-        };
-        let mut earlier = runs::folders(out).unwrap_or_default();
-        earlier.retain(|dir| dir != out && is_numbered(dir) && !self.runs.contains(dir));
-        if earlier.is_empty() || self.runs.is_empty() {
-            return Ok(());
-        }
-
-        let target = default_dirs::create_unique_dir(&out.join("earlier"))?;
-        for dir in earlier {
-            std::fs::rename(&dir, target.join(dir.strip_prefix(out)?))?;
-        }
-        terminal::note(&format!("note    runs that do not count were moved to {}", target.display()));
-        Ok(())
     }
 }
 

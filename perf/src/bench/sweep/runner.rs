@@ -92,6 +92,7 @@ impl Sweep {
         }
         session.start(&largest)?;
         session.header(&largest);
+        experiment::saved::move_earlier(session.out(), std::iter::empty())?;
         if let Some(plan) = session.rate_plan() {
             terminal::note(&format!(
                 "note    the workload's rate plan \"{plan}\" is replaced, because search and curve test constant rates; \
