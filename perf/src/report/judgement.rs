@@ -65,11 +65,6 @@ impl Judgement {
         (!matches!(self.exit_code, 0 | exit::INVALID | exit::SLO))
             .then(|| (self.exit_code, reasons.join("; ")))
     }
-
-    /// What a reader must know before quoting the run's figures.
-    pub fn caveats(&self) -> Vec<String> {
-        self.problems.iter().map(|(_, text)| text.clone()).collect()
-    }
 }
 
 impl RunReport {
