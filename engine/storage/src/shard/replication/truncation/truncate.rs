@@ -237,6 +237,8 @@ impl<D: Disk> Truncator<D> {
     ) -> Result<(), TruncateError> {
         let quiesced = self.quiescer.quiesce(key).boxed_local().await?;
         let slot = quiesced.slot();
+        // A follower whose disk is full restarts its empty log at each retry of the leader.
+        let mut is_repeated = false;
         let result = async {
             let mut state = {
                 let mut table = self.table.borrow_mut();
@@ -250,11 +252,13 @@ impl<D: Disk> Truncator<D> {
                 if !may_discard(log_start..log_end) {
                     return Err(TruncateError::OutOfRange { asked: at, log_start, log_end });
                 }
+                is_repeated = (log_start, log_end) == (at, at);
                 partition.to_state()
             };
             state.generation += 1;
             // A quarantined replica may have segment files beyond its log end, which its state does not list.
             let has_unlisted_files = state.quarantined;
+            is_repeated &= !has_unlisted_files;
             let (moves_backward, now) = (at < state.segments.end(), self.clock.now());
             match moves_backward {
                 true => state.segments.cut(at, None, now),
@@ -277,7 +281,7 @@ impl<D: Disk> Truncator<D> {
         };
         let result = result.await;
         quiesced.end();
-        if result.is_ok() {
+        if result.is_ok() && !is_repeated {
             tracing::info!(topic = %self.env.topic_name(key), partition = %key, start = at.0, "discarded the local log and restarted it at the leader's log start offset");
         }
         result
