@@ -40,6 +40,8 @@ struct ExpiryProgress {
     busy_leaders: BTreeSet<NodeId>,
     /// Whether this scan has an unfinished read of the bucket. Starting no second one keeps the scan short.
     is_bucket_busy: bool,
+    /// Whether that read has advanced. The next scan then starts at once, because a full disk may be waiting for it.
+    is_bucket_read_advancing: bool,
 }
 
 impl<R: Runtime> Core<R> {
@@ -55,7 +57,10 @@ impl<R: Runtime> Core<R> {
                 }
                 Err(_) => {}
             }
-            self.runtime.sleep(SCAN_INTERVAL).await;
+
+            if !std::mem::take(&mut progress.is_bucket_read_advancing) {
+                self.runtime.sleep(SCAN_INTERVAL).await;
+            }
         }
     }
 
@@ -142,9 +147,12 @@ impl<R: Runtime> Core<R> {
         }
         let next = progress.next_uploaded.entry(entry.clone()).or_insert(manifest.first);
         *next = log_start.max(*next);
-        let is_readable = self.is_upload_readable(key, next, manifest.end).await?;
-        progress.is_bucket_busy = false;
-        Some(is_readable)
+        let from = *next;
+        let is_readable = self.is_upload_readable(key, next, manifest.end).await;
+
+        progress.is_bucket_busy = is_readable.is_none();
+        progress.is_bucket_read_advancing = progress.is_bucket_busy && *next > from;
+        is_readable
     }
 
     /// Returns whether the bucket has the records from `next` to `end` that the leader has deleted from its disk, or

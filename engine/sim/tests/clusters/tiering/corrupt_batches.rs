@@ -237,6 +237,38 @@ fn a_removed_replica_expires_once_its_records_are_read_from_the_leader_or_the_bu
     }
 }
 
+#[test]
+fn a_removed_replica_is_verified_without_pauses_between_scans() {
+    const SCAN_INTERVAL_S: usize = 10;
+    let mut cluster = start_without_uploads(&[0, 2]);
+    let records = produce(&cluster, TOPIC, 16 * RECORDS);
+    stop(&mut cluster, 2);
+    cluster.universe.pass(WHOLE);
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0])), ErrorCode::None);
+    start_uploads(&mut cluster, &[]);
+    wait_until_tiered(&cluster, TOPIC);
+
+    let bucket = cluster.bucket();
+    bucket.faults(|faults| faults.latency_us = 400_000..400_001);
+    cluster.start_all();
+    wait_for(&cluster, "the removal", || is_set_aside(&cluster, 2, &records[5]));
+    let before = bucket.counters().bytes_read;
+    wait_for(&cluster, "the first reads", || bucket.counters().bytes_read > before + 20_000);
+
+    let mut read_by_second = Vec::new();
+    while is_set_aside(&cluster, 2, &records[5]) {
+        assert!(read_by_second.len() < 300, "the entry did not expire");
+        read_by_second.push(bucket.counters().bytes_read);
+        cluster.universe.pass(Duration::from_secs(1));
+    }
+
+    assert!(read_by_second.len() > SCAN_INTERVAL_S, "one scan read all records");
+    assert!(
+        read_by_second.chunk_by(u64::eq).all(|pause| pause.len() < SCAN_INTERVAL_S),
+        "{read_by_second:?}"
+    );
+}
+
 fn is_set_aside(cluster: &Cluster, machine: usize, (_, text): &Record) -> bool {
     let is_segment = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
     let segments = cluster.universe.machine(machine).visible_files(is_segment);
