@@ -94,9 +94,9 @@ impl<R: Runtime> Purgatory<R> {
         }
     }
 
-    /// Whether a produce request waits for this partition's high watermark.
-    pub(in crate::node) fn has_delayed_produces(&self, key: PartitionKey) -> bool {
-        self.watchers.borrow().has_produces(key)
+    /// Whether a partition has uncommitted `acks=all` batches. They count after a timeout too, because producers retry.
+    pub(in crate::node) fn has_awaited_batches(&self, key: PartitionKey) -> bool {
+        self.watchers.borrow().has_awaited_batches(key)
     }
 
     /// Times out the delayed produce requests whose `timeout_ms` has elapsed.

@@ -42,6 +42,8 @@ struct PartitionWatchers {
     high_watermark: Offset,
     /// The batches of the produce requests that wait for this partition, sorted by offset.
     produces: VecDeque<UncommittedBatch>,
+    /// The end of the last batch that a produce request has waited for, even if the request has timed out.
+    awaited_end: Offset,
     /// Fetches in arrival order. Ended fetches are removed lazily.
     fetches: Vec<FetchId>,
     /// The number of fetches that have ended since `fetches` was last purged.
@@ -127,6 +129,7 @@ impl<P> WatchLists<P> {
             let after = watchers.produces.iter().rev().take_while(|other| other.end > end).count();
             let batch = UncommittedBatch { end, position, slot: slot as u32, sequence };
             watchers.produces.insert(watchers.produces.len() - after, batch);
+            watchers.awaited_end = watchers.awaited_end.max(end);
             remaining += 1;
         }
         if remaining == 0 {
@@ -249,6 +252,7 @@ impl<P> WatchLists<P> {
         if error == AckError::NotLeader && planted(Bug::AnswerForReplaced) {
             return false;
         }
+        watchers.awaited_end = Offset::ZERO;
         let waiting = std::mem::take(&mut watchers.produces);
         for &UncommittedBatch { position, slot, sequence, .. } in &waiting {
             if error == AckError::NotLeader {
@@ -260,8 +264,8 @@ impl<P> WatchLists<P> {
         !waiting.is_empty()
     }
 
-    pub(super) fn has_produces(&self, key: PartitionKey) -> bool {
-        self.partitions.get(&key).is_some_and(|watchers| !watchers.produces.is_empty())
+    pub(super) fn has_awaited_batches(&self, key: PartitionKey) -> bool {
+        self.partitions.get(&key).is_some_and(|watchers| watchers.high_watermark < watchers.awaited_end)
     }
 
     /// Times out the produces whose deadline has passed. Returns whether there were any.
@@ -304,8 +308,14 @@ impl<P> WatchLists<P> {
             Entry::Occupied(entry) => Some(entry.into_mut()),
             Entry::Vacant(entry) => {
                 let high_watermark = high_watermark(key)?;
-                let (produces, fetches) = (VecDeque::new(), Vec::new());
-                Some(entry.insert(PartitionWatchers { high_watermark, produces, fetches, ended: 0 }))
+                let (produces, awaited_end, fetches) = (VecDeque::new(), Offset::ZERO, Vec::new());
+                Some(entry.insert(PartitionWatchers {
+                    high_watermark,
+                    produces,
+                    awaited_end,
+                    fetches,
+                    ended: 0,
+                }))
             }
         }
     }
@@ -505,6 +515,10 @@ mod tests {
         assert_eq!(completed(&mut purgatory), [(1, late.clone()), (3, late.clone())]);
         assert!(!purgatory.expire(Instant(29)) && purgatory.expire(Instant(30)));
         assert_eq!(completed(&mut purgatory), [(2, late)]);
+
+        assert_eq!([0, 1].map(|index| purgatory.has_awaited_batches(key(index))), [false, true]);
+        purgatory.fail_partition(key(1), AckError::NotLeader);
+        assert!(!purgatory.has_awaited_batches(key(1)), "the next leader may truncate the batch");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{Instant, NodeId, PartitionKey};
+use base::{Instant, NodeId, Offset, PartitionKey};
 use cluster::replica::LeaderState;
 use metadata::config::LivenessSettings;
 use smallvec::SmallVec;
@@ -56,11 +56,12 @@ impl<R: Runtime> ReplicaManager<R> {
         // Without `acks=all`, nothing limits the partition's backlog, so its followers would not catch up anyway.
         let is_extended = |peer: &PeerCore| {
             !self.context.node.settings.liveness.is_replica_lag_set
-                && self.purgatory.has_delayed_produces(key)
+                && self.purgatory.has_awaited_batches(key)
                 && self.shares_busy_link(leader, *peer, now)
         };
-        let extended: SmallVec<[NodeId; 2]> =
+        let busy: SmallVec<[NodeId; 2]> =
             leader.overdue_followers(now, lag_max).filter(is_extended).map(|(node, _)| node).collect();
+        let extended = followers_not_behind(&busy, || leader.follower_ends());
 
         move |node| if extended.contains(&node) { BUSY_LAG_MAX } else { lag_max }
     }
@@ -120,6 +121,18 @@ impl<R: Runtime> ReplicaManager<R> {
     }
 }
 
+/// Returns the followers that have at least the records of one of the `busy` ones. Removing them would commit nothing.
+fn followers_not_behind<I: Iterator<Item = (NodeId, Offset)>>(
+    busy: &[NodeId],
+    ends: impl Fn() -> I,
+) -> SmallVec<[NodeId; 2]> {
+    let Some(lowest) = ends().filter(|(node, _)| busy.contains(node)).map(|(_, end)| end).min() else {
+        return SmallVec::new();
+    };
+
+    ends().filter(|(_, end)| *end >= lowest).map(|(node, _)| node).collect()
+}
+
 /// The lag limit of a follower that has reported `commit_time`, which is zero unless its journal latency is high.
 fn follower_lag_max(
     liveness: LivenessSettings,
@@ -133,6 +146,15 @@ fn follower_lag_max(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_follower_shares_the_lag_limit_of_a_busy_one_until_it_falls_behind() {
+        let ends =
+            || [(1, 9), (2, 10), (3, 10), (4, 11)].map(|(node, end)| (NodeId(node), Offset(end))).into_iter();
+
+        assert_eq!(followers_not_behind(&[NodeId(2)], ends)[..], [2, 3, 4].map(NodeId));
+        assert!(followers_not_behind(&[], ends).is_empty());
+    }
 
     #[test]
     fn only_a_busy_disk_extends_the_default_lag_limit() {
