@@ -10,7 +10,7 @@ use load::histogram_math;
 use crate::admin;
 use crate::report::hlog;
 use crate::report::json::Percentiles;
-use crate::report::stages::{BrokerStages, CoreBusy, StageTime};
+use crate::report::stages::{BrokerStages, COMMIT_STAGES, CoreBusy, StageTime};
 
 /// A snapshot of the broker's cumulative metrics.
 #[derive(Debug, Default)]
@@ -20,6 +20,8 @@ pub(super) struct BrokerMetricsSnapshot {
     cores: BTreeMap<u16, CoreReading>,
     /// The `API.STAGE` keys, in the order in which a request passes through the stages.
     order: Vec<String>,
+    /// The total seconds and the number of samples of each stage of Produce requests, summed over all cores.
+    produce_totals: BTreeMap<String, (f64, f64)>,
     /// Total size of all cores' buffer pools, in bytes.
     pub(super) pool_bytes: u64,
 }
@@ -94,7 +96,27 @@ impl BrokerMetricsSnapshot {
                 }
                 _ => {}
             }
+
+            if let (Some("produce"), Some(stage)) = (of("api"), of("stage")) {
+                let (seconds, count) = self.produce_totals.entry(stage.to_string()).or_default();
+                match name {
+                    "ringlog_request_seconds_sum" => *seconds += value,
+                    "ringlog_request_seconds_count" => *count += value,
+                    _ => {}
+                }
+            }
         }
+    }
+
+    /// The mean time that Produce requests have waited for journal commits since `start`. It needs no histograms.
+    pub(super) fn commit_wait_us(&self, start: &BrokerMetricsSnapshot) -> Option<f64> {
+        let mean_us = |stage: &str| {
+            let (seconds, count) = *self.produce_totals.get(stage)?;
+            let (seconds_before, count_before) = start.produce_totals.get(stage).copied().unwrap_or_default();
+            (count > count_before).then(|| (seconds - seconds_before) / (count - count_before) * 1e6)
+        };
+        let total_us = mean_us("total")?;
+        Some(COMMIT_STAGES.into_iter().filter_map(mean_us).sum::<f64>().min(total_us))
     }
 
     /// Returns the difference from `start`, an earlier snapshot of the same broker.
@@ -176,6 +198,19 @@ mod tests {
             [core.leaders, core.replicas, core.connections, core.appended_bytes],
             [7, 7, 2, 5].map(Some)
         );
+    }
+
+    #[test]
+    fn the_commit_wait_is_the_mean_between_two_metrics_pages() {
+        let snapshot = |seconds: u32, count: u32| {
+            let series = [("commit", 1), ("flush", 2), ("acknowledge", 4), ("total", 7)].map(|(stage, weight)| {
+                let (labels, sum) = (format!("{{api=\"produce\",stage=\"{stage}\"}}"), seconds * weight);
+                format!("ringlog_request_seconds_sum{labels} {sum}\nringlog_request_seconds_count{labels} {count}\n")
+            });
+            BrokerMetricsSnapshot::without_histograms(&series.concat())
+        };
+        assert_eq!(snapshot(6, 10).commit_wait_us(&snapshot(5, 2)), Some(375_000.0));
+        assert_eq!(snapshot(5, 2).commit_wait_us(&snapshot(5, 2)), None);
     }
 
     #[test]

@@ -109,7 +109,11 @@ impl LocalObserver {
         let nodes = readings.filter_map(|(id, (start, end))| {
             // The counters of a restarted broker do not cover the measurement.
             let ((_, start), (_, end)) = start.zip(end).filter(|(start, end)| start.0 == end.0)?;
-            Some(NodeCores { id, cores: end.since(&start).ok()?.cores })
+            Some(NodeCores {
+                id,
+                cores: end.since(&start).ok()?.cores,
+                commit_wait_us: end.commit_wait_us(&start),
+            })
         });
         self.nodes = nodes.collect();
         // Stop the profiler last, because that is slow.

@@ -10,7 +10,7 @@ use super::data::DurabilityMode;
 use super::json::{Produce, RunReport};
 use super::remote::RemoteBroker;
 use super::saturation::{BUSY_SHARE, QUEUE_US_MIN};
-use super::stages::BrokerStages;
+use super::stages::{BrokerStages, COMMIT_STAGES, NodeCores};
 use super::{units, validity};
 
 /// A part limits the producers only if it accounts for this share of a request's time.
@@ -167,6 +167,8 @@ struct SlowestLeader<'a> {
     in_flight: f64,
     remote: Option<&'a RemoteBroker>,
     stages: Option<&'a BrokerStages>,
+    /// Set for a broker of a local cluster, which has no `stages`.
+    node: Option<&'a NodeCores>,
 }
 
 impl<'a> SlowestLeader<'a> {
@@ -184,6 +186,7 @@ impl<'a> SlowestLeader<'a> {
             in_flight: requests_per_s * service.mean / 1e6,
             remote,
             stages: remote.and_then(|broker| broker.stages.as_ref()).or(local),
+            node: report.broker.nodes.iter().find(|node| node.id == load.id),
         })
     }
 
@@ -195,11 +198,10 @@ impl<'a> SlowestLeader<'a> {
         Some(self.stages?.produce(stage)?.mean)
     }
 
-    /// The `commit` stage counts, because it waits for the previous write and for `disk.max_iops`.
     fn disk_us(&self) -> Option<f64> {
-        let sum: f64 =
-            ["commit", "journal", "flush"].into_iter().filter_map(|stage| self.stage_us(stage)).sum();
-        Some(sum.min(self.stage_us("total")?))
+        let Some(total_us) = self.stage_us("total") else { return self.node?.commit_wait_us };
+        let sum: f64 = COMMIT_STAGES.into_iter().filter_map(|stage| self.stage_us(stage)).sum();
+        Some(sum.min(total_us))
     }
 
     fn idle_round_trip_us(&self, report: &RunReport) -> f64 {
@@ -322,6 +324,16 @@ mod tests {
         check(0.5, &[short_link, busy_disk], Network, "broker 2");
         check(0.5, &[short_link, kafka], Unknown, "");
         check(0.5, &[short_link, quota], Unknown, "");
+    }
+
+    #[test]
+    fn the_commit_wait_of_a_local_cluster_shows_whether_the_disk_is_the_limit() {
+        for (wait_us, part) in [(9e4, Disk), (1e3, Unknown)] {
+            let mut report = slow_run(0.5);
+            broker(&mut report).stages = None;
+            report.broker.nodes = vec![NodeCores { id: 2, cores: Vec::new(), commit_wait_us: Some(wait_us) }];
+            assert_eq!(report.limited_by().part, part);
+        }
     }
 
     #[test]

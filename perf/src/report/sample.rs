@@ -186,7 +186,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             io_backend: Some("io_uring".to_string()),
             ready_ms: Some(38.2),
             stages: Some(stages()),
-            nodes: vec![NodeCores { id: 2, cores: stages().cores }],
+            nodes: vec![NodeCores { id: 2, cores: stages().cores, commit_wait_us: None }],
             backlog: Some(JournalBacklog {
                 start_bytes: 0,
                 end_bytes: 0,

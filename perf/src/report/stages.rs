@@ -6,6 +6,10 @@ use serde::{Deserialize, Serialize};
 use super::json::Percentiles;
 use super::units;
 
+/// The stages in which a Produce request waits for the disk. The `commit` stage counts, because it waits for the
+/// previous write and for `disk.max_iops`.
+pub(crate) const COMMIT_STAGES: [&str; 3] = ["commit", "journal", "flush"];
+
 /// Stage latencies, flush sizes and CPU use per core, computed from snapshots of the broker's admin endpoint at the
 /// start and end of the measurement.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -114,6 +118,8 @@ pub struct NodeCores {
     pub id: i32,
     /// The load on each core.
     pub cores: Vec<CoreBusy>,
+    /// The mean time that the broker's Produce requests waited for journal commits.
+    pub commit_wait_us: Option<f64>,
 }
 
 /// Describes how evenly a broker's cores were loaded. Returns `None` unless it has several.
