@@ -121,6 +121,8 @@ fn result(sources: &[Source]) -> String {
     let range = match values[..] {
         [] => return "There are too few samples for a result.".to_string(),
         [only] => format!("is {}", shown(only)),
+        // `versus` has three variants, and a range would omit Ringlog whenever it lies between Kafka's two.
+        [low, middle, high] => format!("is {}, {} and {}", shown(low), shown(middle), shown(high)),
         [low, .., high] => format!("ranges from {} to {}", shown(low), shown(high)),
     };
 
@@ -204,6 +206,10 @@ pub(super) fn plot_sweep(
 ) {
     let axis = HorizontalAxis::of_values(parameter, &distinct(places.iter().map(|place| place.1)));
     let systems = distinct(places.iter().map(|place| place.0));
+    if systems.len() > 1 {
+        page.result = result(&at_one_value(sources, places));
+    }
+
     let (operation, summaries) = main_latency(sources);
     let line = |style: usize, system: &str, name: &str, value: &dyn Fn(usize) -> Option<f64>| {
         let own = places.iter().enumerate().filter(|(_, place)| place.0 == system);
@@ -238,4 +244,43 @@ pub(super) fn plot_sweep(
         "Hollow points",
         "A hollow point has a saturated run or one with a caveat. Point at it for the reason.",
     ));
+}
+
+/// The sources at the last value that the most systems have run. A range over all values would compare one system at
+/// its easiest load with another at its hardest.
+fn at_one_value(sources: &[Source], places: &[(&str, &str)]) -> Vec<Source> {
+    let chosen = places.iter().max_by_key(|place| places.iter().filter(|other| other.1 == place.1).count());
+    let value = chosen.map(|place| place.1);
+    sources
+        .iter()
+        .zip(places)
+        .filter(|(_, place)| Some(place.1) == value)
+        .map(|(source, _)| source.clone())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::runs::{self, RunSet};
+    use crate::report::sample_sweep::SampleSystem;
+
+    #[test]
+    fn the_result_names_each_system_at_the_same_value() {
+        let dir = tempfile::tempdir().unwrap();
+        let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
+        system.write(dir.path(), &[500.0], None).unwrap();
+        let set = runs::read(&dir.path().join("01")).unwrap();
+
+        let places = [("a", "1"), ("b", "1"), ("a", "2"), ("b", "2"), ("a", "3")];
+        let sources = places.map(|(name, value)| {
+            Source::from(RunSet { label: Some(format!("{name}, x={value}")), ..set.clone() })
+        });
+        let mut sweep = page(&sources, dir.path(), "");
+        plot_sweep(&mut sweep, "x", &sources, &places);
+        assert!(sweep.result.contains("a, x=2") && sweep.result.contains("b, x=2"), "{}", sweep.result);
+
+        let of_three = result(&sources[..3]);
+        assert_eq!(of_three.matches(", x=").count(), 3, "{of_three}");
+    }
 }
