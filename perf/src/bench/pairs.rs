@@ -105,7 +105,15 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
 /// Returns the label and the options of each side or value.
 fn variants(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<Vec<(String, BenchArgs)>> {
     let mut loads = Vec::new();
-    if let Some(Variation { name, values }) = &args.vary {
+    if let Some(vary @ Variation { name, values }) = &args.vary {
+        vary.check_not_fixed(&args.bench.knobs, &args.bench.set)?;
+        let has_flag = match name.as_str() {
+            "binary" | "broker-binary" => args.bench.broker_binary.is_some(),
+            "broker-cores" | "server.cores" => args.bench.broker_cores.is_some(),
+            _ => false,
+        };
+        anyhow::ensure!(!has_flag, vary.conflict());
+
         for value in values {
             let side = SideOverrides::read(&[format!("{name}={value}")], known)?;
             loads.push((value.clone(), side.of(&args.bench, known)?));
@@ -141,8 +149,8 @@ fn measure(args: &CompareArgs, experiment: &mut Experiment, out: &Path) -> anyho
         has_steal |= validity::is_only_steal(report);
         if finished == count && has_steal {
             terminal::note(
-                "note    CPU steal time is high. It affects both sides equally, so the verdict is valid, \
-                 but a small change may go undetected",
+                "note    CPU steal time is high. The runs are interleaved, so it affects all variants alike, \
+                 but a small difference may go undetected",
             );
         }
         finished < planned

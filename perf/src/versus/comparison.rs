@@ -50,6 +50,7 @@ impl ComparisonPlan {
         }
         let all = args.full || (!args.uses_lab_rows() && !args.quick && args.row.is_empty());
         let resolver = RowResolver { args, suite, systems, workloads };
+        resolver.check_variation()?;
         let values = args.vary.as_ref().map_or(vec![None], |vary| {
             let parameter = Parameter::named(&vary.name, is_topic_setting);
             vary.values.iter().map(|value| Some((parameter, vary.name.clone(), value.clone()))).collect()
@@ -241,6 +242,11 @@ mod tests {
             ("--row depth1-flushed -- --promise relaxed", "use --workload"),
             ("--vary cores=1,2", "--broker-cores"),
             ("--vary partitions=1,many", "many"),
+            ("--vary partitions=1,2 -- --partitions 3", "both set partitions"),
+            ("--vary mb-rate=1,2 --rate 5", "both set mb-rate"),
+            ("--vary segment.ms=1,2 -- --topic-config segment.ms=3", "both set segment.ms"),
+            ("--vary their:a=1,2 --their-set a=3", "both set their:a"),
+            ("--vary cores=1,2 --set server.cores=0", "both set cores"),
             ("-- --out x", "only load options"),
             ("-- --replication-factor 3", "needs 3 brokers"),
             ("-- --existing-topic", "its own topics"),

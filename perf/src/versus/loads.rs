@@ -294,6 +294,25 @@ impl RowResolver<'_> {
         Ok(identity)
     }
 
+    /// Refuses an option that `--vary` would override.
+    pub(super) fn check_variation(&self) -> anyhow::Result<()> {
+        let args = self.args;
+        let Some(vary) = &args.vary else { return Ok(()) };
+
+        let options = [
+            args.rate.as_ref().map(|rate| format!("--rate={rate}")),
+            args.duration.map(|time| format!("--duration={time}")),
+            args.warmup.map(|time| format!("--warmup={time}")),
+        ];
+        let typed = flags::merged(&texts(options.into_iter().flatten()), &args.load_flags);
+        let settings = match vary.name.split_once(':') {
+            Some(("our", _)) => texts(&args.set),
+            Some(("their", _)) => texts(&args.their_set),
+            _ => texts(args.set.iter().chain(&args.their_set)),
+        };
+        Ok(vary.check_not_fixed(&parse(&typed)?.knobs, &settings)?)
+    }
+
     /// Returns the load options after `--`, with the row's value of `--vary`.
     fn typed_flags(&self, row: &Row) -> Vec<String> {
         let varied = match &row.varied {

@@ -129,6 +129,8 @@ fn identical_or_invalid_sides_are_rejected() {
         (&["nothing", "partitions=2"], "not NAME=VALUE"),
         (&["--vary", "partitions=2"], "2 to 64 values"),
         (&["--vary", "partitions=2,2"], "given twice"),
+        (&["--vary", "partitions=1,2", "--partitions", "3"], "both set partitions"),
+        (&["--vary", "server.shards=1,2", "--set", "server.shards=3"], "both set server.shards"),
         (&["--vary", "cores=1,60000"], "need 60000 CPUs"),
         (&["--vary", "cores=1,2", "--null"], "cores apply only"),
         (&["--vary", "binary=missing,absent"], "missing"),

@@ -6,15 +6,44 @@ use std::str::FromStr;
 use clap::{Args, Command};
 use client::security::secrets::redacted;
 
-use crate::bench::load_options::LoadOptions;
+use crate::bench::load_options::{LoadOptions, PACES};
+use crate::bench::resolve::settle;
 use crate::compare::overlay::SOURCES_MAX;
 use crate::exit::UsageError;
+use crate::report::data::Origin;
 
 /// A parameter and the values that a sweep gives it.
 #[derive(Clone, Debug)]
 pub struct Variation {
     pub(crate) name: String,
     pub(crate) values: Vec<String>,
+}
+
+impl Variation {
+    /// Refuses a command line that also gives the parameter a fixed value, which the sweep would override.
+    /// `settings` are broker settings as `NAME=VALUE`.
+    pub(crate) fn check_not_fixed(&self, load: &LoadOptions, settings: &[String]) -> Result<(), UsageError> {
+        let name = self.name.trim_start_matches("our:").trim_start_matches("their:");
+        let is_fixed = match load_option(name) {
+            Some(option) if PACES.contains(&option.as_str()) => load.is_paced(),
+            Some(option) => {
+                let all = settle(load, &LoadOptions::default(), String::new()).settings;
+                all.iter()
+                    .any(|it| it.origin == Origin::Flag && it.name.trim_start_matches("load.") == option)
+            }
+            None => {
+                let name = if matches!(name, "cores" | "broker-cores") { "server.cores" } else { name };
+                load.topic_config.iter().any(|setting| setting.name == name)
+                    || settings.iter().any(|setting| setting.split('=').next() == Some(name))
+            }
+        };
+
+        if is_fixed { Err(self.conflict()) } else { Ok(()) }
+    }
+
+    pub(crate) fn conflict(&self) -> UsageError {
+        UsageError::new(format!("--vary and another option both set {}; remove one of them", self.name))
+    }
 }
 
 impl FromStr for Variation {
@@ -59,18 +88,24 @@ pub(crate) enum Parameter {
 
 impl Parameter {
     pub(crate) fn named(name: &str, is_topic_setting: fn(&str) -> bool) -> Parameter {
-        let options = LoadOptions::augment_args(Command::new("load"));
-        let is_named = |arg: &clap::Arg| {
-            arg.get_long() == Some(name) || arg.get_all_aliases().unwrap_or_default().contains(&name)
-        };
         match name {
             "cores" => Parameter::Cores,
             "binary" | "broker-binary" => Parameter::Binary,
-            _ if options.get_arguments().any(is_named) => Parameter::LoadOption,
+            _ if load_option(name).is_some() => Parameter::LoadOption,
             _ if is_topic_setting(name) => Parameter::TopicSetting,
             _ => Parameter::BrokerSetting,
         }
     }
+}
+
+/// Returns the long name of the load option that has this name or alias.
+fn load_option(name: &str) -> Option<String> {
+    let options = LoadOptions::augment_args(Command::new("load"));
+    let is_named = |arg: &&clap::Arg| {
+        arg.get_long() == Some(name) || arg.get_all_aliases().unwrap_or_default().contains(&name)
+    };
+    let option = options.get_arguments().find(is_named)?;
+    option.get_long().map(str::to_owned)
 }
 
 /// Parses the value of `cores`.
