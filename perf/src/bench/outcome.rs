@@ -13,7 +13,7 @@ use crate::report::generator::GeneratorThread;
 use crate::report::groups::ConsumerGroups;
 use crate::report::json::{Check, Percentiles, Rates, RunReport, Transactions, Validity};
 use crate::report::send_delay::SendDelay;
-use crate::report::validity::{is_steal_excessive, was_mostly_idle};
+use crate::report::validity::{REJECTED_WITH, is_steal_excessive, was_mostly_idle};
 
 /// A thread that works for this share of the time has no headroom for bursts, so requests queue in the generator.
 const SATURATED_SHARE: f64 = 0.9;
@@ -232,8 +232,7 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
         ));
     }
     for (code, count) in &outcome.errors {
-        reasons
-            .push(format!("{count} records were rejected with {}", wire::ErrorCode::from_code(*code).name()));
+        reasons.push(format!("{count} {REJECTED_WITH} {}", wire::ErrorCode::from_code(*code).name()));
     }
     let unchecked = outcome.findings.unchecked;
     if unchecked > 0 && outcome.all_slices && !outcome.interrupted && outcome.failure.is_none() {

@@ -81,7 +81,7 @@ impl GeneratorFacts {
 
     /// A warning if the generator limited the results.
     pub(super) fn bottleneck_warning(&self) -> Option<&'static str> {
-        self.bottleneck.then_some("the load generator was the bottleneck; raise --threads or add --hosts")
+        self.bottleneck.then_some("the load generator was the bottleneck")
     }
 
     /// Returns a note on the clock error in end-to-end latency, or `None` if a single clock timed all records.

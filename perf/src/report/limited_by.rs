@@ -91,6 +91,9 @@ impl RunReport {
             (Disk, self.disk_limit(slowest.as_ref(), producers_waited)),
             (Network, waited_for.and_then(|leader| leader.network_limit(self))),
             (Consumers, self.consumer_limit()),
+            // Late sends are the weakest evidence, because any busy host causes them.
+            (Unknown, self.failover_with_late_sends()),
+            (Generator, self.late_sends()),
             (Unknown, queue.or_else(|| self.deferred_work())),
         ];
         let found = findings.into_iter().find_map(|(part, evidence)| Some((part, evidence?)));
@@ -105,13 +108,33 @@ impl RunReport {
     }
 
     fn generator_limit(&self) -> Option<String> {
-        if let Some(warning) = self.generator.bottleneck_warning() {
-            let busy = units::percent(self.generator.busy_share_max());
-            return Some(format!("a thread was {busy} busy, so {warning}"));
-        }
+        let warning = self.generator.bottleneck_warning()?;
+        let busy = units::percent(self.generator.busy_share_max());
+
+        // A thread also counts as busy while it is preempted, and more threads do not help then.
+        let saturated = self.generator.threads.iter().filter(|thread| thread.busy_share >= BUSY_SHARE);
+        let cpu_share = saturated.map(|thread| thread.cpu_seconds / self.throughput.wall_s).reduce(f64::max);
+        Some(match cpu_share.filter(|share| *share < EXPLAINED_SHARE) {
+            Some(share) => format!(
+                "a thread was {busy} busy but got only {} of a CPU, so {warning}; stop other programs on its \
+                 host, or use one with free CPUs",
+                units::percent(share)
+            ),
+            None => format!("a thread was {busy} busy, so {warning}; raise --threads or add --hosts"),
+        })
+    }
+
+    /// Describes late sends that may explain a missed rate.
+    fn late_sends(&self) -> Option<String> {
         let missed_rate = !self.validity.kept_up() && self.validity.achieved_share < 1.0;
         (missed_rate && validity::generator_was_late(self))
             .then(|| format!("{} of sends were late", units::percent(self.validity.late_share)))
+    }
+
+    /// Either can explain a missed rate, so the generator is not blamed.
+    fn failover_with_late_sends(&self) -> Option<String> {
+        let failover = self.failover.as_ref().filter(|failover| failover.partitions > 0)?;
+        Some(format!("a failover took {}, and {}", time(failover.pause_ms * 1e3), self.late_sends()?))
     }
 
     fn consumer_limit(&self) -> Option<String> {
@@ -340,6 +363,32 @@ mod tests {
     fn consumers_that_fall_behind_are_the_stored_limit() {
         let run = SampleSystem { produce_max: 1e4, consume_max: 500.0, idle_us: 500.0 }.run(1_000.0);
         assert_eq!(run.document.limited_by.unwrap().part, Consumers);
+    }
+
+    #[test]
+    fn a_generator_that_is_starved_of_cpu_does_not_need_more_threads() {
+        for (cpu_share, advice) in [(0.02, "free CPUs"), (0.95, "raise --threads or add --hosts")] {
+            let mut report = slow_run(0.5);
+            report.generator.bottleneck = true;
+            let thread = &mut report.generator.threads[0];
+            (thread.busy_share, thread.cpu_seconds) = (0.997, cpu_share * report.throughput.wall_s);
+
+            let found = report.limited_by();
+            assert!(found.part == Generator && found.evidence.ends_with(advice), "{found}");
+        }
+    }
+
+    #[test]
+    fn late_sends_hide_neither_slow_consumers_nor_a_failover() {
+        for (consume_max, has_failover, part) in
+            [(580.0, false, Consumers), (1e4, true, Unknown), (1e4, false, Generator)]
+        {
+            let mut report =
+                SampleSystem { produce_max: 1e4, consume_max, idle_us: 500.0 }.run(1_000.0).document;
+            (report.validity.achieved_share, report.validity.late_share) = (0.988, 0.5);
+            report.failover = report.failover.filter(|_| has_failover);
+            assert_eq!(report.limited_by().part, part);
+        }
     }
 
     #[test]

@@ -1,10 +1,12 @@
 //! Detects exhausted broker CPUs and queues in the producers. Latency then measures a queue, and a ratio to it means
 //! little.
 
+use super::events::EventKind;
 use super::hosts::HostRole;
 use super::json::{Produce, RunReport};
 use super::limited_by::LimitingPart;
 use super::units;
+use super::validity::{RATE_TOLERANCE, REJECTED_WITH, generator_was_late};
 
 /// The utilization from which a CPU, a CPU quota or a disk has no headroom.
 pub(super) const BUSY_SHARE: f64 = 0.9;
@@ -103,7 +105,11 @@ impl RunReport {
 
     /// Whether the broker was still acknowledging a queue of records that were due before the measurement.
     fn broker_drained_queue(&self) -> bool {
-        let share_max = if self.validity.kept_up() { ACHIEVED_SHARE_MAX } else { 1.0 };
+        let share_max = if self.validity.kept_up() { ACHIEVED_SHARE_MAX } else { 1.0 + RATE_TOLERANCE };
+        // Late sends also move records from the warm-up into the measurement.
+        let delay = self.validity.send_delay.as_ref().filter(|_| generator_was_late(self));
+        let share_max = share_max + delay.map_or(0.0, |delay| delay.max_us / 1e6 / self.throughput.wall_s);
+
         let explained = self.partial || self.generator.bottleneck;
         self.load.arrivals.records_per_s().is_some() && self.validity.achieved_share > share_max && !explained
     }
@@ -134,16 +140,26 @@ impl RunReport {
         let validity = &self.validity;
         let explained = self.partial
             || self.generator.bottleneck
-            || validity.missed_rate_by_failures()
-            || super::validity::generator_was_late(self)
+            || (validity.missed_rate_by_failures() && !self.brokers_kept_acknowledging())
+            || generator_was_late(self)
             || validity.shortfall_is_within(validity.stalled_share().unwrap_or(0.0));
         self.load.arrivals.records_per_s().is_some() && !explained
+    }
+
+    /// Whether no broker failed, fell silent or rejected records. Records without a response were then still queued
+    /// when the generator stopped waiting.
+    fn brokers_kept_acknowledging(&self) -> bool {
+        self.failover.is_none()
+            && self.events.iter().all(|event| event.kind != EventKind::LeaderUnavailable)
+            && self.intervals.last().is_some_and(|interval| interval.records_in > 0)
+            && !self.validity.reasons.iter().any(|reason| reason.contains(REJECTED_WITH))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::report::json::{Percentiles, Produce};
+    use crate::report::events::{EventKind, TimelineEvent};
+    use crate::report::json::{Percentiles, Produce, RunReport};
     use crate::report::sample_sweep::SampleSystem;
     use crate::report::summary;
 
@@ -156,6 +172,45 @@ mod tests {
         {
             (report.validity.achieved_share, report.validity.explained_by_in_flight) = (share, in_flight);
             assert_eq!(report.saturation().is_some(), saturated, "{share}, {in_flight}");
+        }
+    }
+
+    #[test]
+    fn an_excess_within_the_send_delay_is_not_saturation() {
+        let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
+        let mut report = system.run(500.0).document;
+        report.validity.late_share = 0.5;
+        let delay = report.validity.send_delay.get_or_insert_default();
+        (delay.max_us, delay.material) = (0.02 * report.throughput.wall_s * 1e6, true);
+
+        for (share, saturated) in [(1.06, false), (1.17, true)] {
+            (report.validity.achieved_share, report.validity.explained_by_in_flight) = (share, true);
+            assert_eq!(report.saturation().is_some(), saturated, "{share}");
+        }
+    }
+
+    #[test]
+    fn a_queue_that_outlasts_the_drain_is_saturation_but_a_failing_broker_is_not() {
+        let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
+        let mut overloaded = system.run(50_000.0).document;
+        (overloaded.broker.cpu_seconds, overloaded.failover) = (None, None);
+        overloaded.validity.failed_share = 0.2;
+        assert!(overloaded.saturation().unwrap().starts_with("only 2"));
+
+        let failures: [fn(&mut RunReport); 5] = [
+            |report| report.partial = true,
+            |report| {
+                let kind = EventKind::LeaderUnavailable;
+                report.events.push(TimelineEvent { kind, start_s: 1.0, length_s: 9.0, label: String::new() });
+            },
+            |report| report.failover = crate::report::sample::run(7).document.failover,
+            |report| report.intervals.last_mut().unwrap().records_in = 0,
+            |report| report.validity.reasons.push("9 records were rejected with INVALID_RECORD".into()),
+        ];
+        for (index, fail) in failures.into_iter().enumerate() {
+            let mut report = overloaded.clone();
+            fail(&mut report);
+            assert_eq!(report.saturation(), None, "{index}");
         }
     }
 
