@@ -156,11 +156,26 @@ impl BrokerDocument {
         is_jvm && (!self.warm_agreed || self.warm_runs_mb_per_s.is_empty())
     }
 
-    /// Returns a sentence if the warm-up ended before the broker's throughput was stable.
+    /// Returns a sentence if a JVM's warm-up did not show that its throughput was stable.
     pub(super) fn warm_up_caveat(&self) -> Option<String> {
-        (!self.warm_agreed && !self.warm_runs_mb_per_s.is_empty()).then(|| {
-            format!("{} was not yet stable after its warm-up, so a longer --broker-warmup may improve its figures", self.title)
+        (self.is_warming_up() && !self.warm_runs_mb_per_s.is_empty()).then(|| {
+            format!(
+                "{} was {} during its warm-up, so a longer --broker-warmup may improve its figures",
+                self.title,
+                self.stability()
+            )
         })
+    }
+
+    /// Describes the throughput at the end of the warm-up.
+    pub(crate) fn stability(&self) -> &'static str {
+        if self.warm_agreed {
+            "stable"
+        } else if self.warm_runs_mb_per_s.len() < 2 * super::warm_up::WINDOW_STEPS {
+            "measured too briefly to judge stability"
+        } else {
+            "not yet stable"
+        }
     }
 }
 

@@ -264,10 +264,22 @@ mod tests {
     #[test]
     fn the_table_names_a_broker_whose_warm_up_was_too_short() {
         let mut document = crate::versus::sample::document();
-        for is_stable in [true, false] {
-            (document.brokers[1].warm_runs_mb_per_s, document.brokers[1].warm_agreed) =
-                (vec![1.0], is_stable);
-            assert_eq!(markdown(&document).contains("not yet stable"), !is_stable);
+        for (program, steps, is_stable, expected) in [
+            ("java", 6, true, [false, false]),
+            ("java", 6, false, [true, false]),
+            ("java", 5, false, [false, true]),
+            ("ringlog", 1, false, [false, false]),
+        ] {
+            let broker = &mut document.brokers[1];
+            broker.command = vec![program.to_string()];
+            (broker.warm_runs_mb_per_s, broker.warm_agreed) = (vec![1.0; steps], is_stable);
+
+            let text = markdown(&document);
+            assert_eq!(
+                ["not yet stable", "too briefly"].map(|words| text.contains(words)),
+                expected,
+                "{text}"
+            );
         }
     }
 

@@ -27,7 +27,7 @@ const BYTES_MAX: u64 = 8 << 30;
 const PRELOAD_BYTES_MAX: u64 = 64 << 20;
 
 /// The number of steps whose throughput is averaged, because single steps of a warm JVM can differ by a quarter.
-const WINDOW_STEPS: usize = 3;
+pub(super) const WINDOW_STEPS: usize = 3;
 
 /// Returns whether the last window of steps was at most `tolerance` faster than the window before it. Fewer steps
 /// prove nothing, because a cold JVM's throughput also pauses. A warm-up of two minutes has enough.

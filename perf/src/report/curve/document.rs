@@ -147,8 +147,8 @@ impl CurveDocument {
                 rate_text(best.records_per_s),
                 units::significant(best.mb_per_s)
             ),
-            None if self.status() == RateStatus::Failed => format!("no tested rate {meets}is sustainable"),
-            None => "no rate could be assessed".to_string(),
+            None if self.status() == RateStatus::Failed => format!("No tested rate {meets}is sustainable"),
+            None => "No rate could be assessed".to_string(),
         };
         let is_search = self.kind == CurveKind::Search;
         let early = if is_search && is_futile(&self.points) {

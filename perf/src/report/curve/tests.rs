@@ -224,7 +224,7 @@ fn the_sweep_result_and_exit_code_are_derived_from_the_tested_rates() {
         ([None, None], 200.0, 0, "no higher rate was tested"),
         ([None, Some(Consumers)], 100.0, 0, "200 records/s failed: a growing consumer backlog"),
         ([Some(Rate), None], 200.0, 0, "a rate below the highest sustainable rate failed"),
-        ([Some(Slo), Some(Slo)], 0.0, 99, "no tested rate meets"),
+        ([Some(Slo), Some(Slo)], 0.0, 99, "No tested rate meets"),
         ([Some(Host), Some(Generator)], 0.0, 99, "ended early"),
         ([None, Some(Data)], 100.0, 5, "a data check failed"),
     ] {

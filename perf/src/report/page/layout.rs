@@ -85,13 +85,29 @@ pub(super) fn distinct<T: PartialEq>(values: impl IntoIterator<Item = T>) -> Vec
 pub(super) fn common_load(loads: &[String]) -> String {
     let parts = (0..usize::MAX).map_while(|at| {
         let values = distinct(loads.iter().filter_map(|load| load.split(" · ").nth(at)));
-        match values[..] {
-            [] => None,
-            [first, _, _, .., last] => Some(format!("{first} … {last}")),
-            _ => Some(values.join(" / ")),
-        }
+        (!values.is_empty()).then(|| merged_phrase(&values))
     });
     parts.reduce(|line, part| format!("{line} · {part}")).unwrap_or_else(|| "The load is unknown".to_string())
+}
+
+/// Joins one or more phrases, and states their common first and last words once.
+fn merged_phrase(phrases: &[&str]) -> String {
+    let all: Vec<Vec<&str>> = phrases.iter().map(|phrase| phrase.split(' ').collect()).collect();
+    let model = &all[0];
+
+    // Each phrase keeps at least one word.
+    let shortest = all.iter().map(Vec::len).min().unwrap_or(1);
+    let head = (1..shortest).take_while(|&n| all.iter().all(|words| words.starts_with(&model[..n]))).count();
+    let last_words = |n: usize| &model[model.len() - n..];
+    let tail =
+        (1..shortest - head).take_while(|&n| all.iter().all(|words| words.ends_with(last_words(n)))).count();
+
+    let values: Vec<String> = all.iter().map(|words| words[head..words.len() - tail].join(" ")).collect();
+    let listed = match &values[..] {
+        [first, _, _, .., last] => format!("{first} … {last}"),
+        _ => values.join(" / "),
+    };
+    format!("{} {listed} {}", model[..head].join(" "), last_words(tail).join(" ")).trim().to_string()
 }
 
 /// Lists each caveat once, with the variants that it applies to. Caveats that differ only in their figures are the
@@ -128,6 +144,8 @@ mod tests {
             common_load(&["1 KiB · flushed", "1 KiB · relaxed"].map(String::from)),
             "1 KiB · flushed / relaxed"
         );
+        let loads = [300, 900].map(|rate| format!("open loop, {rate} records/s, Poisson · 6 partitions"));
+        assert_eq!(common_load(&loads), "open loop, 300 / 900 records/s, Poisson · 6 partitions");
     }
 
     #[test]

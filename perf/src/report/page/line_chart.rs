@@ -133,7 +133,9 @@ impl LineChart<'_> {
             Band { bottom: band.bottom - 10.0, ..band },
             lines.iter().map(|(_, end)| end.1),
         );
-        let labels_fit = labels.first().is_some_and(|y| *y >= band.top / 2.0);
+        // Long names are left to the legend, because they are unreadable when shortened.
+        let labels_fit = labels.first().is_some_and(|y| *y >= band.top / 2.0)
+            && self.lines.iter().all(|line| line.name.chars().count() <= END_LABEL_MAX);
         for ((line, _), label_y) in lines.into_iter().zip(labels) {
             let _ = write!(out, "<g class=\"{}\">", classes(line.index));
             let places: Vec<_> = line.points.iter().map(position).collect();
@@ -149,8 +151,7 @@ impl LineChart<'_> {
             if labels_fit {
                 // Do not connect the label to its line, because that would suggest that the metric stays flat at
                 // untested rates.
-                let (x, y, name) =
-                    (RIGHT + 14.0, place(label_y), escaped(&elided(&line.name, END_LABEL_MAX)));
+                let (x, y, name) = (RIGHT + 14.0, place(label_y), escaped(&line.name));
                 let _ = write!(out, r#"<text class="name own" x="{x}" y="{y}" dy=".34em">{name}</text>"#);
             }
             for (point, &at) in line.points.iter().zip(&places) {

@@ -266,8 +266,8 @@ fn tuning(document: &VersusReport) -> String {
         let warm_up = if runs.is_empty() {
             "none".to_string()
         } else {
-            let end = if broker.warm_agreed { "stable" } else { "not yet stable" };
-            format!("{end} after {} s, with {} MB/s", units::significant(broker.warm_s), runs.join(", "))
+            let end = broker.stability();
+            format!("{} s, with {} MB/s; {end}", units::significant(broker.warm_s), runs.join(", "))
         };
         let ready = units::with_unit(broker.ready_ms * 1e3, "us");
         out += &paragraph(&format!(
