@@ -337,7 +337,7 @@ pub struct BenchArgs {
     /// Broker to start on --broker-hosts, such as kafka [default: ringlog]
     #[arg(long, value_name = "NAME", value_parser = broker_name, requires = "broker_hosts", conflicts_with = "brokers", help_heading = "SSH hosts")]
     pub broker: Option<String>,
-    /// Run the load on the new brokers for this long before the first run [default: 2m for Kafka, 0s for Ringlog]
+    /// Run the load on the new brokers for this long before the first run [default: 2m to 6m for Kafka, 0s for Ringlog]
     #[arg(
         long,
         value_name = "TIME",

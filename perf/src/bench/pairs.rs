@@ -183,8 +183,8 @@ fn announce(experiment: &Experiment, pairs: u32, out: &Path) -> anyhow::Result<(
     let mut seconds = 0.0;
     for (index, variant) in experiment.variants.iter().enumerate() {
         let plan = variant.session.settle(&variant.knobs, None)?.plan;
-        seconds +=
-            (variant.session.broker_warm_up() + plan.warm_up + plan.duration).as_secs_f64() + AROUND_A_RUN_S;
+        seconds += (*variant.session.broker_warm_up().start() + plan.warm_up + plan.duration).as_secs_f64()
+            + AROUND_A_RUN_S;
         terminal::note(&format!("{:<8}{}", source_id(index), variant.label));
     }
 

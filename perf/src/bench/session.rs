@@ -1,6 +1,7 @@
 //! The resources that one or more runs share: the broker, the report folder, CPUs and the metrics endpoint.
 
 use std::fs::File;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ use super::{BenchArgs, client_config, cluster, describe, workload};
 use crate::certificate::Certificate;
 use crate::exit;
 use crate::report::data::{BrokerFacts, MachineFingerprint};
-use crate::report::json::RunReport;
+use crate::report::json::{Rates, RunReport};
 use crate::report::{Run, calendar, folder, machine, terminal};
 
 /// Maximum size of the file that supplies record values.
@@ -227,26 +228,37 @@ impl BenchSession {
         Ok(())
     }
 
-    /// How long the warm-up after each start of the brokers takes.
-    pub(super) fn broker_warm_up(&self) -> Duration {
-        let default = self.launcher.as_ref().and_then(|launcher| launcher.definition.warm.at_least);
-        self.args.broker_warmup.or(default).map_or(Duration::ZERO, |time| time.0)
+    /// Returns the shortest and longest warm-up after each start of the brokers.
+    pub(super) fn broker_warm_up(&self) -> RangeInclusive<Duration> {
+        match (self.args.broker_warmup, &self.launcher) {
+            (Some(time), _) => time.0..=time.0,
+            (None, Some(launcher)) => launcher.definition.warm.time(),
+            (None, None) => Duration::ZERO..=Duration::ZERO,
+        }
     }
 
     fn warm_up_brokers(&self, target: &Target, measured: &ResolvedLoad) -> anyhow::Result<()> {
-        let (time, mut steps) = (self.broker_warm_up(), 0);
-        warm_up::in_steps(&self.broker.name, time, time, |duration| {
-            steps += 1;
-            let mut round = warm_up_load(measured, duration, format!("ringlog-warm-up-{steps}"))?;
+        let (name, mut number) = (&self.broker.name, 0);
+        let steps = warm_up::in_steps(name, self.broker_warm_up(), warm_up::TOLERANCE, |duration| {
+            number += 1;
+            let mut round =
+                warm_up_load(&self.args, measured, duration, format!("ringlog-warm-up-{number}"))?;
             (round.plan.brokers, round.plan.access) = (self.brokers.clone(), self.access.clone());
             round.plan.threads = measured.plan.threads;
+
             let outcome = self.role.drive(&self.args, &round, &self.stop, &AtomicBool::new(false), &mut drop);
             target.check(&self.args)?;
             crate::stop::check_interrupt(&self.stop)?;
-            outcome?.failure.map_or(Ok(()), Err)?;
+            let Outcome { failure, measured, .. } = outcome?;
+            failure.map_or(Ok(()), Err)?;
+
             target.delete_topics(&round.plan)?;
-            Ok(true)
+            Ok(Rates::of(0, measured.counts.bytes_in, measured.wall).mb_per_s)
         })?;
+
+        if !steps.is_warm && !self.args.starts_ringlog() {
+            terminal::note(&format!("note    {name} may still be warming up; use a longer --broker-warmup"));
+        }
         Ok(())
     }
 

@@ -2,8 +2,10 @@
 //! `placeholders.rs` lists the placeholders that it can use.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use serde::Deserialize;
@@ -107,6 +109,14 @@ pub(crate) struct WarmUpSpec {
     pub(crate) at_least: Option<DurationArg>,
     /// The maximum duration of the saturating load.
     pub(crate) at_most: Option<DurationArg>,
+}
+
+impl WarmUpSpec {
+    /// Returns the shortest and longest warm-up.
+    pub(crate) fn time(&self) -> RangeInclusive<Duration> {
+        let at_least = self.at_least.map_or(Duration::ZERO, |time| time.0);
+        at_least..=self.at_most.map_or(at_least, |time| time.0).max(at_least)
+    }
 }
 
 /// A durability mode of the broker.

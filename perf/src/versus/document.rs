@@ -171,7 +171,7 @@ impl BrokerDocument {
     pub(crate) fn stability(&self) -> &'static str {
         if self.warm_agreed {
             "stable"
-        } else if self.warm_runs_mb_per_s.len() < 2 * super::warm_up::WINDOW_STEPS {
+        } else if self.warm_runs_mb_per_s.len() < 2 * crate::bench::experiment::warm_up::WINDOW_STEPS {
             "measured too briefly to judge stability"
         } else {
             "not yet stable"

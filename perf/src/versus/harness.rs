@@ -229,9 +229,6 @@ impl<'a> Harness<'a> {
         document: &mut BrokerDocument,
     ) -> anyhow::Result<()> {
         let (plan, side) = (self.plan, document.side);
-        let spec = &plan.systems[&side].definition.warm;
-        let at_least = spec.at_least.map_or(Duration::ZERO, |time| time.0);
-        let at_most = spec.at_most.map_or(at_least, |time| time.0).max(at_least);
         let mut step = 0;
         let mut run = |load: &BrokerLoad| -> anyhow::Result<Value> {
             step += 1;
@@ -250,19 +247,15 @@ impl<'a> Harness<'a> {
             spent += load.plan.duration;
         }
 
-        let (at_least, at_most) = (at_least.saturating_sub(spent), at_most.saturating_sub(spent));
-        spent += in_steps(&document.title, at_least, at_most, |duration| {
+        let (at_least, at_most) = plan.systems[&side].definition.warm.time().into_inner();
+        let left = at_least.saturating_sub(spent)..=at_most.saturating_sub(spent);
+        let steps = in_steps(&document.title, left, plan.suite.rule.tolerance, |duration| {
             let report = run(&warm_up::saturating(plan, loads, duration))?;
-            let mb_per_s = report["throughput"]["mb_per_s"].as_f64().unwrap_or(0.0);
-            let rate = units::significant(mb_per_s);
-            eprintln!("warm    {}: {rate} MB/s", document.title);
-
-            document.warm_runs_mb_per_s.push(mb_per_s);
-            document.warm_agreed =
-                warm_up::has_stopped_rising(&document.warm_runs_mb_per_s, plan.suite.rule.tolerance);
-            Ok(document.warm_agreed)
+            Ok(report["throughput"]["mb_per_s"].as_f64().unwrap_or(0.0))
         })?;
-        document.warm_s = spent.as_secs_f64();
+
+        document.warm_s = (spent + steps.spent).as_secs_f64();
+        (document.warm_runs_mb_per_s, document.warm_agreed) = (steps.mb_per_s, steps.is_warm);
         if let Some(caveat) = document.warm_up_caveat() {
             eprintln!("note    {caveat}");
         }

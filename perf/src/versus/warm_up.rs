@@ -7,35 +7,20 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use load::plan::{Mode, Pace};
+use load::plan::Mode;
 
 use super::args::texts;
 use super::comparison::ComparisonPlan;
 use super::flags;
 use super::loads::BrokerLoad;
-use crate::bench::experiment::warm_up::STEP_MIN;
+use crate::bench::experiment::warm_up::{STEP_MIN, raised_rate};
 use crate::bench::quantity::DurationArg;
-
-/// A slow load is sped up to the lower of these rates, or it would make too few calls for the JVM to compile them.
-const REHEARSAL_RECORDS_PER_S: f64 = 5_000.0;
-const REHEARSAL_BYTES_PER_S: f64 = 5e6;
 
 const SATURATING_WORKLOAD: &str = "durable-16p";
 
 /// The most that one warm-up run writes, and preloads.
 const BYTES_MAX: u64 = 8 << 30;
 const PRELOAD_BYTES_MAX: u64 = 64 << 20;
-
-/// The number of steps whose throughput is averaged, because single steps of a warm JVM can differ by a quarter.
-pub(super) const WINDOW_STEPS: usize = 3;
-
-/// Returns whether the last window of steps was at most `tolerance` faster than the window before it. Fewer steps
-/// prove nothing, because a cold JVM's throughput also pauses. A warm-up of two minutes has enough.
-pub(super) fn has_stopped_rising(mb_per_s: &[f64], tolerance: f64) -> bool {
-    let mut sums = mb_per_s.rchunks_exact(WINDOW_STEPS).map(|window| window.iter().sum::<f64>());
-    let (Some(last), Some(before)) = (sums.next(), sums.next()) else { return false };
-    last > 0.0 && last <= (1.0 + tolerance) * before
-}
 
 /// Returns shortened copies of the distinct `loads`, as many as fit into `time`.
 pub(super) fn rehearsals(loads: &[&BrokerLoad], time: Duration) -> Vec<BrokerLoad> {
@@ -47,10 +32,7 @@ pub(super) fn rehearsals(loads: &[&BrokerLoad], time: Duration) -> Vec<BrokerLoa
         if load.plan.preload_bytes > PRELOAD_BYTES_MAX {
             flags = flags::merged(&flags, &[format!("--preload={PRELOAD_BYTES_MAX}")]);
         }
-        let rate = REHEARSAL_RECORDS_PER_S.min(REHEARSAL_BYTES_PER_S / load.plan.record_bytes_mean()).ceil();
-        // A broker that flushes each batch may not hold the higher rate.
-        if matches!(load.plan.pace, Pace::Open { records_per_s, .. } if records_per_s < rate && !load.document.flushed)
-        {
+        if let Some(rate) = raised_rate(&load.plan, load.document.flushed) {
             flags = flags::merged(&flags, &[format!("--rate={rate}")]);
         }
         lasting(BrokerLoad { flags, ..load.clone() }, time / chosen.len() as u32)
@@ -100,18 +82,6 @@ fn lasting(mut load: BrokerLoad, duration: Duration) -> BrokerLoad {
 mod tests {
     use super::*;
     use crate::bench::Bench;
-
-    #[test]
-    fn a_broker_is_warm_when_its_mean_throughput_stops_rising() {
-        let steps_needed = |steps: &[f64]| (0..=steps.len()).find(|&n| has_stopped_rising(&steps[..n], 0.05));
-
-        // Two starts of Kafka on one CPU: a noisy plateau, and a rise whose last two steps agree.
-        assert_eq!(steps_needed(&[4.49, 6.59, 9.33, 9.46, 12.9, 17.7, 19.4, 14.0, 17.9, 20.5]), Some(10));
-        assert_eq!(steps_needed(&[4.95, 5.73, 4.71, 8.09, 11.6, 16.2, 14.4, 16.2, 18.4, 18.9]), None);
-
-        assert_eq!(steps_needed(&[100.0; 8]), Some(6));
-        assert_eq!(steps_needed(&[0.0; 8]), None);
-    }
 
     #[test]
     fn each_load_is_rehearsed_once_unless_it_measures_first_use() {
