@@ -1,10 +1,14 @@
 //! Manages the local broker of a benchmark, which runs `ringlog serve` as a child process.
+//!
+//! This does not use the definition in `perf/peers`. `--broker-binary` needs a command line that earlier releases
+//! accept, and settings may have paths that are relative to the user's directory.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -14,9 +18,10 @@ use rustix::thread::{sched_getaffinity, sched_setaffinity};
 
 use crate::certificate::Certificate;
 use crate::process::{SupervisedProcess, end_within, last_output_line, poll_until, signal};
+use crate::stop::check_interrupt;
 
-/// Timeout for a broker to print its `ready` line.
-const READY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for a broker to print its `ready` line, as on SSH hosts.
+const READY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Polling interval while waiting for a broker to become ready.
 const READY_LOOK: Duration = Duration::from_millis(1);
@@ -73,9 +78,9 @@ impl std::iter::Sum for ResourceUsage {
 
 impl BrokerProcess {
     /// Starts `ringlog serve` on a free port and waits for its `ready` line. All its output goes to `log`.
-    pub fn start(data: &Path, cores: &str, sets: &[String], log: &Path) -> anyhow::Result<BrokerProcess> {
+    pub fn start(data: &Path, cores: &str, log: &Path, stop: &AtomicBool) -> anyhow::Result<BrokerProcess> {
         let exe = std::env::current_exe().context("cannot locate the ringlog executable")?;
-        Ok(all_ready(vec![BrokerProcess::launch(&exe, data, cores, sets, None, log)?])?.remove(0))
+        Ok(all_ready(vec![BrokerProcess::launch(&exe, data, cores, &[], None, log)?], stop)?.remove(0))
     }
 
     /// Starts a broker without waiting for it, because the brokers of a cluster only become ready together.
@@ -196,9 +201,13 @@ impl BrokerProcess {
 ///
 /// # Errors
 /// Returns the [`BrokerStartError`] of the first broker that exits, because the others may be waiting for it.
-pub(super) fn all_ready(mut brokers: Vec<BrokerProcess>) -> anyhow::Result<Vec<BrokerProcess>> {
+pub(super) fn all_ready(
+    mut brokers: Vec<BrokerProcess>,
+    stop: &AtomicBool,
+) -> anyhow::Result<Vec<BrokerProcess>> {
     let is_starting = |broker: &BrokerProcess| broker.address.is_empty();
     poll_until(Duration::MAX, READY_LOOK, || {
+        check_interrupt(stop)?;
         brokers.iter_mut().filter(|broker| is_starting(broker)).try_for_each(BrokerProcess::poll_ready)?;
         anyhow::Ok((!brokers.iter().any(is_starting)).then_some(()))
     })?;

@@ -218,8 +218,8 @@ impl BenchSession {
             self.access = access(&self.args, &self.file)?.0;
             target
         } else {
-            let cpus = self.broker_cpus(settled);
-            Target::start(&self.args, settled, &cpus, self.certificate.as_ref(), &self.run_id, &self.out)?
+            let (cpus, certificate) = (self.broker_cpus(settled), self.certificate.as_ref());
+            Target::start(&self.args, settled, &cpus, certificate, &self.run_id, &self.out, &self.stop)?
         };
         self.brokers = target.addresses(&self.args);
         self.broker = target.facts(&self.brokers.join(","));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context, bail};
 use client::security::SecurityArgs;
@@ -108,6 +109,7 @@ impl Target {
         certificate: Option<&Certificate>,
         run_id: &str,
         out: &Path,
+        stop: &AtomicBool,
     ) -> anyhow::Result<Target> {
         let ResolvedLoad { plan, nodes, .. } = settled;
         if !args.brokers.is_empty() {
@@ -173,7 +175,7 @@ impl Target {
             starting.push(BrokerProcess::launch(&exe, &log_dirs, &cores, &sets, certificate, &log)?);
             places.push(data);
         }
-        let brokers = all_ready(starting)?;
+        let brokers = all_ready(starting, stop)?;
         if let Some(data) = places.last_mut() {
             // The last broker's directories are removed after all brokers have stopped.
             data.extend(bucket);

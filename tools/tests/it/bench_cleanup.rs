@@ -43,6 +43,21 @@ fn cleanup_keeps_a_directory_whose_name_only_resembles_benchmark_data() {
 }
 
 #[test]
+fn an_interrupt_ends_the_wait_for_a_broker_and_deletes_its_data() {
+    let dir = directory();
+    // This broker interrupts the benchmark, and never becomes ready.
+    let script = "#!/bin/sh\n[ $1 = serve ] || exec echo ringlog 0.0.0\nkill -INT $PPID\nexec cat\n";
+    // A file that this process wrote could still be open in another test's child, which would prevent its execution.
+    let write = ["-c", "printf %s \"$0\" >stuck && chmod +x stuck", script];
+    assert!(Command::new("sh").args(write).current_dir(dir.path()).status().unwrap().success());
+
+    let output = bench(dir.path(), "--broker-binary ./stuck --out run");
+
+    assert_eq!(output.status.code(), Some(130), "{output:?}");
+    assert_eq!(fs::read_dir(dir.path().join("data")).unwrap().count(), 0);
+}
+
+#[test]
 fn a_report_does_not_overwrite_files_that_bench_did_not_create() {
     for name in ["index.html", "report.json", "latency.hlog", "broker.log"] {
         let dir = directory();

@@ -158,13 +158,13 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
     let bytes = args.rate * (plan.warm_up + plan.duration).as_secs_f64() * plan.record_bytes_mean();
     disk::check(place.path(), bytes as u64)?;
     let core = cpus.first().copied().unwrap_or(0).to_string();
+    let stop = crate::stop::on_signal_or_hangup()?;
     let broker =
-        BrokerProcess::start(&place.path().join("data"), &core, &[], &place.path().join("broker.log"))?;
+        BrokerProcess::start(&place.path().join("data"), &core, &place.path().join("broker.log"), &stop)?;
     plan.brokers = vec![broker.address.clone()];
     let pid =
         i32::try_from(broker.pid()).ok().and_then(Pid::from_raw).context("invalid broker process ID")?;
 
-    let stop = crate::stop::on_signal_or_hangup()?;
     let (begun, begins) = channel();
     let (planned, generator_stop) = (plan.clone(), Arc::clone(&stop));
     let generator = std::thread::Builder::new().name("load".to_string()).spawn(move || {
