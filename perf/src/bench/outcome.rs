@@ -13,7 +13,7 @@ use crate::report::generator::GeneratorThread;
 use crate::report::groups::ConsumerGroups;
 use crate::report::json::{Check, Percentiles, Rates, RunReport, Transactions, Validity};
 use crate::report::send_delay::SendDelay;
-use crate::report::validity::{REJECTED_WITH, is_steal_excessive, was_mostly_idle};
+use crate::report::validity::{is_steal_excessive, was_mostly_idle};
 
 /// A thread that works for this share of the time has no headroom for bursts, so requests queue in the generator.
 const SATURATED_SHARE: f64 = 0.9;
@@ -166,7 +166,8 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
     // late sends.
     let late_share = late_share.max(outcome.records_missed as f64 / outcome.records_planned.max(1) as f64);
     let open = plan.pace.is_open() && plan.mode.produces();
-    let failed = outcome.unanswered + outcome.errors.iter().map(|(_, records)| records).sum::<u64>();
+    let rejected: u64 = outcome.errors.iter().map(|(_, records)| records).sum();
+    let failed = outcome.unanswered + rejected;
     let (achieved_share, failed_share) = match outcome.records_planned as f64 {
         planned if open && planned > 0.0 => {
             (counts.records_in as f64 / planned, (failed as f64 / planned).min(1.0))
@@ -232,7 +233,8 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
         ));
     }
     for (code, count) in &outcome.errors {
-        reasons.push(format!("{count} {REJECTED_WITH} {}", wire::ErrorCode::from_code(*code).name()));
+        let error = wire::ErrorCode::from_code(*code).name();
+        reasons.push(format!("{count} records were rejected with {error}"));
     }
     let unchecked = outcome.findings.unchecked;
     if unchecked > 0 && outcome.all_slices && !outcome.interrupted && outcome.failure.is_none() {
@@ -244,7 +246,12 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
     if let Some(failure) = &outcome.failure {
         reasons.push(failure.to_string());
     }
-    Validity { steal_share: steal.map(|steal| steal.share), reasons, ..validity }
+    Validity {
+        steal_share: steal.map(|steal| steal.share),
+        rejected_records: Some(rejected),
+        reasons,
+        ..validity
+    }
 }
 
 #[cfg(test)]
@@ -374,5 +381,15 @@ mod tests {
             let reasons = validity(&outcome, &plan, None).reasons;
             assert_eq!(reasons.is_empty(), valid, "{reasons:?}");
         }
+    }
+
+    #[test]
+    fn rejected_records_are_counted_without_the_unanswered_ones() {
+        let (mut outcome, plan) = simulated(0..100, |ms| ms + 1);
+        outcome.unanswered = 100;
+        assert_eq!(validity(&outcome, &plan, None).rejected_records, Some(0));
+
+        outcome.errors = vec![(10, 4), (87, 5)];
+        assert_eq!(validity(&outcome, &plan, None).rejected_records, Some(9));
     }
 }

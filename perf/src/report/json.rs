@@ -484,6 +484,9 @@ pub struct Validity {
     /// The fraction of planned records that were rejected or received no response; 0 in a closed loop.
     #[serde(default)]
     pub failed_share: f64,
+    /// The number of records that brokers rejected. Older reports lack it.
+    #[serde(default)]
+    pub rejected_records: Option<u64>,
     /// The generator's maximum throughput in MB/s of keys and values, measured against a null broker with the same
     /// load and CPUs. `None` if it was not measured.
     #[serde(default)]

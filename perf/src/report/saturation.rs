@@ -6,7 +6,7 @@ use super::hosts::HostRole;
 use super::json::{Produce, RunReport};
 use super::limited_by::LimitingPart;
 use super::units;
-use super::validity::{RATE_TOLERANCE, REJECTED_WITH, generator_was_late};
+use super::validity::{RATE_TOLERANCE, generator_was_late};
 
 /// The utilization from which a CPU, a CPU quota or a disk has no headroom.
 pub(super) const BUSY_SHARE: f64 = 0.9;
@@ -152,7 +152,7 @@ impl RunReport {
         self.failover.is_none()
             && self.events.iter().all(|event| event.kind != EventKind::LeaderUnavailable)
             && self.intervals.last().is_some_and(|interval| interval.records_in > 0)
-            && !self.validity.reasons.iter().any(|reason| reason.contains(REJECTED_WITH))
+            && self.validity.rejected_records == Some(0)
     }
 }
 
@@ -194,10 +194,10 @@ mod tests {
         let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
         let mut overloaded = system.run(50_000.0).document;
         (overloaded.broker.cpu_seconds, overloaded.failover) = (None, None);
-        overloaded.validity.failed_share = 0.2;
+        (overloaded.validity.failed_share, overloaded.validity.rejected_records) = (0.2, Some(0));
         assert!(overloaded.saturation().unwrap().starts_with("only 2"));
 
-        let failures: [fn(&mut RunReport); 5] = [
+        let failures: [fn(&mut RunReport); 6] = [
             |report| report.partial = true,
             |report| {
                 let kind = EventKind::LeaderUnavailable;
@@ -205,7 +205,8 @@ mod tests {
             },
             |report| report.failover = crate::report::sample::run(7).document.failover,
             |report| report.intervals.last_mut().unwrap().records_in = 0,
-            |report| report.validity.reasons.push("9 records were rejected with INVALID_RECORD".into()),
+            |report| report.validity.rejected_records = Some(9),
+            |report| report.validity.rejected_records = None,
         ];
         for (index, fail) in failures.into_iter().enumerate() {
             let mut report = overloaded.clone();

@@ -23,9 +23,6 @@ const ACHIEVED_SHARE_MIN: f64 = 1.0 - RATE_TOLERANCE;
 /// Maximum fraction of CPU steal time in a valid run. Above it, results reflect the host as much as the broker.
 const STEAL_SHARE_MAX: f64 = 0.02;
 
-/// The text between the count and the error's name in a reason. Reports record rejections only there.
-pub const REJECTED_WITH: &str = "records were rejected with";
-
 /// Returns whether the generator sent late so often that the send delay may invalidate the run.
 pub fn is_late(late_share: f64) -> bool {
     late_share > LATE_SHARE_MAX
