@@ -94,7 +94,7 @@ impl RunReport {
             // Late sends are the weakest evidence, because any busy host causes them.
             (Unknown, self.failover_with_late_sends()),
             (Generator, self.late_sends()),
-            (Unknown, queue.or_else(|| self.deferred_work())),
+            (Unknown, queue.or_else(|| self.shortfall_from_kill()).or_else(|| self.deferred_work())),
         ];
         let found = findings.into_iter().find_map(|(part, evidence)| Some((part, evidence?)));
         let (part, evidence) = found.unwrap_or_else(|| {

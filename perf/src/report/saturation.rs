@@ -3,7 +3,7 @@
 
 use super::events::EventKind;
 use super::hosts::HostRole;
-use super::json::{Produce, RunReport};
+use super::json::{IntervalDocument, Produce, RunReport};
 use super::limited_by::LimitingPart;
 use super::units;
 use super::validity::{RATE_TOLERANCE, generator_was_late};
@@ -142,8 +142,45 @@ impl RunReport {
             || self.generator.bottleneck
             || (validity.missed_rate_by_failures() && !self.brokers_kept_acknowledging())
             || generator_was_late(self)
+            || self.shortfall_from_kill().is_some()
             || validity.shortfall_is_within(validity.stalled_share().unwrap_or(0.0));
         self.load.arrivals.records_per_s().is_some() && !explained
+    }
+
+    /// Describes the outage after `--kill-one` if it explains a missed rate: the measurement ended before the records
+    /// that waited for a leader were acknowledged, but the cluster carried the rate before and after the outage.
+    pub(super) fn shortfall_from_kill(&self) -> Option<String> {
+        let killed_s = self.failover.as_ref()?.killed?.after_s;
+        // The failover's `pause_ms` is a response time, which an overloaded new leader also lengthens.
+        let end_s = [EventKind::LeaderChange, EventKind::LeaderUnavailable].into_iter().find_map(|kind| {
+            let events = self.events.iter().filter(|event| event.kind == kind);
+            events.map(|event| event.start_s + event.length_s).find(|end_s| *end_s > killed_s)
+        })?;
+        let outage_s = end_s - killed_s;
+
+        let explains = !self.validity.kept_up()
+            && self.validity.achieved_share < 1.0
+            && self.validity.shortfall_is_within(outage_s / self.throughput.wall_s)
+            && self.carried_rate(|interval| interval.start_s + interval.length_s <= killed_s)
+            && self.carried_rate(|interval| interval.start_s >= end_s);
+        explains.then(|| {
+            let outage = units::with_unit(outage_s * 1e6, "us");
+            format!(
+                "the run ended before producers caught up from {outage} without a leader; raise --duration"
+            )
+        })
+    }
+
+    /// Whether the selected intervals reached the planned rate, within three standard deviations of Poisson arrivals.
+    fn carried_rate(&self, is_selected: impl Fn(&IntervalDocument) -> bool) -> bool {
+        let planned_per_s = self.throughput.records_per_s / self.validity.achieved_share;
+        let (mut planned, mut acknowledged) = (0.0_f64, 0.0_f64);
+        for interval in self.intervals.iter().filter(|&interval| is_selected(interval)) {
+            planned += planned_per_s * interval.length_s;
+            acknowledged += interval.records_in as f64;
+        }
+
+        acknowledged + 3.0 * planned.sqrt() >= (1.0 - RATE_TOLERANCE) * planned
     }
 
     /// Whether no broker failed, fell silent or rejected records. Records without a response were then still queued
@@ -264,5 +301,37 @@ mod tests {
         assert!(overloaded.saturation().unwrap().contains("only 50"));
         overloaded.generator.bottleneck = true;
         assert_eq!(overloaded.saturation(), None);
+    }
+
+    #[test]
+    fn a_failover_pause_is_not_saturation_but_a_missed_rate_before_or_after_it_is() {
+        let system = SampleSystem { produce_max: 1e5, consume_max: 1e6, idle_us: 500.0 };
+        let mut report = system.run(1_000.0).document;
+        report.failover.as_mut().unwrap().killed.as_mut().unwrap().after_s = 5.0;
+
+        for (kind, outage_s, before, after, saturated) in [
+            (EventKind::LeaderUnavailable, 5_u8, 1_000, 0, false),
+            (EventKind::LeaderChange, 3, 1_000, 1_200, false),
+            (EventKind::LeaderChange, 3, 1_000, 800, true),
+            (EventKind::LeaderChange, 3, 800, 1_200, true),
+        ] {
+            report.events = vec![TimelineEvent {
+                kind,
+                start_s: 5.0,
+                length_s: f64::from(outage_s),
+                label: String::new(),
+            }];
+            let mut records = [after; 10];
+            records[..5].fill(before);
+            records[5..5 + usize::from(outage_s)].fill(600);
+            for (interval, count) in report.intervals.iter_mut().zip(records) {
+                interval.records_in = count;
+            }
+            report.throughput.records_per_s = records.iter().sum::<u64>() as f64 / 10.0;
+            report.validity.achieved_share = report.throughput.records_per_s / 1_000.0;
+
+            assert_eq!(report.saturation().is_some(), saturated, "{before}, {after}");
+            assert_eq!(report.limited_by().evidence.contains("without a leader"), !saturated);
+        }
     }
 }
