@@ -107,6 +107,7 @@ fn variants(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<Ve
     let mut loads = Vec::new();
     if let Some(vary @ Variation { name, values }) = &args.vary {
         vary.check_not_fixed(&args.bench.knobs, &args.bench.set)?;
+        vary.check_topic_profiles(&args.bench.knobs)?;
         let has_flag = match name.as_str() {
             "binary" | "broker-binary" => args.bench.broker_binary.is_some(),
             "broker-cores" | "server.cores" => args.bench.broker_cores.is_some(),

@@ -221,6 +221,8 @@ mod tests {
             values("segment.ms=8,9", |load| topic_setting(load, "segment.ms").unwrap().to_owned()),
             "8 8 9 9"
         );
+        let with_profile = "partitions=2,3 -- --topic-profile weight=2";
+        assert_eq!(values(with_profile, |load| load.plan.total_partitions().to_string()), "2 2 3 3");
         assert_eq!(values("their:a=1,2", |load| load.cluster.settings.concat()), " a=1  a=2");
         assert_eq!(values("cores=1,2", |load| load.cluster.cores.clone().unwrap()), "4 4 4,5 4,5");
     }
@@ -243,6 +245,8 @@ mod tests {
             ("--vary cores=1,2", "--broker-cores"),
             ("--vary partitions=1,many", "many"),
             ("--vary partitions=1,2 -- --partitions 3", "both set partitions"),
+            ("--vary partitions=1,2 -- --topic-profile partitions=3", "a key of --topic-profile"),
+            ("--vary linger=1ms,2ms -- --topic-profile batch-records=3", "a key of --topic-profile"),
             ("--vary mb-rate=1,2 --rate 5", "both set mb-rate"),
             ("--vary segment.ms=1,2 -- --topic-config segment.ms=3", "both set segment.ms"),
             ("--vary their:a=1,2 --their-set a=3", "both set their:a"),

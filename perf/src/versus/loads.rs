@@ -159,6 +159,10 @@ impl RowResolver<'_> {
         let workload = self.workload_path(row, name);
         let given = self.given_flags(row, row_flags);
         let options = parse(&given)?;
+        if let Some(vary) = &self.args.vary {
+            vary.check_topic_profiles(&options.knobs)?;
+        }
+
         let (file, mut notes) = read_workload(&workload, options.driver.as_deref())?;
         let asked = settle(&options.knobs, &file, String::new());
         ensure!(!asked.plan.existing_topic, "a comparison creates its own topics; remove existing-topic");

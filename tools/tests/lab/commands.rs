@@ -131,6 +131,7 @@ fn identical_or_invalid_sides_are_rejected() {
         (&["--vary", "partitions=2,2"], "given twice"),
         (&["--vary", "partitions=1,2", "--partitions", "3"], "both set partitions"),
         (&["--vary", "server.shards=1,2", "--set", "server.shards=3"], "both set server.shards"),
+        (&["--vary", "partitions=1,2", "--topic-profile", "partitions=3"], "a key of --topic-profile"),
         (&["--vary", "cores=1,60000"], "need 60000 CPUs"),
         (&["--vary", "cores=1,2", "--null"], "cores apply only"),
         (&["--vary", "binary=missing,absent"], "missing"),

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use clap::{Args, Command};
+use clap::{Args, Command, FromArgMatches};
 use client::security::secrets::redacted;
 
 use crate::bench::load_options::{LoadOptions, PACES};
@@ -39,6 +39,28 @@ impl Variation {
         };
 
         if is_fixed { Err(self.conflict()) } else { Ok(()) }
+    }
+
+    /// Refuses a `--topic-profile` with a key that the sweep would have to override, because such a key outranks flags.
+    pub(crate) fn check_topic_profiles(&self, load: &LoadOptions) -> Result<(), UsageError> {
+        let name = &self.name;
+        // A parameter that is not a load option cannot conflict, and the caller reports invalid values.
+        let parse = |value: &String| {
+            let command = LoadOptions::augment_args(Command::new("load")).no_binary_name(true);
+            let matches = command.try_get_matches_from([format!("--{name}={value}")]).ok()?;
+            LoadOptions::from_arg_matches(&matches).ok()
+        };
+
+        for varied in self.values.iter().filter_map(parse) {
+            for profile in &load.topic_profile {
+                if profile.clone().without(&varied) != *profile {
+                    return Err(UsageError::new(format!(
+                        "--vary {name} conflicts with a key of --topic-profile '{profile}'; remove that key"
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn conflict(&self) -> UsageError {
