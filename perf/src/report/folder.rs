@@ -134,6 +134,11 @@ pub(crate) fn claim(dir: &Path, name: &str) -> io::Result<PathBuf> {
     Ok(path)
 }
 
+/// Returns whether a run has reserved `name` with [`claim`], or `None` if `dir` has no manifest.
+pub(crate) fn is_claimed(dir: &Path, name: &str) -> Option<bool> {
+    Some(fs::read_to_string(dir.join(MANIFEST)).ok()?.lines().any(|claimed| claimed == name))
+}
+
 /// Returns whether `signature` appears near the start of the file, or `None` if the file is missing or empty.
 /// Redirecting `--json` output in the shell creates an empty file before the run starts.
 pub(super) fn has_signature(path: &Path, signature: &str) -> Option<bool> {

@@ -218,6 +218,19 @@ fn a_reused_directory_keeps_the_earlier_sweep_and_the_users_files() {
 }
 
 #[test]
+fn a_reused_directory_keeps_the_broker_log_of_the_earlier_curve() {
+    let place = directory();
+    let command = ["bench", "curve", "--rates", "500", "--out", "out"];
+    let curve = || ringlog(&place, &[&command[..], &SHORT[..6]].concat());
+    curve();
+    let log = fs::read_to_string(place.path().join("out/broker.log")).expect("a log");
+
+    let output = curve();
+    assert_eq!(fs::read_to_string(place.path().join("out/earlier/broker.log")).ok(), Some(log), "{output:?}");
+    assert!(place.path().join("out/broker.log").is_file());
+}
+
+#[test]
 fn curve_and_search_apply_or_refuse_rate_flags() {
     let place = directory();
     let run = |line: &str, flag: &str| {

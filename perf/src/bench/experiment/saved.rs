@@ -37,8 +37,7 @@ pub(crate) fn move_earlier<'a>(out: &Path, variants: impl Iterator<Item = &'a Pa
 
     let documents =
         DOCUMENTS.into_iter().filter(|name| folder::has_document(out, name)).map(|name| out.join(name));
-    let entries = parents.iter().flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path());
-    let earlier: Vec<PathBuf> = documents.chain(entries.filter(|dir| is_experiment_run(dir))).collect();
+    let earlier: Vec<PathBuf> = documents.chain(parents.iter().flat_map(|dir| variant_files(dir))).collect();
     if earlier.is_empty() {
         return Ok(());
     }
@@ -55,6 +54,35 @@ pub(crate) fn move_earlier<'a>(out: &Path, variants: impl Iterator<Item = &'a Pa
     Ok(())
 }
 
+/// Returns the runs, broker logs and profile in a variant's directory, but not the user's files with such names.
+fn variant_files(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let (runs, mut files): (Vec<PathBuf>, Vec<PathBuf>) = entries.partition(|path| is_experiment_run(path));
+
+    // The manifest does not list the logs of brokers on SSH hosts.
+    let report = runs.first().and_then(|run| read_json(&folder::current(run, "report.json")));
+    let has_remote_logs = report.is_some_and(|report| {
+        report["command_line"].as_str().is_some_and(|line| line.contains("--broker-hosts"))
+    });
+
+    files.retain(|path| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let is_claimed = || folder::is_claimed(dir, &name).unwrap_or(!runs.is_empty());
+        if is_broker_log(&name) {
+            has_remote_logs || is_claimed()
+        } else {
+            name == "perf.data" && is_claimed()
+        }
+    });
+    files.extend(runs);
+    files
+}
+
+fn is_broker_log(name: &str) -> bool {
+    let id = name.strip_prefix("broker-").and_then(|rest| rest.strip_suffix(".log"));
+    name == "broker.log" || id.is_some_and(|id| id.parse::<u16>().is_ok())
+}
+
 /// An experiment appends the directory's name to a run's ID, unlike a plain run that the user saved under a number.
 fn is_experiment_run(dir: &Path) -> bool {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
@@ -66,4 +94,34 @@ fn is_experiment_run(dir: &Path) -> bool {
 
 fn read_json(path: &Path) -> Option<Value> {
     serde_json::from_slice(&fs::read(path).ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_benchmarks_own_logs_and_profile_move_with_its_runs() {
+        let names = ["broker.log", "broker-2.log", "perf.data", "broker-notes.log"];
+        for (target, claimed, moved) in
+            [("--nodes 3", 3, 3), ("--broker-hosts a,b", 0, 2), ("--brokers a:1", 0, 0)]
+        {
+            let dir = tempfile::tempdir().unwrap();
+            let out = dir.path();
+            let report = serde_json::json!({ "run_id": "x-01", "command_line": target });
+            fs::create_dir(out.join("01")).unwrap();
+            fs::write(out.join("01/report.json"), report.to_string()).unwrap();
+            folder::claim(out, "latency.hlog").unwrap();
+            for (index, name) in names.into_iter().enumerate() {
+                let path = if index < claimed { folder::claim(out, name).unwrap() } else { out.join(name) };
+                fs::write(path, name).unwrap();
+            }
+
+            move_earlier(out, std::iter::empty()).unwrap();
+
+            for (index, name) in names.into_iter().enumerate() {
+                assert_eq!(out.join("earlier").join(name).exists(), index < moved, "{target}: {name}");
+            }
+        }
+    }
 }

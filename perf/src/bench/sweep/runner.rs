@@ -90,9 +90,11 @@ impl Sweep {
                 "--kill-one applies to a single run, because later runs would have fewer brokers; drop it"
             ));
         }
+
+        // Starting a broker would overwrite the earlier log.
+        experiment::saved::move_earlier(session.out(), std::iter::empty())?;
         session.start(&largest)?;
         session.header(&largest);
-        experiment::saved::move_earlier(session.out(), std::iter::empty())?;
         if let Some(plan) = session.rate_plan() {
             terminal::note(&format!(
                 "note    the workload's rate plan \"{plan}\" is replaced, because search and curve test constant rates; \
