@@ -215,7 +215,8 @@ impl<'a> RunObserver<'a> {
             if self.load.settled.replicates() || !self.load.args.brokers.is_empty() {
                 self.replicas = ReplicaMonitor::start(&self.load.settled.plan);
             }
-            self.local.window_started(self.target, &self.load.args.data, progress.length, self.load.profiler);
+            let profiler = self.load.profiler.and_then(|profiler| profiler.for_run(self.load.dir));
+            self.local.window_started(self.target, &self.load.args.data, progress.length, profiler.as_ref());
         }
         self.stages.phase_started(progress.phase);
         self.phase = Some(progress.phase);

@@ -49,6 +49,15 @@ impl Profiler {
         Ok(Profiler { out: out.to_path_buf() })
     }
 
+    /// Returns a profiler for the run in `dir`, whose page links to the output. Prints a note on failure.
+    pub(super) fn for_run(&self, dir: &Path) -> Option<Profiler> {
+        if dir != self.out {
+            let claimed = std::fs::create_dir_all(dir).and_then(|()| crate::report::folder::claim(dir, FILE));
+            claimed.inspect_err(|e| eprintln!("ringlog: profiling failed: {e}")).ok()?;
+        }
+        Some(Profiler { out: dir.to_path_buf() })
+    }
+
     /// Starts sampling the given processes. Prints a note and returns `None` if the kernel does not permit it.
     pub(super) fn start(&self, pids: &[u32]) -> Option<RunningProfiler> {
         let pids = pids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
@@ -119,6 +128,16 @@ fn hot(report: &str) -> Vec<HotFunction> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_run_has_its_own_profile() {
+        let out = tempfile::tempdir().unwrap();
+        let run = out.path().join("01");
+        let session = Profiler { out: out.path().to_path_buf() };
+
+        assert_eq!(session.for_run(&run).unwrap().out, run);
+        assert!(run.is_dir());
+    }
 
     #[test]
     fn perf_report_output_is_parsed() {
