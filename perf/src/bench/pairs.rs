@@ -81,6 +81,7 @@ pub struct CompareArgs {
 pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> {
     compare::check_metrics(&args.metric)?;
     let mut loads = variants(args, known)?;
+    experiment::note_unused_options(&args.bench, &loads.iter().map(|(_, load)| load).collect::<Vec<_>>());
 
     let hardware_id = machine::fingerprint(default_dirs::split(&args.bench.data)[0]).hardware_id;
     let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &hardware_id);

@@ -98,7 +98,20 @@ impl ComparisonPlan {
                 self.args.broker_cores
             ));
         }
+        if self.args.broker_warmup.is_some() && !self.args.starts_brokers() {
+            notes
+                .insert("--broker-warmup has no effect, because both sides are existing clusters".to_owned());
+        }
+
         for row in &self.rows {
+            let name = &row.row.name;
+            if self.args.duration.is_some() && row.row.duration.is_some() {
+                notes.insert(format!("--duration has no effect on row {name}, which has its own duration"));
+            }
+            if self.args.warmup.is_some() && !row.row.warm {
+                notes.insert(format!("--warmup has no effect on row {name}, which runs without a warm-up"));
+            }
+
             let ours = row.ours.cluster.nodes;
             if let Some(theirs) = row.loads().map(|(_, load)| load.cluster.nodes).find(|nodes| *nodes != ours)
             {
@@ -225,6 +238,16 @@ mod tests {
         assert_eq!(values(with_profile, |load| load.plan.total_partitions().to_string()), "2 2 3 3");
         assert_eq!(values("their:a=1,2", |load| load.cluster.settings.concat()), " a=1  a=2");
         assert_eq!(values("cores=1,2", |load| load.cluster.cores.clone().unwrap()), "4 4 4,5 4,5");
+    }
+
+    #[test]
+    fn a_row_that_keeps_its_own_times_is_named() {
+        let unused = |row: &str| {
+            let plan =
+                ComparisonPlan::parse(&format!("kafka --row {row} --duration 5s --warmup 1s")).unwrap();
+            plan.notes().iter().filter(|note| note.contains("has no effect")).count()
+        };
+        assert_eq!(["first-touch", "depth1"].map(unused), [2, 0]);
     }
 
     #[test]

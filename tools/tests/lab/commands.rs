@@ -269,3 +269,20 @@ fn a_failed_run_ends_the_comparison_with_its_reason() {
     let (code, said) = compare(&directory(), "max.message.bytes=100");
     assert!(code != Some(0) && said.contains("MESSAGE_TOO_LARGE"), "{said}");
 }
+
+#[test]
+fn options_that_apply_to_no_broker_are_named() {
+    let place = directory();
+    for (line, count) in [
+        ("null --keep-data", 1),
+        ("noise --null --keep-data", 1),
+        ("curve -b 127.0.0.1:1 --profile", 1),
+        ("compare 127.0.0.1:1 127.0.0.1:2 --broker-warmup 1s --min-free 1GiB", 2),
+        ("compare default 127.0.0.1:2 --broker-warmup 1s --keep-data --profile", 0),
+    ] {
+        // The missing workload ends the command before it contacts a broker.
+        let line = format!("bench {line} --workload missing.toml");
+        let said = text(&ringlog(&place, &line.split(' ').collect::<Vec<_>>()).stderr);
+        assert_eq!(said.matches("has no effect").count(), count, "{line}: {said}");
+    }
+}

@@ -174,6 +174,26 @@ impl Experiment {
     }
 }
 
+/// Names each option in `given` that applies to none of the `variants`. Refusing it would break existing scripts.
+pub(super) fn note_unused_options(given: &BenchArgs, variants: &[&BenchArgs]) {
+    let check = |flag: &str, is_given: bool, needs: &str, applies: fn(&BenchArgs) -> bool| {
+        if is_given && !variants.iter().copied().any(applies) {
+            terminal::note(&format!("note    {flag} has no effect, because it needs {needs}"));
+        }
+    };
+
+    check("--keep-data", given.keep_data, "a local broker", |args| args.is_local() && !args.null);
+    check("--min-free", given.min_free.is_some(), "a local broker", BenchArgs::is_local);
+    check("--profile", given.profile, "a local broker or --broker-pid", |args| {
+        args.is_local() || !args.broker_pid.is_empty()
+    });
+
+    let side = "a side without its own HOST:PORT";
+    check("--broker-hosts", !given.ssh.broker_hosts.is_empty(), side, |args| args.brokers.is_empty());
+    check("--broker-warmup", given.broker_warmup.is_some(), side, |args| args.brokers.is_empty());
+    check("--monitor-hosts", !given.monitor_hosts.is_empty(), side, |args| !args.monitor_hosts.is_empty());
+}
+
 /// Fails with the reason and its exit code if a run ends its experiment.
 pub(super) fn check_run(report: &RunReport, outcome: Outcome) -> anyhow::Result<()> {
     let (code, message) = match (report.judgement().stops_experiment(), outcome.failure) {
