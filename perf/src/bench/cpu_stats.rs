@@ -1,6 +1,7 @@
 //! Measures interference on the CPUs that a run uses: steal time, and CPU time used by other processes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::fs::{read_dir, read_to_string};
 
 use rustix::process::Pid;
@@ -91,6 +92,56 @@ impl CpuSnapshot {
     }
 }
 
+/// How long the brokers' threads have been running or waiting for a CPU, and the times of their CPUs.
+#[derive(Debug)]
+pub(super) struct RunnableSnapshot {
+    /// Seconds by thread ID.
+    threads: BTreeMap<OsString, f64>,
+    cpus: BTreeMap<usize, CpuTimes>,
+}
+
+impl RunnableSnapshot {
+    /// Takes a snapshot. Returns `None` without a process, or if the kernel has no scheduler statistics.
+    pub(super) fn of(pids: &[u32]) -> Option<Self> {
+        let tasks =
+            pids.iter().filter_map(|pid| read_dir(format!("/proc/{pid}/task")).ok()).flatten().flatten();
+        let threads: BTreeMap<OsString, f64> = tasks
+            .filter_map(|task| {
+                let schedstat = read_to_string(task.path().join("schedstat")).ok()?;
+                Some((task.file_name(), runnable_seconds(&schedstat)?))
+            })
+            .collect();
+
+        let used: BTreeSet<usize> =
+            pids.iter().flat_map(|pid| cpus_in_use(thread_affinities(*pid))).collect();
+        let mut cpus = CpuSnapshot::now()?.cpus;
+        cpus.retain(|cpu, _| used.contains(cpu));
+        (!threads.is_empty() && cpus.len() == used.len()).then_some(Self { threads, cpus })
+    }
+
+    /// The threads' runnable time since `start`, as a fraction of their CPUs' time. Threads also wait for each other
+    /// in bursts, so the result is capped at the time in which the CPUs were not idle.
+    pub(super) fn share_since(&self, start: &Self) -> Option<f64> {
+        let threads = self.threads.iter();
+        let runnable: f64 =
+            threads.map(|(id, seconds)| seconds - start.threads.get(id).copied().unwrap_or(0.0)).sum();
+
+        let (mut all, mut idle) = (0.0_f64, 0.0_f64);
+        for (cpu, after) in &self.cpus {
+            let times = after.since(start.cpus.get(cpu)?)?;
+            all += times.total();
+            idle += times.idle;
+        }
+        (all > 0.0).then(|| runnable.min(all - idle) / all)
+    }
+}
+
+/// Parses a thread's `schedstat`, which starts with its nanoseconds on a CPU and in a run queue.
+fn runnable_seconds(schedstat: &str) -> Option<f64> {
+    let mut fields = schedstat.split_ascii_whitespace().map_while(|field| field.parse::<f64>().ok());
+    Some((fields.next()? + fields.next()?) / 1e9)
+}
+
 fn thread_affinities(pid: u32) -> Vec<Vec<usize>> {
     let threads = read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     let ids = threads.filter_map(|thread| Pid::from_raw(thread.file_name().to_str()?.parse().ok()?));
@@ -157,5 +208,25 @@ mod tests {
         }
         assert_eq!(cpus_in_use(vec![vec![0, 1, 2, 3], vec![1], vec![3]]), [1, 3]);
         assert_eq!(cpus_in_use(vec![vec![0, 1]]), [0, 1]);
+    }
+
+    #[test]
+    fn waiting_threads_count_as_runnable_up_to_the_busy_time_of_their_cpus() {
+        let snapshot = |schedstat: &str, stat: &str| RunnableSnapshot {
+            threads: BTreeMap::from(
+                ["7", "8"].map(|id| (OsString::from(id), runnable_seconds(schedstat).unwrap())),
+            ),
+            cpus: look(stat, 0.0).cpus,
+        };
+        let start = snapshot("1000000000 0 1", "cpu0 0 0 0 0 0 0 0 0");
+
+        for (schedstat, stat, expected) in [
+            ("2500000000 3500000000 9", "cpu0 1000 0 0 0 0 0 0 0", 1.0),
+            ("2500000000 3500000000 9", "cpu0 300 0 0 700 0 0 0 0", 0.3),
+            ("1500000000 500000000 9", "cpu0 1000 0 0 0 0 0 0 0", 0.2),
+        ] {
+            let share = snapshot(schedstat, stat).share_since(&start).unwrap();
+            assert!(f64::abs(share - expected) < 1e-9, "{share}, {expected}");
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::backlog::{BacklogReading, BacklogSettings};
 use super::broker_events::BrokerEventSampler;
-use super::cpu_stats::{CpuInterference, CpuSnapshot};
+use super::cpu_stats::{CpuInterference, CpuSnapshot, RunnableSnapshot};
 use super::disk_stats::{DiskSampler, MonitoredDisk};
 use super::profile::{Profiler, RunningProfiler};
 use super::stages::BrokerMetricsSnapshot;
@@ -22,6 +22,7 @@ pub(super) struct LocalObserver {
     /// Present during the measurement window.
     samplers: Option<WindowSamplers>,
     cpu_seconds: Option<f64>,
+    runnable_share: Option<f64>,
     rss_bytes_max: Option<u64>,
     pool_bytes: Option<u64>,
     stages: Option<BrokerStages>,
@@ -44,6 +45,7 @@ struct WindowSamplers {
     backlogs_at_start: Vec<Option<BacklogReading>>,
     events: Option<BrokerEventSampler>,
     host_at_start: Option<CpuSnapshot>,
+    runnable_at_start: Option<RunnableSnapshot>,
     profiler: Option<RunningProfiler>,
 }
 
@@ -66,6 +68,7 @@ impl LocalObserver {
             backlogs_at_start: target.backlogs(),
             events: target.sample_events(),
             host_at_start: CpuSnapshot::now().map(|host| host.on_cpus_in_use(&pids)),
+            runnable_at_start: RunnableSnapshot::of(&pids),
             profiler: profiler.filter(|_| !pids.is_empty()).and_then(|profiler| profiler.start(&pids)),
         };
         self.pool_bytes =
@@ -89,6 +92,10 @@ impl LocalObserver {
         self.disk = samplers.disk.clone().map(DiskSampler::finish);
         let host = CpuSnapshot::now().zip(samplers.host_at_start.as_ref());
         self.interference = host.and_then(|(now, start)| now.since(start, self.cpu_seconds?));
+
+        let runnable = samplers.runnable_at_start.as_ref();
+        self.runnable_share =
+            runnable.and_then(|start| RunnableSnapshot::of(&target.pids())?.share_since(start));
     }
 
     pub(super) fn window_ended(&mut self, target: &Target, settings: BacklogSettings) {
@@ -122,6 +129,7 @@ impl LocalObserver {
 
     pub(super) fn annotate(&self, report: &mut RunReport) {
         report.broker.cpu_seconds = self.cpu_seconds;
+        report.broker.runnable_share = self.runnable_share;
         report.broker.rss_bytes_max = self.rss_bytes_max;
         report.broker.pool_bytes = self.pool_bytes;
         report.broker.stages.clone_from(&self.stages);

@@ -363,6 +363,9 @@ pub struct BrokerFacts {
     /// The number of CPUs on which the local broker processes could work.
     #[serde(default)]
     pub cpus_available: Option<usize>,
+    /// The time that their threads ran or waited for a CPU, as a fraction (0 to 1) of the time of those CPUs.
+    #[serde(default)]
+    pub runnable_share: Option<f64>,
     /// Highest resident memory seen, in bytes.
     pub rss_bytes_max: Option<u64>,
     /// Configured buffer pool, in bytes.
@@ -415,6 +418,7 @@ impl BrokerFacts {
             placement: Vec::new(),
             cpu_seconds: None,
             cpus_available: None,
+            runnable_share: None,
             rss_bytes_max: None,
             pool_bytes: None,
             buffers: BufferMode::Unknown,

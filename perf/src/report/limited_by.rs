@@ -91,6 +91,8 @@ impl RunReport {
             (Disk, self.disk_limit(slowest.as_ref(), producers_waited)),
             (Network, waited_for.and_then(|leader| leader.network_limit(self))),
             (Consumers, self.consumer_limit()),
+            // On a busy host, the threads of a lightly loaded broker also wait for a CPU.
+            (BrokerCpu, self.contended_cpus().filter(|_| producers_waited)),
             // Late sends are the weakest evidence, because any busy host causes them.
             (Unknown, self.failover_with_late_sends()),
             (Generator, self.late_sends()),
@@ -396,5 +398,22 @@ mod tests {
         let mut report = slow_run(1.0);
         slow_writes(&mut report);
         assert!(broker(&mut report).flush_p99_us().unwrap() > 9e4);
+    }
+
+    #[test]
+    fn a_broker_that_is_always_runnable_is_limited_by_its_cpu_if_producers_wait() {
+        for (achieved, runnable, polls, part) in [
+            (0.5, 0.99, false, BrokerCpu),
+            (0.5, 0.6, false, Unknown),
+            (0.5, 0.99, true, Unknown),
+            (1.0, 0.99, false, Nothing),
+        ] {
+            let mut report = slow_run(achieved);
+            report.broker.runnable_share = Some(runnable);
+            broker(&mut report).busy_polls = polls;
+
+            assert_eq!(report.limited_by().part, part);
+            assert_eq!(report.saturation().is_some(), part != Nothing);
+        }
     }
 }

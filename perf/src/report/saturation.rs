@@ -20,9 +20,11 @@ pub(super) const QUEUE_US_MIN: f64 = 50_000.0;
 impl RunReport {
     /// Returns the evidence that the run was saturated, unless its limit is known to be outside the brokers.
     pub fn saturation(&self) -> Option<String> {
-        let is_outside =
-            || matches!(self.limited_by().part, LimitingPart::ClientWindow | LimitingPart::Network);
-        self.cpu_limit().or_else(|| self.producer_queue().filter(|_| !is_outside()))
+        self.cpu_limit().or_else(|| match self.limited_by().part {
+            LimitingPart::ClientWindow | LimitingPart::Network => None,
+            LimitingPart::BrokerCpu => self.contended_cpus(),
+            _ => self.producer_queue(),
+        })
     }
 
     /// Describes a queue in the producers of an open loop. The queue does not show which part caused it.
@@ -46,13 +48,20 @@ impl RunReport {
                 .then(|| format!("broker {} used up its CPU quota in {periods}", container.broker))
         });
 
-        // A broker that polls uses its whole CPU at any rate.
-        let polls = self
-            .settings
-            .iter()
-            .any(|setting| setting.name.ends_with("busy_poll_us") && setting.value != "0")
-            || self.remote_brokers().any(|broker| broker.busy_polls);
-        throttled.or_else(|| self.busy_cpus().or_else(|| self.busy_core()).filter(|_| !polls))
+        throttled.or_else(|| self.busy_cpus().or_else(|| self.busy_core()).filter(|_| !self.busy_polls()))
+    }
+
+    /// Returns the evidence that a broker needed all of its CPUs, even if other programs got most of their time.
+    pub(super) fn contended_cpus(&self) -> Option<String> {
+        let share = self.broker.runnable_share.filter(|share| *share >= BUSY_SHARE && !self.busy_polls())?;
+        let share = units::percent(share);
+        Some(format!("the broker was running or waiting for a CPU {share} of the time; give it its own CPUs"))
+    }
+
+    /// A broker that polls uses its whole CPU at any rate.
+    fn busy_polls(&self) -> bool {
+        self.settings.iter().any(|setting| setting.name.ends_with("busy_poll_us") && setting.value != "0")
+            || self.remote_brokers().any(|broker| broker.busy_polls)
     }
 
     /// Cores share no work, so one of them can limit a broker whose other cores are idle.

@@ -98,7 +98,6 @@ fn compressing_in_the_broker_exhausts_its_cpu() {
     let load = "--mode produce --no-read-back --rate 0 --batch-size 256KiB --payload-pool 256";
     let report = bench(directory().path(), &format!("--data data {load} {topic}"));
 
-    // A broker cannot fill a CPU that other programs take from it.
     let taken = report.validity.others_share.unwrap_or(0.0) + report.validity.steal_share.unwrap_or(0.0);
     assert_eq!(report.limited_by().part, LimitingPart::BrokerCpu, "CPU share of other programs: {taken:.2}");
 }
