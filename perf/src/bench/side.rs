@@ -156,12 +156,16 @@ impl SideOverrides {
 
     fn select_brokers(&self, args: &mut BenchArgs) -> Result<(), UsageError> {
         if !self.brokers.is_empty() {
-            args.brokers.clone_from(&self.brokers);
             // These options describe the other side's brokers.
+            if !self.brokers.iter().any(|address| args.brokers.contains(address)) {
+                args.broker_pid.clear();
+            }
             args.ssh.broker_hosts.clear();
             args.monitor_hosts.clear();
             args.broker_warmup = None;
             (args.ssh.remote_dir, args.ssh.broker_port) = (None, None);
+
+            args.brokers.clone_from(&self.brokers);
         }
         if (self.broker_name.is_some() || self.command_config.is_some()) && args.brokers.is_empty() {
             return Err(UsageError::new(
@@ -249,6 +253,14 @@ mod tests {
         assert_eq!(own.properties, ["linger.ms=5"]);
         assert_eq!(security("b:9092").expect("a side").properties, load.security.properties);
         assert!(security("command-config=a.properties").is_err());
+    }
+
+    #[test]
+    fn a_side_with_other_brokers_is_not_measured_by_the_shared_process_id() {
+        let load = BenchArgs { brokers: vec!["a:1".to_owned()], broker_pid: vec![7], ..BenchArgs::default() };
+        let pids = |words| side(words).unwrap().of(&load, KNOWN).unwrap().broker_pid.len();
+
+        assert_eq!([PLAIN, "a:1", "b:1"].map(pids), [1, 1, 0]);
     }
 
     #[test]

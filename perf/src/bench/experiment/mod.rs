@@ -191,6 +191,7 @@ pub(super) fn note_unused_options(given: &BenchArgs, variants: &[&BenchArgs]) {
     let side = "a side without its own HOST:PORT";
     check("--broker-hosts", !given.ssh.broker_hosts.is_empty(), side, |args| args.brokers.is_empty());
     check("--broker-warmup", given.broker_warmup.is_some(), side, |args| args.brokers.is_empty());
+    check("--broker-pid", !given.broker_pid.is_empty(), side, |args| !args.broker_pid.is_empty());
     check("--monitor-hosts", !given.monitor_hosts.is_empty(), side, |args| !args.monitor_hosts.is_empty());
 }
 
