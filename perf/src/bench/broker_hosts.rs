@@ -10,7 +10,6 @@ use client::security::SecurityArgs;
 use load::plan::{Mode, Pace};
 
 use super::distributed::LoadSpec;
-use super::experiment::warm_up::raised_rate;
 use super::load_options::LoadOptions;
 use super::quantity::{DurationArg, SettingArg};
 use super::resolve::{ResolvedLoad, settle};
@@ -137,19 +136,14 @@ fn default_topic_config(workload: &mut LoadOptions, name: &str, value: &str) {
 
 /// A steady version of the `measured` load, which makes a JVM compile the code that the measurement will use.
 pub(super) fn warm_up_load(
-    args: &BenchArgs,
     measured: &ResolvedLoad,
     duration: Duration,
     topic: String,
 ) -> anyhow::Result<ResolvedLoad> {
     let plan = &measured.plan;
-    let rate = if let Pace::Open { records_per_s, .. } = plan.pace { records_per_s } else { 0.0 };
-    let flush_messages = plan.topic_configs.iter().rfind(|(name, _)| name == "flush.messages");
-    let is_flushed = flush_messages.map_or(args.starts_ringlog(), |(_, value)| value == "1");
-
     let mut options = LoadOptions {
         mode: Some(if plan.mode.produces() { plan.mode } else { Mode::Both }),
-        rate: Some(raised_rate(plan, is_flushed).unwrap_or(rate)),
+        rate: Some(if let Pace::Open { records_per_s, .. } = plan.pace { records_per_s } else { 0.0 }),
         duration: Some(DurationArg(duration)),
         warmup: Some(DurationArg(Duration::ZERO)),
         warmup_tolerance: None,
@@ -202,29 +196,11 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_load_is_sped_up_for_the_warm_up_unless_the_broker_flushes() {
-        for (line, expected) in [
-            ("--broker kafka --rate 100", 5_000),
-            ("--broker kafka --rate 9000", 9_000),
-            ("--broker kafka --rate 100 --promise durable", 100),
-            ("--rate 100", 100),
-        ] {
-            let args = args(&format!("--broker-hosts a --record-size 100 {line}"));
-            let measured = settle(&args.knobs, &LoadOptions::default(), String::new());
-            let load = warm_up_load(&args, &measured, Duration::from_secs(1), String::new()).unwrap();
-
-            let Pace::Open { records_per_s, .. } = load.plan.pace else { panic!("{line} has no rate") };
-            assert_eq!(records_per_s as u64, expected, "{line}");
-        }
-    }
-
-    #[test]
     fn every_workload_has_a_valid_warm_up_on_its_own_topic() {
         for (name, _) in builtin::workloads() {
             let args = args(&format!("--workload {name} --topic mine"));
             let measured = settle(&args.knobs, &workload::of(&args).expect(name), String::new());
-            let plan =
-                warm_up_load(&args, &measured, Duration::from_secs(1), "warm".to_owned()).expect(name).plan;
+            let plan = warm_up_load(&measured, Duration::from_secs(1), "warm".to_owned()).expect(name).plan;
             assert_eq!(plan.check(), Ok(()), "{name}");
             assert_eq!(
                 (plan.topic.as_str(), plan.preload_bytes, plan.duration.as_secs()),

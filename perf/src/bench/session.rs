@@ -241,8 +241,7 @@ impl BenchSession {
         let (name, mut number) = (&self.broker.name, 0);
         let steps = warm_up::in_steps(name, self.broker_warm_up(), warm_up::TOLERANCE, |duration| {
             number += 1;
-            let mut round =
-                warm_up_load(&self.args, measured, duration, format!("ringlog-warm-up-{number}"))?;
+            let mut round = warm_up_load(measured, duration, format!("ringlog-warm-up-{number}"))?;
             (round.plan.brokers, round.plan.access) = (self.brokers.clone(), self.access.clone());
             round.plan.threads = measured.plan.threads;
 

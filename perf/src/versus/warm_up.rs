@@ -7,14 +7,18 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use load::plan::Mode;
+use load::plan::{Mode, Pace};
 
 use super::args::texts;
 use super::comparison::ComparisonPlan;
 use super::flags;
 use super::loads::BrokerLoad;
-use crate::bench::experiment::warm_up::{STEP_MIN, raised_rate};
+use crate::bench::experiment::warm_up::STEP_MIN;
 use crate::bench::quantity::DurationArg;
+
+/// A slow load is sped up to the lower of these rates, or it would make too few calls for the JVM to compile them.
+const REHEARSAL_RECORDS_PER_S: f64 = 5_000.0;
+const REHEARSAL_BYTES_PER_S: f64 = 5e6;
 
 const SATURATING_WORKLOAD: &str = "durable-16p";
 
@@ -32,7 +36,10 @@ pub(super) fn rehearsals(loads: &[&BrokerLoad], time: Duration) -> Vec<BrokerLoa
         if load.plan.preload_bytes > PRELOAD_BYTES_MAX {
             flags = flags::merged(&flags, &[format!("--preload={PRELOAD_BYTES_MAX}")]);
         }
-        if let Some(rate) = raised_rate(&load.plan, load.document.flushed) {
+        let rate = REHEARSAL_RECORDS_PER_S.min(REHEARSAL_BYTES_PER_S / load.plan.record_bytes_mean()).ceil();
+        // A broker that flushes each batch may not hold the higher rate.
+        if matches!(load.plan.pace, Pace::Open { records_per_s, .. } if records_per_s < rate && !load.document.flushed)
+        {
             flags = flags::merged(&flags, &[format!("--rate={rate}")]);
         }
         lasting(BrokerLoad { flags, ..load.clone() }, time / chosen.len() as u32)

@@ -41,7 +41,7 @@ impl Variation {
         if is_fixed { Err(self.conflict()) } else { Ok(()) }
     }
 
-    /// Refuses a `--topic-profile` with a key that the sweep would have to override, because such a key outranks flags.
+    /// Refuses a `--topic-profile` with a key that the sweep would have to override.
     pub(crate) fn check_topic_profiles(&self, load: &LoadOptions) -> Result<(), UsageError> {
         let name = &self.name;
         // A parameter that is not a load option cannot conflict, and the caller reports invalid values.

@@ -3,8 +3,6 @@
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-use load::plan::{Pace, Plan};
-
 use crate::report::{terminal, units};
 
 /// Bounds on the duration of one step.
@@ -16,10 +14,6 @@ pub(crate) const WINDOW_STEPS: usize = 3;
 
 /// How much a warm broker's throughput may still rise, unless a suite has its own rule.
 pub(crate) const TOLERANCE: f64 = 0.05;
-
-/// A slow load is sped up to the lower of these rates, or it would make too few calls for the JVM to compile them.
-const REHEARSAL_RECORDS_PER_S: f64 = 5_000.0;
-const REHEARSAL_BYTES_PER_S: f64 = 5e6;
 
 /// The result of [`in_steps`].
 #[derive(Debug)]
@@ -66,14 +60,6 @@ fn has_stopped_rising(mb_per_s: &[f64], tolerance: f64) -> bool {
     let mut sums = mb_per_s.rchunks_exact(WINDOW_STEPS).map(|window| window.iter().sum::<f64>());
     let (Some(last), Some(before)) = (sums.next(), sums.next()) else { return false };
     last > 0.0 && last <= (1.0 + tolerance) * before
-}
-
-/// Returns the rate at which to warm up for `plan`, if its own is too low. A broker that flushes each batch may not
-/// hold a higher rate.
-pub(crate) fn raised_rate(plan: &Plan, is_flushed: bool) -> Option<f64> {
-    let rate = REHEARSAL_RECORDS_PER_S.min(REHEARSAL_BYTES_PER_S / plan.record_bytes_mean()).ceil();
-    let is_slow = matches!(plan.pace, Pace::Open { records_per_s, .. } if records_per_s < rate);
-    (is_slow && !is_flushed).then_some(rate)
 }
 
 #[cfg(test)]
