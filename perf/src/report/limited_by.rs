@@ -159,7 +159,15 @@ impl RunReport {
         // Only the wait tells the two apart.
         let device = busy.or(shortage);
         let is_exhausted = device.is_some() && (disk_us >= QUEUE_US_MIN || self.backlog_growth().is_some());
-        (is_exhausted || (producers_waited && disk_us >= EXPLAINED_SHARE * leader.service_us)).then(|| {
+
+        // A commit also waits for the broker's CPU, so a busy broker's short commits say nothing about its disk.
+        let may_be_cpu = device.is_none()
+            && disk_us < QUEUE_US_MIN
+            && !self.busy_polls()
+            && self.broker.runnable_share.is_some_and(|share| share >= EXPLAINED_SHARE);
+        let is_slow = producers_waited && disk_us >= EXPLAINED_SHARE * leader.service_us && !may_be_cpu;
+
+        (is_exhausted || is_slow).then(|| {
             let device = device.map(|device| format!("; {device}")).unwrap_or_default();
             format!("{}, with {} waiting for journal commits{device}", leader.requests(), time(disk_us))
         })
@@ -358,6 +366,22 @@ mod tests {
             broker(&mut report).stages = None;
             report.broker.nodes = vec![NodeCores { id: 2, cores: Vec::new(), commit_wait_us: Some(wait_us) }];
             assert_eq!(report.limited_by().part, part);
+        }
+    }
+
+    #[test]
+    fn short_commits_of_a_busy_broker_are_blamed_only_on_a_busy_disk() {
+        for (runnable, disk_busy, part) in
+            [(0.2, 0.4, Disk), (0.85, 0.4, Unknown), (0.95, 0.4, BrokerCpu), (0.85, 1.0, Disk)]
+        {
+            let mut report = slow_run(0.5);
+            broker(&mut report).stages = None;
+            report.per_broker[1].produce.service_us.as_mut().unwrap().mean = 4e3;
+            report.broker.nodes = vec![NodeCores { id: 2, cores: Vec::new(), commit_wait_us: Some(3e3) }];
+            report.broker.runnable_share = Some(runnable);
+            report.hosts[1].mean.disk_busy_share = Some(disk_busy);
+
+            assert_eq!(report.limited_by().part, part, "{runnable}, {disk_busy}");
         }
     }
 

@@ -59,7 +59,7 @@ impl RunReport {
     }
 
     /// A broker that polls uses its whole CPU at any rate.
-    fn busy_polls(&self) -> bool {
+    pub(super) fn busy_polls(&self) -> bool {
         self.settings.iter().any(|setting| setting.name.ends_with("busy_poll_us") && setting.value != "0")
             || self.remote_brokers().any(|broker| broker.busy_polls)
     }
