@@ -2,6 +2,9 @@
 
 use std::sync::Once;
 
+use load::plan::{Mode, Plan};
+
+use super::load_options::LoadOptions;
 use super::slo;
 
 /// Options for times that Kafka users usually write in milliseconds.
@@ -26,6 +29,25 @@ pub(super) fn print_for_local_broker() {
             }
         }
     });
+}
+
+/// Returns a note for each of the `flags` that configures a feature which `plan` does not use.
+pub(super) fn of_unused_flags(flags: &LoadOptions, plan: &Plan) -> Vec<String> {
+    let keys = (plan.keys > 0 || plan.profiles.is_some(), "--keys");
+    let adaptive = (plan.warm_rule.is_some(), "--warmup-tolerance");
+    let consumers = (plan.mode != Mode::Produce, "a --mode that consumes");
+
+    let dependent = [
+        ("key-spread", flags.key_spread.is_some(), keys),
+        ("warmup-window", flags.warmup_window.is_some(), adaptive),
+        ("warmup-max", flags.warmup_max.is_some(), adaptive),
+        ("warmup-like", flags.warmup_like.is_some(), adaptive),
+        ("consumers", flags.consumers.is_some(), consumers),
+        ("fetch-sessions", flags.fetch_sessions.is_some(), consumers),
+        ("catch-up-after", flags.catch_up_after.is_some(), (plan.catch_up > 0, "--catch-up")),
+    ];
+    let unused = dependent.into_iter().filter(|(_, is_given, (is_used, _))| *is_given && !is_used);
+    unused.map(|(name, _, (_, needs))| format!("--{name} has no effect without {needs}")).collect()
 }
 
 /// Returns the notes for the text of a valid workload file.
@@ -56,6 +78,24 @@ fn bare_times(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bench::Bench;
+    use crate::bench::resolve::settle;
+
+    #[test]
+    fn a_flag_for_an_unused_feature_gets_a_note() {
+        let notes = |line: &str| {
+            let flags = Bench::parse(format!("bench {line}").split(' ')).expect(line).args.knobs;
+            of_unused_flags(&flags, &settle(&flags, &LoadOptions::default(), String::new()).plan).len()
+        };
+
+        for (flag, feature) in [
+            ("--key-spread zipf", "--keys 10"),
+            ("--warmup-max 3s", "--warmup-tolerance 0.1"),
+            ("--catch-up-after 1s", "--catch-up 1"),
+        ] {
+            assert_eq!([notes(flag), notes(&format!("{flag} {feature}"))], [1, 0], "{flag}");
+        }
+    }
 
     #[test]
     fn only_times_that_look_like_milliseconds_get_a_note() {

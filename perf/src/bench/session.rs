@@ -264,6 +264,10 @@ impl BenchSession {
     /// Describes the run on standard error.
     pub(super) fn header(&self, settled: &ResolvedLoad) {
         describe::header(settled, &self.machine, &self.broker);
+        for note in super::input_notes::of_unused_flags(&self.args.knobs, &settled.plan) {
+            terminal::note(&format!("note    {note}"));
+        }
+
         let busy: Vec<String> = self.cpus.busy().iter().map(usize::to_string).collect();
         if !busy.is_empty() {
             terminal::note(&format!(
