@@ -56,7 +56,7 @@ pub(super) fn caveats<'a>(sets: impl IntoIterator<Item = (&'a str, &'a RunSet)>)
         for (problem, (count, evidence)) in set.problems() {
             let (counts, last) = found.entry(problem).or_default();
             counts.push(format!("{name} in {count} of {}", units::counted(set.runs.len() as u64, "run")));
-            *last = evidence;
+            *last = if counts.len() > 1 { format!("{evidence} (in {name})") } else { evidence };
         }
     }
     found.into_values().map(|(counts, last)| format!("{}: {last}", counts.join(", "))).collect()

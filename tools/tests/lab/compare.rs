@@ -259,6 +259,20 @@ fn invalid_run_is_included_with_a_warning() {
 }
 
 #[test]
+fn a_warning_about_both_sides_names_the_side_that_it_quotes() {
+    let root = root();
+    let (a, b) = two_sides(root.path(), &STEADY, &STEADY);
+    for (side, number, reason) in [(&a, 8, "first reason"), (&b, 9, "second reason")] {
+        let mut run = a_run(number, 1.0);
+        run.document.validity.reasons.push(reason.to_string());
+        keep(side, &run);
+    }
+
+    let said = compared(root.path(), &[]);
+    assert!(said.out.contains("second reason (in B)"), "{}", said.out);
+}
+
+#[test]
 fn change_within_the_stored_noise_floor_is_not_reported() {
     let root = root();
     let noisy: Vec<Run> =

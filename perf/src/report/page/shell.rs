@@ -74,6 +74,8 @@ pub(super) fn load_line(report: &RunReport) -> String {
     }
     parts.extend((load.rtt_ms > 0.0).then(|| format!("{} ms added to each round trip", load.rtt_ms)));
     parts.extend(report.compression_ratio.map(|ratio| format!("compression ratio {ratio:.2}")));
+    let has_kill = report.failover.as_ref().is_some_and(|failover| failover.killed.is_some());
+    parts.extend(has_kill.then(|| "one broker killed".to_owned()));
     parts.join(" · ")
 }
 
@@ -129,6 +131,15 @@ pub(super) fn scripted(title: &str, head: &str, sections: &[String], script: &st
 mod tests {
     use super::*;
     use crate::report::folder::check_documents;
+
+    #[test]
+    fn the_load_line_states_that_a_broker_was_killed() {
+        let mut report = crate::report::sample::run(7).document;
+        assert!(load_line(&report).contains("killed"));
+
+        report.failover.as_mut().unwrap().killed = None;
+        assert!(!load_line(&report).contains("killed"));
+    }
 
     #[test]
     fn a_run_may_replace_a_report_page_but_not_an_index() {
