@@ -41,6 +41,10 @@ const COPIES_PER_POOL: u64 = 4;
 /// requests could use up the free memory faster than the cache can shrink.
 const UNCACHED_BYTES: u64 = 192 * MIB;
 
+/// The shared budget leaves this much if that is more than an eighth of the limit. With 600 stalled clients, the process
+/// used about 55 MiB outside all shares. Memory samples show that too late, because a burst takes its loans first.
+const UNBUDGETED_BYTES: u64 = 64 * MIB;
+
 /// Below this memory limit, the allocator returns freed pages to the system immediately. Cached free pages are not
 /// covered by any budget, and reached 45 MiB of a 256 MiB limit under a load of large requests and responses.
 const ROOMY_BYTES: u64 = 1024 * MIB;
@@ -174,8 +178,10 @@ impl MemoryPlan {
             reductions,
         };
         let guaranteed: u64 = plan.shares().iter().map(|(_, bytes)| bytes).sum();
+        let budgeted = (limit / 8 * 7).min(limit.saturating_sub(UNBUDGETED_BYTES));
+
         // Large explicit sizes are rarely in use, and must not confine the other uses to their minimums.
-        Ok(MemoryPlan { shared: (limit / 8 * 7).saturating_sub(guaranteed).max(rest / 8), ..plan })
+        Ok(MemoryPlan { shared: budgeted.saturating_sub(guaranteed).max(rest / 8), ..plan })
     }
 
     /// Returns one shard's part of a budget.
@@ -253,7 +259,8 @@ mod tests {
             [plan.pool, plan.cache.bytes_max(), plan.receive, plan.copies, plan.groups, plan.shared]
                 .map(|bytes| bytes / MIB)
         };
-        assert_eq!(mib(plan(256, 2)), [64, 0, 16, 8, 8, 60]);
+        assert_eq!(mib(plan(256, 2)), [64, 0, 16, 8, 8, 32]);
+        assert_eq!([384, 512].map(|limit_mib| plan(limit_mib, 2).shared / MIB), [106, 184]);
         assert_eq!(mib(plan(2048, 2)), [64, 896, 64, 64, 64, 1112]);
         assert_eq!(mib(plan(24 << 10, 2)), [64, 12_160, 64, 256, 256, 19_960]);
         assert_eq!([1, 4].map(|shards| plan(24 << 10, shards).pool / MIB), [64, 128]);
