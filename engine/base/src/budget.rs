@@ -26,13 +26,20 @@ pub struct SharedBudget(Arc<Totals>);
 struct Totals {
     size: AtomicUsize,
     lent: AtomicUsize,
+    reserve_min: usize,
 }
 
 impl SharedBudget {
     /// Creates a budget of `size`.
     #[must_use]
     pub fn new(size: usize) -> SharedBudget {
-        SharedBudget(Arc::new(Totals { size: size.into(), lent: 0.into() }))
+        SharedBudget::with_reserve(size, 0)
+    }
+
+    /// Creates a budget of `size`, of which [`BudgetAccount::backpressure_limit`] leaves at least `reserve_min`.
+    #[must_use]
+    pub fn with_reserve(size: usize, reserve_min: usize) -> SharedBudget {
+        SharedBudget(Arc::new(Totals { size: size.into(), lent: 0.into(), reserve_min }))
     }
 
     /// Opens an account that can always use `minimum`, and borrows the rest.
@@ -125,7 +132,8 @@ impl BudgetAccount {
     /// Like [`BudgetAccount::limit`], for a use that only slows down at its limit. It leaves a reserve for other uses.
     #[must_use]
     pub fn backpressure_limit(&self) -> usize {
-        self.limit().saturating_sub(self.budget.size() / RESERVE_SHARE).max(self.minimum)
+        let reserve = (self.budget.size() / RESERVE_SHARE).max(self.budget.0.reserve_min);
+        self.limit().saturating_sub(reserve).max(self.minimum)
     }
 
     /// Uses `amount` more, unless that needs a loan which the budget cannot give.

@@ -21,6 +21,8 @@
 
 use std::fmt;
 
+use base::SharedBudget;
+
 use super::MIB;
 use super::pressure::CacheSize;
 
@@ -41,8 +43,7 @@ const COPIES_PER_POOL: u64 = 4;
 /// requests could use up the free memory faster than the cache can shrink.
 const UNCACHED_BYTES: u64 = 192 * MIB;
 
-/// The shared budget leaves this much if that is more than an eighth of the limit. With 600 stalled clients, the process
-/// used about 55 MiB outside all shares. Memory samples show that too late, because a burst takes its loans first.
+/// The memory that a busy process may need outside all shares. It was about 55 MiB with 600 stalled clients.
 const UNBUDGETED_BYTES: u64 = 64 * MIB;
 
 /// Below this memory limit, the allocator returns freed pages to the system immediately. Cached free pages are not
@@ -178,10 +179,17 @@ impl MemoryPlan {
             reductions,
         };
         let guaranteed: u64 = plan.shares().iter().map(|(_, bytes)| bytes).sum();
-        let budgeted = (limit / 8 * 7).min(limit.saturating_sub(UNBUDGETED_BYTES));
-
         // Large explicit sizes are rarely in use, and must not confine the other uses to their minimums.
-        Ok(MemoryPlan { shared: budgeted.saturating_sub(guaranteed).max(rest / 8), ..plan })
+        Ok(MemoryPlan { shared: (limit / 8 * 7).saturating_sub(guaranteed).max(rest / 8), ..plan })
+    }
+
+    /// Creates the shared budget. If the free eighth is too small for the memory outside the shares, uses that can wait
+    /// leave up to another eighth. Memory samples would react too late, because a burst takes its loans first.
+    #[must_use]
+    pub fn shared_budget(&self) -> SharedBudget {
+        let eighth = self.limit / 8;
+        let reserve = UNBUDGETED_BYTES.saturating_sub(eighth).min(eighth);
+        SharedBudget::with_reserve(self.shared as usize, reserve as usize)
     }
 
     /// Returns one shard's part of a budget.
@@ -259,11 +267,18 @@ mod tests {
             [plan.pool, plan.cache.bytes_max(), plan.receive, plan.copies, plan.groups, plan.shared]
                 .map(|bytes| bytes / MIB)
         };
-        assert_eq!(mib(plan(256, 2)), [64, 0, 16, 8, 8, 32]);
-        assert_eq!([384, 512].map(|limit_mib| plan(limit_mib, 2).shared / MIB), [106, 184]);
+        assert_eq!(mib(plan(256, 2)), [64, 0, 16, 8, 8, 60]);
         assert_eq!(mib(plan(2048, 2)), [64, 896, 64, 64, 64, 1112]);
         assert_eq!(mib(plan(24 << 10, 2)), [64, 12_160, 64, 256, 256, 19_960]);
         assert_eq!([1, 4].map(|shards| plan(24 << 10, shards).pool / MIB), [64, 128]);
+    }
+
+    #[test]
+    fn a_small_broker_lends_less_to_requests_but_not_to_stored_state() {
+        for (limit_mib, expected) in [(128, [14, 30]), (256, [28, 60]), (512, [138, 184])] {
+            let account = plan(limit_mib, 2).shared_budget().account(0);
+            assert_eq!([account.backpressure_limit(), account.limit()].map(|bytes| bytes >> 20), expected);
+        }
     }
 
     #[test]

@@ -47,7 +47,7 @@ impl PressureMonitor {
     pub(super) fn start(plan: &MemoryPlan, limits: MemoryLimits) -> Result<PressureMonitor, StartError> {
         let cache =
             CacheBudget::new(0, plan.shards as usize).with_paced_growth(CgroupStats::read().cpu_limit);
-        let (cache, shared) = (Arc::new(cache), SharedBudget::default());
+        let (cache, shared) = (Arc::new(cache), plan.shared_budget());
         let (_stop, stopped) = mpsc::channel();
         let monitor = PressureMonitor { cache: cache.clone(), shared: shared.clone(), _stop };
 
