@@ -189,7 +189,9 @@ impl MemoryPlan {
     pub fn shared_budget(&self) -> SharedBudget {
         let eighth = self.limit / 8;
         let reserve = UNBUDGETED_BYTES.saturating_sub(eighth).min(eighth);
-        SharedBudget::with_reserve(self.shared as usize, reserve as usize)
+
+        // Large explicit sizes leave a small budget, and the reserve must not take all of it.
+        SharedBudget::with_reserve(self.shared as usize, reserve.min(self.shared / 3 * 2) as usize)
     }
 
     /// Returns one shard's part of a budget.
@@ -279,6 +281,13 @@ mod tests {
             let account = plan(limit_mib, 2).shared_budget().account(0);
             assert_eq!([account.backpressure_limit(), account.limit()].map(|bytes| bytes >> 20), expected);
         }
+    }
+
+    #[test]
+    fn requests_can_borrow_in_a_small_broker_with_a_large_pool() {
+        let settings = MemorySettings { pool_bytes: Some(128 * MIB), ..DEFAULTS };
+        let account = MemoryPlan::new(256 * MIB, 2, settings).unwrap().shared_budget().account(0);
+        assert_eq!([account.backpressure_limit(), account.limit()].map(|bytes| bytes >> 20), [10, 32]);
     }
 
     #[test]
