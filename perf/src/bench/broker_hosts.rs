@@ -17,7 +17,7 @@ use super::target::Target;
 use super::{BenchArgs, builtin, disk};
 use crate::certificate::Certificate;
 use crate::default_dirs;
-use crate::deploy::{BrokerDefinition, BrokerPackage, ClusterSpec, Deployment};
+use crate::deploy::{BrokerDefinition, BrokerPackage, ClusterSpec, Deployment, health};
 use crate::exit::UsageError;
 use crate::report::{identity, terminal};
 
@@ -114,7 +114,11 @@ impl ClusterLauncher {
         args.worker_binary = deployment.worker_binary();
         let admin: Result<_, String> = cluster.admin_overrides().iter().map(|value| value.parse()).collect();
         args.remote.broker_admin = admin.map_err(anyhow::Error::msg)?;
-        Ok(Target::Temporary { name, cluster: Box::new(cluster) })
+
+        let hosts = deployment.machines();
+        let host_warnings =
+            health::warnings_of(hosts.iter().map(|(host, _, health)| (host.as_str(), health)));
+        Ok(Target::Temporary { name, cluster: Box::new(cluster), host_warnings })
     }
 }
 

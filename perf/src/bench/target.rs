@@ -42,7 +42,7 @@ pub(super) enum Target {
     /// A null broker, for measuring the generator's maximum throughput.
     Null(NullBroker),
     /// Brokers that the benchmark started on `--broker-hosts`.
-    Temporary { name: String, cluster: Box<RunningCluster> },
+    Temporary { name: String, cluster: Box<RunningCluster>, host_warnings: Vec<String> },
     /// External brokers given with `--brokers`. The fields come from `--broker-pid`, `--broker-name` and
     /// `--broker-flushes`.
     Foreign { pids: BTreeSet<u32>, name: Option<String>, flushes: bool },
@@ -320,7 +320,12 @@ impl Target {
                 let name = identity::NULL_BROKER.to_string();
                 BrokerFacts { name, ..BrokerFacts::foreign(null.address()) }
             }
-            Target::Temporary { name, .. } => BrokerFacts { name: name.clone(), ..unknown },
+            Target::Temporary { name, cluster, host_warnings } => BrokerFacts {
+                name: name.clone(),
+                host_warnings: host_warnings.clone(),
+                tuning: Some(cluster.about.clone()),
+                ..unknown
+            },
             Target::Foreign { pids, name, .. } => {
                 let pid = pids.first().copied().filter(|_| pids.len() == 1);
                 BrokerFacts { pid, name: name.clone().unwrap_or(unknown.name), ..unknown }

@@ -223,5 +223,6 @@ pub(super) fn caveat(reports: &[&RunReport]) -> Option<&'static str> {
         RunProblem::SloViolated | RunProblem::SloNotAssessed => "SLO not met",
         RunProblem::GrowingBacklog => "growing backlog",
         RunProblem::Unchecked => "data not checked",
+        RunProblem::HostWarning => "host warning",
     })
 }

@@ -1,5 +1,6 @@
 //! Finds what could distort a benchmark on this host. Nothing found here prevents the benchmark.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
@@ -34,6 +35,18 @@ pub struct HostHealth {
     pub write_iops: Option<u64>,
     /// What could distort the results, each with its remedy.
     pub warnings: Vec<String>,
+}
+
+/// Lists each warning once, after the names of the hosts that have it.
+pub(crate) fn warnings_of<'a>(hosts: impl IntoIterator<Item = (&'a str, &'a HostHealth)>) -> Vec<String> {
+    let mut hosts_by_warning = BTreeMap::<&str, Vec<&str>>::new();
+    for (host, health) in hosts {
+        for warning in &health.warnings {
+            hosts_by_warning.entry(warning).or_default().push(host);
+        }
+    }
+
+    hosts_by_warning.iter().map(|(warning, hosts)| format!("{}: {warning}", hosts.join(", "))).collect()
 }
 
 #[derive(Deserialize)]

@@ -45,6 +45,7 @@ impl RunReport {
             warning(RunProblem::ReplicasBehind, "REPLICAS BEHIND"),
             warning(RunProblem::ConsumersBehind, "CONSUMERS BEHIND"),
             warning(RunProblem::GrowingBacklog, GROWING_BACKLOG),
+            warning(RunProblem::HostWarning, "HOST WARNING"),
             has_slo(Severity::Bad).then_some((Severity::Bad, "SLO VIOLATED")),
             has_slo(Severity::Warn).then_some((Severity::Warn, "SLO NOT ASSESSED")),
             self.slo.iter().find_map(|slo| self.uncounted_s(slo)).map(|_| (Severity::Warn, "LATER SPIKES")),

@@ -388,6 +388,12 @@ pub struct BrokerFacts {
     /// The Ringlog brokers that have cgroup limits, by node ID.
     #[serde(default)]
     pub containers: Vec<BrokerContainer>,
+    /// The failed checks of the `--broker-hosts`, each with the hosts that it applies to.
+    #[serde(default)]
+    pub host_warnings: Vec<String>,
+    /// How the benchmark set up the brokers on `--broker-hosts`.
+    #[serde(default)]
+    pub tuning: Option<String>,
 }
 
 impl BrokerFacts {
@@ -429,6 +435,8 @@ impl BrokerFacts {
             backlog: None,
             iops_shortage: None,
             containers: Vec::new(),
+            host_warnings: Vec::new(),
+            tuning: None,
         }
     }
 }

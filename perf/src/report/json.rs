@@ -242,6 +242,7 @@ impl RunReport {
         let disk =
             replicas.chain(growth).chain(backlog).chain(self.broker.iops_shortage.map(IopsShortage::advice));
         disk.chain(BrokerContainer::caveat(&self.broker.containers))
+            .chain(self.broker.host_warnings.iter().cloned())
             .chain(ProcessPlacement::caveat(&self.broker.placement))
             .chain(clock)
             .chain(omb)

@@ -35,6 +35,8 @@ pub enum RunProblem {
     GrowingBacklog,
     /// The data check did not cover every record.
     Unchecked,
+    /// A broker host failed a check that preceded the benchmark.
+    HostWarning,
 }
 
 /// What is wrong with a run, if anything.
@@ -103,6 +105,10 @@ impl RunReport {
                 self.backlog_growth().map(|growth| format!("the result {}", growth.brief())),
             ),
             (RunProblem::Unchecked, is_unchecked.then(|| "the run has no complete data check".to_string())),
+            (
+                RunProblem::HostWarning,
+                Some(self.broker.host_warnings.join("; ")).filter(|all| !all.is_empty()),
+            ),
         ];
         let problems = found.into_iter().filter_map(|(kind, text)| Some((kind, text?))).collect();
         Judgement { problems, exit_code: exit_code(self) }

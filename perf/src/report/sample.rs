@@ -181,6 +181,8 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             cpu_seconds: Some(2.84),
             cpus_available: Some(1),
             runnable_share: None,
+            host_warnings: Vec::new(),
+            tuning: None,
             rss_bytes_max: Some(71 << 20),
             pool_bytes: Some(64 << 20),
             buffers: BufferMode::Unregistered,

@@ -12,6 +12,7 @@ use crate::compare::metric_comparison::MetricComparison;
 use crate::compare::stats::{BetterDirection, Comparison, Finding};
 use crate::deploy::disk_idle::DiskIdleWait;
 pub use crate::deploy::health::HostHealth;
+use crate::deploy::health::warnings_of;
 use crate::report::data::{MachineFingerprint, WarmUpFacts};
 use crate::report::units;
 
@@ -65,16 +66,8 @@ impl VersusReport {
     /// Returns the warnings about the hosts and the clock error, each once and as plain text. The page and the table
     /// must list them, because the mark `host warning` refers to them.
     pub fn host_notes(&self) -> Vec<String> {
-        let mut hosts_by_warning = BTreeMap::<&str, Vec<&str>>::new();
-        for host in &self.hosts {
-            for warning in &host.health.warnings {
-                hosts_by_warning.entry(warning).or_default().push(&host.host);
-            }
-        }
-
-        let warnings =
-            hosts_by_warning.iter().map(|(warning, hosts)| format!("{}: {warning}", hosts.join(", ")));
-        warnings.chain(clock_note(self.rows.iter().flat_map(|row| &row.slots))).collect()
+        let warnings = warnings_of(self.hosts.iter().map(|host| (host.host.as_str(), &host.health)));
+        warnings.into_iter().chain(clock_note(self.rows.iter().flat_map(|row| &row.slots))).collect()
     }
 
     /// Returns the name and version of Ringlog, and of the other broker if any row has one. They come from the rows,

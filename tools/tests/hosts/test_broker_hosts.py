@@ -132,6 +132,13 @@ class BrokerHosts(BrokerHostsCase):
         for text in (output, (self.out / "table.md").read_text(), (self.out / "index.html").read_text()):
             self.assertIn("a: open files: 4000", text)
             self.assertIn("host warning", text)
+
+        sweep = ("compare", "--vary=partitions=1,2", "--pairs=1", "--quiet-max=0s")
+        for out, command in {"plain": (), "sweep": sweep}.items():
+            self.finish(self.bench(*command, "--broker-hosts=a", "--unpinned", out=out), *COMPLETED)
+            page = (self.dir / out / "index.html").read_text()
+            self.assertIn("a: open files: 4000", page, out)
+            self.assertIn("automatic socket buffers", page, out)
         self.assert_only_the_cache_remains()
 
     def test_journals_that_do_not_fit_are_refused_before_any_broker_starts(self):

@@ -38,6 +38,7 @@ pub fn assess(run: &Run, name: &str, planned: f64, limit: Option<&CurveLimit>, r
         backlog: report.backlog_growth(),
         replicas_note: report.replicas.as_ref().and_then(ReplicaHealth::caveat),
         monitoring_notes: report.monitoring_notes.clone(),
+        host_warnings: report.broker.host_warnings.clone(),
         slo: report.slo.clone(),
         cpu_seconds,
         cpu_seconds_per_gb: cpu_seconds.filter(|_| gb > 0.0).map(|seconds| seconds / gb),

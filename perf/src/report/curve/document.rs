@@ -274,6 +274,7 @@ impl CurveDocument {
             .map(|(_, note)| note.to_string())
             .chain(backlog)
             .chain(replicas)
+            .chain(self.points.iter().take(1).flat_map(|point| point.host_warnings.clone()))
             .chain(self.highest_sustainable().into_iter().flat_map(CurvePoint::monitoring_gaps))
             .collect()
     }

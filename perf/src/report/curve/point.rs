@@ -57,6 +57,9 @@ pub struct CurvePoint {
     /// What could not be observed of the hosts, the replicas and the journal backlog.
     #[serde(default)]
     pub monitoring_notes: Vec<String>,
+    /// The failed checks of the broker hosts.
+    #[serde(default)]
+    pub host_warnings: Vec<String>,
     /// The result of each `--slo`.
     #[serde(default)]
     pub slo: Vec<SloResult>,

@@ -60,13 +60,14 @@ fn a_rate_that_depends_on_a_growing_journal_backlog_says_how_long_it_can_last() 
 }
 
 #[test]
-fn monitoring_gaps_and_approximations_reach_the_pages_of_runs_curves_and_capacities() {
+fn warnings_and_approximations_reach_the_pages_of_runs_curves_and_capacities() {
     use crate::compare::capacity::{CapacityDocument, SweepInput};
     use crate::report::page;
 
     let mut run = SYSTEM.run(500.0);
     run.document.monitoring_notes = vec!["no <ISR>".to_string()];
     run.document.workload_approximations = vec!["No <bursts>.".to_string()];
+    run.document.broker.host_warnings = vec!["a: few <files>".to_string()];
     let mut curve = CurveDocument::new(&run.document, None);
     curve.points.push(assess(&run, "01", 500.0, None, false));
     curve.conclude();
@@ -76,6 +77,7 @@ fn monitoring_gaps_and_approximations_reach_the_pages_of_runs_curves_and_capacit
     let capacity = CapacityDocument::read(&inputs, String::new()).unwrap();
     for html in [page::page(&run), page::curve(&curve), page::capacity(&capacity, dir.path())] {
         assert!(html.contains("no &lt;ISR&gt;") && html.contains("No &lt;bursts&gt;."));
+        assert!(html.contains("a: few &lt;files&gt;"));
     }
 }
 

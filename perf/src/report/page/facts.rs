@@ -96,6 +96,9 @@ fn broker_facts(document: &RunReport) -> Vec<Fact> {
         ("Buffers", broker.buffers_text().to_string()),
     ];
     facts.extend(broker.io_backend.as_deref().map(|backend| ("I/O backend", escaped(backend))));
+    facts.extend(
+        broker.tuning.as_deref().map(|tuning| ("Tuning", escaped(&shortened(tuning, COMMAND_SHOWN_MAX)))),
+    );
     if let Some(pid) = broker.pid {
         facts.push(("Process", pid.to_string()));
     }

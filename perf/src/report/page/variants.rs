@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::html::address;
-use super::layout::{ComparisonPage, common_load, distinct};
+use super::layout::{ComparisonPage, common_load, distinct, paragraph};
 use super::line_chart::{ChartLine, ChartPoint, HorizontalAxis, LineChart};
 use super::overlay_chart::{self, elided, name_cell};
 use super::table::{self, number, text, titled};
@@ -189,9 +189,13 @@ fn setups(sources: &[Source], here: &Path) -> String {
 
     let headings = [&[""][..], &FACT_HEADINGS, &["durability and load", "runs"]].concat();
     let machine = sources.iter().flat_map(reports).next().map(|first| facts::machine_table(&first.machine));
+    let tuning = sources.iter().flat_map(reports).filter_map(|report| {
+        Some(paragraph(&format!("{}: {}", report.broker.name, report.broker.tuning.as_ref()?)))
+    });
     format!(
-        "<div class=\"sources\">{}</div>{}",
+        "<div class=\"sources\">{}</div>{}{}",
         table::table(&headings, &[], rows),
+        distinct(tuning).concat(),
         machine.unwrap_or_default()
     )
 }
