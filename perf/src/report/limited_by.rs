@@ -92,7 +92,7 @@ impl RunReport {
             (Network, waited_for.and_then(|leader| leader.network_limit(self))),
             (Consumers, self.consumer_limit()),
             // On a busy host, the threads of a lightly loaded broker also wait for a CPU.
-            (BrokerCpu, self.contended_cpus().filter(|_| producers_waited)),
+            (BrokerCpu, self.contended_cpus().filter(|_| producers_waited || self.late_sends().is_some())),
             // Late sends are the weakest evidence, because any busy host causes them.
             (Unknown, self.failover_with_late_sends()),
             (Generator, self.late_sends()),
@@ -413,6 +413,17 @@ mod tests {
                 SampleSystem { produce_max: 1e4, consume_max, idle_us: 500.0 }.run(1_000.0).document;
             (report.validity.achieved_share, report.validity.late_share) = (0.988, 0.5);
             report.failover = report.failover.filter(|_| has_failover);
+            assert_eq!(report.limited_by().part, part);
+        }
+    }
+
+    #[test]
+    fn late_sends_do_not_hide_a_broker_without_cpu_time() {
+        for (runnable, part) in [(1.0, BrokerCpu), (0.3, Generator)] {
+            let mut report = slow_run(0.9);
+            (report.validity.late_share, report.validity.send_delay, report.failover) = (0.16, None, None);
+            report.broker.runnable_share = Some(runnable);
+
             assert_eq!(report.limited_by().part, part);
         }
     }

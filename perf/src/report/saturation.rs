@@ -98,7 +98,12 @@ impl RunReport {
             .broker_hosts()
             .filter(|host| host.role == HostRole::Broker || host.broker_process.is_none())
             .map(|host| {
-                (format!("broker host {}", host.host), host.mean.cpu_share * host.cpus as f64, host.cpus)
+                let own = host.broker_process.map(|process| {
+                    let share = process.cpu_seconds / host.window_s / host.cpus as f64;
+                    format!(", with its broker at {},", units::percent(share))
+                });
+                let name = format!("broker host {}{}", host.host, own.unwrap_or_default());
+                (name, host.mean.cpu_share * host.cpus as f64, host.cpus)
             });
         let shares = total
             .into_iter()
@@ -288,7 +293,9 @@ mod tests {
         assert_eq!(report.saturation(), None);
         report.hosts[1].mean.cpu_share = 0.998;
         assert!(report.hosts[1].broker_process.is_some());
-        assert!(report.saturation().unwrap().starts_with("broker host"));
+
+        let evidence = report.saturation().unwrap();
+        assert!(evidence.starts_with("broker host") && evidence.contains("with its broker at"));
     }
 
     #[test]
