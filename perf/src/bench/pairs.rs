@@ -253,11 +253,9 @@ fn judge(args: &CompareArgs, sets: &[RunSet], out: &Path) -> anyhow::Result<u8> 
 
     // A slower value is the result of a sweep, so only a violated SLO fails it.
     let mut code = 0;
-    for set in sets {
-        if compare::answer(&sets[0], set, &stores, question.clone())?.exit_code() == exit::SLO {
-            eprintln!("ringlog: the value {} violated an SLO", set.label.as_deref().unwrap_or_default());
-            code = exit::SLO;
-        }
+    for set in sets.iter().filter(|set| set.violates_slo()) {
+        eprintln!("ringlog: the value {} violated an SLO", set.label.as_deref().unwrap_or_default());
+        code = exit::SLO;
     }
     Ok(code)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::exit;
 use crate::report::data::{Interval, LatencySet};
 use crate::report::judgement::RunProblem;
 use crate::report::run::{self, ReadRunError};
@@ -46,6 +47,12 @@ impl RunSet {
     pub(super) fn usual(&self, problem: RunProblem) -> Option<String> {
         let (count, evidence) = self.problems().remove(&problem)?;
         (2 * count >= self.runs.len()).then_some(evidence)
+    }
+
+    /// Whether at least half of the runs violated an SLO that late sends do not excuse.
+    pub fn violates_slo(&self) -> bool {
+        let count = self.runs.iter().filter(|run| run.document.judgement().exit_code == exit::SLO).count();
+        2 * count >= self.runs.len()
     }
 }
 

@@ -69,11 +69,13 @@ impl CandidateFailure {
     fn of(a: &RunSet, b: &RunSet, pairs: usize) -> Option<Self> {
         let slo = [RunProblem::SloViolated, RunProblem::SloNotAssessed].map(|problem| {
             let reason = b.usual(problem)?;
-            // The other runs had late sends, which may have caused the violation.
-            let certain = b.runs.iter().filter(|run| run.document.judgement().exit_code == exit::SLO).count();
-            Some(Self {
-                exit_code: if 2 * certain >= b.runs.len() { exit::SLO } else { exit::INVALID },
-                reason,
+            Some(if b.violates_slo() {
+                Self { exit_code: exit::SLO, reason }
+            } else {
+                Self {
+                    exit_code: exit::INVALID,
+                    reason: format!("{reason}, but late sends may have caused that"),
+                }
             })
         });
 

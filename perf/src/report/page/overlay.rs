@@ -8,10 +8,11 @@ use super::layout::ComparisonPage;
 use super::listing::table;
 use super::overlay_chart::{classes, key};
 use super::table::text;
-use super::variants;
+use super::{comparison, variants};
 use crate::compare::overlay::OverlayDocument;
 use crate::compare::runs::RunSet;
 use crate::compare::source::{LatencySummary, Operation, Source};
+use crate::compare::stats::Finding;
 use crate::report::units;
 
 /// Renders the overlay page. Its links to the runs are relative to the directory `here`.
@@ -34,6 +35,13 @@ pub fn sweep(parameter: &str, sets: &[RunSet], here: &Path) -> String {
     page.title = format!("Throughput and latency by {parameter}");
     let places: Vec<_> = sets.iter().map(|set| ("", set.label.as_deref().unwrap_or_default())).collect();
     variants::plot_sweep(&mut page, parameter, &sources, &places);
+
+    let violating = sets.iter().zip(&places).filter(|(set, _)| set.violates_slo());
+    let values: Vec<&str> = violating.map(|(_, (_, value))| *value).collect();
+    if !values.is_empty() {
+        page.badge = page.badge.or(Some(comparison::badge(Finding::Failed)));
+        page.result = format!("An SLO is not met with {parameter}={}. {}", values.join(","), page.result);
+    }
     page.html()
 }
 

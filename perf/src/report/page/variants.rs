@@ -98,8 +98,8 @@ fn main_latency(sources: &[Source]) -> (Operation, Vec<LatencySummary>) {
 }
 
 /// The few words that qualify a source's figures.
-fn mark(source: &Source) -> Option<&'static str> {
-    source.facts.caveat.or(source.facts.saturated.then_some("saturated"))
+fn marks(source: &Source) -> impl Iterator<Item = &'static str> {
+    source.facts.saturated.then_some("saturated").into_iter().chain(source.facts.caveat)
 }
 
 /// States the range of the p99, or of the median if a variant has too few samples, and of the throughput.
@@ -115,7 +115,7 @@ fn result(sources: &[Source]) -> String {
     values.sort_by(|a, b| a.1.total_cmp(&b.1));
 
     let shown = |(index, us): (usize, f64)| {
-        let mark = mark(&sources[index]).map(|mark| format!(", {mark}")).unwrap_or_default();
+        let mark: String = marks(&sources[index]).flat_map(|mark| [", ", mark]).collect();
         format!("{} ({}{mark})", units::with_unit(us, "us"), elided(names[index], 60))
     };
     let range = match values[..] {
@@ -218,7 +218,7 @@ pub(super) fn plot_sweep(
     let line = |style: usize, system: &str, name: &str, value: &dyn Fn(usize) -> Option<f64>| {
         let own = places.iter().enumerate().filter(|(_, place)| place.0 == system);
         let points = own.filter_map(|(index, place)| {
-            let note = mark(&sources[index]);
+            let note = marks(&sources[index]).next();
             let status = if note.is_some() { RateStatus::NotAssessed } else { RateStatus::Passed };
             Some(ChartPoint { status, note, ..axis.point(place.1, value(index)?) })
         });
@@ -267,6 +267,7 @@ fn at_one_value(sources: &[Source], places: &[(&str, &str)]) -> Vec<Source> {
 mod tests {
     use super::*;
     use crate::compare::runs::{self, RunSet};
+    use crate::report::data::SloResult;
     use crate::report::sample_sweep::SampleSystem;
 
     #[test]
@@ -286,5 +287,24 @@ mod tests {
 
         let of_three = result(&sources[..3]);
         assert_eq!(of_three.matches(", x=").count(), 3, "{of_three}");
+    }
+
+    #[test]
+    fn a_sweep_leads_with_its_violated_slo_and_its_saturated_value() {
+        let dir = tempfile::tempdir().unwrap();
+        let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
+        system.write(dir.path(), &[500.0, 5_000.0], None).unwrap();
+        let mut sets = [("01", "500"), ("02", "5000")].map(|(run, rate)| RunSet {
+            label: Some(rate.to_string()),
+            ..runs::read(&dir.path().join(run)).unwrap()
+        });
+        assert!(!super::super::sweep("rate", &sets, dir.path()).contains("SLO NOT MET"));
+
+        let slo = crate::report::sample_distributed::run(7).document.slo.remove(0);
+        sets[1].runs[0].document.slo = vec![SloResult { held: false, ..slo }];
+        let html = super::super::sweep("rate", &sets, dir.path());
+        for expected in ["SLO NOT MET", "not met with rate=5000. ", "(rate=5000, saturated, invalid)"] {
+            assert!(html.contains(expected), "{expected}");
+        }
     }
 }
