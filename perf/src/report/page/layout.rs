@@ -83,11 +83,22 @@ pub(super) fn distinct<T: PartialEq>(values: impl IntoIterator<Item = T>) -> Vec
 
 /// Merges the variants' load lines. A part that differs lists its values, or the first and last of many.
 pub(super) fn common_load(loads: &[String]) -> String {
-    let parts = (0..usize::MAX).map_while(|at| {
-        let values = distinct(loads.iter().filter_map(|load| load.split(" · ").nth(at)));
-        (!values.is_empty()).then(|| merged_phrase(&values))
+    let all: Vec<_> = loads.iter().flat_map(|load| keyed_parts(load)).collect();
+    let parts = distinct(all.iter().map(|(key, _)| key)).into_iter().map(|key| {
+        let phrases: Vec<&str> = all.iter().filter(|part| part.0 == *key).map(|part| part.1).collect();
+        let scope = if phrases.len() < loads.len() { " (some variants)" } else { "" };
+        merged_phrase(&distinct(phrases)) + scope
     });
     parts.reduce(|line, part| format!("{line} · {part}")).unwrap_or_else(|| "The load is unknown".to_string())
+}
+
+/// Identifies the parts that every load line has by their position, and the optional ones by their first word.
+fn keyed_parts(load: &str) -> impl Iterator<Item = ((usize, &str), &str)> {
+    load.split(" · ").enumerate().map(|(at, part)| {
+        let word = part.split(' ').find(|word| word.starts_with(char::is_alphabetic));
+        let word = word.filter(|_| at >= shell::LOAD_PARTS_MIN).unwrap_or_default();
+        ((at.min(shell::LOAD_PARTS_MIN), word), part)
+    })
 }
 
 /// Joins one or more phrases, and states their common first and last words once.
@@ -146,6 +157,12 @@ mod tests {
         );
         let loads = [300, 900].map(|rate| format!("open loop, {rate} records/s, Poisson · 6 partitions"));
         assert_eq!(common_load(&loads), "open loop, 300 / 900 records/s, Poisson · 6 partitions");
+    }
+
+    #[test]
+    fn an_optional_part_is_not_stated_for_all_variants() {
+        let loads = ["ratio 2", "60 ms added · ratio 3"].map(|end| format!("a · b · c · d · e · f · {end}"));
+        assert_eq!(common_load(&loads), "a · b · c · d · e · f · ratio 2 / 3 · 60 ms added (some variants)");
     }
 
     #[test]

@@ -43,6 +43,9 @@ pub(super) fn folded(title: &str, body_html: &str) -> String {
     format!("<details class=\"fold\"><summary>{}</summary>\n{body_html}</details>\n", escaped(title))
 }
 
+/// The number of parts with which every [`load_line`] starts.
+pub(super) const LOAD_PARTS_MIN: usize = 6;
+
 /// Describes the load and durability of a run in plain text.
 pub(super) fn load_line(report: &RunReport) -> String {
     let load = &report.load;
@@ -62,8 +65,8 @@ pub(super) fn load_line(report: &RunReport) -> String {
         ),
         load.layout(),
         units::counted(load.producers.into(), "producer"),
-        format!("{groups}{}{}", units::counted(load.consumers.into(), "consumer"), load.extras()),
-        report.durability.displayed().to_string(),
+        format!("{groups}{}", units::counted(load.consumers.into(), "consumer")),
+        format!("{}{}", report.durability.displayed(), load.extras()),
     ];
 
     if let Some(cluster) = &report.remote {
