@@ -87,6 +87,9 @@ impl RunReport {
         let findings = [
             (Generator, self.generator_limit()),
             (BrokerCpu, self.cpu_limit()),
+            // Other programs on the host do not explain a disk that is exhausted.
+            (Disk, self.busy_host().and(self.disk_limit(slowest.as_ref(), false))),
+            (BrokerCpu, self.busy_host()),
             (ClientWindow, waited_for.and_then(|leader| leader.window_limit(self))),
             (Disk, self.disk_limit(slowest.as_ref(), producers_waited)),
             (Network, waited_for.and_then(|leader| leader.network_limit(self))),
@@ -351,6 +354,10 @@ mod tests {
         check(0.5, &[busy_disk, kafka], Disk, "IOPS");
         check(1.0, &[busy_disk, slow_writes], Disk, "IOPS");
         check(1.0, &[busy_disk, long_link], Nothing, "reached");
+
+        let busy_host: Change = |report| report.hosts[1].mean.cpu_share = 1.0;
+        check(1.0, &[busy_host, busy_disk, slow_writes], Disk, "IOPS");
+        check(0.5, &[busy_host, slow_writes], BrokerCpu, "broker host");
 
         check(0.5, &[long_link, busy_disk, kafka], ClientWindow, "--producers");
         check(0.5, &[long_link, |report| report.per_broker[1].throughput.records_per_s = 1.0], Unknown, "");

@@ -20,7 +20,7 @@ pub(super) const QUEUE_US_MIN: f64 = 50_000.0;
 impl RunReport {
     /// Returns the evidence that the run was saturated, unless its limit is known to be outside the brokers.
     pub fn saturation(&self) -> Option<String> {
-        self.cpu_limit().or_else(|| match self.limited_by().part {
+        self.cpu_limit().or_else(|| self.busy_host()).or_else(|| match self.limited_by().part {
             LimitingPart::ClientWindow | LimitingPart::Network => None,
             LimitingPart::BrokerCpu => self.contended_cpus(),
             _ => self.producer_queue(),
@@ -93,28 +93,24 @@ impl RunReport {
                 process.cpus_available,
             ))
         });
-        // The kernel and other processes also take CPU time from a broker, but a local generator has its own CPUs.
-        let hosts = self
-            .broker_hosts()
-            .filter(|host| host.role == HostRole::Broker || host.broker_process.is_none())
-            .map(|host| {
-                let own = host.broker_process.map(|process| {
-                    let share = process.cpu_seconds / host.window_s / host.cpus as f64;
-                    format!(", with its broker at {},", units::percent(share))
-                });
-                let name = format!("broker host {}{}", host.host, own.unwrap_or_default());
-                (name, host.mean.cpu_share * host.cpus as f64, host.cpus)
+        busiest(total.into_iter().chain(processes))
+    }
+
+    /// Returns the evidence that a broker's host had no CPU time left, which the kernel and other programs also use.
+    pub(super) fn busy_host(&self) -> Option<String> {
+        // A local generator has its own CPUs.
+        let hosts =
+            self.broker_hosts().filter(|host| host.role == HostRole::Broker || host.broker_process.is_none());
+
+        let uses = hosts.map(|host| {
+            let own = host.broker_process.map(|process| {
+                let share = process.cpu_seconds / host.window_s / host.cpus as f64;
+                format!(", with its broker at {},", units::percent(share))
             });
-        let shares = total
-            .into_iter()
-            .chain(processes)
-            .chain(hosts)
-            .map(|(name, used, cpus)| (used / cpus as f64, name, cpus));
-        let (share, name, cpus) =
-            shares.filter(|(share, ..)| share.is_finite()).max_by(|a, b| a.0.total_cmp(&b.0))?;
-        (share >= BUSY_SHARE).then(|| {
-            format!("{name} used {} of {}", units::percent(share), units::counted(cpus as u64, "CPU"))
-        })
+            let name = format!("broker host {}{}", host.host, own.unwrap_or_default());
+            (name, host.mean.cpu_share * host.cpus as f64, host.cpus)
+        });
+        busiest(uses).filter(|_| !self.busy_polls())
     }
 
     /// Whether the broker was still acknowledging a queue of records that were due before the measurement.
@@ -205,6 +201,16 @@ impl RunReport {
             && self.intervals.last().is_some_and(|interval| interval.records_in > 0)
             && self.validity.rejected_records == Some(0)
     }
+}
+
+/// Describes the user of CPUs with the least headroom, if it has none. Each has a name, its CPUs in use and their total.
+fn busiest(users: impl Iterator<Item = (String, f64, usize)>) -> Option<String> {
+    let shares = users.map(|(name, used, cpus)| (used / cpus as f64, name, cpus));
+    let (share, name, cpus) =
+        shares.filter(|(share, ..)| share.is_finite()).max_by(|a, b| a.0.total_cmp(&b.0))?;
+
+    (share >= BUSY_SHARE)
+        .then(|| format!("{name} used {} of {}", units::percent(share), units::counted(cpus as u64, "CPU")))
 }
 
 #[cfg(test)]
