@@ -21,6 +21,9 @@
 //! records are uploaded, and those from offset 122 on are local too. The bucket also has a deleted topic, whose
 //! deletion delay is running. The share group `workers` has accepted two of the ten records of `jobs`, and rejected
 //! the next two into `dlq.jobs`.
+//!
+//! The archives of cf4fd1f hold the same topics and groups, on brokers with one, two and three shards. `tiered` was
+//! tiered from its creation. Its first records are only in the bucket, and its last ones only on the brokers.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -192,29 +195,36 @@ fn tiered_cluster_data_of_format_version_4_opens_without_loss() {
 
 #[test]
 fn tiered_cluster_data_of_format_version_5_opens_without_loss() {
-    open_archives("9a0f1ab", |data, case| {
-        let bucket = data.join("bucket");
-        let settings = [
-            format!("tiering.url=file://{}", bucket.display()),
-            "tiering.delete_delay_ms=1000".to_owned(),
-            "server.shards=2".to_owned(),
-        ];
-        let brokers = start_cluster(data, &settings);
-        until("every ISR is full", || brokers.iter().all(is_healthy));
-        let broker = &brokers[0];
-        check(broker, case);
+    open_archives("9a0f1ab", check_tiered_cluster_with_dead_letters);
+}
 
-        until("the deleted topic leaves the bucket", || count_remote_partitions(&bucket) == 1);
-        check_tiered(broker, case);
+#[test]
+fn tiered_cluster_data_of_format_version_6_opens_without_loss() {
+    open_archives("cf4fd1f", check_tiered_cluster_with_dead_letters);
+}
 
-        // The stored producer state must neither repeat an old dead letter nor drop a new one as a duplicate.
-        let is_first_start = std::fs::File::create_new(data.join("started")).is_ok();
-        let expected = if is_first_start { "3\n4\n5\n" } else { "3\n4\n5\n6\n" };
-        ringlog(broker, &["consume", "-t", "jobs", "-g", "workers", "--share", "--reject", "-n", "1"]);
-        let dead_letters = || ringlog(broker, &["consume", "-t", "dlq.jobs", "-e"]);
-        until("the dead letter is written", || dead_letters().len() >= expected.len());
-        assert_eq!(dead_letters(), expected, "{case}");
+fn check_tiered_cluster_with_dead_letters(data: &Path, case: &str) {
+    let bucket = data.join("bucket");
+    let settings = [
+        format!("tiering.url=file://{}", bucket.display()),
+        "tiering.delete_delay_ms=1000".to_owned(),
+        "server.shards=2".to_owned(),
+    ];
+    let brokers = start_cluster(data, &settings);
+    until("every ISR is full", || brokers.iter().all(is_healthy));
+    let broker = &brokers[0];
+    check(broker, case);
 
-        brokers.into_iter().for_each(Process::stop);
-    });
+    until("the deleted topic leaves the bucket", || count_remote_partitions(&bucket) == 1);
+    check_tiered(broker, case);
+
+    // The stored producer state must neither repeat an old dead letter nor drop a new one as a duplicate.
+    let is_first_start = std::fs::File::create_new(data.join("started")).is_ok();
+    let expected = if is_first_start { "3\n4\n5\n" } else { "3\n4\n5\n6\n" };
+    ringlog(broker, &["consume", "-t", "jobs", "-g", "workers", "--share", "--reject", "-n", "1"]);
+    let dead_letters = || ringlog(broker, &["consume", "-t", "dlq.jobs", "-e"]);
+    until("the dead letter is written", || dead_letters().len() >= expected.len());
+    assert_eq!(dead_letters(), expected, "{case}");
+
+    brokers.into_iter().for_each(Process::stop);
 }
