@@ -14,4 +14,5 @@
 pub mod fetch;
 pub mod memory;
 pub mod node;
+pub mod shard_count;
 pub mod telemetry;

@@ -1,4 +1,4 @@
-//! Selects the CPUs that a broker runs on. `start::shards` assigns the shards to them.
+//! Selects the CPUs that a broker runs on. `start::shards` decides how many of them get a shard.
 //!
 //! | `server.cores` | CPUs |
 //! |---|---|
@@ -7,6 +7,7 @@
 //! | `auto` with a cgroup CPU quota | one fewer than the quota, without pinning, because any CPU may be busy |
 //! | `all` | every CPU that the process may use |
 //! | `0,2-3` | the listed CPUs |
+//! | `auto:all`, `auto:0,2-3` | the same CPUs, but a slow disk lowers the number of shards, as with `auto` |
 //!
 //! `auto` leaves one CPU for the kernel's I/O threads and for local clients. On two CPUs shared with a load generator,
 //! one shard is faster than two (`docs/internals/architecture.md`).
@@ -32,9 +33,11 @@ pub enum CpuSelection {
 }
 
 impl CpuSelection {
-    /// Parses `auto`, `all`, or a CPU list such as `0,2-3`. Returns `None` for anything else.
+    /// Parses `auto`, `all`, or a CPU list such as `0,2-3`, each with an optional `auto:` in front. Returns `None` for
+    /// anything else.
     #[must_use]
     pub fn parse(text: &str) -> Option<CpuSelection> {
+        let text = text.strip_prefix("auto:").unwrap_or(text);
         match text {
             "auto" => return Some(CpuSelection::Auto),
             "all" => return Some(CpuSelection::All),
@@ -70,6 +73,34 @@ impl CpuSelection {
             _ => ours.into_iter().map(Cpu::Pinned).collect(),
         }
     }
+
+    /// Reorders the `executors` for a broker that runs shards on only the first few of them.
+    pub(crate) fn for_few_shards(&self, executors: Vec<Cpu>) -> Vec<Cpu> {
+        // Brokers that share a machine would all pin their shards to the same CPUs, and leave the others idle.
+        let has_whole_machine = *self == CpuSelection::Auto && Some(usable_cpus().len()) == online_cpus();
+        if has_whole_machine {
+            return vec![Cpu::Unbound; executors.len()];
+        }
+
+        siblings_last(executors, |cpu| {
+            read_cpu_list(&format!("cpu{cpu}/topology/thread_siblings_list")).unwrap_or_default()
+        })
+    }
+}
+
+/// Puts one CPU of each physical core first. `siblings` returns all CPUs of the given CPU's core.
+fn siblings_last(executors: Vec<Cpu>, siblings: impl Fn(usize) -> Vec<usize>) -> Vec<Cpu> {
+    let lower_siblings = |executor: &Cpu| {
+        let Cpu::Pinned(cpu) = *executor else { return 0 };
+        siblings(cpu)
+            .into_iter()
+            .filter(|&other| other < cpu && executors.contains(&Cpu::Pinned(other)))
+            .count()
+    };
+
+    let mut ordered = executors.clone();
+    ordered.sort_by_cached_key(lower_siblings);
+    ordered
 }
 
 /// The machine's CPU count and this process's CPU quota.
@@ -92,9 +123,13 @@ impl CpuCapacity {
 }
 
 fn online_cpus() -> Option<usize> {
-    let list = std::fs::read_to_string("/sys/devices/system/cpu/online").ok()?;
+    Some(read_cpu_list("online")?.len())
+}
+
+fn read_cpu_list(file: &str) -> Option<Vec<usize>> {
+    let list = std::fs::read_to_string(format!("/sys/devices/system/cpu/{file}")).ok()?;
     let CpuSelection::These(cpus) = CpuSelection::parse(&list)? else { return None };
-    Some(cpus.len())
+    Some(cpus)
 }
 
 /// Chooses the executors for `server.cores=auto`, given the process's CPU set `ours`.
@@ -124,7 +159,8 @@ mod tests {
         assert_eq!(CpuSelection::parse("0,2-4"), Some(CpuSelection::These(vec![0, 2, 3, 4])));
         assert_eq!(CpuSelection::parse("all"), Some(CpuSelection::All));
         assert_eq!(CpuSelection::parse("auto"), Some(CpuSelection::Auto));
-        for bad in ["", "a", "3-1", "1,1", "99999"] {
+        assert_eq!(CpuSelection::parse("auto:2-3"), Some(CpuSelection::These(vec![2, 3])));
+        for bad in ["", "auto:", "a", "3-1", "1,1", "99999"] {
             assert_eq!(CpuSelection::parse(bad), None, "{bad}");
         }
     }
@@ -144,6 +180,12 @@ mod tests {
     #[test]
     fn auto_uses_every_cpu_of_a_restricted_cpu_set() {
         assert_eq!(auto(&[2, 3], CpuCapacity { online: 8, time: 2 }), pinned(&[2, 3]));
+    }
+
+    #[test]
+    fn few_shards_get_physical_cores_of_their_own() {
+        let ordered = siblings_last(pinned(&[1, 2, 3, 4, 5, 6]), |cpu| vec![cpu & !1, cpu | 1]);
+        assert_eq!(ordered, pinned(&[1, 2, 4, 6, 3, 5]));
     }
 
     #[test]

@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin;
 
+/// The broker's default never goes below this count because of a slow disk, so neither does the advice.
+const SHARDS_MIN: u64 = 4;
+
 /// A disk whose known IOPS limit is below what the commits of its shards need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IopsShortage {
@@ -37,11 +40,11 @@ impl IopsShortage {
         disks.filter(|disk| disk.limit < disk.needed).min_by_key(|disk| disk.shards_max())
     }
 
-    /// The highest `server.shards` that suits the limit, or the lowest possible one.
+    /// The highest `server.shards` that suits the limit, or the lowest advisable one.
     pub fn shards_max(self) -> u64 {
         let fitting = self.shards.saturating_mul(self.limit) / self.needed.max(1);
         // Shards are divided evenly, and a remainder could land on this disk.
-        (fitting - fitting % self.log_dirs.max(1)).max(self.log_dirs)
+        (fitting - fitting % self.log_dirs.max(1)).max(self.log_dirs).max(SHARDS_MIN)
     }
 
     /// Describes the shortage and what to set.
@@ -65,16 +68,17 @@ mod tests {
     fn advice(shards: usize, write: u64, total: u64) -> Option<String> {
         let limits = [("read", 1), ("write", write), ("total", total)]
             .map(|(io, limit)| format!("ringlog_log_dir_iops_limit{{log_dir=\"/a\",io=\"{io}\"}} {limit}\n"));
-        let needed = format!("ringlog_log_dir_iops_needed{{log_dir=\"/a\"}} {}\n", shards * 180);
+        let needed = format!("ringlog_log_dir_iops_needed{{log_dir=\"/a\"}} {}\n", shards * 750);
         let page = [limits.concat(), needed, "ringlog_log_dir_info 1\n".repeat(shards)].concat();
         IopsShortage::parse(&page).map(IopsShortage::advice)
     }
 
     #[test]
     fn advice_follows_the_lowest_limit_on_writes() {
-        assert_eq!([advice(96, 0, 0), advice(16, 0, 3_000)], [None, None]);
-        assert!(advice(48, 0, 3_000).unwrap().contains("set server.shards=16, or provision 8640 IOPS"));
-        assert!(advice(48, 1_000, 3_000).unwrap().contains("server.shards=5,"));
-        assert!(advice(1, 100, 0).unwrap().contains("; provision 180 IOPS"));
+        assert_eq!([advice(96, 0, 0), advice(4, 0, 3_000)], [None, None]);
+        assert!(advice(48, 0, 12_000).unwrap().contains("set server.shards=16, or provision 36000 IOPS"));
+        assert!(advice(48, 4_000, 12_000).unwrap().contains("server.shards=5,"));
+        assert!(advice(48, 0, 1_500).unwrap().contains("server.shards=4,"));
+        assert!(advice(1, 100, 0).unwrap().contains("; provision 750 IOPS"));
     }
 }

@@ -1,8 +1,9 @@
-//! `/host`: the broker's identity, hardware and disk counters, for benchmark reports on a remote cluster.
+//! `/host`: the broker's identity, shards, hardware and disk counters, for benchmark reports.
 
 use std::path::Path;
 
 use engine::node::LogDir;
+use serde::Serialize;
 use serde_json::json;
 
 use crate::config::HostProbe;
@@ -14,6 +15,21 @@ pub struct HostPage {
     pub node_id: i32,
     /// Reads the hardware and the disk counters.
     pub probe: Option<HostProbe>,
+    /// The broker's shards.
+    pub shards: ShardSummary,
+}
+
+/// How many shards the broker runs, and why.
+#[derive(Debug, Serialize)]
+pub struct ShardSummary {
+    /// The number of shards.
+    pub count: usize,
+    /// What decided the count of each online log directory.
+    pub reasons: Vec<&'static str>,
+    /// The CPUs that would have a shard if the disks were known to be fast.
+    pub spare_cpus: usize,
+    /// The line of the startup log.
+    pub description: String,
 }
 
 impl HostPage {
@@ -23,6 +39,9 @@ impl HostPage {
         let online = dirs.iter().filter(|dir| dir.status.lost_reason().is_none());
         let paths: Vec<&str> = online.map(|dir| dir.path.as_str()).collect();
         let host = self.probe.map(|probe| probe(Path::new(&paths.join(","))));
-        format!("{}\n", json!({ "node_id": self.node_id, "cluster_id": cluster_id, "host": host }))
+
+        let page =
+            json!({ "node_id": self.node_id, "cluster_id": cluster_id, "shards": self.shards, "host": host });
+        format!("{page}\n")
     }
 }

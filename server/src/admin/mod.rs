@@ -9,7 +9,7 @@
 //! | `/health/ready` | The readiness probe: 503 while the node is isolated or rejoining |
 //! | `/histograms` | The histograms at full resolution, as an HdrHistogram interval log |
 //! | `/damage`, `/scrub`, `/clock` | Corrupt ranges, scrubber progress and clock status, one JSON object per line |
-//! | `/host` | Node id, cluster id, hardware and disk counters, as one JSON object |
+//! | `/host` | Node id, cluster id, shard count, hardware and disk counters, as one JSON object |
 //! | `/stages` | Produce stage latencies, core stalls and CPU throttling, as one JSON object |
 //! | `POST /clock/accept` | Confirms that the wall clock is correct after a jump |
 //!
@@ -41,7 +41,7 @@ mod status;
 mod tiering;
 mod topics;
 
-pub use host::HostPage;
+pub use host::{HostPage, ShardSummary};
 pub use listener::AdminListener;
 pub use memory::MemoryMetrics;
 pub use publisher::start_core_tasks;

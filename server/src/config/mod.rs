@@ -70,9 +70,11 @@ pub struct Config {
     pub warning: Option<String>,
     /// SCRAM users from the environment, which the first start creates.
     pub initial_users: metadata::Credentials,
-    /// The CPUs to use, each of which runs one executor.
+    /// The CPUs to use.
     pub cores: CpuSelection,
-    /// `server.shards`; 0 derives the count from the CPUs and the memory.
+    /// Whether `server.cores` is `auto` or starts with `auto:`, and so leaves the number of shards open.
+    pub is_cores_auto: bool,
+    /// `server.shards`; 0 derives the count from the CPUs, the memory and the disks.
     pub shards: usize,
     /// The I/O backend (`server.ring`).
     pub ring: RingKind,
@@ -228,6 +230,7 @@ impl Config {
                     "invalid value {text:?} for server.cores: use auto, all, or a CPU list such as 0,2-3"
                 ))
             })?,
+            is_cores_auto: text("server.cores").starts_with("auto"),
             shards: number("server.shards") as usize,
             is_ring_auto: text("server.ring") == "auto",
             ring: match text("server.ring").as_str() {

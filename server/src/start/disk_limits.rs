@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use engine::node::LogDir;
+use engine::shard_count::{DiskCapacity, SHARDS_PER_DISK_MIN};
 use storage::shard::{DiskLimits, DiskScheduler, RateLimit, iops_per_shard};
 
 use crate::cgroup;
@@ -62,12 +63,39 @@ fn limits_of(disk: Option<&str>, total: RateLimit) -> DiskLimits {
     DiskLimits { total, ..disk.map(cgroup::io_limits).unwrap_or_default() }
 }
 
+/// Identifies the disk of a log directory.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct BlockDevice(Option<String>);
+
+impl BlockDevice {
+    /// The disk that holds `dir`, or will hold it once it is created.
+    pub(super) fn below(dir: &Path) -> BlockDevice {
+        BlockDevice(Path::new(".").join(dir).ancestors().find_map(disk_of))
+    }
+
+    pub(super) fn is_write_through(&self) -> bool {
+        is_write_through(self.0.as_deref())
+    }
+
+    /// The capacity that follows from the `configured` limit and the cgroup's, if there is either.
+    pub(super) fn stated_capacity(&self, configured: RateLimit) -> Option<DiskCapacity> {
+        Some(DiskCapacity::Stated {
+            iops: self.write_iops(configured)?,
+            is_write_through: self.is_write_through(),
+        })
+    }
+
+    fn write_iops(&self, configured: RateLimit) -> Option<u64> {
+        limits_of(self.0.as_deref(), configured).write_iops()
+    }
+}
+
 /// A disk with a known IOPS limit.
 #[derive(Clone, Copy, Debug)]
 pub struct DiskIops {
     /// The lowest limit that applies to writes.
     pub limit: u64,
-    /// The IOPS that the commits of the disk's shards need.
+    /// The IOPS that the disk's shards need, counting only as many as the slowest disk gets.
     pub needed: u64,
 }
 
@@ -75,14 +103,14 @@ impl DiskIops {
     /// The limited disks below these log directories, each given with its number of shards. They need not exist yet.
     #[must_use]
     pub fn of_dirs(dirs: &[(PathBuf, usize)], configured: RateLimit) -> Vec<DiskIops> {
-        let mut disks: BTreeMap<Option<String>, u64> = BTreeMap::new();
+        let mut disks: BTreeMap<BlockDevice, usize> = BTreeMap::new();
         for (dir, shards) in dirs {
-            let disk = Path::new(".").join(dir).ancestors().find_map(disk_of);
-            *disks.entry(disk).or_default() += *shards as u64;
+            *disks.entry(BlockDevice::below(dir)).or_default() += shards;
         }
+
         let limited = disks.into_iter().filter_map(|(disk, shards)| {
-            let limit = limits_of(disk.as_deref(), configured).write_iops()?;
-            Some(DiskIops { limit, needed: shards * iops_per_shard(is_write_through(disk.as_deref())) })
+            let needed = shards.min(SHARDS_PER_DISK_MIN) as u64 * iops_per_shard(disk.is_write_through());
+            Some(DiskIops { limit: disk.write_iops(configured)?, needed })
         });
         limited.collect()
     }

@@ -17,7 +17,7 @@
 //! | `memory_limits` | Finds the limits on the process's memory |
 //! | `preflight` | Runs the resource calculations for `ringlog doctor` |
 //! | `object_store` | Starts the client for the bucket of tiered storage |
-//! | `shards` | Chooses the number of shards and their CPUs |
+//! | `shards` | Chooses the number of shards |
 //! | `io_backend` | Prepares the executors, and falls back to a slower I/O backend |
 //! | `mailboxes` | The channels between cores |
 //! | `recover` | Rewrites the metadata of a stopped broker after its quorum is lost |
@@ -87,6 +87,8 @@ pub use recover::PendingRecovery;
 use runtime::executor::{Cpu, Executor, IdleExecutor};
 pub use salvage::{SalvageReport, salvage};
 use serve::{BootHandoff, BrokerContext, CoreParts};
+pub use shards::ShardPlan;
+use shards::{DiskProbes, ShardCpuWatch};
 use space_watch::SpaceWatch;
 use stage::{Lifecycle, LifecycleStage};
 use storage::shard::{DiskScheduler, ShutdownBudget, SpaceTurns};
@@ -119,6 +121,7 @@ pub struct RunningBroker {
     full_dirs: Vec<SpaceWatch>,
     _monitors: Vec<DataDirMonitor>,
     _pressure: PressureMonitor,
+    _cpu_watch: Option<ShardCpuWatch>,
     _watch: Option<ReloadThread>,
     _locks: Option<LockedDirs>,
 }
@@ -194,8 +197,10 @@ fn start_unless(config: Config, stop: &AtomicBool) -> Result<RunningBroker, Star
     config.warning.iter().for_each(|warning| tracing::warn!("{warning}"));
     let mut dirs = LockedDirs::lock(&config)?;
     let mut full_dirs: Vec<_> = dirs.extra_paths().map(|path| SpaceWatch::start(path, &config)).collect();
+    let mut probes = DiskProbes::default();
+
     loop {
-        match try_start(config.clone(), &mut dirs, stop) {
+        match try_start(config.clone(), &mut dirs, &mut probes, stop) {
             Err(StartError::LogDir(failure)) if dirs.take_offline(&failure) => {}
             started => {
                 let running = started?;
@@ -207,26 +212,35 @@ fn start_unless(config: Config, stop: &AtomicBool) -> Result<RunningBroker, Star
 }
 
 /// Starts a broker on the directories that are online.
-fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result<RunningBroker, StartError> {
+fn try_start(
+    config: Config,
+    dirs: &mut LockedDirs,
+    probes: &mut DiskProbes,
+    stop: &AtomicBool,
+) -> Result<RunningBroker, StartError> {
     let data = dirs.online()[0].to_owned();
     let limits = MemoryLimits::new(config.memory_limit);
     let memory_limit = limits.lowest().bytes;
-    let cpus = config.cores.executors();
-    let shards = shards::count(&config, cpus.len(), memory_limit, &dirs.online(), dirs.is_metadata_only)?;
-    let cpus: Vec<Cpu> = cpus.into_iter().cycle().take(shards.iter().sum()).collect();
+    let (shards, cpus) = place_shards(&config, dirs, memory_limit, probes)?;
     let cores = cpus.len();
+
     let memory = memory::plan(&config, cores, memory_limit)?;
     let pressure = PressureMonitor::start(&memory, limits)?;
     let bucket = open_bucket(&config, cores)?.inspect(object_store::warn_if_ephemeral);
     let of_bucket = bucket.as_ref().map_or(0, |_| BucketClient::descriptors(cores));
     let descriptors = DescriptorBudget::of_process(cores, of_bucket)?;
     let BoundPorts { bound, advertised, direct, peers, per_core } = ports::open(&config, cores as u16)?;
+
     first_users::seed(&data, &config.initial_users)?;
     let origin = dirs.open_metadata(config.broker.node_id)?;
     if peers.is_some() {
         node_file::keep_copy_with_metadata(&data)?;
     }
-    let (mut extra_dirs, extras_unclean) = dirs.open_extras(&shards, config.read_only)?;
+    let (mut extra_dirs, extras_unclean) = dirs.open_extras(&shards.counts(), config.read_only)?;
+    if !config.read_only {
+        shards.store();
+    }
+
     let scheduler = DiskScheduler::default();
     disk_limits::share_schedulers(&data, &scheduler, &mut extra_dirs);
     let clients = Arc::new(ClientSecurity::new(Uuid::new_v4()));
@@ -300,9 +314,13 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
         bucket,
         stages: stages.clone(),
         board: board.clone(),
+        shard_threads: Default::default(),
     });
-    let admin = shared.config.admin.map(|address| open_admin(&shared, address)).transpose()?;
+
+    let admin = shared.config.admin.map(|address| open_admin(&shared, &shards, address)).transpose()?;
     let cores = start_cores(&shared, &cpus, per_core, stop)?;
+    tracing::info!("running {shards}");
+
     if !shared.first_users.is_empty() {
         first_users::remove(&data).map_err(of_users)?;
     }
@@ -327,13 +345,42 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
         full_dirs: Vec::new(),
         _monitors: monitors,
         _pressure: pressure,
+        _cpu_watch: watch_shard_cpu(&shared, shards.spare_cpus()),
         _watch: watch,
         _locks: None,
     })
 }
 
+/// Chooses the number of shards, and the CPU of each.
+fn place_shards(
+    config: &Config,
+    dirs: &LockedDirs,
+    memory_limit: u64,
+    probes: &mut DiskProbes,
+) -> Result<(ShardPlan, Vec<Cpu>), StartError> {
+    let cpus = config.cores.executors();
+    let mut shards = ShardPlan::new(config, cpus.len(), memory_limit, &dirs.online(), dirs.is_metadata_only)?;
+    if !config.read_only {
+        shards.probe_new_dirs(probes);
+    }
+
+    let cpus = if shards.spare_cpus() > 0 { config.cores.for_few_shards(cpus) } else { cpus };
+    let cpus = cpus.into_iter().cycle().take(shards.total()).collect();
+    Ok((shards, cpus))
+}
+
+/// Watches the shards if there could be more of them. Shards that poll are busy at any load.
+fn watch_shard_cpu(shared: &BrokerContext, spare_cpus: usize) -> Option<ShardCpuWatch> {
+    let threads = shared.shard_threads.lock().expect("the lock is never poisoned").clone();
+    (spare_cpus > 0 && shared.config.busy_poll.is_zero()).then(|| ShardCpuWatch::start(threads, spare_cpus))
+}
+
 /// Opens the admin endpoint before the cores start, so that `/health` can explain a slow startup.
-fn open_admin(shared: &BrokerContext, address: SocketAddr) -> Result<admin::AdminListener, StartError> {
+fn open_admin(
+    shared: &BrokerContext,
+    shards: &ShardPlan,
+    address: SocketAddr,
+) -> Result<admin::AdminListener, StartError> {
     let routes = admin::Routes {
         state: shared.board.clone(),
         memory: admin::MemoryMetrics {
@@ -341,7 +388,11 @@ fn open_admin(shared: &BrokerContext, address: SocketAddr) -> Result<admin::Admi
             shared: shared.setup.memory.clone(),
             cache: shared.cache.clone(),
         },
-        host: admin::HostPage { node_id: shared.config.broker.node_id.0, probe: shared.config.host_probe },
+        host: admin::HostPage {
+            node_id: shared.config.broker.node_id.0,
+            probe: shared.config.host_probe,
+            shards: shards.summary(),
+        },
         startup: shared.peers.as_ref().map(|peers| peers.status.clone()).unwrap_or_default(),
     };
     admin::AdminListener::bind(address, &shared.config.admin_ips, shared.keys.admin.clone(), routes)

@@ -9,7 +9,8 @@ use runtime::executor::RingPlan;
 use super::descriptors::DescriptorBudget;
 use super::error::StartError;
 use super::memory_limits::{MemoryLimit, MemoryLimits};
-use super::{io_backend, log_dirs, object_store, shards};
+use super::shards::{DiskProbes, ShardPlan};
+use super::{io_backend, log_dirs, object_store};
 use crate::config::Config;
 
 /// What a broker would make of this process's limits.
@@ -17,8 +18,8 @@ use crate::config::Config;
 pub struct Preflight {
     /// The lowest memory limit.
     pub memory_limit: MemoryLimit,
-    /// Each log directory with its number of shards.
-    pub shards: Vec<(PathBuf, usize)>,
+    /// The shards of each log directory.
+    pub shards: ShardPlan,
     /// The memory plan.
     pub memory: MemoryPlan,
     /// The use of locked memory, if the broker runs on io_uring.
@@ -28,25 +29,31 @@ pub struct Preflight {
 }
 
 impl Preflight {
-    /// Sizes a broker with this configuration. Writes nothing, but raises the process's soft limits.
+    /// Sizes a broker with this configuration. Leaves no file behind, but raises the process's soft limits. With
+    /// `may_probe`, it may load the disks for three seconds.
     ///
     /// # Errors
     /// If the shards or the buffer pool do not fit into the memory limit.
-    pub fn run(config: &Config) -> Result<Preflight, StartError> {
+    pub fn run(config: &Config, may_probe: bool) -> Result<Preflight, StartError> {
         // The directories may belong to another user, which must not prevent the other checks.
         let (dirs, is_metadata_only) = log_dirs::planned(config)
             .unwrap_or_else(|_| (config.broker.log_dirs.iter().map(PathBuf::from).collect(), false));
         let dirs: Vec<&Path> = dirs.iter().map(PathBuf::as_path).collect();
+
         let memory_limit = MemoryLimits::new(config.memory_limit).lowest();
         let cpus = config.cores.executors().len();
-        let counts = shards::count(config, cpus, memory_limit.bytes, &dirs, is_metadata_only)?;
-        let cores: usize = counts.iter().sum();
+        let mut shards = ShardPlan::new(config, cpus, memory_limit.bytes, &dirs, is_metadata_only)?;
+        if may_probe && !config.read_only {
+            shards.probe_for_advice(&mut DiskProbes::default());
+        }
+
+        let cores = shards.total();
         let memory = MemoryPlan::new(memory_limit.bytes, cores as u64, config.memory_settings())
             .map_err(|error| StartError::precondition(error.to_string()))?;
         let of_bucket = if object_store::has_bucket(config) { BucketClient::descriptors(cores) } else { 0 };
         Ok(Preflight {
             memory_limit,
-            shards: dirs.into_iter().map(Path::to_owned).zip(counts).collect(),
+            shards,
             rings: io_backend::ring_plan(config, &memory),
             memory,
             open_files_error: DescriptorBudget::of_process(cores, of_bucket).err(),

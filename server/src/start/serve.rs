@@ -1,7 +1,7 @@
 //! Starts, runs and stops one core with its sockets and mailboxes.
 
 use std::rc::Rc;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use base::io::{DiskError, DiskFault, ObjectStore};
@@ -18,6 +18,7 @@ use metadata::config::BrokerSettings;
 use metadata::{AppendError, METADATA_DIRECTORY, OpenError};
 use runtime::executor::{Task, sleep, spawn};
 use runtime::{CacheBudget, DiskSettings, RingDisk};
+use rustix::process::Pid;
 use storage::shard::RecoveryError;
 
 use super::descriptors::DescriptorBudget;
@@ -51,6 +52,8 @@ pub(super) struct BrokerContext {
     pub(super) bucket: Option<BucketClient>,
     pub(super) stages: Arc<Lifecycle>,
     pub(super) board: Arc<AdminState>,
+    /// The threads of the cores that have started.
+    pub(super) shard_threads: Mutex<Vec<Pid>>,
     /// The inter-broker settings, unless the broker runs standalone.
     pub(super) peers: Option<PeerSetup>,
 }
@@ -235,6 +238,8 @@ struct CoreStart {
 
 async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Result<RunningCore, StartError> {
     let shared = parts.shared;
+    shared.shard_threads.lock().expect("the lock is never poisoned").push(rustix::thread::gettid());
+
     let CoreStart { seed, registration, member, deleted, network } = start;
     let admission = shared.admission.clone();
     let apply = Box::new(move |settings: &BrokerSettings| {

@@ -3,6 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 
 use crate::harness::{Broker, batch, directory};
+use server::cores::CpuSelection;
 use server::{Config, ConfigSources, StartError};
 use wire::ErrorCode;
 
@@ -77,6 +78,29 @@ fn data_survives_a_change_of_core_count() {
         }
         drop(client);
         running.stop().unwrap();
+    }
+}
+
+#[test]
+fn a_directory_follows_added_cpus_only_if_its_first_start_found_a_fast_disk() {
+    let shards = |data: &std::path::Path, cpus: usize, iops: u64| {
+        let mut set = settings(data, "127.0.0.1:0");
+        set.push(format!("disk.max_iops={iops}"));
+        set.extend(
+            ["server.cores=auto", "memory.pool_bytes=33554432", "journal.first_file_bytes=1048576"]
+                .map(str::to_owned),
+        );
+        let config = Config::load(&ConfigSources { set, ..ConfigSources::default() }).unwrap();
+
+        let running = server::start(Config { cores: CpuSelection::These(vec![0; cpus]), ..config }).unwrap();
+        let count = running.log_dirs()[0].cores;
+        running.stop().unwrap();
+        count
+    };
+
+    for (iops, expected) in [(3_000, [4, 4]), (80_000, [5, 7])] {
+        let dir = directory();
+        assert_eq!([shards(dir.path(), 5, iops), shards(dir.path(), 7, 0)], expected, "{iops} IOPS");
     }
 }
 

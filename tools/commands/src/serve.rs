@@ -23,7 +23,8 @@ pub struct ServeArgs {
     /// Address for client connections; the port defaults to 9092, and 0 picks a free port (sets listeners)
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// CPUs to run on, with one executor thread each: auto (all but one), all, or a list such as 0,2-3
+    /// CPUs to run on: auto (all but one), all, or a list such as 0,2-3; only auto and auto:LIST run fewer shards than
+    /// CPUs on a slow disk
     #[arg(long, value_name = "LIST")]
     cores: Option<String>,
     /// Configuration file: TOML with Kafka's settings in the `[kafka]` table, or a Kafka server.properties file

@@ -42,6 +42,7 @@ pub(super) fn seal(args: &SealArgs) -> anyhow::Result<usize> {
         .map_err(server::StartError::from)?;
     // Run all cores on CPU 0, because this machine may have fewer CPUs than the broker used.
     config.cores = CpuSelection::These(vec![0; cores]);
+    config.is_cores_auto = false;
     if dirs.all.len() > 1 {
         config.shards = cores;
     }

@@ -53,6 +53,20 @@ fn doctor_fails_with_the_error_that_stops_serve() {
 }
 
 #[test]
+fn doctor_predicts_the_shards_and_advises_fewer_for_a_slow_disk() {
+    let dir = directory();
+    let [mut serve, mut doctor] =
+        commands(dir.path(), "-c 0", "server.shards=6 disk.max_iops=2000 memory.pool_bytes=33554432");
+    let line = current(&mut doctor, 0, "shards");
+    assert_eq!(line, "6 shards, as configured; set server.shards to change that");
+    assert!(String::from_utf8_lossy(&doctor.output().unwrap().stdout).contains("server.shards=4"));
+
+    let broker = Process::run(&mut serve).expect("it starts");
+    assert!(broker.said().contains(&line), "{}", broker.said());
+    broker.stop();
+}
+
+#[test]
 fn a_configured_memory_limit_sizes_the_plan() {
     let dir = directory();
     let [mut serve, mut doctor] =

@@ -36,7 +36,16 @@ const IMPORT_TABLES: &[(&str, ImportTable)] = &[
         "engine/cluster/src",
         &[("controller", &[]), ("flow", &[]), ("peer", &[]), ("quorum", &[]), ("replica", &["peer"])],
     ),
-    ("engine/src", &[("fetch", &[]), ("memory", &[]), ("telemetry", &[]), ("node", &["fetch", "telemetry"])]),
+    (
+        "engine/src",
+        &[
+            ("fetch", &[]),
+            ("memory", &[]),
+            ("shard_count", &[]),
+            ("telemetry", &[]),
+            ("node", &["fetch", "telemetry"]),
+        ],
+    ),
     (
         "server/src",
         &[

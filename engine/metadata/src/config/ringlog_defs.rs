@@ -262,8 +262,9 @@ pub(super) const DEFS: &[Def] = &[
         "server.cores",
         Kind::Text,
         Some("auto"),
-        "CPUs to run on, with one thread each: `auto` leaves one CPU for the kernel and local clients, \
-         `all` uses every CPU, and a list such as `0,2-3` selects specific CPUs.",
+        "CPUs to run on. `auto` leaves one CPU for the kernel and local clients, and runs fewer shards than CPUs on \
+         a slow disk. `all` runs a shard on every CPU, and a list such as `0,2-3` on each of those. `auto:all` and \
+         `auto:0,2-3` select the same CPUs, but fit the number of shards to the disk.",
     )
     .fixed(),
     Def::new(
@@ -298,8 +299,9 @@ pub(super) const DEFS: &[Def] = &[
         Kind::Long(0, 1024),
         Some("0"),
         "Number of shards, which are assigned to the CPUs of server.cores in turn and may outnumber them. 0 runs \
-         one per CPU for each log directory. With server.cores=auto or several directories, 0 also runs at most one \
-         per 128 MiB of memory, unless a directory already has more. Each directory gets at least one shard.",
+         up to one per CPU for each log directory. With server.cores=auto, a new directory gets only as many as its \
+         disk can commit for, but each disk gets at least four. With `auto` or several directories, 0 also runs at \
+         most one per 128 MiB of memory. Neither rule removes existing shards, and each directory gets at least one.",
     )
     .fixed(),
     Def::new("server.stop_ms", WAIT, Some("10000"), "How long a graceful shutdown waits for requests in flight. Copying the journal backlog afterwards has no time limit.").fixed(),

@@ -108,7 +108,7 @@ pub use replication::replica_log::view::{ReplicaOffsets, ReplicaView};
 pub use replication::set_aside::state::SetAsideError;
 pub use replication::truncation::state::Truncator;
 pub use replication::truncation::truncate::TruncateError;
-pub use scheduler::load::{DiskLimits, RateLimit, iops_per_shard};
+pub use scheduler::load::{COMMITS_PER_SHARD, DiskLimits, RateLimit, iops_per_shard};
 pub use scheduler::shared::DiskScheduler;
 pub use startup::inventory::check::{check_directory, reset_inventory};
 pub use startup::inventory::discrepancy::{DISCREPANCY_REMEDY, Discrepancy, DiscrepancyKind};

@@ -8,7 +8,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Runs `job` for all inputs concurrently. If a job misses the deadline, its result is an error and its thread is
 /// left running.
-pub(super) fn run_each<I: Send + 'static, T: Send + 'static>(
+pub(in crate::start) fn run_each<I: Send + 'static, T: Send + 'static>(
     inputs: Vec<I>,
     deadline: Duration,
     job: impl FnOnce(I) -> T + Clone + Send + 'static,

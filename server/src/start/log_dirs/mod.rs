@@ -20,5 +20,6 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
+pub(super) use deadline::run_each;
 pub(super) use locked::{LockedDirs, planned};
 pub use stored::StoredDirs;

@@ -1,7 +1,7 @@
 //! `ringlog doctor`, which checks this machine against the broker's requirements and suggests fixes.
 
-mod iops;
 mod limits;
+mod shards;
 
 use std::fs;
 use std::os::fd::OwnedFd;
@@ -163,7 +163,10 @@ fn preflight(args: &DoctorArgs, config: &server::Config) -> Result<server::Prefl
     if !args.data.is_empty() {
         config.broker.log_dirs = args.data.iter().map(|dir| dir.to_string_lossy().into_owned()).collect();
     }
-    server::Preflight::run(&config)
+
+    // Only in directories that the user named would a running broker be noticed, and be spared the probe.
+    let may_probe = !args.data.is_empty() || args.config.is_some();
+    server::Preflight::run(&config, may_probe)
 }
 
 /// Checks the machine. `with_env` also has the settings from the environment, which `ringlog serve` would apply.
@@ -173,7 +176,7 @@ fn findings(args: &DoctorArgs, config: &server::Config, with_env: &server::Confi
     let mut all = vec![kernel(&uname.release().to_string_lossy())];
     let preflight = preflight(args, with_env);
     all.extend(limits::findings(with_env, &preflight));
-    all.extend(preflight.iter().filter_map(|planned| iops::finding(&planned.shards, with_env.disk_limit)));
+    all.extend(preflight.iter().flat_map(|planned| shards::findings(&planned.shards, with_env.disk_limit)));
     for dir in directories(args, config) {
         // Do not require write access to the directories from `--config`, because they often belong to another user.
         all.extend(disk(&dir, args.config.is_none() || args.data.contains(&dir)));

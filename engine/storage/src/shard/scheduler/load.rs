@@ -10,11 +10,11 @@ use base::io::IO_BYTES_MAX;
 /// metadata to the file system's journal costs about as much.
 const FLUSH_OPS: u64 = 2;
 
-/// The commits per second that a disk should allow each shard. The scheduler gives commits 85 % of that, which is one
-/// every 6.5 ms, or about the default `linger.ms` of Kafka's producer.
-const COMMITS_PER_SHARD: u64 = 180;
+/// The commits per second that a disk should allow each shard. A busy shard makes about this many on a volume with a
+/// latency of 1 ms. On a faster disk, being held to this rate delays a request by about a millisecond.
+pub const COMMITS_PER_SHARD: u64 = 750;
 
-/// The IOPS that each shard needs so that the commits of a light load rarely wait for the disk's limit.
+/// The IOPS that each busy shard needs so that its commits do not queue for the disk's limit.
 #[must_use]
 pub fn iops_per_shard(is_write_through: bool) -> u64 {
     COMMITS_PER_SHARD * if is_write_through { 1 } else { 1 + FLUSH_OPS }

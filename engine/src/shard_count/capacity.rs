@@ -1,0 +1,109 @@
+//! How many busy shards a disk serves without queueing.
+
+use std::fmt;
+use std::time::Duration;
+
+use storage::shard::{COMMITS_PER_SHARD, iops_per_shard};
+
+/// A slow disk never lowers the count below this, because TLS, compression and reads from the cache need CPU time
+/// whatever the disk.
+pub const SHARDS_PER_DISK_MIN: usize = 4;
+
+/// The share by which a measurement of one second may be off. As many surplus shards add as little latency.
+const MEASUREMENT_TOLERANCE: f64 = 0.25;
+
+/// What a disk did for writers that each made one small commit after another.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CommitMeasurement {
+    /// The number of concurrent writers.
+    pub writers: usize,
+    /// Their commits per second, in total.
+    pub commits_per_s: u64,
+    /// The median time of a commit with a single writer.
+    pub lone_commit: Duration,
+}
+
+/// Why a probe says nothing about its disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProbeFailure {
+    /// The probe has not run.
+    Skipped,
+    /// The disk returned an error or did not respond.
+    Io,
+    /// The writers lacked the CPU time to keep the disk busy.
+    ShortOfCpu,
+}
+
+/// The outcome of probing a disk.
+pub type ProbeResult = Result<CommitMeasurement, ProbeFailure>;
+
+impl CommitMeasurement {
+    /// Accepts the measurement if it describes the disk. `cpu_share` is the part of their time that the writers ran or
+    /// waited for a CPU.
+    ///
+    /// # Errors
+    /// If no commit completed, or if a lack of CPU time may explain why the writers fell behind.
+    pub fn validate(self, cpu_share: f64) -> ProbeResult {
+        if self.shards() < self.writers && cpu_share > MEASUREMENT_TOLERANCE {
+            return Err(ProbeFailure::ShortOfCpu);
+        }
+        if self.commits_per_s == 0 {
+            return Err(ProbeFailure::Io);
+        }
+        Ok(self)
+    }
+
+    fn shards(self) -> usize {
+        // A shard waits for one commit before it starts the next, so it commits less often to a distant disk.
+        let interval_s = self.lone_commit.as_secs_f64().max(1.0 / COMMITS_PER_SHARD as f64);
+        let served = (self.commits_per_s as f64 * interval_s).round() as usize;
+
+        if is_clearly_below(served, self.writers) { served } else { served.max(self.writers) }
+    }
+}
+
+/// What is known about the commits that a disk sustains.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DiskCapacity {
+    /// `disk.max_iops` or a cgroup limits the disk.
+    Stated {
+        /// The lowest limit that applies to writes.
+        iops: u64,
+        /// Whether a commit needs no flush.
+        is_write_through: bool,
+    },
+    /// The disk was probed.
+    Measured(CommitMeasurement),
+}
+
+impl DiskCapacity {
+    /// The shards for each of the `dirs` log directories that share the disk.
+    pub(super) fn shards_per_dir(self, dirs: usize) -> usize {
+        let served = match self {
+            Self::Stated { iops, is_write_through } => (iops / iops_per_shard(is_write_through)) as usize,
+            Self::Measured(measurement) => measurement.shards(),
+        };
+        (served / dirs).max(SHARDS_PER_DISK_MIN.div_ceil(dirs))
+    }
+
+    /// Whether this capacity is exact enough to prefer one of the two counts.
+    pub(super) fn distinguishes(self, a: usize, b: usize) -> bool {
+        match self {
+            Self::Stated { .. } => a != b,
+            Self::Measured(_) => is_clearly_below(a.min(b), a.max(b)),
+        }
+    }
+}
+
+impl fmt::Display for DiskCapacity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stated { iops, .. } => write!(f, "limit of {iops} IOPS"),
+            Self::Measured(measurement) => write!(f, "measured {} commits/s", measurement.commits_per_s),
+        }
+    }
+}
+
+fn is_clearly_below(count: usize, other: usize) -> bool {
+    (count as f64) < other as f64 * (1.0 - MEASUREMENT_TOLERANCE)
+}

@@ -1,0 +1,120 @@
+//! The shard count of one log directory, and the advice to change it.
+
+use super::capacity::{CommitMeasurement, DiskCapacity, ProbeFailure, ProbeResult, SHARDS_PER_DISK_MIN};
+use super::reason::ShardReason;
+
+/// What a directory's first start found out about its disk. It is stored, so that later starts need no probe.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ShardAllowance {
+    /// The count up to which the directory follows the CPUs.
+    pub shards: usize,
+    /// The measurement that gave this count, if one did.
+    pub measurement: Option<CommitMeasurement>,
+}
+
+/// Everything that decides the shard count of a log directory with replicas.
+#[derive(Clone, Copy, Debug)]
+pub struct DirSizing {
+    /// The count that the settings, the CPUs and the memory give.
+    pub ceiling: usize,
+    /// The reason for `ceiling`.
+    pub ceiling_reason: ShardReason,
+    /// The shards that the directory has, which is 0 for a new one.
+    pub existing: usize,
+    /// The number of such directories on the disk, including this one.
+    pub dirs_on_disk: usize,
+    /// The disk's stated or cgroup limit.
+    pub stated: Option<DiskCapacity>,
+    /// The allowance from an earlier start.
+    pub stored: Option<ShardAllowance>,
+    /// The result of this process's probe of the disk.
+    pub probed: Option<ProbeResult>,
+}
+
+impl DirSizing {
+    /// Whether a measurement could show that the directory should have fewer shards than its ceiling.
+    #[must_use]
+    pub fn is_worth_probing(&self) -> bool {
+        self.ceiling > SHARDS_PER_DISK_MIN && self.stated.is_none()
+    }
+
+    /// Whether startup must probe the disk.
+    #[must_use]
+    pub fn needs_probe(&self) -> bool {
+        self.is_undecided() && self.stored.is_none() && self.is_worth_probing()
+    }
+
+    /// The allowance that this start must store before it creates the first shard.
+    #[must_use]
+    pub fn new_allowance(&self) -> Option<ShardAllowance> {
+        if !self.is_undecided() {
+            return None;
+        }
+        if let Some(stated) = self.stated {
+            return Some(ShardAllowance { shards: self.share_of(stated), measurement: None });
+        }
+
+        let measurement = self.probed.filter(|_| self.needs_probe())?.ok();
+        let shards = measurement.map_or(self.ceiling, |found| self.share_of(DiskCapacity::Measured(found)));
+        Some(ShardAllowance { shards, measurement })
+    }
+
+    /// Returns the directory's shard count and the reason for it.
+    #[must_use]
+    pub fn choose(&self) -> (usize, ShardReason) {
+        if !self.ceiling_reason.yields_to_disk() {
+            return (self.ceiling, self.ceiling_reason);
+        }
+        if self.needs_probe()
+            && let Err(failure) = self.probed.unwrap_or(Err(ProbeFailure::Skipped))
+        {
+            return (self.ceiling, ShardReason::Unmeasured(failure));
+        }
+
+        let allowance = self.new_allowance().or(self.stored);
+        let allowed = match allowance {
+            Some(allowance) => allowance.shards,
+            None if self.existing == 0 => self.ceiling,
+            // Added CPUs must not slow down a broker whose disk is unknown.
+            None => SHARDS_PER_DISK_MIN,
+        };
+        let allowed = self.stated.map_or(allowed, |stated| allowed.min(self.share_of(stated)));
+        if allowed >= self.ceiling {
+            return (self.ceiling, self.ceiling_reason);
+        }
+
+        let count = allowed.max(self.existing).clamp(1, self.ceiling);
+        let capacity = self.stated.or_else(|| allowance?.measurement.map(DiskCapacity::Measured));
+        let decisive = capacity.filter(|capacity| self.share_of(*capacity) == count);
+        (count, decisive.map_or(ShardReason::Existing, ShardReason::Disk))
+    }
+
+    /// The count that suits the disk as it is now. It never exceeds a count that the user chose.
+    fn advised(&self) -> usize {
+        let (count, _) = self.choose();
+        let measurement = self.probed.and_then(Result::ok).or_else(|| self.stored?.measurement);
+        let Some(capacity) = self.stated.or(measurement.map(DiskCapacity::Measured)) else { return count };
+
+        let fitting = self.share_of(capacity).min(self.ceiling);
+        if capacity.distinguishes(fitting, count) { fitting } else { count }
+    }
+
+    fn is_undecided(&self) -> bool {
+        self.existing == 0 && self.ceiling_reason.yields_to_disk()
+    }
+
+    fn share_of(&self, capacity: DiskCapacity) -> usize {
+        capacity.shards_per_dir(self.dirs_on_disk)
+    }
+}
+
+/// Returns the total count that would suit the disks of `dirs` better than the chosen one, if there is any.
+#[must_use]
+pub fn advised_total(dirs: &[DirSizing]) -> Option<usize> {
+    // `server.shards` is divided evenly, so the slowest disk decides.
+    let total = dirs.iter().map(DirSizing::advised).min()? * dirs.len();
+
+    let has_too_many = dirs.iter().any(|dir| dir.advised() < dir.choose().0);
+    let chosen: usize = dirs.iter().map(|dir| dir.choose().0).sum();
+    (has_too_many || total > chosen).then_some(total)
+}

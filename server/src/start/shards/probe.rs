@@ -1,0 +1,202 @@
+//! Measures how many small commits a disk sustains. Each writer commits as a shard does: it overwrites a block of its
+//! own file with direct I/O, and makes it durable. The files have no names, so a crash leaves none behind.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, ErrorKind, IoSlice};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use engine::shard_count::{CommitMeasurement, ProbeFailure, ProbeResult};
+use rustix::fs::OFlags;
+use rustix::io::ReadWriteFlags;
+use rustix::process::Pid;
+
+use super::cpu_times;
+use crate::start::disk_limits::BlockDevice;
+use crate::start::log_dirs::run_each;
+
+/// Until this time after the probe's start, a single writer finds the latency without a queue.
+const LONE_UNTIL: Duration = Duration::from_millis(300);
+
+/// Until this time, all writers use up the burst that a rested volume allows.
+const BURST_UNTIL: Duration = Duration::from_millis(1_700);
+
+/// How long commits are then counted. Some volumes grant their budget once a second.
+const WINDOW: Duration = Duration::from_secs(1);
+
+/// How long the last commits may take before startup continues without them.
+const DRAIN: Duration = Duration::from_millis(150);
+
+/// The longest that probes delay startup, even on a hung disk.
+const DEADLINE: Duration = Duration::from_secs(3);
+
+const BLOCK_BYTES: usize = 4096;
+const FILE_BLOCKS: usize = 8;
+
+/// A disk to probe.
+#[derive(Debug)]
+pub(super) struct ProbeTarget {
+    pub(super) device: BlockDevice,
+    /// A log directory on the disk. It need not exist yet.
+    pub(super) dir: PathBuf,
+    pub(super) writers: usize,
+}
+
+/// The results so far, so that a startup that begins again probes no disk twice.
+#[derive(Debug, Default)]
+pub(in crate::start) struct DiskProbes(pub(super) BTreeMap<BlockDevice, ProbeResult>);
+
+impl DiskProbes {
+    /// Probes the disks that have no result yet, all at the same time.
+    pub(super) fn run(&mut self, mut targets: Vec<ProbeTarget>) {
+        targets.retain(|target| !self.0.contains_key(&target.device));
+        targets.sort_by(|a, b| a.device.cmp(&b.device));
+        targets.dedup_by(|a, b| a.device == b.device);
+
+        let targets: Vec<_> = targets.into_iter().map(Arc::new).collect();
+        let results =
+            run_each(targets.clone(), DEADLINE, |target| measure(&target).map_err(|e| e.to_string()));
+
+        for (target, result) in targets.iter().zip(results) {
+            let result = result.flatten().unwrap_or_else(|error| {
+                tracing::warn!(data = %target.dir.display(), error, "failed to probe the disk; state its limit with disk.max_iops");
+                Err(ProbeFailure::Io)
+            });
+            self.0.insert(target.device.clone(), result);
+        }
+    }
+}
+
+fn measure(target: &Arc<ProbeTarget>) -> io::Result<ProbeResult> {
+    let began = Instant::now();
+    let lone_commit = median_lone_commit(target, began + LONE_UNTIL)?;
+
+    let writers = ProbeWriters::start(target)?;
+    thread::sleep(BURST_UNTIL.checked_sub(began.elapsed()).ok_or(ErrorKind::TimedOut)?);
+
+    let (cpu_before, commits_before, window) = (writers.cpu_s(), writers.commits(), Instant::now());
+    thread::sleep(WINDOW);
+    let (commits, window_s) = (writers.commits() - commits_before, window.elapsed().as_secs_f64());
+    let cpu_share = (writers.cpu_s() - cpu_before) / window_s / target.writers as f64;
+    writers.stop()?;
+
+    let commits_per_s = (commits as f64 / window_s) as u64;
+    let measurement = CommitMeasurement { writers: target.writers, commits_per_s, lone_commit };
+    tracing::debug!(data = %target.dir.display(), ?measurement, cpu_share, "probed the disk");
+    Ok(measurement.validate(cpu_share))
+}
+
+/// If another broker's probe saturates the disk for part of the time, most samples still come from the rest.
+fn median_lone_commit(target: &ProbeTarget, until: Instant) -> io::Result<Duration> {
+    let mut journal = ProbeJournal::create(target)?;
+
+    let mut times = Vec::new();
+    while times.is_empty() || Instant::now() < until {
+        let began = Instant::now();
+        journal.commit()?;
+        times.push(began.elapsed());
+    }
+
+    times.sort_unstable();
+    Ok(times[times.len() / 2])
+}
+
+/// Threads that commit until this handle is dropped.
+struct ProbeWriters {
+    threads: Vec<Pid>,
+    commits: Arc<AtomicU64>,
+    running: Arc<()>,
+    errors: mpsc::Receiver<io::Error>,
+}
+
+impl ProbeWriters {
+    fn start(target: &Arc<ProbeTarget>) -> io::Result<ProbeWriters> {
+        let (commits, running) = (Arc::new(AtomicU64::new(0)), Arc::new(()));
+        let ((started, threads), (failed, errors)) = (mpsc::channel(), mpsc::channel());
+
+        for _ in 0..target.writers {
+            let (target, commits, running) = (target.clone(), commits.clone(), Arc::downgrade(&running));
+            let (started, failed) = (started.clone(), failed.clone());
+            thread::Builder::new().name("disk-probe".to_owned()).spawn(move || {
+                let _ = started.send(rustix::thread::gettid());
+                if let Err(error) = keep_committing(&target, &commits, &running) {
+                    let _ = failed.send(error);
+                }
+            })?;
+        }
+
+        Ok(ProbeWriters { threads: threads.iter().take(target.writers).collect(), commits, running, errors })
+    }
+
+    fn commits(&self) -> u64 {
+        self.commits.load(Ordering::Relaxed)
+    }
+
+    /// The seconds for which the writers have run or waited for a CPU.
+    fn cpu_s(&self) -> f64 {
+        self.threads.iter().map(|&thread| cpu_times::running_s(thread) + cpu_times::waiting_s(thread)).sum()
+    }
+
+    /// Stops the writers, and returns the first error that one of them had.
+    fn stop(self) -> io::Result<()> {
+        drop(self.running);
+        self.errors.recv_timeout(DRAIN).map_or(Ok(()), Err)
+    }
+}
+
+fn keep_committing(target: &ProbeTarget, commits: &AtomicU64, running: &Weak<()>) -> io::Result<()> {
+    let mut journal = ProbeJournal::create(target)?;
+
+    while running.strong_count() > 0 {
+        journal.commit()?;
+        commits.fetch_add(1, Ordering::Relaxed);
+    }
+    Ok(())
+}
+
+/// The contents of a writer's file, aligned for direct I/O.
+#[repr(align(4096))]
+struct AlignedBlocks([u8; FILE_BLOCKS * BLOCK_BYTES]);
+
+/// The file of one writer.
+struct ProbeJournal {
+    file: File,
+    contents: Box<AlignedBlocks>,
+    is_write_through: bool,
+    commits: usize,
+}
+
+impl ProbeJournal {
+    /// Writes the whole file, so that commits allocate no blocks.
+    fn create(target: &ProbeTarget) -> io::Result<ProbeJournal> {
+        let dir = Path::new(".").join(&target.dir);
+        let file = tempfile::tempfile_in(dir.ancestors().find(|dir| dir.exists()).unwrap_or(&dir))?;
+        rustix::fs::fcntl_setfl(&file, OFlags::DIRECT)?;
+
+        // Some volumes skip blocks of zeros.
+        let contents = Box::new(AlignedBlocks([0x52; _]));
+        file.write_all_at(&contents.0, 0)?;
+        file.sync_data()?;
+
+        Ok(ProbeJournal { file, contents, is_write_through: target.device.is_write_through(), commits: 0 })
+    }
+
+    fn commit(&mut self) -> io::Result<()> {
+        // The last block stays unused, so that the kernel cannot merge writes to adjacent files.
+        let at = (self.commits % (FILE_BLOCKS - 1) * BLOCK_BYTES) as u64;
+        let block = &self.contents.0[..BLOCK_BYTES];
+        self.commits += 1;
+
+        if self.is_write_through {
+            rustix::io::pwritev2(&self.file, &[IoSlice::new(block)], at, ReadWriteFlags::DSYNC)?;
+            return Ok(());
+        }
+        self.file.write_all_at(block, at)?;
+        self.file.sync_data()
+    }
+}
