@@ -3,10 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
 
 use load::cpus::{listed, usable_cpus};
 
 const CPU_DIR: &str = "/sys/devices/system/cpu";
+
+/// In front of a value of `server.cores`, this leaves the number of shards to the broker.
+pub(crate) const AUTO_PREFIX: &str = "auto:";
 
 /// The physical core of each CPU. A core is identified by its lowest CPU number.
 #[derive(Debug, Default)]
@@ -36,6 +41,9 @@ impl CpuTopology {
     /// Divides a CPU list among `brokers` brokers, in whole physical cores if there are enough. Any other value, such
     /// as `all`, is left for each broker to interpret.
     pub(crate) fn divide(&self, list: &str, brokers: usize) -> Vec<String> {
+        if let Some(list) = list.strip_prefix(AUTO_PREFIX) {
+            return self.divide(list, brokers).iter().map(|part| format!("{AUTO_PREFIX}{part}")).collect();
+        }
         if brokers == 1 || list.split(',').any(|item| listed(item).is_empty()) {
             return vec![list.to_string(); brokers];
         }
@@ -54,9 +62,20 @@ impl CpuTopology {
     }
 }
 
-/// Parses a CPU list such as `0,2-3`.
+/// Returns the `server.cores` for CPUs that the benchmark picked. Unlike a user's list, they must not fix the number of
+/// shards. `binary` is the broker, unless it is this build. Earlier releases accept only the plain list.
+pub(crate) fn picked_cores(list: &str, binary: Option<&Path>) -> String {
+    let accepts_prefix = |binary| {
+        let help = Command::new(binary).args(["serve", "--help"]).stdin(Stdio::null()).output();
+        help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("auto:LIST"))
+    };
+
+    if binary.is_none_or(accepts_prefix) { format!("{AUTO_PREFIX}{list}") } else { list.to_string() }
+}
+
+/// Parses a CPU list such as `0,2-3` or `auto:0,2-3`.
 pub(crate) fn parse_cpus(list: &str) -> Vec<usize> {
-    listed(list).into_iter().map(|cpu| cpu as usize).collect()
+    listed(list.trim_start_matches(AUTO_PREFIX)).into_iter().map(|cpu| cpu as usize).collect()
 }
 
 /// Returns a usable CPU that is not in `taken`, on another physical core if possible.
@@ -87,5 +106,13 @@ mod tests {
         assert_eq!(topology.divide("0-1", 3), ["0", "0", "1"]);
         assert_eq!(topology.divide("all", 2), ["all", "all"]);
         assert_eq!(topology.divide("0-7", 1), ["0-7"]);
+        assert_eq!(topology.divide("auto:0-3", 2), ["auto:0,1", "auto:2,3"]);
+    }
+
+    #[test]
+    fn picked_cpus_leave_the_shard_count_open_if_the_broker_can() {
+        assert_eq!(picked_cores("2-4", None), "auto:2-4");
+        assert_eq!(picked_cores("2-4", Some(Path::new("true"))), "2-4");
+        assert_eq!(parse_cpus("auto:2-4"), [2, 3, 4]);
     }
 }

@@ -17,6 +17,7 @@ use super::target::Target;
 use crate::exit::{UsageError, sentence};
 use crate::report::cluster::{Cluster, KilledBroker};
 use crate::report::data::BrokerFacts;
+use crate::topology::{parse_cpus, picked_cores};
 
 /// Broker settings that `--nodes` sets, and that the user may not override.
 const OURS: [&str; 3] = ["node.id", "interbroker.listen", "controller.quorum.voters"];
@@ -48,8 +49,9 @@ pub(super) fn apply_settings(args: &mut BenchArgs, file: &LoadOptions) -> Result
     let list = flag.or(setting).or(from_file);
     args.broker_cores = match args.core_count {
         Some(count) => {
-            let available = flag.map_or_else(load::cpus::usable_cpus, crate::topology::parse_cpus);
-            Some(first_cpus(&available, count.saturating_mul(args.knobs.nodes.or(file.nodes).unwrap_or(1)))?)
+            let available = flag.map_or_else(load::cpus::usable_cpus, parse_cpus);
+            let total = count.saturating_mul(args.knobs.nodes.or(file.nodes).unwrap_or(1));
+            Some(picked_cores(&first_cpus(&available, total)?, args.broker_binary.as_deref()))
         }
         None => list.map(str::to_owned),
     };

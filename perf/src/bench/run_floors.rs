@@ -46,7 +46,7 @@ pub(super) enum RunFloors {
 
 /// Returns the CPUs of the broker and the generator in this run.
 pub(super) fn cores(args: &BenchArgs, plan: &Plan, broker_cpus: &[usize]) -> Cores {
-    let first = |list: &String| list.split([',', '-']).next().and_then(|cpu| cpu.trim().parse().ok());
+    let first = |list: &String| crate::topology::parse_cpus(list).first().copied();
     let server = args.broker_cores.as_ref().and_then(first).or(broker_cpus.first().copied());
     Cores { server, client: plan.core() }
 }

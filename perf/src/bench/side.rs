@@ -11,6 +11,7 @@ use super::experiment::{Parameter, core_count};
 use super::load_options::{LoadOptions, PACES};
 use super::quantity::SettingArg;
 use crate::exit::UsageError;
+use crate::topology::picked_cores;
 
 /// The name of a side that overrides nothing.
 const PLAIN: &str = "default";
@@ -147,7 +148,10 @@ impl SideOverrides {
                 return Err(UsageError::new("cores and server.cores both select CPUs; use only one of them"));
             }
             Some(count) if args.is_local() => args.core_count = Some(count),
-            Some(count) => args.set.push(format!("{CORES}0-{}", count - 1)),
+            Some(count) => {
+                let cores = picked_cores(&format!("0-{}", count - 1), args.broker_binary.as_deref());
+                args.set.push(format!("{CORES}{cores}"));
+            }
             None if has_list => args.broker_cores = None,
             None => {}
         }

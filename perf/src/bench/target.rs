@@ -31,6 +31,7 @@ use crate::report::folder;
 use crate::report::identity;
 use crate::report::iops::IopsShortage;
 use crate::report::placement::ProcessPlacement;
+use crate::report::shards::BrokerShards;
 use crate::scratch::{self, ScratchDir};
 use crate::topology::CpuTopology;
 
@@ -299,6 +300,9 @@ impl Target {
                 let io_backend = nodes.iter().find_map(|node| {
                     io_backend::parse(&admin::get(node.broker.admin.as_deref()?, "/metrics").ok()?)
                 });
+                let shards = nodes.iter().filter_map(|node| {
+                    BrokerShards::parse(&admin::get(node.broker.admin.as_deref()?, "/host").ok()?)
+                });
                 let placement = (1..).zip(nodes).map(|(id, node)| {
                     ProcessPlacement::read(
                         Some(id),
@@ -310,6 +314,7 @@ impl Target {
                     pid: self.alone().map(BrokerProcess::pid),
                     cores,
                     placement: placement.collect(),
+                    shards: shards.collect(),
                     buffers: buffers(nodes, io_backend.as_deref()),
                     io_backend,
                     ready_ms: ready.map(|ready| ready.as_secs_f64() * 1e3),

@@ -2,8 +2,10 @@
 
 use crate::report::units;
 use crate::scratch::MARGIN_BYTES;
+use crate::topology::AUTO_PREFIX;
 
 /// Returns the size that the journals of a Ringlog broker on `cpus` CPUs can reach after `written` bytes of records.
+/// It assumes a fast disk, because the broker chooses fewer shards only when it starts.
 pub(super) fn journal_bytes(settings: &[String], cpus: usize, written: u64) -> u64 {
     let text = |wanted: &str| {
         let mut pairs = settings.iter().filter_map(|setting| setting.split_once('='));
@@ -11,7 +13,7 @@ pub(super) fn journal_bytes(settings: &[String], cpus: usize, written: u64) -> u
     };
     let number = |name: &str| text(name)?.parse::<u64>().ok().filter(|value| *value > 0);
 
-    let cores = match text("server.cores") {
+    let cores = match text("server.cores").map(|cores| cores.trim_start_matches(AUTO_PREFIX)) {
         None | Some("auto") => cpus.saturating_sub(1),
         Some("all") => cpus,
         Some(list) => load::cpus::listed(list).len(),
@@ -53,6 +55,7 @@ mod tests {
         for (setting, written, mib) in [
             ("server.shards=0", 100 << 20, 15 * 72 + 200),
             ("server.cores=all", u64::MAX, 16 * 256),
+            ("server.cores=auto:0-7", u64::MAX, 8 * 256),
             ("server.shards=2", u64::MAX, 2 * 256),
             ("journal.file_bytes=1048576", u64::MAX, 15 * 4),
         ] {

@@ -16,6 +16,7 @@ pub use super::floors::{Floor, FloorGroup, FloorRatio, FloorUnit, Floors, Floors
 use super::iops::IopsShortage;
 use super::placement::ProcessPlacement;
 pub use super::profile::Profile;
+use super::shards::BrokerShards;
 use super::stages::{BrokerStages, NodeCores};
 use super::units;
 
@@ -383,6 +384,9 @@ pub struct BrokerFacts {
     pub nodes: Vec<NodeCores>,
     /// The journal backlog, summed over the brokers that reported one.
     pub backlog: Option<JournalBacklog>,
+    /// The shards of each local or remote Ringlog broker.
+    #[serde(default)]
+    pub shards: Vec<BrokerShards>,
     /// Set if a known IOPS limit is too low for the number of shards.
     pub iops_shortage: Option<IopsShortage>,
     /// The Ringlog brokers that have cgroup limits, by node ID.
@@ -433,6 +437,7 @@ impl BrokerFacts {
             stages: None,
             nodes: Vec::new(),
             backlog: None,
+            shards: Vec::new(),
             iops_shortage: None,
             containers: Vec::new(),
             host_warnings: Vec::new(),

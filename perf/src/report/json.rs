@@ -241,7 +241,8 @@ impl RunReport {
         let replicas = self.replicas.iter().filter_map(ReplicaHealth::caveat);
         let disk =
             replicas.chain(growth).chain(backlog).chain(self.broker.iops_shortage.map(IopsShortage::advice));
-        disk.chain(BrokerContainer::caveat(&self.broker.containers))
+        disk.chain(self.shard_advice())
+            .chain(BrokerContainer::caveat(&self.broker.containers))
             .chain(self.broker.host_warnings.iter().cloned())
             .chain(ProcessPlacement::caveat(&self.broker.placement))
             .chain(clock)

@@ -53,6 +53,7 @@ pub mod sample_hosts;
 pub mod sample_sweep;
 mod saturation;
 pub mod send_delay;
+pub mod shards;
 pub mod stages;
 pub mod suggestion;
 pub mod summary;

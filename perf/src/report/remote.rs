@@ -6,6 +6,7 @@ use super::backlog::JournalBacklog;
 use super::data::{Acks, DiskUse, DurabilityMode, MachineFingerprint};
 use super::disk::per_s;
 use super::iops::IopsShortage;
+use super::shards::BrokerShards;
 use super::stages::BrokerStages;
 use super::units;
 
@@ -66,6 +67,9 @@ pub struct RemoteBroker {
     pub stages: Option<BrokerStages>,
     /// The broker's journal backlog.
     pub backlog: Option<JournalBacklog>,
+    /// The broker's shards, which the report lists under `broker`.
+    #[serde(skip)]
+    pub shards: Option<BrokerShards>,
     /// Set if a known IOPS limit is too low for the number of shards.
     pub iops_shortage: Option<IopsShortage>,
     /// The activity of the disk that holds the broker's data directory.

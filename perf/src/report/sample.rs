@@ -23,6 +23,7 @@ use super::placement::ProcessPlacement;
 use super::profile::{HotFunction, Profile};
 use super::replicas::{ReplicaHealth, ReplicaPoint};
 use super::send_delay::{LatencyBounds, SendDelay};
+use super::shards::BrokerShards;
 use super::stages::{BrokerEvent, BrokerEventKind, BrokerStages, CoreBusy, NodeCores, StageTime};
 use super::{Run, calendar, data};
 
@@ -196,6 +197,13 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
                 limit_reached: false,
                 limit_in_s: None,
             }),
+            shards: vec![BrokerShards {
+                broker: 1,
+                count: 1,
+                reasons: vec!["cpus".to_string()],
+                spare_cpus: 0,
+                description: "1 shard, one per CPU; set server.shards to change that".to_string(),
+            }],
             iops_shortage: None,
             containers: Vec::new(),
         },

@@ -94,6 +94,7 @@ pub fn run(seed: u64) -> Run {
         rss_bytes: report.broker.rss_bytes_max,
         stages: report.broker.stages.clone(),
         backlog: report.broker.backlog,
+        shards: None,
         iops_shortage: report.broker.iops_shortage,
         disk: report.disk.clone(),
         note: None,

@@ -15,6 +15,7 @@ use super::json::{Percentiles, RunReport, Transactions};
 use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::{RemoteBroker, RemoteCluster};
 use super::send_delay::SendDelay;
+use super::shards::BrokerShards;
 use super::stages::core_balance;
 use super::{terminal, units, validity};
 
@@ -113,6 +114,8 @@ fn remote(out: &mut String, document: &RunReport) {
 }
 
 fn cores(out: &mut String, document: &RunReport) {
+    BrokerShards::lines(&document.broker.shards).iter().for_each(|shards| line(out, shards));
+
     if let Some(balance) = document.broker.stages.as_ref().and_then(|stages| core_balance(&stages.cores)) {
         line(out, &format!("per core: {balance}"));
     }

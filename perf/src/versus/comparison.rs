@@ -238,6 +238,10 @@ mod tests {
         assert_eq!(values(with_profile, |load| load.plan.total_partitions().to_string()), "2 2 3 3");
         assert_eq!(values("their:a=1,2", |load| load.cluster.settings.concat()), " a=1  a=2");
         assert_eq!(values("cores=1,2", |load| load.cluster.cores.clone().unwrap()), "4 4 4,5 4,5");
+        assert_eq!(
+            values("cores=1,2", |load| load.cluster.settings.concat()),
+            "server.cores=auto:all  server.cores=auto:all "
+        );
     }
 
     #[test]

@@ -9,6 +9,7 @@ use crate::report::json::{IntervalDocument, RunReport};
 use crate::report::judgement::RunProblem;
 use crate::report::limited_by::LimitingPart;
 use crate::report::replicas::ReplicaHealth;
+use crate::report::shards::BrokerShards;
 use crate::report::validity;
 
 /// A closed loop is not steady if its first and last third differ by more than this share of the larger.
@@ -31,6 +32,10 @@ pub struct RunConditions {
     pub disk_limited: bool,
     /// Whether a Ringlog broker used epoll instead of io_uring.
     pub epoll: bool,
+    /// The shards of each Ringlog broker.
+    pub shards: Vec<BrokerShards>,
+    /// The advice to raise `server.shards`, if those shards were CPU-bound while other CPUs were idle.
+    pub shard_advice: Option<String>,
     /// Whether the checks before the comparison warned about a broker host.
     pub host_warning: bool,
     /// The bound on the error of end-to-end latency, if several hosts generated the load.
@@ -83,6 +88,8 @@ impl RunConditions {
             disk_limited: limit.part == LimitingPart::Disk,
             epoll: report.broker.uses_epoll()
                 || brokers.any(|broker| broker.io_backend.as_deref() == Some(BrokerFacts::EPOLL)),
+            shards: report.broker.shards.clone(),
+            shard_advice: report.shard_advice(),
             host_warning: false,
             clock_error_us: report.generator.clock_error_us.filter(|_| report.generator.workers.len() > 1),
             missed_rate: !closed_loop

@@ -48,6 +48,7 @@ fn open_loop_on_a_local_broker_is_verified_and_reported() {
     let (_, report) = bench(dir.path(), &["--rate", "2000"]);
     is_clean(&report);
     assert_eq!(report["durability"]["mode"], "flushed");
+    assert_eq!(report["broker"]["shards"][0]["count"], 1);
     let stages = &report["broker"]["stages"];
     let times = stages["time_us"].as_array().expect("stage times");
     let order: Vec<&str> =

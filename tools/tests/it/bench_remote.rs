@@ -28,6 +28,7 @@ fn a_remote_broker_is_described_and_an_unreachable_admin_port_only_adds_a_note()
     assert_eq!(full["broker"]["name"], format!("ringlog {}", tools::BUILD));
     assert_eq!(described["machine"]["hardware_id"], full["machine"]["hardware_id"]);
     assert_eq!(described["machine"]["kernel_command_line"], "");
+    assert_eq!(full["broker"]["shards"][0]["reasons"][0], "cpus");
     assert!(described["io_backend"].is_string(), "{described}");
     assert!(described["stages"]["cores"][0]["busy_share"].is_number(), "{described}");
 

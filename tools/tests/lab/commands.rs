@@ -261,6 +261,10 @@ fn each_variant_gets_its_own_cores() {
         let cores = ["out/a/01/report.json", "out/b/02/report.json"]
             .map(|run| json(&place.path().join(run))["broker"]["cores"].as_array().map(Vec::len));
         assert_eq!(cores, [Some(1), Some(2)], "{line}: {said}");
+
+        // Only a user's list fixes the number of shards.
+        let shards = json(&place.path().join("out/b/02/report.json"))["broker"]["shards"].to_string();
+        assert_eq!(shards.contains("one per CPU"), line.starts_with("--vary"), "{line}: {shards}");
     }
 }
 

@@ -105,6 +105,7 @@ impl RemoteObserver {
             JournalBacklog::total(cluster.brokers.iter().filter_map(|broker| broker.backlog));
         report.broker.iops_shortage =
             IopsShortage::worst(cluster.brokers.iter().filter_map(|broker| broker.iops_shortage));
+        report.broker.shards = cluster.brokers.iter().filter_map(|broker| broker.shards.clone()).collect();
         report.remote = Some(cluster);
     }
 }

@@ -11,6 +11,7 @@ use crate::bench::stages::BrokerMetricsSnapshot;
 use crate::exit::sentence;
 use crate::report::iops::IopsShortage;
 use crate::report::remote::RemoteBroker;
+use crate::report::shards::BrokerShards;
 
 /// Two readings of a broker's start time may differ by this much without a restart, because it is computed from the
 /// kernel's boot time, which is rounded to seconds.
@@ -30,6 +31,7 @@ struct Reading {
     metrics: BrokerMetricsSnapshot,
     backlog: Option<BacklogReading>,
     iops_shortage: Option<IopsShortage>,
+    shards: Option<BrokerShards>,
     /// The broker's `/host` response, or `None` if its version lacks that endpoint.
     host: Option<HostSnapshot>,
 }
@@ -79,8 +81,11 @@ impl BrokerSampler {
             Some((version, commit)) => format!("ringlog {version} ({commit})"),
             None => "ringlog".to_string(),
         };
+        let (host, shards) = self.read_host(get)?;
+
         Ok(Reading {
-            host: self.read_host(get)?,
+            host,
+            shards,
             at: Instant::now(),
             version,
             io_backend: crate::bench::io_backend::parse(&page),
@@ -93,14 +98,16 @@ impl BrokerSampler {
         })
     }
 
-    fn read_host(&self, get: Get<'_>) -> anyhow::Result<Option<HostSnapshot>> {
+    fn read_host(&self, get: Get<'_>) -> anyhow::Result<(Option<HostSnapshot>, Option<BrokerShards>)> {
         let body = match get("/host") {
-            Err(error) if error.downcast_ref().is_some_and(AdminStatus::is_not_found) => return Ok(None),
+            Err(error) if error.downcast_ref().is_some_and(AdminStatus::is_not_found) => {
+                return Ok((None, None));
+            }
             body => body?,
         };
         let response: HostResponse = serde_json::from_str(&body).context("invalid response to /host")?;
         self.identity.verify(response.node_id, response.cluster_id.as_deref())?;
-        Ok(response.host)
+        Ok((response.host, BrokerShards::parse(&body)))
     }
 
     fn apply(&mut self, now: Reading) -> anyhow::Result<()> {
@@ -117,6 +124,7 @@ impl BrokerSampler {
         let Some(start) = &self.baseline else {
             broker.version = Some(now.version.clone());
             broker.io_backend.clone_from(&now.io_backend);
+            broker.shards.clone_from(&now.shards);
             broker.machine = now.host.as_ref().map(|host| host.machine.clone());
             self.baseline = Some(now);
             return Ok(());

@@ -7,6 +7,7 @@ use crate::report::data::{LatencySet, MachineFingerprint, Origin, Setting};
 use crate::report::hlog::tagged;
 use crate::report::json::RunReport;
 use crate::report::quantile::SAMPLES_BEYOND_MIN;
+use crate::report::shards::BrokerShards;
 use crate::report::units;
 
 /// Maximum number of settings on the page. `report.json` lists all of them.
@@ -105,6 +106,9 @@ fn broker_facts(document: &RunReport) -> Vec<Fact> {
     if !broker.cores.is_empty() {
         let cores: Vec<String> = broker.cores.iter().map(u32::to_string).collect();
         facts.push(("Cores", cores.join(", ")));
+    }
+    for shards in BrokerShards::lines(&broker.shards) {
+        facts.push(("Shards", escaped(&shortened(&shards, COMMAND_SHOWN_MAX))));
     }
     if let Some(ready) = broker.ready_ms {
         facts.push((

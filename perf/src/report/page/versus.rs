@@ -14,6 +14,7 @@ use crate::compare::metric_comparison::RatioKind;
 use crate::compare::overlay::charts;
 use crate::compare::runs::{self, RunSet};
 use crate::compare::source::Source;
+use crate::report::shards::BrokerShards;
 use crate::report::{calendar, run, units};
 use crate::versus::document::{GoalVerdict, HostDocument, RowDocument, Side, SideDocument, VersusReport};
 use crate::versus::marks;
@@ -79,7 +80,7 @@ pub(super) fn page(document: &VersusReport, dir: &Path) -> String {
     page.table +=
         &approximations(&distinct(slots.flat_map(|slot| slot.conditions.workload_approximations.clone())));
 
-    page.details.insert(0, ("Tuning of both systems", tuning(document)));
+    page.details.insert(0, ("Tuning of both systems", tuning(document) + &shards(rows)));
     page.details.push(("Hosts and data", machines(document)));
     let (mut tables, mut drawings) =
         (ByteBudget::new(PAGE_BYTES_MAX / 2), ByteBudget::new(2 * PAGE_BYTES_MAX));
@@ -192,11 +193,9 @@ fn caveats(document: &VersusReport, unread: &[&str]) -> Vec<String> {
                 .collect();
             let explained =
                 marks::legend(&used).into_iter().map(|(mark, meaning)| format!("{mark} – {meaning}"));
-            let gaps = row
-                .slots
-                .iter()
-                .filter(|slot| slot.side == side)
-                .flat_map(|slot| slot.conditions.monitoring_notes.clone());
+            let gaps = row.slots.iter().filter(|slot| slot.side == side).flat_map(|slot| {
+                slot.conditions.monitoring_notes.iter().chain(&slot.conditions.shard_advice).cloned()
+            });
             notes.extend(explained.chain(gaps).map(|note| (system(row, side, setup), note)));
         }
     }
@@ -277,6 +276,13 @@ fn tuning(document: &VersusReport) -> String {
         out += &(paragraph(&broker.about) + &command(&broker.command.join(" ")));
     }
     out
+}
+
+/// Describes the shards of the Ringlog brokers. Each temporary cluster measures its disks anew.
+fn shards(rows: &[RowDocument]) -> String {
+    let slots = rows.iter().flat_map(|row| &row.slots);
+    let lines = distinct(slots.flat_map(|slot| BrokerShards::lines(&slot.conditions.shards)));
+    lines.iter().take(LINES_SHOWN_MAX).map(|line| paragraph(&format!("Ringlog: {line}."))).collect()
 }
 
 /// Describes the brokers' machines. Consecutive hosts with the same hardware and kernel share a table.
