@@ -17,6 +17,7 @@ macro_rules! counters {
 counters! {
     Wakeups, "core_wakeups": "Times the core resumed after waiting on its ring. Not counted on glommio's rings.",
     RemoteWakeups, "core_remote_wakeups": "Wake-up signals that the core received from other threads.",
+    SocketPolls, "socket_polls": "Times the core asked the kernel to watch a socket. Not counted on glommio's rings.",
     SocketBytesCopied, "socket_copied_bytes": "Bytes copied into client and inter-broker sockets by plain sends.",
     ZeroCopyBytes, "zero_copy_bytes": "Bytes passed to sockets by zero-copy sends.",
     ZeroCopyBytesCopied, "zero_copy_copied_bytes": "Bytes of zero-copy sends that the kernel copied anyway, as it does on loopback.",

@@ -12,6 +12,7 @@
 //! | `epoll`, `io_threads` | the same completions without io_uring |
 //! | `file_op` | file operations for both backends |
 //! | `ops` | in-flight operations and their buffers |
+//! | `readiness` | waits until a socket can be read or written |
 //! | `zero_copy` | zero-copy socket sends and their pinned buffers |
 //! | `counters` | wake-up and send counters |
 //! | `tasks` | tasks and cross-thread wakeups |
@@ -33,6 +34,7 @@ mod glommio_bridge;
 mod io_threads;
 mod kind;
 mod ops;
+mod readiness;
 mod tasks;
 mod timers;
 mod uring;
@@ -49,8 +51,8 @@ pub(crate) use file_op::FileOp;
 pub(crate) use glommio_bridge::{host, is_linked, run_on_glommio};
 pub use kind::{IoUringUnavailable, RingKind, probe_io_uring};
 use ops::Op;
-pub use ops::Readiness;
 pub(crate) use ops::{InFlightGuard, blocking, in_flight};
+pub use readiness::Readiness;
 use rustix::event::{EventfdFlags, eventfd};
 use slab::Slab;
 pub use tasks::{spawn, spawn_with};
@@ -270,7 +272,7 @@ impl Ring {
         }
 
         tasks::poll_woken();
-        for RingCompletion { who, result, .. } in done.drain(..) {
+        for completion @ RingCompletion { who, result, .. } in done.drain(..) {
             match who {
                 CompletionTarget::Nobody => {}
                 CompletionTarget::Guest => glommio_bridge::call(),
@@ -278,7 +280,9 @@ impl Ring {
                     tasks::take_woken();
                     self.arm_wakeup_read();
                 }
-                CompletionTarget::Op(slot) => ops::complete(&self.ops, slot, result),
+                CompletionTarget::Op(slot) => {
+                    ops::complete(&self.ops, slot, result, completion.is_repeating())
+                }
                 CompletionTarget::Send(slot) => self.pinned.release(slot, result),
             }
         }

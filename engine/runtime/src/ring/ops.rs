@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::future::Future;
-use std::os::fd::{AsRawFd, BorrowedFd, IntoRawFd, OwnedFd, RawFd};
+use std::os::fd::{IntoRawFd, OwnedFd, RawFd};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -24,6 +24,8 @@ use super::{Ring, RingKind, TURN, glommio_bridge, tasks};
 pub(super) struct Op {
     result: Option<i32>,
     waker: Option<Waker>,
+    /// The operation is a multishot poll that has reported events and will complete again.
+    is_repeating: bool,
     /// The resources of an operation whose future was dropped. They are freed when the operation completes.
     left: Option<Box<dyn Any>>,
 }
@@ -56,13 +58,16 @@ impl Drop for InFlightGuard {
 }
 
 /// Records the completion of the operation in `slot`, and wakes its task.
-pub(super) fn complete(ops: &RefCell<Slab<Op>>, slot: usize, result: i32) {
+pub(super) fn complete(ops: &RefCell<Slab<Op>>, slot: usize, result: i32, is_repeating: bool) {
     // Release the borrow first, because destructors and wakers may submit new operations.
     let (waker, left) = {
         let mut ops = ops.borrow_mut();
         let op = &mut ops[slot];
-        op.result = Some(result);
-        let (waker, left) = (op.waker.take(), op.left.take());
+        // A poll's result is a mask of events, which accumulate until they are taken.
+        op.result = Some(op.result.unwrap_or(0) | result);
+        op.is_repeating = is_repeating;
+
+        let (waker, left) = (op.waker.take(), op.left.take_if(|_| !is_repeating));
         if left.is_some() {
             ops.remove(slot);
         }
@@ -124,33 +129,18 @@ impl Ring {
         unsafe { self.uring().ask(close, CompletionTarget::Nobody) };
     }
 
-    fn watch_socket(&self, socket: RawFd, events: u32, slot: usize) {
-        if let Some(mut epoll) = self.epoll() {
-            return epoll.watch(socket, events, slot);
-        }
-        let poll = opcode::PollAdd::new(Fd(socket), events).build();
-        // SAFETY: the entry has no pointers.
-        unsafe { self.uring().ask(poll, CompletionTarget::Op(slot)) };
-    }
-
-    fn cancel_watch(&self, socket: RawFd, slot: usize) {
-        if let Some(mut epoll) = self.epoll() {
-            return epoll.cancel(socket, slot);
-        }
-        // Cancel the poll, because io_uring keeps a socket open for as long as a poll on it is pending.
-        let cancel = opcode::AsyncCancel::new(slot as u64).build();
-        // SAFETY: the entry has no pointers.
-        unsafe { self.uring().ask(cancel, CompletionTarget::Nobody) };
-    }
-
-    /// Polls for an operation's result, and frees its slot once it is ready.
-    fn poll_op(&self, slot: usize, cx: &mut Context<'_>) -> Poll<i32> {
+    /// Polls for an operation's result, and whether another one will follow. The last result frees the slot.
+    pub(super) fn poll_op(&self, slot: usize, cx: &mut Context<'_>) -> Poll<(i32, bool)> {
         let mut ops = self.ops.borrow_mut();
         let op = &mut ops[slot];
-        if let Some(result) = op.result {
-            ops.remove(slot);
-            return Poll::Ready(result);
+        if let Some(result) = op.result.take() {
+            let is_repeating = op.is_repeating;
+            if !is_repeating {
+                ops.remove(slot);
+            }
+            return Poll::Ready((result, is_repeating));
         }
+
         match &mut op.waker {
             Some(waker) => waker.clone_from(cx.waker()),
             none => *none = Some(cx.waker().clone()),
@@ -160,10 +150,10 @@ impl Ring {
 
     /// Detaches an operation whose future was dropped, and keeps `held` alive until the operation completes. Returns
     /// whether the operation had already completed.
-    fn leave(&self, slot: usize, held: Box<dyn Any>) -> bool {
+    pub(super) fn leave(&self, slot: usize, held: Box<dyn Any>) -> bool {
         let waker = {
             let mut ops = self.ops.borrow_mut();
-            if ops[slot].result.is_some() {
+            if ops[slot].result.is_some() && !ops[slot].is_repeating {
                 ops.remove(slot);
                 return true;
             }
@@ -191,7 +181,7 @@ impl<H: Unpin + 'static> Future for InFlightOp<H> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<(i32, H)> {
         self.ring
             .poll_op(self.slot, cx)
-            .map(|result| (result, self.held.take().expect("polled after completion")))
+            .map(|(result, _)| (result, self.held.take().expect("polled after completion")))
     }
 }
 
@@ -199,69 +189,6 @@ impl<H: 'static> Drop for InFlightOp<H> {
     fn drop(&mut self) {
         if let Some(held) = self.held.take() {
             self.ring.leave(self.slot, Box::new(held));
-        }
-    }
-}
-
-/// A waiter for a socket to become readable or writable. Drop the waiter before closing the socket. It does not work
-/// on [`RingKind::Glommio`].
-#[derive(Debug)]
-pub struct Readiness {
-    ring: Rc<Ring>,
-    events: u32,
-    /// The socket and slot of the poll in flight.
-    asked: Cell<Option<(RawFd, usize)>>,
-}
-
-impl Readiness {
-    /// Creates a waiter for the socket to become readable or be closed by the peer.
-    ///
-    /// # Panics
-    /// On a thread that [`crate::executor`] did not start.
-    #[must_use]
-    pub fn to_receive() -> Readiness {
-        Readiness::of(libc::POLLIN | libc::POLLRDHUP)
-    }
-
-    /// Creates a waiter for the socket to become writable or report an error.
-    ///
-    /// # Panics
-    /// On a thread that [`crate::executor`] did not start.
-    #[must_use]
-    pub fn to_send() -> Readiness {
-        Readiness::of(libc::POLLOUT)
-    }
-
-    fn of(events: i16) -> Readiness {
-        Readiness { ring: Ring::here(), events: events as u32, asked: Cell::new(None) }
-    }
-
-    /// Returns whether a readiness poll is pending.
-    #[must_use]
-    pub fn is_awaited(&self) -> bool {
-        self.asked.get().is_some()
-    }
-
-    /// Polls until the socket may be ready. Call this after an operation would have blocked, and always with the same
-    /// socket.
-    pub fn poll(&self, socket: BorrowedFd<'_>, cx: &mut Context<'_>) -> Poll<()> {
-        let (_, slot) = self.asked.get().unwrap_or_else(|| {
-            let slot = self.ring.ops.borrow_mut().insert(Op::default());
-            let socket = socket.as_raw_fd();
-            self.ring.watch_socket(socket, self.events, slot);
-            self.asked.set(Some((socket, slot)));
-            (socket, slot)
-        });
-        self.ring.poll_op(slot, cx).map(|_| self.asked.set(None))
-    }
-}
-
-impl Drop for Readiness {
-    fn drop(&mut self) {
-        if let Some((socket, slot)) = self.asked.take()
-            && !self.ring.leave(slot, Box::new(()))
-        {
-            self.ring.cancel_watch(socket, slot);
         }
     }
 }

@@ -72,6 +72,11 @@ impl RingCompletion {
     pub(super) fn of_op(slot: usize, result: i32) -> RingCompletion {
         RingCompletion { who: CompletionTarget::Op(slot), result, flags: 0 }
     }
+
+    /// Whether the same operation will complete again.
+    pub(super) fn is_repeating(self) -> bool {
+        cqueue::more(self.flags)
+    }
 }
 
 pub(super) struct Uring {
@@ -127,6 +132,12 @@ impl Uring {
             watches_guest: false,
             completed: Vec::new(),
         }
+    }
+
+    /// Whether polls may stay armed. Only Linux 6.1 and later get a single-issuer ring. Earlier kernels can drop an event
+    /// of a multishot poll that arrives while the previous one is pending.
+    pub(super) fn has_multishot_polls(&self) -> bool {
+        self.ring.params().is_setup_single_issuer()
     }
 
     pub(super) fn register(&self, regions: &[libc::iovec]) -> bool {

@@ -7,5 +7,6 @@ mod common;
 mod contract;
 mod flushes;
 mod pool;
+mod readiness;
 mod stress;
 mod time_slices;
