@@ -1,13 +1,22 @@
 //! Newtypes for identifiers.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 
 use uuid::Uuid;
 
 /// A topic ID (KIP-516). It is random, so a recreated topic gets a new one. Paths on disk use the ID, never the topic
 /// name.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct TopicId(pub Uuid);
+
+/// Hashes one integer, which is much cheaper than a byte string. A replicated batch takes dozens of look-ups.
+impl Hash for TopicId {
+    #[inline]
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u128(u128::from_le_bytes(self.0.into_bytes()));
+    }
+}
 
 impl TopicId {
     /// The ID that means "none" in the protocol.

@@ -10,9 +10,9 @@ use base::io::Credit;
 use crate::memory::Memory;
 use crate::pooled_rc::{BoxPool, Boxed, PooledRc};
 
-impl Boxed for Buf {
-    fn spare() -> &'static LocalKey<BoxPool<Buf>> {
-        thread_local! { static SPARE: BoxPool<Buf> = const { RefCell::new(Vec::new()) } }
+impl Boxed for SealedBuf {
+    fn spare() -> &'static LocalKey<BoxPool<SealedBuf>> {
+        thread_local! { static SPARE: BoxPool<SealedBuf> = const { RefCell::new(Vec::new()) } }
         &SPARE
     }
 }
@@ -40,10 +40,14 @@ impl DerefMut for Buf {
     }
 }
 
-/// An immutable, shared pool buffer that was filled in memory or read from a file.
+/// An immutable, shared pool buffer that was filled in memory or read from a file. It is a single pointer, because
+/// every batch in memory has room for two.
 #[derive(Clone, Debug)]
-pub struct Chunk {
-    buf: PooledRc<Buf>,
+pub struct Chunk(PooledRc<SealedBuf>);
+
+#[derive(Debug)]
+struct SealedBuf {
+    buf: Buf,
     len: usize,
 }
 
@@ -51,11 +55,11 @@ impl Chunk {
     pub(crate) fn sealed(mut buf: Buf, len: usize) -> Chunk {
         assert!(len <= buf.len(), "{len} bytes of a buffer of {}", buf.len());
         buf.memory.seal(len);
-        Chunk { buf: PooledRc::new(buf), len }
+        Chunk(PooledRc::new(SealedBuf { buf, len }))
     }
 
     pub(crate) fn memory(&self) -> &Memory {
-        &self.buf.memory
+        &self.0.buf.memory
     }
 }
 
@@ -64,6 +68,6 @@ impl Deref for Chunk {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        &self.buf.memory[..self.len]
+        &self.0.buf.memory[..self.0.len]
     }
 }

@@ -53,6 +53,7 @@ impl<T: Boxed> Deref for PooledRc<T> {
 }
 
 impl<T: Boxed> Drop for PooledRc<T> {
+    #[inline]
     fn drop(&mut self) {
         // SAFETY: `self.0` is not used after this.
         let mut rc = unsafe { ManuallyDrop::take(&mut self.0) };

@@ -1,5 +1,6 @@
 //! The cluster's topics, with their settings resolved for the data path.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use storage::partition::HostedPartition;
 use storage::shard::AppendPurpose;
 use uuid::Uuid;
 
+use super::partition_route::PartitionRoute;
 use super::process::Node;
 
 /// A topic and its effective settings.
@@ -28,9 +30,19 @@ pub struct TopicEntry {
     pub internal: bool,
     /// The number of stored overrides that are no longer valid and are ignored.
     pub ignored: usize,
+    /// Built on first use, because a core may never see a batch of this version of the topic.
+    routes: OnceCell<Box<[PartitionRoute]>>,
 }
 
 impl TopicEntry {
+    /// Returns the route of a partition, or `None` if the topic has no such partition.
+    #[inline]
+    pub(crate) fn route(&self, node: &Node, index: i32) -> Option<&PartitionRoute> {
+        let route = |partition| PartitionRoute::new(node, partition, self.min_isr(partition));
+        let routes = self.routes.get_or_init(|| self.topic.partitions.iter().map(route).collect());
+        routes.get(usize::try_from(index).ok()?)
+    }
+
     /// Whether the partition's ISR satisfies `min.insync.replicas`. As in Kafka, the minimum is capped at the
     /// replication factor.
     #[must_use]
@@ -212,7 +224,7 @@ fn resolve(topic: &Arc<Topic>, broker: &BrokerSettings, default_settings: &Rc<To
         Rc::make_mut(&mut settings).flush_messages = 1;
     }
     let internal = INTERNAL_TOPICS.contains(&&*topic.name);
-    TopicEntry { topic: topic.clone(), settings, internal, ignored: ignored.len() }
+    TopicEntry { topic: topic.clone(), settings, internal, ignored: ignored.len(), routes: OnceCell::new() }
 }
 
 /// Describes a partition in the form that the shard needs to host it.

@@ -49,6 +49,7 @@
 //! | `quarantine` | returning a quarantined replica and its coordinator to service |
 //! | `audit_topic`, `sessions` | writing audit events; fetch session ids (KIP-227) |
 //! | `share_sessions` | the share sessions of the broker (KIP-932) |
+//! | `partition_route` | the metadata that each batch needs, in compact form |
 //! | `process`, `clients`, `last_write` | broker-wide state; authentication and quotas; idle detection |
 //! | `set_aside_expiry` | counting set-aside records, and deleting those that are redundant |
 //! | `log_dirs`, `keep_replicas` | the log directories and their cores; keeping replicas where their files are |
@@ -106,6 +107,7 @@ mod log_dirs;
 mod mailbox;
 mod measure;
 mod moves;
+mod partition_route;
 mod peers;
 mod process;
 mod purgatory;

@@ -11,28 +11,38 @@ use super::messages::ReplicateMode;
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The leader's view of one follower replica.
+///
+/// The fields that every batch uses come first, so that they share cache lines.
 #[derive(Clone, Debug)]
+#[repr(C)]
 pub(super) struct Follower {
     pub(super) node: NodeId,
-    pub(super) core: CoreId,
-    /// The registered incarnation of the follower's broker, which changes when that broker restarts.
-    pub(super) incarnation: Option<Uuid>,
     pub(super) attempt: u32,
-    /// The start offset of the next request.
-    pub(super) next: Offset,
-    pub(super) mode: ReplicateMode,
+    pub(super) core: CoreId,
     /// Whether a probe has confirmed that the follower's log matches the leader's. The follower's log will then end
     /// at `next` once the in-flight requests arrive.
     pub(super) is_matched: bool,
     /// Whether a probe, which asks where the follower's log ends, is in flight. No batches are sent until its
     /// response arrives.
     pub(super) is_probing: bool,
+    /// The start offset of the next request.
+    pub(super) next: Offset,
+    pub(super) mode: ReplicateMode,
     /// The follower refused a request and is sent nothing until this time.
     pub(super) backoff_until: Option<Instant>,
-    /// The length of the most recent backoff.
-    pub(super) backoff: Duration,
+    /// The log start offset and high watermark that were last announced to the follower.
+    pub(super) announced: (Offset, Offset),
     /// The durable log end offset that the follower reported, or `None` before its first acknowledgement.
     pub(super) durable_end: Option<Offset>,
+    /// When the follower started to join the ISR. While this is set, the high watermark waits for the follower.
+    pub(super) joining_since: Option<Instant>,
+    /// The follower has acknowledged deleting all records below this offset.
+    pub(super) log_start: Offset,
+    /// The length of the most recent backoff.
+    pub(super) backoff: Duration,
+
+    /// The registered incarnation of the follower's broker, which changes when that broker restarts.
+    pub(super) incarnation: Option<Uuid>,
     /// The last time at which the follower had the leader's whole log.
     pub(super) caught_up_at: Option<Instant>,
     /// A sampled time, and the leader's log end offset at that time. Once the follower reaches that offset, it counts
@@ -40,12 +50,6 @@ pub(super) struct Follower {
     pub(super) catch_up_target: (Instant, Offset),
     /// The value of `durable_end` at the previous check of its progress.
     noted_end: Offset,
-    /// When the follower started to join the ISR. While this is set, the high watermark waits for the follower.
-    pub(super) joining_since: Option<Instant>,
-    /// The log start offset and high watermark that were last announced to the follower.
-    pub(super) announced: (Offset, Offset),
-    /// The follower has acknowledged deleting all records below this offset.
-    pub(super) log_start: Offset,
 }
 
 impl Follower {

@@ -1,6 +1,7 @@
 //! [`LeaderState`] tracks the followers of one partition that this broker leads. It does no I/O: from log growth,
 //! follower responses and time it derives the next request for each follower, the high watermark and ISR proposals.
 
+use std::hint::black_box;
 use std::time::Duration;
 
 use base::{Bug, CoreId, Instant, LeaderEpoch, NodeId, Offset, planted};
@@ -235,6 +236,15 @@ impl LeaderState {
     /// leader neither commits records nor changes the ISR.
     pub(super) fn must_resign(&self) -> bool {
         self.missing.is_some_and(|missing| !missing.is_overwritten)
+    }
+
+    /// Loads the fields that every batch uses into the CPU cache.
+    #[inline]
+    pub fn prefetch(&self) {
+        black_box((self.is_quiesced, self.high_watermark, self.isr.len(), self.log_start_limit.is_some()));
+        for follower in &self.followers {
+            black_box((follower.node, follower.announced.0, follower.log_start));
+        }
     }
 
     /// Records that the local log is durable up to `end` and may be sent to followers up to `sendable_end`.

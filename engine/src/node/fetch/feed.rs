@@ -108,16 +108,19 @@ impl<R: Runtime> LogObserver for UpdatePublisher<R> {
         let Some((subscription, context)) = self.subscription.upgrade().zip(self.context.upgrade()) else {
             return;
         };
+
         let feed = &subscription.feed;
-        let pushed = committed.filter(|batches| {
-            batches.bytes <= PUSHED_BYTES_MAX && feed.queued.load(Ordering::Relaxed) < PUSHES_QUEUED_MAX
+        let committed = committed.map(|batches| (batches, (batches.bytes)())).filter(|(_, bytes)| *bytes > 0);
+        let pushed = committed.filter(|(_, bytes)| {
+            *bytes <= PUSHED_BYTES_MAX && feed.queued.load(Ordering::Relaxed) < PUSHES_QUEUED_MAX
         });
-        context.counters.record_bytes_copied.add(pushed.map_or(0, |batches| batches.bytes as u64));
+        context.counters.record_bytes_copied.add(pushed.map_or(0, |(_, bytes)| bytes as u64));
+
         let update = LogUpdate {
             subscription: self.subscription.clone(),
             summary,
-            committed: committed.map(|batches| (batches.from, batches.bytes)),
-            records: pushed.map(|batches| (batches.copy)().into()),
+            committed: committed.map(|(batches, bytes)| (batches.from, bytes)),
+            records: pushed.map(|(batches, _)| (batches.copy)().into()),
         };
         if feed.updates.send(update).is_ok() && feed.queued.fetch_add(1, Ordering::SeqCst) == 0 {
             context.mailbox.send(feed.core, CoreMessage::Run((feed.drain_task)()));

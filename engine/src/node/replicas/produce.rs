@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::record::BatchHeader;
 use base::{CoreId, Instant, Now, PartitionKey, Verification};
-use storage::shard::{AppendError, Appended};
+use storage::shard::{AppendError, Appended, PREFETCH_PARTITIONS};
 
 use super::state::ReplicaManager;
 use crate::node::mailbox::message::{CrossCoreAppend, CrossCoreAppends, CrossCoreResult};
@@ -88,7 +88,14 @@ impl<R: Runtime> ReplicaManager<R> {
         self.context.mailbox.expect_results(from, first.op, appends.len());
 
         let (blocked, now) = (&self.blocked_appends[usize::from(from.0)], self.context.now());
-        for append in appends {
+        let mut appends = appends.into_iter();
+        for position in 0..appends.len() {
+            if position.is_multiple_of(PREFETCH_PARTITIONS) {
+                let upcoming = appends.as_slice().iter().map(|append| (append.key, &append.batch[..]));
+                self.shard.table().prefetch_appends(upcoming);
+            }
+            let Some(append) = appends.next() else { break };
+
             let is_blocked = !blocked.queue.borrow().is_empty();
             if is_blocked || self.append_from_core(now, from, &append).is_err() {
                 self.forward_rejection(&append);

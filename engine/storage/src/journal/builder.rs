@@ -171,6 +171,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
     ///
     /// # Panics
     /// If the batch is shorter than its header or does not fit the frame.
+    #[inline]
     pub fn push_batch(
         &mut self,
         slot: u32,

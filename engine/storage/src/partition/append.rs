@@ -3,7 +3,7 @@
 
 use base::io::Disk;
 use base::record::{BatchHeader, EndMarker};
-use base::{Bug, Now, planted};
+use base::{Bug, Now, Offset, planted};
 
 use super::assignment::Role;
 use super::hosted::Partition;
@@ -37,6 +37,11 @@ impl<D: Disk> Partition<D> {
         }
     }
 
+    /// Makes the next batch start a new segment, if the one at `base` is still active then.
+    pub(crate) fn request_roll(&mut self, base: Offset) {
+        self.segment_to_close = Some(base);
+    }
+
     /// Chooses the segment and position for a batch, without changing any state.
     pub(crate) fn plan(
         &self,
@@ -45,7 +50,7 @@ impl<D: Disk> Partition<D> {
         now: Now,
     ) -> Result<AppendPlan, BatchPlacementError> {
         let plan = self.head.plan(header, bytes, now, &self.roll_limits())?;
-        if plan.place.position > 0 && self.schedule.is_roll_requested(plan.place.segment) {
+        if plan.place.position > 0 && self.segment_to_close == Some(plan.place.segment) {
             let place = BatchLocation { segment: plan.base_offset, position: 0 };
             return Ok(AppendPlan { place, roll: true, ..plan });
         }
@@ -75,6 +80,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Updates the log state for a batch that was added to the open journal frame.
+    #[inline]
     pub(crate) fn on_appended(&mut self, batch: JournaledBatch<'_>, now: Now) {
         let JournaledBatch { header, marker, place, bytes, sequence, needs_flush } = batch;
         let interval = self.settings.index_interval_bytes;
@@ -112,6 +118,7 @@ impl<D: Disk> Partition<D> {
 
     /// Adds a batch that has become durable to the newest batches kept in memory. With a single replica, this also
     /// advances the high watermark.
+    #[inline]
     pub(crate) fn on_durable(&mut self, batch: TailBatch<D::Chunk>) {
         assert!(batch.base_offset == self.offsets.durable(), "{}: gap before a durable batch", self.key);
         self.offsets.make_durable_to(batch.last_offset.plus(1));

@@ -32,8 +32,6 @@ pub(super) struct HighWatermarkPersistence {
     pub(super) recovered: PersistedHighWatermark,
     /// The high watermark most recently written to the journal.
     pub(super) journaled: PersistedHighWatermark,
-    /// The high watermark may have advanced beyond `journaled`.
-    pub(super) is_dirty: bool,
 }
 
 #[cfg(test)]

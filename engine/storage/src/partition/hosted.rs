@@ -34,29 +34,35 @@ use crate::log::{CorruptRanges, LeaderEpochs, ProducerTable, Segments};
 /// whose types enforce their own invariants are accessible to other modules; see `access.rs`.
 ///
 /// The fields are laid out in this order, so that a batch touches few cache lines.
-#[repr(C)]
+#[repr(C, align(64))]
 pub(crate) struct Partition<D: Disk> {
-    // Used for every batch.
+    // Used for every batch: first by all steps, then by commits and replication, and then only by the append.
     pub(super) offsets: LogOffsets,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) role: Role,
     /// The high watermark or log start offset has advanced, and the change has not been reported yet.
     pub(super) has_unreported_change: bool,
+    /// The partition is queued to have its high watermark journaled.
+    pub(super) is_high_watermark_dirty: bool,
     pub(super) write_queues: WriteQueueMembership,
-    pub(super) settings: Rc<TopicSettings>,
-    pub(super) key: PartitionKey,
     pub(super) generation: u32,
+    pub(super) tail: Tail<D::Chunk>,
+    pub(super) in_flight: InFlightBatches,
+    pub(super) key: PartitionKey,
+    pub(super) epochs: LeaderEpochs,
     pub(super) quiescence: Quiescence,
     pub(super) journal: PartitionLane,
-    pub(super) epochs: LeaderEpochs,
     pub(super) health: ReplicaHealth,
+    pub(super) settings: Rc<TopicSettings>,
     pub(super) appends: AppendHistory,
-    pub(super) tombstones: TombstoneGuard,
-    pub(super) persisted_hw: HighWatermarkPersistence,
-    pub(super) in_flight: InFlightBatches,
-    pub(super) tail: Tail<D::Chunk>,
+    /// The base offset of a segment that must take no further batch.
+    pub(super) segment_to_close: Option<Offset>,
     pub(super) head: Segments,
     pub(super) producers: ProducerTable,
+
+    // Used by leaders, the segment writer and periodic tasks.
+    pub(super) tombstones: TombstoneGuard,
+    pub(super) persisted_hw: HighWatermarkPersistence,
     pub(super) written: Segments,
     pub(super) segment: ActiveSegment<D>,
     pub(super) schedule: MaintenanceSchedule,
@@ -166,6 +172,8 @@ impl<D: Disk> Partition<D> {
             appends: AppendHistory::default(),
             persisted_hw: HighWatermarkPersistence::default(),
             has_unreported_change: false,
+            is_high_watermark_dirty: false,
+            segment_to_close: None,
             health: ReplicaHealth::from_stored(state.quarantined),
             locks: PartitionLocks::default(),
             quiescence: Quiescence::default(),
@@ -256,6 +264,7 @@ impl<D: Disk> Partition<D> {
             appends: AppendHistory { last_batch_bytes: 0, ..self.appends },
             persisted_hw: self.persisted_hw,
             has_unreported_change: self.has_unreported_change,
+            is_high_watermark_dirty: self.is_high_watermark_dirty,
             locks: self.locks.clone(),
             quiescence: self.quiescence.clone(),
             files: self.files.rebuilt(),

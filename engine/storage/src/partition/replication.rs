@@ -60,7 +60,7 @@ impl<D: Disk> Partition<D> {
     }
 
     pub(super) fn update_last_stable(&mut self) {
-        let undecided = self.producers.settle(self.offsets.high_watermark(), self.written.end());
+        let undecided = self.producers.settle(self.offsets.high_watermark(), self.offsets.written());
         self.offsets.update_last_stable(undecided);
     }
 
@@ -81,12 +81,12 @@ impl<D: Disk> Partition<D> {
     /// [`Self::take_high_watermark_to_journal`].
     #[must_use]
     pub(crate) fn mark_high_watermark_dirty(&mut self) -> bool {
-        self.role != Role::SoleReplica && !std::mem::replace(&mut self.persisted_hw.is_dirty, true)
+        self.role != Role::SoleReplica && !std::mem::replace(&mut self.is_high_watermark_dirty, true)
     }
 
     /// Returns the entry that the caller must journal, if the high watermark has changed since the last one.
     pub(crate) fn take_high_watermark_to_journal(&mut self) -> Option<HighWatermarkEntry> {
-        self.persisted_hw.is_dirty = false;
+        self.is_high_watermark_dirty = false;
         let watermark = self.hw_to_persist();
         let has_changed = std::mem::replace(&mut self.persisted_hw.journaled, watermark) != watermark;
         if has_changed { self.high_watermark_entry() } else { None }

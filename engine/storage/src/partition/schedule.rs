@@ -12,8 +12,6 @@ pub(crate) struct MaintenanceSchedule {
     may_have_orphans: bool,
     has_truncated_files: bool,
     checkpointed: CheckpointedSegments,
-    /// The base offset of a segment that must take no further batch.
-    segment_to_close: Option<Offset>,
 }
 
 impl MaintenanceSchedule {
@@ -26,7 +24,6 @@ impl MaintenanceSchedule {
             may_have_orphans: true,
             has_truncated_files: false,
             checkpointed: CheckpointedSegments::new(stored_end),
-            segment_to_close: None,
         }
     }
 
@@ -56,16 +53,6 @@ impl MaintenanceSchedule {
 
     pub(crate) fn was_compaction_interrupted(&self) -> bool {
         self.was_compaction_interrupted
-    }
-
-    /// Makes the next batch start a new segment, if the one at `base` is still active then.
-    pub(crate) fn request_roll(&mut self, base: Offset) {
-        self.segment_to_close = Some(base);
-    }
-
-    #[inline]
-    pub(super) fn is_roll_requested(&self, base: Offset) -> bool {
-        self.segment_to_close == Some(base)
     }
 
     pub(crate) fn request_orphan_cleanup(&mut self) {

@@ -12,19 +12,23 @@ use smallvec::SmallVec;
 use crate::journal::{BlockSplit, JournalLocation};
 
 /// One durable batch in memory.
+///
+/// It takes two cache lines. Searches and evictions read only the first.
+#[repr(C, align(64))]
 pub(crate) struct TailBatch<C> {
     pub(crate) base_offset: Offset,
     pub(crate) last_offset: Offset,
+    /// The number of the group commit that included the batch. Commits are numbered across the durable and the
+    /// relaxed journal lane.
+    pub(crate) sequence: u64,
+    pub(crate) slices: SmallVec<[Slice<C>; 2]>,
+
     pub(crate) max_timestamp: i64,
     /// The base offset of the batch's segment.
     pub(crate) segment: Offset,
     /// The byte position in the segment.
     pub(crate) position: u32,
     pub(crate) bytes: u32,
-    /// The number of the group commit that included the batch. Commits are numbered across the durable and the
-    /// relaxed journal lane.
-    pub(crate) sequence: u64,
-    pub(crate) slices: SmallVec<[Slice<C>; 2]>,
     pub(crate) layout: TailBatchLayout,
     /// The batch's location in the journal, if a flushed frame holds all of it.
     pub(crate) source: Option<JournalLocation>,
@@ -134,25 +138,23 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
 
     #[inline]
     pub(crate) fn push(&mut self, batch: TailBatch<C>) {
-        if let Some(last) = self.batches.back() {
-            assert!(last.last_offset < batch.base_offset, "batch offsets must increase");
-        }
+        debug_assert!(self.batches.back().is_none_or(|last| last.last_offset < batch.base_offset));
         self.unwritten_bytes += batch.bytes as usize;
         self.first_offset.get_or_insert(batch.base_offset);
         self.batches.push_back(batch);
     }
 
-    /// Loads what [`Tail::push`] reads into the CPU cache.
+    /// Loads the end of the queue into the CPU cache.
     #[inline]
     pub(super) fn prefetch_newest(&self) {
-        black_box(self.batches.back().map(|batch| (batch.last_offset, batch.layout)));
+        black_box(self.batches.back().map(|batch| batch.layout));
     }
 
     /// Loads what the eviction of one batch reads into the CPU cache.
     #[inline]
     pub(super) fn prefetch_oldest(&self) {
-        black_box(self.batches.front().map(|batch| (batch.sequence, batch.slices.len())));
-        black_box(self.batches.get(1).map(|batch| (batch.sequence, batch.base_offset)));
+        black_box(self.batches.front().map(|batch| batch.sequence));
+        black_box(self.batches.get(1).map(|batch| batch.sequence));
     }
 
     /// Loads the headers of the first `count` unwritten batches into the CPU cache.
@@ -187,6 +189,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
 
     /// Drops the cached batches of journal frames up to `sequence`. Returns false if one of those batches is not yet
     /// written to its segment.
+    #[inline]
     pub(crate) fn evict(&mut self, sequence: u64) -> bool {
         while let Some(front) = self.batches.front() {
             if front.sequence > sequence {
@@ -208,7 +211,8 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
     }
 
     fn evict_first(&mut self) {
-        self.batches.pop_front();
+        // `pop_front` would move the batch, and so read both of its cache lines.
+        self.batches.drain(..1);
         self.written -= 1;
         self.first_offset = self.batches.front().map(|batch| batch.base_offset);
     }

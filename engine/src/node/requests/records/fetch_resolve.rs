@@ -182,25 +182,27 @@ fn resolve_partition<R: Runtime>(
             Some(if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition });
         return target;
     };
-    let state = usize::try_from(requested.partition).ok().and_then(|i| entry.topic.partitions.get(i));
-    let Some(state) = state else {
+    let Some(route) = entry.route(&core.node, requested.partition) else {
         target.is_skipped = true;
         target.error = Some(ErrorCode::UnknownTopicOrPartition);
         return target;
     };
-    target.core = core.node.core_of(state);
+
+    let state = &entry.topic.partitions[requested.partition as usize];
+    target.core = route.core;
     target.leader = LeaderIdAndEpoch {
-        leader_id: state.leader.map_or(-1, |node| node.0),
-        leader_epoch: state.leader_epoch.0,
+        leader_id: route.leader.map_or(-1, |node| node.0),
+        leader_epoch: route.leader_epoch.0,
     };
-    target.is_follower = !core.node.leads(state);
-    let is_served = !target.is_follower || reader.supports_followers && core.node.has_replica(state);
+    target.is_follower = !route.is_leader;
+
+    let is_served = !target.is_follower || reader.supports_followers && route.has_replica;
     target.error = if core.node.holds_offline(target.key) {
         Some(ErrorCode::KafkaStorageError)
     } else if is_served {
         // A follower in an offline directory receives no more records, so its consumers would wait forever.
         let is_offline = target.is_follower && image.is_directory_offline(core.node.id, state);
-        check_epoch(requested.leader_epoch, state.leader_epoch.0)
+        check_epoch(requested.leader_epoch, route.leader_epoch.0)
             .or(is_offline.then_some(ErrorCode::KafkaStorageError))
     } else {
         Some(ErrorCode::NotLeaderOrFollower)

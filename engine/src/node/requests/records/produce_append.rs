@@ -6,7 +6,6 @@ use base::io::Runtime;
 use base::record::{BatchError, BatchHeader, Limits};
 use base::{CoreId, Now, PartitionKey, Verification};
 use cluster::controller::TOPIC_NAME_BYTES_MAX;
-use metadata::Partition;
 use storage::shard::{AppendError, Appended};
 use uuid::Uuid;
 use wire::ErrorCode;
@@ -18,6 +17,7 @@ use crate::node::catalog::TopicEntry;
 use crate::node::core::Core;
 use crate::node::errors;
 use crate::node::mailbox::message::{CoreMessage, core_task};
+use crate::node::partition_route::PartitionRoute;
 use crate::node::transactions::admission::Admissions;
 
 /// The bytes charged to the cross-core in-flight budget for notifying another core of a rejected batch. This covers
@@ -112,7 +112,7 @@ impl<R: Runtime> ProduceContext<'_, R> {
         }
 
         let requested = (topic.name, topic.id, index);
-        let (entry, limits, partition) = match self.find_replica(topic, index) {
+        let (entry, limits, route) = match self.find_replica(topic, index) {
             Ok(found) => found,
             Err(code) => {
                 // The metadata may be stale, so this broker may lead the partition when the next batch arrives.
@@ -120,13 +120,13 @@ impl<R: Runtime> ProduceContext<'_, R> {
                 return BatchOutcome::rejected(code);
             }
         };
-        let (key, owner) = (PartitionKey { topic: entry.topic.id, index }, self.core.node.core_of(partition));
+        let (key, owner) = (PartitionKey { topic: entry.topic.id, index }, route.core);
 
         if let Some(header) = self.core.shard.appender().take_early_rejection(self.now.mono, requested, batch)
         {
             Box::pin(self.record_rejected_header(owner, key, header)).await;
         }
-        if let Some(code) = self.retriable_error(entry, partition).or(gap_error) {
+        if let Some(code) = self.retriable_error(route).or(gap_error) {
             Box::pin(self.record_rejection(owner, key, batch)).await;
             return BatchOutcome::rejected(code);
         }
@@ -152,24 +152,23 @@ impl<R: Runtime> ProduceContext<'_, R> {
         &self,
         topic: &'t ProduceTopic<'_>,
         index: i32,
-    ) -> Result<(&'t TopicEntry, &'t Limits, &'t Partition), ErrorCode> {
+    ) -> Result<(&'t TopicEntry, &'t Limits, &'t PartitionRoute), ErrorCode> {
         let unknown =
             if self.version >= 13 { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
         let (entry, limits) = topic.known.as_ref().ok_or(unknown)?;
-        let partition = usize::try_from(index).ok().and_then(|i| entry.topic.partitions.get(i));
-        let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let route = entry.route(&self.core.node, index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
 
-        if partition.leader != Some(self.core.node.id) && !self.core.node.has_replica(partition) {
+        if route.leader != Some(self.core.node.id) && !route.has_replica {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        Ok((*entry, limits, partition))
+        Ok((*entry, limits, route))
     }
 
     /// Returns why this broker's replica cannot accept a batch of this request.
-    fn retriable_error(&self, entry: &TopicEntry, partition: &Partition) -> Option<ErrorCode> {
-        if partition.leader != Some(self.core.node.id) {
+    fn retriable_error(&self, route: &PartitionRoute) -> Option<ErrorCode> {
+        if route.leader != Some(self.core.node.id) {
             Some(ErrorCode::NotLeaderOrFollower)
-        } else if self.acks == -1 && !entry.has_enough_in_sync(partition) {
+        } else if self.acks == -1 && !route.has_min_isr {
             Some(ErrorCode::NotEnoughReplicas)
         } else {
             self.is_expired.then_some(ErrorCode::RequestTimedOut)

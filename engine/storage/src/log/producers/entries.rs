@@ -66,8 +66,9 @@ impl ProducerEntries {
     #[inline]
     pub(super) fn prefetch(&self, producer: i64) {
         if let Some(entry) = self.resident.get(&producer) {
+            let oldest = entry.batches.first().map(|batch| batch.last_offset);
             let newest = entry.batches.last().map(|batch| batch.last_offset);
-            std::hint::black_box((entry.epoch, entry.txn_first_offset, newest));
+            std::hint::black_box((entry.epoch, entry.txn_first_offset, oldest, newest));
         }
     }
 

@@ -34,17 +34,21 @@ pub enum SequenceVerdict {
 }
 
 /// The producer state of a partition. Call `check` before appending a batch, and `apply` afterwards.
+///
+/// The fields that every batch uses come first, so that they share cache lines.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[repr(C)]
 pub struct ProducerTable {
+    /// `None` if the partition has never had a transaction.
+    pub(super) transactions: Option<Box<Transactions>>,
+    /// The older batches that were displaced from the producers' entries.
+    displaced: DisplacedBatches,
     pub(super) entries: ProducerEntries,
+
     /// The number of producers that were dropped for lack of capacity, and have not been reported yet.
     pub(super) dropped: u64,
     /// The rejected batches of unknown producers, whose retries must be appended before their later batches.
     pub(crate) refused: RefusedBatches,
-    /// The older batches that were displaced from the producers' entries.
-    displaced: DisplacedBatches,
-    /// `None` if the partition has never had a transaction.
-    pub(super) transactions: Option<Box<Transactions>>,
 }
 
 impl ProducerTable {

@@ -275,6 +275,7 @@ impl Segments {
     /// Returns whether this batch needs a new segment. That is the case if the active segment would grow too large,
     /// its records would span more than `segment.ms`, an index is full, or the relative offset would overflow.
     #[must_use]
+    #[inline]
     pub fn must_roll(&self, header: &BatchHeader, bytes: usize, now: Now, limits: &RollLimits) -> bool {
         let active = self.active();
         if active.bytes == 0 {

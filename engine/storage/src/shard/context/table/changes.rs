@@ -13,7 +13,8 @@ impl<D: Disk> PartitionTable<D> {
         let mut table = self.borrow_mut();
         let mut slots = std::mem::take(&mut table.changes.slots);
         for slot in slots.drain(..) {
-            if let Some(partition) = table.partition(slot) {
+            // Observers do not see this flag, so they are not checked.
+            if let Some(partition) = &mut table.partitions[slot as usize] {
                 report(partition.key(), Some(partition.take_unreported()));
             }
         }
@@ -26,7 +27,11 @@ impl<D: Disk> Partitions<D> {
     /// Records that a partition's high watermark or log start offset may have advanced.
     pub(in crate::shard) fn note_change(&mut self, slot: u32) {
         let Some(partition) = self.partition(slot) else { return };
-        partition.check();
+        // Release builds check before each segment write and checkpoint, where these fields are in the CPU cache.
+        if cfg!(debug_assertions) {
+            partition.check();
+        }
+
         let needs_persisting = partition.mark_high_watermark_dirty();
         if partition.mark_unreported() {
             self.changes.slots.push(slot);

@@ -6,6 +6,7 @@
 
 use base::io::Disk;
 use base::{LeaderEpoch, Offset};
+use smallvec::SmallVec;
 
 use crate::partition::hosted::Partition;
 use crate::shard::read::fetched::LogBounds;
@@ -36,8 +37,8 @@ impl LogSummary {
 pub struct CommittedBatches<'a> {
     /// The previous high watermark.
     pub from: Offset,
-    /// The size of the batches.
-    pub bytes: usize,
+    /// Returns the size of the batches, or 0 if they are not in memory.
+    pub bytes: &'a dyn Fn() -> usize,
     /// Returns a copy of the batches.
     pub copy: &'a dyn Fn() -> Vec<u8>,
 }
@@ -48,13 +49,13 @@ pub trait LogObserver {
     fn is_cancelled(&self) -> bool;
 
     /// Reports the new summary, or `None` if the partition has left the shard, which ends the observation. `committed`
-    /// is set if the high watermark has advanced over batches that are in memory.
+    /// is set if the high watermark has advanced.
     fn on_change(&self, summary: Option<LogSummary>, committed: Option<CommittedBatches<'_>>);
 }
 
 struct ObservedLog {
     reported: LogSummary,
-    observers: Vec<Box<dyn LogObserver>>,
+    observers: SmallVec<[Box<dyn LogObserver>; 1]>,
     is_touched: bool,
 }
 
@@ -73,13 +74,16 @@ impl ObservedLog {
         let from = std::mem::replace(&mut self.reported, summary).bounds.high_watermark;
         let end = summary.bounds.high_watermark;
         let batches = || partition.tail().iter_from(from).take_while(move |batch| batch.last_offset < end);
-        let bytes = batches().map(|batch| batch.bytes as usize).sum();
+        let bytes = || batches().map(|batch| batch.bytes as usize).sum();
         let copy = || {
-            let mut records = Vec::with_capacity(bytes);
+            let mut records = Vec::with_capacity(bytes());
             batches().flat_map(|batch| &batch.slices).for_each(|slice| records.extend_from_slice(slice));
             records
         };
-        self.report(Some(summary), (bytes > 0).then_some(CommittedBatches { from, bytes, copy: &copy }));
+        self.report(
+            Some(summary),
+            (from < end).then_some(CommittedBatches { from, bytes: &bytes, copy: &copy }),
+        );
     }
 }
 
@@ -132,7 +136,7 @@ impl ObservedLogs {
         let by_slot = &mut self.by_slot;
         by_slot.resize_with(by_slot.len().max(slot + 1), || None);
         let log = by_slot[slot].get_or_insert_with(|| {
-            Box::new(ObservedLog { reported, observers: Vec::new(), is_touched: false })
+            Box::new(ObservedLog { reported, observers: SmallVec::new(), is_touched: false })
         });
         log.observers.retain(|observer| !observer.is_cancelled());
         log.observers.push(observer);

@@ -10,6 +10,12 @@ use crate::partition::hosted::Partition;
 use crate::partition::prefetch::PREFETCH_PARTITIONS;
 
 impl<D: Disk> PartitionTable<D> {
+    /// Loads the offsets of a partition, and what a change of its high watermark uses.
+    #[inline]
+    pub fn prefetch_offsets(&self, key: PartitionKey) {
+        self.borrow().by_key(key).inspect(|partition| partition.prefetch_offsets());
+    }
+
     /// Loads what the appends of the first [`PREFETCH_PARTITIONS`] batches read. The batches need not be valid, and
     /// their partitions need not be hosted.
     ///

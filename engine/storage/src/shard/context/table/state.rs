@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 
 use super::observers::ObservedLogs;
 use super::producer_budget::ProducerBudget;
-use crate::journal::Lane;
+use crate::journal::{Lane, LogEnd};
 use crate::log::names::SegmentFile;
 use crate::log::producers::ProducerTally;
 use crate::partition::assignment::Role;
@@ -122,6 +122,7 @@ impl<D: Disk> PartitionTable<D> {
     ///
     /// # Errors
     /// [`FetchError::UnknownPartition`].
+    #[inline]
     pub(in crate::shard) fn hosted(&self, key: PartitionKey) -> Result<Ref<'_, Partition<D>>, FetchError> {
         let hosted = Ref::filter_map(self.state.borrow(), |table| table.by_key(key));
         hosted.map_err(|_| FetchError::UnknownPartition)
@@ -143,6 +144,7 @@ impl<D: Disk> PartitionTable<D> {
 
     /// The journal lane that holds a partition's latest entries.
     #[must_use]
+    #[inline]
     pub fn lane(&self, key: PartitionKey) -> Lane {
         self.state.borrow().by_key(key).map_or(Lane::Durable, |partition| partition.journal().lane())
     }
@@ -263,6 +265,14 @@ impl<D: Disk> Partitions<D> {
     /// they are not checked.
     pub(in crate::shard) fn evict_tail(&mut self, slot: u32, sequence: u64) -> bool {
         self.partitions[slot as usize].as_deref_mut().is_none_or(|p| p.evict_tail(sequence))
+    }
+
+    /// Returns the partition's log end if frame `sequence` still lacks it; the caller must then add it to the frame. This
+    /// changes nothing that observers see.
+    pub(in crate::shard) fn claim_log_end(&mut self, slot: u32, lane: Lane, sequence: u64) -> Option<LogEnd> {
+        let partition = self.partitions.get_mut(slot as usize)?.as_deref_mut()?;
+        let is_missing = partition.journal_mut().claim_log_end(lane, sequence);
+        is_missing.then(|| LogEnd::new(partition.key(), partition.generation(), partition.log_end()))
     }
 
     pub(in crate::shard) fn partition(&mut self, slot: u32) -> Option<&mut Partition<D>> {

@@ -111,7 +111,7 @@ impl<D: Disk> Retention<D> {
             has_unwritten && (must_roll || is_due_after_write || active_base != written.active().base);
         if must_roll {
             // A busy partition always has pending writes, so only an append can roll it.
-            partition.schedule_mut().request_roll(active_base);
+            partition.request_roll(active_base);
         }
         if needs_write {
             self.buffer.schedule_segment_write(&mut table, slot);

@@ -10,7 +10,6 @@ use super::frame::{AppendOrigin, TxnCheck, is_large};
 use super::outcome::{AppendError, Appended};
 use super::state::{AppendState, Appender};
 use crate::log::producers::ProducerError;
-use crate::partition::hosted::Partition;
 use crate::shard::context::table::state::Partitions;
 use crate::shard::disk::space::admission::AppendPurpose;
 
@@ -95,7 +94,6 @@ impl<D: Disk> Appender<D> {
             let has_moved = table.has_moved(key);
             return Err(if has_moved { AppendError::Moved } else { AppendError::UnknownPartition });
         };
-        table.prefetch([slot], Partition::prefetch_for_append);
 
         if let Some(rejected) = produced.and_then(|next| state.early_rejections.take(now.mono, key, next))
             && let Some(partition) = table.partition(slot)

@@ -357,6 +357,7 @@ fn hosted<D: Disk>(table: &mut Partitions<D>, slot: u32) -> &mut Partition<D> {
     table.partition(slot).expect("a partition stays hosted during an append")
 }
 
+#[inline]
 fn check_writable<D: Disk>(partition: &Partition<D>, now: Now) -> Result<(), AppendError> {
     if partition.health().is_offline() || partition.lacks_records() {
         return Err(AppendError::Offline);
@@ -368,6 +369,7 @@ fn check_writable<D: Disk>(partition: &Partition<D>, now: Now) -> Result<(), App
     Err(if timed_out { AppendError::Moved } else { AppendError::Backpressure })
 }
 
+#[inline]
 fn check_producer_limits<D: Disk>(
     table: &mut Partitions<D>,
     batch: &IncomingBatch<'_>,

@@ -51,6 +51,10 @@ impl<D: Disk> Partition<D> {
     ) -> bool {
         let position = u64::from(place.position);
         let shape = BlockSplit::of(position, bytes);
+        if shape.middle == 0 {
+            return false;
+        }
+
         let end = position + (shape.head + shape.middle) as u64;
         let segment = self.segment();
         let active = segment.index.base() == place.segment;
@@ -58,7 +62,7 @@ impl<D: Disk> Partition<D> {
             true => settings.extent_bytes_min_reused,
             false => settings.extent_bytes_min,
         };
-        if shape.middle == 0 || shape.middle < bytes_min || self.settings().is_relaxed() {
+        if shape.middle < bytes_min || self.settings().is_relaxed() {
             return false;
         }
         let is_ready =

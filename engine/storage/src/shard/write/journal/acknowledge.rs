@@ -47,6 +47,7 @@ impl<D: Disk> Journal<D> {
                         }
                         bytes += entry.bytes as usize;
                     }
+                    table.note_change(entry.slot);
                 }
             }
 
@@ -57,9 +58,6 @@ impl<D: Disk> Journal<D> {
             self.buffer.evict_if_pool_low(&mut table, &self.env.disk);
             if buggify(Site::EvictTails) {
                 self.buffer.evict(&mut table, usize::MAX / 2, &self.env.disk);
-            }
-            for entry in &flight.entries {
-                table.note_change(entry.slot);
             }
             self.frames[lane].recycle(flight.entries);
         }

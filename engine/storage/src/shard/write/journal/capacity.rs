@@ -172,6 +172,7 @@ impl<D: Disk> JournalCapacity<D> {
     }
 
     /// Returns the size of the file that the journal must add if the open frame grows by `bytes`, if it must add one.
+    #[inline]
     pub(in crate::shard) fn growth_for(&self, lane: Lane, bytes: usize) -> Option<u64> {
         let (ring, frame) = (self.files.ring(lane), self.journal_bytes_for_frame(lane) + bytes as u64);
         let bytes_min =

@@ -70,6 +70,7 @@ impl<D: Disk> InFlightFrame<D> {
 }
 
 /// Returns the buffer slices that hold one batch of a frame.
+#[inline]
 pub(crate) fn batch_slices<D: Disk>(
     entry: &FrameEntry,
     chunks: &[D::Chunk],
@@ -101,6 +102,7 @@ pub(crate) fn middle_slices<D: Disk>(
 }
 
 /// Returns the byte range `start..start + bytes` of the concatenated `chunks`, without copying.
+#[inline]
 pub(crate) fn slices_of<C>(chunks: &[C], mut start: usize, mut bytes: usize) -> SmallVec<[Slice<C>; 2]>
 where
     C: Clone + std::ops::Deref<Target = [u8]>,

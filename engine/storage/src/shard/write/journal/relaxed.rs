@@ -77,6 +77,7 @@ impl<D: Disk> RelaxedFlusher<D> {
 
     /// Returns the lane for a partition's next batch, or `None` while its entries in the other lane await a flush. The
     /// caller must then apply backpressure.
+    #[inline]
     pub(in crate::shard) fn enter_lane(
         &self,
         partition: &mut Partition<D>,

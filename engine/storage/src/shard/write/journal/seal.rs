@@ -159,13 +159,7 @@ impl<D: Disk> Journal<D> {
         ends: &mut Vec<LogEnd>,
     ) {
         let sequence = self.progress[lane].sequence();
-        for slot in slots.drain(..) {
-            let Some(partition) = table.partition(slot) else { continue };
-            if !partition.journal_mut().claim_log_end(lane, sequence) {
-                continue;
-            }
-            ends.push(LogEnd::new(partition.key(), partition.generation(), partition.log_end()));
-        }
+        ends.extend(slots.drain(..).filter_map(|slot| table.claim_log_end(slot, lane, sequence)));
     }
 
     /// Seals the open frame if the active journal file can hold it.

@@ -134,6 +134,7 @@ impl<D: Disk> Journal<D> {
     }
 
     /// Borrows the lane's open frame. The borrow must end before the next call to the journal.
+    #[inline]
     pub(in crate::shard) fn frame(&self, lane: Lane) -> Ref<'_, FrameBuilder<D::Buf>> {
         self.frames[lane].builder()
     }
