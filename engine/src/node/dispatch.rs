@@ -92,8 +92,17 @@ impl<R: Runtime> Core<R> {
     /// Decodes and dispatches the messages of one channel's connections until the task is stopped. An older release
     /// sends every kind of message on the same connection.
     pub(super) async fn dispatch_peer_messages(self: Rc<Self>, channel: PeerChannel) {
+        self.peers.dispatcher(channel).run(self.clone().handle_peer_messages(channel)).await;
+    }
+
+    async fn handle_peer_messages(self: Rc<Self>, channel: PeerChannel) {
         loop {
-            let PeerMessage { from, core, bytes, incarnation, lease } = self.peers.receive(channel).await;
+            let Some(PeerMessage { from, core, bytes, incarnation, lease }) = self.peers.try_receive(channel)
+            else {
+                self.peers.dispatcher(channel).until_work().await;
+                continue;
+            };
+
             match RpcMessage::decode(&bytes) {
                 Ok(RpcMessage::Replicate(request)) => {
                     // Only Response frames have no lease, and they carry no requests.
@@ -200,7 +209,7 @@ impl<R: Runtime> Core<R> {
             }
 
             RpcMessage::Replicate(_) | RpcMessage::ReplicateResponse(_) | RpcMessage::HighWatermarks(_) => {
-                unreachable!("dispatch_peer_messages handles replication")
+                unreachable!("handle_peer_messages handles replication")
             }
         }
     }

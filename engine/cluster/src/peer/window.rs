@@ -182,7 +182,8 @@ pub struct ReceiveWindow {
     partial_bytes: usize,
     /// The number of the last part acknowledged.
     acked: u64,
-    acked_at: Instant,
+    /// When the sender was last sent an acknowledgement or a response.
+    replied_at: Instant,
     unacked_bytes: usize,
 }
 
@@ -253,12 +254,18 @@ impl ReceiveWindow {
         let bytes = self.unacked_bytes - self.pending_bytes - self.partial_bytes;
         let reached_threshold =
             parts >= COUNT_MAX / ACK_THRESHOLD_DIVISOR || bytes >= WINDOW_BYTES / ACK_THRESHOLD_DIVISOR;
-        reached_threshold || self.last_received > self.acked && now.since(self.acked_at) >= ACK_INTERVAL
+        reached_threshold || self.last_received > self.acked && now.since(self.replied_at) >= ACK_INTERVAL
+    }
+
+    /// Records that a response was sent on this connection. It shows the sender that the connection is alive, just as an
+    /// acknowledgement would.
+    pub fn record_response(&mut self, now: Instant) {
+        self.replied_at = now;
     }
 
     /// Marks all consumed parts as acknowledged, and returns the part number to send in the Ack.
     pub fn acknowledge(&mut self, now: Instant) -> u64 {
-        (self.acked, self.acked_at) = (self.consumed, now);
+        (self.acked, self.replied_at) = (self.consumed, now);
         self.unacked_bytes = self.pending_bytes + self.partial_bytes;
         self.consumed
     }
@@ -397,6 +404,19 @@ mod tests {
         assert_eq!((receiver.is_ack_due(START), receiver.is_ack_due(later)), (false, true));
         assert_eq!(receiver.acknowledge(later), 1);
         assert!(!receiver.is_ack_due(later.after(ACK_INTERVAL)), "nothing new was received");
+    }
+
+    #[test]
+    fn a_response_replaces_only_the_periodic_acknowledgement() {
+        let (mut receiver, later) = (ReceiveWindow::default(), START.after(ACK_INTERVAL));
+        for (number, size, is_due) in [(1, 10, false), (2, WINDOW_BYTES / ACK_THRESHOLD_DIVISOR, true)] {
+            receiver.receive(PartHeader { number, is_last: true }, bytes(size)).unwrap();
+            receiver.consume();
+            receiver.record_response(later);
+
+            assert_eq!(receiver.is_ack_due(later), is_due);
+            assert!(receiver.is_ack_due(later.after(ACK_INTERVAL)));
+        }
     }
 
     #[test]

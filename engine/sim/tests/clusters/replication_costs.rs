@@ -64,6 +64,30 @@ fn send(topic: &ReplicatedTopic, batch: &[u8]) -> TaskHandle<Duration> {
 }
 
 #[test]
+fn an_idle_leader_has_sent_a_batch_to_its_followers_when_its_own_write_starts() {
+    for seed in 1..=4 {
+        let topic = ReplicatedTopic::start(TopicLayout { seed, ..Default::default() });
+        topic.produce(&batch(100));
+        topic.universe.pass(3 * SECOND + STEP);
+
+        let (leader, _pending) = (topic.universe.machine(LEADER), topic.send(LEADER, -1, &batch(100)));
+        let run_until = |is_done: &dyn Fn() -> bool| {
+            let mut steps = (0..10_000).inspect(|_| leader.run_steps(1));
+            assert!(steps.any(|_| is_done()), "seed {seed}: the leader is stuck");
+        };
+        run_until(&|| offsets(&topic, LEADER, 0).log_end.0 == 2);
+        let operations = leader.counters().ops;
+        run_until(&|| leader.counters().ops > operations);
+
+        // No further task of the leader runs, so the batch must be in the sockets already.
+        topic.universe.freeze(LEADER, SECOND);
+        topic.universe.pass(STEP);
+        assert_eq!(offsets(&topic, LEADER, 0).durable.0, 1);
+        assert_eq!(FOLLOWERS.map(|machine| offsets(&topic, machine, 0).durable.0), [2; 2], "seed {seed}");
+    }
+}
+
+#[test]
 fn followers_commit_a_batch_during_the_leaders_previous_commit() {
     let topic = one_partition();
     slow_down(&topic, LEADER);

@@ -3,9 +3,7 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use cluster::replica::{
-    LeaderProducers, ReplicateMode, ReplicatePartition, ReplicateRequest, ReplicateResponse,
-};
+use cluster::replica::{LeaderProducers, ReplicateMode, ReplicateRequest, ReplicateResponse};
 use storage::shard::{PREFETCH_PARTITIONS, Ticket};
 
 use super::state::{Follower, FollowerInbox, PendingReplicateResponse};
@@ -13,7 +11,7 @@ use crate::node::peers::connection::ReceiveLease;
 use crate::node::peers::queues::PeerCore;
 
 impl<R: Runtime> Follower<R> {
-    /// Queues a replication request from a leader's core. Each partition's entries are applied in arrival order.
+    /// Applies or queues a replication request from a leader's core. Each partition's entries are applied in arrival order.
     pub(in crate::node) fn handle_replicate_request(
         self: &Rc<Self>,
         peer: PeerCore,
@@ -33,13 +31,17 @@ impl<R: Runtime> Follower<R> {
     }
 
     async fn run_follower_inbox(self: Rc<Self>, peer: PeerCore, inbox: Rc<FollowerInbox>) {
+        inbox.applier.run(self.apply_requests(peer, inbox.clone())).await;
+    }
+
+    async fn apply_requests(self: Rc<Self>, peer: PeerCore, inbox: Rc<FollowerInbox>) {
         loop {
-            let changed = inbox.changed.wait();
             let next = inbox.waiting.borrow_mut().pop_front();
             let Some((ReplicateRequest { request_id, partitions }, lease)) = next else {
-                changed.await;
+                inbox.applier.until_work().await;
                 continue;
             };
+
             let response = ReplicateResponse { request_id, partitions: Vec::with_capacity(partitions.len()) };
             let (mut pending, mut deferred) = (
                 PendingReplicateResponse { response, ticket: Ticket::default(), leader_offsets: Vec::new() },
@@ -50,7 +52,8 @@ impl<R: Runtime> Follower<R> {
             let mut entries = partitions.into_iter();
             for position in 0..entries.len() {
                 if position.is_multiple_of(PREFETCH_PARTITIONS) {
-                    self.prefetch_entries(entries.as_slice());
+                    let upcoming = entries.as_slice().iter().map(|entry| (entry.key, &entry.records[..]));
+                    self.shard.table().prefetch_appends(upcoming);
                 }
                 let Some(request) = entries.next() else { break };
 
@@ -77,13 +80,6 @@ impl<R: Runtime> Follower<R> {
             // otherwise get hundreds of times the follower's share of a busy core.
             self.context.end_work(self.context.begin_work()).await;
         }
-    }
-
-    /// Loads the state of the first entries' partitions into the CPU cache.
-    fn prefetch_entries(&self, entries: &[ReplicatePartition]) {
-        let entries = || entries.iter().take(PREFETCH_PARTITIONS);
-        self.shard.table().prefetch_appends(entries().map(|entry| (entry.key, &entry.records[..])));
-        self.replicas.prefetch_append_purposes(entries().map(|entry| entry.key));
     }
 
     async fn run_deferred_replication(self: Rc<Self>, peer: PeerCore, inbox: Rc<FollowerInbox>) {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{Offset, PartitionKey, Signal};
+use base::{Offset, PartitionKey, Signal, WorkLoop};
 use cluster::replica::{ReplicatePartition, ReplicateRequest, ReplicateResponse};
 use rustc_hash::FxHashMap;
 use storage::log::set_aside::SetAsideManifest;
@@ -96,7 +96,8 @@ pub(super) struct FollowerInbox {
     /// The sender's incarnation and connection number in the latest request.
     connection: Cell<(Uuid, u64)>,
     pub(super) waiting: RefCell<VecDeque<(ReplicateRequest, ReceiveLease)>>,
-    pub(super) changed: Signal,
+    /// Applies the requests in `waiting`.
+    pub(super) applier: WorkLoop,
     /// The entries of replication requests that copy closed segments. These entries wait for disk I/O, so a separate
     /// task applies them without blocking other partitions.
     pub(super) deferred: RefCell<VecDeque<DeferredEntries>>,
@@ -114,7 +115,7 @@ impl FollowerInbox {
         }
 
         self.waiting.borrow_mut().push_back((request, lease));
-        self.changed.notify();
+        self.applier.run_now();
     }
 
     /// Drops the requests without batches, which the leader repeats on every new connection. Batches stay and need not be

@@ -175,7 +175,7 @@ impl<R: Runtime> PeerRpc<R> {
             return;
         };
         tracing::debug!(broker = peer.node.0, core = peer.core.0, "another broker connected");
-        let reason = self.run_incoming_connection(&incoming, &link).await;
+        let reason = self.run_incoming_connection(&incoming, link).await;
         tracing::debug!(
             broker = peer.node.0,
             core = peer.core.0,

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use base::{Instant, Signal};
+use base::{Instant, Signal, WorkLoop};
 use bytes::Bytes;
 use cluster::peer::{ConnectingBroker, PART_BYTES_MAX, ReceiveWindow, SendWindow, WINDOW_BYTES};
 
@@ -20,7 +20,9 @@ pub(super) struct Outgoing {
     /// The protocol version negotiated on the latest connection.
     pub(super) protocol: Cell<u8>,
     pub(super) window: RefCell<SendWindow>,
-    pub(super) changed: Signal,
+    /// Writes the window's messages and the heartbeats to the socket.
+    pub(super) sender: WorkLoop,
+    pub(super) is_heartbeat_due: Cell<bool>,
     /// Whether a task is maintaining the connection.
     pub(super) is_maintained: Cell<bool>,
     /// Makes that task close the connection and open another.
@@ -41,8 +43,14 @@ pub(super) struct Incoming {
     pub(super) intake: RefCell<ReceiveWindow>,
     /// When the last frame was received.
     pub(super) last_received: Cell<Instant>,
-    /// Notified when there may be a frame to send, reading may resume, or the connection must close.
-    pub(super) changed: Signal,
+    /// Writes responses and acknowledgements to the socket, and ends when the connection must close.
+    pub(super) sender: WorkLoop,
+    /// Whether the peer needs an acknowledgement as the response to its heartbeat.
+    pub(super) must_ack: Cell<bool>,
+    /// The token of a timed heartbeat that has not been returned yet.
+    pub(super) echo: Cell<Option<u64>>,
+    /// Notified when reading may resume.
+    pub(super) resumed: Signal,
     /// Set when a newer connection replaces this one, or this broker shuts down.
     pub(super) is_closed: Cell<bool>,
     /// The total of this connection's [`ReceiveLease`]s.
@@ -58,7 +66,10 @@ impl Incoming {
             protocol,
             intake: RefCell::new(ReceiveWindow::new(peer.is_data_only(protocol))),
             last_received: Cell::new(now),
-            changed: Signal::new(),
+            sender: WorkLoop::default(),
+            must_ack: Cell::new(false),
+            echo: Cell::new(None),
+            resumed: Signal::new(),
             is_closed: Cell::new(false),
             leased_bytes: Cell::new(0),
             responses: RefCell::default(),
@@ -68,13 +79,13 @@ impl Incoming {
 
     pub(super) fn wake_if_due(&self) {
         if self.intake.borrow().is_ack_due(self.last_received.get()) {
-            self.changed.notify();
+            self.sender.wake();
         }
     }
 
     pub(super) fn close(&self) {
         self.is_closed.set(true);
-        self.changed.notify();
+        self.sender.wake();
     }
 
     /// Whether to stop reading until messages have been processed. A connection with control traffic never pauses,
@@ -83,7 +94,7 @@ impl Incoming {
         self.leased_bytes.get() >= WINDOW_BYTES && self.peer.is_data_only(self.protocol)
     }
 
-    /// Queues a Response frame, or returns the message if this connection cannot carry it.
+    /// Sends or queues a Response frame, or returns the message if this connection cannot carry it.
     pub(super) fn push_response(&self, message: Bytes) -> Result<(), Bytes> {
         let total = self.response_bytes.get() + message.len();
         if !self.peer.is_data_only(self.protocol) || message.len() > PART_BYTES_MAX || total > WINDOW_BYTES {
@@ -92,7 +103,7 @@ impl Incoming {
 
         self.response_bytes.set(total);
         self.responses.borrow_mut().push_back(message);
-        self.changed.notify();
+        self.sender.run_now();
         Ok(())
     }
 
@@ -134,7 +145,7 @@ impl Drop for ReceiveLease {
         let was_paused = self.connection.is_paused();
         self.connection.leased_bytes.update(|leased| leased - self.bytes);
         if was_paused {
-            self.connection.changed.notify();
+            self.connection.resumed.notify();
         }
     }
 }

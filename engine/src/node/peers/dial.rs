@@ -107,7 +107,7 @@ impl<R: Runtime> PeerRpc<R> {
             match self.open_connection(&network, &setup, &address, peer, channel).await {
                 Ok(link) => {
                     setup.status.clear_peer_error(&address);
-                    let reason = self.run_outgoing_connection(peer, channel, &link).await;
+                    let reason = self.run_outgoing_connection(peer, channel, link).await;
                     outgoing.window.borrow_mut().close();
                     tracing::warn!(broker = node.0, %address, ?channel, "lost the connection to another broker: {reason}");
 
@@ -180,6 +180,7 @@ impl<R: Runtime> PeerRpc<R> {
         outgoing.opened_at.set(self.context.monotonic());
         outgoing.protocol.set(remote.protocol);
         outgoing.must_reconnect.set(false);
+        outgoing.is_heartbeat_due.set(false);
         outgoing.window.borrow_mut().open(remote.window);
 
         if self.is_quorum_connection(peer, channel) {

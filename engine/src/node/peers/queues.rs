@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::{Address, Runtime};
-use base::{CoreId, NodeId, Signal};
+use base::{CoreId, NodeId, WorkLoop};
 use bytes::Bytes;
 use cluster::peer::{
     ConnectingBroker, MalformedFrame, OutboundMessage, PartHeader, PeerChannel, PeerSendError,
@@ -67,7 +67,7 @@ pub struct PeerMessage {
 #[derive(Default)]
 struct ReceiveQueue {
     messages: RefCell<VecDeque<PeerMessage>>,
-    added: Signal,
+    dispatcher: WorkLoop,
 }
 
 /// One core's connections to other brokers, their message queues and the requests in flight.
@@ -156,7 +156,7 @@ impl<R: Runtime> PeerRpc<R> {
     ) -> Result<(), PeerSendError> {
         let outgoing = self.route(to, channel).ok_or(PeerSendError::Disconnected)?;
         outgoing.window.borrow_mut().push(message)?;
-        outgoing.changed.notify();
+        outgoing.sender.run_now();
         Ok(())
     }
 
@@ -174,19 +174,13 @@ impl<R: Runtime> PeerRpc<R> {
         }
     }
 
-    /// Waits for the next message on a channel's connections. A message counts against its sender's flow control
-    /// window until this method returns it.
-    pub async fn receive(&self, channel: PeerChannel) -> PeerMessage {
-        loop {
-            let added = self.received[channel as usize].added.wait();
-            if let Some(message) = self.try_receive(channel) {
-                return message;
-            }
-            added.await;
-        }
+    /// The loop that handles a channel's messages. It gets work whenever one arrives.
+    pub(in crate::node) fn dispatcher(&self, channel: PeerChannel) -> &WorkLoop {
+        &self.received[channel as usize].dispatcher
     }
 
-    /// Like [`PeerRpc::receive`], but returns `None` if no message is queued.
+    /// Takes the next message of a channel's connections. A message counts against its sender's flow control window
+    /// until this method returns it.
     pub fn try_receive(&self, channel: PeerChannel) -> Option<PeerMessage> {
         let message = self.received[channel as usize].messages.borrow_mut().pop_front()?;
         if let Some(lease) = &message.lease {
@@ -353,7 +347,7 @@ impl<R: Runtime> PeerRpc<R> {
     fn enqueue(&self, channel: PeerChannel, message: PeerMessage) {
         let queue = &self.received[channel as usize];
         queue.messages.borrow_mut().push_back(message);
-        queue.added.notify();
+        queue.dispatcher.run_now();
     }
 
     /// Closes all incoming connections and rejects new ones.

@@ -20,7 +20,7 @@ use cluster::peer::{
     RESPONSE_HEADER, encode_part_header,
 };
 
-use super::connection::Incoming;
+use super::connection::{Incoming, Outgoing};
 use super::queues::{PeerCore, PeerRpc};
 use super::round_trip::RoundTripSamples;
 
@@ -76,32 +76,19 @@ async fn race<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) -> T {
 impl<R: Runtime> PeerRpc<R> {
     /// Sends a channel's queued messages until the connection closes.
     pub(super) async fn run_outgoing_connection(
-        &self,
+        self: &Rc<Self>,
         peer: PeerCore,
         channel: PeerChannel,
-        link: &impl Link,
+        link: impl Link,
     ) -> DisconnectReason {
         let outgoing = self.outgoing(peer, channel);
         let is_timed = self.is_quorum_connection(peer, channel)
             && outgoing.protocol.get() >= ProtocolVersions::CONTROL_CHANNEL;
-        let (last_received, probe) = (Cell::new(self.context.monotonic()), Cell::new(false));
+        let last_received = Cell::new(self.context.monotonic());
 
-        let send_loop = async {
-            loop {
-                let changed = outgoing.changed.wait();
-                let next = outgoing.window.borrow_mut().next_part();
-                if let Some((place, part)) = next {
-                    self.record_transfer(part.len());
-                    link.send_shared(&encode_part_header(place), part).await?;
-                } else if probe.take() {
-                    let frame =
-                        if is_timed { PeerFrame::Echo(self.context.monotonic().0) } else { PeerFrame::Probe };
-                    link.send(&[&frame.encode()]).await?;
-                } else {
-                    changed.await;
-                }
-            }
-        };
+        let link = Rc::new(link);
+        let send_loop =
+            outgoing.sender.run(self.clone().send_messages(outgoing.clone(), link.clone(), is_timed));
 
         let receive_loop = async {
             let (mut received_bytes, mut round_trips) = (0, RoundTripSamples::default());
@@ -113,7 +100,7 @@ impl<R: Runtime> PeerRpc<R> {
                 match PeerFrame::decode(&frame)? {
                     PeerFrame::Ack { through } => {
                         outgoing.window.borrow_mut().on_ack(through)?;
-                        outgoing.changed.notify();
+                        outgoing.sender.run_now();
                     }
                     PeerFrame::Response(_) => {
                         self.receive_response(peer, Bytes::from(frame).slice(RESPONSE_HEADER.len()..));
@@ -136,25 +123,47 @@ impl<R: Runtime> PeerRpc<R> {
                 if outgoing.must_reconnect.get() {
                     return Err(DisconnectReason::DataOutage);
                 }
-                probe.set(true);
-                outgoing.changed.notify();
+                outgoing.is_heartbeat_due.set(true);
+                outgoing.sender.run_now();
             }
         };
 
-        let watchdog = self.watch_for_silence(link, &last_received, || ());
+        let watchdog = self.watch_for_silence(&*link, &last_received, || ());
         disconnect_reason(race(race(watchdog, heartbeat_loop), race(receive_loop, send_loop)).await)
+    }
+
+    async fn send_messages(
+        self: Rc<Self>,
+        outgoing: Rc<Outgoing>,
+        link: Rc<impl Link>,
+        is_timed: bool,
+    ) -> Result<Infallible, DisconnectReason> {
+        loop {
+            let next = outgoing.window.borrow_mut().next_part();
+            if let Some((place, part)) = next {
+                self.record_transfer(part.len());
+                link.send_shared(&encode_part_header(place), part).await?;
+            } else if outgoing.is_heartbeat_due.take() {
+                let frame =
+                    if is_timed { PeerFrame::Echo(self.context.monotonic().0) } else { PeerFrame::Probe };
+                link.send(&[&frame.encode()]).await?;
+            } else {
+                outgoing.sender.until_work().await;
+            }
+        }
     }
 
     /// Receives and acknowledges messages until the connection closes.
     pub(super) async fn run_incoming_connection(
-        &self,
+        self: &Rc<Self>,
         incoming: &Rc<Incoming>,
-        link: &impl Link,
+        link: impl Link,
     ) -> DisconnectReason {
-        let (must_ack, echo) = (Cell::new(false), Cell::new(None));
+        let link = Rc::new(link);
+        let send_loop = incoming.sender.run(self.clone().send_responses(incoming.clone(), link.clone()));
         let acknowledge = || {
-            must_ack.set(true);
-            incoming.changed.notify();
+            incoming.must_ack.set(true);
+            incoming.sender.run_now();
         };
 
         let receive_loop = async {
@@ -171,8 +180,8 @@ impl<R: Runtime> PeerRpc<R> {
                     }
                     PeerFrame::Probe => acknowledge(),
                     PeerFrame::Echo(token) => {
-                        echo.set(Some(token));
-                        incoming.changed.notify();
+                        incoming.echo.set(Some(token));
+                        incoming.sender.run_now();
                     }
                     PeerFrame::Ack { .. } | PeerFrame::Response(_) => return Err(MalformedFrame.into()),
                 }
@@ -184,29 +193,31 @@ impl<R: Runtime> PeerRpc<R> {
             }
         };
 
-        let send_loop = async {
-            loop {
-                let (changed, now) = (incoming.changed.wait(), self.context.monotonic());
-                if incoming.is_closed.get() {
-                    return Err(DisconnectReason::Replaced);
-                }
-
-                if let Some(token) = echo.take() {
-                    link.send(&[&PeerFrame::Echo(token).encode()]).await?;
-                } else if must_ack.take() || incoming.intake.borrow().is_ack_due(now) {
-                    let through = incoming.intake.borrow_mut().acknowledge(now);
-                    link.send(&[&PeerFrame::Ack { through }.encode()]).await?;
-                } else if let Some(response) = incoming.pop_response() {
-                    link.send(&[&RESPONSE_HEADER, &response]).await?;
-                } else {
-                    changed.await;
-                }
-            }
-        };
-
         // The sender's heartbeats are queued behind a slow frame, so respond as if one had arrived.
-        let watchdog = self.watch_for_silence(link, &incoming.last_received, acknowledge);
+        let watchdog = self.watch_for_silence(&*link, &incoming.last_received, acknowledge);
         disconnect_reason(race(watchdog, race(send_loop, receive_loop)).await)
+    }
+
+    async fn send_responses(
+        self: Rc<Self>,
+        incoming: Rc<Incoming>,
+        link: Rc<impl Link>,
+    ) -> Result<Infallible, DisconnectReason> {
+        while !incoming.is_closed.get() {
+            let now = self.context.monotonic();
+            if let Some(token) = incoming.echo.take() {
+                link.send(&[&PeerFrame::Echo(token).encode()]).await?;
+            } else if incoming.must_ack.take() || incoming.intake.borrow().is_ack_due(now) {
+                let through = incoming.intake.borrow_mut().acknowledge(now);
+                link.send(&[&PeerFrame::Ack { through }.encode()]).await?;
+            } else if let Some(response) = incoming.pop_response() {
+                incoming.intake.borrow_mut().record_response(now);
+                link.send(&[&RESPONSE_HEADER, &response]).await?;
+            } else {
+                incoming.sender.until_work().await;
+            }
+        }
+        Err(DisconnectReason::Replaced)
     }
 
     /// Keeps a fast sender from starving the other tasks on this core.
@@ -234,7 +245,7 @@ impl<R: Runtime> PeerRpc<R> {
                 incoming.last_received.set(now);
                 acknowledge();
             }
-            self.context.wait_at_most(HEARTBEAT_INTERVAL, incoming.changed.wait()).await;
+            self.context.wait_at_most(HEARTBEAT_INTERVAL, incoming.resumed.wait()).await;
         }
         Ok(())
     }

@@ -71,14 +71,6 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
-    /// Loads the metadata that [`Self::follower_append_purpose`] reads into the CPU cache.
-    pub(in crate::node) fn prefetch_append_purposes(&self, keys: impl Iterator<Item = PartitionKey>) {
-        let catalog = self.context.catalog();
-        for (_, state) in keys.filter_map(|key| find_partition(&catalog, key)) {
-            std::hint::black_box((state.isr.first().copied(), state.replication_factor()));
-        }
-    }
-
     /// Returns which reserve of disk space this follower may use for the partition's records.
     pub(in crate::node) fn follower_append_purpose(&self, key: PartitionKey) -> AppendPurpose {
         let catalog = self.context.catalog();
@@ -88,6 +80,13 @@ impl<R: Runtime> ReplicaManager<R> {
         if entry.internal {
             return internal_append_purpose(&entry.topic.name);
         }
+
+        let is_spare =
+            entry.route(&self.context.node, key.index).is_some_and(|route| route.has_min_isr_elsewhere);
+        if is_spare && self.full_directories.borrow().is_empty() {
+            return AppendPurpose::Produce;
+        }
+
         // A follower outside the ISR may be far behind, so the ISR's members use their reserves first.
         let is_in_sync = state.isr.contains(&self.context.node.id);
         let others = if is_in_sync { self.others_with_space(state) } else { state.isr.len() };

@@ -10,7 +10,7 @@ use cluster::replica::LeaderState;
 use storage::shard::ReplicaOffsets;
 
 use super::state::ReplicaManager;
-use super::stream_state::StreamKind;
+use super::stream_state::{ReplicationStream, StreamKind};
 
 /// The number of partitions checked before yielding to other tasks.
 const PARTITIONS_PER_YIELD: usize = 256;
@@ -22,12 +22,31 @@ impl<R: Runtime> ReplicaManager<R> {
         self.update_leader(key, |_, _| {});
     }
 
+    /// Loads the state of a few partitions into the CPU cache, so that their cache misses overlap.
+    pub(super) fn prefetch_leaders(&self, keys: impl Iterator<Item = PartitionKey>) {
+        let leaders = self.leaders.borrow();
+        for key in keys {
+            leaders.get(&key).inspect(|leader| leader.prefetch());
+            self.shard.table().prefetch_offsets(key);
+        }
+    }
+
     /// Like [`Self::drive_replication`], but first applies `change`. Returns false if this core does not lead or host
     /// the partition.
     pub(super) fn update_leader(
         self: &Rc<Self>,
         key: PartitionKey,
         change: impl FnOnce(&mut LeaderState, &ReplicaOffsets),
+    ) -> bool {
+        self.update_leader_and_queue(key, change, |stream| stream.sender.wake())
+    }
+
+    /// Like [`Self::update_leader`], but leaves it to `on_queued` to run the streams that have got work.
+    fn update_leader_and_queue(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        change: impl FnOnce(&mut LeaderState, &ReplicaOffsets),
+        mut on_queued: impl FnMut(Rc<ReplicationStream>),
     ) -> bool {
         let mut leaders = self.leaders.borrow_mut();
         let Some(leader) = leaders.get_mut(&key) else { return false };
@@ -40,7 +59,10 @@ impl<R: Runtime> ReplicaManager<R> {
 
         leader.advance_log_end(ends.durable, ends.replicable);
         for peer in leader.ready_followers() {
-            self.replication_stream(peer, StreamKind::of(leader)).enqueue(key, leader.waits_for(peer.0));
+            let stream = self.replication_stream(peer, StreamKind::of(leader));
+            if stream.enqueue(key, leader.waits_for(peer.0)) {
+                on_queued(stream);
+            }
         }
 
         if let Some(high_watermark) = leader.advance_high_watermark() {
@@ -52,15 +74,25 @@ impl<R: Runtime> ReplicaManager<R> {
 
     /// Replicates batches as soon as the leader has appended them. Runs until its task is cancelled.
     pub(in crate::node) async fn run_early_replication(self: Rc<Self>) {
-        let mut keys = Vec::new();
-        loop {
-            let offered = self.shard.replica_log().replicable_signal().wait();
-            let work = self.context.begin_work();
-            self.shard.replica_log().take_replicable(&mut keys);
-            keys.drain(..).for_each(|key| self.drive_replication(key));
+        self.shard.replica_log().replicator().run(self.clone().replicate_appended()).await;
+    }
 
-            self.context.end_work(work).await;
-            offered.await;
+    async fn replicate_appended(self: Rc<Self>) {
+        let (log, mut keys, mut idle_streams) = (self.shard.replica_log(), Vec::new(), Vec::new());
+        loop {
+            log.take_replicable(&mut keys);
+            for key in keys.drain(..) {
+                let note_if_idle = |stream: Rc<ReplicationStream>| {
+                    if stream.sender.announce() {
+                        idle_streams.push(stream);
+                    }
+                };
+                self.update_leader_and_queue(key, |_, _| {}, note_if_idle);
+            }
+
+            // The streams run last, so that one request carries all their partitions.
+            idle_streams.drain(..).for_each(|stream| stream.sender.run_now());
+            log.replicator().until_work().await;
         }
     }
 

@@ -9,6 +9,7 @@ use base::io::Runtime;
 use cluster::flow::Traffic;
 use cluster::peer::{OutboundMessage, PeerSendError, ProtocolVersions};
 use cluster::replica::{HighWatermarkList, ReplicatePartitionResponse, ReplicateResponse, ReplicateResult};
+use storage::shard::PREFETCH_PARTITIONS;
 
 use super::state::ReplicaManager;
 use super::stream_state::{ReplicationStream, StreamKind};
@@ -55,9 +56,12 @@ impl<R: Runtime> ReplicaManager<R> {
     }
 
     async fn run_replication_stream(self: Rc<Self>, peer: PeerCore, stream: Rc<ReplicationStream>) {
+        stream.sender.run(self.send_requests(peer, stream.clone())).await;
+    }
+
+    async fn send_requests(self: Rc<Self>, peer: PeerCore, stream: Rc<ReplicationStream>) {
         let mut preferred = Traffic::InSync;
         while !self.peers.is_shut_down() {
-            let changed = stream.changed.wait();
             let now = self.context.monotonic();
             let connection = self.check_connection(peer, &stream, now);
             if connection == 0 && self.peers.is_core_removed(peer) {
@@ -72,7 +76,7 @@ impl<R: Runtime> ReplicaManager<R> {
 
             self.resize_window(peer, &stream, now);
             let Some(traffic) = stream.next_traffic(preferred).filter(|_| connection != 0) else {
-                changed.await;
+                stream.sender.until_work().await;
                 continue;
             };
 
@@ -95,8 +99,10 @@ impl<R: Runtime> ReplicaManager<R> {
                 stream.window.borrow_mut().record_sent(request_id, traffic, bytes, self.context.monotonic());
             }
 
-            // Reads from memory never suspend, so yield to let the connection's task write the request.
-            self.context.end_work(self.context.begin_work()).await;
+            // Reads from memory never suspend, so a long queue would otherwise hold the core.
+            if stream.has_work() {
+                self.context.end_work(self.context.begin_work()).await;
+            }
         }
     }
 
@@ -107,7 +113,7 @@ impl<R: Runtime> ReplicaManager<R> {
             let connections = self.connections_with(peer);
             let has_list = !stream.high_watermarks.borrow().is_empty();
             if has_list || connections.0 == 0 || may_have_lost_requests(stream, connections, now) {
-                stream.changed.notify();
+                stream.sender.wake();
             }
         }
     }
@@ -236,13 +242,14 @@ impl<R: Runtime> ReplicaManager<R> {
             stream.copied.update(|copied| copied + bytes);
         }
 
-        for entry in &response.partitions {
-            self.apply_partition_response(peer, entry, now);
+        for entries in response.partitions.chunks(PREFETCH_PARTITIONS) {
+            self.prefetch_leaders(entries.iter().map(|entry| entry.key));
+            entries.iter().for_each(|entry| self.apply_partition_response(peer, entry, now));
         }
 
         // The response freed in-flight capacity for queued partitions.
         if stream.has_work() {
-            stream.changed.notify();
+            stream.sender.wake();
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::{Instant, LeaderEpoch, Offset, PartitionKey, Signal};
+use base::{Instant, LeaderEpoch, Offset, PartitionKey, WorkLoop};
 use cluster::flow::{FollowerSample, PartitionQueue, StreamWindow, Traffic};
 use cluster::replica::{LeaderState, LentBuffers};
 
@@ -42,7 +42,8 @@ pub(super) struct ReplicationStream {
     pub(super) kind: StreamKind,
     /// The partitions with a request to send, indexed by [`Traffic`].
     queues: [RefCell<PartitionQueue>; 2],
-    pub(super) changed: Signal,
+    /// Builds and sends the requests.
+    pub(super) sender: WorkLoop,
     /// The partitions that are transferring closed segments, each with the time of its last request.
     segment_transfers: RefCell<BTreeMap<PartitionKey, Instant>>,
     /// Counts the buffer pool buffers that the requests to this remote core are using.
@@ -83,11 +84,10 @@ impl ReplicationStream {
         &self.queues[traffic as usize]
     }
 
-    pub(super) fn enqueue(&self, key: PartitionKey, is_awaited: bool) {
+    /// Returns false if the partition was queued already. Does not wake the stream.
+    pub(super) fn enqueue(&self, key: PartitionKey, is_awaited: bool) -> bool {
         let traffic = if is_awaited { Traffic::InSync } else { Traffic::CatchUp };
-        if self.queue(traffic).borrow_mut().push(key) {
-            self.changed.notify();
-        }
+        self.queue(traffic).borrow_mut().push(key)
     }
 
     /// Adds a high watermark to the next list. Returns false if the follower must get it in a request.

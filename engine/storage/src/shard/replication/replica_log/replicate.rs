@@ -79,14 +79,14 @@ impl<D: Disk> ReplicaLog<D> {
 
     /// Advances the high watermark to `to`, an offset that every replica in the ISR has reached.
     pub fn raise_high_watermark(&self, key: PartitionKey, to: Offset) {
-        {
-            let mut table = self.table.borrow_mut();
-            let Some(slot) = table.slot(key) else { return };
-            if !table.partition(slot).is_some_and(|partition| partition.advance_high_watermark(to)) {
-                return;
-            }
-            table.note_change(slot);
+        let mut table = self.table.borrow_mut();
+        let Some(slot) = table.slot(key) else { return };
+        if !table.partition(slot).is_some_and(|partition| partition.advance_high_watermark(to)) {
+            return;
         }
+
+        // Fetches are woken when the borrow ends. The producers' responses take less time, so they go first.
+        table.note_change(slot);
         self.env.signals.committed.notify();
     }
 

@@ -4,7 +4,7 @@ use std::cell::Ref;
 use std::ops::Range;
 
 use base::io::Disk;
-use base::{LeaderEpoch, Offset, PartitionKey, Signal, Tombstones};
+use base::{LeaderEpoch, Offset, PartitionKey, Tombstones, WorkLoop};
 
 use super::state::ReplicaLog;
 use crate::partition::assignment::Role;
@@ -42,10 +42,10 @@ impl<D: Disk> ReplicaLog<D> {
         Some(ReplicaView { partition: self.table.hosted(key).ok()?, frames: &self.journal.published })
     }
 
-    /// Notified when a leader has appended batches, which can be sent to followers at once.
+    /// The loop that sends a leader's new batches to its followers. If it is idle, it runs before their frame is written.
     #[must_use]
-    pub fn replicable_signal(&self) -> &Signal {
-        &self.journal.published.added
+    pub fn replicator(&self) -> &WorkLoop {
+        &self.journal.published.replicator
     }
 
     /// Adds the partitions with new batches for followers to `keys`, possibly with duplicates.

@@ -81,7 +81,7 @@ impl<D: Disk> Committer<D> {
         }
         let blocks = self.place_extents(frame.extents);
         let (entries, bytes) = (frame.entries, frame.disk_bytes as u64);
-        let flight = InFlightFrame {
+        let mut flight = InFlightFrame {
             lane,
             sequence,
             location: (lane == Lane::Durable).then_some(location),
@@ -92,7 +92,13 @@ impl<D: Disk> Committer<D> {
             bytes,
             memory_bytes,
         };
+
+        // Followers start their writes later, so they go first. The sends must not count as time spent on the disk.
         self.journal.published.add_sealed(&flight);
+        if self.journal.published.replicate_now() {
+            flight.sealed_at = self.env.disk.now();
+        }
+
         if planted(Bug::AcknowledgeUnwritten) && !frame.needs_flush {
             let chunks = flight.chunks.clone();
             self.journal.acknowledge(&flight.times(sealed, sealed, false), flight);

@@ -5,7 +5,7 @@ use std::ops::{Deref, Range};
 use std::rc::Rc;
 
 use base::io::{Disk, Slice};
-use base::{PartitionKey, Signal};
+use base::{PartitionKey, WorkLoop};
 use smallvec::SmallVec;
 
 use super::flight::InFlightFrame;
@@ -44,8 +44,8 @@ pub(crate) struct PublishedFrames<D: Disk> {
     /// Whether a commit worker has tried to seal the open frame.
     is_placing: PerLane<Cell<bool>>,
     offered: RefCell<Vec<PartitionKey>>,
-    /// Notified when a partition is offered.
-    pub(in crate::shard) added: Signal,
+    /// Sends the batches of the offered partitions.
+    pub(in crate::shard) replicator: WorkLoop,
 }
 
 impl<D: Disk> PublishedFrames<D> {
@@ -57,7 +57,7 @@ impl<D: Disk> PublishedFrames<D> {
             has_offers: PerLane::default(),
             is_placing: PerLane::default(),
             offered: RefCell::default(),
-            added: Signal::new(),
+            replicator: WorkLoop::default(),
         }
     }
 
@@ -72,16 +72,25 @@ impl<D: Disk> PublishedFrames<D> {
 
         // An idle lane's commit worker runs first. It usually seals the frame at once, which saves copying the batch.
         if self.progress[lane].in_flight() > 0 || self.is_placing[lane].get() {
-            self.added.notify();
+            self.replicator.wake();
         }
     }
 
-    /// Wakes replication, which runs once the calling commit worker has sealed the open frame or has to wait.
+    /// Wakes replication, in case the calling commit worker has to wait before it can seal the open frame.
     pub(super) fn begin_placing(&self, lane: Lane) {
         self.is_placing[lane].set(true);
         if !self.offered.borrow().is_empty() {
-            self.added.notify();
+            self.replicator.wake();
         }
+    }
+
+    /// Sends the offered batches on all idle streams. Returns false if there are none to send.
+    pub(in crate::shard) fn replicate_now(&self) -> bool {
+        let has_offers = !self.offered.borrow().is_empty();
+        if has_offers {
+            self.replicator.run_now();
+        }
+        has_offers
     }
 
     /// Moves the offered partitions to `keys`.
