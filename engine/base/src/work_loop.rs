@@ -60,8 +60,8 @@ impl WorkLoop {
         }
     }
 
-    /// Announces work without waking the loop. If this returns true, the caller must call [`Self::run_now`] before it
-    /// awaits anything.
+    /// Announces work without waking the loop. If this returns true, the loop stays idle until the caller calls
+    /// [`Self::run_now`].
     #[inline]
     #[must_use]
     pub fn announce(&self) -> bool {

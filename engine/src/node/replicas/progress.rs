@@ -6,6 +6,7 @@ use base::io::{Priority, Runtime};
 use base::{Instant, NodeId, PartitionKey};
 use cluster::controller::IsrChange;
 use cluster::flow::SAMPLE_INTERVAL;
+use cluster::peer::PART_BYTES_MAX;
 use cluster::replica::LeaderState;
 use storage::shard::ReplicaOffsets;
 
@@ -91,8 +92,22 @@ impl<R: Runtime> ReplicaManager<R> {
             }
 
             // The streams run last, so that one request carries all their partitions.
-            idle_streams.drain(..).for_each(|stream| stream.sender.run_now());
+            self.run_streams(idle_streams.drain(..)).await;
             log.replicator().until_work().await;
+        }
+    }
+
+    /// Runs idle streams at once. Beyond the bytes of one full request, the leader's own write and the other tasks get
+    /// their turns in between.
+    async fn run_streams(&self, streams: impl Iterator<Item = Rc<ReplicationStream>>) {
+        let sent = || self.context.counters.replication_bytes_out.get();
+        let sent_before = sent();
+
+        for stream in streams {
+            if sent() - sent_before >= PART_BYTES_MAX as u64 {
+                self.context.end_work(self.context.begin_work()).await;
+            }
+            stream.sender.run_now();
         }
     }
 
