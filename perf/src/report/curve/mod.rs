@@ -1,5 +1,5 @@
 //! The result of a *sweep*: one system under several rates, from `bench search` or `bench curve`.
-//! `docs/reference/curve-schema.md` describes each key.
+//! `docs/reference/report-schema.md` describes each key.
 //!
 //! | File | Purpose |
 //! |---|---|
