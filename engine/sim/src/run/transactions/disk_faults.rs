@@ -45,7 +45,7 @@ impl DiskFaultEvent {
                 draw: random.bits(),
             },
             // Do not inject corruption that the engine cannot detect: another partition's batch with the same
-            // offsets, or a raised offset in a compacted log. See `docs/internals/recovery.md`.
+            // offsets, or a raised offset in a compacted log. See `docs/internals/storage.md`.
             7 if random.coin() => {
                 let partition = draw_uncompacted(random);
                 let harm =
