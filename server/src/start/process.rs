@@ -1,0 +1,101 @@
+//! Runs a broker as a process: handles signals, prints the ready line, and restarts.
+
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use super::directory;
+use super::error::StartError;
+use super::running::RunningBroker;
+use super::startup::start_unless;
+use crate::config::Config;
+
+/// Signals within this interval of the first signal count as the same stop request. Duplicate signals come from
+/// `timeout`, from an init process that signals a whole process group, or from a hook that runs alongside the
+/// container's supervisor.
+const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
+
+/// Runs a broker until it receives a signal. Prints one line once it is serving, and returns after a clean shutdown.
+/// Another signal, at least a second after the first, exits the process immediately without losing acknowledged
+/// records.
+///
+/// If a log directory that was too full to open has space again, the broker shuts down and `restart` replaces the process.
+///
+/// # Errors
+/// See [`StartError`] and [`StartError::exit_code`].
+pub fn run(config: Config, restart: Option<Command>) -> Result<(), StartError> {
+    let mut signals =
+        signal_hook::iterator::Signals::new([signal_hook::consts::SIGTERM, signal_hook::consts::SIGINT])
+            .map_err(|e| StartError::failed(format!("failed to install signal handlers: {e}")))?;
+    let began = Instant::now();
+    keep_pages_small();
+    if let Err(error) = runtime::heap::start_purge_thread() {
+        tracing::warn!(%error, "failed to start the thread that returns unused memory to the operating system");
+    }
+    let (wish, wishes) = mpsc::channel();
+    let stop = Arc::new(AtomicBool::new(false));
+    let told_to_stop = stop.clone();
+    std::thread::spawn(move || {
+        for _ in signals.forever() {
+            told_to_stop.store(true, Ordering::Relaxed);
+            if wish.send(Instant::now()).is_err() {
+                return;
+            }
+        }
+    });
+    let running = match start_unless(config, &stop) {
+        Err(_) if stop.load(Ordering::Relaxed) => {
+            tracing::info!("stopped by a signal during startup");
+            return Ok(());
+        }
+        started => started?,
+    };
+    announce(&running, began);
+    let full_dirs = if restart.is_some() { running.full_dirs.as_slice() } else { &[] };
+    let told = directory::wait_for_stop(&running.log_dirs, full_dirs, &wishes);
+    tracing::info!("stopping");
+    std::thread::spawn(move || {
+        let Some(told) = told.or_else(|| wishes.recv().ok()) else { return };
+        wishes.iter().find(|again| again.duration_since(told) >= DUPLICATE_SIGNAL_WINDOW);
+        tracing::warn!("received a second signal, stopping at once; the next startup replays the journals");
+        std::process::exit(130);
+    });
+    let stopped = running.stop();
+    let Some(mut command) = restart.filter(|_| told.is_none() && !stop.load(Ordering::Relaxed)) else {
+        return stopped;
+    };
+    if let Err(error) = stopped {
+        tracing::warn!(%error, "the shutdown before the restart was not clean");
+    }
+    // Only a new process image releases all sockets and buffers of the stopped cores.
+    Err(StartError::failed(format!("failed to restart: {}; start the broker again", command.exec())))
+}
+
+/// Logs that the broker is serving, and prints its addresses.
+fn announce(running: &RunningBroker, began: Instant) {
+    tracing::info!(
+        brokers = running.brokers(),
+        cores = running.cores.len(),
+        took_ms = began.elapsed().as_millis() as u64,
+        "serving"
+    );
+    let mut stdout = std::io::stdout();
+    // Keep serving even if stdout is closed.
+    let admin = running.admin().map(|at| format!(" ADMIN={at}")).unwrap_or_default();
+    let address = match running.peers().filter(|_| running.advertised.is_empty()) {
+        Some(controller) => format!("CONTROLLER={controller}"),
+        None => format!("BROKERS={}", running.brokers()),
+    };
+    let _ = writeln!(stdout, "ready {address}{admin}").and_then(|()| stdout.flush());
+}
+
+/// Disables transparent huge pages, which would waste a third of the heap: an idle broker used 91 MiB with them and
+/// 75 MiB without. The heap is small compared with the buffer pool. A failure to disable them is harmless.
+fn keep_pages_small() {
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::debug!(%error, "failed to disable transparent huge pages");
+    }
+}
