@@ -12,6 +12,21 @@ pub const SHARDS_PER_DISK_MIN: usize = 4;
 /// The share by which a measurement of one second may be off. As many surplus shards add as little latency.
 const MEASUREMENT_TOLERANCE: f64 = 0.25;
 
+/// Few disks take longer for a commit without a queue. A longer time may be spent behind another process's I/O, such
+/// as the probe of a second broker, and would make a saturated disk look like a distant one that serves many shards.
+const LONE_COMMIT_MAX: Duration = Duration::from_millis(4);
+
+/// The median time of a commit in each phase of a probe.
+#[derive(Clone, Copy, Debug)]
+pub struct CommitTimes {
+    /// With a single writer, before the concurrent writers started.
+    pub lone_before: Duration,
+    /// With all writers, just before they stopped. `None` if those commits did not complete in time.
+    pub last_concurrent: Option<Duration>,
+    /// With a single writer again. `None` if those commits did not complete in time.
+    pub lone_after: Option<Duration>,
+}
+
 /// What a disk did for writers that each made one small commit after another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CommitMeasurement {
@@ -19,7 +34,7 @@ pub struct CommitMeasurement {
     pub writers: usize,
     /// Their commits per second, in total.
     pub commits_per_s: u64,
-    /// The median time of a commit with a single writer.
+    /// The estimated time of a commit without a queue.
     pub lone_commit: Duration,
 }
 
@@ -38,6 +53,22 @@ pub enum ProbeFailure {
 pub type ProbeResult = Result<CommitMeasurement, ProbeFailure>;
 
 impl CommitMeasurement {
+    /// Evaluates a probe during which other processes may have used the disk.
+    #[must_use]
+    pub fn new(writers: usize, commits_per_s: u64, times: CommitTimes) -> CommitMeasurement {
+        let lone_commit = times.lone_after.map_or(times.lone_before, |after| after.min(times.lone_before));
+        let measured = CommitMeasurement { writers, commits_per_s, lone_commit };
+
+        // A load that began late hardly lowers the rate, but it delays the last commits.
+        let is_unqueued = |time: Duration| time.mul_f64(1.0 - MEASUREMENT_TOLERANCE) <= lone_commit;
+        let has_kept_up = measured.shards() >= writers && times.last_concurrent.is_some_and(is_unqueued);
+        if has_kept_up {
+            return measured;
+        }
+
+        CommitMeasurement { lone_commit: lone_commit.min(LONE_COMMIT_MAX), ..measured }
+    }
+
     /// Accepts the measurement if it describes the disk. `cpu_share` is the part of their time that the writers ran or
     /// waited for a CPU.
     ///

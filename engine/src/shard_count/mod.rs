@@ -21,7 +21,9 @@ mod reason;
 #[cfg(test)]
 mod tests;
 
-pub use capacity::{CommitMeasurement, DiskCapacity, ProbeFailure, ProbeResult, SHARDS_PER_DISK_MIN};
+pub use capacity::{
+    CommitMeasurement, CommitTimes, DiskCapacity, ProbeFailure, ProbeResult, SHARDS_PER_DISK_MIN,
+};
 pub use cpu_use::needs_more_shards;
 pub use directory::{DirSizing, ShardAllowance, advised_total};
 pub use reason::ShardReason;

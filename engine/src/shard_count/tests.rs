@@ -59,6 +59,28 @@ fn a_measured_disk_gets_the_shards_that_do_not_queue() {
 }
 
 #[test]
+fn the_probes_of_other_brokers_do_not_make_a_slow_disk_look_distant() {
+    for (case, commits_per_s, before_ms, concurrent_ms, after_ms, expected) in [
+        ("first broker", 1_500, 1, Some(31), Some(16), 4),
+        ("last broker", 3_000, 16, Some(16), Some(1), 4),
+        ("middle broker", 1_500, 16, Some(31), Some(16), 6),
+        ("middle broker, long before the last", 2_750, 16, Some(31), Some(16), 11),
+        ("volume that stalls at the end", 3_000, 1, None, None, 4),
+        ("distant volume without a limit", 5_600, 8, Some(9), Some(8), 47),
+        ("NVMe that stalls at the end", 300_000, 0, None, None, 47),
+    ] {
+        let times = CommitTimes {
+            lone_before: Duration::from_millis(before_ms),
+            last_concurrent: concurrent_ms.map(Duration::from_millis),
+            lone_after: after_ms.map(Duration::from_millis),
+        };
+
+        let probed = Some(Ok(CommitMeasurement::new(47, commits_per_s, times)));
+        assert_eq!(DirSizing { probed, ..new_dir(47) }.choose().0, expected, "{case}");
+    }
+}
+
+#[test]
 fn a_probe_without_a_result_does_not_lower_the_count() {
     let after = |commits_per_s, cpu_share| {
         let probed = Some(measurement(15, commits_per_s, 500).validate(cpu_share));

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use engine::shard_count::{CommitMeasurement, ProbeFailure, ProbeResult};
+use engine::shard_count::{CommitMeasurement, CommitTimes, ProbeFailure, ProbeResult};
 use rustix::fs::OFlags;
 use rustix::io::ReadWriteFlags;
 use rustix::process::Pid;
@@ -21,16 +21,19 @@ use crate::start::disk_limits::BlockDevice;
 use crate::start::log_dirs::run_each;
 
 /// Until this time after the probe's start, a single writer finds the latency without a queue.
-const LONE_UNTIL: Duration = Duration::from_millis(300);
+const LONE_UNTIL: Duration = Duration::from_millis(200);
 
 /// Until this time, all writers use up the burst that a rested volume allows.
-const BURST_UNTIL: Duration = Duration::from_millis(1_700);
+const BURST_UNTIL: Duration = Duration::from_millis(1_600);
 
 /// How long commits are then counted. Some volumes grant their budget once a second.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// How long the last commits may take before startup continues without them.
-const DRAIN: Duration = Duration::from_millis(150);
+/// Until this time, a single writer commits again, because another broker's probe may have delayed the first ones.
+const LONE_AGAIN_UNTIL: Duration = Duration::from_millis(2_800);
+
+/// At this time, the probe stops waiting for commits, so that a throttled volume still gives a result.
+const WAIT_UNTIL: Duration = Duration::from_millis(2_850);
 
 /// The longest that probes delay startup, even on a hung disk.
 const DEADLINE: Duration = Duration::from_secs(3);
@@ -74,7 +77,8 @@ impl DiskProbes {
 
 fn measure(target: &Arc<ProbeTarget>) -> io::Result<ProbeResult> {
     let began = Instant::now();
-    let lone_commit = median_lone_commit(target, began + LONE_UNTIL)?;
+    let mut journal = ProbeJournal::create(target)?;
+    let lone_before = median_lone_commit(&mut journal, began + LONE_UNTIL)?;
 
     let writers = ProbeWriters::start(target)?;
     thread::sleep(BURST_UNTIL.checked_sub(began.elapsed()).ok_or(ErrorKind::TimedOut)?);
@@ -83,23 +87,27 @@ fn measure(target: &Arc<ProbeTarget>) -> io::Result<ProbeResult> {
     thread::sleep(WINDOW);
     let (commits, window_s) = (writers.commits() - commits_before, window.elapsed().as_secs_f64());
     let cpu_share = (writers.cpu_s() - cpu_before) / window_s / target.writers as f64;
-    writers.stop()?;
 
-    let commits_per_s = (commits as f64 / window_s) as u64;
-    let measurement = CommitMeasurement { writers: target.writers, commits_per_s, lone_commit };
-    tracing::debug!(data = %target.dir.display(), ?measurement, cpu_share, "probed the disk");
+    let last_concurrent = writers.stop(began + WAIT_UNTIL)?;
+    let times = CommitTimes { lone_before, last_concurrent, lone_after: lone_commit_again(journal, began)? };
+
+    let measurement = CommitMeasurement::new(target.writers, (commits as f64 / window_s) as u64, times);
+    tracing::debug!(data = %target.dir.display(), ?measurement, cpu_share, ?times, "probed the disk");
     Ok(measurement.validate(cpu_share))
 }
 
-/// If another broker's probe saturates the disk for part of the time, most samples still come from the rest.
-fn median_lone_commit(target: &ProbeTarget, until: Instant) -> io::Result<Duration> {
-    let mut journal = ProbeJournal::create(target)?;
+/// Takes the second sample of the probe that `began` then. Returns `None` if the disk does not respond in time.
+fn lone_commit_again(journal: ProbeJournal, began: Instant) -> io::Result<Option<Duration>> {
+    let sample = move |mut journal| median_lone_commit(&mut journal, began + LONE_AGAIN_UNTIL);
+    let mut samples = run_each(vec![journal], WAIT_UNTIL.saturating_sub(began.elapsed()), sample);
+    samples.pop().and_then(Result::ok).transpose()
+}
 
-    let mut times = Vec::new();
-    while times.is_empty() || Instant::now() < until {
-        let began = Instant::now();
-        journal.commit()?;
-        times.push(began.elapsed());
+/// If another broker's probe saturates the disk for part of the time, most samples still come from the rest.
+fn median_lone_commit(journal: &mut ProbeJournal, until: Instant) -> io::Result<Duration> {
+    let mut times = vec![journal.commit()?];
+    while Instant::now() < until {
+        times.push(journal.commit()?);
     }
 
     times.sort_unstable();
@@ -111,26 +119,29 @@ struct ProbeWriters {
     threads: Vec<Pid>,
     commits: Arc<AtomicU64>,
     running: Arc<()>,
-    errors: mpsc::Receiver<io::Error>,
+    last_commits: mpsc::Receiver<io::Result<Duration>>,
 }
 
 impl ProbeWriters {
     fn start(target: &Arc<ProbeTarget>) -> io::Result<ProbeWriters> {
         let (commits, running) = (Arc::new(AtomicU64::new(0)), Arc::new(()));
-        let ((started, threads), (failed, errors)) = (mpsc::channel(), mpsc::channel());
+        let ((started, threads), (ended, last_commits)) = (mpsc::channel(), mpsc::channel());
 
         for _ in 0..target.writers {
             let (target, commits, running) = (target.clone(), commits.clone(), Arc::downgrade(&running));
-            let (started, failed) = (started.clone(), failed.clone());
+            let (started, ended) = (started.clone(), ended.clone());
             thread::Builder::new().name("disk-probe".to_owned()).spawn(move || {
                 let _ = started.send(rustix::thread::gettid());
-                if let Err(error) = keep_committing(&target, &commits, &running) {
-                    let _ = failed.send(error);
-                }
+                let _ = ended.send(keep_committing(&target, &commits, &running));
             })?;
         }
 
-        Ok(ProbeWriters { threads: threads.iter().take(target.writers).collect(), commits, running, errors })
+        Ok(ProbeWriters {
+            threads: threads.iter().take(target.writers).collect(),
+            commits,
+            running,
+            last_commits,
+        })
     }
 
     fn commits(&self) -> u64 {
@@ -142,21 +153,29 @@ impl ProbeWriters {
         self.threads.iter().map(|&thread| cpu_times::running_s(thread) + cpu_times::waiting_s(thread)).sum()
     }
 
-    /// Stops the writers, and returns the first error that one of them had.
-    fn stop(self) -> io::Result<()> {
+    /// Stops the writers. Returns the median time of their last commits, if most complete before the `deadline`.
+    fn stop(self, deadline: Instant) -> io::Result<Option<Duration>> {
         drop(self.running);
-        self.errors.recv_timeout(DRAIN).map_or(Ok(()), Err)
+
+        let next = || self.last_commits.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok();
+        let mut times = std::iter::from_fn(next).collect::<io::Result<Vec<_>>>()?;
+
+        times.sort_unstable();
+        Ok(times.get(self.threads.len() / 2).copied())
     }
 }
 
-fn keep_committing(target: &ProbeTarget, commits: &AtomicU64, running: &Weak<()>) -> io::Result<()> {
+/// Returns the time of the last commit.
+fn keep_committing(target: &ProbeTarget, commits: &AtomicU64, running: &Weak<()>) -> io::Result<Duration> {
     let mut journal = ProbeJournal::create(target)?;
 
-    while running.strong_count() > 0 {
-        journal.commit()?;
+    loop {
+        let time = journal.commit()?;
         commits.fetch_add(1, Ordering::Relaxed);
+        if running.strong_count() == 0 {
+            return Ok(time);
+        }
     }
-    Ok(())
 }
 
 /// The contents of a writer's file, aligned for direct I/O.
@@ -186,17 +205,20 @@ impl ProbeJournal {
         Ok(ProbeJournal { file, contents, is_write_through: target.device.is_write_through(), commits: 0 })
     }
 
-    fn commit(&mut self) -> io::Result<()> {
+    /// Returns the time that the commit took.
+    fn commit(&mut self) -> io::Result<Duration> {
         // The last block stays unused, so that the kernel cannot merge writes to adjacent files.
         let at = (self.commits % (FILE_BLOCKS - 1) * BLOCK_BYTES) as u64;
         let block = &self.contents.0[..BLOCK_BYTES];
         self.commits += 1;
 
+        let began = Instant::now();
         if self.is_write_through {
             rustix::io::pwritev2(&self.file, &[IoSlice::new(block)], at, ReadWriteFlags::DSYNC)?;
-            return Ok(());
+        } else {
+            self.file.write_all_at(block, at)?;
+            self.file.sync_data()?;
         }
-        self.file.write_all_at(block, at)?;
-        self.file.sync_data()
+        Ok(began.elapsed())
     }
 }
