@@ -16,6 +16,9 @@
 //! With tiered storage, uploads and remote reads first get 1/8 of the limit, up to 256 MiB per shard. The other uses
 //! then divide a limit that is lower by that much.
 //!
+//! The pool and tiered storage cannot borrow, so they also get the part of each CPU that a slow disk left without a
+//! shard. The fewer shards hold the same partitions, and a smaller pool would write them in smaller blocks.
+//!
 //! Only the pool is allocated at startup. The record cache has no minimum. It takes the memory that is not in use, and
 //! returns it under pressure.
 
@@ -123,14 +126,20 @@ pub struct MemoryPlan {
 }
 
 impl MemoryPlan {
-    /// Divides `limit` bytes for a broker with this many shards.
+    /// Divides `limit` bytes for a broker with this many shards, whose disks leave `spare_cpus` CPUs without one.
     ///
     /// # Errors
     /// See [`OversizedPool`].
-    pub fn new(limit: u64, shards: u64, settings: MemorySettings) -> Result<MemoryPlan, OversizedPool> {
+    pub fn new(
+        limit: u64,
+        shards: u64,
+        spare_cpus: u64,
+        settings: MemorySettings,
+    ) -> Result<MemoryPlan, OversizedPool> {
         if let Some(pool_bytes) = settings.pool_bytes.filter(|bytes| *bytes > limit / 2) {
             return Err(OversizedPool { pool_bytes, limit });
         }
+
         let mut reductions = Vec::new();
         let mut reduce = |name: &str, wanted: u64, most: u64| {
             if wanted > most {
@@ -140,16 +149,19 @@ impl MemoryPlan {
             }
             wanted.min(most)
         };
+
+        let cpus = shards + spare_cpus;
         let tiering = match settings.tiering_bytes {
             _ if !settings.has_tiering => 0,
             Some(bytes) => reduce("memory.tiering_bytes", bytes, limit / 2),
-            None => (limit / 8).min(TIERING_BYTES_MAX * shards),
+            None => (limit / 8).min(TIERING_BYTES_MAX * cpus),
         };
         // The other shares total seven eighths of this, so an eighth of the real limit still stays free.
         let rest = limit.saturating_sub(tiering.div_ceil(7) * 8);
         let pool = settings.pool_bytes.unwrap_or_else(|| {
-            reduce("memory.pool_bytes", 32 * MIB * shards.max(2), (rest / 4).max(POOL_BYTES_MIN * shards))
+            reduce("memory.pool_bytes", 32 * MIB * cpus.max(2), (rest / 4).max(POOL_BYTES_MIN * shards))
         });
+
         let large_per_shard = (rest / 8 / shards).max(REQUEST_BYTES_MIN);
         let request_bytes_max =
             reduce("socket.request.max.bytes", settings.request_bytes_max, large_per_shard);
@@ -158,6 +170,7 @@ impl MemoryPlan {
         let fixed_copies =
             settings.pool_bytes.map(|pool| COPIES_PER_POOL * pool).filter(|bytes| *bytes < copies);
         let automatic_cache = CacheSize::Automatic(limit.saturating_sub(pool + tiering + UNCACHED_BYTES) / 2);
+
         let plan = MemoryPlan {
             limit,
             shards,
@@ -178,6 +191,7 @@ impl MemoryPlan {
             request_bytes_max,
             reductions,
         };
+
         let guaranteed: u64 = plan.shares().iter().map(|(_, bytes)| bytes).sum();
         // Large explicit sizes are rarely in use, and must not confine the other uses to their minimums.
         Ok(MemoryPlan { shared: (limit / 8 * 7).saturating_sub(guaranteed).max(rest / 8), ..plan })
@@ -249,7 +263,7 @@ mod tests {
     };
 
     fn plan(limit_mib: u64, shards: u64) -> MemoryPlan {
-        MemoryPlan::new(limit_mib * MIB, shards, DEFAULTS).unwrap()
+        MemoryPlan::new(limit_mib * MIB, shards, 0, DEFAULTS).unwrap()
     }
 
     #[test]
@@ -276,6 +290,19 @@ mod tests {
     }
 
     #[test]
+    fn shares_that_cannot_borrow_include_the_cpus_without_a_shard() {
+        let settings = MemorySettings { has_tiering: true, ..DEFAULTS };
+        let fixed_shares = |limit_mib: u64, shards, spare_cpus| {
+            let plan = MemoryPlan::new(limit_mib * MIB, shards, spare_cpus, settings).unwrap();
+            [plan.pool / MIB, plan.tiering / MIB]
+        };
+
+        for limit_mib in [2 << 10, 6 << 10, 192 << 10] {
+            assert_eq!(fixed_shares(limit_mib, 4, 43), fixed_shares(limit_mib, 47, 0), "{limit_mib} MiB");
+        }
+    }
+
+    #[test]
     fn a_small_broker_lends_less_to_requests_but_not_to_stored_state() {
         for (limit_mib, expected) in [(128, [14, 30]), (256, [28, 60]), (512, [138, 184])] {
             let account = plan(limit_mib, 2).shared_budget().account(0);
@@ -286,7 +313,7 @@ mod tests {
     #[test]
     fn requests_can_borrow_in_a_small_broker_with_a_large_pool() {
         let settings = MemorySettings { pool_bytes: Some(128 * MIB), ..DEFAULTS };
-        let account = MemoryPlan::new(256 * MIB, 2, settings).unwrap().shared_budget().account(0);
+        let account = MemoryPlan::new(256 * MIB, 2, 0, settings).unwrap().shared_budget().account(0);
         assert_eq!([account.backpressure_limit(), account.limit()].map(|bytes| bytes >> 20), [10, 32]);
     }
 
@@ -304,7 +331,7 @@ mod tests {
         let tiering_mib = |limit_mib: u64, shards, has_tiering, mib: Option<u64>| {
             let settings =
                 MemorySettings { has_tiering, tiering_bytes: mib.map(|mib| mib * MIB), ..DEFAULTS };
-            let plan = MemoryPlan::new(limit_mib * MIB, shards, settings).unwrap();
+            let plan = MemoryPlan::new(limit_mib * MIB, shards, 0, settings).unwrap();
             let total: u64 = plan.shares().iter().map(|(_, bytes)| bytes).sum();
             assert!(total <= plan.limit / 8 * 7, "{plan}");
             plan.shares().iter().find(|(name, _)| *name == "tiering").map(|(_, bytes)| bytes / MIB)
@@ -328,17 +355,17 @@ mod tests {
     fn explicit_settings_are_kept() {
         let (pool_bytes, receive_bytes) = (Some(8 * MIB), Some(1024 * MIB));
         let settings = MemorySettings { pool_bytes, receive_bytes, cache_bytes: Some(0), ..DEFAULTS };
-        let plan = MemoryPlan::new(2048 * MIB, 2, settings).unwrap();
+        let plan = MemoryPlan::new(2048 * MIB, 2, 0, settings).unwrap();
         assert_eq!((plan.pool, plan.receive, plan.copies), (8 * MIB, 1024 * MIB, 32 * MIB));
         assert!(plan.is_receive_fixed && plan.is_copy_fixed);
         assert_eq!(plan.cache, CacheSize::Configured(0));
         let oversized = MemorySettings { pool_bytes: Some(200 * MIB), ..DEFAULTS };
-        let error = MemoryPlan::new(256 * MIB, 2, oversized).unwrap_err().to_string();
+        let error = MemoryPlan::new(256 * MIB, 2, 0, oversized).unwrap_err().to_string();
         assert!(error.contains("128 MiB at most"), "{error}");
     }
 
     #[test]
     fn an_unknown_limit_does_not_overflow() {
-        assert_eq!(MemoryPlan::new(u64::MAX, 2, DEFAULTS).unwrap().pool, 64 * MIB);
+        assert_eq!(MemoryPlan::new(u64::MAX, 2, 0, DEFAULTS).unwrap().pool, 64 * MIB);
     }
 }

@@ -12,24 +12,28 @@ use runtime::CacheBudget;
 use super::error::StartError;
 use super::kernel_files::KernelFiles;
 use super::memory_limits::MemoryLimits;
+use super::shards::ShardPlan;
 use crate::cgroup::CgroupStats;
 use crate::config::Config;
 
 /// The interval between samples. The headroom must absorb what all processes allocate in about twice this time.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Derives the memory plan, logs the settings that it reduces, and configures the allocator for it.
+/// Derives the memory plan.
 ///
 /// # Errors
 /// If `memory.pool_bytes` is set to more than half of `limit`.
-pub(super) fn plan(config: &Config, shards: usize, limit: u64) -> Result<MemoryPlan, StartError> {
-    let plan = MemoryPlan::new(limit, shards as u64, config.memory_settings())
-        .map_err(|error| StartError::precondition(error.to_string()))?;
+pub(super) fn plan(config: &Config, shards: &ShardPlan, limit: u64) -> Result<MemoryPlan, StartError> {
+    MemoryPlan::new(limit, shards.total() as u64, shards.spare_cpus() as u64, config.memory_settings())
+        .map_err(|error| StartError::precondition(error.to_string()))
+}
+
+/// Logs the settings that the plan reduces, and configures the allocator for it.
+pub(super) fn apply(plan: &MemoryPlan) {
     plan.reductions.iter().for_each(|reduction| tracing::warn!("{reduction}"));
     if !plan.keeps_freed_pages() {
         runtime::heap::purge_immediately();
     }
-    Ok(plan)
 }
 
 /// A handle to the thread that adjusts the cache and the shared budget. Dropping the handle stops the thread.

@@ -10,7 +10,7 @@ use super::descriptors::DescriptorBudget;
 use super::error::StartError;
 use super::memory_limits::{MemoryLimit, MemoryLimits};
 use super::shards::{DiskProbes, ShardPlan};
-use super::{io_backend, log_dirs, object_store};
+use super::{io_backend, log_dirs, memory, object_store};
 use crate::config::Config;
 
 /// What a broker would make of this process's limits.
@@ -48,8 +48,7 @@ impl Preflight {
         }
 
         let cores = shards.total();
-        let memory = MemoryPlan::new(memory_limit.bytes, cores as u64, config.memory_settings())
-            .map_err(|error| StartError::precondition(error.to_string()))?;
+        let memory = memory::plan(config, &shards, memory_limit.bytes)?;
         let of_bucket = if object_store::has_bucket(config) { BucketClient::descriptors(cores) } else { 0 };
         Ok(Preflight {
             memory_limit,

@@ -74,7 +74,8 @@ fn try_start(
     let (shards, cpus) = place_shards(&config, dirs, memory_limit, probes)?;
     let cores = cpus.len();
 
-    let memory = memory::plan(&config, cores, memory_limit)?;
+    let memory = memory::plan(&config, &shards, memory_limit)?;
+    memory::apply(&memory);
     let pressure = PressureMonitor::start(&memory, limits)?;
     let bucket = open_bucket(&config, cores)?.inspect(object_store::warn_if_ephemeral);
     let of_bucket = bucket.as_ref().map_or(0, |_| BucketClient::descriptors(cores));

@@ -160,7 +160,8 @@ pub(super) const DEFS: &[Def] = &[
         Kind::Long(0, BYTES_MAX),
         Some("0"),
         "Size of the I/O buffer pool across all cores, with an effective minimum of 4 MiB. 0 selects 64 \
-         MiB for up to two cores, plus 32 MiB for each additional core.",
+         MiB for up to two cores, plus 32 MiB for each additional core. CPUs that a slow disk leaves \
+         without a shard count as cores.",
     )
     .fixed(),
     Def::new(

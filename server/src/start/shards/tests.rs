@@ -7,6 +7,7 @@ use runtime::data_dir::DataDir;
 use super::plan::LARGE_BACKLOG_FILES;
 use super::{DiskProbes, ShardPlan};
 use crate::start::disk_limits::BlockDevice;
+use crate::start::memory;
 use crate::{Config, ConfigSources, StartError};
 
 const MIB: u64 = 1024 * 1024;
@@ -125,6 +126,21 @@ fn a_slow_disk_lowers_only_a_count_that_the_user_left_open() {
             (shards, spare_cpus, advice),
             "{setting}"
         );
+    }
+}
+
+#[test]
+fn the_shards_of_a_slow_disk_get_the_buffer_pool_of_all_cpus() {
+    let data = tempfile::tempdir().unwrap();
+
+    for (setting, pool_mib) in
+        [("server.cores=auto", 480), ("server.shards=4", 128), ("memory.pool_bytes=67108864", 64)]
+    {
+        let settings = ["disk.max_iops=2000", setting];
+        let shards = plan_for_15_cpus(&settings, data.path());
+
+        let memory = memory::plan(&config(&settings), &shards, 65_536 * MIB).unwrap();
+        assert_eq!((memory.shards, memory.pool / MIB), (4, pool_mib), "{setting}");
     }
 }
 

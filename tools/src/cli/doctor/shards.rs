@@ -20,8 +20,8 @@ fn count(plan: &ShardPlan) -> Finding {
         }
         Some(_) => (
             Severity::Warning,
-            "each shard commits separately, and the commits of this many queue for the disk; lower server.shards, \
-             or provision more IOPS",
+            "each shard commits separately, and the commits of this many queue for the disk; lower server.shards \
+             and set memory.pool_bytes to keep the size of the buffer pool, or provision more IOPS",
         ),
     };
 
