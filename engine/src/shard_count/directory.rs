@@ -4,6 +4,7 @@ use super::capacity::{CommitMeasurement, DiskCapacity, ProbeFailure, ProbeResult
 use super::reason::ShardReason;
 
 /// What a directory's first start found out about its disk. It is stored, so that later starts need no probe.
+/// A directory whose first start stored nothing is allowed the shards that it has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ShardAllowance {
     /// The count up to which the directory follows the CPUs.
@@ -44,9 +45,14 @@ impl DirSizing {
         self.is_undecided() && self.stored.is_none() && self.is_worth_probing()
     }
 
-    /// The allowance that this start must store before it creates the first shard.
+    /// The allowance that this start must store before it creates or removes a shard.
     #[must_use]
     pub fn new_allowance(&self) -> Option<ShardAllowance> {
+        if self.stored.is_none() && self.existing > SHARDS_PER_DISK_MIN {
+            // Only the shards themselves record this count, and a start with fewer would lose it.
+            return Some(ShardAllowance { shards: self.existing, measurement: None });
+        }
+
         if !self.is_undecided() {
             return None;
         }

@@ -88,9 +88,8 @@ fn try_start(
         node_file::keep_copy_with_metadata(&data)?;
     }
     let (mut extra_dirs, extras_unclean) = dirs.open_extras(&shards.counts(), config.read_only)?;
-    if !config.read_only {
-        shards.store();
-    }
+    // Even the recovery of a read-only broker removes shards.
+    shards.store();
 
     let scheduler = DiskScheduler::default();
     disk_limits::share_schedulers(&data, &scheduler, &mut extra_dirs);

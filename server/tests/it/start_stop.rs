@@ -81,26 +81,40 @@ fn data_survives_a_change_of_core_count() {
     }
 }
 
+/// Starts and stops a broker that has this many CPUs, and returns its number of shards.
+fn shards_of_start(data: &std::path::Path, cpus: usize, setting: &str) -> u16 {
+    let mut set = settings(data, "127.0.0.1:0");
+    set.push(setting.to_owned());
+    set.extend(
+        ["server.cores=auto", "memory.pool_bytes=33554432", "journal.first_file_bytes=1048576"]
+            .map(str::to_owned),
+    );
+    let config = Config::load(&ConfigSources { set, ..ConfigSources::default() }).unwrap();
+
+    let running = server::start(Config { cores: CpuSelection::These(vec![0; cpus]), ..config }).unwrap();
+    let count = running.log_dirs()[0].cores;
+    running.stop().unwrap();
+    count
+}
+
 #[test]
 fn a_directory_follows_added_cpus_only_if_its_first_start_found_a_fast_disk() {
-    let shards = |data: &std::path::Path, cpus: usize, iops: u64| {
-        let mut set = settings(data, "127.0.0.1:0");
-        set.push(format!("disk.max_iops={iops}"));
-        set.extend(
-            ["server.cores=auto", "memory.pool_bytes=33554432", "journal.first_file_bytes=1048576"]
-                .map(str::to_owned),
-        );
-        let config = Config::load(&ConfigSources { set, ..ConfigSources::default() }).unwrap();
-
-        let running = server::start(Config { cores: CpuSelection::These(vec![0; cpus]), ..config }).unwrap();
-        let count = running.log_dirs()[0].cores;
-        running.stop().unwrap();
-        count
-    };
-
     for (iops, expected) in [(3_000, [4, 4]), (80_000, [5, 7])] {
         let dir = directory();
-        assert_eq!([shards(dir.path(), 5, iops), shards(dir.path(), 7, 0)], expected, "{iops} IOPS");
+        let shards = |cpus, iops: u64| shards_of_start(dir.path(), cpus, &format!("disk.max_iops={iops}"));
+        assert_eq!([shards(5, iops), shards(7, 0)], expected, "{iops} IOPS");
+    }
+}
+
+#[test]
+fn a_directory_without_an_allowance_regains_its_shards_after_a_start_with_fewer() {
+    for (cpus, setting) in [(2, "server.shards=0"), (7, "server.shards=2"), (2, "server.read_only=true")] {
+        let dir = directory();
+        assert_eq!(shards_of_start(dir.path(), 7, "server.shards=6"), 6);
+        assert!(!dir.path().join("shards.json").exists());
+
+        assert_eq!(shards_of_start(dir.path(), cpus, setting), 2);
+        assert_eq!(shards_of_start(dir.path(), 7, "server.shards=0"), 6, "{cpus} CPUs, {setting}");
     }
 }
 

@@ -123,7 +123,7 @@ impl ShardPlan {
         }
     }
 
-    /// Stores the allowances of new directories. Call this before their shards are created.
+    /// Stores the allowances that the directories lack. Call this before recovery creates or removes shards.
     pub(in crate::start) fn store(&self) {
         for PlannedDir { path, sizing, .. } in &self.dirs {
             if let Some(allowance) = sizing.new_allowance()
