@@ -95,14 +95,24 @@ impl DirSizing {
         (count, decisive.map_or(ShardReason::Existing, ShardReason::Disk))
     }
 
+    /// Whether advice needs a measurement of the disk, and there is none.
+    #[must_use]
+    pub fn lacks_measurement(&self) -> bool {
+        self.is_worth_probing() && self.known_capacity().is_none()
+    }
+
     /// The count that suits the disk as it is now. It never exceeds a count that the user chose.
     fn advised(&self) -> usize {
         let (count, _) = self.choose();
-        let measurement = self.probed.and_then(Result::ok).or_else(|| self.stored?.measurement);
-        let Some(capacity) = self.stated.or(measurement.map(DiskCapacity::Measured)) else { return count };
+        let Some(capacity) = self.known_capacity() else { return count };
 
         let fitting = self.share_of(capacity).min(self.ceiling);
         if capacity.distinguishes(fitting, count) { fitting } else { count }
+    }
+
+    fn known_capacity(&self) -> Option<DiskCapacity> {
+        let measurement = self.probed.and_then(Result::ok).or_else(|| self.stored?.measurement);
+        self.stated.or(measurement.map(DiskCapacity::Measured))
     }
 
     fn is_undecided(&self) -> bool {

@@ -29,11 +29,17 @@ fn commands(dir: &Path, ulimit: &str, settings: &str) -> [Command; 2] {
 /// Checks the exit code of `doctor`, and returns the current value of one condition.
 #[track_caller]
 fn current(doctor: &mut Command, exit_code: i32, condition: &str) -> String {
+    finding(doctor, exit_code, condition)["current"].as_str().unwrap().to_owned()
+}
+
+/// Like [`current`], but returns the whole row.
+#[track_caller]
+fn finding(doctor: &mut Command, exit_code: i32, condition: &str) -> Value {
     let output = doctor.output().unwrap();
     assert_eq!(output.status.code(), Some(exit_code), "{output:?}");
     let json: Value = serde_json::from_slice(&output.stdout).unwrap();
     let row = json["findings"].as_array().unwrap().iter().find(|row| row["condition"] == condition);
-    row.unwrap()["current"].as_str().unwrap().to_owned()
+    row.unwrap().clone()
 }
 
 #[test]
@@ -63,6 +69,28 @@ fn doctor_predicts_the_shards_and_advises_fewer_for_a_slow_disk() {
 
     let broker = Process::run(&mut serve).expect("it starts");
     assert!(broker.said().contains(&line), "{}", broker.said());
+    broker.stop();
+}
+
+#[test]
+fn doctor_does_not_pass_the_shards_of_a_disk_that_it_could_not_measure() {
+    let dir = directory();
+    let [mut serve, mut doctor] = commands(dir.path(), "-c 0", "server.shards=5 memory.pool_bytes=33554432");
+    let broker = Process::run(&mut serve).expect("it starts");
+
+    let row = finding(&mut doctor, 0, "shards");
+    assert_eq!(row["passed"], false, "{row}");
+    assert!(row["current"].as_str().unwrap().starts_with("disk not measured: 5 shards"), "{row}");
+    assert!(row["fix"].as_str().unwrap().contains("stop the broker"), "{row}");
+
+    for settings in [
+        "server.shards=4",
+        "server.shards=5 disk.max_iops=80000",
+        "server.shards=5 log.flush.interval.messages=1000",
+    ] {
+        let [_, mut doctor] = commands(dir.path(), "-c 0", settings);
+        assert_eq!(finding(&mut doctor, 0, "shards")["passed"], true, "{settings}");
+    }
     broker.stop();
 }
 

@@ -159,6 +159,12 @@ impl ShardPlan {
         Some(advised_total(&sizings)? + metadata_shards)
     }
 
+    /// Whether [`advice`](Self::advice) knows nothing about a disk that could change it.
+    #[must_use]
+    pub fn lacks_measurement(&self) -> bool {
+        self.durable_dirs().any(|dir| dir.sizing.lacks_measurement())
+    }
+
     /// Each directory in which producers wait for commits by default, with its number of shards.
     #[must_use]
     pub fn durable_shards(&self) -> Vec<(PathBuf, usize)> {

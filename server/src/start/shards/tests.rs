@@ -165,7 +165,7 @@ fn a_restart_has_the_same_count_and_reason_without_a_probe() {
         let (mut next, mut probes) = (plan_for_15_cpus(&[], data.path()), DiskProbes::default());
         next.probe_new_dirs(&mut probes);
 
-        assert!(probes.0.is_empty());
+        assert!(probes.0.is_empty() && !next.lacks_measurement());
         assert_eq!(
             next.to_string(),
             "6 shards, to fit the disk's measured 3000 commits/s; set server.shards to change that"
@@ -210,4 +210,5 @@ fn a_disk_that_rejects_the_probe_gets_every_cpu() {
 
     assert_eq!(probes.0.into_values().collect::<Vec<_>>(), [Err(ProbeFailure::Io)]);
     assert_eq!((plan.total(), plan.summary().reasons), (15, vec!["disk_unmeasured"]));
+    assert!(plan.lacks_measurement());
 }

@@ -12,8 +12,13 @@ pub(super) fn findings(plan: &ShardPlan, configured: RateLimit) -> Vec<Finding> 
 }
 
 fn count(plan: &ShardPlan) -> Finding {
-    let advice = plan.advice();
+    let (advice, is_unmeasured) = (plan.advice(), plan.lacks_measurement());
     let (severity, fix) = match advice {
+        None if is_unmeasured => (
+            Severity::Note,
+            "state the disk's limit with disk.max_iops; or, to measure it, stop the broker and run this command on the \
+             idle host with --config or --data, as a user who can write to the log directories",
+        ),
         None => (Severity::Note, ""),
         Some(advised) if advised > plan.total() => {
             (Severity::Note, "the disk serves more shards; raise server.shards if the broker is CPU-bound")
@@ -28,9 +33,9 @@ fn count(plan: &ShardPlan) -> Finding {
     Finding {
         condition: "shards",
         required: advice.map_or("fit the disk".to_owned(), |advised| format!("server.shards={advised}")),
-        current: plan.to_string(),
+        current: if is_unmeasured { format!("disk not measured: {plan}") } else { plan.to_string() },
         severity,
-        passed: advice.is_none(),
+        passed: advice.is_none() && !is_unmeasured,
         fix,
     }
 }
