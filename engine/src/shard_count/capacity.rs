@@ -135,6 +135,16 @@ impl fmt::Display for DiskCapacity {
     }
 }
 
+/// The lowest IOPS limit that suits a disk with this many `shards` in `dirs` log directories.
+#[must_use]
+pub fn iops_needed(shards: usize, dirs: usize, is_write_through: bool) -> u64 {
+    // Dividing the minimum between directories rounds it up, which is no reason to provision more.
+    let is_minimum = shards <= SHARDS_PER_DISK_MIN.next_multiple_of(dirs.max(1));
+    let charged = if is_minimum { shards.min(SHARDS_PER_DISK_MIN) } else { shards };
+
+    charged as u64 * iops_per_shard(is_write_through)
+}
+
 fn is_clearly_below(count: usize, other: usize) -> bool {
     (count as f64) < other as f64 * (1.0 - MEASUREMENT_TOLERANCE)
 }

@@ -33,6 +33,20 @@ pub struct DirSizing {
 }
 
 impl DirSizing {
+    /// A directory whose `shards` are running, for advice on its disk's current limit.
+    #[must_use]
+    pub fn running(shards: usize, dirs_on_disk: usize, stated: Option<DiskCapacity>) -> DirSizing {
+        DirSizing {
+            ceiling: shards,
+            ceiling_reason: ShardReason::Existing,
+            existing: shards,
+            dirs_on_disk,
+            stated,
+            stored: None,
+            probed: None,
+        }
+    }
+
     /// Whether a measurement could show that the directory should have fewer shards than its ceiling.
     #[must_use]
     pub fn is_worth_probing(&self) -> bool {

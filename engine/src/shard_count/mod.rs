@@ -22,7 +22,7 @@ mod reason;
 mod tests;
 
 pub use capacity::{
-    CommitMeasurement, CommitTimes, DiskCapacity, ProbeFailure, ProbeResult, SHARDS_PER_DISK_MIN,
+    CommitMeasurement, CommitTimes, DiskCapacity, ProbeFailure, ProbeResult, SHARDS_PER_DISK_MIN, iops_needed,
 };
 pub use cpu_use::needs_more_shards;
 pub use directory::{DirSizing, ShardAllowance, advised_total};

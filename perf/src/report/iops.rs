@@ -18,6 +18,8 @@ pub struct IopsShortage {
     pub shards: u64,
     /// The number of log directories, each of which needs a shard.
     pub log_dirs: u64,
+    /// The `server.shards` that the broker advises. Older releases report none.
+    pub shards_advised: Option<u64>,
 }
 
 impl IopsShortage {
@@ -26,12 +28,14 @@ impl IopsShortage {
         let series = |wanted: &'static str| admin::samples(page).filter(move |(name, ..)| *name == wanted);
         let dirs = || series("ringlog_log_dir_iops_needed");
         let (shards, log_dirs) = (series("ringlog_log_dir_info").count() as u64, dirs().count() as u64);
+        let shards_advised = series("ringlog_shards_advised").next().map(|(.., count)| count as u64);
+
         Self::worst(dirs().filter_map(|(_, dir, needed)| {
             let limits = series("ringlog_log_dir_iops_limit").filter(|(_, labels, limit)| {
                 labels.starts_with(dir) && admin::label(labels, "io") != Some("read") && *limit > 0.0
             });
             let limit = limits.map(|(.., limit)| limit as u64).min()?;
-            Some(Self { limit, needed: needed as u64, shards, log_dirs })
+            Some(Self { limit, needed: needed as u64, shards, log_dirs, shards_advised })
         }))
     }
 
@@ -42,6 +46,10 @@ impl IopsShortage {
 
     /// The highest `server.shards` that suits the limit, or the lowest advisable one.
     pub fn shards_max(self) -> u64 {
+        if let Some(advised) = self.shards_advised {
+            return advised;
+        }
+
         let fitting = self.shards.saturating_mul(self.limit) / self.needed.max(1);
         // Shards are divided evenly, and a remainder could land on this disk.
         (fitting - fitting % self.log_dirs.max(1)).max(self.log_dirs).max(SHARDS_MIN)
@@ -71,6 +79,21 @@ mod tests {
         let needed = format!("ringlog_log_dir_iops_needed{{log_dir=\"/a\"}} {}\n", shards * 750);
         let page = [limits.concat(), needed, "ringlog_log_dir_info 1\n".repeat(shards)].concat();
         IopsShortage::parse(&page).map(IopsShortage::advice)
+    }
+
+    #[test]
+    fn the_count_that_the_broker_advises_replaces_the_estimate() {
+        let disk = "ringlog_log_dir_iops_limit{log_dir=\"/a\",io=\"total\"} 1500\n\
+                    ringlog_log_dir_iops_needed{log_dir=\"/a\"} 3000\n";
+        let page = [
+            disk,
+            &disk.replace("/a", "/b"),
+            &"ringlog_log_dir_info 1\n".repeat(8),
+            "ringlog_shards_advised 8\n",
+        ];
+
+        let advice = IopsShortage::parse(&page.concat()).unwrap().advice();
+        assert!(advice.contains("at 8; provision 3000 IOPS"), "{advice}");
     }
 
     #[test]

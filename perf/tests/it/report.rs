@@ -153,7 +153,7 @@ fn the_second_read_pass_after_a_failover_is_explained() {
 fn an_iops_limit_that_is_too_low_for_the_shards_comes_with_advice() {
     let mut run = SAMPLE.clone();
     run.document.broker.iops_shortage =
-        Some(IopsShortage { limit: 3_000, needed: 5_760, shards: 32, log_dirs: 1 });
+        Some(IopsShortage { limit: 3_000, needed: 5_760, shards: 32, log_dirs: 1, shards_advised: None });
     for text in [summary::summary(&run), page::page(&run)] {
         assert!(text.contains("server.shards=16"));
     }

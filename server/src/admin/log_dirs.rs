@@ -3,8 +3,9 @@
 use std::fmt::Write;
 
 use engine::node::LogDir;
+use engine::shard_count::{DirSizing, DiskCapacity, advised_total, iops_needed};
 use engine::telemetry::escape_label;
-use storage::shard::{RateLimit, iops_per_shard};
+use storage::shard::RateLimit;
 
 use super::core_metrics::family;
 use super::state::CoreReport;
@@ -32,7 +33,7 @@ pub(super) fn with_cores<'a>(
     dirs.iter().map(move |dir| (dir, cores.split_off(..usize::from(dir.cores)).unwrap_or_default()))
 }
 
-pub(super) fn render(out: &mut String, dirs: &[LogDir], cores: &[CoreReport]) {
+pub(super) fn render(out: &mut String, dirs: &[LogDir], cores: &[CoreReport], has_durable_replicas: bool) {
     for (name, kind, doc, value) in METRICS {
         family(out, name, kind, doc);
         for (dir, cores) in with_cores(dirs, cores) {
@@ -44,8 +45,13 @@ pub(super) fn render(out: &mut String, dirs: &[LogDir], cores: &[CoreReport]) {
             );
         }
     }
+
+    let is_durable = |dir: &&LogDir| has_durable_replicas && !dir.is_metadata_only && dir.cores > 0;
+    let durable: Vec<&LogDir> = dirs.iter().filter(is_durable).collect();
     render_limits(out, dirs);
-    render_iops_needed(out, dirs);
+    render_iops_needed(out, dirs, &durable);
+    render_shards_advised(out, dirs, &durable);
+
     let doc =
         "Always 1. Names the log directory of each core, so that per-core metrics can be grouped by disk.";
     family(out, "log_dir_info", "gauge", doc);
@@ -74,14 +80,89 @@ fn render_limits(out: &mut String, dirs: &[LogDir]) {
     render("log_dir_bandwidth_limit_bytes", doc, |limit| limit.bytes);
 }
 
-fn render_iops_needed(out: &mut String, dirs: &[LogDir]) {
-    let doc = "The IOPS that the shards on the log directory's disk need so that their commits rarely wait for its limit.";
+/// `durable` has the directories in which producers wait for commits by default.
+fn render_iops_needed(out: &mut String, dirs: &[LogDir], durable: &[&LogDir]) {
+    let doc = "The IOPS that the shards on the log directory's disk need so that their commits rarely wait for its limit. \
+               A metadata-only directory needs none, and nor does a broker whose default durability is relaxed.";
     family(out, "log_dir_iops_needed", "gauge", doc);
+
     for dir in dirs {
-        let on_disk = dirs.iter().filter(|other| other.scheduler.is_same_disk(&dir.scheduler));
-        let shards: u64 = on_disk.map(|other| u64::from(other.cores)).sum();
-        let needed = shards * iops_per_shard(dir.scheduler.is_write_through());
+        let on_disk = on_disk_of(dir, durable);
+        let needed =
+            iops_needed(shards_in(on_disk.iter().copied()), on_disk.len(), dir.scheduler.is_write_through());
         let _ =
             writeln!(out, "ringlog_log_dir_iops_needed{{log_dir=\"{}\"}} {needed}", escape_label(&dir.path));
+    }
+}
+
+fn render_shards_advised(out: &mut String, dirs: &[LogDir], durable: &[&LogDir]) {
+    let sizing = |dir: &LogDir| {
+        let is_write_through = dir.scheduler.is_write_through();
+        let stated =
+            dir.scheduler.limits().write_iops().map(|iops| DiskCapacity::Stated { iops, is_write_through });
+        DirSizing::running(dir.cores.into(), on_disk_of(dir, durable).len(), stated)
+    };
+    let sizings: Vec<DirSizing> = durable.iter().copied().map(sizing).collect();
+
+    let running = shards_in(dirs.iter());
+    let exempt = running - shards_in(durable.iter().copied());
+    let advised = advised_total(&sizings).map_or(running, |total| total + exempt);
+
+    let doc = "The number of shards that suits the known IOPS limits of the disks, up to the number that is running.";
+    family(out, "shards_advised", "gauge", doc);
+    let _ = writeln!(out, "ringlog_shards_advised {advised}");
+}
+
+fn on_disk_of<'a>(dir: &LogDir, dirs: &[&'a LogDir]) -> Vec<&'a LogDir> {
+    dirs.iter().copied().filter(|other| other.scheduler.is_same_disk(&dir.scheduler)).collect()
+}
+
+fn shards_in<'a>(dirs: impl Iterator<Item = &'a LogDir>) -> usize {
+    dirs.map(|dir| usize::from(dir.cores)).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::shard::{DiskLimits, DiskScheduler};
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Directories with these numbers of shards on one write-through disk.
+    fn disk(ops: u64, shards: &[u16]) -> Vec<LogDir> {
+        let scheduler = DiskScheduler::default();
+        scheduler.set_write_through(true);
+        scheduler.set_limits(DiskLimits { total: RateLimit { ops, bytes: 0 }, ..DiskLimits::default() });
+
+        let dir = |&cores| LogDir {
+            scheduler: scheduler.clone(),
+            ..LogDir::new(Uuid::nil(), "/a".to_owned(), cores)
+        };
+        shards.iter().map(dir).collect()
+    }
+
+    #[test]
+    fn the_needed_iops_and_the_advice_agree_with_the_default_count() {
+        let with_metadata_dir = |ops, shards| {
+            let mut dirs = disk(ops, &[1, shards]);
+            dirs[0].is_metadata_only = true;
+            dirs
+        };
+
+        for (dirs, needed, advised) in [
+            (disk(3_000, &[15]), 11_250, 4),
+            (disk(0, &[15]), 11_250, 15),
+            (with_metadata_dir(3_000, 4), 3_000, 5),
+            (with_metadata_dir(6_000, 15), 11_250, 9),
+            (disk(3_000, &[2, 2, 2]), 3_000, 6),
+            (disk(3_000, &[4, 0]), 3_000, 4),
+            ([disk(1_500, &[4]), disk(1_500, &[4])].concat(), 3_000, 8),
+        ] {
+            let mut page = String::new();
+            render(&mut page, &dirs, &[], true);
+
+            assert!(page.contains(&format!("iops_needed{{log_dir=\"/a\"}} {needed}\n")), "{needed}: {page}");
+            assert!(page.contains(&format!("shards_advised {advised}\n")), "{advised}: {page}");
+        }
     }
 }

@@ -22,6 +22,8 @@ pub struct Routes {
     pub memory: MemoryMetrics,
     /// The source of `/host`.
     pub host: HostPage,
+    /// Whether the node hosts replicas for whose commits producers wait by default.
+    pub has_durable_replicas: bool,
     /// The reason why the broker is still waiting for its cluster during startup.
     pub startup: StartupStatus,
 }
@@ -57,7 +59,7 @@ impl Routes {
             "/histograms" => (OK, histograms::render(&state.refresh().0)?),
             "/host" => (OK, self.host.render(state.cluster_id(), state.log_dirs())),
             "/stages" => (OK, stages::render(self.host.node_id, state)),
-            "/metrics" => (OK, metrics(state, &self.memory)),
+            "/metrics" => (OK, metrics(state, &self.memory, self.has_durable_replicas)),
             "/damage" => (OK, state.read().iter().map(|core| &*core.damage).collect()),
             "/scrub" => (OK, corruption::scrub_lines(&state.read())),
             "/health" => {
@@ -82,14 +84,14 @@ impl Routes {
     }
 }
 
-fn metrics(state: &AdminState, memory: &MemoryMetrics) -> String {
+fn metrics(state: &AdminState, memory: &MemoryMetrics, has_durable_replicas: bool) -> String {
     let (reports, scrapes) = state.refresh();
     let mut page = core_metrics::render(&reports);
     group_metrics::render(&mut page, scrapes.iter().map(|scrape| &scrape.lag), now().wall.0);
     let logs = topics::joined(scrapes.iter().flat_map(|scrape| &scrape.logs));
     topics::render(&mut page, &logs);
     tiering::render(&mut page, &reports, &logs);
-    log_dirs::render(&mut page, state.log_dirs(), &reports);
+    log_dirs::render(&mut page, state.log_dirs(), &reports, has_durable_replicas);
     memory.render(&mut page, &reports);
     process::render_io_backend(&mut page, reports.iter().find_map(|report| report.io_backend));
     process::render(&mut page);

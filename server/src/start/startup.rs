@@ -243,6 +243,7 @@ fn open_admin(
             probe: shared.config.host_probe,
             shards: shards.summary(),
         },
+        has_durable_replicas: !shards.durable_shards().is_empty(),
         startup: shared.peers.as_ref().map(|peers| peers.status.clone()).unwrap_or_default(),
     };
     admin::AdminListener::bind(address, &shared.config.admin_ips, shared.keys.admin.clone(), routes)

@@ -95,6 +95,20 @@ fn doctor_does_not_pass_the_shards_of_a_disk_that_it_could_not_measure() {
 }
 
 #[test]
+fn the_metrics_exempt_a_relaxed_broker_from_the_iops_limit() {
+    for (flush, needs_iops, advised) in [("", true, 4), ("log.flush.interval.messages=1000", false, 5)] {
+        let dir = directory();
+        let settings = format!("server.shards=5 disk.max_iops=2000 memory.pool_bytes=33554432 {flush}");
+        let [mut serve, _] = commands(dir.path(), "-c 0", &settings);
+
+        let broker = Process::run(&mut serve).expect("it starts");
+        assert_eq!(broker.metric("ringlog_log_dir_iops_needed") > 0, needs_iops, "{flush}");
+        assert!(broker.page("/metrics").contains(&format!("ringlog_shards_advised {advised}\n")), "{flush}");
+        broker.stop();
+    }
+}
+
+#[test]
 fn a_configured_memory_limit_sizes_the_plan() {
     let dir = directory();
     let [mut serve, mut doctor] =
