@@ -109,6 +109,15 @@ fn the_metrics_exempt_a_relaxed_broker_from_the_iops_limit() {
 }
 
 #[test]
+fn the_disk_probe_is_not_bound_by_the_soft_limit_on_open_files() {
+    let dir = directory();
+    let [_, mut doctor] = commands(dir.path(), "-S -n 16", "server.shards=16");
+
+    let log = String::from_utf8(doctor.output().unwrap().stderr).unwrap();
+    assert!(!log.contains("Too many open files"), "{log}");
+}
+
+#[test]
 fn a_configured_memory_limit_sizes_the_plan() {
     let dir = directory();
     let [mut serve, mut doctor] =

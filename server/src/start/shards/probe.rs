@@ -12,9 +12,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use engine::shard_count::{CommitMeasurement, CommitTimes, ProbeFailure, ProbeResult};
+use runtime::executor::raise_limit;
 use rustix::fs::OFlags;
 use rustix::io::ReadWriteFlags;
-use rustix::process::Pid;
+use rustix::process::{Pid, Resource};
 
 use super::cpu_times;
 use crate::start::disk_limits::BlockDevice;
@@ -60,6 +61,9 @@ impl DiskProbes {
         targets.retain(|target| !self.0.contains_key(&target.device));
         targets.sort_by(|a, b| a.device.cmp(&b.device));
         targets.dedup_by(|a, b| a.device == b.device);
+
+        // Each writer opens a file, and startup divides the descriptors only once it knows the number of shards.
+        raise_limit(Resource::Nofile);
 
         let targets: Vec<_> = targets.into_iter().map(Arc::new).collect();
         let results =
