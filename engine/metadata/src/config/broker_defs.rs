@@ -489,8 +489,9 @@ pub(super) const DEFS: &[Def] = &[
         "replica.lag.time.max.ms",
         LONG,
         Some("5000"),
-        "How long a follower may lag before it leaves the ISR. When set, a disk is not reported as slow before a flush takes this \
-         long. Values below 500 count as 500. Kafka's default is 30000.",
+        "How long a follower may lag before it leaves the ISR. Unless it is set, the limit extends to 30 s under overload. \
+         When set, a disk is not reported as slow before a flush takes this long. Values below 500 count as 500. \
+         Kafka's default is 30000.",
     )
     .fixed(),
     Def::new(
