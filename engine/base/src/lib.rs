@@ -20,7 +20,6 @@ mod time_estimate;
 mod token;
 mod tombstones;
 mod txn_verification;
-mod work_loop;
 
 pub use budget::{BudgetAccount, SharedBudget};
 #[cfg(all(feature = "buggify", debug_assertions))]
@@ -41,4 +40,3 @@ pub use time_estimate::{FIRST_DAY, KnownTime, OFF_MAX, TimeEstimate, is_unset};
 pub use token::{AppendId, Token};
 pub use tombstones::Tombstones;
 pub use txn_verification::Verification;
-pub use work_loop::WorkLoop;

@@ -17,6 +17,7 @@ mod path_loss;
 mod rewrite;
 mod run_queue;
 mod runtime;
+mod work_loop;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -31,6 +32,7 @@ pub use path_loss::{FileId, PathLoss, PathState, loss};
 pub use rewrite::rewrite_and_flush;
 pub use run_queue::{Priority, RunQueue};
 pub use runtime::{Chunk, Loan, Runtime};
+pub use work_loop::WorkLoop;
 
 use crate::{CoreId, Instant, PartitionKey, TopicId};
 

@@ -5,8 +5,8 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-use base::io::Runtime;
-use base::{Offset, PartitionKey, Signal, WorkLoop};
+use base::io::{Runtime, WorkLoop};
+use base::{Offset, PartitionKey, Signal};
 use cluster::replica::{ReplicatePartition, ReplicateRequest, ReplicateResponse};
 use rustc_hash::FxHashMap;
 use storage::log::set_aside::SetAsideManifest;

@@ -4,7 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use base::{Instant, Signal, WorkLoop};
+use base::io::WorkLoop;
+use base::{Instant, Signal};
 use bytes::Bytes;
 use cluster::peer::{ConnectingBroker, PART_BYTES_MAX, ReceiveWindow, SendWindow, WINDOW_BYTES};
 

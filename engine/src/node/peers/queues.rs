@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::io::{Address, Runtime};
-use base::{CoreId, NodeId, WorkLoop};
+use base::io::{Address, Runtime, WorkLoop};
+use base::{CoreId, NodeId};
 use bytes::Bytes;
 use cluster::peer::{
     ConnectingBroker, MalformedFrame, OutboundMessage, PartHeader, PeerChannel, PeerSendError,

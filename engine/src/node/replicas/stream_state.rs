@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::{Instant, LeaderEpoch, Offset, PartitionKey, WorkLoop};
+use base::io::WorkLoop;
+use base::{Instant, LeaderEpoch, Offset, PartitionKey};
 use cluster::flow::{FollowerSample, PartitionQueue, StreamWindow, Traffic};
 use cluster::replica::{LeaderState, LentBuffers};
 

@@ -3,8 +3,8 @@
 use std::cell::Ref;
 use std::ops::Range;
 
-use base::io::Disk;
-use base::{LeaderEpoch, Offset, PartitionKey, Tombstones, WorkLoop};
+use base::io::{Disk, WorkLoop};
+use base::{LeaderEpoch, Offset, PartitionKey, Tombstones};
 
 use super::state::ReplicaLog;
 use crate::partition::assignment::Role;

@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::ops::{Deref, Range};
 use std::rc::Rc;
 
-use base::io::{Disk, Slice};
-use base::{PartitionKey, WorkLoop};
+use base::PartitionKey;
+use base::io::{Disk, Slice, WorkLoop};
 use smallvec::SmallVec;
 
 use super::flight::InFlightFrame;
