@@ -11,7 +11,7 @@ use crate::node::peers::connection::ReceiveLease;
 use crate::node::peers::queues::PeerCore;
 
 impl<R: Runtime> Follower<R> {
-    /// Applies or queues a replication request from a leader's core. Each partition's entries are applied in arrival order.
+    /// Queues a replication request from a leader's core. Each partition's entries are applied in arrival order.
     pub(in crate::node) fn handle_replicate_request(
         self: &Rc<Self>,
         peer: PeerCore,
@@ -31,14 +31,11 @@ impl<R: Runtime> Follower<R> {
     }
 
     async fn run_follower_inbox(self: Rc<Self>, peer: PeerCore, inbox: Rc<FollowerInbox>) {
-        inbox.applier.run(self.apply_requests(peer, inbox.clone())).await;
-    }
-
-    async fn apply_requests(self: Rc<Self>, peer: PeerCore, inbox: Rc<FollowerInbox>) {
         loop {
+            let changed = inbox.changed.wait();
             let next = inbox.waiting.borrow_mut().pop_front();
             let Some((ReplicateRequest { request_id, partitions }, lease)) = next else {
-                inbox.applier.until_work().await;
+                changed.await;
                 continue;
             };
 

@@ -5,7 +5,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-use base::io::{Runtime, WorkLoop};
+use base::io::Runtime;
 use base::{Offset, PartitionKey, Signal};
 use cluster::replica::{ReplicatePartition, ReplicateRequest, ReplicateResponse};
 use rustc_hash::FxHashMap;
@@ -96,8 +96,7 @@ pub(super) struct FollowerInbox {
     /// The sender's incarnation and connection number in the latest request.
     connection: Cell<(Uuid, u64)>,
     pub(super) waiting: RefCell<VecDeque<(ReplicateRequest, ReceiveLease)>>,
-    /// Applies the requests in `waiting`.
-    pub(super) applier: WorkLoop,
+    pub(super) changed: Signal,
     /// The entries of replication requests that copy closed segments. These entries wait for disk I/O, so a separate
     /// task applies them without blocking other partitions.
     pub(super) deferred: RefCell<VecDeque<DeferredEntries>>,
@@ -115,7 +114,7 @@ impl FollowerInbox {
         }
 
         self.waiting.borrow_mut().push_back((request, lease));
-        self.applier.run_now();
+        self.changed.notify();
     }
 
     /// Drops the requests without batches, which the leader repeats on every new connection. Batches stay and need not be
