@@ -118,7 +118,10 @@ fn a_broker_that_waits_for_metadata_confirms_its_replicas() {
 
 #[test]
 fn a_partition_that_an_in_sync_replica_never_saw_needs_no_copy() {
+    // A voter fetches the metadata once over each new connection, which would tell it of the topic.
     let mut cluster = Cluster::start(1);
+    cluster.universe.pass(crate::cluster::SETTLED);
+
     let leads = |node: &Option<SimNode>| node.as_ref().unwrap().cores[0].metadata.leads_quorum();
     let controller = cluster.nodes.iter().position(leads).unwrap();
     let (other, unaware) = ((controller + 1) % BROKERS, (controller + 2) % BROKERS);
