@@ -433,7 +433,7 @@ fn a_restored_broker_does_not_confirm_a_copy_to_a_broker_with_missing_files() {
         if has_registered {
             start_role(&mut cluster, "controller");
         }
-        let _restored = start(&mut cluster, 1, "broker", &[BROKERS]);
+        let restored = start(&mut cluster, 1, "broker", &[BROKERS]);
         cluster.universe.pass(WHOLE);
         let (_waiting, status) = start(&mut cluster, 0, "broker", &[BROKERS]);
         cluster.universe.pass(WHOLE + SETTLED);
@@ -441,6 +441,8 @@ fn a_restored_broker_does_not_confirm_a_copy_to_a_broker_with_missing_files() {
         assert!(reason.contains("a complete copy of 1 partitions"), "{has_registered}: {reason}");
         assert!(!reason.contains("start the brokers"), "{has_registered}: {reason}");
 
+        // The handle would keep the killed broker's listener open, which would take some of its successor's connections.
+        drop(restored);
         kill_all(&mut cluster);
         rename(&cluster, "moved", "cores");
         start_role(&mut cluster, "controller");
