@@ -42,14 +42,18 @@ const LIGHT: LoadShape =
     LoadShape { topic: "light", connections: 3, request_bytes: 100, pace: Pace::Open(1_500), ..HEAVY };
 
 /// Runs `steps` on three brokers with two cores each.
-fn run(mut steps: impl FnMut(&mut Scenario<'_, '_>) -> Outcome) {
+fn run(steps: impl FnMut(&mut Scenario<'_, '_>) -> Outcome) {
+    run_seed(1, steps);
+}
+
+fn run_seed(seed: u64, mut steps: impl FnMut(&mut Scenario<'_, '_>) -> Outcome) {
     let timer: fn(&mut Writer<'_>) -> std::fmt::Result = |out| {
         let (machine, time) = sim_machine::universe::current_step();
         write!(out, "{time:.3?} broker {}", id(machine))
     };
     let logger = tracing_subscriber::fmt().with_timer(timer).with_ansi(false).with_test_writer();
     let _logging = std::env::var_os("SIM_LOG").map(|_| logger.set_default());
-    script(1, BROKERS, 2, &mut steps);
+    script(seed, BROKERS, 2, &mut steps);
 }
 
 /// Unlike an assertion, this lets the scenario print its figures.
