@@ -2,7 +2,7 @@
 //! threads share under load.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use serde::{Deserialize, Serialize};
 
@@ -80,6 +80,8 @@ pub(super) struct Signals {
     /// A thread failed, so the others stop.
     pub(super) failed: AtomicBool,
     pub(super) worker_budget_spent: AtomicBool,
+    /// The number of threads that have read their part of the backlog.
+    pub(super) drained_threads: AtomicUsize,
     pub(super) bytes_sent: AtomicU64,
     /// Why and when a warm-up of variable length ended.
     pub(super) warm_end: OnceLock<(WarmEnd, u64)>,

@@ -188,11 +188,16 @@ impl<'a> EventLoop<'a> {
         if self.is_failing_over() || self.refresh.is_pending() {
             self.find_leaders(now)?;
         }
+
         let had_events = !self.ready.is_empty();
         self.worked = self.tick_clients(now)? || had_events;
         let work_began_ns = if had_events { self.turned_ns } else { now };
         self.turned_ns = if self.worked { now_ns() } else { now };
         self.meter.add_work(self.turned_ns - work_began_ns);
+        if let Some(drain) = self.tally.recorder.drain.as_mut().filter(|drain| drain.is_running(now)) {
+            drain.stats.busy += Duration::from_nanos(self.turned_ns - work_began_ns);
+        }
+
         if now > self.reporter.due_ns() {
             self.report(now);
         }

@@ -14,6 +14,7 @@
 //! | `stamp` | The 24-byte prefix that identifies each record value |
 //! | `batch_template` | A record batch that is encoded once and patched for each send |
 //! | `clock`, `interval`, `recorder` | Time source, and counts and latency histograms per interval |
+//! | `backlog_drain` | The time of one pass over the preload, and the produce latency before and during it |
 //! | `breakdown` | Counts and latency per broker and per partition |
 //! | `leader_history`, `cluster_events` | The leader changes and rebalances that clients observed |
 //! | `check` | Detects lost, duplicate, reordered and corrupt records |
@@ -64,6 +65,7 @@ macro_rules! eprintln {
 }
 
 mod accumulator;
+pub mod backlog_drain;
 mod barrier;
 mod batch;
 pub mod batch_shape;

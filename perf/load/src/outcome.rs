@@ -5,6 +5,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 
 use super::LoadError;
+use super::backlog_drain::DrainStats;
 use super::breakdown::Breakdown;
 use super::check::DataCheckCounts;
 use super::clock::wall_ms;
@@ -42,6 +43,8 @@ pub struct Outcome {
     /// The number of unread records at the start of the measurement window, summed over groups. It can be computed
     /// only from the counts of all workers.
     pub start_backlog: Option<i64>,
+    /// The backlog drain, if the plan has one and its start time is known.
+    pub drain: Option<DrainStats>,
     /// The transaction protocol version (1 or 2), and the commits within the measurement window.
     pub transactions: Option<(u8, Commits)>,
     /// The consumer group measurements, if the consumers joined real consumer groups.
@@ -120,6 +123,7 @@ impl Outcome {
             breakdown: totals.breakdown,
             events: totals.events,
             start_backlog: totals.start_backlog.filter(|_| all_slices),
+            drain: totals.drain,
             transactions: totals.transactions,
             groups: totals.groups,
             share_groups: totals.share_groups,

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::LoadError;
+use super::backlog_drain::DrainRecorder;
 use super::barrier::BarrierState;
 use super::budget::ByteBudget;
 use super::check::ReadEnd;
@@ -44,6 +45,8 @@ pub(super) struct LoadPhases<'a> {
     /// the load.
     starts: &'a [i64],
     prepared_ends: Vec<i64>,
+    /// The number of records that this thread wrote before the load.
+    prepared_records: u64,
     budget: ByteBudget<'a>,
     /// When the load ended; nothing scheduled later was sent.
     ended_ns: u64,
@@ -56,6 +59,7 @@ impl<'a> LoadPhases<'a> {
         let budget = ByteBudget::new(plan, &event_loop.signals.bytes_sent, event_loop.tally.bytes_sent);
         let prepared_ends = event_loop.tally.ends.clone();
         LoadPhases {
+            prepared_records: event_loop.tally.records_acked,
             event_loop,
             plan,
             starts,
@@ -121,11 +125,16 @@ impl<'a> LoadPhases<'a> {
             tally.records_skipped = tally.records_acked;
         }
         let from = if skips_prepared { &self.prepared_ends } else { self.starts };
-        let until = matches!(role, Role::Again | Role::CatchUp).then_some(&self.prepared_ends[..]);
+        let until = role.reads_preload().then_some(&self.prepared_ends[..]);
         let one_way = if role == Role::ReadBack { Duration::ZERO } else { plan.rtt / 2 };
+
         // Number the consumers after the producers, so that a small number of clients is still spread over all
         // threads.
-        let first = if role == Role::Again { 0 } else { plan.producers };
+        let first = match role {
+            Role::Again => 0,
+            Role::CatchUpOnce => plan.producers + plan.groups * plan.consumers,
+            Role::Tail | Role::CatchUp | Role::ReadBack => plan.producers,
+        };
         for consumer in (0..groups * of).filter(|consumer| slice.owns(first + consumer)) {
             let (group, index) = (consumer / of, consumer % of);
             let assignment =
@@ -211,9 +220,14 @@ impl<'a> LoadPhases<'a> {
         let plan = self.plan;
         let end_ns = start_ns + plan.duration.as_nanos() as u64;
         let mut catch_up_ns = (plan.catch_up > 0).then(|| start_ns + plan.catch_up_after.as_nanos() as u64);
+
+        self.event_loop.tally.recorder.drain = catch_up_ns
+            .filter(|_| plan.catch_up_once)
+            .map(|at_ns| DrainRecorder::new(at_ns, self.prepared_records));
         self.event_loop.tally.open_window(start_ns..end_ns);
         self.event_loop.send_until(end_ns);
         self.update_budget();
+
         loop {
             let warming = self.event_loop.phase() == Phase::WarmUp;
             let now = self.event_loop.turn(if warming { start_ns } else { end_ns })?;
@@ -221,14 +235,31 @@ impl<'a> LoadPhases<'a> {
             if warming && now >= start_ns {
                 self.event_loop.enter(Phase::Measure, start_ns, plan.duration);
             }
+
             if catch_up_ns.take_if(|at_ns| now >= *at_ns).is_some() {
-                self.add_consumers(Role::CatchUp, 1, plan.catch_up)?;
+                let role = if plan.catch_up_once { Role::CatchUpOnce } else { Role::CatchUp };
+                self.add_consumers(role, 1, plan.catch_up)?;
             }
+            if now < end_ns {
+                self.check_backlog(now);
+            }
+
             // Stop early once the byte limit has been sent. Waiting with nothing left to send would be measured as
             // low throughput.
             if now >= end_ns || self.event_loop.stopped() || self.is_budget_sent(now) {
                 return Ok(now.min(end_ns));
             }
+        }
+    }
+
+    /// Ends the backlog drain once the catch-up consumers of all threads have finished their pass.
+    fn check_backlog(&mut self, now_ns: u64) {
+        let EventLoop { tally, consumers, signals, .. } = &mut self.event_loop;
+        if let Some(drain) = &mut tally.recorder.drain
+            && drain.is_running(now_ns)
+            && !consumers.iter().any(|consumer| consumer.has_backlog(&self.prepared_ends))
+        {
+            drain.on_drained(now_ns, &signals.drained_threads, self.plan.threads);
         }
     }
 

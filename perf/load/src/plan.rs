@@ -384,6 +384,8 @@ pub struct Plan {
     pub catch_up: usize,
     /// When the catch-up consumers start, relative to the start of the measurement.
     pub catch_up_after: Duration,
+    /// Whether the catch-up consumers stop after one pass over the preloaded records.
+    pub catch_up_once: bool,
     /// The producers' `acks` setting.
     pub acks: Acks,
     /// The compression codec.
@@ -428,6 +430,12 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Whether catch-up consumers drain the preload once.
+    #[must_use]
+    pub fn drains_backlog(&self) -> bool {
+        self.catch_up > 0 && self.catch_up_once
+    }
+
     /// The share of the workload that this process runs.
     #[must_use]
     pub fn slice(&self) -> Slice {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
+use super::backlog_drain::DrainRecorder;
 use super::breakdown::{Breakdown, PartitionSamples};
 use super::cluster_events::{ClusterEvent, EventLog};
 use super::interval::{Counts, Interval, LATENCY_NS_MAX, LatencyKind, LatencySet, latency_histogram};
@@ -39,6 +40,7 @@ pub struct Recorder {
     breakdown: Breakdown,
     events: EventLog,
     pub(super) send_delays: SendDelays,
+    pub(super) drain: Option<DrainRecorder>,
 }
 
 impl Recorder {
@@ -61,6 +63,7 @@ impl Recorder {
             breakdown: Breakdown::default(),
             events: EventLog::default(),
             send_delays: SendDelays::default(),
+            drain: None,
         }
     }
 
@@ -75,7 +78,12 @@ impl Recorder {
     /// is the send time.
     pub fn latency(&mut self, clock: LatencyKind, planned_ns: u64, from_ns: u64, now_ns: u64) {
         let histogram = match (clock, self.window.contains(&planned_ns)) {
-            (LatencyKind::Response, true) => &mut self.recent_response,
+            (LatencyKind::Response, true) => {
+                if let Some(drain) = &mut self.drain {
+                    drain.record(planned_ns, elapsed(from_ns, now_ns));
+                }
+                &mut self.recent_response
+            }
             (LatencyKind::Response, false) => &mut self.live_response,
             (_, true) => self.current.latency.of_mut(clock),
             (_, false) => return,
@@ -115,6 +123,9 @@ impl Recorder {
                 record(&mut self.recent_response, value);
                 record(of_broker, value);
                 samples.record(value);
+                if let Some(drain) = &mut self.drain {
+                    drain.record(*planned_ns, value);
+                }
             } else {
                 record(&mut self.live_response, value);
             }

@@ -259,6 +259,7 @@ impl RunCounters {
             max_records_per_s: self.max_records_per_s,
             breakdown: self.recorder.breakdown().without_partitions(),
             events: self.recorder.events(super::clock::now_ns()),
+            drain: self.recorder.drain.as_ref().map(|drain| drain.stats.clone()),
             start_backlog: (run.plan.mode == Mode::Both).then(|| self.start_backlog(run.plan.groups)),
         }
     }

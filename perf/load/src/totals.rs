@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
+use super::backlog_drain::DrainStats;
 use super::breakdown::Breakdown;
 use super::cluster_events::EventLog;
 use super::group::GroupStats;
@@ -107,6 +108,9 @@ pub struct Totals {
     /// writes.
     #[serde(default)]
     pub start_backlog: Option<i64>,
+    /// The backlog drain, if the plan has one and its start time is known.
+    #[serde(default)]
+    pub drain: Option<DrainStats>,
 }
 
 impl Totals {
@@ -147,6 +151,7 @@ impl Totals {
         self.events.add(&other.events);
         self.start_backlog =
             self.start_backlog.into_iter().chain(other.start_backlog).reduce(i64::saturating_add);
+        self.drain = self.drain.take().into_iter().chain(other.drain.clone()).reduce(DrainStats::merged);
         self.threads.extend(&other.threads);
         self.started_unix_ms = self.started_unix_ms.or(other.started_unix_ms);
         self.setup = self.setup.or(other.setup);

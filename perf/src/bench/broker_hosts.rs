@@ -155,6 +155,7 @@ pub(super) fn warm_up_load(
         preload_remote: None,
         catch_up: None,
         catch_up_after: None,
+        catch_up_once: None,
         // Slow consumers would take hours to drain the records of an unlimited rate.
         processing_time: None,
         topic: None,

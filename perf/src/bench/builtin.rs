@@ -25,6 +25,7 @@ const FILES: &[(&str, &str)] = files! {
     "workloads/big-batches.toml"
     "workloads/burst.toml"
     "workloads/catch-up.toml"
+    "workloads/cold-reader.toml"
     "workloads/cpu-200mb.toml"
     "workloads/depth1.toml"
     "workloads/durable-10000p.toml"

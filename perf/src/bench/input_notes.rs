@@ -45,6 +45,7 @@ pub(super) fn of_unused_flags(flags: &LoadOptions, plan: &Plan) -> Vec<String> {
         ("consumers", flags.consumers.is_some(), consumers),
         ("fetch-sessions", flags.fetch_sessions.is_some(), consumers),
         ("catch-up-after", flags.catch_up_after.is_some(), (plan.catch_up > 0, "--catch-up")),
+        ("catch-up-once", flags.catch_up_once.is_some(), (plan.catch_up > 0, "--catch-up")),
     ];
     let unused = dependent.into_iter().filter(|(_, is_given, (is_used, _))| *is_given && !is_used);
     unused.map(|(name, _, (_, needs))| format!("--{name} has no effect without {needs}")).collect()
@@ -92,6 +93,7 @@ mod tests {
             ("--key-spread zipf", "--keys 10"),
             ("--warmup-max 3s", "--warmup-tolerance 0.1"),
             ("--catch-up-after 1s", "--catch-up 1"),
+            ("--catch-up-once", "--catch-up 1"),
         ] {
             assert_eq!([notes(flag), notes(&format!("{flag} {feature}"))], [1, 0], "{flag}");
         }

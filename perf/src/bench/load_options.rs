@@ -146,6 +146,10 @@ pub struct LoadOptions {
     /// Start the --catch-up consumers this long after the measurement begins [default: 0s]
     #[arg(long, value_name = "TIME")]
     pub catch_up_after: Option<DurationArg>,
+    /// Stop the --catch-up consumers after one pass, and report the drain rate and the produce latency before and
+    /// during the drain
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub catch_up_once: Option<bool>,
     /// Number of distinct keys, which determine the partition; 0 sends no keys [default: 0]
     #[arg(long, value_name = "N")]
     pub keys: Option<u64>,

@@ -295,6 +295,11 @@ impl<'a> RunObserver<'a> {
         self.hosts.add_broker_totals(&mut run.document);
         role.annotate(&mut run.document);
         lock(self.faults).annotate(&mut run.document);
+
+        // Disk counters cannot tell a bucket from memory.
+        if !settled.plan.preload_remote {
+            run.document.infer_drain_source();
+        }
         run
     }
 }

@@ -1,5 +1,7 @@
 //! Converts the measurements of a load into sections of the report.
 
+use std::time::Duration;
+
 use load::Outcome;
 use load::interval::Counts;
 use load::plan::Plan;
@@ -9,6 +11,7 @@ use super::in_flight;
 use crate::report::cluster::{Failover, KilledBroker};
 use crate::report::data;
 use crate::report::data::CheckVerdict;
+use crate::report::drain::BacklogDrain;
 use crate::report::generator::GeneratorThread;
 use crate::report::groups::ConsumerGroups;
 use crate::report::json::{Check, Percentiles, Rates, RunReport, Transactions, Validity};
@@ -99,8 +102,30 @@ pub(super) fn consumed(outcome: &Outcome, plan: &Plan) -> Option<Rates> {
 
 pub(super) fn caught_up(outcome: &Outcome, plan: &Plan) -> Option<Rates> {
     let Counts { records_caught_up, bytes_caught_up, .. } = outcome.measured.counts;
-    let wall = outcome.measured.wall.saturating_sub(plan.catch_up_after);
+    let wall = drain_time(outcome, plan).unwrap_or(outcome.measured.wall.saturating_sub(plan.catch_up_after));
     (plan.catch_up > 0).then(|| Rates::of(records_caught_up, bytes_caught_up, wall))
+}
+
+/// Returns the drain as the clients saw it. [`RunReport::infer_drain_source`] adds its source.
+pub(super) fn drain(outcome: &Outcome, plan: &Plan) -> Option<BacklogDrain> {
+    let stats = outcome.drain.as_ref()?;
+    let wall_s = caught_up(outcome, plan)?.wall_s.max(1e-9);
+
+    Some(BacklogDrain {
+        start_s: plan.catch_up_after.as_secs_f64(),
+        time_s: drain_time(outcome, plan).map(|time| time.as_secs_f64()),
+        read_share: outcome.measured.counts.records_caught_up as f64 / stats.backlog_records.max(1) as f64,
+        generator_busy_share: (stats.busy.as_secs_f64() / wall_s).min(1.0),
+        produce_before_us: Percentiles::of(Some(&stats.produce_before)),
+        produce_during_us: Percentiles::of(Some(&stats.produce_during)),
+        disk_read_ratio: None,
+        source: None,
+    })
+}
+
+/// Returns how long the drain took. An interim outcome may know that before it has counted the drain's last interval.
+fn drain_time(outcome: &Outcome, plan: &Plan) -> Option<Duration> {
+    outcome.drain.as_ref()?.time.filter(|time| plan.catch_up_after + *time <= outcome.measured.wall)
 }
 
 pub(super) fn transactions(outcome: &Outcome, plan: &Plan) -> Option<Transactions> {
@@ -272,7 +297,7 @@ mod tests {
         let options = LoadOptions { rate: Some(100.0), ..LoadOptions::default() };
         let plan = settle(&options, &LoadOptions::default(), "t".to_owned()).plan;
         let mut outcome = Outcome { interrupted: false, ..PartialRun::new(&plan).outcome() };
-        let mut recorder = Recorder::new(2_000 * MS, 7_000 * MS, std::time::Duration::from_secs(1));
+        let mut recorder = Recorder::new(2_000 * MS, 7_000 * MS, Duration::from_secs(1));
         for (due_ns, now_ns) in due_ms.map(|ms| (ms * MS, acknowledged_ms(ms) * MS)) {
             recorder.cut(now_ns);
             recorder.count(now_ns, Counts { records_in: 10, sends: 1, ..Counts::default() });

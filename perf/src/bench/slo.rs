@@ -146,7 +146,8 @@ impl Slo {
         if self.key == "failover.pause_ms" {
             return failed > 0 || value == 0.0;
         }
-        let times_records = self.key.starts_with("produce.") || self.key.starts_with("end_to_end_us.");
+        let times_records =
+            ["produce.", "drain.produce_", "end_to_end_us."].iter().any(|path| self.key.starts_with(path));
         let tail_share =
             split_percentile(&self.key).map_or(0.0, |(_, percentile)| 1.0 - percentile.quantile());
         // Ignore failed records if there are fewer than a tenth as many as samples above the percentile, because they

@@ -21,7 +21,7 @@ const OMB_WARNING: &str = "these runs translated their OpenMessaging workload di
     earlier releases used Poisson arrivals or one combined topic, so repeat the older runs";
 
 /// Settings that affect the load but are not in `report.load`, each with the value to assume if a report lacks it.
-const LOAD_SETTINGS: [(&str, &str); 7] = [
+const LOAD_SETTINGS: [(&str, &str); 8] = [
     ("group-protocol", "none"),
     ("commit-interval", "none"),
     ("processing-time", "none"),
@@ -29,6 +29,7 @@ const LOAD_SETTINGS: [(&str, &str); 7] = [
     ("release-fraction", "0%"),
     ("request-size", "none"),
     ("group-per-topic", "false"),
+    ("catch-up-once", "false"),
 ];
 
 const SESSIONS_DENIED_WARNING: &str = "in only some runs, most fetches were full because the brokers granted too few \

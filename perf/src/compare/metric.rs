@@ -49,7 +49,7 @@ impl MetricSpec {
 
 /// The metrics of `ringlog report compare` in display order, with the names that `--metric` accepts.
 pub static METRICS: LazyLock<Vec<(&'static str, MetricSpec)>> = LazyLock::new(|| {
-    const ALL: [(&str, &str, &str, &str); 20] = [
+    const ALL: [(&str, &str, &str, &str); 26] = [
         ("throughput", "throughput in", "MB/s", "throughput.mb_per_s"),
         ("throughput_read", "throughput out", "MB/s", "throughput_read.mb_per_s"),
         ("produce_p50", "produce p50", "us", "produce.response_us.p50"),
@@ -67,6 +67,12 @@ pub static METRICS: LazyLock<Vec<(&'static str, MetricSpec)>> = LazyLock::new(||
         ("fetch_p50", "fetch p50", "us", "fetch_us.p50"),
         ("fetch_p99", "fetch p99", "us", "fetch_us.p99"),
         ("fetch_p999", "fetch p99.9", "us", "fetch_us.p999"),
+        ("catch_up", "catch-up rate", "MB/s", "catch_up.mb_per_s"),
+        ("drain_time", "drain time", "s", "drain.time_s"),
+        ("before_drain_p50", "p50 before drain", "us", "drain.produce_before_us.p50"),
+        ("during_drain_p50", "p50 during drain", "us", "drain.produce_during_us.p50"),
+        ("before_drain_p99", "p99 before drain", "us", "drain.produce_before_us.p99"),
+        ("during_drain_p99", "p99 during drain", "us", "drain.produce_during_us.p99"),
         ("cpu_per_gb", "broker CPU per GB", "s/GB", "broker.cpu_seconds"),
         ("resident", "resident memory", "bytes", "broker.rss_bytes_max"),
         ("ready", "startup time", "ms", "broker.ready_ms"),
@@ -253,7 +259,7 @@ mod tests {
 
     #[test]
     fn every_metric_is_found_and_a_read_only_run_has_no_produce_throughput() {
-        let mut document = sample::run(7).document;
+        let mut document = sample::with_drain(sample::run(7)).document;
         let measured = |document: &RunReport| -> Vec<&str> {
             let report = report(document);
             METRICS.iter().filter(|(_, figure)| figure.of(&report).is_some()).map(|(name, _)| *name).collect()

@@ -203,6 +203,10 @@ fn default_metrics(a: &RunSet, b: &RunSet) -> Vec<String> {
         metrics.retain(|name| name != "throughput");
     }
 
+    if a.runs.iter().chain(&b.runs).all(|run| run.document.drain.is_some()) {
+        metrics.push("catch_up".to_string());
+    }
+
     // Faster producers are no gain if consumers that already lag read even less.
     if produces && [a, b].iter().all(|side| side.usual(RunProblem::ConsumersBehind).is_some()) {
         metrics.push("throughput_read".to_string());

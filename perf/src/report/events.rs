@@ -14,6 +14,8 @@ pub enum EventKind {
     LeaderUnavailable,
     /// Members of consumer groups or share groups got new assignments.
     Rebalance,
+    /// Consumers drained a backlog. Only charts use this kind; `report.json` has the period in `drain`.
+    Drain,
 }
 
 impl EventKind {
@@ -24,6 +26,7 @@ impl EventKind {
             Self::LeaderChange => "leader change",
             Self::LeaderUnavailable => "leader unavailable",
             Self::Rebalance => "rebalance",
+            Self::Drain => "drain",
         }
     }
 }

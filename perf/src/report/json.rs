@@ -21,6 +21,7 @@ use super::data::{
     LoadSettings, MachineFingerprint, Profile, Setting, SetupTimes, SloResult, Verdict, WarmUpFacts,
     displayed_durability,
 };
+use super::drain::BacklogDrain;
 use super::events::TimelineEvent;
 use super::faults::Faults;
 use super::generator::GeneratorFacts;
@@ -80,6 +81,9 @@ pub struct RunReport {
     pub throughput_read: Option<Rates>,
     /// Throughput of the catch-up consumers, which `throughput_read` excludes.
     pub catch_up: Option<Rates>,
+    /// The backlog drain; `None` without `--catch-up-once`.
+    #[serde(default)]
+    pub drain: Option<BacklogDrain>,
     /// The time taken to prepare the topic.
     pub setup: SetupTimes,
     /// The result of each service level objective.
@@ -246,6 +250,7 @@ impl RunReport {
             .chain(self.broker.host_warnings.iter().cloned())
             .chain(ProcessPlacement::caveat(&self.broker.placement))
             .chain(clock)
+            .chain(self.drain.and_then(BacklogDrain::caveat))
             .chain(omb)
             .chain(self.monitoring_notes.iter().cloned())
             .collect()
@@ -525,6 +530,9 @@ pub struct IntervalDocument {
     pub records_out: u64,
     /// Bytes read.
     pub bytes_out: u64,
+    /// Bytes read by catch-up consumers, which `bytes_out` excludes.
+    #[serde(default)]
+    pub bytes_caught_up: u64,
     /// Late sends.
     pub late_sends: u64,
     /// Produce latency.
@@ -544,6 +552,7 @@ impl From<&Interval> for IntervalDocument {
             bytes_in: interval.counts.bytes_in,
             records_out: interval.counts.records_out,
             bytes_out: interval.counts.bytes_out,
+            bytes_caught_up: interval.counts.bytes_caught_up,
             late_sends: interval.counts.late_sends,
             produce: Produce::of(&interval.latency),
             end_to_end_us: Percentiles::of(interval.latency.end_to_end.as_ref()),

@@ -19,6 +19,7 @@ pub mod container;
 pub mod curve;
 pub mod data;
 pub mod disk;
+pub mod drain;
 pub mod events;
 pub mod faults;
 pub mod floors;

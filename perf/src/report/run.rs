@@ -218,6 +218,7 @@ fn read_once(dir: &Path) -> Result<Run, ReadRunError> {
                 bytes_in: interval.bytes_in,
                 records_out: interval.records_out,
                 bytes_out: interval.bytes_out,
+                bytes_caught_up: interval.bytes_caught_up,
                 late_sends: interval.late_sends,
                 ..Counts::default()
             },

@@ -17,6 +17,7 @@ use super::data::{
     MachineFingerprint, Origin, SCHEMA_VERSION, Setting, SetupTimes, SloResult, Verdict, latency_histogram,
 };
 use super::disk::{DiskInterval, DiskUse, DiskWork};
+use super::drain::{BacklogDrain, BacklogSource};
 use super::floors::rounded;
 use super::json::{Check, Percentiles, Produce, Rates, RunReport, Transactions, Validity};
 use super::placement::ProcessPlacement;
@@ -125,6 +126,22 @@ pub fn run(seed: u64) -> Run {
     made.entry(seed).or_insert_with(|| slowed(seed, 1.0)).clone()
 }
 
+/// Adds a finished backlog drain to a sample run.
+pub fn with_drain(mut run: Run) -> Run {
+    run.document.catch_up = Some(Rates::of(1 << 20, 1 << 30, Duration::from_secs(2)));
+    run.document.drain = Some(BacklogDrain {
+        start_s: 10.0,
+        time_s: Some(2.0),
+        read_share: 1.0,
+        generator_busy_share: 0.2,
+        produce_before_us: run.document.produce.response_us,
+        produce_during_us: run.document.end_to_end_us,
+        disk_read_ratio: Some(0.0),
+        source: Some(BacklogSource::Memory),
+    });
+    run
+}
+
 /// Like [`run`], but with latencies multiplied by `slowness`.
 pub fn slowed(seed: u64, slowness: f64) -> Run {
     let mut random = Random::new(seed);
@@ -215,6 +232,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         throughput: rates(records),
         throughput_read: Some(rates(read)),
         catch_up: Some(rates(records / 2)),
+        drain: None,
         produce: Produce::default(),
         end_to_end_us: None,
         fetch_us: None,

@@ -66,6 +66,7 @@ pub fn figures(run: &Run) -> String {
         row(&mut out, name, figures, meaning);
     }
     faults(&mut out, document);
+    drain(&mut out, document);
     throughput(&mut out, document);
     if let Some(ratio) = document.compression_ratio {
         line(&mut out, &format!("compression ratio {ratio:.2} (throughput counts uncompressed bytes)"));
@@ -204,6 +205,18 @@ fn faults(out: &mut String, document: &RunReport) {
     }
 }
 
+fn drain(out: &mut String, document: &RunReport) {
+    let Some((drain, rates)) = document.drain.zip(document.catch_up) else { return };
+
+    for (period, figures) in drain.periods() {
+        let Some(figures) = figures else { continue };
+        row(out, period, figures, &format!("response {period} the drain"));
+    }
+
+    let advice = if drain.time_s.is_none() && !document.partial { "; raise --duration" } else { "" };
+    line(out, &format!("{}{advice}", drain.sentence(&rates)));
+}
+
 fn row(out: &mut String, name: &str, figures: Percentiles, meaning: &str) {
     let cells = figures.ladder().into_iter().chain([Some(figures.max)]);
     let cell =
@@ -216,7 +229,7 @@ fn throughput(out: &mut String, document: &RunReport) {
     let directions = [
         ("in", Some(document.throughput)),
         ("out", document.throughput_read),
-        ("catch-up", document.catch_up),
+        ("catch-up", document.catch_up.filter(|_| document.drain.is_none())),
     ];
     for (name, rates) in directions {
         let Some(rates) = rates else { continue };
@@ -254,12 +267,15 @@ pub(super) fn repeated_reads_note(document: &RunReport) -> String {
     let verified = document.failover.as_ref().map(|failover| failover.lost.is_some());
     // If the second read of all records after a failover was incomplete, only the record counts show that it
     // happened.
-    let read_again = document.catch_up.is_none()
+    let read_again = (document.catch_up.is_none() || document.drain.is_some())
         && document.throughput.records > 0
         && document.check.found.read > document.check.sent.saturating_mul(document.load.groups.max(1).into());
     let causes = [
         (document.load.groups > 1, "each consumer group reads every record"),
-        (document.catch_up.is_some(), "catch-up consumers read the preload repeatedly"),
+        (
+            document.catch_up.is_some() && document.drain.is_none(),
+            "catch-up consumers read the preload repeatedly",
+        ),
         (document.throughput.records == 0, "consumers read the preload repeatedly"),
         (verified == Some(true), "a second pass verified every record after the failover"),
         (

@@ -36,6 +36,11 @@ pub(super) fn rehearsals(loads: &[&BrokerLoad], time: Duration) -> Vec<BrokerLoa
         if load.plan.preload_bytes > PRELOAD_BYTES_MAX {
             flags = flags::merged(&flags, &[format!("--preload={PRELOAD_BYTES_MAX}")]);
         }
+        // A JVM must compile its code for large fetches too, which one late pass would not achieve.
+        if load.plan.drains_backlog() {
+            flags = flags::merged(&flags, &texts(["--catch-up-after=0s", "--catch-up-once=false"]));
+        }
+
         let rate = REHEARSAL_RECORDS_PER_S.min(REHEARSAL_BYTES_PER_S / load.plan.record_bytes_mean()).ceil();
         // A broker that flushes each batch may not hold the higher rate.
         if matches!(load.plan.pace, Pace::Open { records_per_s, .. } if records_per_s < rate && !load.document.flushed)

@@ -10,6 +10,18 @@ use super::suite::{Row, Suite};
 use crate::bench::experiment::Parameter;
 use crate::deploy::BrokerDefinition;
 
+const DRAIN_FIGURES: [&str; 9] = [
+    "drain",
+    "drain-time",
+    "drained",
+    "drain-disk",
+    "p50-before",
+    "p50-during",
+    "p99-before",
+    "p99-during",
+    "held",
+];
+
 /// Replaces the suite's rows with up to two for each workload: against the flushing peer, and against the peer's
 /// default mode if that does not flush. Ringlog flushes in both.
 pub(super) fn replace_rows(
@@ -80,6 +92,7 @@ pub(super) fn name_after_value(row: &mut Row) {
 pub(super) fn figures(plan: &Plan) -> Vec<String> {
     let mut figures = match plan.pace {
         _ if !plan.mode.produces() => return texts(["read", "cpu-read"]),
+        _ if plan.drains_backlog() => return texts(DRAIN_FIGURES),
         Pace::Open { .. } => vec!["p99", "p50", "p999", "held"],
         _ if plan.mode == Mode::Both => vec!["throughput", "read", "p50", "p99"],
         _ => vec!["throughput", "p50", "p99"],

@@ -15,7 +15,7 @@ use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
 use perf::report::data::{BrokerFacts, Interval, LatencySet, Origin, Setting, Verdict, latency_histogram};
 use perf::report::iops::IopsShortage;
 use perf::report::json::{Check, RunReport};
-use perf::report::{Run, page, sample_distributed, summary};
+use perf::report::{Run, page, sample, sample_distributed, summary};
 use serde_json::Value;
 
 static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample_distributed::run(7));
@@ -105,6 +105,35 @@ fn page_values_match_report_json() {
 }
 
 #[test]
+fn a_drain_leads_the_page_with_the_values_of_report_json() {
+    let (_dir, document, page) = written(&sample::with_drain(SAMPLE.clone()));
+    let (unfolded, _) = page.split_once("<summary>Validity").expect("the page has folds");
+    assert!(unfolded.contains("Drained 1 GiB from memory in 2.00 s at 537 MB/s. Produce p99 was"));
+    assert!(!page.contains("busy during the drain"));
+
+    let shown = figures(unfolded);
+    for key in
+        ["catch_up.mb_per_s", "drain.time_s", "drain.produce_before_us.p50", "drain.produce_during_us.p99"]
+    {
+        let (_, value, _) = shown.iter().find(|(known, ..)| known == key).expect(key);
+        let expected = document.pointer(&format!("/{}", key.replace('.', "/"))).expect(key);
+        assert_eq!(&expected.to_string(), value, "{key}");
+    }
+}
+
+#[test]
+fn an_unfinished_drain_and_a_busy_generator_are_stated() {
+    let mut run = sample::with_drain(SAMPLE.clone());
+    let drain = run.document.drain.as_mut().expect("the sample has a drain");
+    (drain.time_s, drain.read_share, drain.generator_busy_share) = (None, 0.9999, 0.95);
+
+    for text in [summary::summary(&run), page::page(&run)] {
+        assert!(text.contains("The drain is unfinished") && !text.contains("Drained"));
+        assert!(text.contains("99 % of the backlog") && text.contains("busy during the drain"));
+    }
+}
+
+#[test]
 fn report_json_round_trips() {
     let document = &SAMPLE.document;
     let text = serde_json::to_string(document).expect("it serialises");
@@ -116,7 +145,7 @@ fn report_json_round_trips() {
 
 #[test]
 fn report_keys_match_the_golden_file() {
-    let (_dir, document, _) = written(&SAMPLE);
+    let (_dir, document, _) = written(&sample::with_drain(SAMPLE.clone()));
     let mut keys = BTreeSet::new();
     key_paths(&document, "", &mut keys);
     let found: Vec<&str> = keys.iter().map(String::as_str).collect();

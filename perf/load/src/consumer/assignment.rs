@@ -17,8 +17,21 @@ pub(crate) enum Role {
     /// Repeatedly reads the records written before the load while the producers run. Its throughput is reported
     /// separately.
     CatchUp,
+    /// Like `CatchUp`, but stops after one pass.
+    CatchUpOnce,
     /// Reads all records once the load has ended, only for the data check.
     ReadBack,
+}
+
+impl Role {
+    pub(crate) fn catches_up(self) -> bool {
+        matches!(self, Role::CatchUp | Role::CatchUpOnce)
+    }
+
+    /// Whether the consumer reads only the records that were written before the load.
+    pub(crate) fn reads_preload(self) -> bool {
+        self == Role::Again || self.catches_up()
+    }
 }
 
 /// A consumer's role, group and start offsets in the workload.
@@ -45,7 +58,7 @@ impl ConsumerAssignment<'_> {
     pub(super) fn reader_group(&self) -> ReaderGroup {
         match self.role {
             Role::Tail => ReaderGroup::Tail { index: self.group, skips_prepared: self.skips_prepared },
-            Role::Again | Role::CatchUp => ReaderGroup::Repeat(self.group),
+            Role::Again | Role::CatchUp | Role::CatchUpOnce => ReaderGroup::Repeat(self.group),
             Role::ReadBack => ReaderGroup::ReadBack,
         }
     }

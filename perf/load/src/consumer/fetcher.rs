@@ -103,13 +103,18 @@ impl Fetcher {
             self.partitions.append(&mut self.added);
             self.partitions.sort_unstable_by_key(|(partition, _)| *partition);
         }
+
         let stops_at_end = self.role == Role::ReadBack && run.plan.acks != Acks::None;
         self.partitions.retain(|handle| {
-            positions.get(*handle).is_some_and(|p| !stops_at_end || p.offset < ends[handle.0])
+            positions.get(*handle).is_some_and(|position| match self.role {
+                Role::CatchUpOnce => position.offset < position.until,
+                _ => !stops_at_end || position.offset < ends[handle.0],
+            })
         });
         if self.partitions.is_empty() {
             return Ok(false);
         }
+
         self.encode_fetch(if stops_at_end { READ_BACK_PARTITIONS } else { usize::MAX }, positions, run, out);
         Ok(true)
     }

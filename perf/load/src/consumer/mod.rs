@@ -115,13 +115,18 @@ impl Consumer {
     /// the end of the log.
     pub(super) fn drain(&mut self) {
         self.request_timeout = self.request_timeout.min(DRAIN_TIMEOUT);
-        self.stopped = matches!(self.role, Role::Again | Role::CatchUp);
+        self.stopped = self.role.reads_preload();
         self.source.drain();
     }
 
     /// Whether the consumer has nothing left to read below these offsets.
     pub(super) fn is_caught_up(&self, ends: &[i64]) -> bool {
         self.stopped || self.source.is_caught_up(ends)
+    }
+
+    /// Whether the consumer is still on its single pass over the backlog that ends at these offsets.
+    pub(super) fn has_backlog(&self, ends: &[i64]) -> bool {
+        self.role == Role::CatchUpOnce && !self.source.is_caught_up(ends)
     }
 
     /// When [`Consumer::tick`] must be called even without a socket event.

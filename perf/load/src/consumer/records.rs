@@ -36,6 +36,10 @@ impl RecordReader<'_> {
     ) {
         tally.checker.served(position.session, self.run.stamp_ns(self.received_ns));
         while let Some(header) = BatchHeader::peek(bytes) {
+            if self.role == Role::CatchUpOnce && position.offset >= position.until {
+                break;
+            }
+
             let Some(total) = header.total_bytes() else {
                 tally.checker.corrupt_batch(position.session);
                 break;
@@ -51,9 +55,15 @@ impl RecordReader<'_> {
             position.offset = header.next_offset().0.max(position.offset);
             tally.checker.advance(position.session, position.offset.min(position.until));
         }
+
         if position.offset >= position.until {
-            position.offset = tally.checker.rewind(position.session);
+            // Rewinding completes the pass for the data check, even if no other pass follows.
+            let origin = tally.checker.rewind(position.session);
+            if self.role != Role::CatchUpOnce {
+                position.offset = origin;
+            }
         }
+
         if self.counts.records_out > 0 {
             self.count(partition, tally);
         }
@@ -61,7 +71,7 @@ impl RecordReader<'_> {
 
     fn count(&mut self, partition: usize, tally: &mut RunCounters) {
         let mut counts = std::mem::take(&mut self.counts);
-        if self.role == Role::CatchUp {
+        if self.role.catches_up() {
             counts = Counts {
                 records_caught_up: counts.records_out,
                 bytes_caught_up: counts.bytes_out,
@@ -110,7 +120,7 @@ impl RecordReader<'_> {
 
     /// Records the latency of the fetch that was sent at `sent_ns`.
     pub(super) fn finish(self, sent_ns: u64, tally: &mut RunCounters) {
-        if let Some(partition) = self.partition.filter(|_| self.role != Role::CatchUp) {
+        if let Some(partition) = self.partition.filter(|_| !self.role.catches_up()) {
             tally.recorder.request_latency(partition, LatencyKind::Fetch, sent_ns, sent_ns, self.received_ns);
         }
     }

@@ -230,6 +230,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         start_at: p.maybe("start-at", |k| &k.start_at).unwrap_or_default(),
         catch_up: p.maybe("catch-up", |k| &k.catch_up).unwrap_or(0),
         catch_up_after: p.maybe("catch-up-after", |k| &k.catch_up_after).map_or(Duration::ZERO, |t| t.0),
+        catch_up_once: p.maybe("catch-up-once", |k| &k.catch_up_once).unwrap_or(false),
         acks: p.pick("acks", |k| &k.acks, || AcksArg(Acks::All)).0,
         codec,
         idempotence: false,

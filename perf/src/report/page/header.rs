@@ -4,9 +4,10 @@ use std::fmt::Write;
 
 use super::facts::{self, shortened, term};
 use super::html::{escaped, figure};
-use super::shell;
+use super::{drain, shell};
 use crate::report::assessment::Severity;
 use crate::report::data::{CheckVerdict, OTHERS_SHARE_MAX};
+use crate::report::drain::BacklogDrain;
 use crate::report::json::{Percentiles, Rates, RunReport};
 use crate::report::send_delay::SendDelay;
 use crate::report::summary::repeated_reads_note;
@@ -39,12 +40,19 @@ pub(super) fn header(document: &RunReport, chart: &str) -> String {
     );
 
     let _ = writeln!(out, "<div class=\"why {class}\">{}</div>", caveat_list(&caveats(document)));
-    tiles(&mut out, document);
+    match document.drain.zip(document.catch_up) {
+        Some((drain, rates)) => drain_tiles(&mut out, &drain, &rates, &document.throughput),
+        None => tiles(&mut out, document),
+    }
     out + &origin(document)
 }
 
 /// States a run's throughput, latency and limit in plain text, without a full stop.
 pub(super) fn result(document: &RunReport) -> String {
+    if let Some((drain, rates)) = document.drain.zip(document.catch_up) {
+        return drain::result(&drain, &rates);
+    }
+
     let (verb, rates, operation, figures) = match &document.throughput_read {
         Some(read) if document.throughput.records == 0 && read.records > 0 => {
             ("read", read, "fetch", &document.fetch_us)
@@ -257,6 +265,46 @@ fn tiles(out: &mut String, document: &RunReport) {
     out.push_str("</dl>\n");
 }
 
+fn drain_tiles(out: &mut String, drain: &BacklogDrain, drained: &Rates, produced: &Rates) {
+    out.push_str("<dl class=\"tiles\">\n");
+    rate_tile(out, "Drain rate", "catch_up", Some(drained));
+    match drain.time_s {
+        Some(time_s) => {
+            let time = figure("drain.time_s", time_s, &units::significant(time_s));
+            tile(
+                out,
+                "Drain time",
+                &format!("{time} <small>s</small>"),
+                &format!("for {}", units::bytes(drained.bytes)),
+            );
+        }
+        None => empty_tile(out, "Drain time", "unfinished; needs a longer run"),
+    }
+
+    match drain.source.zip(drain.disk_read_ratio) {
+        Some((source, ratio)) => {
+            let ratio = figure("drain.disk_read_ratio", ratio, &format!("{ratio:.2}"));
+            tile(out, "Read from", source.label(), &format!("{ratio} bytes of disk reads per byte"));
+        }
+        None => empty_tile(out, "Read from", "unknown"),
+    }
+    rate_tile(out, "Throughput in", "throughput", Some(produced));
+
+    for (name, suffix, of) in &LATENCY_TILES[..2] {
+        for (period, figures) in drain.periods() {
+            let key = format!("drain.produce_{period}_us.{suffix}");
+            let note = format!("scheduled {period} the drain");
+            latency_tile(out, &format!("Produce {name} {period}"), &key, figures.as_ref().map(of), &note);
+        }
+    }
+    out.push_str("</dl>\n");
+}
+
+/// Renders a tile from HTML.
+fn tile(out: &mut String, name: &str, value: &str, note: &str) {
+    let _ = writeln!(out, "<div class=\"tile\"><dt>{name}</dt><dd>{value}</dd><p>{note}</p></div>");
+}
+
 fn rate_tile(out: &mut String, name: &str, key: &str, rates: Option<&Rates>) {
     let Some(rates) = rates else {
         return empty_tile(out, name, "no consumers");
@@ -286,11 +334,7 @@ fn latency_tile(out: &mut String, name: &str, key: &str, figure_us: Option<Optio
     let shown = latency(us);
     let (number, unit) = shown.split_once(' ').unwrap_or((&shown, ""));
     let name = term(if name.starts_with("End") { "End to end" } else { "Response time" }, name);
-    let _ = writeln!(
-        out,
-        "<div class=\"tile\"><dt>{name}</dt><dd>{} <small>{unit}</small></dd><p>{note}</p></div>",
-        figure(key, us, number)
-    );
+    tile(out, &name, &format!("{} <small>{unit}</small>", figure(key, us, number)), note);
 }
 
 fn latency(us: f64) -> String {

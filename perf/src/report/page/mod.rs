@@ -13,6 +13,7 @@
 //! | `overlay_timeline`, `interval_values` | Several runs on one time axis, and the values per interval |
 //! | `header`, `facts`, `cluster`, `remote`, `hosts`, `generator`, `groups`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | Page sections |
 //! | `breakdown`, `distribution`, `events` | Latency per broker and partition, the distribution chart, and timeline events |
+//! | `drain` | The first screen of a run that drains a backlog |
 //! | `attribution` | The sections on the worst intervals and on container limits |
 //! | `axis`, `frame` | Chart scales, ticks and plot area |
 //! | `curve`, `timeline`, `broker_events`, `heatmap`, `forest`, `line_chart`, `spread` | SVG charts |
@@ -33,6 +34,7 @@ mod comparison;
 mod curve;
 mod disk;
 mod distribution;
+mod drain;
 mod events;
 mod facts;
 mod faults;

@@ -10,8 +10,8 @@ use super::curve::{Series, percentile_curve};
 use super::heatmap::{HeatScale, heatmap};
 use super::html::figure;
 use super::{
-    breakdown, cluster, disk, distribution, events, facts, faults, floors, generator, groups, header, hosts,
-    interval_values, listing, profile, remote, shell, stages, timeline, transactions, warm,
+    breakdown, cluster, disk, distribution, drain, events, facts, faults, floors, generator, groups, header,
+    hosts, interval_values, listing, profile, remote, shell, stages, timeline, transactions, warm,
 };
 use crate::report::Run;
 use crate::report::data::{Interval, LatencySet, SamplesOf};
@@ -122,8 +122,14 @@ pub(super) fn page(run: &Run) -> String {
         format!("<figure>{}</figure>\n", percentile_curve(&series))
     };
 
+    // A drain's charts take the place of the percentile curve, which moves to its table.
+    let (chart, folded_chart) = match document.drain.zip(document.catch_up) {
+        Some((drain, rates)) if rates.wall_s > 0.0 => (drain::charts(&drain, &rates, &intervals), chart),
+        _ => (chart, String::new()),
+    };
+
     let history = [timelines(&intervals, document), heat(&intervals, document), worst_intervals(document)];
-    let latencies = [percentiles(document), distribution::section(&series)];
+    let latencies = [folded_chart, percentiles(document), distribution::section(&series)];
     let fold = |title: &str, sections: &[Section]| {
         shell::folded(title, &sections.iter().map(|section| section(document)).collect::<String>())
     };
@@ -179,7 +185,7 @@ fn percentiles(document: &RunReport) -> String {
     let heads: String =
         STANDARD_PERCENTILES.iter().map(|rung| format!("<th class=\"num\">{}</th>", rung.label)).collect();
     format!(
-        "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">In the main chart, each step to the right covers ten \
+        "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">In the percentile chart, each step to the right covers ten \
          times fewer samples. Filled points are the percentiles of the table; hollow points are the nine \
          slowest samples, too few for a reliable percentile.</p>\n<div \
          class=\"card\"><table>\n<thead><tr><th>milliseconds</th>{heads}<th class=\"num\">max</th><th \

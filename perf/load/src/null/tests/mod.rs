@@ -93,6 +93,7 @@ fn plan(broker: &NullBroker) -> Plan {
         start_at: StartAt::End,
         catch_up: 0,
         catch_up_after: Duration::ZERO,
+        catch_up_once: false,
         acks: Acks::All,
         codec: Codec::None,
         idempotence: false,
@@ -362,6 +363,38 @@ fn catch_up_consumers_reread_the_preload_while_others_read_the_tail() {
     let counts = outcome.measured.counts;
     assert!(counts.records_caught_up > 3_000, "more than one pass: {counts:?}");
     assert!(counts.records_out > 0 && counts.records_out < outcome.records_sent, "{counts:?}");
+}
+
+fn drain_once(plan: &mut Plan) {
+    (plan.preload_bytes, plan.catch_up, plan.catch_up_once) = (300_000, 2, true);
+    (plan.catch_up_after, plan.duration) = (Duration::from_millis(100), Duration::from_secs(2));
+    plan.pace = Pace::Open { records_per_s: 1_000.0, arrivals: Arrivals::Fixed };
+}
+
+#[test]
+fn a_drain_reads_exactly_the_backlog() {
+    for threads in [1, 3] {
+        let outcome = drive(|plan| {
+            drain_once(plan);
+            plan.threads = threads;
+        });
+        assert!(outcome.findings.clean(), "{:?}", outcome.findings);
+
+        let drain = outcome.drain.expect("the plan has a drain");
+        assert!(drain.time.is_some());
+        assert_eq!(outcome.measured.counts.records_caught_up, drain.backlog_records);
+        assert_eq!(drain.produce_before.len(), 100, "the schedule has one record per millisecond");
+    }
+}
+
+#[test]
+fn a_drain_that_outlasts_the_run_is_unfinished_and_loses_nothing() {
+    let outcome = drive(|plan| {
+        drain_once(plan);
+        (plan.rtt, plan.duration) = (Duration::from_millis(200), Duration::from_millis(250));
+    });
+    assert!(outcome.findings.clean(), "{:?}", outcome.findings);
+    assert_eq!(outcome.drain.expect("the plan has a drain").time, None);
 }
 
 #[test]
