@@ -194,7 +194,10 @@ impl<'a> EventLoop<'a> {
         let work_began_ns = if had_events { self.turned_ns } else { now };
         self.turned_ns = if self.worked { now_ns() } else { now };
         self.meter.add_work(self.turned_ns - work_began_ns);
-        if let Some(drain) = self.tally.recorder.drain.as_mut().filter(|drain| drain.is_running(now)) {
+        if self.tally.recorder.measures(now)
+            && let Some(drain) = &mut self.tally.recorder.drain
+            && drain.is_running(now)
+        {
             drain.stats.busy += Duration::from_nanos(self.turned_ns - work_began_ns);
         }
 

@@ -398,6 +398,17 @@ fn a_drain_that_outlasts_the_run_is_unfinished_and_loses_nothing() {
 }
 
 #[test]
+fn a_drain_that_is_due_when_the_run_ends_measures_nothing() {
+    let outcome = drive(|plan| {
+        drain_once(plan);
+        plan.duration = plan.catch_up_after;
+    });
+
+    let drain = outcome.drain.expect("the plan has a drain");
+    assert_eq!((drain.time, drain.busy, drain.produce_during.len()), (None, Duration::ZERO, 0));
+}
+
+#[test]
 fn rate_stages_and_record_bursts_follow_the_schedule() {
     let stage = |records_per_s, ms| Stage { records_per_s, length: Duration::from_millis(ms) };
     let outcome = drive(|plan| {
