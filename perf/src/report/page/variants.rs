@@ -13,6 +13,7 @@ use crate::compare::overlay_text::{FACT_HEADINGS, fact_cells};
 use crate::compare::source::{LatencySummary, Operation, Source};
 use crate::compare::stats;
 use crate::report::curve::{RateStatus, rate_text};
+use crate::report::drain::{BacklogDrain, BacklogSource};
 use crate::report::json::RunReport;
 use crate::report::units;
 
@@ -24,7 +25,7 @@ const RUN_LINKS_MAX: usize = 60;
 const METHOD: [(&str, &str); 3] = [
     (
         "Percentiles",
-        "Each curve and the first table come from one histogram of all samples of a variant's runs. Percentiles are never averaged. A dash means that the value is unknown, or that fewer than ten samples lie beyond it. An OMB curve joins the percentiles in its file.",
+        "Each curve and the first table come from one histogram of all samples of a variant's runs, unless the table says otherwise. Percentiles are never averaged. A dash means that the value is unknown, or that fewer than ten samples lie beyond it. An OMB curve joins the percentiles in its file.",
     ),
     (
         "Response and service time",
@@ -59,7 +60,7 @@ pub(super) fn page<'a>(sources: &[Source], here: &Path, command: &'a str) -> Com
         load: common_load(&sources.iter().filter_map(load).collect::<Vec<_>>()),
         result: result(sources),
         chart,
-        table: summary_table(sources),
+        table: if all_drain(sources) { drain_table(sources) } else { summary_table(sources) },
         badge: None,
         caveats: Vec::new(),
         details: vec![
@@ -104,6 +105,10 @@ fn marks(source: &Source) -> impl Iterator<Item = &'static str> {
 
 /// States the range of the p99, or of the median if a variant has too few samples, and of the throughput.
 fn result(sources: &[Source]) -> String {
+    if all_drain(sources) {
+        return drain_result(sources);
+    }
+
     let ((operation, summaries), names) = (main_latency(sources), short_names(sources));
     let column =
         if summaries.iter().any(|summary| summary.p50.is_some() && summary.p99.is_none()) { 0 } else { 2 };
@@ -130,6 +135,66 @@ fn result(sources: &[Source]) -> String {
     let ends = distinct(rates().reduce(f64::min).into_iter().chain(rates().reduce(f64::max)).map(rate_text));
     let at = if ends.is_empty() { String::new() } else { format!(", at {} records/s", ends.join(" to ")) };
     format!("{} {} {range}{at}.", operation.title(), LatencySummary::COLUMNS[column].1)
+}
+
+fn all_drain(sources: &[Source]) -> bool {
+    !sources.is_empty() && sources.iter().all(|source| reports(source).any(|report| report.drain.is_some()))
+}
+
+fn drain_rate(source: &Source) -> f64 {
+    stats::median(reports(source).filter_map(|report| Some(report.catch_up?.mb_per_s))).unwrap_or(0.0)
+}
+
+/// The median drain time, or `None` unless every run finished its drain.
+fn drain_time(source: &Source) -> Option<f64> {
+    let times: Option<Vec<f64>> = reports(source).map(|report| report.drain?.time_s).collect();
+    stats::median(times?)
+}
+
+/// States the drain rates, or their range if there are more than the three variants of `versus`.
+fn drain_result(sources: &[Source]) -> String {
+    let mut named: Vec<_> = sources.iter().zip(short_names(sources)).collect();
+    named.sort_by(|a, b| drain_rate(a.0).total_cmp(&drain_rate(b.0)));
+
+    let shown = named.into_iter().map(|(source, name)| {
+        let unfinished = drain_time(source).is_none().then_some("unfinished");
+        let mark: String = marks(source).chain(unfinished).flat_map(|mark| [", ", mark]).collect();
+        format!("{} ({}{mark})", units::with_unit(drain_rate(source), "MB/s"), elided(name, 60))
+    });
+
+    match &shown.collect::<Vec<_>>()[..] {
+        [low, _, _, .., high] => format!("The drain rate ranges from {low} to {high}."),
+        [low, middle, high] => format!("The drain rate is {low}, {middle} and {high}."),
+        few => format!("The drain rate is {}.", few.join(" and ")),
+    }
+}
+
+/// Shows the medians of each variant's drains.
+fn drain_table(sources: &[Source]) -> String {
+    let names = short_names(sources);
+    let rows = sources.iter().enumerate().map(|(index, source)| {
+        let drains = || reports(source).filter_map(|report| report.drain);
+        let read_from = distinct(drains().map(|drain| drain.source.map_or("unknown", BacklogSource::label)));
+        let bound = if drains().any(|drain| drain.caveat().is_some()) { "at least " } else { "" };
+        let latency = |of: fn(BacklogDrain) -> Option<f64>| {
+            number(stats::median(drains().filter_map(of)).map(|us| units::with_unit(us, "us")))
+        };
+
+        [
+            name_cell(index, names[index]),
+            format!("<td>{}</td>", read_from.join("; ")),
+            number(Some(format!("{bound}{}", units::with_unit(drain_rate(source), "MB/s")))),
+            number(drain_time(source).map(|seconds| units::with_unit(seconds, "s"))),
+            latency(|drain| drain.produce_before_us?.p50),
+            latency(|drain| drain.produce_during_us?.p50),
+            latency(|drain| drain.produce_before_us?.p99),
+            latency(|drain| drain.produce_during_us?.p99),
+        ]
+        .concat()
+    });
+
+    let figures = ["drain rate", "time", "p50 before", "p50 during", "p99 before", "p99 during"];
+    table::table(&["median of runs", "read from"], &figures, rows)
 }
 
 /// A table cell with the part that limited most of these runs. The evidence is folded if the table has many `rows`.
@@ -268,6 +333,7 @@ mod tests {
     use super::*;
     use crate::compare::runs::{self, RunSet};
     use crate::report::data::SloResult;
+    use crate::report::sample;
     use crate::report::sample_sweep::SampleSystem;
 
     #[test]
@@ -287,6 +353,23 @@ mod tests {
 
         let of_three = result(&sources[..3]);
         assert_eq!(of_three.matches(", x=").count(), 3, "{of_three}");
+    }
+
+    #[test]
+    fn a_comparison_of_drains_leads_with_their_rates() {
+        let dir = tempfile::tempdir().unwrap();
+        sample::with_drain(sample::run(7)).write(dir.path()).unwrap();
+        let set = runs::read(dir.path()).unwrap();
+
+        let sources = [("a", Some(2.0)), ("b", None)].map(|(name, time_s)| {
+            let mut set = RunSet { label: Some(name.to_string()), ..set.clone() };
+            set.runs[0].document.drain.as_mut().unwrap().time_s = time_s;
+            Source::from(set)
+        });
+
+        let page = page(&sources, dir.path(), "");
+        assert_eq!(page.result, "The drain rate is 537 MB/s (a) and 537 MB/s (b, unfinished).");
+        assert_eq!(page.table.matches("2.00 s").count(), 1, "{}", page.table);
     }
 
     #[test]
