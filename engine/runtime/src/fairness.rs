@@ -7,8 +7,8 @@
 //! that broker, but durable commits need a short slice (`ring::TURN`).
 //!
 //! A commit needs its executor about eight times, and each time waits for the running piece of work to finish. Reads
-//! therefore proceed in small steps while the core is writing ([`yield_to_writes`], [`is_writing`]), and otherwise in
-//! larger, faster steps.
+//! therefore proceed in small steps while the core is writing ([`yield_to_writes`]), and sends always do
+//! ([`SEND_STEP_BYTES`]).
 //!
 //! Background work, such as compaction, calls [`rest`] between short steps. Such work runs at full speed on an idle
 //! executor, and takes at most a quarter of a busy executor's time.
@@ -17,6 +17,9 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use crate::ring;
+
+/// The bytes that a connection sends before it yields to commits. Copying them takes about 0.1 ms.
+pub const SEND_STEP_BYTES: usize = 256 * 1024;
 
 /// On a busy executor, background work sleeps for this multiple of each step's duration. It sleeps rather than
 /// yields, because the kernel threads that write and flush for this executor share its CPU.
@@ -67,8 +70,7 @@ pub(crate) fn note_write() {
 
 /// Returns whether this executor started a write in the last 2 ms, so that a producer may be waiting for a commit.
 /// Older writes do not count: on a disk that slow, the core's other work adds little to the commit latency.
-#[must_use]
-pub fn is_writing() -> bool {
+fn is_writing() -> bool {
     WROTE.get().is_some_and(|at| at.elapsed() < LATELY)
 }
 

@@ -16,7 +16,7 @@ use super::Net;
 use super::socket::{AnySocket, Socket};
 use crate::runtime::{
     Client, CloseReason, ConnectionStatus, ConnectionWait, ConnectionWatchdog, ContentionProbe, Outbox,
-    OutboxSocket, TransferProgress, begin_work, clock, fair, is_writing,
+    OutboxSocket, SEND_STEP_BYTES, TransferProgress, begin_work, clock, fair,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,18 +34,6 @@ enum SendOutcome {
     Blocked,
     /// More data is queued, but the connection must yield to other tasks first.
     Enough,
-}
-
-/// The number of bytes that a connection sends before yielding to other tasks. The limit is needed because one
-/// response can be fifty times as large.
-const SENT_AT_ONCE_MAX: usize = 2 * 1024 * 1024;
-
-/// The number of bytes that a connection sends before yielding while the core is committing writes. Always using this
-/// lower limit would cost consumers a third of their throughput.
-const SENT_BESIDE_COMMITS_MAX: usize = 256 * 1024;
-
-fn sent_at_once_max() -> usize {
-    if is_writing() { SENT_BESIDE_COMMITS_MAX } else { SENT_AT_ONCE_MAX }
 }
 
 /// A client connection, owned by the core that serves it.
@@ -201,14 +189,13 @@ impl Conn {
     /// Sends queued responses until the socket blocks or it is time to yield. `at_once` is the number of bytes
     /// already sent since the last yield.
     fn send_ready(&self, mut at_once: usize) -> Result<SendOutcome, CloseReason> {
-        let most = sent_at_once_max();
         loop {
-            if at_once >= most && !self.out.is_empty() {
+            if at_once >= SEND_STEP_BYTES && !self.out.is_empty() {
                 self.blocked.set(true);
                 return Ok(SendOutcome::Enough);
             }
-            let sent = self.try_send_zero_copy(most).map(Ok);
-            match sent.or_else(|| self.out.gather(most, |parts| self.socket.send(parts))) {
+            let sent = self.try_send_zero_copy().map(Ok);
+            match sent.or_else(|| self.out.gather(SEND_STEP_BYTES, |parts| self.socket.send(parts))) {
                 None => break,
                 Some(Ok(n)) => {
                     self.note_sent(n);
@@ -230,9 +217,9 @@ impl Conn {
         Ok(SendOutcome::All)
     }
 
-    fn try_send_zero_copy(&self, bytes_max: usize) -> Option<usize> {
+    fn try_send_zero_copy(&self) -> Option<usize> {
         let socket = self.socket.plaintext().filter(|_| self.out.allows_zero_copy())?;
-        socket.try_send_zero_copy(self.out.queued_bytes(), || self.out.share(bytes_max))
+        socket.try_send_zero_copy(self.out.queued_bytes(), || self.out.share(SEND_STEP_BYTES))
     }
 
     fn note_sent(&self, n: usize) {
@@ -268,12 +255,14 @@ impl Conn {
     }
 
     fn poll_write_front(&self, cx: &mut Context<'_>) -> Poll<std::io::Result<usize>> {
-        let bytes_max = sent_at_once_max();
-        if let Some(bytes) = self.try_send_zero_copy(bytes_max) {
+        if let Some(bytes) = self.try_send_zero_copy() {
             return Poll::Ready(Ok(bytes));
         }
+
         // The outbox is empty only if the connection has closed.
-        self.out.gather(bytes_max, |parts| self.socket.poll_send(cx, parts)).unwrap_or(Poll::Ready(Ok(0)))
+        self.out
+            .gather(SEND_STEP_BYTES, |parts| self.socket.poll_send(cx, parts))
+            .unwrap_or(Poll::Ready(Ok(0)))
     }
 }
 

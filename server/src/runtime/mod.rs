@@ -23,7 +23,7 @@ pub use engine::node::{
 pub use executor::CoreRuntime;
 pub use metadata::security::ClientIdentity;
 pub use moving::MovingSocket;
-pub use runtime::fairness::{WorkSlice, begin as begin_work, is_writing};
+pub use runtime::fairness::{SEND_STEP_BYTES, WorkSlice, begin as begin_work};
 
 /// The record bytes of a response.
 pub type Piece = engine::node::RecordBytes<CoreRuntime>;

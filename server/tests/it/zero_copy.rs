@@ -113,6 +113,22 @@ fn a_zero_copy_buffer_is_pinned_until_delivery_even_after_close() {
 }
 
 #[test]
+fn a_connection_that_finds_memory_short_pins_less() {
+    forced(|| async {
+        let [first, second, (socket, _reader)] = [connect(), connect(), connect()];
+        while send(&first.0).or_else(|| send(&second.0)).is_some() {}
+        assert!((0..3).all(|_| send(&socket).is_none()));
+        drop((first, second));
+        until("the buffers are released", || zero_copy_pinned_bytes() == 0).await;
+
+        let offer = || socket.try_send_zero_copy(POOL_BYTES, || Payload::new(POOL_BYTES));
+        assert_eq!(offer(), Some(SEND_BYTES / 2));
+        while offer().is_some() {}
+        assert!(zero_copy_pinned_bytes() < 3 * SEND_BYTES, "the socket accepts few unsent bytes");
+    });
+}
+
+#[test]
 fn memory_pinned_by_stalled_readers_is_limited_per_connection_and_per_core() {
     forced(|| async {
         let [first, second, third] = [connect(), connect(), connect()];

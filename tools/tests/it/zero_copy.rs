@@ -93,7 +93,7 @@ fn a_stalled_reader_is_reset_and_its_memory_is_released() {
 }
 
 #[test]
-fn fetches_are_copied_when_locked_memory_runs_out() {
+fn fetches_are_copied_only_while_locked_memory_is_exhausted() {
     let (dir, [listen, admin]) = (directory(), ports());
     let settings = [FORCED.to_owned(), format!("admin.listen={}", local(admin))];
     // Drop CAP_IPC_LOCK, which would bypass the locked memory limit. Doing so on a separate thread leaves other tests
@@ -106,8 +106,10 @@ fn fetches_are_copied_when_locked_memory_runs_out() {
     };
     let broker = std::thread::scope(|scope| scope.spawn(start).join().unwrap());
     broker.until_said("ready BROKERS=", 1);
-    let limit = Some(64 * 1024);
-    prlimit(Some(broker.pid()), Resource::Memlock, Rlimit { current: limit, maximum: limit }).unwrap();
+    let original = rustix::process::getrlimit(Resource::Memlock);
+    let limit = Some(16 * 1024);
+    prlimit(Some(broker.pid()), Resource::Memlock, Rlimit { current: limit, maximum: original.maximum })
+        .unwrap();
     let mut client = Client::connect(local(listen));
     assert_eq!(client.create_topic("t", 1, &[]), ErrorCode::None);
     (0..3).for_each(|offset| produce_and_fetch(&mut client, offset));
@@ -116,6 +118,10 @@ fn fetches_are_copied_when_locked_memory_runs_out() {
     });
     let errors = metric(local(admin), "zero_copy_memory_errors_total");
     assert_eq!(errors > 0, can_check_io_uring("zero-copy memory errors"));
+
+    prlimit(Some(broker.pid()), Resource::Memlock, original).unwrap();
+    produce_and_fetch(&mut client, 3);
+    until("zero-copy sends resume", || (metric(local(admin), "zero_copy_bytes_total") > 0) == (errors > 0));
 }
 
 #[test]

@@ -7,12 +7,15 @@
 //!
 //! Whenever a zero-copy send is not possible, the caller sends the same bytes by copying. A send therefore never
 //! waits because a limit on pinned bytes is reached.
+//!
+//! Linux charges all offered bytes to the user's locked memory, often 8 MiB for all processes, however few the socket
+//! accepts. A connection that finds memory short therefore halves its *step*, until all connections fit.
 
 use std::cell::{Cell, RefCell};
 use std::io::IoSlice;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base::Signal;
 use base::io::Pieces;
@@ -22,6 +25,7 @@ use slab::Slab;
 
 use super::counters::IoCounter;
 use super::{Ring, RingKind};
+use crate::fairness::SEND_STEP_BYTES;
 
 /// The minimum size of a zero-copy send. Smaller sends are copied, because pinning pages and the kernel's release
 /// notification have a fixed cost.
@@ -31,16 +35,12 @@ const SEND_BYTES_MIN: usize = 32 * 1024;
 /// each slice pins at least one page and takes one of a packet's few fragments.
 const SLICE_BYTES_MIN: usize = 4096;
 
-/// A core stops using zero-copy sends while its pinned bytes reach `1 / CORE_SHARE` of its buffer pool.
+/// A core stops using zero-copy sends while its pinned bytes reach `1 / CORE_SHARE` of its buffer pool, and a
+/// connection at half of that.
 const CORE_SHARE: usize = 4;
 
-/// The maximum number of pinned bytes per connection, equal to Linux's default maximum for a TCP send buffer. A
-/// connection is also limited to half of its core's limit.
-const CONNECTION_BYTES_MAX: usize = 4 * 1024 * 1024;
-
-/// How long a connection uses copying sends after locked memory ran out. Other connections may release their locked
-/// memory meanwhile.
-const MEMORY_BACKOFF: Duration = Duration::from_secs(10);
+/// Each send increases its connection's step by 1/N, so about one send in N finds memory short.
+const STEP_GROWTH_DIVISOR: usize = 64;
 
 /// `IORING_SEND_ZC_REPORT_USAGE` (Linux 6.2), which the `io-uring` crate does not export.
 const REPORT_USAGE: u16 = 1 << 3;
@@ -80,7 +80,6 @@ struct PinnedSend {
 struct ConnectionState {
     pinned_bytes: Cell<usize>,
     is_disabled: Cell<bool>,
-    retry_at: Cell<Option<Instant>>,
     is_reset: Cell<bool>,
     released: Signal,
 }
@@ -96,8 +95,7 @@ impl PinnedSends {
     }
 
     fn has_capacity(&self, connection: &ConnectionState) -> bool {
-        self.bytes.get() < self.bytes_max
-            && connection.pinned_bytes.get() < CONNECTION_BYTES_MAX.min(self.bytes_max / 2)
+        self.bytes.get() < self.bytes_max && connection.pinned_bytes.get() < self.bytes_max / 2
     }
 
     fn pin(&self, send: PinnedSend) {
@@ -148,6 +146,8 @@ pub fn zero_copy_pinned_bytes() -> usize {
 pub struct ZeroCopySender {
     ring: Rc<Ring>,
     state: Rc<ConnectionState>,
+    /// The bytes that the next send offers.
+    step: Cell<usize>,
 }
 
 impl ZeroCopySender {
@@ -159,7 +159,7 @@ impl ZeroCopySender {
     pub fn on_this_core() -> ZeroCopySender {
         let (ring, state) = (Ring::here(), ConnectionState::default());
         state.is_disabled.set(ring.kind() != RingKind::Own || ring.pinned.mode == ZeroCopyMode::Never);
-        ZeroCopySender { ring, state: Rc::new(state) }
+        ZeroCopySender { ring, state: Rc::new(state), step: Cell::new(SEND_STEP_BYTES) }
     }
 
     /// Sends a prefix of the buffers without copying or waiting, and returns the number of bytes sent. `bytes_max` is
@@ -174,22 +174,49 @@ impl ZeroCopySender {
         bytes_max: usize,
         buffers: impl FnOnce() -> P,
     ) -> Option<usize> {
-        if bytes_max < SEND_BYTES_MIN || !self.is_enabled() {
+        if bytes_max < SEND_BYTES_MIN || self.state.is_disabled.get() {
             return None;
         }
         if !self.ring.pinned.has_capacity(&self.state) {
             IoCounter::ZeroCopyLimitHits.add(1);
+            self.pin_less(socket);
             return None;
         }
+
         let result = self.submit(socket, Rc::new(buffers()))?;
         if result < 0 {
-            self.handle_error(-result);
+            self.handle_error(socket, -result);
+        } else {
+            self.step.update(|step| (step + step / STEP_GROWTH_DIVISOR).min(SEND_STEP_BYTES));
         }
         usize::try_from(result).ok()
     }
 
-    fn is_enabled(&self) -> bool {
-        !self.state.is_disabled.get() && self.state.retry_at.get().is_none_or(|at| at <= Instant::now())
+    /// Halves the step, and keeps the socket from accepting, and thereby pinning, much more than the bytes in flight.
+    /// Other sockets keep their whole send buffer, which frees a response's memory sooner.
+    fn pin_less(&self, socket: BorrowedFd<'_>) {
+        if self.step.replace((self.step.get() / 2).max(SEND_BYTES_MIN)) == SEND_STEP_BYTES {
+            let bytes = (SEND_STEP_BYTES / 2) as libc::c_int;
+            let (value, len) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
+            // SAFETY: the kernel reads one `c_int`. If it refuses the option, more sends are copied.
+            unsafe {
+                libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, value, len)
+            };
+        }
+    }
+
+    /// Returns the first step of the buffers, or all of them if the rest would be too small for a zero-copy send.
+    fn first_step<'a>(&self, buffers: &'a dyn Pieces) -> Vec<IoSlice<'a>> {
+        let pieces = buffers.pieces();
+        let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
+        let mut left = if bytes < self.step.get() + SEND_BYTES_MIN { bytes } else { self.step.get() };
+
+        let take = |piece: &'a [u8]| {
+            let taken = (left > 0).then(|| &piece[..piece.len().min(left)])?;
+            left -= taken.len();
+            Some(IoSlice::new(taken))
+        };
+        pieces.into_iter().take(libc::UIO_MAXIOV as usize).map_while(take).collect()
     }
 
     fn is_worthwhile(&self, slices: &[IoSlice<'_>]) -> bool {
@@ -201,8 +228,7 @@ impl ZeroCopySender {
     /// Submits a zero-copy send. Returns the number of bytes sent or a negated errno, or `None` if the buffers are
     /// cheaper to copy.
     fn submit(&self, socket: BorrowedFd<'_>, buffers: Rc<dyn Pieces>) -> Option<i32> {
-        let mut slices: Vec<IoSlice<'_>> =
-            buffers.pieces().into_iter().take(libc::UIO_MAXIOV as usize).map(IoSlice::new).collect();
+        let mut slices = self.first_step(&*buffers);
         if !self.is_worthwhile(&slices) {
             return None;
         }
@@ -226,11 +252,11 @@ impl ZeroCopySender {
         Some(result)
     }
 
-    fn handle_error(&self, errno: i32) {
+    fn handle_error(&self, socket: BorrowedFd<'_>, errno: i32) {
         match errno {
             libc::ENOMEM | libc::ENOBUFS => {
                 IoCounter::ZeroCopyMemoryErrors.add(1);
-                self.state.retry_at.set(Some(Instant::now() + MEMORY_BACKOFF));
+                self.pin_less(socket);
             }
             // Old kernels reject the zero-copy opcode or the `REPORT_USAGE` flag with EINVAL.
             libc::EINVAL | libc::EOPNOTSUPP | libc::EACCES => {

@@ -138,16 +138,25 @@ impl<R: Runtime> PeerRpc<R> {
         link: Rc<impl Link>,
         is_timed: bool,
     ) -> Result<Infallible, DisconnectReason> {
+        let mut sent_bytes = 0;
         loop {
             let next = outgoing.window.borrow_mut().next_part();
             if let Some((place, part)) = next {
+                sent_bytes += part.len();
                 self.record_transfer(part.len());
                 link.send_shared(&encode_part_header(place), part).await?;
+
+                // The socket may accept megabytes without ever suspending this loop.
+                if sent_bytes >= PART_BYTES_MAX {
+                    sent_bytes = 0;
+                    self.context.end_work(self.context.begin_work()).await;
+                }
             } else if outgoing.is_heartbeat_due.take() {
                 let frame =
                     if is_timed { PeerFrame::Echo(self.context.monotonic().0) } else { PeerFrame::Probe };
                 link.send(&[&frame.encode()]).await?;
             } else {
+                sent_bytes = 0;
                 outgoing.sender.until_work().await;
             }
         }
