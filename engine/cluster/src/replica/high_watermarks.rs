@@ -1,4 +1,4 @@
-//! The message with which a leader announces the high watermarks of partitions that have become idle. It has no response.
+//! The message with which a leader announces high watermarks that no request carries soon enough. It has no response.
 //!
 //! It is a list of {topic uuid, list of {i32 partition, i32 leader epoch, i64 high watermark}}.
 

@@ -508,6 +508,13 @@ impl LeaderState {
         }
     }
 
+    /// Returns the in-sync followers that can adopt the current high watermark from a list.
+    pub fn followers_at_high_watermark(&self) -> impl Iterator<Item = (NodeId, CoreId)> {
+        let can_adopt =
+            |f: &&Follower| self.high_watermark > self.epoch_start && f.is_matched && self.is_in_sync(f.node);
+        self.followers.iter().filter(can_adopt).map(|follower| (follower.node, follower.core))
+    }
+
     /// A follower outside the ISR only has to keep up with a moving high watermark. Under overload, no follower is
     /// closer to the log end than that.
     pub(super) fn note_caught_up(&mut self, now: Instant) {

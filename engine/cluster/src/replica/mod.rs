@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `leader_state` | the next request for each follower, and the high watermark |
 //! | `isr` | which ISR the leader proposes |
-//! | `high_watermarks` | the message that announces the high watermarks of idle partitions |
+//! | `high_watermarks` | the message that announces high watermarks between requests |
 //! | `follower_state` | the leader's view of one follower |
 //! | `messages` | the replication request and response, and their encoding |
 //! | `continuity` | whether a follower can append the leader's batches, or must discard its log first |

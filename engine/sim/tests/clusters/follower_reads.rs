@@ -94,3 +94,22 @@ fn leader_serves_all_consumers_without_a_replica_selector() {
     let leader = cluster.leader("orders").expect("somebody leads");
     assert_eq!(cluster.fetch(leader, VERSION, (leader + 1) % BROKERS, 0), told(ErrorCode::None, -1, true));
 }
+
+#[test]
+fn followers_learn_each_high_watermark_at_once_only_with_a_replica_selector() {
+    for (selector, is_prompt) in [(BY_RACK, true), ((BY_RACK.0, ""), false)] {
+        let cluster = Cluster::bootstrap_with_settings(1, (BROKERS, BROKERS), &[selector]);
+        cluster.create_replicated("orders", 1, 3);
+        assert_eq!(cluster.produce("orders", "first"), Some(0));
+        let follower = (cluster.leader("orders").expect("a leader") + 1) % BROKERS;
+
+        let mut delays = [1, 2, 3, 4, 5].map(|offset| {
+            assert_eq!(cluster.produce("orders", "next"), Some(offset));
+            let began = cluster.universe.now();
+            assert!(cluster.fetch(follower, VERSION, follower, offset).has_records);
+            cluster.universe.now().saturating_sub(began)
+        });
+        delays.sort();
+        assert_eq!(delays[2] < Duration::from_millis(20), is_prompt, "{delays:?}");
+    }
+}

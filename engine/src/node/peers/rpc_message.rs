@@ -95,7 +95,7 @@ pub enum RpcMessage {
     Replicate(ReplicateRequest),
     /// The follower's response to a `Replicate`.
     ReplicateResponse(ReplicateResponse),
-    /// A leader announces the high watermarks of idle partitions to their follower.
+    /// A leader announces high watermarks to a follower between requests.
     HighWatermarks(HighWatermarkList),
     /// Reports that the sender's disk has failed or is slow.
     DiskProblem { is_slow: bool },

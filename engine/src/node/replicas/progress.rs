@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use base::io::{Priority, Runtime};
-use base::{Instant, NodeId, PartitionKey};
+use base::{Instant, NodeId, Offset, PartitionKey};
 use cluster::controller::IsrChange;
 use cluster::flow::SAMPLE_INTERVAL;
 use cluster::peer::PART_BYTES_MAX;
@@ -67,10 +67,23 @@ impl<R: Runtime> ReplicaManager<R> {
         }
 
         if let Some(high_watermark) = leader.advance_high_watermark() {
+            if !leader.is_internal && self.context.catalog().broker().selects_by_rack {
+                self.announce_at_once(key, leader, high_watermark);
+            }
             drop(leaders);
             self.shard.replica_log().raise_high_watermark(key, high_watermark);
         }
         true
+    }
+
+    /// Sends a new high watermark to the followers, whose consumers would otherwise wait for the next batch or tick.
+    fn announce_at_once(self: &Rc<Self>, key: PartitionKey, leader: &LeaderState, high_watermark: Offset) {
+        for peer in leader.followers_at_high_watermark() {
+            let stream = self.replication_stream(peer, StreamKind::of(leader));
+            if stream.announce(key, leader.epoch(), high_watermark) {
+                stream.sender.wake();
+            }
+        }
     }
 
     /// Replicates batches as soon as the leader has appended them. Runs until its task is cancelled.
