@@ -250,7 +250,7 @@ const SHARD: &[ShardMetric] = &[
     (
         "disk_paced_read_ms",
         "counter",
-        "Time that reads waited to stay below the disk's limits, summed over concurrent reads.",
+        "Time that reads waited for the disk's limits or for commits, summed over concurrent reads.",
         |r| r.shard.paced_read_ms,
     ),
     (

@@ -77,7 +77,7 @@ impl<D: Disk> Shard<D> {
         self.inner.clock.set_now(now);
         self.inner.clock.watch_clock(now);
         let oldest_frame_age = self.inner.journal.oldest_frame_age();
-        self.inner.env.disk.report_commits(self.inner.env.stats().appends_waited, oldest_frame_age);
+        self.inner.env.disk.report_commits(oldest_frame_age);
         self.inner.journal.flusher.flush_relaxed_if_due(now);
         self.inner.journal.high_watermarks.persist_high_watermarks(now);
         self.inner.recycler.expire_reuse_candidates(now.mono);

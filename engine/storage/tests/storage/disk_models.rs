@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::Offset;
 use metadata::config::TopicSettings;
 use sim_machine::script::{append, batch, journals, key, on_core, produce};
 use sim_machine::start::recover_each;
@@ -93,6 +94,7 @@ struct Rig {
 #[derive(Debug)]
 struct Measurement {
     bytes_in: u64,
+    bytes_out: u64,
     device_writes: u64,
     median: Duration,
 }
@@ -160,16 +162,45 @@ impl Rig {
         }
     }
 
+    /// Starts four consumers that reread more records than the shards can cache.
+    async fn catch_up(&self) {
+        for partition in PARTITIONS - 4..PARTITIONS {
+            for _ in 0..400 {
+                self.produce(partition, &batch(2, 64 << 10)).await;
+            }
+        }
+        while self.total(|stats| stats.backlog_bytes) > 0 {
+            self.world.sleep(SECOND).await;
+        }
+
+        for partition in PARTITIONS - 4..PARTITIONS {
+            let (shard, mut next) = (self.shard(partition).clone(), Offset(0));
+            self.world.spawn(async move {
+                loop {
+                    next = shard.read(key(partition as i32), next, 1 << 20, true).await.unwrap().next;
+                    next = if next.0 >= 200 { Offset(0) } else { next };
+                }
+            });
+        }
+    }
+
     async fn measure(&self, warm_up: u32, seconds: u32) -> Measurement {
         self.world.sleep(warm_up * SECOND).await;
         self.latencies.take();
-        let read = || (self.total(|stats| stats.bytes_in), self.world.counters().device_writes);
+        let read = || {
+            (
+                self.total(|stats| stats.bytes_in),
+                self.world.counters().device_writes,
+                self.total(|stats| stats.bytes_out),
+            )
+        };
         let before = read();
         self.world.sleep(seconds * SECOND).await;
         let mut latencies = self.latencies.take();
         latencies.sort();
         Measurement {
             bytes_in: (read().0 - before.0) / u64::from(seconds),
+            bytes_out: (read().2 - before.2) / u64::from(seconds),
             device_writes: (read().1 - before.1) / u64::from(seconds),
             median: latencies.get(latencies.len() / 2).copied().unwrap_or_default(),
         }
@@ -251,4 +282,49 @@ fn sixteen_shards_at_most_double_the_median_of_a_light_load_on_3000_iops() {
         });
         assert!(one.median >= MILLISECOND && many.median <= 2 * one.median, "{one:?} {many:?}");
     }
+}
+
+#[test]
+fn readers_of_a_volume_with_unknown_limits_keep_a_quarter_and_leave_commits_a_short_queue() {
+    const BANDWIDTH: u64 = 60_000_000;
+
+    for shards in [1, 2, 4] {
+        let setup = RigSetup {
+            model: DiskModel::Volume,
+            iops: 3_000,
+            bandwidth: BANDWIDTH,
+            is_stated: false,
+            shards,
+        };
+        setup.run(async move |rig| {
+            rig.catch_up().await;
+            let alone = rig.measure(1, 2).await;
+            assert!(alone.bytes_out > BANDWIDTH * 3 / 4, "{shards} {alone:?}");
+
+            rig.send(20, 1, 1 << 10, 4);
+            let light = rig.measure(2, 3).await;
+            assert!(
+                light.median < 30 * MILLISECOND && light.bytes_out > BANDWIDTH * 3 / 4,
+                "{shards} {light:?}"
+            );
+
+            (0..16).for_each(|_| rig.saturate(4));
+            let heavy = rig.measure(3, 3).await;
+            assert!(heavy.bytes_out > BANDWIDTH / 5 && heavy.bytes_in > BANDWIDTH / 2, "{shards} {heavy:?}");
+        });
+    }
+}
+
+#[test]
+fn readers_keep_their_throughput_on_a_wide_disk_with_a_long_latency() {
+    let setup = RigSetup { model: DiskModel::Volume, iops: 0, bandwidth: 0, is_stated: false, shards: 4 };
+    setup.run(async |rig| {
+        rig.catch_up().await;
+        rig.world.faults(|f| f.reads_late = 50 * MILLISECOND);
+        let alone = rig.measure(1, 2).await;
+
+        rig.send(100, 1, 1 << 10, 4);
+        let beside = rig.measure(3, 3).await;
+        assert!(beside.bytes_out > alone.bytes_out * 3 / 4, "{alone:?} {beside:?}");
+    });
 }

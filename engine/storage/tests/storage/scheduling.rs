@@ -8,7 +8,7 @@ use base::Offset;
 use metadata::config::TopicSettings;
 use sim_machine::script::{append, batch, hosted, journals, key, produce};
 use sim_machine::{IoCap, SimDisk, World, script};
-use storage::shard::{DiskScheduler, ScrubLimits, Shard, ShardSettings, ShardStats};
+use storage::shard::{AppendError, DiskScheduler, ScrubLimits, Shard, ShardSettings, ShardStats};
 
 const SECOND: Duration = Duration::from_secs(1);
 const PARTITIONS: i32 = 4;
@@ -258,10 +258,27 @@ fn a_consumer_that_catches_up_gets_the_read_bandwidth_before_the_scrubber() {
 }
 
 #[test]
-fn reads_are_not_paced_without_a_stated_limit() {
+fn reads_that_delay_no_commit_get_all_the_bandwidth_without_a_stated_limit() {
     on_rig(async |rig| {
-        catch_up_under_load(&rig, CATCH_UP_VOLUME, false, 1).await;
-        assert_eq!(rig.shard.stats().paced_read_ms, 0);
+        let (_, run) = catch_up_under_load(&rig, CATCH_UP_VOLUME, false, 1).await;
+        assert!(run.bytes_out > CATCH_UP_BANDWIDTH * 60 / 100, "{run:?}");
+    });
+}
+
+#[test]
+fn a_paused_partition_is_not_mistaken_for_a_saturated_disk() {
+    on_rig(async |rig| {
+        rig.produce_at(200, 16 << 10);
+        for _ in 0..8 {
+            let paused = rig.shard.host().quiesce_for_removal(key(PARTITIONS)).await.unwrap();
+            let appended = rig.shard.append(rig.world.now(), key(PARTITIONS), &batch(1, 100));
+            assert!(matches!(appended, Err(AppendError::Backpressure)));
+
+            rig.world.sleep(SECOND * 2 / 5).await;
+            rig.shard.host().abort_move_out(paused).await;
+        }
+
+        assert_eq!(rig.shard.stats().backlog_bytes_deferred, 0);
     });
 }
 

@@ -55,7 +55,7 @@ impl IoClass {
     }
 
     /// Compaction gets more than the other background work, because a compacted log grows until it runs.
-    fn share_percent(self) -> u64 {
+    pub(super) fn share_percent(self) -> u64 {
         match self {
             Self::Commit => 50,
             Self::SegmentWrite => 40,

@@ -60,6 +60,8 @@ pub(super) struct CommitWindow {
     /// The total size of the frames.
     pub(super) bytes: u64,
     frames: u64,
+    /// Whether an append waited for a frame or for memory, which only the disk frees.
+    pub(super) had_backpressure: bool,
     /// The frames that were large or slow.
     queued_frames: u64,
     /// The large or slow frames that waited mainly for bandwidth.
@@ -103,14 +105,14 @@ impl CommitWindow {
 
     /// Whether the disk made appends queue. Most frames must show it, because a noisy disk also has a few slow frames,
     /// each followed by a large one. A queue that the scheduler itself caused says nothing about the disk.
-    pub(super) fn is_congested(&self, now: Instant, had_backpressure: bool) -> bool {
+    pub(super) fn is_congested(&self, now: Instant) -> bool {
         let length = now.since(self.start);
         let is_queued = self.queued_frames * 2 > self.frames && self.queued > length / QUEUED_DIVISOR;
         // A journal that writes for less than half of the time leaves enough for the copies.
         let is_write_bound = self.write_bound_frames * 2 > self.queued_frames && self.queued > length / 2;
         let lacks_bandwidth = self.slow > length / SLOW_DIVISOR || is_write_bound;
         self.paced + self.yielded <= length / QUEUED_DIVISOR
-            && (had_backpressure || is_queued && lacks_bandwidth)
+            && (self.had_backpressure || is_queued && lacks_bandwidth)
     }
 }
 
@@ -129,7 +131,7 @@ mod tests {
             window.record(&Commit { sealed: now, written, durable, bytes, unloaded, waited_for_disk: true });
             (now, frame) = (durable, frame + 1);
         }
-        window.is_congested(now, false)
+        window.is_congested(now)
     }
 
     #[test]

@@ -5,6 +5,10 @@ use std::time::Duration;
 
 use base::io::IO_BYTES_MAX;
 
+/// A smaller read costs as much as one of this size. A volume with 125 MB/s and 3,000 IOPS transfers 41 KB in the time
+/// of one operation, and a local SSD somewhat less.
+pub(in crate::shard) const OPERATION_BYTES: usize = 32 * 1024;
+
 /// The operations that a flush is charged. Besides flushing the device's cache, ext4 usually writes the file's metadata:
 /// a cgroup counts 2.7 to 3 operations for each write with its flush. Without a volatile cache, committing changed
 /// metadata to the file system's journal costs about as much.

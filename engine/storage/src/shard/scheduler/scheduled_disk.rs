@@ -8,12 +8,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use base::Instant;
-use base::io::{Disk, DiskResult, FileName};
+use base::io::{Disk, DiskResult, FileName, IO_BYTES_MAX};
 
 use super::budget::{Budget, IoClass};
 use super::congestion::{Commit, CommitWindow, WINDOW};
 use super::fill_turns::FillTurns;
-use super::load::{CommitFlush, Load};
+use super::load::{CommitFlush, Load, Resource};
+use super::read_depth::ReadQueue;
 use super::shared::DiskScheduler;
 
 /// Background work sleeps for at most this long at a time, so that it notices a shutdown or a reason to hurry.
@@ -46,6 +47,7 @@ pub(in crate::shard) struct ScheduledDisk<D: Disk> {
     waited: [Cell<Duration>; IoClass::COUNT],
     writes_paced_at: Cell<Instant>,
     commits: RefCell<CommitStats>,
+    reads: ReadQueue,
 }
 
 /// What this shard has observed about its commits.
@@ -55,8 +57,6 @@ struct CommitStats {
     /// The mean size of the frames in the previous window.
     mean_frame_bytes: u64,
     was_congested: bool,
-    /// The shard's count of appends that met backpressure, at the start of `window`.
-    appends_waited: u64,
     /// The load of the last commit, which predicts that of the next.
     last_load: Load,
     /// The shortest journal write so far, which shows the latency of the unloaded disk.
@@ -92,6 +92,7 @@ impl<D: Disk> ScheduledDisk<D> {
             waited: Default::default(),
             writes_paced_at: Cell::default(),
             commits: RefCell::default(),
+            reads: ReadQueue::default(),
         }
     }
 
@@ -177,6 +178,9 @@ impl<D: Disk> ScheduledDisk<D> {
         if delay.is_zero() {
             budget.admit(class, load, now, delay);
             background.admit(class, load, now);
+            if class != IoClass::Backfill {
+                scheduler.read_depth().record_background(load[Resource::ReadBytes] as usize);
+            }
         } else {
             self.sleep_for(class, delay.min(BACKGROUND_SLEEP_MAX)).await;
         }
@@ -256,23 +260,28 @@ impl<D: Disk> ScheduledDisk<D> {
         }
     }
 
+    /// Records that an append must wait until the disk has written earlier ones.
+    pub(in crate::shard) fn record_backpressure(&self) {
+        self.commits.borrow_mut().window.had_backpressure = true;
+    }
+
     /// Reports the shard's commits to the scheduler if a window has ended. Call it on every tick.
-    pub(in crate::shard) fn report_commits(&self, appends_waited: u64, oldest_frame_age: Duration) {
+    pub(in crate::shard) fn report_commits(&self, oldest_frame_age: Duration) {
         let (stats, now) = (&mut *self.commits.borrow_mut(), self.disk.now());
         let Some(scheduler) = self.scheduler.get().filter(|_| now.since(stats.window.start) >= WINDOW) else {
             return;
         };
 
-        let had_backpressure = std::mem::replace(&mut stats.appends_waited, appends_waited) < appends_waited;
         let window = std::mem::replace(&mut stats.window, CommitWindow::starting_at(now));
 
         // A stall must not end the congestion, because copies and backfill would then lengthen the queue further.
         let stays_congested = stats.was_congested && window.is_stalled(now, oldest_frame_age);
-        stats.was_congested = stays_congested || window.is_congested(now, had_backpressure);
+        stats.was_congested = stays_congested || window.is_congested(now);
         if window.bytes > 0 || !stays_congested {
             stats.mean_frame_bytes = window.mean_frame_bytes();
         }
         scheduler.report_window(now, window.bytes, stats.was_congested);
+        self.reads.end_window();
     }
 
     fn record(&self, load: Load) {
@@ -281,18 +290,43 @@ impl<D: Disk> ScheduledDisk<D> {
         }
     }
 
-    async fn start_reads(&self, ops: usize, bytes: usize) {
+    async fn pace_reads(&self, ops: usize, bytes: usize) {
         let load = Load::reads(ops as u64, bytes as u64);
         self.pace(IoClass::Read, load).await;
         self.record(load);
+    }
+
+    /// Runs a read of `bytes` once the reads in flight leave space for it.
+    async fn read_within_depth(
+        &self,
+        bytes: usize,
+        read: Pin<&mut impl Future<Output = DiskResult<D::Chunk>>>,
+    ) -> DiskResult<D::Chunk> {
+        let Some(scheduler) = self.scheduler.get().filter(|_| self.is_pacing.get()) else {
+            return read.await;
+        };
+
+        let queued = self.disk.now();
+        let _permit = self.reads.enter(scheduler.read_depth(), bytes).await;
+        let began = self.disk.now();
+        self.waited[IoClass::Read as usize].update(|waited| waited + began.since(queued));
+
+        let chunk = read.await?;
+        if chunk.len() >= IO_BYTES_MAX {
+            scheduler.read_depth().record_latency(self.disk.now().since(began));
+        }
+        Ok(chunk)
     }
 }
 
 /// The counted versions of the methods of [`Disk`].
 impl<D: Disk> ScheduledDisk<D> {
     pub(in crate::shard) async fn read(&self, file: &D::File, at: u64, len: usize) -> DiskResult<D::Chunk> {
-        self.start_reads(1, len).await;
-        self.disk.read(file, at, len).await
+        self.pace_reads(1, len).await;
+
+        // A read that waits for memory must not count as in flight.
+        let buffer = self.disk.lease(len).await;
+        self.read_within_depth(len, pin!(self.disk.read_into(file, at, len, buffer))).await
     }
 
     pub(in crate::shard) async fn read_into(
@@ -302,18 +336,20 @@ impl<D: Disk> ScheduledDisk<D> {
         len: usize,
         buffer: D::Buf,
     ) -> DiskResult<D::Chunk> {
-        self.start_reads(1, len).await;
-        self.disk.read_into(file, at, len, buffer).await
+        self.pace_reads(1, len).await;
+        self.read_within_depth(len, pin!(self.disk.read_into(file, at, len, buffer))).await
     }
 
+    /// Only backfill reads this way. It is counted here, because urgent steps skip [`Self::try_start`].
     pub(in crate::shard) async fn read_large(
         &self,
         file: &D::File,
         at: u64,
         len: usize,
     ) -> DiskResult<D::Chunk> {
-        self.start_reads(1, len).await;
-        self.disk.read_large(file, at, len).await
+        self.pace_reads(1, len).await;
+        self.scheduler.get().inspect(|scheduler| scheduler.read_depth().record_background(len));
+        self.read_within_depth(len, pin!(self.disk.read_large(file, at, len))).await
     }
 
     pub(in crate::shard) async fn read_outside_pool(
@@ -321,7 +357,8 @@ impl<D: Disk> ScheduledDisk<D> {
         file: &D::File,
         parts: &[(u64, usize)],
     ) -> Vec<DiskResult<D::Chunk>> {
-        self.start_reads(parts.len(), parts.iter().map(|(_, len)| len).sum()).await;
+        // This read waits for its own memory limit, so it stays outside the read depth.
+        self.pace_reads(parts.len(), parts.iter().map(|(_, len)| len).sum()).await;
         self.disk.read_outside_pool(file, parts).await
     }
 

@@ -12,6 +12,7 @@ use super::budget::{BackgroundShares, Budget, lower_limit};
 use super::congestion::WINDOW;
 use super::fill_turns::FillTurns;
 use super::load::{DiskLimits, Load, Resource};
+use super::read_depth::ReadDepth;
 use super::saturation::{DiskWindow, Saturation};
 
 /// Other I/O yields to metadata writes of this age. Younger ones have met no long queue, and older ones may be hung.
@@ -26,6 +27,7 @@ struct Shared {
     budget: Budget,
     background: BackgroundShares,
     fill_turns: FillTurns,
+    read_depth: ReadDepth,
     is_write_through: AtomicBool,
     is_saturated: AtomicBool,
     /// When the metadata writes in progress began, or 0.
@@ -107,6 +109,10 @@ impl DiskScheduler {
         &self.0.fill_turns
     }
 
+    pub(super) fn read_depth(&self) -> &ReadDepth {
+        &self.0.read_depth
+    }
+
     pub(super) fn budget(&self) -> &Budget {
         &self.0.budget
     }
@@ -125,6 +131,7 @@ impl DiskScheduler {
         if length < WINDOW {
             return;
         }
+
         let used = budget.used();
         let rates = used.since(seen.used_before).per_second(length);
         let window = DiskWindow {
@@ -137,6 +144,8 @@ impl DiskScheduler {
         let relief = seen.saturation.update(now, window);
         self.0.is_saturated.store(relief.defers_copies, Relaxed);
         self.0.background.set_rate(now, relief.background);
+        self.0.read_depth.adjust(used.since(seen.used_before), length, seen.journaled > 0, seen.is_congested);
+
         (seen.window_start, seen.used_before, seen.journaled, seen.is_congested) = (now, used, 0, false);
     }
 

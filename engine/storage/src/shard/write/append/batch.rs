@@ -102,7 +102,7 @@ impl<D: Disk> Appender<D> {
         }
         let appended =
             match is_large(batch, &*self.env.disk) && !self.try_evict_large_batch(&mut state, &mut table) {
-                true => Err(AppendError::Backpressure),
+                true => Err(self.disk_backpressure()),
                 false => self.append_to_frame(&mut state, &mut table, origin, now, slot, batch),
             };
         match appended {

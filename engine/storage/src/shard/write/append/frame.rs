@@ -143,6 +143,13 @@ impl<D: Disk> Appender<D> {
         Ok(appended)
     }
 
+    /// Returns backpressure that counts as congestion, unlike that of a paused partition.
+    #[cold]
+    pub(super) fn disk_backpressure(&self) -> AppendError {
+        self.env.disk.record_backpressure();
+        AppendError::Backpressure
+    }
+
     /// Checks that the open frame can take the batch, and frees pool memory for it.
     fn check_memory(
         &self,
@@ -153,7 +160,7 @@ impl<D: Disk> Appender<D> {
         let (disk, work, lane) = (&*self.env.disk, batch.origin.work(), batch.lane);
         // A connection that waits for memory keeps the time of its request, so read the clock.
         if state.precedence.must_wait(work, lane, || disk.now()) {
-            return Err(AppendError::Backpressure);
+            return Err(self.disk_backpressure());
         }
 
         // Let a large batch join a non-empty frame beyond the usual size limit. Otherwise a steady stream of small
@@ -162,7 +169,7 @@ impl<D: Disk> Appender<D> {
         let force_new_frame = !self.journal.frame(lane).is_empty() && buggify(Site::FrameAlone);
         if force_new_frame || !self.journal.frame(lane).fits(batch.bytes.len(), frame_bytes) {
             state.precedence.record_refused(work, Some(lane), disk.now());
-            return Err(AppendError::Backpressure);
+            return Err(self.disk_backpressure());
         }
 
         let wanted = required_pool_bytes(batch.bytes, disk);
@@ -295,7 +302,7 @@ impl<D: Disk> Appender<D> {
         };
         if pushed.is_err() {
             state.precedence.record_refused(batch.origin.work(), None, disk.now());
-            return Err(AppendError::Backpressure);
+            return Err(self.disk_backpressure());
         }
 
         state.precedence.record_appended(batch.origin.work(), batch.bytes.len());
