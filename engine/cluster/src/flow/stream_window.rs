@@ -97,7 +97,7 @@ impl StreamWindow {
     #[must_use]
     pub fn is_queueing(&self, now: Instant) -> bool {
         let unqueued_max = self.horizon.round_trip + QUEUE_TIME / 4;
-        self.requests.values().next().is_some_and(|request| now.since(request.sent) > unqueued_max)
+        self.requests.values().any(|request| now.since(request.sent) > unqueued_max)
     }
 
     /// Whether recent requests queued for so long that the window shrank.
@@ -110,9 +110,8 @@ impl StreamWindow {
     #[must_use]
     pub fn is_delayed(&self, now: Instant) -> bool {
         let undelayed_max = self.horizon.round_trip + CONGESTED_TIME / 2;
-        let oldest = self.requests.values().next();
         self.in_flight() >= MINIMUM_BYTES_MIN
-            && oldest.is_some_and(|request| now.since(request.sent) > undelayed_max)
+            && self.requests.values().any(|request| now.since(request.sent) > undelayed_max)
     }
 
     /// Recomputes the limit. `budget` returns the memory that the core's other streams leave to this one, and is called

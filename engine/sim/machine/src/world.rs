@@ -285,7 +285,7 @@ impl World {
     /// Returns a future that completes after `time` of virtual time.
     pub fn sleep(&self, time: Duration) -> Sleep {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        Sleep { world: self.clone(), at: self.inner.clock.get().saturating_add(nanos), armed: false }
+        Sleep { world: self.clone(), at: self.inner.clock.get().saturating_add(nanos), waker: None }
     }
 
     /// Spawns a task and returns its ID. The task runs until it completes, the machine crashes, or
@@ -567,7 +567,8 @@ impl<T> TaskHandle<T> {
 pub struct Sleep {
     world: World,
     at: u64,
-    armed: bool,
+    /// The waker of the timer that was set last. A future may move to another task between polls.
+    waker: Option<Waker>,
 }
 
 impl Future for Sleep {
@@ -578,8 +579,8 @@ impl Future for Sleep {
         if inner.clock.get() >= self.at {
             return Poll::Ready(());
         }
-        if !self.armed {
-            self.armed = true;
+        if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
+            self.waker = Some(cx.waker().clone());
             let number = inner.next_timer.replace(inner.next_timer.get() + 1);
             inner.timers.borrow_mut().push(Timer { at: self.at, number, waker: cx.waker().clone() });
         }

@@ -252,3 +252,28 @@ fn follower_that_had_space_for_part_of_the_last_request_rejoins_an_idle_partitio
         assert_eq!(cluster.in_sync("idle"), BROKERS, "{spare}");
     }
 }
+
+#[test]
+fn disk_reads_for_a_recovering_follower_do_not_delay_its_in_sync_partitions() {
+    const READ_TIME: Duration = Duration::from_millis(300);
+
+    let cluster = Cluster::with_cores(1, BROKERS, vec![1; BROKERS], &[]);
+    create(&cluster, "live", &[0, 1, 2], &[]);
+    create(&cluster, "old", &[0, 1], &[]);
+    let value = "o".repeat(200_000);
+    (0..80).for_each(|offset| assert_eq!(cluster.produce("old", &value), Some(offset)));
+
+    cluster.universe.machine(0).faults(|faults| faults.reads_late = READ_TIME);
+    assert_eq!(cluster.reassign(0, "old", Some(&[0, 1, 2])), ErrorCode::None);
+    let (began, mut slowest) = (cluster.universe.now(), Duration::ZERO);
+    while cluster.in_sync("old") < BROKERS {
+        let sent = cluster.universe.now();
+        assert!(cluster.produce("live", "next").is_some());
+        slowest = slowest.max(cluster.universe.now() - sent);
+        assert!(sent - began < 200 * READ_TIME, "the follower does not catch up");
+        cluster.universe.pass(Duration::from_millis(20));
+    }
+
+    assert!(cluster.universe.now() - began > 5 * READ_TIME, "the leader must read from its disk");
+    assert!(slowest < READ_TIME / 2, "{slowest:?}");
+}

@@ -70,24 +70,29 @@ impl<R: Runtime> ReplicaManager<R> {
         let mut draft = RequestDraft { peer, stream, traffic, now, builder, largest: 0 };
 
         let (mut cursor, mut request_lane) = (QueueCursor::default(), None);
-        let mut shares_lane = |key| {
+        let mut accepts = |key| {
             let lane = self.shard.table().lane(key);
-            *request_lane.get_or_insert(lane) == lane
+            (traffic == Traffic::CatchUp || !stream.catching_up.borrow().contains(&key))
+                && *request_lane.get_or_insert(lane) == lane
         };
-        let mut next_partition = || stream.queue(traffic).borrow_mut().pop(&mut cursor, &mut shares_lane);
+        let mut next_partition = || stream.queue(traffic).borrow_mut().pop(&mut cursor, &mut accepts);
 
         let bytes_max = stream.window.borrow().request_bytes_max().min(PART_BYTES_MAX);
         while let Some(capacity) = bytes_max.checked_sub(draft.builder.bytes() + ENTRY_HEADER_BYTES_MAX)
             && capacity >= draft.largest
             && let Some(key) = next_partition()
         {
+            if traffic == Traffic::CatchUp {
+                stream.catching_up.borrow_mut().insert(key);
+            }
+
             let Some((epoch, plan)) = self.push_in_flight_entry(&mut draft, key, capacity) else { continue };
             self.push_stored_entry(&mut draft, (key, epoch), plan, capacity).await;
 
-            // Each further entry may wait for the disk.
+            // An unsent in-sync request may hold the earlier batches of the next partition.
+            let may_overtake = traffic == Traffic::CatchUp && stream.is_building(Traffic::InSync);
             draft.now = self.context.monotonic();
-            let delays_isr = traffic == Traffic::CatchUp && stream.has_queued(Traffic::InSync);
-            if delays_isr || draft.now.since(now) >= BUILD_TIME_MAX {
+            if may_overtake || draft.now.since(now) >= BUILD_TIME_MAX {
                 break;
             }
         }

@@ -9,6 +9,7 @@ use base::io::Runtime;
 use cluster::flow::Traffic;
 use cluster::peer::{OutboundMessage, PeerSendError, ProtocolVersions};
 use cluster::replica::{HighWatermarkList, ReplicatePartitionResponse, ReplicateResponse, ReplicateResult};
+use futures_util::FutureExt;
 use storage::shard::PREFETCH_PARTITIONS;
 
 use super::state::ReplicaManager;
@@ -80,30 +81,63 @@ impl<R: Runtime> ReplicaManager<R> {
                 continue;
             };
 
-            let request_id = stream.last_request_id.get() + 1;
-            stream.building.set(Some(traffic));
-            let request = self.build_replicate_request(peer, &stream, traffic, request_id, now).await;
-            stream.building.set(None);
+            let is_empty = match traffic {
+                Traffic::InSync => !self.send_request(peer, &stream, traffic, now).await,
+                Traffic::CatchUp => {
+                    self.start_catch_up_request(peer, &stream, now);
+                    false
+                }
+            };
 
-            // A catch-up request may wait for the disk, so it follows only once the in-sync queue was empty.
+            // Catch-up may use the rest of the window once the in-sync queue was empty.
             let is_drained = traffic == Traffic::InSync && !stream.has_queued(traffic);
             preferred = if is_drained { Traffic::CatchUp } else { Traffic::InSync };
-            if request.entries() == 0 {
-                continue;
-            }
 
-            stream.last_request_id.set(request_id);
-            self.count_request(request.entries(), request.batch_bytes());
-            let bytes = request.bytes();
-            if self.send_on_stream(peer, &stream, request.finish()).await {
-                stream.window.borrow_mut().record_sent(request_id, traffic, bytes, self.context.monotonic());
-            }
-
-            // Reads from memory never suspend, so a long queue would otherwise hold the core.
-            if stream.has_work() {
+            if is_empty && stream.is_building(Traffic::CatchUp) {
+                // The queued partitions may all be part of that request.
+                stream.sender.until_work().await;
+            } else if stream.has_work() {
+                // Reads from memory never suspend, so a long queue would otherwise hold the core.
                 self.context.end_work(self.context.begin_work()).await;
             }
         }
+    }
+
+    /// Sends a catch-up request. If it has to wait for the disk, it continues in a task of its own, because producers
+    /// wait for the stream's in-sync requests.
+    fn start_catch_up_request(self: &Rc<Self>, peer: PeerCore, stream: &Rc<ReplicationStream>, now: Instant) {
+        let (manager, stream) = (self.clone(), stream.clone());
+        let mut request = Box::pin(async move {
+            manager.send_request(peer, &stream, Traffic::CatchUp, now).await;
+            stream.sender.wake();
+        });
+
+        if request.as_mut().now_or_never().is_none() {
+            self.context.runtime.spawn(request);
+        }
+    }
+
+    /// Builds and sends one request. Returns false if no queued partition had anything to send.
+    async fn send_request(
+        &self,
+        peer: PeerCore,
+        stream: &ReplicationStream,
+        traffic: Traffic,
+        now: Instant,
+    ) -> bool {
+        let (request_id, connection) = (stream.begin_request(traffic), stream.connections.get().0);
+        let request = self.build_replicate_request(peer, stream, traffic, request_id, now).await;
+
+        let (has_entries, bytes) = (request.entries() > 0, request.bytes());
+        if has_entries {
+            self.count_request(request.entries(), request.batch_bytes());
+            if self.send_on_stream((peer, connection), stream, request.finish()).await {
+                stream.window.borrow_mut().record_sent(request_id, traffic, bytes, self.context.monotonic());
+            }
+        }
+
+        stream.end_request(traffic);
+        has_entries
     }
 
     /// Wakes the streams that have high watermarks to send or must check their connections. One periodic call saves
@@ -173,7 +207,7 @@ impl<R: Runtime> ReplicaManager<R> {
 
         self.context.counters.replication_high_watermark_lists.add(1);
         self.send_on_stream(
-            peer,
+            (peer, stream.connections.get().0),
             stream,
             RpcMessage::HighWatermarks(HighWatermarkList(list)).encode().into(),
         )
@@ -183,11 +217,11 @@ impl<R: Runtime> ReplicaManager<R> {
     /// Sends a message, waiting while the connection's queue is full. Returns false if the connection has closed.
     async fn send_on_stream(
         &self,
-        peer: PeerCore,
+        (peer, connection): (PeerCore, u64),
         stream: &ReplicationStream,
         message: OutboundMessage,
     ) -> bool {
-        while self.peers.connection(peer) == stream.connections.get().0 {
+        while self.peers.connection(peer) == connection {
             match self.peers.send_to(peer, message.clone()) {
                 Ok(()) => return true,
                 Err(PeerSendError::QueueFull) => self.context.runtime.sleep(RETRY_INTERVAL).await,

@@ -9,6 +9,7 @@ use base::io::WorkLoop;
 use base::{Instant, LeaderEpoch, Offset, PartitionKey};
 use cluster::flow::{FollowerSample, PartitionQueue, StreamWindow, Traffic};
 use cluster::replica::{LeaderState, LentBuffers};
+use rustc_hash::FxHashSet;
 
 /// The number of closed segments that one stream transfers concurrently. The follower keeps files open for each.
 /// Partitions that need no closed segment are not limited by this.
@@ -50,7 +51,7 @@ pub(super) struct ReplicationStream {
     /// Counts the buffer pool buffers that the requests to this remote core are using.
     pub(super) lent: LentBuffers,
     pub(super) window: RefCell<StreamWindow>,
-    pub(super) last_request_id: Cell<u64>,
+    last_request_id: Cell<u64>,
     /// The size of the previous request without its lent batches. It predicts the next, whose buffer need not grow.
     pub(super) last_encoded_bytes: Cell<usize>,
     /// Whether the stream is connected to a release that understands lists of high watermarks.
@@ -61,8 +62,11 @@ pub(super) struct ReplicationStream {
     pub(super) connections: Cell<(u64, u64)>,
     /// The last time at which a response arrived or no request was in flight.
     pub(super) last_progress: Cell<Instant>,
-    /// The kind of the request that is being built, which may wait for the disk.
-    pub(super) building: Cell<Option<Traffic>>,
+    /// Whether a request of each [`Traffic`] has been begun but not sent. It may wait for the disk.
+    building: [Cell<bool>; 2],
+    /// The partitions of the catch-up request that is being built. An in-sync request must not overtake it with their
+    /// next batches.
+    pub(super) catching_up: RefCell<FxHashSet<PartitionKey>>,
     /// When a replication throttle last held a partition back.
     pub(super) throttled_at: Cell<Option<Instant>>,
     /// The bytes of catch-up requests that the follower has accepted since the last sample.
@@ -104,6 +108,24 @@ impl ReplicationStream {
         !self.queue(traffic).borrow().is_empty()
     }
 
+    pub(super) fn is_building(&self, traffic: Traffic) -> bool {
+        self.building[traffic as usize].get()
+    }
+
+    /// Marks a request as being built, and returns its ID.
+    pub(super) fn begin_request(&self, traffic: Traffic) -> u64 {
+        self.building[traffic as usize].set(true);
+        self.last_request_id.replace(self.last_request_id.get() + 1) + 1
+    }
+
+    /// Marks a request as sent or given up.
+    pub(super) fn end_request(&self, traffic: Traffic) {
+        self.building[traffic as usize].set(false);
+        if traffic == Traffic::CatchUp {
+            self.catching_up.borrow_mut().clear();
+        }
+    }
+
     /// Whether any partition has a request to send.
     pub(super) fn has_work(&self) -> bool {
         self.has_queued(Traffic::InSync) || self.has_queued(Traffic::CatchUp)
@@ -112,7 +134,7 @@ impl ReplicationStream {
     /// Whether in-sync batches are queueing, although the follower has responded within `time`.
     pub(super) fn is_congested_but_responding(&self, now: Instant, time: Duration) -> bool {
         let window = self.window.borrow();
-        let is_busy = window.in_flight() > 0 || self.building.get().is_some();
+        let is_busy = window.in_flight() > 0 || self.building.iter().any(Cell::get);
         (self.has_queued(Traffic::InSync) || is_busy && window.is_congested())
             && now.since(self.last_progress.get()) < time
     }
@@ -120,11 +142,13 @@ impl ReplicationStream {
     /// Returns the kind of the next request, or `None` if nothing can be sent now. The kinds never share a request,
     /// because the follower responds to a request as a whole.
     pub(super) fn next_traffic(&self, preferred: Traffic) -> Option<Traffic> {
-        let is_contended = self.has_queued(Traffic::InSync) && self.has_queued(Traffic::CatchUp);
-        let may_send =
-            |kind: &Traffic| self.has_queued(*kind) && self.window.borrow().has_room(*kind, is_contended);
+        let may_begin = |kind: &Traffic| !self.is_building(*kind) && self.may_send(*kind);
+        [preferred, Traffic::InSync, Traffic::CatchUp].into_iter().find(may_begin)
+    }
 
-        [preferred, Traffic::InSync, Traffic::CatchUp].into_iter().find(may_send)
+    fn may_send(&self, traffic: Traffic) -> bool {
+        let is_contended = self.has_queued(Traffic::InSync) && self.has_queued(Traffic::CatchUp);
+        self.has_queued(traffic) && self.window.borrow().has_room(traffic, is_contended)
     }
 
     /// Whether a partition may send now. Sending from a closed segment (`is_closed`) takes or renews one of the limited
@@ -147,11 +171,11 @@ impl ReplicationStream {
         sample.in_flight += self.window.borrow().in_flight();
         sample.drained += self.drained.take();
         sample.copied += self.copied.take();
-        let is_full = self.has_work() && self.next_traffic(Traffic::InSync).is_none();
+        let is_full = self.has_work() && !self.may_send(Traffic::InSync) && !self.may_send(Traffic::CatchUp);
         sample.is_blocked |=
             is_full && self.window.borrow().is_queueing(now) || self.window.borrow().is_delayed(now);
 
-        let has_backlog = self.has_queued(Traffic::CatchUp) || self.building.get() == Some(Traffic::CatchUp);
+        let has_backlog = self.has_queued(Traffic::CatchUp) || self.is_building(Traffic::CatchUp);
         let is_throttled = self.throttled_at.get().is_some_and(|at| now.since(at) < THROTTLED_TIME);
         sample.is_catching_up |= has_backlog && !is_throttled && self.connections.get().0 != 0;
     }
