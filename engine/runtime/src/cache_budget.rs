@@ -4,6 +4,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use rustix::process::getpid;
+use rustix::thread::sched_getaffinity;
+
 use crate::cache_pacer::GrowthPacer;
 
 /// The limit and the current size of a process's record caches.
@@ -50,11 +53,13 @@ impl CacheBudget {
         budget
     }
 
-    /// Limits the caches' growth to spare CPU capacity and a small share of one CPU. `cpu_quota` is the cgroup's quota,
+    /// Limits the caches' growth to spare CPU capacity and a tenth of each shard's. `cpu_quota` is the cgroup's quota,
     /// in CPUs.
     #[must_use]
     pub fn with_paced_growth(self, cpu_quota: Option<f64>) -> CacheBudget {
-        CacheBudget { pacer: Some(Mutex::new(GrowthPacer::new(cpu_quota))), ..self }
+        let cpus =
+            sched_getaffinity(Some(getpid())).map_or(1, |cpus| cpus.count() as usize).min(self.shares.len());
+        CacheBudget { pacer: Some(Mutex::new(GrowthPacer::new(cpus, cpu_quota))), ..self }
     }
 
     /// Charges the CPU time that a supplier has spent on growth, and returns when it may fill its next order.

@@ -86,6 +86,10 @@ impl CacheMemory {
         self.stock.used.get() * IO_BYTES_MAX
     }
 
+    pub(crate) fn resident(&self) -> usize {
+        self.used() + self.stock.free.borrow().len() * IO_BYTES_MAX
+    }
+
     /// See [`base::io::Disk::take_cache_buffer`].
     pub(crate) fn take(&self, len: usize) -> Option<Memory> {
         self.recent_bytes.update(|bytes| bytes + len);

@@ -9,8 +9,11 @@ use std::time::{Duration, Instant};
 use rustix::thread::{CpuSet, sched_getaffinity};
 use rustix::time::{ClockId, clock_gettime};
 
-/// The share of one CPU that growth may always use.
-const BUSY_SHARE: f64 = 0.02;
+/// The share of the shards' CPUs that growth may always use.
+const BUSY_SHARE: f64 = 0.1;
+
+/// What growth may use under the smallest quotas, in CPUs.
+const BUSY_CPUS_MIN: f64 = 0.02;
 
 /// Only idle time above this share of a CPU is spare. A saturated shard is also idle while it waits for the disk or
 /// for its peers, and work in those gaps delays it.
@@ -25,14 +28,17 @@ pub(crate) struct GrowthPacer {
     /// The cgroup's quota, in CPUs.
     cpu_quota: Option<f64>,
     sample: Option<LoadSample>,
+    busy_cpus: f64,
     spare_cpus: f64,
     /// The time up to which the allowance is spent.
     spent_until: Instant,
 }
 
 impl GrowthPacer {
-    pub(crate) fn new(cpu_quota: Option<f64>) -> GrowthPacer {
-        GrowthPacer { cpu_quota, sample: None, spare_cpus: 0.0, spent_until: Instant::now() }
+    /// Creates the allowance for shards that run on `cpus` CPUs.
+    pub(crate) fn new(cpus: usize, cpu_quota: Option<f64>) -> GrowthPacer {
+        let busy_cpus = (BUSY_SHARE * cpu_quota.unwrap_or(f64::MAX).min(cpus as f64)).max(BUSY_CPUS_MIN);
+        GrowthPacer { cpu_quota, busy_cpus, sample: None, spare_cpus: 0.0, spent_until: Instant::now() }
     }
 
     /// Measures the spare capacity, unless that was done recently.
@@ -52,7 +58,8 @@ impl GrowthPacer {
     /// behind the earlier ones, so the suppliers take turns.
     pub(crate) fn charge(&mut self, now: Instant, cpu_time: Duration) -> Instant {
         let earliest = now.checked_sub(SAMPLE_INTERVAL).unwrap_or(now);
-        self.spent_until = self.spent_until.max(earliest) + cpu_time.div_f64(BUSY_SHARE + self.spare_cpus);
+        self.spent_until =
+            self.spent_until.max(earliest) + cpu_time.div_f64(self.busy_cpus + self.spare_cpus);
         self.spent_until
     }
 }
@@ -110,8 +117,8 @@ mod tests {
     use super::*;
 
     /// Counts the orders of 1 ms that each supplier fills in 100 simulated seconds, after an hour without orders.
-    fn orders(suppliers: usize, spare_cpus: f64) -> Vec<usize> {
-        let mut pacer = GrowthPacer { spare_cpus, ..GrowthPacer::new(None) };
+    fn orders(suppliers: usize, quota: Option<f64>, spare_cpus: f64) -> Vec<usize> {
+        let mut pacer = GrowthPacer { spare_cpus, ..GrowthPacer::new(suppliers, quota) };
         let start = Instant::now() + Duration::from_secs(3600);
         let mut turns = vec![(start, 0_usize); suppliers];
         while let Some(turn) = turns.iter_mut().min().filter(|turn| turn.0 < start + Duration::from_secs(100))
@@ -122,11 +129,15 @@ mod tests {
     }
 
     #[test]
-    fn suppliers_divide_one_allowance_equally() {
-        for (suppliers, spare_cpus, each) in
-            [(1, 0.0, 2000..2010), (100, 0.0, 20..23), (2, 0.48, 25_000..25_100)]
-        {
-            let counts = orders(suppliers, spare_cpus);
+    fn each_supplier_gets_a_tenth_of_its_cpu_and_an_equal_part_of_the_spare_time() {
+        for (suppliers, quota, spare_cpus, each) in [
+            (1, None, 0.0, 10_000..10_050),
+            (7, None, 0.0, 10_000..10_050),
+            (100, Some(2.0), 0.0, 200..203),
+            (1, Some(0.1), 0.0, 2_000..2_010),
+            (2, None, 0.3, 25_000..25_100),
+        ] {
+            let counts = orders(suppliers, quota, spare_cpus);
             assert!(counts.iter().all(|count| each.contains(count)), "{counts:?}");
         }
     }

@@ -106,7 +106,7 @@ enum BufferOrigin {
     Heap,
     /// A part of a frame of cache memory.
     Cache {
-        _frame: Rc<Frame>,
+        frame: Rc<Frame>,
     },
     /// A buffer allocated by glommio. glommio's writes accept only such buffers.
     Glommio(Rc<DmaBuffer>),
@@ -131,11 +131,12 @@ impl Memory {
     pub(crate) fn from_cache(frame: Rc<Frame>, place: Range<usize>) -> Memory {
         // SAFETY: `FramePacker` returns only places inside the frame.
         let at = unsafe { frame.start().add(place.start) };
-        Memory { at, bytes: place.len(), home: BufferOrigin::Cache { _frame: frame } }
+        Memory { at, bytes: place.len(), home: BufferOrigin::Cache { frame } }
     }
 
-    pub(crate) fn is_cache_memory(&self) -> bool {
-        matches!(self.home, BufferOrigin::Cache { .. })
+    pub(crate) fn cache_frame(&self) -> Option<usize> {
+        let BufferOrigin::Cache { frame } = &self.home else { return None };
+        Some(Rc::as_ptr(frame).addr())
     }
 
     /// Allocates a buffer of `bytes` from glommio's region. Returns `None` if the region has no space.

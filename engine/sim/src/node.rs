@@ -77,7 +77,6 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
             copy_bytes: 16 << 20,
             is_receive_fixed: false,
             is_copy_fixed: false,
-            cache_bypass_rate: u64::MAX,
             compaction_bytes: (1 << 20) / usize::from(cores),
             group_bytes_max: 1 << 30,
             transaction_bytes_max: 1 << 30,

@@ -14,10 +14,6 @@ use super::MIB;
 /// what all processes allocate until the caches have shrunk, which takes a few tenths of a second.
 const HEADROOM_BYTES_MIN: u64 = 256 * MIB;
 
-/// An automatic cache keeps all records of a shard that writes at most this many bytes per second. That includes the full
-/// rate of a basic cloud volume, from which a later read would be slowest.
-const BYPASS_RATE: u64 = 144 * MIB;
-
 /// The memory of the host or of one cgroup at some moment, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemorySample {
@@ -68,15 +64,6 @@ impl CacheSize {
     pub fn bytes_max(self) -> u64 {
         match self {
             CacheSize::Automatic(bytes) | CacheSize::Configured(bytes) => bytes,
-        }
-    }
-
-    /// Returns the write rate of a shard, in bytes per second, above which records are cached only for readers that lag.
-    #[must_use]
-    pub fn bypass_rate(self) -> u64 {
-        match self {
-            CacheSize::Automatic(_) => BYPASS_RATE,
-            CacheSize::Configured(_) => u64::MAX,
         }
     }
 

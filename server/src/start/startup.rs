@@ -129,7 +129,6 @@ fn try_start(
             copy_bytes: memory.per_shard(memory.copies),
             is_receive_fixed: memory.is_receive_fixed,
             is_copy_fixed: memory.is_copy_fixed,
-            cache_bypass_rate: memory.cache.bypass_rate(),
             compaction_bytes: memory.per_shard(memory.compaction),
             group_bytes_max: memory.groups as usize,
             transaction_bytes_max: memory.transactions as usize,

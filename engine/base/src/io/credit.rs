@@ -133,12 +133,6 @@ impl Credits {
         }
     }
 
-    /// Like [`Credits::lease`], but returns `None` instead of waiting.
-    #[must_use]
-    pub fn try_lease(self: &Rc<Self>, bytes: usize) -> Option<Credit> {
-        if self.queues[0].borrow().is_empty() { self.grant_to_reader(bytes) } else { None }
-    }
-
     fn grant_to_reader(self: &Rc<Self>, bytes: usize) -> Option<Credit> {
         let fits = self.readers.get() + bytes <= self.size / READERS_SHARE
             && bytes + self.size / WRITER_SHARE <= self.free.get();
@@ -226,22 +220,5 @@ impl Drop for WaiterSlot<'_> {
     fn drop(&mut self) {
         self.queue.borrow_mut().retain(|ticket| *ticket != self.ticket);
         self.credits.freed.notify();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn try_lease_fails_beyond_the_read_memory_limit_or_while_other_reads_wait() {
-        let credits = Credits::new(READERS_SHARE * IO_BYTES_MAX);
-        let held = credits.try_lease(IO_BYTES_MAX).unwrap();
-        assert!(credits.try_lease(BLOCK).is_none());
-        let waiting = credits.join(0);
-        drop(held);
-        assert!(credits.try_lease(BLOCK).is_none());
-        drop(waiting);
-        assert!(credits.try_lease(BLOCK).is_some());
     }
 }

@@ -254,11 +254,6 @@ pub trait Disk: Clone + 'static {
         self.take_outside_pool(len)
     }
 
-    /// Like [`Disk::lease`], but returns `None` instead of waiting.
-    fn try_lease(&self, _len: usize) -> Option<Self::Buf> {
-        None
-    }
-
     /// Converts the first `len` bytes of a buffer into an immutable chunk. `len` must be a multiple of [`BLOCK`] if
     /// the chunk will be written.
     fn seal(&self, buf: Self::Buf, len: usize) -> Self::Chunk;
@@ -281,6 +276,11 @@ pub trait Disk: Clone + 'static {
         0
     }
 
+    /// Returns the cache memory that is in use or ready for use. It grows towards the limit as buffers are requested.
+    fn cache_resident(&self) -> usize {
+        0
+    }
+
     /// Takes a buffer of cache memory, which can be used like a pool buffer. `len` must be a multiple of [`BLOCK`] and
     /// at most [`IO_BYTES_MAX`]. A buffer of the maximum size has exactly `len` bytes, and a smaller one may have fewer
     /// blocks than requested. Returns `None` at the limit, or if no memory is ready yet.
@@ -289,8 +289,13 @@ pub trait Disk: Clone + 'static {
     }
 
     /// Returns whether a chunk is in cache memory.
-    fn is_cache_memory(_chunk: &Self::Chunk) -> bool {
-        false
+    fn is_cache_memory(chunk: &Self::Chunk) -> bool {
+        Self::cache_frame(chunk).is_some()
+    }
+
+    /// Identifies the [`IO_BYTES_MAX`] bytes of cache memory that a chunk keeps in use, if any.
+    fn cache_frame(_chunk: &Self::Chunk) -> Option<usize> {
+        None
     }
 
     /// Starts to prepare cache memory for `expected` more bytes, and to return unused memory to the system. Call it

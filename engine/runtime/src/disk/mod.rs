@@ -260,11 +260,6 @@ impl Disk for RingDisk {
         memory(&self.inner.pool, credit).await
     }
 
-    fn try_lease(&self, len: usize) -> Option<Buf> {
-        let credit = self.inner.pool.credits.try_lease(Credits::cost(len))?;
-        Some(Buf { memory: self.inner.pool.take(&credit)?, _credit: credit })
-    }
-
     fn seal(&self, buf: Buf, len: usize) -> Chunk {
         Chunk::sealed(buf, len)
     }
@@ -285,13 +280,17 @@ impl Disk for RingDisk {
         self.inner.cache.get().map_or(0, CacheMemory::used)
     }
 
+    fn cache_resident(&self) -> usize {
+        self.inner.cache.get().map_or(0, CacheMemory::resident)
+    }
+
     fn take_cache_buffer(&self, len: usize) -> Option<Buf> {
         let memory = self.inner.cache.get()?.take(len)?;
         Some(Buf { _credit: self.inner.pool.credits.take_outside_pool(memory.len()), memory })
     }
 
-    fn is_cache_memory(chunk: &Chunk) -> bool {
-        chunk.memory().is_cache_memory()
+    fn cache_frame(chunk: &Chunk) -> Option<usize> {
+        chunk.memory().cache_frame()
     }
 
     fn resize_cache(&self, expected: usize) {

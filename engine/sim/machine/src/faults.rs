@@ -44,7 +44,7 @@ pub struct Faults {
     pub cache_bytes: usize,
     /// The part of `cache_bytes` that is not ready for use, as while a real cache grows.
     pub cache_bytes_unready: usize,
-    /// The values to which `cache_bytes` occasionally changes.
+    /// The values to which `cache_bytes` and its ready part occasionally change.
     pub cache_limits: &'static [usize],
     /// Whether reads into cache memory return a corrupt byte.
     pub cache_rots: bool,

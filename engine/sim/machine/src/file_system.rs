@@ -24,8 +24,6 @@ pub struct Counters {
     pub bytes_read: u64,
     /// Bytes read from segment (`.log`) files.
     pub segment_bytes_read: u64,
-    /// Bytes requested by reads into buffers that the reader had reserved from the pool in advance.
-    pub bytes_read_leased: u64,
     /// The number of writes.
     pub writes: u64,
     /// The total size of the writes, in bytes.

@@ -124,8 +124,8 @@ impl Chunk {
         Chunk { bytes: Rc::new(bytes), range: 0..len, charge: Rc::new(charge) }
     }
 
-    pub(crate) fn is_cache_memory(&self) -> bool {
-        self.charge.frame.is_some()
+    pub(crate) fn cache_frame(&self) -> Option<usize> {
+        self.charge.frame.as_ref().map(|frame| Rc::as_ptr(frame).addr())
     }
 
     /// Returns a copy with one bit flipped in the middle.

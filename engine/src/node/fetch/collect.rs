@@ -3,13 +3,12 @@
 //! | source of the batches | the response holds |
 //! |---|---|
 //! | memory | slices of the log's buffers within the lease budget, otherwise copies |
-//! | the record cache | slices of the cache's memory within the cache's limit for responses, otherwise as for the disk |
-//! | disk, one partition | the read buffers, up to [`STEP_BYTES`], otherwise copies |
-//! | disk, several partitions | copies |
+//! | the record cache, or the disk through it | slices of the cache's memory within its limit for responses |
+//! | other disk reads | the read buffers of a single partition, up to [`STEP_BYTES`], otherwise copies |
 //! | the bucket | whole blocks that are in memory, and copies of parts of blocks |
 //!
 //! Disk reads wait for buffers that all readers on the core share. Fetches that held some buffers while waiting for
-//! more could deadlock, so a read of several partitions copies the records and releases each buffer. The core that
+//! more could deadlock, so a read of several partitions copies those records and releases each buffer. The core that
 //! serves the fetch reserves memory for those copies before the first read.
 
 use std::cell::{Cell, RefCell};
@@ -19,12 +18,12 @@ use base::io::{Chunk, IO_BYTES_MAX, Runtime, Slice};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use smallvec::SmallVec;
-use storage::log::index::AbortedTxn;
-use storage::shard::{CachePin, FetchError, Isolation, LogBounds, MemoryRead};
+use storage::shard::{FetchError, Isolation, MemoryRead};
 
 use super::state::FetchPlanner;
-use super::types::PartitionReadRequest;
+use super::types::{PartitionReadRequest, PartitionReadResult};
 use crate::node::connection::leases::LeaseGuard;
+use crate::node::connection::piece::RecordBytes;
 use crate::node::remote_reads::read::RemoteSpan;
 
 /// The number of partitions that one fetch reads from disk concurrently on one core.
@@ -52,27 +51,6 @@ pub(crate) struct FetchReadOptions {
     pub(crate) is_slow: bool,
 }
 
-/// The result of reading one partition, on the core that hosts it.
-pub(crate) struct CollectedPartition<R: Runtime> {
-    /// The partition's offset bounds at the time of the read.
-    pub(crate) bounds: LogBounds,
-    pub(crate) records: CollectedRecords<R>,
-    /// The aborted transactions that overlap the records, for `read_committed` consumers.
-    pub(crate) aborted: Vec<AbortedTxn>,
-}
-
-/// The record batches read from one partition, complete and in offset order.
-pub(crate) enum CollectedRecords<R: Runtime> {
-    /// Slices of the buffers that already hold the batches.
-    Pinned(SmallVec<[Slice<Chunk<R>>; 4]>),
-    Copied(Vec<Bytes>),
-}
-
-/// Returns an upper bound on the memory that the slices keep allocated. Each slice keeps its whole read buffer alive.
-pub(super) fn pinned_bytes<C>(slices: &[Slice<C>]) -> usize {
-    slices.len() * IO_BYTES_MAX
-}
-
 impl<R: Runtime> FetchPlanner<R> {
     /// Reads partitions of this core, each up to its own limit. Log buffers that the result pins are
     /// charged to `lease`.
@@ -81,7 +59,7 @@ impl<R: Runtime> FetchPlanner<R> {
         requests: &[PartitionReadRequest],
         options: FetchReadOptions,
         lease: &mut LeaseGuard,
-    ) -> Vec<Result<CollectedPartition<R>, FetchError>> {
+    ) -> Vec<Result<PartitionReadResult<R>, FetchError>> {
         let mut allowed = if options.is_slow { 0 } else { self.leases.allowance() };
         let mut results = Vec::with_capacity(requests.len());
         for (index, request) in requests.iter().enumerate() {
@@ -126,7 +104,7 @@ impl<R: Runtime> FetchPlanner<R> {
         request: &PartitionReadRequest,
         span: RemoteSpan,
         at_least_one: bool,
-    ) -> Result<CollectedPartition<R>, FetchError> {
+    ) -> Result<PartitionReadResult<R>, FetchError> {
         let (mut next, mut remaining) = (request.from, request.bytes_max);
         let (mut copies, mut aborted) = (Vec::new(), Vec::new());
         let block_fits = |slice: &Slice<Bytes>| slice.chunk().len() <= request.bytes_max;
@@ -163,7 +141,8 @@ impl<R: Runtime> FetchPlanner<R> {
                 break;
             }
         }
-        Ok(CollectedPartition { bounds: span.bounds, records: CollectedRecords::Copied(copies), aborted })
+        let records = copies.into_iter().map(RecordBytes::Copied).collect();
+        Ok(PartitionReadResult { bounds: span.bounds, pieces: records, aborted })
     }
 
     /// Converts a read error into a retriable one if another replica may have the records. The original error would
@@ -193,8 +172,8 @@ impl<R: Runtime> FetchPlanner<R> {
         at_least_one: bool,
         allowed: &mut usize,
         lease: &mut LeaseGuard,
-    ) -> Option<Result<CollectedPartition<R>, FetchError>> {
-        let mut slices = SmallVec::new();
+    ) -> Option<Result<PartitionReadResult<R>, FetchError>> {
+        let mut slices = SmallVec::<[_; 4]>::new();
         let (limits, push) = ((request.bytes_max, at_least_one), |slice| slices.push(slice));
         let (bounds, bytes, aborted) = match self.shard.reader().read_from_memory(
             request.isolation,
@@ -214,31 +193,29 @@ impl<R: Runtime> FetchPlanner<R> {
         let records = if keep {
             *allowed = allowed.saturating_sub(bytes);
             lease.grow(bytes);
-            CollectedRecords::Pinned(slices)
+            slices.into_iter().map(RecordBytes::Local).collect()
         } else {
-            CollectedRecords::Copied(vec![self.copy_slices(&slices).await])
+            vec![RecordBytes::Copied(self.copy_slices(&slices).await)]
         };
-        Some(Ok(CollectedPartition { bounds, records, aborted }))
+        Some(Ok(PartitionReadResult { bounds, pieces: records, aborted }))
     }
 
     /// Reads a partition whose first records are in a segment, up to its size limit or the end of the readable log.
-    /// The records stay in their buffers, which are charged to `lease`, if the first batch exceeds the size limit. For
-    /// a consumer that is not slow, they also stay there if the budgets allow it and they are all in the record cache
-    /// or come from the fetch's only read. Otherwise the records are copied.
+    /// Records in the cache stay there if the consumer is not slow. Other buffers are kept, and charged to `lease`, for
+    /// a first batch that exceeds the size limit, or within the budget for the fetch's only read. The rest is copied.
     async fn collect_from_disk(
         &self,
         request: &PartitionReadRequest,
         options: FetchReadOptions,
         lease: &RefCell<&mut LeaseGuard>,
-    ) -> Result<CollectedPartition<R>, FetchError> {
+    ) -> Result<PartitionReadResult<R>, FetchError> {
         let (mut next, mut remaining, mut step) = (request.from, request.bytes_max, STEP_BYTES);
-        let mut copies = Vec::new();
-        let (mut cached, mut pins) = (SmallVec::new(), SmallVec::<[CachePin; 1]>::new());
+        let mut records = Vec::new();
         let mut bounds = None;
         let mut aborted = Vec::new();
         loop {
             step = step.min(remaining);
-            let is_first = copies.is_empty() && cached.is_empty();
+            let is_first = records.is_empty();
             let needs_batch = options.at_least_one && is_first;
             let read = match request.isolation {
                 Isolation::ReadUncommitted => self.shard.read(request.key, next, step, needs_batch).await,
@@ -253,7 +230,7 @@ impl<R: Runtime> FetchPlanner<R> {
                 Err(error) => return Err(self.consumer_error(request, error)),
             };
             // The log may grow between reads. Use the latest bounds, so that they cover all returned records.
-            let bounds = *bounds.insert(fetched.bounds);
+            bounds = Some(fetched.bounds);
             let covers = step >= remaining;
             if fetched.bytes == 0 && fetched.full && !covers {
                 step *= 2;
@@ -268,38 +245,49 @@ impl<R: Runtime> FetchPlanner<R> {
             let last = (fetched.full && covers)
                 || fetched.bytes == 0
                 || next >= fetched.bounds.end_for(request.isolation);
+
+            let may_pin = !options.is_slow && fetched.bytes >= fetched.slices.len() * SLICE_BYTES_MIN;
+            let pin = |slice| may_pin.then(|| self.shard.cache().pin(slice)).flatten();
+            let pins: SmallVec<[_; 8]> = fetched.slices.iter().map(pin).collect();
+            let unpinned_bytes = pins.iter().filter(|pin| pin.is_none()).count() * IO_BYTES_MAX;
+
             // Check the budget only now, because concurrent reads would all have seen the same allowance.
-            let pinned_max =
-                if options.is_only_read && !options.is_slow { self.leases.allowance_from_disk() } else { 0 };
-            let keep =
-                (last && pinned_bytes(&fetched.slices) <= pinned_max) || fetched.bytes > request.bytes_max;
-            let may_pin = !options.is_slow
-                && copies.is_empty()
-                && fetched.bytes >= fetched.slices.len() * SLICE_BYTES_MIN;
-            if may_pin && let Some(pin) = self.shard.cache().pin(&fetched.slices) {
-                pins.push(pin);
-                cached.extend(fetched.slices);
-            } else if keep && is_first {
-                lease.borrow_mut().grow(pinned_bytes(&fetched.slices));
-                let records = CollectedRecords::Pinned(fetched.slices);
-                return Ok(CollectedPartition { bounds, records, aborted });
-            } else {
-                cached.extend(fetched.slices);
-                copies.push(self.copy_slices(&std::mem::take(&mut cached)).await);
-                pins.clear();
-            }
-            if last {
+            let may_keep = options.is_only_read && !options.is_slow && last;
+            let keeps_all = is_first
+                && (may_keep && unpinned_bytes <= self.leases.allowance_from_disk()
+                    || fetched.bytes > request.bytes_max);
+            lease.borrow_mut().grow(if keeps_all { unpinned_bytes } else { 0 });
+
+            self.keep_or_copy(&fetched.slices, |index| keeps_all || pins[index].is_some(), &mut records)
+                .await;
+            lease.borrow_mut().cache_pins.extend(pins.into_iter().flatten());
+            if last || keeps_all {
                 break;
             }
         }
-        let bounds = bounds.expect("at least one read succeeded");
-        lease.borrow_mut().cache_pins.extend(pins);
-        let records = if copies.is_empty() {
-            CollectedRecords::Pinned(cached)
-        } else {
-            CollectedRecords::Copied(copies)
-        };
-        Ok(CollectedPartition { bounds, records, aborted })
+
+        Ok(PartitionReadResult {
+            bounds: bounds.expect("at least one read succeeded"),
+            pieces: records,
+            aborted,
+        })
+    }
+
+    /// Appends `slices` to `records`, with one copy for each run of slices that are not kept.
+    async fn keep_or_copy(
+        &self,
+        slices: &[Slice<Chunk<R>>],
+        is_kept: impl Fn(usize) -> bool,
+        records: &mut Vec<RecordBytes<R>>,
+    ) {
+        let mut start = 0;
+        for end in (0..slices.len()).filter(|&index| is_kept(index)).chain([slices.len()]) {
+            if start < end {
+                records.push(RecordBytes::Copied(self.copy_slices(&slices[start..end]).await));
+            }
+            records.extend(slices.get(end).cloned().map(RecordBytes::Local));
+            start = end + 1;
+        }
     }
 
     pub(super) async fn copy_slices<C: Deref<Target = [u8]>>(&self, slices: &[Slice<C>]) -> Bytes {

@@ -4,36 +4,26 @@
 use std::rc::Rc;
 
 use base::CoreId;
-use base::io::{Chunk, Loan, Runtime, Slice};
-use bytes::Bytes;
+use base::io::{Chunk, Loan, Runtime};
 use storage::log::index::AbortedTxn;
 use storage::shard::{FetchError, LogBounds, MemoryRead};
 
-use super::collect::{CollectedPartition, CollectedRecords, FetchReadOptions};
+use super::collect::FetchReadOptions;
+use super::selective::LentRecords;
 use super::state::FetchPlanner;
 use super::types::{LocalMemoryRead, PartitionReadRequest, PartitionReadResult};
 use crate::node::connection::leases::LeaseGuard;
 use crate::node::connection::piece::RecordBytes;
-use crate::node::mailbox::message::CoreMessage;
 
 /// A handle to record bytes in a buffer that another core owns.
 pub(super) type LentSlice<R> = <<R as Runtime>::Loan as Loan<Chunk<R>>>::Lent;
 
-/// The result of a read on another core.
-struct RemoteRead<R: Runtime> {
-    loan: Option<usize>,
-    slices: Vec<LentSlice<R>>,
-    reads: Vec<Result<RemotePartition, FetchError>>,
-}
-
-/// The bounds, records and overlapping aborted transactions of a partition that was read on another core.
-type RemotePartition = (LogBounds, RemoteRecords, Vec<AbortedTxn>);
-
-/// The records of a partition that was read on another core.
-enum RemoteRecords {
-    /// The number of consecutive lent slices that belong to the partition.
-    Lent(usize),
-    Copied(Vec<Bytes>),
+/// A partition that was read on another core.
+struct RemotePartition {
+    bounds: LogBounds,
+    /// The number of consecutive lent pieces that belong to the partition.
+    pieces: usize,
+    aborted: Vec<AbortedTxn>,
 }
 
 /// The results of a fetch's reads on one core.
@@ -83,30 +73,11 @@ impl<R: Runtime> FetchPlanner<R> {
     ) -> CoreReadResults<R> {
         let mut lease = self.leases.charge(0);
         let reads = if at == self.context.id {
-            self.read_local_partitions(&requests, options, &mut lease).await
+            self.collect_partitions(&requests, options, &mut lease).await
         } else {
             self.read_remote_partitions(at, requests, options).await
         };
         CoreReadResults { reads, lease }
-    }
-
-    async fn read_local_partitions(
-        &self,
-        requests: &[PartitionReadRequest],
-        options: FetchReadOptions,
-        lease: &mut LeaseGuard,
-    ) -> Vec<Result<PartitionReadResult<R>, FetchError>> {
-        let pieces = |records| match records {
-            CollectedRecords::Pinned(slices) => slices.into_iter().map(RecordBytes::Local).collect(),
-            CollectedRecords::Copied(copies) => copied_pieces(copies),
-        };
-        let collected = self.collect_partitions(requests, options, lease).await.into_iter();
-        let to_result = |CollectedPartition { bounds, records, aborted }| PartitionReadResult {
-            bounds,
-            pieces: pieces(records),
-            aborted,
-        };
-        collected.map(|read| read.map(to_result)).collect()
     }
 
     async fn read_remote_partitions(
@@ -115,60 +86,36 @@ impl<R: Runtime> FetchPlanner<R> {
         requests: Vec<PartitionReadRequest>,
         options: FetchReadOptions,
     ) -> Vec<Result<PartitionReadResult<R>, FetchError>> {
-        let borrowed = self
+        let (lent, reads) = self
             .context
             .call(self, at, move |planner| async move { planner.read_and_lend(&requests, options).await })
             .await;
-        let loan = borrowed.loan.map(|id| {
-            let planner = self.clone();
-            Rc::new(<R::Loan as Loan<_>>::new(borrowed.slices, move || {
-                planner.context.mailbox.send(at, CoreMessage::Release(id))
-            }))
-        });
-        let mut next = 0;
-        let mut pieces = |records| match records {
-            RemoteRecords::Copied(copies) => copied_pieces(copies),
-            RemoteRecords::Lent(slices) => {
-                let range = next..next + slices;
-                next += slices;
-                let piece =
-                    |index| RecordBytes::Lent { loan: loan.clone().expect("lent slices have a loan"), index };
-                range.map(piece).collect()
-            }
+        let mut borrowed = self.empty_selection();
+        self.borrow_records(lent, &mut borrowed);
+
+        let mut rest = borrowed.pieces.into_iter();
+        let mut to_result = |RemotePartition { bounds, pieces, aborted }| PartitionReadResult {
+            bounds,
+            pieces: rest.by_ref().take(pieces).collect(),
+            aborted,
         };
-        let reads = borrowed.reads.into_iter();
-        let mut to_result =
-            |(bounds, records, aborted)| PartitionReadResult { bounds, pieces: pieces(records), aborted };
-        reads.map(|read| read.map(&mut to_result)).collect()
+        reads.into_iter().map(|read| read.map(&mut to_result)).collect()
     }
 
     async fn read_and_lend(
         &self,
         requests: &[PartitionReadRequest],
         options: FetchReadOptions,
-    ) -> RemoteRead<R> {
-        let mut lease = self.leases.charge(0);
-        let mut pinned: Vec<Slice<Chunk<R>>> = Vec::new();
-        let mut to_remote = |CollectedPartition { bounds, records, aborted }| match records {
-            CollectedRecords::Pinned(slices) => {
-                let count = slices.len();
-                pinned.extend(slices);
-                (bounds, RemoteRecords::Lent(count), aborted)
-            }
-            CollectedRecords::Copied(copies) => (bounds, RemoteRecords::Copied(copies), aborted),
-        };
-        let collected = self.collect_partitions(requests, options, &mut lease).await.into_iter();
-        let reads = collected.map(|read| read.map(&mut to_remote)).collect();
-        let slices: Vec<LentSlice<R>> = pinned.iter().map(<R::Loan as Loan<_>>::lend).collect();
-        let loan = (!pinned.is_empty()).then(|| {
-            self.context.counters.loans.add(1);
-            self.loans.borrow_mut().insert((pinned, lease))
-        });
-        RemoteRead { loan, slices, reads }
-    }
-}
+    ) -> (LentRecords<R>, Vec<Result<RemotePartition, FetchError>>) {
+        let mut selected = self.empty_selection();
+        let collected = self.collect_partitions(requests, options, &mut selected.lease).await;
 
-fn copied_pieces<R: Runtime>(copies: Vec<Bytes>) -> Vec<RecordBytes<R>> {
-    let non_empty = copies.into_iter().filter(|bytes| !bytes.is_empty());
-    non_empty.map(RecordBytes::Copied).collect()
+        let mut to_remote = |PartitionReadResult { bounds, pieces, aborted }| {
+            let remote = RemotePartition { bounds, pieces: pieces.len(), aborted };
+            selected.pieces.extend(pieces);
+            remote
+        };
+        let reads = collected.into_iter().map(|read| read.map(&mut to_remote)).collect();
+        (self.lend_records(selected), reads)
+    }
 }

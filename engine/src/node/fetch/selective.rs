@@ -3,10 +3,10 @@
 use std::rc::Rc;
 
 use base::CoreId;
-use base::io::{Chunk, Loan, Runtime, Slice};
+use base::io::{Chunk, IO_BYTES_MAX, Loan, Runtime, Slice};
 use bytes::Bytes;
 
-use super::collect::{SLICE_BYTES_MIN, pinned_bytes};
+use super::collect::SLICE_BYTES_MIN;
 use super::read::LentSlice;
 use super::state::FetchPlanner;
 use crate::node::connection::leases::LeaseGuard;
@@ -56,7 +56,7 @@ impl<R: Runtime> FetchPlanner<R> {
         let (pinned, allowed) = match source {
             BatchSource::Memory => (bytes, self.leases.allowance().saturating_sub(selected.lease.bytes())),
             BatchSource::Transient => (bytes, 0),
-            BatchSource::FinalDiskRead => (pinned_bytes(&slices), self.leases.allowance_from_disk()),
+            BatchSource::FinalDiskRead => (slices.len() * IO_BYTES_MAX, self.leases.allowance_from_disk()),
         };
         let is_fragmented = slices.len() > 1 && bytes < slices.len() * SLICE_BYTES_MIN;
         if pinned <= allowed && !is_fragmented {

@@ -90,8 +90,6 @@ pub struct CoreSizes {
     pub is_copy_fixed: bool,
     /// The guaranteed memory for compaction's offset map.
     pub compaction_bytes: usize,
-    /// The write rate, in bytes per second, above which records are cached only for readers that lag.
-    pub cache_bypass_rate: u64,
     /// The guaranteed memory for groups and their offsets, across all cores.
     pub group_bytes_max: usize,
     /// The guaranteed memory for transactional IDs, across all cores.
@@ -151,7 +149,6 @@ impl Setup {
             producer_bytes: self.sizes.producer_bytes,
             producer_expiration_ms: self.settings.producer_id_expiration_ms,
             compaction_bytes: self.sizes.compaction_bytes,
-            cache_bypass_rate: self.sizes.cache_bypass_rate,
             descriptors: self.descriptors.clone(),
             retention_check_interval_ms: self.settings.retention_check_interval_ms,
             scrub_bytes_per_second: scrub.bytes_per_second,

@@ -60,25 +60,6 @@ pub fn check<S: Deref<Target = [u8]>>(
     limit: usize,
     expectation: Expectation<'_>,
 ) -> VerifiedPrefix {
-    check_with(Checksums::Verify, slices, (position, end), limit, expectation)
-}
-
-/// Whether a check includes the CRCs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Checksums {
-    Verify,
-    /// The batches have stayed in memory since their CRCs were verified, and the start is a known batch boundary.
-    Trust,
-}
-
-/// Like [`check`], but optionally checks only the headers.
-pub(crate) fn check_with<S: Deref<Target = [u8]>>(
-    checksums: Checksums,
-    slices: &[S],
-    (position, end): (u64, u64),
-    limit: usize,
-    expectation: Expectation<'_>,
-) -> VerifiedPrefix {
     let there: usize = slices.iter().map(|s| s.len()).sum();
     let mut checked = VerifiedPrefix { bytes: 0, next: expectation.next, stop: IntegrityStop::End };
     // Pass offset 0 as the scanner's lower bound, because the loop below validates the exact offsets.
@@ -105,7 +86,7 @@ pub(crate) fn check_with<S: Deref<Target = [u8]>>(
             return checked;
         }
         let due = Expectation { next: checked.next, ..expectation };
-        let fails_crc = || checksums == Checksums::Verify && !crc_is_valid(slices, checked.bytes, &found);
+        let fails_crc = || !crc_is_valid(slices, checked.bytes, &found);
         let flaw =
             header_flaw(&found.header, due).or_else(|| fails_crc().then_some(CorruptionCause::Checksum));
         if let Some(cause) = flaw {

@@ -221,7 +221,7 @@ pub struct BatchRun {
     pub full: bool,
 }
 
-/// Measures the whole batches from the scanner's position that fit in `budget`.
+/// Measures the whole batches from the scanner's position that fit in `budget`, and passes each header to `visit`.
 ///
 /// # Errors
 /// [`CorruptBatch`] if the first header is invalid. A later invalid header only ends the run, so that the batches
@@ -229,6 +229,7 @@ pub struct BatchRun {
 pub fn whole_batches<S: Deref<Target = [u8]>>(
     mut walk: HeaderScanner<'_, S>,
     budget: Budget,
+    mut visit: impl FnMut(&BatchHeader),
 ) -> Result<BatchRun, CorruptBatch> {
     let start = walk.position;
     let there: usize = walk.slices.iter().map(|s| s.len()).sum();
@@ -259,6 +260,8 @@ pub fn whole_batches<S: Deref<Target = [u8]>>(
             run.wants = Some(end);
             return Ok(run);
         }
+
+        visit(&found.header);
         run.bytes = end;
         run.next_offset = Some(found.header.next_offset());
     }
@@ -314,7 +317,7 @@ mod tests {
         let bytes = segment();
         let slices: Vec<&[u8]> = vec![&[], &bytes[..100], &[], &[], &bytes[100..130], &[], &bytes[130..]];
         assert!(matches!(locate(walk(&slices), Offset(29)), Ok(Located::At(_))));
-        assert_eq!(whole_batches(walk(&slices), budget(1_000)).map(|r| r.bytes), Ok(1_000));
+        assert_eq!(whole_batches(walk(&slices), budget(1_000), |_| {}).map(|r| r.bytes), Ok(1_000));
     }
 
     #[test]
@@ -343,7 +346,7 @@ mod tests {
         let bytes = segment();
         let check = |there: usize, budget: Budget, expected: (usize, Option<i64>, Option<usize>)| {
             let slices = cut(&bytes[..there], 33);
-            let run = whole_batches(walk(&slices), budget).expect("sound");
+            let run = whole_batches(walk(&slices), budget, |_| {}).expect("sound");
             assert_eq!((run.bytes, run.next_offset.map(|o| o.0), run.wants), expected);
         };
         check(1_000, budget(1_000), (1_000, Some(30), None));
@@ -382,11 +385,11 @@ mod tests {
             let slices = cut(&bytes, 47);
             let damaged = CorruptBatch { position: START + 200 };
             assert_eq!(locate(walk(&slices), Offset(29)).map(|_| ()), Err(damaged), "{name}");
-            let run = whole_batches(walk(&slices), budget(1_000));
+            let run = whole_batches(walk(&slices), budget(1_000), |_| {});
             assert_eq!(run.map(|r| r.bytes), Ok(200), "{name}: what lies before is served");
             let there = &cut(&bytes[200..], 47);
             let at_damage =
-                whole_batches(HeaderScanner::new(there, START + 200, END, Offset(6)), budget(1_000));
+                whole_batches(HeaderScanner::new(there, START + 200, END, Offset(6)), budget(1_000), |_| {});
             assert_eq!(at_damage, Err(damaged), "{name}");
         }
     }

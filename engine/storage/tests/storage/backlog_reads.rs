@@ -229,6 +229,19 @@ fn group_does_not_read_pages_that_a_small_cache_would_evict_before_their_use() {
 }
 
 #[test]
+fn group_reads_the_backlog_about_once_whatever_memory_the_cache_has_so_far() {
+    let world = SIXTEEN.crashed();
+    for ready in [0, 6, 24, 48, 96].map(|mebibytes| mebibytes << 20) {
+        world.run(async move |w| {
+            w.faults(|f| f.cache_bytes_unready = SIXTEEN.cache_bytes - ready);
+            let (reads, bytes) = Reads::of(&w, consume(&SIXTEEN.start(&w).await, 0..16)).await;
+            assert!(reads.bytes < bytes * 2, "{ready}: {reads:?} for {bytes} bytes");
+        });
+        world.crash();
+    }
+}
+
+#[test]
 fn bad_block_in_a_shared_page_affects_only_its_own_partition() {
     SMALL.restarted(async |w, shard| {
         force(&[Site::HoldBackfill, Site::ShareJournalPages]);

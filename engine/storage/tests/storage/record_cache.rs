@@ -1,6 +1,7 @@
 //! Tests that recent records are read from the record cache, and that the cache keeps to its memory.
 //! `backlog_operations/cached.rs` tests invalidation.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -83,35 +84,35 @@ impl Rig {
 }
 
 #[test]
-fn fast_writes_are_cached_only_after_a_reader_has_lagged() {
-    for (cache_bypass_rate, bypasses) in [(1_000_000, true), (5_000_000, false)] {
-        World::new(1).run(async move |w| {
-            let settings = ShardSettings { cache_bypass_rate, ..journals(4 << 20) };
-            let rig = Rig::with_settings(w, (32 * MIB, settings), 1, &topic()).await;
-            for (offsets, misses) in [(0..100, bypasses), (100..200, false)] {
-                for offset in offsets.clone() {
-                    rig.world.sleep(Duration::from_millis(25)).await;
-                    rig.write(0, offset..offset + 1, BATCH).await;
-                }
-                assert_eq!(rig.read(0, offsets.start + 5..offsets.end, MIB).await > 0, misses, "{offsets:?}");
-            }
-        });
-    }
-}
-
-#[test]
-fn writes_that_outpace_growth_are_cached_only_after_a_reader_has_lagged() {
+fn writes_that_outpace_growth_replace_the_oldest_records() {
     World::new(1).run(async |w| {
         w.faults(|f| f.cache_bytes_unready = 56 * MIB);
         let rig = Rig::start(w, 64 * MIB, 1, &topic()).await;
         rig.write(0, 0..200, BATCH).await;
-        assert_eq!(rig.shard.stats().cache_bytes_evicted, 0);
-        assert!(rig.read(0, 135..200, MIB).await > 0);
-
-        rig.world.sleep(Duration::from_millis(200)).await;
-        rig.write(0, 200..300, BATCH).await;
-        assert_eq!(rig.read(0, 235..300, MIB).await, 0);
+        assert_eq!(rig.read(0, 135..200, MIB).await, 0);
     });
+}
+
+#[test]
+fn scan_reads_each_byte_once_into_a_growing_cache() {
+    for ready in [4 * MIB, 9 * MIB, 20 * MIB] {
+        World::new(1).run(async move |w| {
+            let rig = Rig::start(w, 0, 1, &TopicSettings { segment_bytes: 1 << 30, ..topic() }).await;
+            rig.write(0, 0..400, BATCH).await;
+            rig.world.faults(|f| (f.cache_bytes, f.cache_bytes_unready) = (1024 * MIB, 1024 * MIB - ready));
+
+            let (before, mut next, mut pinned) = (rig.world.counters().bytes_read, Offset(0), 0);
+            while next.0 < 350 {
+                let fetched = rig.shard.read(key(0), next, MIB / 2, true).await.expect("readable");
+                let pinnable = fetched.slices.iter().filter(|slice| rig.shard.cache().pin(slice).is_some());
+                pinned += pinnable.map(|slice| slice.len()).sum::<usize>();
+                next = fetched.next;
+            }
+
+            let read = (rig.world.counters().bytes_read - before) as usize;
+            assert!(pinned > 340 * BATCH && read < 380 * BATCH, "{ready}: {pinned} pinned, {read} read");
+        });
+    }
 }
 
 #[test]
@@ -284,12 +285,16 @@ fn responses_hold_a_bounded_share_of_the_cache_and_none_of_the_pool() {
         let rig = Rig::start(w, 16 * MIB, 1, &topic()).await;
         rig.write(0, 0..100, BATCH).await;
         let (free, mut held) = (rig.disk.pool_free(), Vec::new());
-        for offset in 0..20 {
+        for offset in 0..40 {
             let fetched = rig.shard.read(key(0), Offset(offset), 1, true).await.expect("readable");
-            held.extend(rig.shard.cache().pin(&fetched.slices).map(|pin| (pin, fetched)));
+            let pins: Option<Vec<_>> =
+                fetched.slices.iter().map(|slice| rig.shard.cache().pin(slice)).collect();
+            held.extend(pins.map(|pins| (pins, fetched)));
         }
-        let slices: usize = held.iter().map(|(_, fetched)| fetched.slices.len()).sum();
-        assert!((6..=8).contains(&slices), "{slices} frames of 64");
+        let slices = held.iter().flat_map(|(_, fetched)| &fetched.slices);
+        let frames: BTreeSet<_> = slices.map(|slice| SimDisk::cache_frame(slice.chunk())).collect();
+        assert!((6..=8).contains(&frames.len()), "{} frames of 64", frames.len());
+        assert!(held.len() > 12, "slices of one frame are charged once");
         assert!(rig.disk.pool_free() >= free);
         rig.write(0, 100..300, BATCH).await;
         assert!(rig.disk.cache_used() <= 16 * MIB);

@@ -84,8 +84,8 @@ fn quiet_partitions_do_not_make_a_busy_one_wait() {
 fn writes_start_earlier_while_readers_hold_pool_memory() {
     World::new(1).run(async |world| {
         let rig = Rig::start(world, 300, journals(32 << 20)).await;
-        let lease = |_| rig.disk.try_lease(IO_BYTES_MAX).expect("the pool has free memory");
-        let _held: Vec<_> = (0..POOL / 4 / IO_BYTES_MAX).map(lease).collect();
+        let leases = (0..POOL / 4 / IO_BYTES_MAX).map(|_| rig.disk.lease(IO_BYTES_MAX));
+        let _held = futures_util::future::join_all(leases).await;
         rig.produce(150, |number| number % 300).await;
         assert_eq!(rig.shard.stats().appends_waited, 0);
     });

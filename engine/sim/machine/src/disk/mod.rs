@@ -142,11 +142,7 @@ impl Disk for SimDisk {
     }
 
     async fn lease(&self, len: usize) -> Buf {
-        Buf::new(self.inner.pool.lease(Credits::cost(len)).await, self.world().random(|r| r.bits() as u8))
-    }
-
-    fn try_lease(&self, len: usize) -> Option<Buf> {
-        Some(Buf::new(self.inner.pool.try_lease(Credits::cost(len))?, 0xA5))
+        Buf::new(self.inner.pool.lease(Credits::cost(len)).await, 0xA5)
     }
 
     fn seal(&self, buf: Buf, len: usize) -> Chunk {
@@ -173,20 +169,26 @@ impl Disk for SimDisk {
         self.inner.cache.used()
     }
 
-    fn take_cache_buffer(&self, len: usize) -> Option<Buf> {
+    fn cache_resident(&self) -> usize {
         let unready = self.world().volume.faults.borrow().cache_bytes_unready;
-        self.inner.cache.take(len, self.cache_limit().saturating_sub(unready), &self.inner.pool)
+        self.cache_limit().saturating_sub(unready) / base::io::IO_BYTES_MAX * base::io::IO_BYTES_MAX
     }
 
-    fn is_cache_memory(chunk: &Chunk) -> bool {
-        chunk.is_cache_memory()
+    fn take_cache_buffer(&self, len: usize) -> Option<Buf> {
+        self.inner.cache.take(len, self.cache_resident(), &self.inner.pool)
+    }
+
+    fn cache_frame(chunk: &Chunk) -> Option<usize> {
+        chunk.cache_frame()
     }
 
     fn resize_cache(&self, _expected: usize) {
         let limits = self.world().volume.faults.borrow().cache_limits;
         if !limits.is_empty() && self.world().random(|r| r.chance(CACHE_RESIZE_PPM)) {
             let limit = limits[self.world().random(|r| r.index(limits.len()))];
-            self.world().volume.faults.borrow_mut().cache_bytes = limit;
+            let ready = limits[self.world().random(|r| r.index(limits.len()))];
+            let mut faults = self.world().volume.faults.borrow_mut();
+            (faults.cache_bytes, faults.cache_bytes_unready) = (limit, limit.saturating_sub(ready));
         }
     }
 
@@ -261,8 +263,7 @@ impl Disk for SimDisk {
 
     async fn read_into(&self, file: &File, at: u64, len: usize, buf: Buf) -> DiskResult<Chunk> {
         let chunk = self.read_blocks(buf.charge, file, at, len).await?;
-        if !chunk.is_cache_memory() {
-            self.storage(|s| s.counters.bytes_read_leased += len as u64);
+        if chunk.cache_frame().is_none() {
             return Ok(chunk);
         }
         Ok(if self.world().volume.faults.borrow().cache_rots { chunk.rotten() } else { chunk })

@@ -198,7 +198,6 @@ impl<'a> Machines<'a> {
             disk.faults(|faults| faults.write_cap = plan.backlog.write_cap);
             if plan.has(Feature::RecordCache) {
                 crate::run::cache::enable(&disk);
-                setup.sizes.cache_bypass_rate = 1 << (10 + plan.seed % 16);
             }
             if machine.missing_disk == Some(number) {
                 disk.fail_disk();

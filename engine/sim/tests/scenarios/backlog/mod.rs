@@ -115,7 +115,7 @@ fn backlog_survives_a_crash_without_being_read_and_is_backfilled_when_idle() {
 }
 
 #[test]
-fn deferred_blocks_from_one_journal_file_are_assembled_in_the_buffer_pool() {
+fn single_deferred_batches_are_read_from_the_journal() {
     crashed_with_backlog(1, 25).run(async |w| {
         let shard = open(&w).await;
         for number in 0..25 {
@@ -123,7 +123,7 @@ fn deferred_blocks_from_one_journal_file_are_assembled_in_the_buffer_pool() {
             let found: Vec<u8> = read.slices.iter().flat_map(|slice| slice.iter().copied()).collect();
             assert!(found[HEADER_BYTES..] == numbered(0, number)[HEADER_BYTES..], "offset {number}");
         }
-        assert!(w.counters().bytes_read_leased > 0);
+        assert!(shard.stats().backlog_bytes_read > 0);
         assert_eq!(shard.stats().corruptions_found, 0);
     });
 }

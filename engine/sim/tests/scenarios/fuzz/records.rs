@@ -169,7 +169,7 @@ fn fuzz_segments() {
             at_least_one: stretch.at_least_one,
             below: Offset(stretch.target),
         };
-        if let Ok(run) = whole_batches(walk(), budget) {
+        if let Ok(run) = whole_batches(walk(), budget, |_| {}) {
             assert!(run.bytes <= bytes.len());
         }
     });

@@ -63,6 +63,11 @@ impl<C: Deref<Target = [u8]>> Entries<C> {
         self.awaited
     }
 
+    /// Whether cache memory holds a page that no reader awaits.
+    pub(super) fn has_consumed_page(&self) -> bool {
+        self.queues[Queue::Pages as usize].first_key_value().is_some_and(|(rank, _)| !rank.is_awaited)
+    }
+
     pub(super) fn serial(&self) -> u64 {
         self.serial
     }

@@ -9,7 +9,8 @@
 //! | pool pages | pages for which there was no cache memory | when they exceed a quarter of the buffer pool, or the pool runs low |
 //!
 //! A scan of old data therefore displaces at most the oldest eighth of the written entries. Without cache memory, only
-//! the last queue is used.
+//! the last queue is used. The shares refer to the memory that the cache has, so a cache that is still growing behaves
+//! like a full one of its current size.
 //!
 //! Invariants:
 //! - An entry holds the bytes that its file has, or will have after backfill, at that position. A component that
@@ -23,14 +24,12 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `state` | The `RecordCache` type: memory, eviction and invalidation |
-//! | `bypass` | Decides when written records are not cached |
 //! | `entries` | The index of the entries, and their eviction order |
 //! | `key` | The names of entries and pages |
 //! | `pages` | Loads each page once, however many readers need it |
 //! | `pins` | Limits the cache memory that unsent responses hold |
 //! | `segments` | Stores written bytes, and looks up byte ranges of segments |
 
-mod bypass;
 pub(in crate::shard) mod entries;
 pub(in crate::shard) mod key;
 pub(in crate::shard) mod pages;

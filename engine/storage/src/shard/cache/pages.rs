@@ -68,12 +68,6 @@ impl<D: Disk> RecordCache<D> {
         }
     }
 
-    /// Counts the pages that sequential readers are still expected to use, whether cached or being read.
-    pub(in crate::shard) fn awaited_pages(&self) -> usize {
-        let state = self.state.borrow();
-        state.entries.awaited() + state.loading.len()
-    }
-
     /// Records that a sequential reader has passed these pages of `file`'s segment, so that they are evicted first.
     pub(in crate::shard) fn mark_consumed(&self, file: PageId, numbers: Range<u64>) {
         let mut state = self.state.borrow_mut();
@@ -92,19 +86,14 @@ impl<D: Disk> PageLoad<'_, D> {
         Ok(self.finish(chunk))
     }
 
-    /// Caches the page, unless it is incomplete or its file was invalidated. Returns the chunk that readers should use.
-    pub(in crate::shard) fn finish(self, mut chunk: D::Chunk) -> D::Chunk {
+    /// Caches the page, unless it is incomplete or its file was invalidated.
+    pub(in crate::shard) fn finish(self, chunk: D::Chunk) -> D::Chunk {
         let (cache, id) = (self.cache, self.id);
         cache.env.stats().cache_bytes_missed += chunk.len() as u64;
         if chunk.len() < IO_BYTES_MAX || !cache.state.borrow().entries.is_current(id.owner, id.version) {
             return chunk;
         }
-        if !D::is_cache_memory(&chunk)
-            && let Some(mut buffer) = cache.take_page_buffer()
-        {
-            buffer.copy_from_slice(&chunk);
-            chunk = cache.env.disk.seal(buffer, IO_BYTES_MAX);
-        }
+
         let queue = if D::is_cache_memory(&chunk) { Queue::Pages } else { Queue::PoolPages };
         // A journal page serves many partitions, so no single reader passes it.
         let is_awaited = matches!(id.owner, CacheOwner::Partition(_));

@@ -3,40 +3,49 @@
 //! Memory that a response refers to cannot be reused or returned to the system. Without a limit, stalled consumers
 //! could leave none for new records.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use base::io::{Disk, IO_BYTES_MAX, Slice};
+use rustc_hash::FxHashMap;
 
 use super::state::RecordCache;
 
-/// Responses may hold 1/N of the cache.
+/// Responses may hold 1/N of the cache's limit, and half of the memory that it has so far.
 const PINNED_SHARE: usize = 8;
 
-/// A response's charge for the cache memory that it holds, released on drop.
+/// The number of pins on each frame. A slice keeps its whole frame in use, but small slices share frames.
+pub(super) type PinnedFrames = RefCell<FxHashMap<usize, usize>>;
+
+/// A response's charge for one slice of cache memory, released on drop.
 #[derive(Debug)]
 pub struct CachePin {
-    pinned: Rc<Cell<usize>>,
-    bytes: usize,
+    pinned: Rc<PinnedFrames>,
+    frame: usize,
 }
 
 impl Drop for CachePin {
     fn drop(&mut self) {
-        self.pinned.update(|pinned| pinned.checked_sub(self.bytes).expect("the pin was charged"));
+        let mut pinned = self.pinned.borrow_mut();
+        match pinned.get_mut(&self.frame).expect("the pin was charged") {
+            1 => drop(pinned.remove(&self.frame)),
+            pins => *pins -= 1,
+        }
     }
 }
 
 impl<D: Disk> RecordCache<D> {
-    /// Allows a response to hold `slices` until the result is dropped. No read waits for their memory meanwhile.
-    /// Returns `None` if a slice is not in cache memory, or if responses hold too much of it.
+    /// Allows a response to hold `slice` until the result is dropped. No read waits for its memory meanwhile.
+    /// Returns `None` if the slice is not in cache memory, or if responses hold too much of it.
     #[must_use]
-    pub fn pin(&self, slices: &[Slice<D::Chunk>]) -> Option<CachePin> {
-        // Each slice can keep a whole frame of cache memory in use.
-        let bytes = slices.len() * IO_BYTES_MAX;
-        let fits = self.pinned.get() + bytes <= self.env.disk.cache_limit() / PINNED_SHARE;
-        (fits && slices.iter().all(|slice| D::is_cache_memory(slice.chunk()))).then(|| {
-            self.pinned.update(|pinned| pinned + bytes);
-            CachePin { pinned: Rc::clone(&self.pinned), bytes }
-        })
+    pub fn pin(&self, slice: &Slice<D::Chunk>) -> Option<CachePin> {
+        let (frame, mut pinned) = (D::cache_frame(slice.chunk())?, self.pinned.borrow_mut());
+        let frames = pinned.len() + usize::from(!pinned.contains_key(&frame));
+        if frames * IO_BYTES_MAX > (self.env.disk.cache_limit() / PINNED_SHARE).min(self.size() / 2) {
+            return None;
+        }
+
+        *pinned.entry(frame).or_default() += 1;
+        Some(CachePin { pinned: Rc::clone(&self.pinned), frame })
     }
 }

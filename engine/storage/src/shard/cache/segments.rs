@@ -27,12 +27,10 @@ impl<D: Disk> RecordCache<D> {
         mut emit: impl FnMut(u64, D::Chunk),
     ) {
         self.written.update(|written| written + positions.end.saturating_sub(positions.start) as usize);
-        if self.state.borrow().bypass.is_active() {
-            return;
-        }
+
         while !positions.is_empty() && !buggify(Site::SkipCache) {
             let wanted = IO_BYTES_MAX.min((positions.end - positions.start) as usize);
-            let Some(mut buffer) = self.take_write_buffer(wanted.next_multiple_of(BLOCK)) else { return };
+            let Some(mut buffer) = self.take_buffer(wanted.next_multiple_of(BLOCK)) else { return };
             let bytes = wanted.min(buffer.len());
             copy(positions.start, &mut buffer[..bytes]);
             emit(positions.start, self.env.disk.seal(buffer, bytes));

@@ -9,9 +9,9 @@ use base::io::{Disk, IO_BYTES_MAX};
 use base::{Instant, Offset, PartitionKey, Signal};
 use rustc_hash::FxHashSet;
 
-use super::bypass::WriteBypass;
 use super::entries::{Entries, Queue};
 use super::key::{CacheOwner, EntryKey, PageId};
+use super::pins::PinnedFrames;
 use crate::shard::context::env::ShardEnv;
 
 /// Pages may take 1/N of the cache from written entries.
@@ -39,19 +39,15 @@ pub struct RecordCache<D: Disk> {
     pub(super) env: Rc<ShardEnv<D>>,
     /// Notified when a page's load ends.
     pub(super) loaded: Signal,
-    /// The cache memory that unsent responses may hold, in bytes.
-    pub(super) pinned: Rc<Cell<usize>>,
+    pub(super) pinned: Rc<PinnedFrames>,
     /// The bytes that the segment writer has offered since the last tick.
     pub(super) written: Cell<usize>,
-    /// Whether the last request for memory failed only because the cache has not grown to its limit yet.
-    awaits_growth: Cell<bool>,
     pub(super) state: RefCell<CacheState<D::Chunk>>,
 }
 
 /// The mutable state of the [`RecordCache`].
 pub(super) struct CacheState<C> {
     pub(super) entries: Entries<C>,
-    pub(super) bypass: WriteBypass,
     /// Pages with a read in flight. Other readers wait for that read instead of issuing their own.
     pub(super) loading: FxHashSet<PageId>,
     /// The pool memory that reads in flight leave for pages.
@@ -64,7 +60,6 @@ impl<D: Disk> RecordCache<D> {
     pub(in crate::shard) fn new(env: &Rc<ShardEnv<D>>) -> Rc<Self> {
         let state = CacheState {
             entries: Entries::new(),
-            bypass: WriteBypass::default(),
             loading: FxHashSet::default(),
             pool_bytes_available: usize::MAX,
             await_check: (Instant(0), 0),
@@ -75,7 +70,6 @@ impl<D: Disk> RecordCache<D> {
             loaded: Signal::new(),
             pinned: Rc::default(),
             written: Cell::new(0),
-            awaits_growth: Cell::new(false),
             state,
         })
     }
@@ -84,16 +78,10 @@ impl<D: Disk> RecordCache<D> {
     /// writer.
     pub(in crate::shard) fn tick(&self, now: Instant, unwritten: usize) {
         let mut state = self.state.borrow_mut();
-        self.evict_for(&mut state, 0, EVICTIONS_PER_TICK_MAX);
-        let written = self.written.take();
-        let bytes_read = {
-            let stats = self.env.stats();
-            stats.bytes_read_cold + stats.cache_bytes_hit
-        };
-        state.bypass.update(now, self.env.settings().cache_bypass_rate, written, bytes_read);
-        let (written, unwritten) = if state.bypass.is_active() { (0, 0) } else { (written, unwritten) };
+        self.evict_until(&mut state, EVICTIONS_PER_TICK_MAX, |state| self.has_space(state, 0));
         self.env.disk.resize_cache(unwritten);
-        self.env.disk.report_cache_demand(self.used(&state) + unwritten, written);
+        self.env.disk.report_cache_demand(self.used(&state) + unwritten, self.written.take());
+
         let (checked_at, serial) = state.await_check;
         if now.since(checked_at) >= AWAIT_TIME {
             state.entries.stop_awaiting(serial);
@@ -106,20 +94,29 @@ impl<D: Disk> RecordCache<D> {
         self.env.disk.cache_limit() >= IO_BYTES_MAX
     }
 
-    /// Returns how many bytes of pages the cache can hold, however much is written.
+    /// Returns how many bytes of pages the cache can hold now.
     pub(in crate::shard) fn page_capacity(&self) -> usize {
-        self.pages_share().max(self.pool_pages_share())
+        let state = self.state.borrow();
+        let unused = self.size().saturating_sub(self.used(&state));
+        let held = state.entries.count_in(Queue::Pages) * IO_BYTES_MAX;
+        (held + unused).max(self.pages_share()).max(self.pool_pages_share())
     }
 
-    /// Returns how many bytes of pages may be read ahead. Pages that find no cache memory must fit into the buffer
-    /// pool, or they would be evicted before their use.
+    /// Returns how many more pages may be read ahead. They must fit into memory that writes cannot take, or they
+    /// would be evicted before their use.
     pub(in crate::shard) fn read_ahead_capacity(&self) -> usize {
-        if self.awaits_growth.get() { self.pool_pages_share() } else { self.page_capacity() }
+        let (bytes, state) = (self.pages_share().max(self.pool_pages_share()), self.state.borrow());
+        (bytes / IO_BYTES_MAX).saturating_sub(state.entries.awaited() + state.loading.len())
+    }
+
+    /// Returns the memory that the cache has and may keep.
+    pub(super) fn size(&self) -> usize {
+        self.env.disk.cache_resident().min(self.env.disk.cache_limit())
     }
 
     /// Returns the cache memory that pages may take from written entries. That is none if the buffer pool offers more.
     fn pages_share(&self) -> usize {
-        let share = self.env.disk.cache_limit() / PAGES_SHARE;
+        let share = self.size() / PAGES_SHARE;
         if share >= self.pool_pages_share() { share } else { 0 }
     }
 
@@ -128,37 +125,39 @@ impl<D: Disk> RecordCache<D> {
     }
 
     /// Takes a buffer of up to `len` bytes of cache memory, evicting entries if necessary.
-    fn take_buffer(&self, len: usize) -> Option<D::Buf> {
-        let mut state = self.state.borrow_mut();
-        self.evict_for(&mut state, IO_BYTES_MAX, EVICTIONS_PER_BUFFER_MAX);
-
-        let buffer = self.env.disk.take_cache_buffer(len);
-        self.awaits_growth.set(buffer.is_none() && self.has_space(&state, IO_BYTES_MAX));
-        buffer
+    pub(super) fn take_buffer(&self, len: usize) -> Option<D::Buf> {
+        self.take_buffer_evicting(len, |_| true)
     }
 
-    /// Takes cache memory for up to `len` written bytes.
-    pub(super) fn take_write_buffer(&self, len: usize) -> Option<D::Buf> {
-        self.take_buffer(len).or_else(|| self.reuse_oldest_written(len))
+    /// Takes cache memory for a page. Beyond their share, pages replace only pages that no reader awaits.
+    pub(in crate::shard) fn take_page_buffer(&self) -> Option<D::Buf> {
+        self.take_buffer_evicting(IO_BYTES_MAX, |state| {
+            !self.are_pages_over_share(state) || state.entries.has_consumed_page()
+        })
     }
 
-    /// Lets new records replace the oldest while writes outpace the cache's growth. That is worth the copy only if a
-    /// reader lags.
-    fn reuse_oldest_written(&self, len: usize) -> Option<D::Buf> {
-        let mut state = self.state.borrow_mut();
-        if !self.awaits_growth.get() || !state.bypass.has_lagging_reader() {
-            return None;
+    fn take_buffer_evicting(
+        &self,
+        len: usize,
+        may_evict: impl Fn(&CacheState<D::Chunk>) -> bool,
+    ) -> Option<D::Buf> {
+        let (state, disk) = (&mut *self.state.borrow_mut(), &self.env.disk);
+
+        // Asking also makes the cache grow, so it comes before any eviction.
+        if self.has_space(state, IO_BYTES_MAX)
+            && let Some(buffer) = disk.take_cache_buffer(len)
+        {
+            return Some(buffer);
         }
 
-        (0..EVICTIONS_PER_BUFFER_MAX)
-            .take_while(|_| self.evict(&mut state, Queue::Written))
-            .find_map(|_| self.env.disk.take_cache_buffer(len))
+        let is_free =
+            |state: &_| self.has_space(state, IO_BYTES_MAX) && disk.cache_used() < disk.cache_resident();
+        self.evict_until(state, EVICTIONS_PER_BUFFER_MAX, |state| is_free(state) || !may_evict(state));
+        is_free(state).then(|| disk.take_cache_buffer(len)).flatten()
     }
 
-    /// Takes cache memory for a page.
-    pub(super) fn take_page_buffer(&self) -> Option<D::Buf> {
-        let is_allowed = self.pages_share() > 0 || self.has_space(&self.state.borrow(), IO_BYTES_MAX);
-        is_allowed.then(|| self.take_buffer(IO_BYTES_MAX)).flatten()
+    fn are_pages_over_share(&self, state: &CacheState<D::Chunk>) -> bool {
+        (state.entries.count_in(Queue::Pages) + state.loading.len()) * IO_BYTES_MAX > self.pages_share()
     }
 
     fn has_space(&self, state: &CacheState<D::Chunk>, bytes: usize) -> bool {
@@ -170,14 +169,19 @@ impl<D: Disk> RecordCache<D> {
         self.env.disk.cache_used() + entries * ENTRY_HEAP_BYTES
     }
 
-    /// Evicts up to `count` entries, until the limit leaves space for `bytes` more.
-    fn evict_for(&self, state: &mut CacheState<D::Chunk>, bytes: usize, count: usize) {
+    /// Evicts up to `count` entries.
+    fn evict_until(
+        &self,
+        state: &mut CacheState<D::Chunk>,
+        count: usize,
+        is_done: impl Fn(&CacheState<D::Chunk>) -> bool,
+    ) {
         for _ in 0..count {
-            if self.has_space(state, bytes) {
+            if is_done(state) {
                 return;
             }
-            let pages = state.entries.count_in(Queue::Pages) + state.loading.len();
-            let order = match pages * IO_BYTES_MAX > self.pages_share() {
+
+            let order = match self.are_pages_over_share(state) {
                 true => [Queue::Pages, Queue::Written],
                 false => [Queue::Written, Queue::Pages],
             };

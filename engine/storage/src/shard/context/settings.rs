@@ -52,8 +52,6 @@ pub struct ShardSettings {
     pub producer_expiration_ms: u64,
     /// The guaranteed memory for compaction's offset map.
     pub compaction_bytes: usize,
-    /// The write rate, in bytes per second, above which records are cached only for readers that lag.
-    pub cache_bypass_rate: u64,
     /// The file descriptors that connections and the segment files of all shards borrow.
     pub descriptors: SharedBudget,
     /// The initial `log.retention.check.interval.ms`. See `Retention::set_retention_check_interval`.
@@ -123,7 +121,6 @@ impl Default for ShardSettings {
             producer_bytes: PRODUCER_BYTES_DEFAULT,
             producer_expiration_ms: 86_400_000,
             compaction_bytes: usize::MAX,
-            cache_bypass_rate: u64::MAX,
             descriptors: SharedBudget::default(),
             retention_check_interval_ms: 300_000,
             followers_serve_consumers: false,

@@ -9,7 +9,8 @@ use base::{Offset, Site, buggify};
 use smallvec::SmallVec;
 
 use super::state::LogReader;
-use crate::log::integrity::{self, Checksums, Expectation, IntegrityStop, VerifiedPrefix};
+use crate::log::integrity::{self, Expectation, IntegrityStop, VerifiedPrefix};
+use crate::log::scan::{self, BatchRun, Budget, HeaderScanner};
 use crate::shard::read::fetched::FetchError;
 use crate::shard::read::segment_reader::source::SegmentSource;
 
@@ -19,6 +20,28 @@ use crate::shard::read::segment_reader::source::SegmentSource;
 const STEP_BYTES: usize = 128 * 1024;
 
 impl<D: Disk> LogReader<D> {
+    /// Measures the batches within `budget` that begin at file position `start`. For bytes that come from the
+    /// segment writer, also returns whether they have the offsets from `next` on, and the epochs of those offsets.
+    pub(super) fn measure_batches(
+        &self,
+        (slices, is_as_written): (&[Slice<D::Chunk>], bool),
+        source: &SegmentSource<D>,
+        (start, next): (u64, Offset),
+        budget: Budget,
+    ) -> Result<(BatchRun, bool), FetchError> {
+        let partition = self.table.hosted(source.key)?;
+        let (gaps, epochs) = (partition.may_have_gaps(), partition.epochs());
+        let (mut due, mut are_in_place) =
+            (Expectation { next, below: source.end_offset, gaps, epochs }, is_as_written);
+
+        let walk = HeaderScanner::new(slices, start, source.end, source.base);
+        let run = scan::whole_batches(walk, budget, |header| {
+            are_in_place = are_in_place && integrity::header_flaw(header, due).is_none();
+            due.next = header.next_offset();
+        })?;
+        Ok((run, are_in_place))
+    }
+
     /// Verifies `bytes` of complete batches that begin at file position `start` and offset `next`. Returns the valid
     /// prefix.
     pub(super) async fn verify_read_batches(
@@ -27,7 +50,6 @@ impl<D: Disk> LogReader<D> {
         source: &SegmentSource<D>,
         (start, next): (u64, Offset),
         bytes: usize,
-        checksums: Checksums,
     ) -> Result<VerifiedPrefix, FetchError> {
         let mut step = if buggify(Site::ReadLittle) { HEADER_BYTES } else { STEP_BYTES };
         let mut checked = VerifiedPrefix { bytes: 0, next, stop: IntegrityStop::End };
@@ -37,10 +59,10 @@ impl<D: Disk> LogReader<D> {
             let (next, gaps, epochs) = (checked.next, partition.may_have_gaps(), partition.epochs());
             let expectation = Expectation { next, below: source.end_offset, gaps, epochs };
             let (at, left) = (start + checked.bytes as u64, bytes - checked.bytes);
-            let more = integrity::check_with(
-                checksums,
+            let more = integrity::check(
                 &skip_bytes(slices, checked.bytes),
-                (at, source.end),
+                at,
+                source.end,
                 step.min(left),
                 expectation,
             );

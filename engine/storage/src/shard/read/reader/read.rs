@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::state::LogReader;
 use crate::log::index::AbortedTxn;
-use crate::log::integrity::{self, Checksums};
+use crate::log::integrity;
 use crate::log::scan::{self, Budget, CorruptBatch, ExpectedBatch, HeaderScanner, Located};
 use crate::partition::cursors::ReadCursor;
 use crate::partition::revision::SwapState;
@@ -335,8 +335,9 @@ impl<D: Disk> LogReader<D> {
             }
             let (ReadRange { slices, read_error }, is_as_written) =
                 self.segment_reader.read_for_fetch(&source, start, want).await?;
-            let walk = HeaderScanner::new(&slices, start, source.end, source.base);
-            let mut run = scan::whole_batches(walk, budget)?;
+            self.env.disk.yield_to_writes().await;
+            let (mut run, are_in_place) =
+                self.measure_batches((&slices, is_as_written), &source, (start, first), budget)?;
             if run.bytes == 0
                 && let Some(more) = run.wants
             {
@@ -353,15 +354,14 @@ impl<D: Disk> LogReader<D> {
             if run.bytes == 0 && run.wants.is_none() && budget.at_least_one && start < source.end {
                 return Err(CorruptBatch { position: start }.into());
             }
-            if run.bytes > 0 {
-                // Only the CRC can show that a position from the index is the start of a batch.
-                // Truncation reads a segment's last partial block back from disk, so that block is always verified.
-                let is_trusted = is_as_written
-                    && (cursor.is_some() || start == 0)
-                    && (start + run.bytes as u64).next_multiple_of(BLOCK as u64) <= source.end;
-                let checksums = if is_trusted { Checksums::Trust } else { Checksums::Verify };
-                let checked =
-                    self.verify_read_batches(&slices, &source, (start, first), run.bytes, checksums).await?;
+
+            // Only the CRC can show that a position from the index is the start of a batch.
+            // Truncation reads a segment's last partial block back from disk, so that block is always verified.
+            let is_trusted = are_in_place
+                && (cursor.is_some() || start == 0)
+                && (start + run.bytes as u64).next_multiple_of(BLOCK as u64) <= source.end;
+            if run.bytes > 0 && !is_trusted {
+                let checked = self.verify_read_batches(&slices, &source, (start, first), run.bytes).await?;
                 if checked.bytes == 0 && hint.0 > earliest.0 {
                     (hint, known) = (earliest, None);
                     continue;

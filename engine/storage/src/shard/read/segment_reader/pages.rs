@@ -155,8 +155,15 @@ impl<D: Disk> SegmentReader<D> {
         if !self.backlog.overlaps(page.key, page.base, at, IO_BYTES_MAX) {
             return load.read(file).await;
         }
+
         let segment = (page.key, page.base);
-        Ok(load.finish(self.backlog.read(segment, file, at, IO_BYTES_MAX, ReadPurpose::Fetch).await?))
+        let Some(mut buffer) = self.cache.take_page_buffer() else {
+            return Ok(
+                load.finish(self.backlog.read(segment, file, at, IO_BYTES_MAX, ReadPurpose::Fetch).await?)
+            );
+        };
+        Box::pin(self.backlog.assemble(segment, file, at, &mut buffer, ReadPurpose::Fetch)).await?;
+        Ok(load.finish(self.env.disk.seal(buffer, IO_BYTES_MAX)))
     }
 
     /// Whether the page is cached, being read or queued for read-ahead.
@@ -178,8 +185,7 @@ impl<D: Disk> SegmentReader<D> {
         let Some(file) = source.file.as_ref().filter(|_| bytes >= PAGED_READ_BYTES_MIN) else { return };
         let until = if responses == 0 { 0 } else { position + bytes as u64 * responses };
         let end = until.div_ceil(PAGE_BYTES).min(source.on_disk / PAGE_BYTES);
-        let capacity =
-            (self.cache.read_ahead_capacity() / IO_BYTES_MAX).saturating_sub(self.cache.awaited_pages());
+        let capacity = self.cache.read_ahead_capacity();
         let queued_max =
             READ_AHEAD_PAGES_MAX.min(self.env.disk.files_max() / READ_AHEAD_FILES_SHARE).min(capacity);
         let now = self.clock.now().mono;

@@ -1,7 +1,7 @@
 //! Reads segment blocks, taking deferred ones from journal files.
 //!
-//! A read must never hold pool memory while it waits for more. It therefore assembles blocks in the pool only if all
-//! its buffers are available at once, and otherwise on the heap, which costs a second copy. Bytes that no longer exist
+//! A read must never hold pool memory while it waits for more. It therefore assembles blocks in the record cache
+//! where it can, and otherwise on the heap, which costs a second copy. Bytes that no longer exist
 //! read as zeros, which batch verification reports like any other corruption.
 
 use std::cell::RefCell;
@@ -9,9 +9,8 @@ use std::ops::Range;
 
 use base::io::{BLOCK, Disk, DiskFault, DiskResult, IO_BYTES_MAX};
 use base::{Offset, PartitionKey};
-use futures_util::future::{TryFutureExt, join_all};
+use futures_util::future::join_all;
 
-use super::locate::FileBatches;
 use super::map::MappedBatch;
 use super::state::Backlog;
 use crate::partition::deferred::{DeferredRange, JournalAddress};
@@ -79,11 +78,11 @@ impl<D: Disk> Backlog<D> {
         if !self.overlaps(key, segment, at, len) {
             return self.env.disk.read(file, at, len).await;
         }
+
         // Boxed, so that the futures of ordinary reads stay small.
-        if let Some(chunk) = Box::pin(self.assemble_in_pool((key, segment), at, len, purpose)).await? {
-            return Ok(chunk);
-        }
-        let bytes = Box::pin(self.assemble((key, segment), file, at, len, purpose)).await?;
+        let mut bytes = vec![0; len];
+        Box::pin(self.assemble((key, segment), file, at, &mut bytes, purpose)).await?;
+
         let mut buffer = self.env.disk.lease(len).await;
         buffer[..len].copy_from_slice(&bytes);
         Ok(self.env.disk.seal(buffer, len))
@@ -103,86 +102,28 @@ impl<D: Disk> Backlog<D> {
             parts.iter().map(|&(at, len)| self.overlaps(key, segment, at, len)).collect();
         let mut chunks = disk.read_outside_pool(file, parts).await;
         for (index, &(at, len)) in parts.iter().enumerate().filter(|(index, _)| deferred[*index]) {
-            let assembled = self.assemble((key, segment), file, at, len, ReadPurpose::Verify);
-            chunks[index] = Box::pin(assembled).await.map(|bytes| {
-                let mut buffer = disk.take_outside_pool(len);
-                buffer[..len].copy_from_slice(&bytes);
-                disk.seal(buffer, len)
-            });
+            let mut buffer = disk.take_outside_pool(len);
+            let assembled = self.assemble((key, segment), file, at, &mut buffer[..len], ReadPurpose::Verify);
+            let assembled = Box::pin(assembled).await;
+            chunks[index] = assembled.map(|()| disk.seal(buffer, len));
         }
         chunks
     }
 
-    /// Reads blocks of one deferred range directly into a pool buffer, copying them only once. Returns `None` if the
-    /// caller must assemble them on the heap instead.
-    async fn assemble_in_pool(
-        &self,
-        segment: (PartitionKey, Offset),
-        at: u64,
-        len: usize,
-        purpose: ReadPurpose,
-    ) -> DiskResult<Option<D::Chunk>> {
-        let releases = self.state.borrow().releases;
-        let assembled = self.try_assemble_in_pool(segment, at, len, purpose).await;
-        if self.state.borrow().releases == releases { assembled } else { Ok(None) }
-    }
-
-    async fn try_assemble_in_pool(
-        &self,
-        (key, segment): (PartitionKey, Offset),
-        at: u64,
-        len: usize,
-        purpose: ReadPurpose,
-    ) -> DiskResult<Option<D::Chunk>> {
-        let (disk, positions) = (&self.env.disk, at..at + len as u64);
-        let Some(range) = self.range_containing(key, segment, &positions) else { return Ok(None) };
-        let located = self.locate(key, &range, &positions).await?;
-        let [found @ FileBatches { incarnation, batches, .. }] = &located.files[..] else { return Ok(None) };
-        let Some(file) = self.open_retained(*incarnation).await? else { return Ok(None) };
-        let mut reads = plan_reads(batches, &positions);
-        // Loading a page may wait for pool memory.
-        if purpose == ReadPurpose::Fetch && self.share_pages((key, &range), found, &mut reads) {
-            return Ok(None);
-        }
-        let Some(out) = disk.try_lease(len).map(RefCell::new) else { return Ok(None) };
-        let buffers: Option<Vec<_>> = reads.iter().map(|read| disk.try_lease(read.bytes())).collect();
-        let Some(buffers) = buffers else { return Ok(None) };
-        let copies = reads.iter().zip(buffers).map(|(read, buffer)| {
-            disk.read_into(&file, read.blocks.start, read.bytes(), buffer)
-                .map_ok(|chunk| read.copy(&chunk, &mut out.borrow_mut()))
-                .inspect_err(|_| self.record_read_error(*incarnation))
-        });
-        let copied = join_all(copies).await.into_iter().sum::<DiskResult<usize>>()?;
-        // Give up if some bytes were not found. The buffer is recycled, so a gap would expose its previous contents.
-        if copied != len {
-            return Ok(None);
-        }
-        self.env.stats().backlog_bytes_read += len as u64;
-        Ok(Some(disk.seal(out.into_inner(), len)))
-    }
-
-    fn range_containing(
-        &self,
-        key: PartitionKey,
-        segment: Offset,
-        positions: &Range<u64>,
-    ) -> Option<DeferredRange> {
-        let table = self.table.borrow();
-        let range = *table.by_key(key)?.deferred().overlapping(segment, positions.clone()).first()?;
-        (range.start <= positions.start && positions.end <= range.end).then_some(range)
-    }
-
-    async fn assemble(
+    /// Fills `out`, which must not be pool memory, with the segment's blocks from position `at` on.
+    pub(in crate::shard) async fn assemble(
         &self,
         segment: (PartitionKey, Offset),
         file: &D::File,
         at: u64,
-        len: usize,
+        out: &mut [u8],
         purpose: ReadPurpose,
-    ) -> DiskResult<Vec<u8>> {
+    ) -> DiskResult<()> {
         loop {
             let releases = self.state.borrow().releases;
-            let assembled = self.try_assemble(segment, file, at..at + len as u64, purpose).await;
+            out.fill(0);
+            let assembled = self.try_assemble(segment, file, at, out, purpose).await;
+
             // The result is valid only if no journal file was released during the read, because a released file may
             // have been overwritten or deleted.
             if self.state.borrow().releases == releases {
@@ -195,9 +136,11 @@ impl<D: Disk> Backlog<D> {
         &self,
         (key, segment): (PartitionKey, Offset),
         file: &D::File,
-        positions: Range<u64>,
+        at: u64,
+        out: &mut [u8],
         purpose: ReadPurpose,
-    ) -> DiskResult<Vec<u8>> {
+    ) -> DiskResult<()> {
+        let positions = at..at + out.len() as u64;
         let (deferred, written) = match self.table.borrow().by_key(key).map(|p| p.deferred()) {
             Some(ranges) => (
                 ranges.overlapping(segment, positions.clone()).to_vec(),
@@ -206,7 +149,7 @@ impl<D: Disk> Backlog<D> {
             None => (Vec::new(), vec![positions.clone()]),
         };
         let index = |position: u64| (position - positions.start) as usize;
-        let mut out = vec![0; index(positions.end)];
+
         for range in deferred {
             let (start, end) = (range.start.max(positions.start), range.end.min(positions.end));
             self.read_deferred(key, &range, start, &mut out[index(start)..index(end)], purpose).await?;
@@ -216,7 +159,7 @@ impl<D: Disk> Backlog<D> {
             let chunk = self.env.disk.read(file, part.start, (part.end - part.start) as usize).await?;
             out[index(part.start)..][..chunk.len()].copy_from_slice(&chunk);
         }
-        Ok(out)
+        Ok(())
     }
 
     /// Fills `out`, which must be zeroed, with the bytes of the deferred `range` from segment position `at` on. The

@@ -16,10 +16,7 @@ use super::readers::{DISTANCE_MAX, Reader};
 use super::state::Backlog;
 use crate::partition::deferred::{DeferredRange, JournalAddress};
 use crate::shard::cache::key::PAGE_BYTES;
-
-/// A smaller read costs as much as one of this size. A volume with 125 MB/s and 3,000 IOPS transfers 41 KB in the time
-/// of one operation, and a local SSD somewhat less.
-const READ_COST_BYTES: usize = 32 * 1024;
+use crate::shard::scheduler::load::OPERATION_BYTES;
 
 /// Journal pages get 1/N of the cache's capacity for pages. The segment pages that are assembled from them take the
 /// rest.
@@ -30,16 +27,16 @@ const WINDOW_DIVISOR: usize = 2;
 const CAPACITY_MIN: usize = 32 << 20;
 
 impl<D: Disk> Backlog<D> {
-    /// Marks those of a fetch's `reads` that should use whole pages, and returns whether there are any.
+    /// Marks those of a fetch's `reads` that should use whole pages.
     pub(super) fn share_pages(
         &self,
         (key, range): (PartitionKey, &DeferredRange),
         found: &FileBatches,
         reads: &mut [JournalRead],
-    ) -> bool {
+    ) {
         let incarnation = found.incarnation;
         let state = self.state.borrow();
-        let Some(file) = state.files.get(&incarnation) else { return false };
+        let Some(file) = state.files.get(&incarnation) else { return };
         let file_bytes = file.covered_bytes.unwrap_or(self.env.settings().journal_bytes);
         let is_cheaper =
             self.record_reader((key, range), found, file_bytes) || buggify(Site::ShareJournalPages);
@@ -53,7 +50,6 @@ impl<D: Disk> Backlog<D> {
             read.is_shared = pages(read)
                 .all(|number| may_load(number) || self.cache.has_page(first_page.with_number(number)));
         }
-        reads.iter().any(|read| read.is_shared)
     }
 
     /// Records the read of `found`, and returns whether whole pages cost less than separate reads.
@@ -70,7 +66,7 @@ impl<D: Disk> Backlog<D> {
         let FileBatches { incarnation, batches, range_bytes } = found;
         let (first, last) = (batches[0], batches[batches.len() - 1]);
         let reads = plan_reads(batches, &(first.position.into()..last.end()));
-        let read_cost: usize = reads.iter().map(|read| read.bytes().max(READ_COST_BYTES)).sum();
+        let read_cost: usize = reads.iter().map(|read| read.bytes().max(OPERATION_BYTES)).sum();
         let cost_per_byte = read_cost as f64 / (last.end() - u64::from(first.position)).max(1) as f64;
         // The range's share of the part of the file that it spans.
         let within =
