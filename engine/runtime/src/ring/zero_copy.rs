@@ -187,21 +187,25 @@ impl ZeroCopySender {
         if result < 0 {
             self.handle_error(socket, -result);
         } else {
-            self.step.update(|step| (step + step / STEP_GROWTH_DIVISOR).min(SEND_STEP_BYTES));
+            self.pin_more(socket);
         }
         usize::try_from(result).ok()
     }
 
     /// Halves the step, and keeps the socket from accepting, and thereby pinning, much more than the bytes in flight.
-    /// Other sockets keep their whole send buffer, which frees a response's memory sooner.
+    /// A long link has more in flight, and needs more unsent bytes to stay full.
     fn pin_less(&self, socket: BorrowedFd<'_>) {
-        if self.step.replace((self.step.get() / 2).max(SEND_BYTES_MIN)) == SEND_STEP_BYTES {
-            let bytes = (SEND_STEP_BYTES / 2) as libc::c_int;
-            let (value, len) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
-            // SAFETY: the kernel reads one `c_int`. If it refuses the option, more sends are copied.
-            unsafe {
-                libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, value, len)
-            };
+        self.step.update(|step| (step / 2).max(SEND_BYTES_MIN));
+        limit_unsent_bytes(socket, Some(self.step.get().max(self.state.pinned_bytes.get()) / 2));
+    }
+
+    /// Increases the step. At its full size, the socket gets its whole send buffer back, which frees a response's
+    /// memory sooner.
+    fn pin_more(&self, socket: BorrowedFd<'_>) {
+        let before = self.step.get();
+        self.step.set((before + before / STEP_GROWTH_DIVISOR).min(SEND_STEP_BYTES));
+        if before < SEND_STEP_BYTES && self.step.get() == SEND_STEP_BYTES {
+            limit_unsent_bytes(socket, None);
         }
     }
 
@@ -296,4 +300,12 @@ impl ZeroCopySender {
         self.state.is_disabled.set(true);
         self.state.released.notify();
     }
+}
+
+/// Sets `TCP_NOTSENT_LOWAT`, or restores the system's default.
+fn limit_unsent_bytes(socket: BorrowedFd<'_>, bytes: Option<usize>) {
+    let bytes = libc::c_int::try_from(bytes.unwrap_or(0)).unwrap_or(0);
+    let (value, len) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
+    // SAFETY: the kernel reads one `c_int`. If it refuses the option, more sends are copied.
+    unsafe { libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, value, len) };
 }
