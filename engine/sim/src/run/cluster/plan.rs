@@ -357,6 +357,7 @@ impl Plan {
         let settings = [
             ("offsets.topic.num.partitions", INTERNAL_PARTITIONS),
             ("transaction.state.log.num.partitions", INTERNAL_PARTITIONS),
+            ("transaction.max.timeout.ms", transactor::TIMEOUT_MS),
             ("min.insync.replicas", self.internal_in_sync_min.into()),
             ("transaction.state.log.min.isr", self.internal_in_sync_min.into()),
             ("group.consumer.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),

@@ -38,8 +38,9 @@ const BATCHES_MAX: u64 = 5;
 const TRIES: usize = 20;
 const AGAIN_MS: u64 = 150;
 
-/// A transaction timeout that is longer than any run, so that no coordinator aborts a transaction on its own.
-pub(super) const TIMEOUT_MS: i32 = 900_000;
+/// A transaction timeout that is longer than any run and its clock jumps, so that no coordinator aborts a transaction
+/// on its own. As in Kafka, a new coordinator compares its wall clock with the start time that its predecessor stored.
+pub(super) const TIMEOUT_MS: i32 = 86_400_000;
 
 /// A response, or `None` if the producer gave up.
 type ResponseOrTimeout<T> = Result<Option<T>, String>;
