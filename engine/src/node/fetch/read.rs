@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use base::CoreId;
-use base::io::{Chunk, Loan, Runtime};
+use base::io::Runtime;
 use storage::log::index::AbortedTxn;
 use storage::shard::{FetchError, LogBounds, MemoryRead};
 
@@ -14,9 +14,6 @@ use super::state::FetchPlanner;
 use super::types::{LocalMemoryRead, PartitionReadRequest, PartitionReadResult};
 use crate::node::connection::leases::LeaseGuard;
 use crate::node::connection::piece::RecordBytes;
-
-/// A handle to record bytes in a buffer that another core owns.
-pub(super) type LentSlice<R> = <<R as Runtime>::Loan as Loan<Chunk<R>>>::Lent;
 
 /// A partition that was read on another core.
 struct RemotePartition {

@@ -7,11 +7,13 @@ use base::io::{Chunk, IO_BYTES_MAX, Loan, Runtime, Slice};
 use bytes::Bytes;
 
 use super::collect::SLICE_BYTES_MIN;
-use super::read::LentSlice;
 use super::state::FetchPlanner;
 use crate::node::connection::leases::LeaseGuard;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::mailbox::message::CoreMessage;
+
+/// A handle to record bytes in a buffer that another core owns.
+type LentSlice<R> = <<R as Runtime>::Loan as Loan<Chunk<R>>>::Lent;
 
 /// The origin of selected batches, which determines whether a response may keep their buffers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,19 +3,14 @@
 //! Memory that a response refers to cannot be reused or returned to the system. Without a limit, stalled consumers
 //! could leave none for new records.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 
 use base::io::{Disk, IO_BYTES_MAX, Slice};
-use rustc_hash::FxHashMap;
 
-use super::state::RecordCache;
+use super::state::{PinnedFrames, RecordCache};
 
 /// Responses may hold 1/N of the cache's limit, and half of the memory that it has so far.
 const PINNED_SHARE: usize = 8;
-
-/// The number of pins on each frame. A slice keeps its whole frame in use, but small slices share frames.
-pub(super) type PinnedFrames = RefCell<FxHashMap<usize, usize>>;
 
 /// A response's charge for one slice of cache memory, released on drop.
 #[derive(Debug)]

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use base::io::{Disk, IO_BYTES_MAX};
 use base::{Instant, Offset, PartitionKey, Signal};
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::entries::{Entries, Queue};
 use super::key::{CacheOwner, EntryKey, PageId};
-use super::pins::PinnedFrames;
 use crate::shard::context::env::ShardEnv;
 
 /// Pages may take 1/N of the cache from written entries.
@@ -33,6 +32,9 @@ const EVICTIONS_PER_TICK_MAX: usize = 8192;
 /// A page that its reader has not passed after this long, or at most twice as long, is no longer kept in preference to
 /// others. Otherwise the pages of departed consumers would leave no capacity for read-ahead.
 const AWAIT_TIME: Duration = Duration::from_secs(30);
+
+/// The number of pins on each frame. A slice keeps its whole frame in use, but small slices share frames.
+pub(super) type PinnedFrames = RefCell<FxHashMap<usize, usize>>;
 
 /// Keeps recently written and recently read bytes of a shard's files in memory.
 pub struct RecordCache<D: Disk> {
