@@ -220,7 +220,9 @@ impl ZeroCopySender {
             left -= taken.len();
             Some(IoSlice::new(taken))
         };
-        pieces.into_iter().take(libc::UIO_MAXIOV as usize).map_while(take).collect()
+        let mut slices = Vec::with_capacity(pieces.len());
+        slices.extend(pieces.into_iter().take(libc::UIO_MAXIOV as usize).map_while(take));
+        slices
     }
 
     fn is_worthwhile(&self, slices: &[IoSlice<'_>]) -> bool {
