@@ -140,7 +140,7 @@ impl Drop for ReadPermit<'_> {
     fn drop(&mut self) {
         self.queue.in_flight.update(|bytes| bytes - self.bytes);
         self.queue.overdue.update(|bytes| bytes.min(self.queue.in_flight.get()));
-        self.queue.has_completed.set(true);
+        self.queue.has_completed.update(|has_completed| has_completed || self.bytes > 0);
         self.depth.in_flight.fetch_sub(self.bytes, Relaxed);
         self.leave_queue();
     }
@@ -181,6 +181,7 @@ mod tests {
         let _hung = queue.enter(&depth, DEPTH_MIN).now_or_never().expect("the disk is idle");
         let mut next = pin!(queue.enter(&depth, IO_BYTES_MAX));
         assert!(next.as_mut().now_or_never().is_none());
+        assert!(queue.enter(&depth, IO_BYTES_MAX).now_or_never().is_none(), "this read is cancelled");
 
         queue.end_window();
         let _next = next.now_or_never().expect("the shard has its page again");
