@@ -4,7 +4,7 @@ use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
 use super::directory;
@@ -17,6 +17,16 @@ use crate::config::Config;
 /// `timeout`, from an init process that signals a whole process group, or from a hook that runs alongside the
 /// container's supervisor.
 const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
+
+static LOG_FLUSH: OnceLock<fn()> = OnceLock::new();
+
+impl RunningBroker {
+    /// Sets the function that waits for queued log lines. [`run`] calls it before it prints the ready line, exits the
+    /// process or restarts it. Only the first call has an effect.
+    pub fn set_log_flush(flush: fn()) {
+        LOG_FLUSH.get_or_init(|| flush);
+    }
+}
 
 /// Runs a broker until it receives a signal. Prints one line once it is serving, and returns after a clean shutdown.
 /// Another signal, at least a second after the first, exits the process immediately without losing acknowledged
@@ -35,6 +45,7 @@ pub fn run(config: Config, restart: Option<Command>) -> Result<(), StartError> {
     if let Err(error) = runtime::heap::start_purge_thread() {
         tracing::warn!(%error, "failed to start the thread that returns unused memory to the operating system");
     }
+
     let (wish, wishes) = mpsc::channel();
     let stop = Arc::new(AtomicBool::new(false));
     let told_to_stop = stop.clone();
@@ -46,6 +57,7 @@ pub fn run(config: Config, restart: Option<Command>) -> Result<(), StartError> {
             }
         }
     });
+
     let running = match start_unless(config, &stop) {
         Err(_) if stop.load(Ordering::Relaxed) => {
             tracing::info!("stopped by a signal during startup");
@@ -54,22 +66,31 @@ pub fn run(config: Config, restart: Option<Command>) -> Result<(), StartError> {
         started => started?,
     };
     announce(&running, began);
+
     let full_dirs = if restart.is_some() { running.full_dirs.as_slice() } else { &[] };
     let told = directory::wait_for_stop(&running.log_dirs, full_dirs, &wishes);
+
+    let stop_began = Instant::now();
     tracing::info!("stopping");
     std::thread::spawn(move || {
         let Some(told) = told.or_else(|| wishes.recv().ok()) else { return };
         wishes.iter().find(|again| again.duration_since(told) >= DUPLICATE_SIGNAL_WINDOW);
         tracing::warn!("received a second signal, stopping at once; the next startup replays the journals");
+        flush_log();
         std::process::exit(130);
     });
     let stopped = running.stop();
+    if stopped.is_ok() {
+        tracing::info!(took_ms = stop_began.elapsed().as_millis() as u64, "stopped");
+    }
+
     let Some(mut command) = restart.filter(|_| told.is_none() && !stop.load(Ordering::Relaxed)) else {
         return stopped;
     };
     if let Err(error) = stopped {
         tracing::warn!(%error, "the shutdown before the restart was not clean");
     }
+    flush_log();
     // Only a new process image releases all sockets and buffers of the stopped cores.
     Err(StartError::failed(format!("failed to restart: {}; start the broker again", command.exec())))
 }
@@ -82,6 +103,9 @@ fn announce(running: &RunningBroker, began: Instant) {
         took_ms = began.elapsed().as_millis() as u64,
         "serving"
     );
+    // Scripts read the startup log as soon as they see the ready line.
+    flush_log();
+
     let mut stdout = std::io::stdout();
     // Keep serving even if stdout is closed.
     let admin = running.admin().map(|at| format!(" ADMIN={at}")).unwrap_or_default();
@@ -90,6 +114,12 @@ fn announce(running: &RunningBroker, began: Instant) {
         None => format!("BROKERS={}", running.brokers()),
     };
     let _ = writeln!(stdout, "ready {address}{admin}").and_then(|()| stdout.flush());
+}
+
+fn flush_log() {
+    if let Some(flush) = LOG_FLUSH.get() {
+        flush();
+    }
 }
 
 /// Disables transparent huge pages, which would waste a third of the heap: an idle broker used 91 MiB with them and

@@ -1,11 +1,22 @@
-//! The process's own log: its filter and its format.
+//! The process's own log: its filter, its format and its destination.
 
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use commands::exit::UsageError;
+use server::RunningBroker;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
 use super::LogFormat;
+use super::log_queue::LogQueue;
+
+/// How long an exiting process waits for its queued log lines.
+const FLUSH_WAIT: Duration = Duration::from_secs(5);
+
+/// The queue in front of standard error. Without it, each thread writes its own lines.
+static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
 /// Each log target of an earlier release, paired with the current target of the same code.
 const MOVED_TARGETS: [(&str, &str); 14] = [
@@ -105,10 +116,51 @@ fn with_group(target: &str) -> String {
     grouped.unwrap_or_else(|| target.to_owned())
 }
 
+/// Makes a dedicated thread write the log. Call this before [`start`], and call [`flush`] before the process exits. If
+/// the thread cannot be started, the log is written directly.
+pub(super) fn start_writer_thread() {
+    let Ok(queue) = LogQueue::start(std::io::stderr()) else { return };
+    let queue = QUEUE.get_or_init(|| queue);
+    RunningBroker::set_log_flush(flush);
+
+    let print_panic = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if queue.drain(FLUSH_WAIT) {
+            print_panic(panic);
+        } else {
+            // Writing to the stalled sink would block, and the broker would keep running without this thread.
+            print_line(&panic.to_string());
+        }
+    }));
+}
+
+/// Waits a limited time until the queued log lines are written.
+pub(super) fn flush() {
+    if let Some(queue) = QUEUE.get() {
+        queue.drain(FLUSH_WAIT);
+    }
+}
+
+/// Prints a line on standard error, after all lines that have been logged.
+pub(super) fn print_line(text: &str) {
+    match QUEUE.get().map(Arc::as_ref) {
+        Some(mut queue) => {
+            // An error cannot be reported anywhere else.
+            let _ = queue.write_all(format!("{text}\n").as_bytes());
+        }
+        None => eprintln!("{text}"),
+    }
+}
+
 /// Sends the log to standard error.
 pub(super) fn start(format: Option<LogFormat>, filter: EnvFilter) {
+    let writer = match QUEUE.get() {
+        Some(queue) => BoxMakeWriter::new(Arc::clone(queue)),
+        None => BoxMakeWriter::new(std::io::stderr),
+    };
+    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
+
     let terminal = std::io::stderr().is_terminal();
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let format = format.unwrap_or(if terminal { LogFormat::Pretty } else { LogFormat::Json });
     // This fails only if a subscriber is already installed.
     let _ = match format {

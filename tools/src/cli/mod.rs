@@ -11,6 +11,7 @@
 //! | `bench_usage` | The short help of `ringlog bench`, and advice for mistaken options |
 //! | `escape`, `format` | Delimiters and record templates |
 //! | `logging` | The filter and format of the process's own log |
+//! | `log_queue` | The thread that writes a broker's log |
 //!
 //! Doc comments on clap items are the `--help` text and the source of `docs/reference/commands.md`.
 
@@ -20,6 +21,7 @@ pub mod consume;
 pub mod doctor;
 mod escape;
 mod format;
+mod log_queue;
 mod logging;
 pub mod migrate;
 pub mod produce;
@@ -210,6 +212,10 @@ pub fn main() -> ExitCode {
             "ringlog: cannot hide a secret from the process list ({error}); pass it as ${{env:NAME}} instead"
         );
     }
+
+    if matches!(cli.command, Some(Command::Serve(_))) {
+        logging::start_writer_thread();
+    }
     match logging::filter() {
         Ok(filter) => logging::start(cli.log_format, filter),
         Err(error) => {
@@ -217,6 +223,7 @@ pub fn main() -> ExitCode {
             return ExitCode::from(exit::USAGE);
         }
     }
+
     if cli.command.as_ref().is_some_and(Command::exits_on_sigpipe) {
         // Restore the default SIGPIPE action, or printing to a closed pipe would panic. The consumer handles a closed
         // pipe itself, because it must commit offsets.
@@ -225,13 +232,13 @@ pub fn main() -> ExitCode {
             eprintln!("ringlog: cannot install the SIGPIPE handler: {error}");
         }
     }
-    match run(cli.command) {
-        Ok(code) => code,
-        Err(e) => {
-            eprintln!("ringlog: {}", exit::sentence(&e));
-            ExitCode::from(exit::code(&e))
-        }
-    }
+
+    let code = run(cli.command).unwrap_or_else(|e| {
+        logging::print_line(&format!("ringlog: {}", exit::sentence(&e)));
+        ExitCode::from(exit::code(&e))
+    });
+    logging::flush();
+    code
 }
 
 fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
