@@ -2,9 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::CoreId;
+use engine::node::PeerSetup;
 use runtime::executor::{Cpu, Executor, IdleExecutor};
 
 use super::error::StartError;
@@ -13,6 +14,12 @@ use super::mailboxes::Mailboxes;
 use super::ports::CoreSockets;
 use super::serve::{self, BootHandoff, BrokerContext, CoreParts};
 use super::stage::LifecycleStage;
+
+/// How often the main thread checks for a stop signal while it waits for the cores.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How often a long startup logs its current step.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Starts core 0, which loads the metadata, and then the other cores. Returns once all have recovered their journals
 /// and are serving.
@@ -37,23 +44,29 @@ pub(super) fn start_cores(
     let mut next_idle = || idle.next().expect("each core has an executor");
     let mut cores = Vec::with_capacity(cpus.len());
     let zero = parts.next().expect("a broker has at least one core");
+
+    let mut wait = StartupWait::begin(stop, shared.peers.as_ref());
     let result = (|| {
         cores.push(next_idle().run(move || serve::first(zero, boot)));
-        let Some(booted) = next(&booted, stop) else {
-            return Err(next(&reports, stop).and_then(Result::err).unwrap_or_else(StartError::silent));
+        let Some(booted) = wait.receive(&booted, "loading metadata") else {
+            let report = wait.receive(&reports, "loading metadata");
+            return Err(report.and_then(Result::err).unwrap_or_else(StartError::silent));
         };
+
         for (part, seed) in parts.by_ref().zip(booted.seeds) {
             let registration = booted.registration.clone();
             cores.push(next_idle().run(move || serve::further(part, seed, registration)));
         }
-        let every_core = || {
+
+        let mut every_core = |step: &str| {
             (0..shared.setup.cores)
-                .try_for_each(|_| next(&reports, stop).unwrap_or_else(|| Err(StartError::silent())))
+                .try_for_each(|_| wait.receive(&reports, step).unwrap_or_else(|| Err(StartError::silent())))
         };
-        every_core()?;
+        every_core("recovering logs")?;
         shared.stages.set(LifecycleStage::Serve);
-        every_core()
+        every_core("preparing to serve clients")
     })();
+
     if let Err(error) = result {
         shared.stages.set(LifecycleStage::Abort);
         idle.for_each(IdleExecutor::discard);
@@ -62,19 +75,49 @@ pub(super) fn start_cores(
         }
         return Err(error);
     }
+
     io_backend::log(&shared.config, &shared.memory, &cores);
     tracing::info!("{}", shared.memory);
     Ok(cores)
 }
 
-/// Waits for the next message from a core. Returns `None` if the core has exited or `stop` is set.
-fn next<T>(from: &mpsc::Receiver<T>, stop: &AtomicBool) -> Option<T> {
-    const LOOK_EVERY: Duration = Duration::from_millis(50);
-    loop {
-        match from.recv_timeout(LOOK_EVERY) {
-            Ok(word) => return Some(word),
-            Err(mpsc::RecvTimeoutError::Timeout) if !stop.load(Ordering::Relaxed) => {}
-            Err(_) => return None,
+/// The main thread's wait for the starting cores.
+struct StartupWait<'a> {
+    stop: &'a AtomicBool,
+    peers: Option<&'a PeerSetup>,
+    began: Instant,
+    progress_due: Instant,
+}
+
+impl<'a> StartupWait<'a> {
+    fn begin(stop: &'a AtomicBool, peers: Option<&'a PeerSetup>) -> StartupWait<'a> {
+        let began = Instant::now();
+        StartupWait { stop, peers, began, progress_due: began + PROGRESS_INTERVAL }
+    }
+
+    /// Waits for the next message from a core, and meanwhile logs `step` periodically. Returns `None` if the core has
+    /// exited or `stop` is set.
+    fn receive<T>(&mut self, from: &mpsc::Receiver<T>, step: &str) -> Option<T> {
+        loop {
+            match from.recv_timeout(POLL_INTERVAL) {
+                Ok(message) => return Some(message),
+                Err(mpsc::RecvTimeoutError::Timeout) if !self.stop.load(Ordering::Relaxed) => {}
+                Err(_) => return None,
+            }
+            self.log_progress_if_due(step);
+        }
+    }
+
+    fn log_progress_if_due(&mut self, step: &str) {
+        let now = Instant::now();
+        if now < self.progress_due {
+            return;
+        }
+        self.progress_due = now + PROGRESS_INTERVAL;
+
+        // While the broker waits for other brokers, core 0 logs a more specific reason.
+        if self.peers.is_none_or(|peers| peers.status.reason().is_none()) {
+            tracing::info!(elapsed_s = now.duration_since(self.began).as_secs(), "still starting: {step}");
         }
     }
 }
