@@ -31,7 +31,9 @@ impl<R: Runtime> BrokerLiveness<R> {
             let is_unreachable = now.since(reachable_at)
                 > self.context.node.settings.liveness.session_timeout + CHECK_INTERVAL;
             let was_unreachable = self.context.node.is_unreachable.swap(is_unreachable, Ordering::Relaxed);
-            if is_unreachable && !was_unreachable {
+
+            // A stopping broker rejects incoming connections on purpose.
+            if is_unreachable && !was_unreachable && !self.peers.is_shut_down() {
                 tracing::error!(
                     "most voters cannot connect to this broker, so clients are sent elsewhere: check interbroker.listen and firewalls"
                 );

@@ -109,7 +109,9 @@ impl<R: Runtime> PeerRpc<R> {
                     setup.status.clear_peer_error(&address);
                     let reason = self.run_outgoing_connection(peer, channel, link).await;
                     outgoing.window.borrow_mut().close();
-                    tracing::warn!(broker = node.0, %address, ?channel, "lost the connection to another broker: {reason}");
+                    if !self.is_shut_down() {
+                        tracing::warn!(broker = node.0, %address, ?channel, "lost the connection to another broker: {reason}");
+                    }
 
                     let now = self.context.monotonic();
                     last_error = None;
@@ -130,7 +132,7 @@ impl<R: Runtime> PeerRpc<R> {
                         backoff = DUPLICATE_RETRY;
                     }
                     // Log only when the cause changes, because an outage can last for days.
-                    if last_error.as_ref() != Some(&error) {
+                    if last_error.as_ref() != Some(&error) && !self.is_shut_down() {
                         tracing::warn!(broker = node.0, %address, "failed to connect to another broker: {error}");
                         last_error = Some(error);
                     }

@@ -96,6 +96,11 @@ impl<R: Runtime> MetadataQuorum<R> {
     }
 
     fn report_no_quorum(&self) {
+        // A stopping broker has closed its incoming connections, so it cannot hear from a leader.
+        if self.peers.is_shut_down() {
+            return;
+        }
+
         let ids = |nodes: Vec<NodeId>| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
         let (voters, connected) = (ids(self.voter_nodes()), ids(self.peers.connected()));
         let remedy = no_quorum_remedy(self.context.node.id.0, &voters, &connected);

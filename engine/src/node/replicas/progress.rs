@@ -201,9 +201,12 @@ impl<R: Runtime> ReplicaManager<R> {
         // The outcome must be confirmed by the quorum. A follower that was proposed for the ISR holds back the high
         // watermark until the leader knows for certain that it was not added.
         let changed = self.metadata.change_isrs(proposals.clone()).await;
-        if let Err(error) = &changed {
+        if let Err(error) = &changed
+            && !self.peers.is_shut_down()
+        {
             tracing::warn!("failed to update the ISR of {} partitions; retrying: {error}", proposals.len());
         }
+
         let (catalog, mut leaders) = (self.context.catalog(), self.leaders.borrow_mut());
         for change in proposals {
             let Some(leader) =
