@@ -95,6 +95,11 @@ impl<R: Runtime> PartitionMover<R> {
 
     async fn set_aside_and_remove(self: Rc<Self>, key: PartitionKey, reason: SetAsideReason) {
         let quiesced = loop {
+            let permit = self.retirement_permits.acquire(1).await;
+            if self.context.is_stopping() {
+                return;
+            }
+
             match self.set_aside_replica(key, reason).await {
                 Ok(quiesced) => break quiesced,
                 Err(SetAsideError::Unavailable(QuiesceError::UnknownPartition)) => break None,
@@ -106,8 +111,11 @@ impl<R: Runtime> PartitionMover<R> {
                     }
                 }
             }
+
+            drop(permit);
             self.context.runtime.sleep(RETRY_BACKOFF).await;
         };
+
         self.replicas.end_retirement(key);
         self.start_replica_removal(key);
         if let Some(quiesced) = quiesced {

@@ -13,6 +13,10 @@ use super::produce_gate::ProduceGate;
 use crate::node::context::CoreContext;
 use crate::node::quorum::client::QuorumClient;
 use crate::node::replicas::state::ReplicaManager;
+use crate::node::sync::permits::Permits;
+
+/// The number of replicas that a core sets aside at once. Lowering a replication factor can retire thousands.
+const RETIREMENTS_MAX: usize = 4;
 
 /// A requested move that has not succeeded yet.
 #[derive(Clone, Copy)]
@@ -43,6 +47,8 @@ pub struct PartitionMover<R: Runtime> {
     /// Replicas that were reassigned and whose files still exist.
     pub(super) removals: RefCell<BTreeMap<PartitionKey, WithdrawnReplica>>,
     pub(super) is_removing: Cell<bool>,
+    /// Limits the concurrent attempts to set a replica aside.
+    pub(super) retirement_permits: Rc<Permits>,
     /// Partitions that are moving from or to this core's log directory.
     pub(super) reserved: RefCell<BTreeSet<PartitionKey>>,
 }
@@ -67,6 +73,7 @@ impl<R: Runtime> PartitionMover<R> {
             unconfirmed: RefCell::default(),
             removals: RefCell::default(),
             is_removing: Cell::default(),
+            retirement_permits: Permits::new(RETIREMENTS_MAX),
             reserved: RefCell::default(),
         })
     }
