@@ -81,7 +81,7 @@ pub struct Node {
     /// The replicas whose files were missing or too short at startup.
     pub incomplete_at_start: OnceLock<BTreeSet<PartitionKey>>,
     /// The stray replicas that recovery had no space to set aside, each with the core that hosts it.
-    pub strays_at_start: OnceLock<Vec<(PartitionKey, CoreId)>>,
+    pub strays_at_start: OnceLock<BTreeSet<(PartitionKey, CoreId)>>,
     /// The windows that hold back producers. They change at run time.
     pub(super) admission: SharedAdmission,
     /// The open share sessions.

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{LeaderEpoch, Offset, PartitionKey};
+use base::{CoreId, LeaderEpoch, Offset, PartitionKey};
 use cluster::controller::{
     is_quorum_recovery, leader_may_lack, may_truncate_acknowledged, spans_quorum_recovery,
 };
@@ -146,9 +146,12 @@ impl<R: Runtime> PartitionMover<R> {
     /// partition may ever have lost records.
     pub(super) fn retire_leftovers(self: &Rc<Self>, key: PartitionKey) {
         // These files are in use, possibly on another core.
-        if self.context.node.strays_at_start.get().into_iter().flatten().any(|(stray, _)| *stray == key) {
+        let on_any_core = (key, CoreId(0))..=(key, CoreId(u16::MAX));
+        if self.context.node.strays_at_start.get().is_some_and(|all| all.range(on_any_core).next().is_some())
+        {
             return;
         }
+
         let is_at_risk = self.context.catalog().image().partition(key).is_some_and(|state| {
             !state.replicas.contains(&self.context.node.id) && leader_may_lack(state, UNKNOWN_EPOCH)
         });
