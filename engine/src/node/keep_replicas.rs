@@ -6,7 +6,8 @@
 //! broker commits that correction to the metadata. If the broker restarts before the commit, the checkpoints show
 //! where the replica is.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 use base::io::{Disk, FileName};
@@ -55,6 +56,8 @@ pub(super) async fn keep_stored_replicas<D: Disk>(node: &Node, image: &mut Image
             stored.insert(dir.id, (disk, epochs));
         }
     }
+
+    let mut listings: BTreeMap<_, BTreeSet<FileName>> = BTreeMap::new();
     for (&directory, (_, epochs)) in &stored {
         for (&key, &epoch) in epochs {
             let Some(state) = image.partition(key).filter(|state| node.has_replica(state)) else { continue };
@@ -62,10 +65,19 @@ pub(super) async fn keep_stored_replicas<D: Disk>(node: &Node, image: &mut Image
             if assigned.contains_key(&key) || !spans_quorum_recovery(epoch, state.leader_epoch) {
                 continue;
             }
+
             // Check for the partition's directory too. After a completed move, it exists on the destination disk
-            // before any checkpoint there lists the partition.
-            let Ok(dirs) = assigned_disk.list(&FileName::topic_dir(key.topic)).await else { continue };
-            if dirs.iter().all(|dir| dir.name != FileName::partition_dir(key)) {
+            // before any checkpoint there lists the partition. It is empty if the replica has no segment.
+            let names = match listings.entry((node.directory_of(state), key.topic)) {
+                Entry::Occupied(listed) => listed.into_mut(),
+                Entry::Vacant(unlisted) => {
+                    let Ok(dirs) = assigned_disk.list(&FileName::topic_dir(key.topic)).await else {
+                        continue;
+                    };
+                    unlisted.insert(dirs.into_iter().map(|dir| dir.name).collect())
+                }
+            };
+            if !names.contains(&FileName::partition_dir(key)) {
                 let mut state = state.clone();
                 state.set_directory(node.id, directory, UNCOMMITTED_DIRECTORY);
                 image.override_partition(key, &state);

@@ -12,7 +12,7 @@ impl<R: Runtime> PartitionMover<R> {
     /// Returns whether this core's log directory has no files of the partition, and so can receive a copy. Starts
     /// removing any leftover files.
     pub(super) async fn clear_destination(self: &Rc<Self>, key: PartitionKey) -> DiskResult<bool> {
-        let has_files = self.shard.host().partitions_with_files(key.topic).await?.contains(&key);
+        let has_files = self.shard.host().has_files(key).await?;
         if has_files && self.is_stray(key) {
             self.start_replica_removal(key);
         }
