@@ -13,6 +13,7 @@ use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 use storage::shard::{QuiesceError, SetAsideError};
 
 use super::state::{Follower, TailAtRisk, TailCopy};
+use crate::node::sync::permits::Permit;
 
 impl<R: Runtime> Follower<R> {
     /// Returns whether the truncation that `request` demands may proceed. If it may not, a background task is still
@@ -100,21 +101,38 @@ impl<R: Runtime> Follower<R> {
     }
 
     async fn copy_tail(&self, tail: &TailAtRisk, epoch: LeaderEpoch) -> Result<(), SetAsideError> {
-        self.shard
-            .until_durable(self.shard.journal().last_ticket())
-            .await
-            .map_err(|_| QuiesceError::Offline)?;
+        let ticket = self.shard.journal().last_ticket();
+        let permit = self.acquire_copy_permit(&tail.records).await?;
+        self.shard.until_durable(ticket).await.map_err(|_| QuiesceError::Offline)?;
         if tail.has_unrecovered {
             self.shard.set_aside().keep_unrecovered(tail.records.key).await?;
         }
+        // The bucket may be unavailable, which must not delay the copies of other partitions.
+        drop(permit);
+
         let mut records = tail.records.clone();
         if tail.may_be_uploaded {
             records.first =
                 self.remote_reads.first_not_uploaded(records.key, records.first..records.end).await?;
         }
+
         if records.first < records.end {
+            let _permit = self.acquire_copy_permit(&records).await?;
             self.shard.set_aside().save_tail(&records, epoch).await?;
         }
         Ok(())
+    }
+
+    /// Waits until few other copies are running. Fails if the log no longer ends with `records` by then.
+    async fn acquire_copy_permit(&self, records: &SetAsideManifest) -> Result<Permit, SetAsideError> {
+        let permit = self.replicas.tail_copy_permits.acquire(1).await;
+        if self.context.is_stopping() {
+            return Err(QuiesceError::Offline.into());
+        }
+
+        let log = self.shard.set_aside().describe(records.key, records.reason);
+        let is_unchanged =
+            log.is_some_and(|log| (log.end, log.last_epoch) == (records.end, records.last_epoch));
+        if is_unchanged { Ok(permit) } else { Err(SetAsideError::Changed) }
     }
 }

@@ -117,12 +117,16 @@ impl<R: Runtime> ReplicaManager<R> {
         self.reapply_replica_role(key);
     }
 
-    /// Takes step 1 if it is needed, and otherwise steps 2 and 3.
+    /// Takes step 1 if it is needed, and otherwise steps 2 and 3. It holds no permit while it waits for the metadata
+    /// quorum or the bucket.
     async fn restart_at_remote_end(&self, key: PartitionKey) -> Result<(), String> {
+        let permit = self.adjustment_permits.acquire(1).await;
         self.shard
             .until_durable(self.shard.journal().last_ticket())
             .await
             .map_err(|_| "the core is offline")?;
+        drop(permit);
+
         let catalog = self.context.catalog();
         let image = catalog.image();
         let Some(state) = image.partition(key) else { return Ok(()) };
@@ -134,17 +138,28 @@ impl<R: Runtime> ReplicaManager<R> {
         if state.last_risky_election() != Some(epoch) || log.last_epoch == epoch {
             return self.begin_doubtful_epoch(key, epoch).await;
         }
-        let first = log.first.max(state.log_start).max(self.known_uploaded_end(image, key));
-        if first < log_end {
-            let records = SetAsideManifest { first, ..log };
-            self.shard.set_aside().save_tail(&records, epoch).await.map_err(|error| error.to_string())?;
-        }
+
         let is_needed = || {
             let catalog = self.context.catalog();
             let state = catalog.image().partition(key).filter(|state| state.leader_epoch == epoch);
             state.and_then(|state| self.unreached_remote_end(catalog.image(), key, state)) == Some(remote_end)
         };
+        let first = log.first.max(state.log_start).max(self.known_uploaded_end(image, key));
+        if first < log_end {
+            let _permit = self.tail_copy_permits.acquire(1).await;
+            if self.context.is_stopping() || !is_needed() {
+                return Ok(());
+            }
+            let records = SetAsideManifest { first, ..log };
+            self.shard.set_aside().save_tail(&records, epoch).await.map_err(|error| error.to_string())?;
+        }
+
         let Some(producers) = self.tiering.uploaded_producers(key, &is_needed).await else { return Ok(()) };
+        let _permit = self.adjustment_permits.acquire(1).await;
+        if self.context.is_stopping() || !is_needed() {
+            return Ok(());
+        }
+
         let restart = self.shard.truncator().restart_with_producers(key, remote_end, epoch, &producers);
         restart.await.map_err(|error| error.to_string())?;
         tracing::error!(

@@ -23,11 +23,18 @@ use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::purgatory::state::Purgatory;
 use crate::node::quorum::client::QuorumClient;
 use crate::node::repair::state::ReplicaRepair;
+use crate::node::sync::permits::Permits;
 use crate::node::tiering::state::RemoteLogManager;
 
 /// How often the leader also checks its idle (quiesced) partitions. Retention may have advanced a log start offset,
 /// or a broker's disk may have become slow, and neither event reactivates a partition.
 const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The number of logs whose tails a core copies to `set-aside/` at once.
+const TAIL_COPIES_MAX: usize = 4;
+
+/// The number of leaders' logs that a core adjusts at once. Most adjustments only wait for a shared journal commit.
+const ADJUSTMENTS_MAX: usize = 32;
 
 /// Decides the role of each of this core's replicas. As the leader it appends produced batches, streams them to the
 /// followers and maintains the ISR and the high watermark.
@@ -63,6 +70,10 @@ pub struct ReplicaManager<R: Runtime> {
     /// Partitions that this broker leads, and whose log a task is adjusting to a recorded DeleteRecords or to the
     /// uploaded records.
     pub(super) adjusting: RefCell<FxHashSet<PartitionKey>>,
+    /// Limits the local disk work of those tasks, except for their tail copies, which can take long.
+    pub(super) adjustment_permits: Rc<Permits>,
+    /// Limits the tail copies of leaders and followers.
+    pub(in crate::node) tail_copy_permits: Rc<Permits>,
     /// Replicas whose files are being set aside. They act as neither leader nor follower, even if the metadata
     /// assigns them to this broker again.
     pub(super) retiring: RefCell<FxHashSet<PartitionKey>>,
@@ -105,6 +116,8 @@ impl<R: Runtime> ReplicaManager<R> {
             full_directories: RefCell::default(),
             counts: Cell::default(),
             adjusting: RefCell::default(),
+            adjustment_permits: Permits::new(ADJUSTMENTS_MAX),
+            tail_copy_permits: Permits::new(TAIL_COPIES_MAX),
             retiring: RefCell::default(),
             throttles: Throttles::default(),
             blocked_appends: (0..context.node.cores).map(|_| BlockedAppends::default()).collect(),
