@@ -46,20 +46,37 @@ impl<R: Runtime> ReplicaManager<R> {
 
     async fn delete_then_lead(self: Rc<Self>, key: PartitionKey, state: Partition, is_serving: bool) {
         let (topic, log_start) = (self.context.topic_name(key), state.log_start.0);
-        match self.apply_missed_deletion(key, &state).await {
-            Ok(()) if is_serving => {}
-            Ok(()) => {
+        let permit = self.adjustment_permits.acquire(1).await;
+        let deleted = if self.is_deletion_current(key, &state) {
+            Some(self.apply_missed_deletion(key, &state).await)
+        } else {
+            None
+        };
+        drop(permit);
+
+        match deleted {
+            None => {}
+            Some(Ok(())) if is_serving => {}
+            Some(Ok(())) => {
                 tracing::info!(topic, partition = %key, log_start, "deleted the records below the log start offset in the metadata")
             }
-            Err(error) => {
+            Some(Err(error)) => {
                 if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
                     tracing::warn!(topic, partition = %key, error, suppressed, "failed to delete the records below the log start offset; the partition is unavailable until a retry succeeds");
                 }
                 self.context.runtime.sleep(RETRY_BACKOFF).await;
             }
         }
+
         self.adjusting.borrow_mut().remove(&key);
         self.reapply_replica_role(key);
+    }
+
+    /// Whether the deletion that `state` demanded still applies. The leader can change while a task waits for a permit.
+    fn is_deletion_current(&self, key: PartitionKey, state: &Partition) -> bool {
+        self.context.catalog().image().partition(key).is_some_and(|current| {
+            current.leader_epoch == state.leader_epoch && current.log_start >= state.log_start
+        })
     }
 
     async fn apply_missed_deletion(&self, key: PartitionKey, state: &Partition) -> Result<(), String> {
