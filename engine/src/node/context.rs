@@ -214,8 +214,12 @@ impl<R: Runtime> CoreContext<R> {
         &'a self,
         entry: &'a TopicEntry,
     ) -> impl Iterator<Item = PartitionKey> + 'a {
-        let is_local = |p: &Partition| self.node.has_replica(p) && self.node.core_of(p) == self.id;
-        entry.topic.keyed().filter(move |(_, p)| is_local(p)).map(|(key, _)| key)
+        entry.topic.keyed().filter(move |(_, state)| self.owns(state)).map(|(key, _)| key)
+    }
+
+    /// Whether the metadata assigns a replica of the partition to this core.
+    pub(super) fn owns(&self, state: &Partition) -> bool {
+        self.node.has_replica(state) && self.node.core_of(state) == self.id
     }
 
     /// Waits until the metadata contains this broker's session. The broker can then serve clients.

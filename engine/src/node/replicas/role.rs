@@ -149,7 +149,7 @@ impl<R: Runtime> ReplicaManager<R> {
     pub(super) fn reapply_replica_role(self: &Rc<Self>, key: PartitionKey) {
         let catalog = self.context.catalog();
         if let Some(entry) = catalog.topic_by_id(key.topic)
-            && self.context.own_partitions(entry).any(|own| own == key)
+            && catalog.image().partition(key).is_some_and(|state| self.context.owns(state))
             && !self.context.is_stopping()
         {
             self.apply_replica_role(catalog.image(), entry, key);
