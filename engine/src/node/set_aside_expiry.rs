@@ -69,11 +69,12 @@ impl<R: Runtime> Core<R> {
         let names: BTreeSet<_> = entries.iter().map(|(directory, _)| directory).collect();
         progress.compared.retain(|directory, _| names.contains(directory));
         progress.next_uploaded.retain(|directory, _| names.contains(directory));
-        progress.busy_leaders.clear();
+        let were_busy = std::mem::take(&mut progress.busy_leaders);
         progress.is_bucket_busy = false;
         if entries.is_empty() || self.node.read_only || self.context.is_stopping() {
             return Ok(());
         }
+
         let image = self.catalog().image().clone();
         // Until the broker has registered, its metadata may be stale.
         let is_current =
@@ -84,7 +85,13 @@ impl<R: Runtime> Core<R> {
             keys.into_iter().filter_map(|key| Some((key, vec![image.partition(key)?.leader?]))).collect();
         let query = move |core: Rc<Self>| async move { core.controller().query_logs(&leaders).await };
         let logs = self.call(CoreId(0), query).await;
+        let queued = self.entries_awaiting_leaders(&image, &entries, &were_busy, progress).await;
+
         for (directory, manifest) in entries {
+            if queued.get(&directory).is_some_and(|leader| progress.busy_leaders.contains(leader)) {
+                continue;
+            }
+
             let has_copy = image.partition(manifest.key).is_some_and(|state| {
                 let log = state.leader.and_then(|leader| logs.get(&(manifest.key, leader)));
                 log.is_some_and(|log| leader_has_copy(&image, &manifest, state, log))
@@ -107,6 +114,41 @@ impl<R: Runtime> Core<R> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the entries that cannot expire before one of `leaders` has verified its log, each with that leader. A scan
+    /// skips them while the leader is busy, which saves a directory listing and a request for each.
+    async fn entries_awaiting_leaders(
+        &self,
+        image: &Image,
+        entries: &[(FileName, SetAsideManifest)],
+        leaders: &BTreeSet<NodeId>,
+        progress: &ExpiryProgress,
+    ) -> BTreeMap<FileName, NodeId> {
+        let (mut candidates, mut queries) = (Vec::new(), Vec::new());
+        for (entry, manifest) in entries {
+            if manifest.reason == SetAsideReason::Reassigned
+                && let Some(state) = image.partition(manifest.key)
+                && let Some(leader) = state.leader.filter(|leader| leaders.contains(leader))
+                && progress.compared.get(entry) == Some(&state.leader_epoch)
+            {
+                candidates.push((entry, leader, manifest.end));
+                queries.push((manifest.key, manifest.first));
+            }
+        }
+        if candidates.is_empty() {
+            return BTreeMap::new();
+        }
+
+        // An entry that retention has passed needs no verification, so it must expire even if its leader stays busy.
+        let readable = self.groups.offsets_after(&queries).await;
+        let mut awaiting = BTreeMap::new();
+        for ((entry, leader, end), offsets) in candidates.into_iter().zip(readable) {
+            if offsets.is_some_and(|offsets| offsets.start < end) {
+                awaiting.insert(entry.clone(), leader);
+            }
+        }
+        awaiting
     }
 
     /// Returns whether the partition has readable copies of an entry's records, or `None` if the check must be repeated.
