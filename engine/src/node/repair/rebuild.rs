@@ -31,6 +31,7 @@ use crate::node::catalog::Catalog;
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::change_log::ChangeCause;
+use crate::node::sync::permits::Permit;
 
 /// Why a replica is rebuilt.
 #[derive(Clone, Copy)]
@@ -357,6 +358,19 @@ impl<R: Runtime> ReplicaRepair<R> {
             .then_some(SetAsideManifest { first, ..log })
     }
 
+    /// Waits until few other rebuilds use the disk. Returns `None` if the rebuild must be abandoned, because the broker
+    /// is stopping or the replica has joined the ISR during the wait.
+    async fn acquire_discard_permit(&self, key: PartitionKey) -> Option<Permit> {
+        let node = self.context.node.id;
+        let is_in_sync =
+            || self.context.catalog().image().partition(key).is_some_and(|state| state.isr.contains(&node));
+
+        let was_in_sync = is_in_sync();
+        let permit = self.discard_permits.acquire(1).await;
+        let has_joined = !was_in_sync && is_in_sync();
+        (!has_joined && !self.context.is_stopping()).then_some(permit)
+    }
+
     async fn discard_replica(
         self: &Rc<Self>,
         key: PartitionKey,
@@ -364,6 +378,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         cause: RebuildCause,
         keep_from: Option<Offset>,
     ) -> Result<(), String> {
+        let Some(mut permit) = self.acquire_discard_permit(key).await else { return Ok(()) };
+
         let mut unsaved = match cause {
             // The leader has already compared a stale replica's log with its own.
             RebuildCause::Stale => None,
@@ -382,6 +398,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         {
             unsaved = Some(log);
         }
+
         if let Some(records) = &unsaved {
             match self.shard.set_aside().copy_records(records).await {
                 Ok(true) => unsaved = None,
@@ -391,6 +408,7 @@ impl<R: Runtime> ReplicaRepair<R> {
                 Err(error) => return Err(error.to_string()),
             }
         }
+
         let reason = match cause {
             RebuildCause::Stale => "it may have missed tombstones or transaction markers",
             RebuildCause::OtherHistory => {
@@ -399,6 +417,8 @@ impl<R: Runtime> ReplicaRepair<R> {
             }
             RebuildCause::Incomplete => "some of its files are missing",
             RebuildCause::Corrupt(rebuild) => {
+                // The metadata quorum may be unavailable, which must not delay other rebuilds.
+                drop(permit);
                 let has_left = self.metadata.change_metadata_confirmed(
                     ChangeCause::Corrupt(rebuild.corrupt),
                     move |catalog| {
@@ -410,9 +430,13 @@ impl<R: Runtime> ReplicaRepair<R> {
                 if !has_left.await.map_err(|error| error.to_string())? {
                     return Ok(());
                 }
+
+                let Some(reacquired) = self.acquire_discard_permit(key).await else { return Ok(()) };
+                permit = reacquired;
                 "it is corrupt and could not be repaired in place"
             }
         };
+
         // Unlike a copy, this destroys the log, so the replica must no longer be eligible.
         if let Some(records) = &unsaved {
             self.shard.set_aside().move_segments(records, epoch).await.map_err(|error| error.to_string())?;
@@ -423,6 +447,8 @@ impl<R: Runtime> ReplicaRepair<R> {
             .discard_log(key, Offset::ZERO, epoch)
             .await
             .map_err(|error| error.to_string())?;
+        drop(permit);
+
         tracing::warn!(
             topic = self.context.topic_name(key),
             partition = %key,

@@ -14,6 +14,10 @@ use crate::node::context::CoreContext;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::quorum::client::QuorumClient;
 use crate::node::sync::local_lock::LocalLock;
+use crate::node::sync::permits::Permits;
+
+/// The number of replicas that a core copies and discards at once for their rebuilds.
+const DISCARDS_MAX: usize = 4;
 
 /// Repairs or rebuilds this core's corrupt and stale replicas, and serves such requests from other brokers.
 pub(in crate::node) struct ReplicaRepair<R: Runtime> {
@@ -23,6 +27,8 @@ pub(in crate::node) struct ReplicaRepair<R: Runtime> {
     pub(super) metadata: Rc<QuorumClient<R>>,
     pub(super) large_requests: Rc<LocalLock>,
     pub(super) repairs: RefCell<RepairTracker>,
+    /// Limits the disk work of the rebuilds.
+    pub(super) discard_permits: Rc<Permits>,
     /// The followers that cannot read what they need to truncate their logs, with the epoch of the leader that asked.
     pub(super) blocked_truncations: RefCell<BTreeMap<PartitionKey, LeaderEpoch>>,
     /// The followers that are setting aside their records within the leader's lost ranges.
@@ -64,6 +70,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             metadata: metadata.clone(),
             large_requests: large_requests.clone(),
             repairs: RefCell::default(),
+            discard_permits: Permits::new(DISCARDS_MAX),
             blocked_truncations: RefCell::default(),
             setting_aside: RefCell::default(),
             seen_lost_ranges: RefCell::default(),
