@@ -85,7 +85,11 @@ impl<R: Runtime> ReplicaRepair<R> {
     /// Compares the first batch of `offsets`. Returns `None` if the leader provides none.
     async fn differs_from_leader(self: &Rc<Self>, key: PartitionKey, offsets: Range<Offset>) -> Option<bool> {
         let first = offsets.start;
-        let (local, leader) = (self.read_header(key, first).await, self.sample_leader(key, offsets).await?);
+        let permit = self.comparison_reads.acquire(1).await;
+        let local = self.read_header(key, first).await;
+        drop(permit);
+
+        let leader = self.sample_leader(key, offsets).await?;
         // A batch that is compacted or corrupt on either side must not keep the follower out of the ISR.
         let is_comparable = |batch: &BatchHeader| is_original(batch) && batch.base_offset() <= first;
         Some(local.is_some_and(|local| {

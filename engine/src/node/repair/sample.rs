@@ -36,7 +36,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         key: PartitionKey,
         offsets: Range<Offset>,
     ) -> Option<Vec<BatchHeader>> {
-        let _sampling = self.sampling.lock().await;
+        let _sampling = self.sampling.acquire(1).await;
         let image = self.context.catalog().image().clone();
         let state = image.partition(key)?;
         let (leader, first, end) = (state.leader?, offsets.start, offsets.end);

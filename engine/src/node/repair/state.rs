@@ -19,6 +19,9 @@ use crate::node::sync::permits::Permits;
 /// The number of replicas that a core copies and discards at once for their rebuilds.
 const DISCARDS_MAX: usize = 4;
 
+/// The number of local batch headers that a core reads at once to compare them with the leaders'.
+const COMPARISON_READS_MAX: usize = 8;
+
 /// Repairs or rebuilds this core's corrupt and stale replicas, and serves such requests from other brokers.
 pub(in crate::node) struct ReplicaRepair<R: Runtime> {
     pub(super) context: Rc<CoreContext<R>>,
@@ -37,7 +40,10 @@ pub(in crate::node) struct ReplicaRepair<R: Runtime> {
     pub(super) seen_lost_ranges: RefCell<BTreeSet<(PartitionKey, LeaderEpoch, Offset)>>,
     /// The sender, partition and batch headers of the latest repair response.
     pub(super) sample: Cell<Option<(PeerCore, PartitionKey, Vec<BatchHeader>)>>,
-    pub(super) sampling: LocalLock,
+    /// Admits one request for batch headers at a time. Every follower on the core may be waiting for it.
+    pub(super) sampling: Rc<Permits>,
+    /// Limits the local reads of the comparisons.
+    pub(super) comparison_reads: Rc<Permits>,
     /// The followers that have compared their last batch, with the epoch of the leader.
     pub(super) comparisons: RefCell<BTreeMap<PartitionKey, (LeaderEpoch, BatchComparison)>>,
     /// The checks for set-aside entries, by partition and end offset, because a partition can have several entries.
@@ -75,7 +81,8 @@ impl<R: Runtime> ReplicaRepair<R> {
             setting_aside: RefCell::default(),
             seen_lost_ranges: RefCell::default(),
             sample: Cell::new(None),
-            sampling: LocalLock::default(),
+            sampling: Permits::new(1),
+            comparison_reads: Permits::new(COMPARISON_READS_MAX),
             comparisons: RefCell::default(),
             leader_checks: RefCell::default(),
         })
