@@ -87,13 +87,13 @@ impl<R: Runtime> PartitionMover<R> {
 
     /// Cancels the pending move of a partition. Returns `false` if there was none.
     pub(in crate::node) fn cancel_move(&self, key: PartitionKey) -> bool {
-        self.pending.borrow_mut().remove(&key).is_some()
+        self.pending.borrow_mut().remove(key).is_some()
     }
 
     /// This core's pending moves, each with its target core.
     #[must_use]
     pub fn pending_moves(&self) -> Vec<(PartitionKey, CoreId)> {
-        self.pending.borrow().iter().map(|(key, pending)| (*key, pending.to)).collect()
+        self.pending.borrow().targets()
     }
 
     async fn run_moves(self: Rc<Self>) {
@@ -118,9 +118,8 @@ impl<R: Runtime> PartitionMover<R> {
     }
 
     fn next_due_move(&self) -> Option<(PartitionKey, CoreId)> {
-        let moves = self.pending.borrow();
-        let (key, next) = moves.iter().min_by_key(|(_, pending)| pending.due)?;
-        (next.due <= self.context.monotonic()).then_some((*key, next.to))
+        let (key, next) = self.pending.borrow().earliest()?;
+        (next.due <= self.context.monotonic()).then_some((key, next.to))
     }
 
     /// Makes one attempt at a requested move, and removes it from the queue unless it is postponed.
@@ -158,9 +157,11 @@ impl<R: Runtime> PartitionMover<R> {
         let topic = self.context.topic_name(key);
         tracing::info!(topic, partition = %key, %cause, "postponed the move of a partition to another core");
 
-        if let Some(pending) = self.pending.borrow_mut().get_mut(&key).filter(|pending| pending.to == to) {
-            pending.due = self.context.monotonic().after(pending.backoff);
-            pending.backoff = (pending.backoff * 2).min(BACKOFF_MAX);
+        let pending = self.pending.borrow().get(key);
+        if let Some(pending) = pending.filter(|pending| pending.to == to) {
+            let due = self.context.monotonic().after(pending.backoff);
+            let backoff = (pending.backoff * 2).min(BACKOFF_MAX);
+            self.pending.borrow_mut().insert(key, PendingMove { to, due, backoff });
         }
 
         // The next move would probably pause the same connections again.

@@ -28,6 +28,46 @@ pub(super) struct PendingMove {
     pub(super) backoff: Duration,
 }
 
+/// The pending moves, at most one per partition.
+#[derive(Default)]
+pub(super) struct PendingMoves {
+    by_key: BTreeMap<PartitionKey, PendingMove>,
+    by_due: BTreeSet<(Instant, PartitionKey)>,
+}
+
+impl PendingMoves {
+    /// Adds a move, replacing any earlier one of the partition.
+    pub(super) fn insert(&mut self, key: PartitionKey, pending: PendingMove) {
+        self.remove(key);
+        self.by_key.insert(key, pending);
+        self.by_due.insert((pending.due, key));
+    }
+
+    pub(super) fn remove(&mut self, key: PartitionKey) -> Option<PendingMove> {
+        let pending = self.by_key.remove(&key)?;
+        self.by_due.remove(&(pending.due, key));
+        Some(pending)
+    }
+
+    pub(super) fn get(&self, key: PartitionKey) -> Option<PendingMove> {
+        self.by_key.get(&key).copied()
+    }
+
+    /// The move that is due first.
+    pub(super) fn earliest(&self) -> Option<(PartitionKey, PendingMove)> {
+        self.by_due.first().map(|&(_, key)| (key, self.by_key[&key]))
+    }
+
+    /// Each move's partition and target core.
+    pub(super) fn targets(&self) -> Vec<(PartitionKey, CoreId)> {
+        self.by_key.iter().map(|(key, pending)| (*key, pending.to)).collect()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_key.is_empty()
+    }
+}
+
 /// Moves partitions to other cores and removes reassigned replicas. The latest request for a partition replaces earlier
 /// ones.
 pub struct PartitionMover<R: Runtime> {
@@ -37,7 +77,7 @@ pub struct PartitionMover<R: Runtime> {
     pub(super) replicas: Rc<ReplicaManager<R>>,
     pub(in crate::node) gate: ProduceGate,
     /// The queued and running moves.
-    pub(super) pending: RefCell<BTreeMap<PartitionKey, PendingMove>>,
+    pub(super) pending: RefCell<PendingMoves>,
     pub(super) is_running: Cell<bool>,
     pub(super) completed: Cell<u64>,
     /// The partitions that this core is handing over, each with its new core.
@@ -100,6 +140,6 @@ impl<R: Runtime> PartitionMover<R> {
 
     /// Whether a move of the partition to core `to` is still pending.
     pub(super) fn is_pending(&self, key: PartitionKey, to: CoreId) -> bool {
-        self.pending.borrow().get(&key).is_some_and(|pending| pending.to == to)
+        self.pending.borrow().get(key).is_some_and(|pending| pending.to == to)
     }
 }
