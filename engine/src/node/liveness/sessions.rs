@@ -103,6 +103,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                     .await,
             );
         }
+        let quarantined_set: BTreeSet<PartitionKey> = quarantined.iter().copied().collect();
         let (dirs, mut closed_by) = (&self.context.node.log_dirs, Vec::new());
         for core in (0..dirs.len()).filter(|_| !registration.unclean).filter_map(|at| dirs.cores(at).next()) {
             closed_by.push(
@@ -166,7 +167,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                 records.extend(controller_default_records(catalog.image(), &self.context.node.settings));
                 if records.is_empty() {
                     let has_returned = |key, replica: &AbsentReplica| {
-                        replica.is_in(start.own, &self.context.node.starts) && !quarantined.contains(&key)
+                        replica.is_in(start.own, &self.context.node.starts) && !quarantined_set.contains(&key)
                     };
                     records = returned_replica_records(catalog.image(), has_returned, may_be_incomplete);
                 }
