@@ -107,7 +107,9 @@ impl<R: Runtime> Core<R> {
         let catalog = self.catalog();
         if let Some(entry) = catalog.topic_by_id(key.topic) {
             self.replicas.apply_replica_role(catalog.image(), entry, key);
-            self.reconcile_coordinators();
+            if entry.internal {
+                self.reconcile_coordinators();
+            }
         }
     }
 }
