@@ -25,6 +25,8 @@ pub(crate) struct WatchLists<P> {
     produces: Slab<DelayedProduce<P>>,
     /// The sequence number and slab key of each produce request that has completed but has not been collected yet.
     completed: VecDeque<(u64, usize)>,
+    /// Whether `completed` must be sorted before it is read. Thousands of partitions can fail in one metadata change.
+    needs_sort: bool,
     /// A lower bound on the deadlines of all waiting produce requests.
     earliest_deadline: Instant,
     /// The sequence number of the latest produce. Completed produces are returned in arrival order.
@@ -84,6 +86,7 @@ impl<P> Default for WatchLists<P> {
             partitions: FxHashMap::default(),
             produces: Slab::new(),
             completed: VecDeque::new(),
+            needs_sort: false,
             earliest_deadline: Instant(u64::MAX),
             last_sequence: 0,
             fetches: FxHashMap::default(),
@@ -212,10 +215,15 @@ impl<P> WatchLists<P> {
     /// Sorts the completed produces into arrival order. Call this after [`WatchLists::partition_changed`].
     pub(crate) fn sort_completed(&mut self) {
         self.completed.make_contiguous().sort_unstable();
+        self.needs_sort = false;
     }
 
     /// Removes the next completed produce and returns it with its partition errors.
     pub(crate) fn next_completed(&mut self) -> Option<(P, AckErrors)> {
+        if self.needs_sort {
+            self.sort_completed();
+        }
+
         let (_, slot) = self.completed.pop_front()?;
         let DelayedProduce { completion, errors, .. } = self.produces.remove(slot);
         Some((completion, errors))
@@ -260,7 +268,7 @@ impl<P> WatchLists<P> {
             }
             self.record_error(slot, (position, error));
         }
-        self.sort_completed();
+        self.needs_sort |= !waiting.is_empty();
         !waiting.is_empty()
     }
 
@@ -484,6 +492,21 @@ mod tests {
         );
         purgatory.partition_changed(key(1), Some(Offset(5)));
         assert_eq!(completed(&mut purgatory), [(1, vec![(0, AckError::NotLeader)]), (2, vec![])]);
+    }
+
+    #[test]
+    fn produces_that_lose_their_leaders_complete_in_arrival_order() {
+        let mut purgatory = WatchLists::default();
+        for index in 0..3 {
+            assert_eq!(delay(&mut purgatory, &[(key(index), Offset(5))], index as u32, at_zero), None);
+        }
+
+        for index in [2, 0, 1] {
+            assert!(purgatory.fail_partition(key(index), AckError::NotLeader));
+        }
+
+        let numbers = std::iter::from_fn(|| purgatory.next_completed()).map(|(number, _)| number);
+        assert_eq!(numbers.collect::<Vec<_>>(), [0, 1, 2]);
     }
 
     #[test]
