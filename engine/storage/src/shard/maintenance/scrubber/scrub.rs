@@ -10,7 +10,7 @@ use base::io::{Disk, DiskResult, FileName};
 use base::{Offset, WallMs};
 use futures_util::FutureExt;
 
-use super::state::{ScrubLimits, Scrubber};
+use super::state::{ScrubLimits, ScrubQueue, Scrubber};
 use crate::log::CorruptRange;
 use crate::log::scrub::{SCRUB_FILE_BYTES_MAX, Scrub, ScrubPosition, ScrubThrottle};
 use crate::shard::read::fetched::FetchError;
@@ -98,6 +98,7 @@ impl<D: Disk> Scrubber<D> {
             }
             if self.progress.borrow().is_due(now.wall, limits.interval_ms) {
                 self.progress.borrow_mut().begin(now.wall);
+                self.queue.replace(ScrubQueue::default());
                 self.saved.set(0);
             }
             let at = self.progress.borrow().at;
@@ -198,10 +199,20 @@ impl<D: Disk> Scrubber<D> {
         if let Some(here) = first_in(at.key, at) {
             return Some(here);
         }
-        // This search visits every partition, but `STEP_COST_MIN` limits how often it runs.
-        let later = table.iter().filter(|p| p.key() > at.key && p.written().bytes() > 0);
-        let next = later.map(|p| p.key()).min()?;
-        first_in(next, ScrubPosition::start_of(next))
+
+        let mut queue = self.queue.borrow_mut();
+        let added = &table.slots()[queue.queued_slots..];
+        queue.keys.extend(added.iter().flatten().map(|partition| partition.key()));
+        queue.queued_slots = table.slots().len();
+
+        while let Some(next) = queue.keys.pop_first() {
+            if next > at.key
+                && let Some(target) = first_in(next, ScrubPosition::start_of(next))
+            {
+                return Some(target);
+            }
+        }
+        None
     }
 
     /// Verifies one piece of a segment, and returns the file position and offset reached. `reread_bytes` receives the

@@ -1,6 +1,7 @@
 //! The [`Scrubber`] type, its state and its invariants.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use base::io::Disk;
@@ -29,6 +30,15 @@ pub struct ScrubLimits {
     pub interval_ms: u64,
 }
 
+/// The partitions that the current pass has yet to visit.
+#[derive(Default)]
+pub(super) struct ScrubQueue {
+    /// May include partitions that were removed, or that the pass has already passed.
+    pub(super) keys: BTreeSet<PartitionKey>,
+    /// The number of table slots that have been queued. Slots are never reused, so later ones hold new partitions.
+    pub(super) queued_slots: usize,
+}
+
 /// Searches segments for corruption in the background, and repairs it with data from other replicas.
 pub struct Scrubber<D: Disk> {
     pub(super) env: Rc<ShardEnv<D>>,
@@ -44,6 +54,7 @@ pub struct Scrubber<D: Disk> {
     pub(super) backfiller: Rc<Backfiller<D>>,
     pub(super) limits: Cell<ScrubLimits>,
     pub(super) progress: RefCell<Scrub>,
+    pub(super) queue: RefCell<ScrubQueue>,
     /// Whether the saved progress has been loaded from disk.
     pub(super) progress_loaded: Cell<bool>,
     /// The number of bytes checked when progress was last saved.
@@ -83,6 +94,7 @@ impl<D: Disk> Scrubber<D> {
             backfiller: Rc::clone(backfiller),
             limits: Cell::default(),
             progress: RefCell::default(),
+            queue: RefCell::default(),
             progress_loaded: Cell::default(),
             saved: Cell::default(),
             total: Cell::default(),
