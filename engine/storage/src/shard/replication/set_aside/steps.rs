@@ -86,7 +86,10 @@ impl<D: Disk> SetAside<D> {
     /// unfinished copies.
     async fn earlier_copy(&self, tail: &SetAsideManifest) -> Result<Option<Offset>, SetAsideError> {
         let (disk, mut complete) = (&self.env.disk, Vec::new());
-        for entry in disk.list(&FileName::new(SET_ASIDE_DIR)).await? {
+        let prefix = format!("{}-{}-", tail.key.topic, tail.key.index);
+        let entries = disk.list(&FileName::new(SET_ASIDE_DIR)).await?;
+
+        for entry in entries.into_iter().filter(|entry| entry.name.base().starts_with(&prefix)) {
             let mut offsets =
                 entry.name.base().rsplit('-').take(4).filter_map(|field| field.parse().ok().map(Offset));
             let is_named =
