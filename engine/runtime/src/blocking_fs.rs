@@ -4,22 +4,30 @@
 use std::fs::{self, File as StdFile, OpenOptions};
 use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use base::io::{DirEntry, DiskSpace, FileName, Open};
-use rustix::fs::{CWD, RenameFlags};
+use rustix::fs::{CWD, OFlags, RenameFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
 /// Opens a file with `O_DIRECT`, or without it if the file system rejects the flag, as in-memory file systems do.
 pub(crate) fn open(path: &Path, how: Open) -> io::Result<OwnedFd> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(how == Open::OrCreate);
-    let direct = options.clone().custom_flags(libc::O_DIRECT).open(path);
-    match direct {
-        Err(e) if e.raw_os_error() == Some(libc::EINVAL) => Ok(options.open(path)?.into()),
-        file => Ok(file?.into()),
+    let file =
+        OpenOptions::new().read(true).write(true).create(how == Open::OrCreate).truncate(false).open(path)?;
+    use_direct_io(file.into())
+}
+
+/// Sets the flags that the file and its file system accept. Only the owner may set `O_NOATIME`, without which a read can
+/// wait for the file system's journal.
+fn use_direct_io(file: OwnedFd) -> io::Result<OwnedFd> {
+    for flags in [OFlags::DIRECT | OFlags::NOATIME, OFlags::DIRECT] {
+        match rustix::fs::fcntl_setfl(&file, flags) {
+            Err(Errno::PERM) => {}
+            Ok(()) | Err(Errno::INVAL) => return Ok(file),
+            Err(error) => return Err(error.into()),
+        }
     }
+    Err(Errno::PERM.into())
 }
 
 /// Reopens an open file for I/O through the page cache.
@@ -74,6 +82,25 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
     }
+}
+
+/// Removes a directory if it exists and is empty.
+pub(crate) fn remove_if_empty(path: &Path) -> io::Result<()> {
+    match rustix::fs::rmdir(path) {
+        Err(Errno::NOENT | Errno::NOTEMPTY | Errno::EXIST) => Ok(()),
+        removed => Ok(removed?),
+    }
+}
+
+/// Writes a whole file through the page cache. It avoids `O_TRUNC`, so that a crash cannot lose the bytes that stay the same.
+pub(crate) fn write_small(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
+    file.write_all(bytes)?;
+
+    if file.metadata()?.len() > bytes.len() as u64 {
+        file.set_len(bytes.len() as u64)?;
+    }
+    Ok(())
 }
 
 /// Makes the entries of a directory durable.

@@ -1,13 +1,13 @@
 //! Starts executors, and reports why an executor cannot start.
 //!
-//! With io_uring, unpatched glommio 0.9.0 pins the thread and runs blocking calls, while the broker's tasks run on
+//! With io_uring, unpatched glommio 0.9.0 pins the thread, while the broker's tasks run on
 //! the core's own scheduler (`ring`). The epoll backend does not use glommio. This module works around the following
 //! glommio behavior:
 //!
 //! | Workaround | Reason |
 //! |---|---|
 //! | A preempt timer of one hour | An executor that finds `need_preempt` set when it enters its queues sleeps with runnable tasks |
-//! | Several blocking threads | glommio's default is one, so a long directory fsync would delay a rename |
+//! | Blocking calls use the core's own threads | Each call on glommio's threads interrupts all other cores |
 //! | [`start`] builds the executor on its thread and reports the result | glommio's `spawn` returns `Ok` and then fails in the thread |
 //! | Limits and io_uring support are checked first | glommio panics or exits the process without io_uring |
 
@@ -33,7 +33,7 @@ pub use crate::locked_memory::RingPlan;
 use crate::locked_memory::{ENTRIES_MAX, check_spare_ring, glommio_depth, retry_while_short};
 use crate::memory::region_bytes;
 use crate::pool::{Pool, rounded_pool_bytes};
-use crate::ring::{self, BLOCKING_THREADS, PinnedSends, Ring, Sleep};
+use crate::ring::{self, PinnedSends, Ring, Sleep};
 pub use crate::ring::{
     IoCounter, IoUringUnavailable, Readiness, RingKind, ZeroCopyMode, ZeroCopySender, probe_io_uring, spawn,
     spawn_with, zero_copy_pinned_bytes,
@@ -338,7 +338,7 @@ fn start_glommio(settings: &ExecutorSettings, pool_bytes: usize) -> Result<Local
         .io_memory(io_memory)
         .ring_depth(glommio_depth(settings.ring, settings.ring_entries) as usize)
         .preempt_timer(PREEMPT_NEVER)
-        .blocking_thread_pool_placement(PoolPlacement::Unbound(BLOCKING_THREADS))
+        .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
         .make()
         .map_err(glommio_error)?;
     HAS_PROBED.store(true, Ordering::Relaxed);

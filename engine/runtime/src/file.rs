@@ -51,6 +51,8 @@ impl OpenFile {
 
 impl Drop for OpenFile {
     fn drop(&mut self) {
+        // The last close of a deleted file frees its blocks, so it must be the one that runs in the background.
+        drop(self.cached.take());
         if let Some(direct) = self.direct.take() {
             direct.close();
         }

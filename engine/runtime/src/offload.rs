@@ -3,7 +3,7 @@
 //! | Threads | Used for | Priority |
 //! |---|---|---|
 //! | Executor | Work that finishes immediately | Normal |
-//! | glommio's blocking threads | Calls that block in the kernel, such as renames and flushes | Normal |
+//! | Each core's blocking threads | Calls that block in the kernel, such as renames and flushes | Normal |
 //! | Compute workers (this module) | Milliseconds of CPU work, such as compression | Lower by [`NICENESS`] |
 //!
 //! Because the workers have a lower priority, an executor that wakes up gets its CPU immediately, even if the machine

@@ -13,7 +13,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use crate::ring::{Sleep, spawn};
+use crate::ring::{Sleep, blocking, spawn};
 
 /// The interval between watchdog scans.
 pub(crate) const SCAN: Duration = Duration::from_secs(1);
@@ -42,6 +42,28 @@ pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = T>) ->
         Poll::Pending => watched.poll_late(cx).map(|()| None),
     })
     .await
+}
+
+/// Runs a blocking call, and returns `None` if it takes longer than `limit` from when a thread starts it.
+///
+/// A call that is still queued gives up only if no other call has started for that long, as on a hung disk. It then never
+/// runs.
+pub(crate) async fn call_within<T: Send + 'static>(
+    limit: Duration,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    let (mut call, mut left) = (blocking(work), limit);
+    loop {
+        if let Some(value) = within(left, &mut call).await {
+            return Some(value);
+        }
+
+        left = limit.saturating_sub(call.stalled_for());
+        if left.is_zero() {
+            call.withdraw();
+            return None;
+        }
+    }
 }
 
 /// The watchdog slot of an in-flight operation, freed on drop.

@@ -1,5 +1,7 @@
 //! Runs futures concurrently, for code that is off the data path.
 
+use std::cell::RefCell;
+
 use futures_util::future::{LocalBoxFuture, join_all};
 
 /// Like [`join_all`], which compiles a large scheduler for every type of future. This function shares one scheduler
@@ -16,6 +18,22 @@ pub async fn join_all_boxed<F: Future>(futures: impl IntoIterator<Item = F>) -> 
     join_all(boxed).await;
 
     outputs.into_iter().map(|output| output.expect("every future has finished")).collect()
+}
+
+/// Like [`join_all_boxed`], but runs at most `limit` futures at once, and starts the next when one has finished.
+pub async fn join_bounded<F: Future>(limit: usize, futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+    let queue = RefCell::new(futures.into_iter().enumerate());
+    let run_queue = |_| async {
+        let mut outputs = Vec::new();
+        loop {
+            let Some((index, future)) = queue.borrow_mut().next() else { return outputs };
+            outputs.push((index, future.await));
+        }
+    };
+
+    let mut outputs: Vec<_> = join_all_boxed((0..limit).map(run_queue)).await.into_iter().flatten().collect();
+    outputs.sort_unstable_by_key(|(index, _)| *index);
+    outputs.into_iter().map(|(_, output)| output).collect()
 }
 
 #[cfg(test)]

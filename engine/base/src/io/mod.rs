@@ -25,11 +25,11 @@ use std::time::Duration;
 
 pub use cache_frames::FramePacker;
 pub use credit::{Credit, Credits};
-pub use join::join_all_boxed;
+pub use join::{join_all_boxed, join_bounded};
 pub use network::{Address, Link, LinkError, Network, Pieces};
 pub use object_store::{ObjectStore, StoreError, StoreFuture};
 pub use path_loss::{FileId, PathLoss, PathState, loss};
-pub use rewrite::rewrite_and_flush;
+pub use rewrite::{rewrite_and_flush, write_whole_file};
 pub use run_queue::{Priority, RunQueue};
 pub use runtime::{Chunk, Loan, Runtime};
 pub use work_loop::WorkLoop;
@@ -315,6 +315,12 @@ pub trait Disk: Clone + 'static {
     /// depend on it.
     fn now(&self) -> Instant;
 
+    /// Returns how long the core's thread has slept in the file system since `since`. That time is the disk's delay, and
+    /// not a wait for the CPU.
+    fn blocked_since(&self, _since: Instant) -> Duration {
+        Duration::ZERO
+    }
+
     /// Sleeps for `time` on the clock of [`Disk::now`]. A disk without a clock returns at once.
     async fn sleep(&self, _time: Duration) {}
 
@@ -433,6 +439,10 @@ pub trait Disk: Clone + 'static {
     }
     /// Removes a file, or a directory and its contents. Succeeds if the path does not exist.
     async fn remove(&self, name: &FileName) -> DiskResult<()>;
+    /// Removes a directory if it exists and is empty. A disk that cores share must do both in one step.
+    async fn remove_if_empty(&self, dir: &FileName) -> DiskResult<()> {
+        if self.list(dir).await?.is_empty() { self.remove(dir).await } else { Ok(()) }
+    }
     /// Creates a directory and its missing parents, and makes their directory entries durable.
     async fn make_dir(&self, dir: &FileName) -> DiskResult<()>;
     /// Like `make_dir`, but does not sync. The new directories are durable only after `sync_all`, or after `sync_dir`
@@ -460,6 +470,11 @@ pub trait Disk: Clone + 'static {
     /// Replaces a small file atomically and durably. After a crash it has either the old or the new contents, never a
     /// mixture.
     async fn replace(&self, name: &FileName, bytes: Vec<u8>) -> DiskResult<()>;
+    /// Creates or overwrites a small file, which is durable only after [`Disk::sync_all`]. It may use the page cache, so
+    /// the process must not write to that file in another way afterwards.
+    async fn write_small(&self, name: &FileName, bytes: Vec<u8>) -> DiskResult<()> {
+        self.flush(&write_whole_file(self, name, &bytes).await?).await
+    }
     /// Reads a whole small file. Returns `None` if it does not exist, and fails with [`DiskFault::TooLarge`] if it
     /// exceeds `max` bytes.
     async fn read_small(&self, name: &FileName, max: usize) -> DiskResult<Option<Vec<u8>>>;

@@ -34,7 +34,7 @@ use crate::memory::Memory;
 use crate::pool::{Pool, PoolStats};
 use crate::read_buffer::memory;
 use crate::ring::{self, Sleep, spawn};
-use crate::watchdog::within;
+use crate::watchdog::{call_within, within};
 use crate::write_back::WriteBack;
 use crate::{fairness, in_place};
 
@@ -148,7 +148,12 @@ impl RingDisk {
         file: &FileName,
         work: impl Future<Output = io::Result<T>>,
     ) -> DiskResult<T> {
-        match within(self.inner.settings.deadline, work).await {
+        self.outcome(op, file, within(self.inner.settings.deadline, work).await)
+    }
+
+    /// Converts the result of an operation, which is `None` after a timeout.
+    fn outcome<T>(&self, op: DiskOp, file: &FileName, result: Option<io::Result<T>>) -> DiskResult<T> {
+        match result {
             Some(Ok(value)) => Ok(value),
             Some(Err(e)) => Err(disk_error(op, file, &e)),
             None => {
@@ -201,7 +206,7 @@ impl RingDisk {
             done
         });
 
-        self.in_time(op, file, ring::blocking(work)).await
+        self.outcome(op, file, call_within(self.inner.settings.deadline, work).await)
     }
 
     /// Syncs the whole file system, and also flushes one file to force a device cache flush.
@@ -225,7 +230,11 @@ impl RingDisk {
         if self.inner.faults.skips(SkippedSync::Flush) {
             return Ok(());
         }
-        self.run(DiskOp::Flush, file, pin!(file.flush())).await
+
+        let began = self.now();
+        let flushed = self.run(DiskOp::Flush, file, pin!(file.flush())).await;
+        self.inner.write_back.note_disk_time(began, self.now());
+        flushed
     }
 }
 
@@ -309,6 +318,10 @@ impl Disk for RingDisk {
         crate::clock::monotonic()
     }
 
+    fn blocked_since(&self, since: Instant) -> Duration {
+        self.inner.write_back.blocked_since(since)
+    }
+
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<File> {
         let path = self.path(name);
         let fd = self.run_blocking(DiskOp::Open, name, move || blocking_fs::open(&path, how)).await?;
@@ -356,8 +369,8 @@ impl Disk for RingDisk {
     }
 
     /// Writes to the page cache with a blocking system call on the core's thread, which normally does not wait for
-    /// the disk. While the kernel throttles page cache writes, they run on another thread, so that the core's other
-    /// work continues.
+    /// the disk. While the kernel throttles page cache writes or the disk is slow, they run on another thread, so that
+    /// the core's other work continues.
     async fn write_cached(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
         check_transfer(at, chunk.len());
         let began = self.now();
@@ -373,7 +386,7 @@ impl Disk for RingDisk {
         let written = file.inner.cached().and_then(|cached| blocking_fs::write_all_at(cached, at, &chunk));
         written.map_err(|e| disk_error(DiskOp::Write, &file.inner.name, &e))?;
         step.reached(Moment::After);
-        self.inner.write_back.note(began, self.now());
+        self.inner.write_back.note_on_core(began, self.now());
         work.end().await;
         Ok(())
     }
@@ -485,6 +498,11 @@ impl Disk for RingDisk {
         self.run_blocking(DiskOp::Remove, name, move || blocking_fs::remove(&path)).await
     }
 
+    async fn remove_if_empty(&self, dir: &FileName) -> DiskResult<()> {
+        let path = self.path(dir);
+        self.run_blocking(DiskOp::Remove, dir, move || blocking_fs::remove_if_empty(&path)).await
+    }
+
     async fn make_dir(&self, dir: &FileName) -> DiskResult<()> {
         let (root, name) = (self.inner.root.clone(), dir.clone());
         let sync = !self.inner.faults.skips(SkippedSync::SyncDir);
@@ -532,6 +550,11 @@ impl Disk for RingDisk {
             blocking_fs::replace(&path, &temporary, &bytes, || step.reached(Moment::Inside))
         })
         .await
+    }
+
+    async fn write_small(&self, name: &FileName, bytes: Vec<u8>) -> DiskResult<()> {
+        let path = self.path(name);
+        self.run_blocking(DiskOp::Write, name, move || blocking_fs::write_small(&path, &bytes)).await
     }
 
     async fn read_small(&self, name: &FileName, max: usize) -> DiskResult<Option<Vec<u8>>> {

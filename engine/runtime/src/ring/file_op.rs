@@ -23,10 +23,12 @@ pub(crate) enum FileOp {
 unsafe impl Send for FileOp {}
 
 impl FileOp {
+    /// Returns an entry that a kernel worker starts. The core's own thread would sleep in the file system: despite
+    /// `IOCB_NOWAIT`, ext4 waits for its journal to update a timestamp or to map blocks.
     #[inline]
     pub(super) fn entry(self, file: RawFd) -> squeue::Entry {
         let file = Fd(file);
-        match self {
+        let entry = match self {
             FileOp::Write { at, data, len, registered, sync } => {
                 let flags = if sync { libc::RWF_DSYNC } else { 0 };
                 match registered {
@@ -42,7 +44,8 @@ impl FileOp {
             },
             FileOp::Flush => opcode::Fsync::new(file).flags(FsyncFlags::DATASYNC).build(),
             FileOp::Allocate { at, len } => opcode::Fallocate::new(file, len).offset(at).build(),
-        }
+        };
+        entry.flags(squeue::Flags::ASYNC)
     }
 
     /// Blocks until the operation completes. Like io_uring, it returns a byte count or a negated errno.

@@ -52,11 +52,6 @@ pub(super) fn is_at_work() -> bool {
     AT_WORK.get() > 0
 }
 
-/// Runs a blocking call on one of glommio's helper threads.
-pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    run_on_glommio(async move { glommio::executor().spawn_blocking(work).await }).await
-}
-
 /// Runs a file operation as a glommio task. The operation runs to completion even if the returned future is dropped.
 pub(crate) async fn run_on_glommio<T: 'static>(work: impl Future<Output = T> + 'static) -> T {
     let (tell, told) = oneshot::channel();

@@ -1,6 +1,6 @@
 //! One io_uring instance and task scheduler per core, for disk I/O, flushes, sockets and timers.
 //!
-//! glommio starts and pins the threads and runs blocking calls. However, waiting on its rings costs many system
+//! glommio starts and pins the threads. However, waiting on its rings costs many system
 //! calls, mostly for going to sleep. The broker's tasks therefore use this scheduler, which runs at the point
 //! where glommio would sleep. See `docs/internals/architecture.md`.
 //!
@@ -10,6 +10,8 @@
 //! |---|---|
 //! | `uring` | submissions and completions |
 //! | `epoll`, `io_threads` | the same completions without io_uring |
+//! | `blocking` | blocking calls on helper threads |
+//! | `thread_pool` | the job queue of helper threads |
 //! | `file_op` | file operations for both backends |
 //! | `ops` | in-flight operations and their buffers |
 //! | `readiness` | waits until a socket can be read or written |
@@ -26,6 +28,7 @@
 //! - An operation's resources live until the kernel completes it, even if the caller has dropped its future.
 //! - When a time slice ends, the ring is polled before any more tasks run.
 
+mod blocking;
 mod counters;
 mod epoll;
 mod fallback;
@@ -36,6 +39,7 @@ mod kind;
 mod ops;
 mod readiness;
 mod tasks;
+mod thread_pool;
 mod timers;
 mod uring;
 mod zero_copy;
@@ -45,13 +49,15 @@ use std::os::fd::{AsFd, OwnedFd, RawFd};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+pub(crate) use blocking::BlockingCall;
+use blocking::BlockingThreads;
 pub use counters::IoCounter;
 use epoll::Epoll;
 pub(crate) use file_op::FileOp;
 pub(crate) use glommio_bridge::{host, is_linked, run_on_glommio};
 pub use kind::{IoUringUnavailable, RingKind, probe_io_uring};
 use ops::Op;
-pub(crate) use ops::{InFlightGuard, blocking, in_flight};
+pub(crate) use ops::{InFlightGuard, in_flight};
 pub use readiness::Readiness;
 use rustix::event::{EventfdFlags, eventfd};
 use slab::Slab;
@@ -81,8 +87,10 @@ const GUEST_WAITS_MAX: Duration = Duration::from_millis(2);
 /// because going to sleep and waking up take about as long. A core that is waiting for the disk never busy-polls.
 const NAP: Duration = Duration::from_micros(20);
 
-/// Threads per core for blocking calls, such as renames and directory syncs.
-pub(crate) const BLOCKING_THREADS: usize = 4;
+/// Runs a blocking call on another thread. The call continues if the future is dropped.
+pub(crate) fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> BlockingCall<T> {
+    Ring::here().blocking.call(work)
+}
 
 fn first_turn() -> Duration {
     if in_flight() == 0 { FIRST_TURN } else { TURN }
@@ -106,6 +114,7 @@ enum Driver {
 pub(crate) struct Ring {
     driver: Driver,
     ops: RefCell<Slab<Op>>,
+    blocking: BlockingThreads,
     pinned: PinnedSends,
     timers: Timers,
     /// A reusable buffer for completions that have not been dispatched yet.
@@ -137,6 +146,7 @@ impl Ring {
         let ring = Rc::new(Ring {
             driver,
             ops: RefCell::default(),
+            blocking: BlockingThreads::start()?,
             timers: Timers::default(),
             done: RefCell::default(),
             pinned,
@@ -301,7 +311,12 @@ impl Ring {
         while self.kind() != RingKind::Glommio && in_flight() > 0 && Instant::now() < give_up {
             self.look(Some(Duration::from_millis(1)));
         }
-        // Stop the I/O threads now, because abandoned tasks can keep the ring from being dropped.
+        while self.blocking.is_busy() && Instant::now() < give_up {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+
+        // Stop the threads now, because abandoned tasks can keep the ring from being dropped.
+        self.blocking.stop();
         if let Some(epoll) = self.epoll() {
             epoll.threads.stop();
         }

@@ -4,20 +4,17 @@ use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::os::fd::{IntoRawFd, OwnedFd, RawFd};
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use futures_channel::oneshot;
 use io_uring::types::Fd;
 use io_uring::{opcode, squeue};
 use slab::Slab;
 
 use super::file_op::FileOp;
-use super::io_threads::IoJob;
 use super::uring::CompletionTarget;
-use super::{Ring, RingKind, TURN, glommio_bridge, tasks};
+use super::{Ring, TURN, tasks};
 
 /// The state of one operation, from submission until its result is taken.
 #[derive(Debug, Default)]
@@ -79,17 +76,6 @@ pub(super) fn complete(ops: &RefCell<Slab<Op>>, slot: usize, result: i32, is_rep
     }
 }
 
-/// Runs a blocking call on another thread. The call continues if the future is dropped.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    if Ring::here().kind() != RingKind::Epoll {
-        return glommio_bridge::blocking(work).await;
-    }
-    let (sender, receiver) = oneshot::channel();
-    let call = move || drop(sender.send(catch_unwind(AssertUnwindSafe(work))));
-    Ring::here().call_on_io_thread(Box::new(call)).await;
-    receiver.await.expect("the call has completed").unwrap_or_else(|panic| resume_unwind(panic))
-}
-
 impl Ring {
     /// Starts a file operation. The operation owns `held` until it completes, and then returns `held` with the
     /// result.
@@ -102,7 +88,7 @@ impl Ring {
         // SAFETY: `held` lives until the operation completes, in the `InFlightOp` or in its slot.
         unsafe {
             match self.epoll() {
-                Some(mut epoll) => epoll.threads.submit(IoJob::File { slot, file, op }),
+                Some(mut epoll) => epoll.threads.submit(slot, file, op),
                 None => self.uring().ask(op.entry(file), CompletionTarget::Op(slot)),
             }
         }
@@ -111,19 +97,13 @@ impl Ring {
         InFlightOp { ring: self.clone(), slot, held: Some(held) }
     }
 
-    fn call_on_io_thread(self: Rc<Self>, call: Box<dyn FnOnce() + Send>) -> InFlightOp<InFlightGuard> {
-        let slot = self.ops.borrow_mut().insert(Op::default());
-        // SAFETY: the job owns everything that it uses.
-        unsafe { self.epoll().expect("the core uses epoll").threads.submit(IoJob::Call { slot, call }) };
-        InFlightOp { ring: self, slot, held: Some(InFlightGuard::begin()) }
-    }
-
     /// Closes a file in the background, because freeing the blocks of a deleted file can be slow.
     pub(crate) fn close(&self, file: OwnedFd) {
-        if let Some(mut epoll) = self.epoll() {
-            // SAFETY: the job owns the descriptor.
-            return unsafe { epoll.threads.submit(IoJob::Close(file)) };
+        // Closing a file uses the same queue as opening one, so descriptors that wait to be closed cannot accumulate.
+        if !self.has_uring() {
+            return drop(self.blocking.call(move || drop(file)));
         }
+
         let close = opcode::Close::new(Fd(file.into_raw_fd())).build().flags(squeue::Flags::ASYNC);
         // SAFETY: the entry has no pointers, and the descriptor has no other owner.
         unsafe { self.uring().ask(close, CompletionTarget::Nobody) };

@@ -11,6 +11,10 @@ use io_uring::{IoUring, cqueue, opcode, squeue};
 use super::counters::IoCounter;
 use crate::locked_memory::is_shortage;
 
+/// The most kernel workers that run a core's file operations. With the default of four per CPU, flushes could occupy all
+/// workers of a small machine, and reads would queue behind them.
+const FILE_WORKERS_MAX: u32 = 64;
+
 /// The size of the completion queue, relative to the submission queue. The kernel buffers any overflow.
 pub(crate) const COMPLETIONS_PER_ENTRY: u32 = 8;
 
@@ -122,6 +126,9 @@ impl Uring {
     }
 
     fn new(ring: IoUring, is_plain: bool) -> Uring {
+        // Kernels before 5.15 refuse this, and keep their default.
+        let _ = ring.submitter().register_iowq_max_workers(&mut [FILE_WORKERS_MAX, 0]);
+
         let (limit, wakes) = (Box::default(), Box::default());
         Uring {
             ring,

@@ -18,6 +18,8 @@ use crate::random::Random;
 pub struct Counters {
     /// Operations started, of all kinds.
     pub ops: u64,
+    /// The entries that all directory listings returned.
+    pub entries_listed: u64,
     /// File reads, including reads of small files.
     pub reads: u64,
     /// Bytes returned by all reads.
@@ -157,6 +159,8 @@ pub(crate) struct Storage {
     platter: Tree,
     unsure: Vec<UnsyncedNameChange>,
     next: u64,
+    /// The files of `write_small`, which the next file system sync flushes.
+    pub(crate) small_files: Vec<(Rc<FileName>, InodeRef)>,
     pub(crate) counters: Counters,
     pub(crate) throttle: Throttle,
 }
@@ -170,6 +174,7 @@ impl Storage {
             platter: Tree::new(),
             unsure: Vec::new(),
             next: 1,
+            small_files: Vec::new(),
             counters: Counters::default(),
             throttle: Throttle::default(),
         }
@@ -244,6 +249,13 @@ impl Storage {
             && let Ok(dir) = self.dir_id(name.parent().as_ref())
         {
             self.change(dir, NameChange::Remove { path: name.as_str().to_owned() });
+        }
+    }
+
+    pub(crate) fn remove_if_empty(&mut self, dir: &FileName) {
+        let prefix = format!("{dir}/");
+        if self.seen.range(prefix.clone()..).next().is_none_or(|(path, _)| !path.starts_with(&prefix)) {
+            self.remove(dir);
         }
     }
 
@@ -427,6 +439,7 @@ impl Storage {
     /// Simulates a power loss. `under_way` holds the writes that were in flight.
     pub(crate) fn crash(&mut self, under_way: Vec<InFlightWrite>, random: &mut Random) {
         self.counters.crashes += 1;
+        self.small_files.clear();
         let luck = WriteSurvival::draw(random);
         for (inode, write) in under_way {
             inode.borrow_mut().record_in_flight_write(write);

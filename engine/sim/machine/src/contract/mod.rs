@@ -40,6 +40,8 @@ macro_rules! for_each_scenario {
             rename_replaces_the_target_and_keeps_open_handles_valid,
             renaming_a_directory_moves_its_contents,
             remove_is_recursive_and_ignores_missing_paths,
+            only_an_empty_directory_is_removed_if_empty,
+            a_small_file_holds_exactly_the_last_bytes_written,
             a_removed_file_stays_readable_while_open,
             make_dir_creates_parents_and_listings_are_sorted,
             a_replaced_file_holds_the_new_bytes,

@@ -60,6 +60,28 @@ pub(super) async fn remove_is_recursive_and_ignores_missing_paths<D: Disk>(disk:
     assert!(disk.open(&name("d-sibling"), Open::Existing).await.is_ok());
 }
 
+pub(super) async fn only_an_empty_directory_is_removed_if_empty<D: Disk>(disk: &D) {
+    disk.make_dir(&name("top/d/e")).await.unwrap();
+    disk.remove_if_empty(&name("top/d")).await.unwrap();
+    assert_eq!(disk.list(&name("top/d")).await.unwrap().len(), 1);
+
+    for dir in ["top/d/e", "top/d", "top/d"] {
+        disk.remove_if_empty(&name(dir)).await.unwrap();
+    }
+    assert!(disk.list(&name("top")).await.unwrap().is_empty());
+}
+
+pub(super) async fn a_small_file_holds_exactly_the_last_bytes_written<D: Disk>(disk: &D) {
+    for content in [vec![1; BLOCK + 1], b"two".to_vec(), Vec::new(), b"three".to_vec()] {
+        disk.write_small(&name("s"), content.clone()).await.unwrap();
+        assert_eq!(disk.read_small(&name("s"), 2 * BLOCK).await.unwrap(), Some(content));
+    }
+
+    disk.sync_all(&[]).await.unwrap();
+    let file = disk.open(&name("s"), Open::Existing).await.unwrap();
+    assert_eq!(bytes(disk, &file, 0, BLOCK).await, b"three");
+}
+
 pub(super) async fn a_removed_file_stays_readable_while_open<D: Disk>(disk: &D) {
     let file = create(disk, "a").await;
     disk.write(&file, 0, blocks(disk, 6, 1)).await.unwrap();

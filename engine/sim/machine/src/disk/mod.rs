@@ -330,6 +330,14 @@ impl Disk for SimDisk {
         Ok(())
     }
 
+    async fn remove_if_empty(&self, dir: &FileName) -> DiskResult<()> {
+        let step = self.persist(DiskOp::Remove, dir, 0, 0).await;
+        self.operate(DiskOp::Remove, dir).await?;
+        self.storage(|s| s.remove_if_empty(dir));
+        self.persisted(step).await;
+        Ok(())
+    }
+
     async fn make_dir(&self, dir: &FileName) -> DiskResult<()> {
         let step = self.persist(DiskOp::MakeDir, dir, 0, 0).await;
         self.operate(DiskOp::MakeDir, dir).await?;
@@ -352,6 +360,10 @@ impl Disk for SimDisk {
     async fn sync_all(&self, files: &[File]) -> DiskResult<()> {
         self.storage(|s| s.counters.file_system_syncs += 1);
         let names = self.storage(|s| s.all_names());
+        let small = self.storage(|s| std::mem::take(&mut s.small_files));
+        let small = small.into_iter().map(|(name, inode)| File { name, inode, _descriptor: None });
+        let files: &[File] = &files.iter().cloned().chain(small).collect::<Vec<_>>();
+
         self.world().write_back(self.storage(|s| s.take_dirty_bytes())).await;
         if files.is_empty() {
             let root = FileName::new("data");
@@ -380,7 +392,10 @@ impl Disk for SimDisk {
 
     async fn list(&self, dir: &FileName) -> DiskResult<Vec<DirEntry>> {
         self.operate(DiskOp::List, dir).await?;
-        Ok(self.storage(|s| s.list(dir)))
+
+        let entries = self.storage(|s| s.list(dir));
+        self.storage(|s| s.counters.entries_listed += entries.len() as u64);
+        Ok(entries)
     }
 
     async fn lengths(&self, files: Vec<FileName>) -> DiskResult<Vec<Option<u64>>> {
@@ -406,6 +421,12 @@ impl Disk for SimDisk {
             s.synced(&[number]);
         });
         self.persisted(step).await;
+        Ok(())
+    }
+
+    async fn write_small(&self, name: &FileName, bytes: Vec<u8>) -> DiskResult<()> {
+        let file = base::io::write_whole_file(self, name, &bytes).await?;
+        self.storage(|s| s.small_files.push((file.name, file.inode)));
         Ok(())
     }
 
