@@ -86,6 +86,7 @@ pub(super) fn wait_for_stop(
     dirs: &[LogDir],
     full_dirs: &[SpaceWatch],
     signals: &mpsc::Receiver<Instant>,
+    before_exit: fn(),
 ) -> Option<Instant> {
     if dirs.len() == 1 {
         return Some(signals.recv().expect("the signal thread runs until the process exits"));
@@ -103,8 +104,9 @@ pub(super) fn wait_for_stop(
         }
     }
     tracing::error!("stopping the broker because its metadata directory {} has failed", dirs[0].path);
-    std::thread::spawn(|| {
+    std::thread::spawn(move || {
         std::thread::sleep(EXIT_DEADLINE);
+        before_exit();
         std::process::exit(1);
     });
     Some(Instant::now())

@@ -68,7 +68,7 @@ pub fn run(config: Config, restart: Option<Command>) -> Result<(), StartError> {
     announce(&running, began);
 
     let full_dirs = if restart.is_some() { running.full_dirs.as_slice() } else { &[] };
-    let told = directory::wait_for_stop(&running.log_dirs, full_dirs, &wishes);
+    let told = directory::wait_for_stop(&running.log_dirs, full_dirs, &wishes, flush_log);
 
     let stop_began = Instant::now();
     tracing::info!("stopping");

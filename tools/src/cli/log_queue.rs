@@ -7,10 +7,13 @@
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long a thread waits for its line to be written.
 const LINE_WAIT: Duration = Duration::from_millis(20);
+
+/// All lines of this period share one wait limit, so that a burst of lines cannot stall a core.
+const WAIT_PERIOD: Duration = Duration::from_secs(1);
 
 /// The limit on the total size of unwritten lines.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
@@ -38,6 +41,8 @@ struct QueueState {
     written_bytes: u64,
     /// Whether a line was overdue, and the queue has not been empty since.
     is_lagging: bool,
+    /// The start of the current [`WAIT_PERIOD`], and how long threads have waited for their lines since.
+    waited: Option<(Instant, Duration)>,
     /// The error of a failed write, until it is returned to a thread that logs.
     error: Option<io::Error>,
 }
@@ -82,8 +87,13 @@ impl LogQueue {
         self.line_queued.notify_one();
 
         if !state.is_lagging {
-            let end = state.queued_bytes;
-            state = self.wait_until_written(state, end, limit);
+            let (end, now) = (state.queued_bytes, Instant::now());
+            let current =
+                state.waited.filter(|(since, _)| now.saturating_duration_since(*since) < WAIT_PERIOD);
+            let (since, waited) = current.unwrap_or((now, Duration::ZERO));
+
+            state = self.wait_until_written(state, end, limit.saturating_sub(waited));
+            state.waited = Some((since, waited + now.elapsed()));
             state.is_lagging |= state.written_bytes < end;
         }
         state.error.take().map_or(Ok(()), Err)

@@ -213,7 +213,8 @@ pub fn main() -> ExitCode {
         );
     }
 
-    if matches!(cli.command, Some(Command::Serve(_))) {
+    let joins_cluster = matches!(&cli.command, Some(Command::Cluster(args)) if args.runs_a_broker());
+    if joins_cluster || matches!(cli.command, Some(Command::Serve(_))) {
         logging::start_writer_thread();
     }
     match logging::filter() {
