@@ -302,6 +302,14 @@ bugs! {
     IgnoreForeignClaim,
     /// Blocks read from the object store are not checked against their CRC.
     RemoteReadUnchecked,
+    /// A roll completes without flushing the closed segment's files.
+    RollWithoutFlush,
+    /// A roll gives the producer snapshot its name without flushing it.
+    RenameUnflushedSnapshot,
+    /// A replica's directory is queued for removal under the name that a returning replica uses again.
+    QueueLiveName,
+    /// A queued file is truncated before its new name is durable.
+    ShrinkBeforeRenameIsDurable,
 }
 
 #[cfg(all(feature = "planted", debug_assertions))]

@@ -22,7 +22,7 @@ use sim_machine::disk::SimDisk;
 use sim_machine::network::Net;
 use sim_machine::runtime::SimRuntime;
 use sim_machine::world::World;
-use storage::shard::{DiskScheduler, ShutdownBudget, SpaceTurns};
+use storage::shard::{DiskScheduler, SharedDirectory, ShutdownBudget};
 use uuid::Uuid;
 
 use crate::bucket::{SimBucket, TIERING_SIZES};
@@ -91,7 +91,7 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
         directory_status: Arc::new(DirectoryStatus::default()),
         last_write: LastWrite::default(),
         tight_cores: ReadMemoryPressure::default(),
-        space_turns: SpaceTurns::default(),
+        shared_directory: SharedDirectory::default(),
         scheduler: DiskScheduler::default(),
         shutdown_budget: ShutdownBudget::default(),
         extra_dirs: Vec::new(),

@@ -37,8 +37,13 @@ struct Found {
     failure: String,
 }
 
-/// The bugs that short seed searches miss. `clusters/planted_bugs.rs` has a scripted test for each of them.
-const SCRIPTED: [Bug; 9] = [
+/// The bugs that short seed searches miss. `clusters/planted_bugs.rs` and `clusters/deferred_file_work.rs` have a
+/// scripted test for each of them.
+const SCRIPTED: [Bug; 13] = [
+    Bug::RollWithoutFlush,
+    Bug::RenameUnflushedSnapshot,
+    Bug::QueueLiveName,
+    Bug::ShrinkBeforeRenameIsDurable,
     Bug::MoveWithoutIntent,
     Bug::DenyUnsettled,
     Bug::AcceptStaleIsrChange,

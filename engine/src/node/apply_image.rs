@@ -41,9 +41,10 @@ impl<R: Runtime> Core<R> {
                     self.mover.retire_replica(key, old.image(), new.image());
                     continue;
                 }
-                self.runtime.spawn(self.clone().remove_deleted_partition(entry.topic.name.clone(), key));
+                self.mover.start_partition_deletion(key);
             }
         }
+
         for entry in new.topics_changed_from((!sessions_changed).then_some(&old)) {
             match old.topic_by_id(entry.topic.id) {
                 None => {
@@ -105,6 +106,7 @@ impl<R: Runtime> Core<R> {
         self.replicas.update_partition_counts(&old, &new);
         self.context.set_catalog(new);
         self.replicas.forward_queued_rejections();
+        self.replicas.forget_roll_holds();
         self.reconcile_coordinators();
         self.share.reconcile();
         self.tiering.reconcile();

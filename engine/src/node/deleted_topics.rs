@@ -1,12 +1,12 @@
-//! Removes the files of deleted topics, and retries after a disk error.
+//! Removes the files of deleted topics that the previous run left on disk, and retries after a disk error.
 //!
 //! Every retry checks the metadata again, because a quorum recovery may have restored the topic.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::TopicId;
 use base::io::Runtime;
-use base::{PartitionKey, TopicId};
 
 use super::core::Core;
 
@@ -14,19 +14,6 @@ use super::core::Core;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> Core<R> {
-    /// Removes a partition of the deleted `topic` from this core, with its files.
-    pub(super) async fn remove_deleted_partition(self: Rc<Self>, topic: String, key: PartitionKey) {
-        let Err(error) = self.shard.delete(key).await else { return };
-        tracing::error!(topic, %key, %error, "failed to remove the files of a deleted partition; retrying");
-
-        loop {
-            self.runtime.sleep(RETRY_BACKOFF).await;
-            if !self.may_retry_removal(key.topic) || self.shard.host().remove_leftovers(key).await.is_ok() {
-                return;
-            }
-        }
-    }
-
     /// Removes the files of deleted topics that the previous run left on disk.
     pub(super) async fn remove_deleted_topics(self: Rc<Self>, deleted: Vec<TopicId>) {
         let dirs = &self.node.log_dirs;
@@ -35,13 +22,13 @@ impl<R: Runtime> Core<R> {
     }
 
     async fn remove_from_log_dir(self: Rc<Self>, mut deleted: Vec<TopicId>) {
-        let Err(error) = self.shard.recycler().remove_deleted_topics(&deleted).await else { return };
+        let Err(error) = self.shard.host().remove_deleted_topics(&deleted).await else { return };
         tracing::warn!(%error, "failed to remove the files of deleted topics; retrying");
 
         loop {
             self.runtime.sleep(RETRY_BACKOFF).await;
             deleted.retain(|topic| self.may_retry_removal(*topic));
-            if self.shard.recycler().remove_deleted_topics(&deleted).await.is_ok() {
+            if self.shard.host().remove_deleted_topics(&deleted).await.is_ok() {
                 return;
             }
         }

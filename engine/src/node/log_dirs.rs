@@ -7,7 +7,7 @@ use base::CoreId;
 use cluster::controller::LocalCordon;
 use metadata::config::BrokerSettings;
 use metadata::{BrokerDirectory, DirectoryHealth, locate};
-use storage::shard::{DiskScheduler, SpaceTurns};
+use storage::shard::{DiskScheduler, SharedDirectory};
 use uuid::Uuid;
 
 use super::directory_status::DirectoryStatus;
@@ -26,8 +26,8 @@ pub struct LogDir {
     pub is_metadata_only: bool,
     /// Whether the directory is still present and writable.
     pub status: Arc<DirectoryStatus>,
-    /// Makes the directory's cores take turns at copying deferred records to segments while the disk is nearly full.
-    pub space_turns: SpaceTurns,
+    /// The removal queue and the free space that the directory's cores share.
+    pub shared_directory: SharedDirectory,
     /// Schedules the I/O of the directory's disk.
     pub scheduler: DiskScheduler,
 }
@@ -42,7 +42,7 @@ impl LogDir {
             cores,
             is_metadata_only: false,
             status: Arc::default(),
-            space_turns: SpaceTurns::default(),
+            shared_directory: SharedDirectory::default(),
             scheduler: DiskScheduler::default(),
         }
     }

@@ -10,7 +10,7 @@ use cluster::peer::{ProtocolVersions, Secret};
 use engine::node::{CoreSizes, PeerSetup, Setup, TieringSizes};
 use metadata::config::{BrokerSettings, Listener};
 use runtime::executor::Cpu;
-use storage::shard::{DiskScheduler, ShutdownBudget, SpaceTurns};
+use storage::shard::{DiskScheduler, SharedDirectory, ShutdownBudget};
 use uuid::Uuid;
 
 use super::descriptors::DescriptorBudget;
@@ -143,7 +143,7 @@ fn try_start(
         directory_status: Arc::default(),
         last_write: LastWrite::default(),
         tight_cores: ReadMemoryPressure::default(),
-        space_turns: SpaceTurns::default(),
+        shared_directory: SharedDirectory::default(),
         scheduler,
         shutdown_budget: ShutdownBudget::default(),
     };

@@ -38,12 +38,13 @@ fn files_of_a_deleted_topic_are_removed_after_the_disk_errors_end() {
         if restarts {
             restart(&mut cluster);
         }
-        let kept_files = files(&kept);
-        assert!(!files(&deleted).is_empty() && !kept_files.is_empty(), "restarts: {restarts}");
+        let (kept_files, left) =
+            (files(&kept), || disk.file_names(|name| name.starts_with(&deleted) || name.contains("/dead-")));
+        assert!(!left().is_empty() && !kept_files.is_empty(), "restarts: {restarts}");
 
         disk.faults(|faults| faults.eio_ppm = 0);
         cluster.universe.pass(SETTLED);
-        assert_eq!(files(&deleted), Vec::<String>::new(), "restarts: {restarts}");
+        assert_eq!(left(), Vec::<String>::new(), "restarts: {restarts}");
         assert_eq!(files(&kept), kept_files, "restarts: {restarts}");
     }
 }

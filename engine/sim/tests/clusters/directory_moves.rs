@@ -246,14 +246,14 @@ fn a_full_or_failed_destination_leaves_the_replica_in_place() {
 
 #[test]
 fn a_leftover_copy_is_removed_after_the_disk_errors_end() {
-    for (op, deletes_topic) in [(DiskOp::Remove, false), (DiskOp::List, false), (DiskOp::List, true)] {
+    for (op, deletes_topic) in [(DiskOp::Rename, false), (DiskOp::List, false), (DiskOp::List, true)] {
         println!("failing {op:?}, deletes the topic: {deletes_topic}");
         let mut fixture = Fixture::new(8, 1, &[0], &THROTTLE);
         let disk = fixture.disk(fixture.target);
         fixture.start_move();
         fixture.run_until(|| fixture.disks_with_files().len() == 2);
 
-        fail_every(&disk, DiskOp::Remove);
+        fail_every(&disk, DiskOp::Rename);
         assert_eq!(fixture.request_move(0, fixture.source), ErrorCode::None);
         fixture.cluster.universe.pass(WHOLE);
         fixture.restart_with_failing(fixture.target, op);

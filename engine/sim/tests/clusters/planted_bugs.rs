@@ -19,7 +19,7 @@ use crate::txn_client::{create, replica};
 const OBSERVER: usize = BROKERS;
 
 #[track_caller]
-fn holds_only_without(bug: Bug, script: impl Fn() -> bool) {
+pub(crate) fn holds_only_without(bug: Bug, script: impl Fn() -> bool) {
     assert!(script(), "the script fails without {bug:?}");
     plant(Some(bug));
     let holds = script();

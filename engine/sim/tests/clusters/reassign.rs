@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base::io::DiskOp;
 use wire::alter_partition_reassignments::{self as alter, Partition, Topic};
 use wire::create_topics::{self, TopicConfig};
 use wire::incremental_alter_configs::{self as configs, OPERATION_DELETE, OPERATION_SET};
@@ -110,6 +111,39 @@ fn replica_moves_to_another_broker_and_back_with_all_records() {
             assert_eq!(cluster.read("orders"), written, "seed {seed}");
             assert!(!cluster.has_files(from, "orders"), "seed {seed}: the power brought none back");
         }
+    }
+}
+
+#[test]
+fn replica_returns_while_the_removal_of_its_old_files_is_queued() {
+    for seed in 0..6 {
+        let mut cluster = Cluster::start(seed);
+        cluster.create_replicated("orders", 1, 1);
+        let mut written = cluster.write("orders", 20, "here");
+        let here = cluster.leader("orders").expect("somebody leads");
+        let disk = cluster.universe.machine(here).clone();
+        let has_queued_files = || disk.has_file(|name| name.contains("/dead-"));
+
+        // Recovery writes the records to a segment. The queue then cannot remove it.
+        cluster.crash(here);
+        cluster.start_all();
+        cluster.universe.pass(WHOLE);
+        disk.faults(|faults| (faults.eio_ppm, faults.eio_ops) = (1_000_000, vec![DiskOp::Remove]));
+        for to in [(here + 1) % BROKERS, here] {
+            assert_eq!(cluster.reassign(to, "orders", Some(&[to])), ErrorCode::None);
+            cluster.universe.pass(SETTLED);
+            written.extend(cluster.write("orders", 5, "moved"));
+        }
+        assert!(cluster.leader("orders") == Some(here) && has_queued_files(), "seed {seed}");
+
+        // Cut the power before, during or after the retry.
+        disk.faults(|faults| faults.eio_ppm = 0);
+        cluster.universe.pass(Duration::from_millis(250 * seed));
+        cluster.crash(here);
+        cluster.start_all();
+        cluster.universe.pass(WHOLE);
+        assert_eq!(cluster.read("orders"), written, "seed {seed}");
+        assert!(!has_queued_files(), "seed {seed}");
     }
 }
 

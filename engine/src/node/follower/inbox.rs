@@ -3,8 +3,9 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use cluster::replica::{LeaderProducers, ReplicateMode, ReplicateRequest, ReplicateResponse};
-use storage::shard::{PREFETCH_PARTITIONS, Ticket};
+use cluster::replica::{LeaderProducers, ReplicateMode, ReplicateRequest};
+use rustc_hash::FxHashSet;
+use storage::shard::PREFETCH_PARTITIONS;
 
 use super::state::{Follower, FollowerInbox, PendingReplicateResponse};
 use crate::node::peers::connection::ReceiveLease;
@@ -20,11 +21,10 @@ impl<R: Runtime> Follower<R> {
     ) {
         let known = self.inboxes.borrow().get(&peer).cloned();
         let inbox = known.unwrap_or_else(|| {
-            let inbox = Rc::new(FollowerInbox::default());
+            let inbox = Rc::new(FollowerInbox::new());
             self.inboxes.borrow_mut().insert(peer, inbox.clone());
             self.peers.connect_to_peer(peer);
             self.context.runtime.spawn(self.clone().run_follower_inbox(peer, inbox.clone()));
-            self.context.runtime.spawn(self.clone().run_deferred_replication(peer, inbox.clone()));
             inbox
         });
         inbox.push(request, lease);
@@ -39,11 +39,8 @@ impl<R: Runtime> Follower<R> {
                 continue;
             };
 
-            let response = ReplicateResponse { request_id, partitions: Vec::with_capacity(partitions.len()) };
-            let (mut pending, mut deferred) = (
-                PendingReplicateResponse { response, ticket: Ticket::default(), leader_offsets: Vec::new() },
-                Vec::new(),
-            );
+            let mut pending = PendingReplicateResponse::new(request_id, partitions.len());
+            let (mut deferred, mut deferred_keys) = (Vec::new(), FxHashSet::default());
 
             let now = self.context.now();
             let mut entries = partitions.into_iter();
@@ -54,11 +51,14 @@ impl<R: Runtime> Follower<R> {
                 }
                 let Some(request) = entries.next() else { break };
 
-                let is_closed = matches!(request.mode, ReplicateMode::ClosedSegment(_))
+                let waits_for_disk = matches!(request.mode, ReplicateMode::ClosedSegment(_))
                     || matches!(request.producers, Some(LeaderProducers::LostRange(_)))
-                    || self.shard.copier().is_copying(request.key);
-                if is_closed || inbox.deferred_counts.borrow().contains_key(&request.key) {
-                    *inbox.deferred_counts.borrow_mut().entry(request.key).or_default() += 1;
+                    || self.shard.copier().is_copying(request.key)
+                    || self.shard.buffer().must_wait_for_rolls(request.key);
+                let follows_deferred = inbox.deferred.borrow().contains_key(&request.key)
+                    || deferred_keys.contains(&request.key);
+                if waits_for_disk || follows_deferred {
+                    deferred_keys.insert(request.key);
                     deferred.push(request);
                 } else {
                     self.apply_replicate_entry(lease.sender(), &mut pending, &request, now).await;
@@ -69,29 +69,11 @@ impl<R: Runtime> Follower<R> {
                 // The next request is applied while this response waits for its flush.
                 self.respond_when_durable(peer, pending);
             } else {
-                inbox.deferred.borrow_mut().push_back((pending, deferred, lease.defer()));
-                inbox.deferred_added.notify();
+                self.defer_entries((peer, &inbox), pending, deferred, lease.defer());
             }
 
             // Yield only between requests. A producer's connection also appends a whole request per turn, and would
             // otherwise get hundreds of times the follower's share of a busy core.
-            self.context.end_work(self.context.begin_work()).await;
-        }
-    }
-
-    async fn run_deferred_replication(self: Rc<Self>, peer: PeerCore, inbox: Rc<FollowerInbox>) {
-        loop {
-            let changed = inbox.deferred_added.wait();
-            let next = inbox.deferred.borrow_mut().pop_front();
-            let Some((mut pending, partitions, lease)) = next else {
-                changed.await;
-                continue;
-            };
-            for request in partitions {
-                self.apply_replicate_entry(lease.sender(), &mut pending, &request, self.context.now()).await;
-                inbox.finish_deferred(request.key);
-            }
-            self.respond_when_durable(peer, pending);
             self.context.end_work(self.context.begin_work()).await;
         }
     }

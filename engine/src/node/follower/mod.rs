@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `state` | the state of `Follower` |
 //! | `inbox` | the order in which requests are applied |
+//! | `deferred` | how entries that wait for disk I/O are applied concurrently |
 //! | `append` | how a follower applies one partition entry |
 //! | `prepare` | the checks and truncations before an unusual entry |
 //! | `respond` | when a follower responds to the leader |
@@ -11,6 +12,7 @@
 //! | `set_aside` | which records a follower saves before it truncates |
 
 mod append;
+mod deferred;
 mod divergence;
 mod inbox;
 mod prepare;

@@ -1,7 +1,6 @@
 //! The state of one core's follower replicas.
 
 use std::cell::{Cell, RefCell};
-use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
@@ -19,8 +18,12 @@ use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::remote_reads::state::RemoteReads;
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
+use crate::node::sync::permits::Permits;
 use crate::node::sync::ticket_queue::TicketQueue;
 use crate::node::tiering::state::RemoteLogManager;
+
+/// The number of partitions whose deferred entries from one leader core are applied concurrently.
+const DEFERRED_ENTRIES_MAX: usize = 8;
 
 /// Appends the batches that leaders on other brokers send to this core, and responds once they are durable.
 pub(in crate::node) struct Follower<R: Runtime> {
@@ -91,22 +94,28 @@ impl<R: Runtime> Follower<R> {
 
 /// Replication requests from one core of another broker that wait to be applied. Their leases bound the
 /// queues, as does the leader's window.
-#[derive(Default)]
 pub(super) struct FollowerInbox {
     /// The sender's incarnation and connection number in the latest request.
     connection: Cell<(Uuid, u64)>,
     pub(super) waiting: RefCell<VecDeque<(ReplicateRequest, ReceiveLease)>>,
     pub(super) changed: Signal,
-    /// The entries of replication requests that copy closed segments. These entries wait for disk I/O, so a separate
-    /// task applies them without blocking other partitions.
-    pub(super) deferred: RefCell<VecDeque<DeferredEntries>>,
-    /// The number of deferred entries of each partition, including one being applied. Later entries of these partitions
-    /// are deferred too, which preserves their order.
-    pub(super) deferred_counts: RefCell<FxHashMap<PartitionKey, usize>>,
-    pub(super) deferred_added: Signal,
+    /// The entries that wait for disk I/O. A partition stays here until its last one has been applied, and its later
+    /// entries are deferred too, which preserves their order.
+    pub(super) deferred: RefCell<FxHashMap<PartitionKey, VecDeque<DeferredEntry>>>,
+    pub(super) deferred_permits: Rc<Permits>,
 }
 
 impl FollowerInbox {
+    pub(super) fn new() -> FollowerInbox {
+        FollowerInbox {
+            connection: Cell::default(),
+            waiting: RefCell::default(),
+            changed: Signal::new(),
+            deferred: RefCell::default(),
+            deferred_permits: Permits::new(DEFERRED_ENTRIES_MAX),
+        }
+    }
+
     pub(super) fn push(&self, request: ReplicateRequest, lease: ReceiveLease) {
         let connection = (lease.sender().incarnation, lease.sender().connection);
         if self.connection.replace(connection) != connection {
@@ -124,27 +133,22 @@ impl FollowerInbox {
             |entries: &[ReplicatePartition]| entries.iter().any(|entry| !entry.records.is_empty());
         self.waiting.borrow_mut().retain(|(request, _)| has_batches(&request.partitions));
 
-        self.deferred.borrow_mut().retain(|(_, entries, _)| {
-            let is_kept = has_batches(entries);
-            if !is_kept {
-                entries.iter().for_each(|entry| self.finish_deferred(entry.key));
-            }
-            is_kept
-        });
-    }
-
-    /// Records that a deferred entry was applied or dropped.
-    pub(super) fn finish_deferred(&self, key: PartitionKey) {
-        if let Entry::Occupied(mut left) = self.deferred_counts.borrow_mut().entry(key) {
-            *left.get_mut() -= 1;
-            if *left.get() == 0 {
-                left.remove();
-            }
+        for queue in self.deferred.borrow_mut().values_mut() {
+            queue.retain(|(request, _)| request.has_batches);
         }
     }
 }
 
-type DeferredEntries = (PendingReplicateResponse, Vec<ReplicatePartition>, ReceiveLease);
+type DeferredEntry = (Rc<DeferredRequest>, ReplicatePartition);
+
+/// A request whose response waits for deferred entries.
+pub(super) struct DeferredRequest {
+    pub(super) pending: RefCell<PendingReplicateResponse>,
+    pub(super) entries_left: Cell<usize>,
+    /// Whether any of the deferred entries has batches.
+    pub(super) has_batches: bool,
+    pub(super) lease: ReceiveLease,
+}
 
 /// A replication response that is still being assembled or waits for a journal commit.
 pub(super) struct PendingReplicateResponse {
@@ -152,6 +156,14 @@ pub(super) struct PendingReplicateResponse {
     /// Identifies the journal write that must be durable before the response is sent.
     pub(super) ticket: Ticket,
     pub(super) leader_offsets: Vec<LeaderOffsets>,
+}
+
+impl PendingReplicateResponse {
+    /// Creates a response without results, with space for `entries` of them.
+    pub(super) fn new(request_id: u64, entries: usize) -> Self {
+        let response = ReplicateResponse { request_id, partitions: Vec::with_capacity(entries) };
+        PendingReplicateResponse { response, ticket: Ticket::default(), leader_offsets: Vec::new() }
+    }
 }
 
 /// The leader's log start offset and high watermark, which the follower applies after its flush.

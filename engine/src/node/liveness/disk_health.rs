@@ -13,6 +13,7 @@
 //! If all replicas are slow, leadership does not move. A recovered broker rejoins the ISRs, and regains its preferred
 //! leaderships after the same delay as a restarted broker.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -122,29 +123,31 @@ impl<R: Runtime> BrokerLiveness<R> {
         self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
 
         self.overload.borrow_mut().begin_check();
-        self.record_cpu_delay(due);
+        let blocked = move |shard: Shard<R::Disk>| async move { shard.blocked_since(due) };
+        self.record_cpu_delay(due.after(self.context.call_shard(self.context.id, blocked).await));
     }
 
     fn record_cpu_delay(&self, due: Instant) {
         let now = self.context.monotonic();
-        self.overload.borrow_mut().record_cpu_delay(now.since(due));
+        self.overload.borrow_mut().record_cpu_delay(now.since(due.min(now)));
     }
 
     /// Checks the shards of a log directory, and reports a high latency to the other brokers.
     pub(super) async fn probe_directory(&self, index: usize) -> DirectoryProbe {
         let (mut worst, mut written) = (DirectoryProbe::default(), 0);
         for core in self.context.node.log_dirs.cores(index) {
-            let probe = |shard: Shard<R::Disk>| async move {
+            let asked_at = self.context.monotonic();
+            let probe = move |shard: Shard<R::Disk>| async move {
                 (
                     shard.is_offline(),
                     shard.journal().oldest_frame_age(),
                     shard.space().space_level(),
                     shard.bytes_written(),
+                    shard.blocked_since(asked_at),
                 )
             };
-            let asked_at = self.context.monotonic();
-            let (is_offline, latency, space, bytes) = self.context.call_shard(core, probe).await;
-            self.record_cpu_delay(asked_at);
+            let (is_offline, latency, space, bytes, blocked) = self.context.call_shard(core, probe).await;
+            self.record_cpu_delay(asked_at.after(blocked));
 
             worst.is_offline |= is_offline;
             worst.is_full |= space != SpaceLevel::Plenty;
@@ -263,7 +266,7 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Gives up leadership of partitions that are unwritable in two consecutive checks. Runs on core 0 until the task
     /// is stopped.
     pub(in crate::node) async fn resign_unwritable_partitions(self: Rc<Self>) {
-        let mut before: Vec<PartitionKey> = Vec::new();
+        let mut before = BTreeSet::new();
         loop {
             // Ask all cores at once, while they are awake for their own tick.
             self.context.runtime.sleep_until_tick(DISK_CHECK_INTERVAL).await;
@@ -276,7 +279,7 @@ impl<R: Runtime> BrokerLiveness<R> {
 
             let persistent: Vec<PartitionKey> =
                 unwritable.iter().copied().filter(|key| before.contains(key)).collect();
-            before = unwritable;
+            before = unwritable.into_iter().collect();
             let next = |catalog: &Catalog| {
                 unwritable_leader_records(catalog.image(), self.context.node.id, &persistent, |node| {
                     self.is_broker_available(node)

@@ -8,6 +8,7 @@
 //! | `run` | crash-safe moves between the cores of one log directory |
 //! | `pause`, `produce_gate` | holding Produce requests during a move |
 //! | `rebalance` | the moves that keep the cores evenly loaded |
+//! | `delete_partition` | removing the partitions of deleted topics |
 //! | `remove_replica` | deleting a replica that was reassigned to another broker or log directory |
 //! | `retire_replica` | setting such a replica aside if it may be the last copy |
 //! | `directory_move` | crash-safe moves between log directories |
@@ -17,6 +18,7 @@
 //! | `abandoned_intent` | removing the marker of such a move after it was abandoned |
 
 pub(super) mod abandoned_intent;
+mod delete_partition;
 mod directory_copy;
 pub(super) mod directory_move;
 pub(super) mod directory_queue;

@@ -29,6 +29,9 @@ use crate::node::catalog::{TopicEntry, hosted};
 /// The pause after a failed checkpoint or deletion.
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
+/// The pause between two batches of removals. Each batch takes two checkpoints of all partitions.
+const BATCH_INTERVAL: Duration = Duration::from_millis(500);
+
 impl<R: Runtime> PartitionMover<R> {
     /// Starts removing a replica that the committed metadata no longer assigns to this log directory.
     pub(in crate::node) fn start_replica_removal(self: &Rc<Self>, key: PartitionKey) {
@@ -46,7 +49,9 @@ impl<R: Runtime> PartitionMover<R> {
 
     /// Whether an earlier replica of the partition is still being removed.
     pub(super) fn is_being_removed(&self, key: PartitionKey) -> bool {
-        self.removals.borrow().contains_key(&key) || self.replicas.is_retiring(key)
+        self.removals.borrow().contains_key(&key)
+            || self.deletions.borrow().contains_key(&key)
+            || self.replicas.is_retiring(key)
     }
 
     /// Whether the metadata assigns a replica of the partition to this core's log directory.
@@ -85,19 +90,26 @@ impl<R: Runtime> PartitionMover<R> {
             }
             for WithdrawnReplica { key, .. } in pending {
                 self.removals.borrow_mut().remove(&key);
-                let catalog = self.context.catalog();
-                let entry = catalog.topic_by_id(key.topic);
-                let topic = entry.map(|entry| entry.topic.name.as_str());
-                tracing::info!(topic, partition = %key, "removed a replica that was reassigned to another broker or log directory");
-                if let Some(entry) =
-                    entry.filter(|entry| self.context.own_partitions(entry).any(|own| own == key))
-                {
-                    self.host_partition(entry, key);
-                    self.replicas.apply_replica_role(catalog.image(), entry, key);
-                }
+                tracing::info!(topic = self.context.topic_name(key), partition = %key, "removed a replica that was reassigned to another broker or log directory");
+                self.host_if_assigned(key);
+            }
+
+            if !self.removals.borrow().is_empty() {
+                self.context.runtime.sleep(BATCH_INTERVAL).await;
             }
         }
         self.is_removing.set(false);
+    }
+
+    /// Creates the replica that the metadata has assigned to this core during the removal of an earlier one, if any.
+    pub(super) fn host_if_assigned(self: &Rc<Self>, key: PartitionKey) {
+        let catalog = self.context.catalog();
+        let is_assigned = catalog.image().partition(key).is_some_and(|state| self.context.owns(state));
+
+        if let Some(entry) = catalog.topic_by_id(key.topic).filter(|_| is_assigned) {
+            self.host_partition(entry, key);
+            self.replicas.apply_replica_role(catalog.image(), entry, key);
+        }
     }
 
     /// Steps 2 and 3 in the module documentation. Returns false if they must be retried.

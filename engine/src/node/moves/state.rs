@@ -84,6 +84,10 @@ pub struct PartitionMover<R: Runtime> {
     pub(super) leaving: RefCell<BTreeMap<PartitionKey, CoreId>>,
     /// The partitions that have left, each with its new core, whose checkpoints may not both include it yet.
     pub(super) unconfirmed: RefCell<BTreeMap<PartitionKey, CoreId>>,
+    /// Partitions of deleted topics whose files still exist.
+    pub(super) deletions: RefCell<BTreeMap<PartitionKey, WithdrawnReplica>>,
+    /// Whether a task is working through `deletions`.
+    pub(super) is_deleting: Cell<bool>,
     /// Replicas that were reassigned and whose files still exist.
     pub(super) removals: RefCell<BTreeMap<PartitionKey, WithdrawnReplica>>,
     pub(super) is_removing: Cell<bool>,
@@ -111,6 +115,8 @@ impl<R: Runtime> PartitionMover<R> {
             completed: Cell::default(),
             leaving: RefCell::default(),
             unconfirmed: RefCell::default(),
+            deletions: RefCell::default(),
+            is_deleting: Cell::new(false),
             removals: RefCell::default(),
             is_removing: Cell::default(),
             retirement_permits: Permits::new(RETIREMENTS_MAX),

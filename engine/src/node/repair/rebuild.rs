@@ -444,10 +444,9 @@ impl<R: Runtime> ReplicaRepair<R> {
         // The leader sends its producer state only to a follower whose log does not reach its own.
         self.shard
             .truncator()
-            .discard_log(key, Offset::ZERO, epoch)
+            .discard_log(key, Offset::ZERO, epoch, permit)
             .await
             .map_err(|error| error.to_string())?;
-        drop(permit);
 
         tracing::warn!(
             topic = self.context.topic_name(key),

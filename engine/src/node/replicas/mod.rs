@@ -24,6 +24,7 @@
 //! | `counts` | the counts of under-replicated and offline partitions |
 //! | `status` | partition counts and log reports |
 //! | `produce` | appending produced batches, including those from other cores |
+//! | `roll_holds` | making producers wait while their partition has too many pending segment rolls |
 //! | `sequence_gaps` | the error for a batch that follows a rejected one |
 //!
 //! A leader sends batches while it is still writing them, so all replicas flush concurrently before an `acks=all`
@@ -44,6 +45,7 @@ mod progress;
 mod remote_end;
 mod request;
 mod role;
+mod roll_holds;
 pub(crate) mod sequence_gaps;
 mod stale_leader;
 pub(crate) mod state;

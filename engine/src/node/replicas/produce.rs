@@ -168,6 +168,10 @@ impl<R: Runtime> ReplicaManager<R> {
             }
         };
 
+        if self.shard.buffer().must_wait_for_rolls(key) {
+            self.report_roll_hold(from, key);
+        }
+
         // The credit does not wait for replication. Followers may be down for hours, and appends to this core's other
         // partitions must not wait for them.
         if acks != Acks::Leader && self.leads_followers(key) {

@@ -80,6 +80,8 @@ pub struct ReplicaManager<R: Runtime> {
     pub(super) throttles: Throttles,
     /// The appends from other cores that wait because of backpressure, indexed by the sending core.
     pub(super) blocked_appends: Vec<BlockedAppends>,
+    /// Partitions on other cores that have reported too many pending segment rolls to this core.
+    pub(super) roll_holds: RefCell<FxHashSet<PartitionKey>>,
     pub(in crate::node) sequence_gaps: Rc<SequenceGaps>,
 }
 
@@ -121,6 +123,7 @@ impl<R: Runtime> ReplicaManager<R> {
             retiring: RefCell::default(),
             throttles: Throttles::default(),
             blocked_appends: (0..context.node.cores).map(|_| BlockedAppends::default()).collect(),
+            roll_holds: RefCell::default(),
             sequence_gaps: purgatory.sequence_gaps(),
         })
     }

@@ -7,7 +7,8 @@ use base::SharedBudget;
 use metadata::config::{BrokerSettings, CleanerSettings, Listener};
 use metadata::{Endpoint, METADATA_DIRECTORY};
 use storage::shard::{
-    BACKLOG_FILES_MAX, DiskScheduler, ScrubLimits, ShardSettings, ShutdownBudget, SpaceLimits, SpaceTurns,
+    BACKLOG_FILES_MAX, DiskScheduler, ScrubLimits, ShardSettings, SharedDirectory, ShutdownBudget,
+    SpaceLimits,
 };
 use tiering::TieringSizes;
 use uuid::Uuid;
@@ -56,8 +57,8 @@ pub struct Setup {
     pub last_write: LastWrite,
     /// How many cores are short of memory for reads.
     pub tight_cores: ReadMemoryPressure,
-    /// Makes the cores take turns copying deferred data from the journal to segments when the disk is nearly full.
-    pub space_turns: SpaceTurns,
+    /// The removal queue and the free space that the data directory's cores share.
+    pub shared_directory: SharedDirectory,
     /// Schedules the I/O of the data directory's disk.
     pub scheduler: DiskScheduler,
     /// How much of the journal backlog the cores copy at shutdown, unless `journal.backlog_bytes` is set.
@@ -127,7 +128,7 @@ impl Setup {
             cores: self.cores - taken,
             is_metadata_only: self.is_metadata_only,
             status: self.directory_status.clone(),
-            space_turns: self.space_turns.clone(),
+            shared_directory: self.shared_directory.clone(),
             scheduler: self.scheduler.clone(),
         };
         LogDirs(std::iter::once(first).chain(self.extra_dirs.iter().cloned()).collect())
@@ -156,7 +157,7 @@ impl Setup {
             read_only: self.read_only,
             scrub_interval_ms: scrub.interval_ms,
             space: space_limits(&self.settings, dir.cores),
-            space_turns: dir.space_turns.clone(),
+            directory: dir.shared_directory.clone(),
             scheduler: dir.scheduler.clone(),
             clock_synchronised,
             ..ShardSettings::default()

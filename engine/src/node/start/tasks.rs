@@ -115,7 +115,7 @@ fn on_tick<R: Runtime>(core: Rc<Core<R>>, setup: Setup) -> impl FnMut(Now) {
         core.copy_budget.retry_waiters();
         core.fetch.log_ends.tick(now.mono);
         core.fetch.retained.tick(now.mono);
-        core.shard.recycler().set_quiet(setup.last_write.is_idle(now.mono));
+        core.shard.remover().set_quiet(setup.last_write.is_idle(now.mono));
         if status.lost_reason().or(core.node.directory_status.lost_reason()).is_some() {
             core.shard.mark_directory_lost();
         }

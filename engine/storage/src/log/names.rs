@@ -27,6 +27,9 @@ pub const PARTITION_METADATA: &str = "partition.metadata";
 /// The suffix of files that compaction is writing.
 pub const CLEANED_SUFFIX: &str = ".cleaned";
 
+/// The prefix of a roll's producer snapshot until it is flushed.
+pub(crate) const TEMPORARY_PREFIX: &str = "tmp-";
+
 /// The suffix of files that are being copied from the leader.
 pub const COPIED_SUFFIX: &str = ".copied";
 /// The suffix of replaced files that await deletion.

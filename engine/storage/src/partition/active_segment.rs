@@ -104,6 +104,13 @@ impl<D: Disk> Partition<D> {
         self.segment = ActiveSegment::new(base);
     }
 
+    /// The number of segments that appends have started and the segment writer has not reached.
+    #[inline]
+    pub(crate) fn pending_rolls(&self) -> usize {
+        let is_written = self.log_end() == self.written.end();
+        if is_written { 0 } else { self.head.len().saturating_sub(self.written.len()) }
+    }
+
     /// Directs later appends to a new segment. Call [`Self::roll_written`] afterwards, once the current segment's
     /// files are complete.
     pub(crate) fn roll_head(&mut self, now: Now) {

@@ -1,7 +1,7 @@
 //! The changes to a partition over the lifetime of a batch, which is planned, appended, made available to followers,
 //! made durable and evicted from memory.
 
-use base::io::Disk;
+use base::io::{Disk, Slice};
 use base::record::{BatchHeader, EndMarker};
 use base::{Bug, Now, Offset, planted};
 
@@ -127,6 +127,11 @@ impl<D: Disk> Partition<D> {
             self.advance_high_watermark(batch.last_offset.plus(1));
         }
         self.tail.push(batch);
+    }
+
+    /// See [`Tail::replace_unwritten`](super::tail::Tail::replace_unwritten).
+    pub(crate) fn replace_unwritten(&mut self, after: u64, last: u64, copies: &[Slice<D::Chunk>]) {
+        self.tail.replace_unwritten(after, last, copies);
     }
 
     /// Evicts the batches of the journal frames up to `sequence` from memory. Returns false if one of them must stay

@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::ops::Deref;
 
 use base::Offset;
-use base::io::Slice;
+use base::io::{IO_BYTES_MAX, Slice};
 use base::record::{BatchHeader, HEADER_BYTES};
 use smallvec::SmallVec;
 
@@ -176,6 +176,51 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
     /// Returns the commit number of the oldest unwritten batch.
     pub(crate) fn oldest_unwritten(&self) -> Option<u64> {
         self.batches.get(self.written).map(|b| b.sequence)
+    }
+
+    /// The index of the first unwritten batch of a commit after `sequence`.
+    fn unwritten_after(&self, sequence: u64) -> usize {
+        self.batches.partition_point(|batch| batch.sequence <= sequence).max(self.written)
+    }
+
+    /// Plans a copy of the unwritten batches of the commits after `after`. It includes commit `least`, and further
+    /// commits until it fills a buffer. Returns the last commit and the size in bytes.
+    pub(crate) fn measure_copy(&self, after: u64, least: u64) -> (u64, usize) {
+        let (mut last, mut bytes) = (least, 0);
+        for batch in self.batches.range(self.unwritten_after(after)..) {
+            if batch.sequence > last && bytes + batch.bytes as usize > IO_BYTES_MAX {
+                break;
+            }
+            last = last.max(batch.sequence);
+            bytes += batch.slices.iter().map(|slice| slice.len()).sum::<usize>();
+        }
+        (last, bytes)
+    }
+
+    /// Returns a function that fills each buffer with the next bytes of the unwritten batches after commit `after`.
+    pub(crate) fn copy_source(&self, after: u64) -> impl FnMut(&mut [u8]) {
+        let mut slices = self.batches.range(self.unwritten_after(after)..).flat_map(|batch| &batch.slices);
+        let mut rest: &[u8] = &[];
+        move |mut out| {
+            while !out.is_empty() {
+                if rest.is_empty() {
+                    rest = slices.next().expect("the copy was measured");
+                }
+                let bytes = rest.len().min(out.len());
+                out[..bytes].copy_from_slice(&rest[..bytes]);
+                (out, rest) = (&mut out[bytes..], &rest[bytes..]);
+            }
+        }
+    }
+
+    /// Makes the unwritten batches of the commits after `after`, up to `last`, refer to `copies` of their bytes.
+    pub(crate) fn replace_unwritten(&mut self, after: u64, last: u64, copies: &[Slice<C>]) {
+        let (range, mut at) = (self.unwritten_after(after)..self.unwritten_after(last), 0);
+        for batch in self.batches.range_mut(range) {
+            let bytes = batch.slices.iter().map(|slice| slice.len()).sum();
+            batch.slices = slice_range(copies, at, bytes);
+            at += bytes;
+        }
     }
 
     /// Marks the next `n` batches as written to the segment or its partial last block. Returns their size in bytes.

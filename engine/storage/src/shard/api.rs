@@ -1,7 +1,9 @@
 //! Accessors for the components, and shortcuts to the most common operations.
 
+use std::time::Duration;
+
 use base::io::{Disk, DiskResult};
-use base::{LeaderEpoch, Now, Offset, PartitionKey};
+use base::{Instant, LeaderEpoch, Now, Offset, PartitionKey};
 use metadata::config::TopicSettings;
 
 use super::cache::state::RecordCache;
@@ -10,7 +12,7 @@ use super::context::clock::state::ShardClock;
 use super::context::health::state::Health;
 use super::context::table::state::PartitionTable;
 use super::disk::files::state::SegmentFiles;
-use super::disk::recycler::state::FileRecycler;
+use super::disk::remover::state::FileRemover;
 use super::disk::space::state::SpaceMonitor;
 use super::maintenance::cleaner::state::Cleaner;
 use super::maintenance::retention::state::Retention;
@@ -26,6 +28,7 @@ use super::replication::truncation::state::Truncator;
 use super::replication::truncation::truncate::TruncateError;
 use super::write::append::outcome::{AppendError, Appended};
 use super::write::append::state::Appender;
+use super::write::buffer::state::WriteBuffer;
 use super::write::checkpoint::state::Checkpointer;
 use super::write::commit::state::Committer;
 use super::write::journal::state::Journal;
@@ -69,10 +72,22 @@ impl<D: Disk> Shard<D> {
         &self.inner.journal
     }
 
-    /// Returns the shard's [`FileRecycler`].
+    /// Returns the shard's [`FileRemover`].
     #[must_use]
-    pub fn recycler(&self) -> &FileRecycler<D> {
-        &self.inner.recycler
+    pub fn remover(&self) -> &FileRemover<D> {
+        &self.inner.remover
+    }
+
+    /// Returns the shard's [`WriteBuffer`].
+    #[must_use]
+    pub fn buffer(&self) -> &WriteBuffer<D> {
+        &self.inner.buffer
+    }
+
+    /// See [`Disk::blocked_since`].
+    #[must_use]
+    pub fn blocked_since(&self, since: Instant) -> Duration {
+        self.inner.env.disk.blocked_since(since)
     }
 
     /// Returns the shard's [`SegmentFiles`].

@@ -1,16 +1,28 @@
 //! Clean shutdown: drains the journal and truncates every segment and index file to its exact length.
 
-use base::Now;
-use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, join_all_boxed};
+use std::pin::pin;
+use std::time::Duration;
+
+use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
+use base::{Instant, Now};
 use futures_util::FutureExt;
+use futures_util::future::select;
 use metadata::config::BacklogLimit;
 
 use super::components::Shard;
 use super::context::health::causes::OfflineCause;
 use super::context::shutdown_budget::ShutdownBudget;
 use super::write::backfill::schedule::URGENT_CONCURRENCY;
-use super::write::writer::shutdown::CLOSE_CONCURRENCY;
 use crate::partition::hosted::Partition;
+
+/// The number of partitions that a shutdown finalizes with one flush.
+const FINISH_GROUP: usize = 1024;
+
+/// A shutdown starts no further group after this time. The packaged service is killed after 120 s.
+const FINISH_DEADLINE: Duration = Duration::from_secs(90);
+
+/// How often a long shutdown logs its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 impl<D: Disk> Shard<D> {
     /// Rejects new appends, commits the pending ones, truncates every segment and index to its exact length, and takes
@@ -24,6 +36,34 @@ impl<D: Disk> Shard<D> {
     /// # Errors
     /// Returns any disk error. Acknowledged records are still safe in the journal, which the next startup replays.
     pub async fn close(&self, now: Now) -> DiskResult<()> {
+        select(pin!(self.drain_and_finish(now)), pin!(self.log_stop_progress(now.mono)))
+            .await
+            .factor_first()
+            .0
+    }
+
+    /// Logs what is left to do at intervals, and never returns.
+    async fn log_stop_progress(&self, began: Instant) -> DiskResult<()> {
+        let mut logged_at = began;
+        loop {
+            self.inner.env.signals.ticked.wait().await;
+            let now = self.inner.clock.now().mono;
+            if now.since(logged_at) < PROGRESS_INTERVAL {
+                continue;
+            }
+
+            logged_at = now;
+            tracing::info!(
+                core = self.inner.env.core.0,
+                elapsed_s = now.since(began).as_secs(),
+                backlog_bytes = self.stats().backlog_bytes,
+                partitions_left = self.unfinished_slots().len(),
+                "still stopping: completing segment files"
+            );
+        }
+    }
+
+    async fn drain_and_finish(&self, now: Now) -> DiskResult<()> {
         self.inner.clock.set_now(now);
         self.inner.health.begin_draining();
         self.inner.env.disk.stop_pacing();
@@ -40,7 +80,7 @@ impl<D: Disk> Shard<D> {
         self.inner.health.begin_closing();
         finished = finished.and_then(|()| self.inner.health.check_online());
         if finished.is_ok() {
-            finished = self.finish_all().await.and(backfilled);
+            finished = self.finish_all(now.mono).await.and(backfilled);
         }
         self.inner.env.signals.commit_wakeup.notify();
         self.inner.env.signals.writer_wakeup.notify();
@@ -163,52 +203,53 @@ impl<D: Disk> Shard<D> {
         self.inner.checkpointer.checkpoint_both().await
     }
 
-    /// Finalizes every partition that was written since it was last finalized, then takes a checkpoint.
-    ///
-    /// Flushes are batched because a service manager kills a process that stops too slowly. First all segments and
-    /// indexes are truncated and flushed together. Then the metadata files are written, for many partitions at a time.
-    /// The checkpoint records that the file lengths are exact, so it comes last, after a sync of the directory entries.
-    async fn finish_all(&self) -> DiskResult<()> {
-        let slots: Vec<u32> = {
-            let table = self.inner.table.borrow();
-            // Skip quiesced partitions: their data is already in segments, and their lock may never be released.
-            let unsealed = |p: &Partition<D>| {
-                (!p.segment().sealed || self.inner.trimmer.has_rolled(p.key()))
-                    && !p.health().is_offline()
-                    && !p.is_quiesced()
-                    && !p.is_quarantined_follower()
-                    && !p.health().is_incomplete()
-            };
-            let unsealed_slot = |(slot, p): (usize, &Option<Box<_>>)| {
-                p.as_deref().is_some_and(unsealed).then_some(slot as u32)
-            };
-            table.slots().iter().enumerate().filter_map(unsealed_slot).collect()
+    /// Returns the partitions that were written since they were last finalized.
+    fn unfinished_slots(&self) -> Vec<u32> {
+        // Skip quiesced partitions: their data is already in segments, and their lock may never be released.
+        let is_unfinished = |p: &Partition<D>| {
+            (!p.segment().sealed || self.inner.trimmer.has_rolled(p.key()))
+                && !p.health().is_offline()
+                && !p.is_quiesced()
+                && !p.is_quarantined_follower()
+                && !p.health().is_incomplete()
         };
-        for group in slots.chunks(CLOSE_CONCURRENCY) {
-            for finished in
-                join_all_boxed(group.iter().map(|&slot| self.inner.writer.finish_partition(slot))).await
-            {
-                finished?;
+
+        let table = self.inner.table.borrow();
+        let partitions = table.slots().iter().enumerate().filter_map(|(slot, p)| Some((slot, p.as_deref()?)));
+        let mut slots: Vec<_> = partitions
+            .filter(|(_, p)| is_unfinished(p))
+            .map(|(slot, p)| (!p.segment().sealed, slot as u32))
+            .collect();
+
+        // A later stop would not find the partitions that the trimmer has rolled, so they come first.
+        slots.sort_unstable();
+        slots.into_iter().map(|(_, slot)| slot).collect()
+    }
+
+    /// Finalizes partitions in groups that share a flush, until all are done or the stop that `began` then takes too long.
+    async fn finish_partitions(&self, began: Instant) -> DiskResult<()> {
+        let must_complete = matches!(self.inner.env.settings().backlog_limit, BacklogLimit::Bytes(_));
+        let slots = self.unfinished_slots();
+
+        for (index, group) in slots.chunks(FINISH_GROUP).enumerate() {
+            if !must_complete && self.inner.clock.now().mono.since(began) > FINISH_DEADLINE {
+                tracing::warn!(
+                    core = self.inner.env.core.0,
+                    partitions = slots.len() - index * FINISH_GROUP,
+                    "stopping before all segment files are complete, to stay within the service's timeout; the records \
+                     are safe and the next start serves them: run `ringlog log seal` if the segment files must be complete"
+                );
+                break;
             }
+            self.inner.writer.finish_partitions(group).await?;
         }
-        if !slots.is_empty() {
-            let flushed = self.inner.files.flush_written().boxed_local().await;
-            let healthy: Vec<u32> = {
-                let mut table = self.inner.table.borrow_mut();
-                // Free file descriptors for the metadata files.
-                self.inner.files.close_idle();
-                // Skip partitions affected by a failed flush, because their data will not be rewritten now. The
-                // checkpoint below reports the error.
-                let is_healthy = |slot: &u32| {
-                    table
-                        .partition(*slot)
-                        .is_some_and(|p| !p.health().needs_rewrite() && !p.health().is_offline())
-                };
-                slots.into_iter().filter(is_healthy).collect()
-            };
-            self.inner.writer.write_partition_metadata_files(&healthy).await?;
-            flushed?;
-        }
+        Ok(())
+    }
+
+    /// Finalizes the partitions, then takes a checkpoint. The checkpoint records that the file lengths are exact, so it
+    /// comes last, after a sync of the directory entries.
+    async fn finish_all(&self, began: Instant) -> DiskResult<()> {
+        self.finish_partitions(began).await?;
         if self.inner.checkpointer.take_checkpoint().boxed_local().await?
             && self.release_journal_files().await?
         {

@@ -13,6 +13,7 @@ use super::context::settings::CoreState;
 use super::context::table::state::PartitionTable;
 use super::disk::files::state::SegmentFiles;
 use super::disk::recycler::state::FileRecycler;
+use super::disk::remover::state::FileRemover;
 use super::disk::space::state::SpaceMonitor;
 use super::maintenance::cleaner::state::Cleaner;
 use super::maintenance::retention::state::Retention;
@@ -59,6 +60,7 @@ pub(super) struct Components<D: Disk> {
     pub(super) health: Rc<Health<D>>,
     pub(super) table: Rc<PartitionTable<D>>,
     pub(super) space: Rc<SpaceMonitor<D>>,
+    pub(super) remover: Rc<FileRemover<D>>,
     pub(super) buffer: Rc<WriteBuffer<D>>,
     pub(super) journal: Rc<Journal<D>>,
     pub(super) backlog: Rc<Backlog<D>>,
@@ -95,10 +97,11 @@ impl<D: Disk> Shard<D> {
         let health = Health::new(&env);
         let table = PartitionTable::new(&env);
         let space = SpaceMonitor::new(&env, &clock);
+        let remover = FileRemover::new(&env, &health, &space);
         let buffer = WriteBuffer::new(&env, &health, &table);
-        let journal = Journal::new(&env, &clock, &health, &table, &space, &buffer, &core);
-        let backlog = Backlog::new(&env, &cache, &health, &table, &space, &buffer, &journal);
-        let recycler = FileRecycler::new(&env, &clock, &health, &table, &space, &journal);
+        let journal = Journal::new(&env, &clock, &health, &table, &space, &remover, &buffer, &core);
+        let backlog = Backlog::new(&env, &cache, &health, &table, &space, &remover, &buffer, &journal);
+        let recycler = FileRecycler::new(&env, &clock, &table, &space, &remover, &journal);
         let files = SegmentFiles::new(&env, &table, &buffer, &health);
         let segment_reader =
             SegmentReader::new(&env, &cache, &clock, &health, &table, &buffer, &backlog, &files);
@@ -176,7 +179,7 @@ impl<D: Disk> Shard<D> {
             &backfiller,
         );
         let quiescer = Quiescer::new(&env, &clock, &health, &table, &buffer, &journal, &files, &cleaner);
-        let trimmer = Trimmer::new(&env, &clock, &health, &table, &space, &writer, &quiescer);
+        let trimmer = Trimmer::new(&env, &clock, &health, &table, &space, &remover, &writer, &quiescer);
         let truncator = Truncator::new(
             &env,
             &clock,
@@ -252,6 +255,7 @@ impl<D: Disk> Shard<D> {
                 health,
                 table,
                 space,
+                remover,
                 buffer,
                 journal,
                 backlog,

@@ -74,13 +74,13 @@ pub use context::settings::{ADOPTED_BYTES_MIN, BACKLOG_FILES_MAX, ShardSettings}
 pub use context::shutdown_budget::ShutdownBudget;
 pub use context::table::observers::{CommittedBatches, LogObserver, LogSummary};
 pub use context::table::state::PartitionTable;
+pub use disk::directory::SharedDirectory;
 pub use disk::files::state::SegmentFiles;
-pub use disk::recycler::state::FileRecycler;
+pub use disk::remover::state::FileRemover;
 pub use disk::space::admission::{
     AppendPurpose, CRITICAL_FREE_BYTES, NO_SPACE_BACKOFF, SpaceLevel, SpaceLimits,
 };
 pub use disk::space::state::SpaceMonitor;
-pub use disk::space::turns::SpaceTurns;
 pub use maintenance::cleaner::state::Cleaner;
 pub use maintenance::retention::delete_records::{DeleteRecords, DeleteRecordsError};
 pub use maintenance::retention::state::Retention;
@@ -100,7 +100,7 @@ pub use replication::copier::copy::SegmentCopyError;
 pub use replication::copier::state::SegmentCopier;
 pub use replication::host::file_copy::{CopyPhase, FileCopyError, FileLengths, FilesVersion};
 pub use replication::host::hand_over::{PartitionHandover, QuiescedPartition};
-pub use replication::host::hosting::WithdrawnReplica;
+pub use replication::host::removal::WithdrawnReplica;
 pub use replication::host::state::PartitionHost;
 pub use replication::quiesce_error::QuiesceError;
 pub use replication::replica_log::state::ReplicaLog;

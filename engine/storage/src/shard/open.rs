@@ -41,6 +41,7 @@ impl<D: Disk> Shard<D> {
         *self.inner.env.stats() = ShardStats::default();
         self.inner.space.reset(settings.space);
         self.inner.files.reset_file_cache(&settings.descriptors);
+        self.inner.buffer.borrow_memory_from(&settings.memory);
         self.inner.table.borrow_mut().finish_recovery();
         self.inner.table.borrow_mut().set_producer_budget(&settings.memory, settings.producer_bytes);
         self.inner.env.configure(settings);
@@ -56,7 +57,7 @@ impl<D: Disk> Shard<D> {
                 self.inner.recycler.add_free(entry.name, entry.len, number);
                 continue;
             }
-            if self.inner.recycler.enqueue_if_deleted(&entry.name, entry.len) {
+            if self.inner.remover.queue_if_obsolete(&entry) {
                 continue;
             }
             self.inner.journal.adopt(&entry);
@@ -81,7 +82,7 @@ impl<D: Disk> Shard<D> {
         self.inner.journal.flusher.flush_relaxed_if_due(now);
         self.inner.journal.high_watermarks.persist_high_watermarks(now);
         self.inner.recycler.expire_reuse_candidates(now.mono);
-        self.inner.recycler.retry_failed_deletions(now.mono);
+        self.inner.remover.retry_failed(now.mono);
         self.inner.files.return_descriptors();
         self.inner.writer.retry_offline();
         self.inner.segment_reader.free_memory_for_read(&self.inner.env.disk);

@@ -34,6 +34,7 @@ impl<D: Disk> Shard<D> {
             stats.partitions_offline += u64::from(partition.health().is_offline());
         }
         self.inner.space.fill_space_stats(&mut stats);
+        stats.deleted_bytes = self.inner.remover.queued_bytes();
         self.inner.recycler.fill_recycler_stats(&mut stats);
         stats
     }

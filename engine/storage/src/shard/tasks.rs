@@ -28,6 +28,18 @@ impl<D: Disk> Shard<D> {
     /// A disk operation failed. The next call retries.
     pub async fn poll_disk_space(&self, now: Now) -> DiskResult<()> {
         self.refresh_disk_space(now).await?;
+        self.react_to_disk_space().await
+    }
+
+    /// Like [`Shard::poll_disk_space`], but uses core 0's check while space is ample.
+    async fn follow_disk_space(&self, now: Now) -> DiskResult<()> {
+        if !self.inner.space.adopt_shared_check(now, 2 * SPACE_CHECK_INTERVAL) {
+            self.refresh_disk_space(now).await?;
+        }
+        self.react_to_disk_space().await
+    }
+
+    async fn react_to_disk_space(&self) -> DiskResult<()> {
         if self.inner.space.is_low_on_space() {
             self.inner.recycler.drop_free_segments();
         }
@@ -53,8 +65,7 @@ impl<D: Disk> Shard<D> {
         // The next periodic check reports a failure to read the free space.
         let trimmer =
             self.inner.trimmer.run(async || drop(self.refresh_disk_space(self.inner.clock.now()).await));
-        let maintenance =
-            join3(self.inner.scrubber.run_scrub(), self.inner.recycler.run_deletions(), trimmer);
+        let maintenance = join3(self.inner.scrubber.run_scrub(), self.inner.remover.run_removals(), trimmer);
         let backfill = join(
             self.inner.backfiller.run_accounting(),
             self.inner.backfiller.run_backfill(&self.inner.checkpointer),
@@ -154,7 +165,7 @@ async fn run_retention<D: Disk, R: Runtime<Disk = D>>(shard: Shard<D>, runtime: 
 async fn watch_space<D: Disk, R: Runtime<Disk = D>>(shard: Shard<D>, runtime: R) {
     let core = shard.inner.env.core.0;
     while !shard.inner.health.has_lost_directory() {
-        if let Err(error) = shard.poll_disk_space(runtime.now()).await {
+        if let Err(error) = shard.follow_disk_space(runtime.now()).await {
             tracing::warn!(core, %error, "failed to check free disk space; will retry");
         }
         if shard.inner.clock.waits_for_clock() && runtime.is_clock_synchronised() {

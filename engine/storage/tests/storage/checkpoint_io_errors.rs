@@ -83,13 +83,10 @@ fn segment_does_not_roll_during_a_checkpoint_flush() {
                     })
                 })
                 .collect();
-            let mut taken = 0;
             while producers.iter().any(|producer| !producer.is_ready()) {
-                // Make every second checkpoint fail.
-                if shard.stats().checkpoints > taken {
-                    taken = shard.stats().checkpoints;
-                    once(&w, |f, on| f.eio_flush_of_many = on);
-                }
+                // Fail half of the flushes, of both checkpoints and rolls.
+                let fails = w.random(sim_machine::Random::coin);
+                w.faults(|f| f.eio_flush_of_many = fails);
                 w.sleep(Duration::from_millis(1)).await;
             }
             w.faults(|f| f.eio_flush_of_many = false);
@@ -311,14 +308,14 @@ fn checkpoint_resumes_after_a_flush_fails_during_a_retention_roll() {
         shard.retention().apply_retention(w.now()).await;
         w.sleep(Duration::from_secs(1)).await;
 
-        // The second retention pass holds the partition's write lock throughout a slow flush.
-        w.faults(|f| f.flushes_late = Duration::from_secs(3));
+        // The second retention pass holds the partition's write lock throughout a slow write.
+        w.faults(|f| f.writes_late = Duration::from_secs(3));
         let (rolling, now) = (shard.clone(), w.now());
         let retention = w.start(async move { rolling.retention().apply_retention(now).await });
         w.sleep(Duration::from_millis(500)).await;
 
         w.faults(|f| {
-            (f.flushes_late, f.eio_ppm, f.eio_ops) = (Duration::ZERO, 1_000_000, vec![DiskOp::Flush])
+            (f.writes_late, f.eio_ppm, f.eio_ops) = (Duration::ZERO, 1_000_000, vec![DiskOp::Flush])
         });
         assert!(shard.checkpointer().checkpoint_both().await.is_err(), "the checkpoint's flush must fail");
         w.faults(|f| f.eio_ppm = 0);

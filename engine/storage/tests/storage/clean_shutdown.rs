@@ -55,6 +55,52 @@ fn clean_shutdown_needs_few_syncs_regardless_of_partition_count() {
     });
 }
 
+#[test]
+fn clean_shutdown_keeps_unchanged_metadata_files() {
+    let world = World::new(2);
+    let closed = [0, 1].map(|fill| {
+        let closed = world.run(|w| async move {
+            let (shard, _) = open(&w).await;
+            produce(&w, &shard, key(0), &batch(fill, 10)).await;
+
+            // Only a changed metadata file is renamed.
+            w.faults(|faults| {
+                (faults.eio_ops, faults.eio_ppm) = (vec![DiskOp::Rename], u32::from(fill) * 1_000_000)
+            });
+            shard.close(w.now()).await
+        });
+        world.kill();
+        closed
+    });
+    assert_eq!(closed, [Ok(()), Ok(())]);
+}
+
+#[test]
+fn shutdown_that_would_be_killed_leaves_the_remaining_segments_to_the_next() {
+    const PARTITIONS: i32 = 1_100;
+    let world = World::new(3);
+    let sealed = [Duration::from_millis(200), Duration::ZERO].map(|writes_late| {
+        world.run(|w| async move {
+            let hosted = hosted(PARTITIONS, &TopicSettings::default());
+            let (shard, _) = storage::open(&w, POOL, &hosted, ShardSettings::default()).await;
+            w.run_clock(&shard, Duration::from_millis(100));
+            for partition in (0..PARTITIONS).map(key) {
+                if storage::fills(&shard, partition).await.is_empty() {
+                    assert!(!writes_late.is_zero(), "{partition} has lost its batch");
+                    storage::append(&w, &shard, partition, &batch(1, 10)).await;
+                }
+            }
+
+            w.faults(|faults| faults.writes_late = writes_late);
+            shard.close(w.now()).await.expect("closed");
+            w.faults(|faults| faults.writes_late = Duration::ZERO);
+        });
+        world.crash();
+        world.files(|name| name.ends_with("partition.metadata")).len()
+    });
+    assert_eq!(sealed, [1_024, PARTITIONS as usize]);
+}
+
 /// Regression test: after a checkpoint's flush failed, nothing rewrote the affected data because the segment writer
 /// had already stopped. The final checkpoint waited for that rewrite, so the shutdown hung.
 #[test]

@@ -55,7 +55,7 @@ async fn fill(world: &World, shard: &Shard<SimDisk>) {
 /// Runs size-based retention until all records have been written to segments and deleted.
 async fn delete_all(world: &World, shard: &Shard<SimDisk>) {
     shard.update(key(0), TopicSettings { retention_bytes: Some(0), ..settings() });
-    for _ in 0..10 {
+    for _ in 0..5 {
         shard.retention().apply_retention(world.now()).await;
         world.sleep(Duration::from_millis(200)).await;
     }
@@ -74,7 +74,7 @@ async fn of_core(world: &World, prefix: &str) -> (usize, u64) {
 }
 
 #[test]
-fn deleted_segments_are_renamed_at_once_and_freed_one_step_per_tick() {
+fn deleted_segments_are_renamed_at_once_and_freed_one_step_at_a_time() {
     let world = World::new(1);
     world.run(|inner| async move {
         let shard = open(&inner, 0).await;
@@ -83,18 +83,17 @@ fn deleted_segments_are_renamed_at_once_and_freed_one_step_per_tick() {
         delete_all(&inner, &shard).await;
         assert_eq!(logs(&inner).await, 0);
         assert_eq!(of_core(&inner, "free-").await.0, KEPT);
-        // Only the first deletion step runs without a tick.
         let (_, before) = of_core(&inner, "dead-").await;
-        assert_eq!(before, shard.stats().deleted_bytes);
+        assert!(before.abs_diff(shard.stats().deleted_bytes) <= STEP);
         assert!(before > 2 * STEP, "{before} bytes wait");
         let mut left = before;
         while left > 0 {
-            shard.tick(inner.now());
-            inner.sleep(TICK).await;
+            inner.sleep(4 * TICK).await;
             let (_, now) = of_core(&inner, "dead-").await;
-            assert!(now < left && left - now <= STEP, "{left} then {now}");
+            assert!(now < left && left - now <= 5 * STEP, "{left} then {now}");
             left = now;
         }
+        inner.sleep(4 * TICK).await;
         assert_eq!((of_core(&inner, "dead-").await.0, shard.stats().deleted_bytes), (0, 0));
     });
 }
@@ -108,7 +107,7 @@ fn idle_shard_frees_deleted_segments_without_pausing() {
         delete_all(&inner, &shard).await;
         let (_, before) = of_core(&inner, "dead-").await;
         assert!(before > 2 * STEP, "{before} bytes wait");
-        shard.recycler().set_quiet(true);
+        shard.remover().set_quiet(true);
         shard.tick(inner.now());
         inner.sleep(Duration::from_secs(1)).await;
         assert_eq!(of_core(&inner, "dead-").await.0, 0, "one tick is enough");
@@ -184,11 +183,7 @@ fn leftovers_of_deleted_topics_are_removed_gradually_and_unknown_topics_are_kept
         leave(&inner, &log(3, 0), 1000).await;
         leave(&inner, &stranger, 1000).await;
         // Topic 4 has no files.
-        shard
-            .recycler()
-            .remove_deleted_topics(&[topic(1), topic(3), topic(4)])
-            .await
-            .expect("a disk that works");
+        shard.host().remove_deleted_topics(&[topic(1), topic(3), topic(4)]).await.expect("a disk that works");
         let topics = || async {
             let disk = inner.disk(1 << 20);
             let entries = disk.list(&FileName::new("topics")).await.expect("listed");
@@ -198,12 +193,9 @@ fn leftovers_of_deleted_topics_are_removed_gradually_and_unknown_topics_are_kept
         let disk = inner.disk(1 << 20);
         let left = disk.list(&FileName::topic_dir(topic(3))).await.expect("listed");
         assert_eq!(left.into_iter().map(|entry| entry.name).collect::<Vec<_>>(), [stranger]);
-        let (_, before) = of_core(&inner, "dead-").await;
+        let before = inner.used_by(|name| name.contains("/dead-"));
         assert!(before >= 2 * STEP, "{before} bytes wait");
-        for _ in 0..4 {
-            shard.tick(inner.now());
-            inner.sleep(TICK).await;
-        }
+        inner.sleep(10 * TICK).await;
         assert_eq!(of_core(&inner, "dead-").await.0, 0);
     });
 }
@@ -228,7 +220,7 @@ fn failed_deletions_of_expired_segments_are_retried_without_a_restart() {
         world.run(|inner| async move {
             let shard = open(&inner, 0).await;
             fill(&inner, &shard).await;
-            shard.recycler().set_quiet(true);
+            shard.remover().set_quiet(true);
             inner.sleep(Duration::from_secs(1)).await;
 
             inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![op]));

@@ -42,6 +42,7 @@ mod regressions_unreadable_blocks;
 mod relaxed;
 mod replay_memory;
 mod reuse;
+mod rolls;
 mod scheduling;
 mod segment_copy;
 mod set_aside;

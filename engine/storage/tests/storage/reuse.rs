@@ -70,7 +70,7 @@ fn extents_in_files_of_a_deleted_topic_survive_a_power_loss() {
         world.crash();
         let kept = world.run(async |w| {
             let shard = open(&w, journals(4 << 20)).await;
-            shard.recycler().remove_deleted_topics(&[OLD.topic]).await.expect("removed");
+            shard.host().remove_deleted_topics(&[OLD.topic]).await.expect("removed");
             w.sleep(20 * REST).await;
             fills(&shard, key(0)).await
         });

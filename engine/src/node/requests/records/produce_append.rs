@@ -194,6 +194,11 @@ impl<R: Runtime> ProduceContext<'_, R> {
         self.core.counters.produce_batches.add(1);
         self.core.counters.produce_bytes.add(batch.len() as u64);
 
+        if self.core.replicas.is_held_for_rolls(owner, key) {
+            self.core.counters.produce_waits.add(1);
+            Box::pin(self.core.replicas.until_rolled(owner, key)).await;
+        }
+
         if owner != self.core.id {
             self.core.context.mailbox.until_space(owner).await;
             return BatchOutcome::Remote {

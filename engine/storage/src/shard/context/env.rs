@@ -8,7 +8,6 @@ use base::{CoreId, PartitionKey, Signal, TopicId};
 use rustc_hash::FxHashMap;
 
 use super::counters::ShardStats;
-use super::failed_deletions::FailedDeletions;
 use super::settings::ShardSettings;
 use crate::partition::assignment::HostedPartition;
 use crate::shard::scheduler::scheduled_disk::ScheduledDisk;
@@ -51,8 +50,6 @@ pub(in crate::shard) struct ShardEnv<D: Disk> {
     pub(in crate::shard) disk: ScheduledDisk<D>,
     pub(in crate::shard) core: CoreId,
     pub(in crate::shard) signals: Signals,
-    /// Shared, because the journal is constructed before the recycler and cannot call it.
-    pub(in crate::shard) failed_deletions: RefCell<FailedDeletions>,
     settings: OnceCell<ShardSettings>,
     /// The default settings, which apply during recovery, until the shard is opened.
     recovery_settings: ShardSettings,
@@ -67,7 +64,6 @@ impl<D: Disk> ShardEnv<D> {
             disk: ScheduledDisk::new(disk),
             core,
             signals: Signals::default(),
-            failed_deletions: RefCell::default(),
             settings: OnceCell::new(),
             recovery_settings: ShardSettings::default(),
             stats: RefCell::default(),

@@ -6,7 +6,6 @@
 //! | `settings` | | The inputs for building a shard: its settings and its checkpointed state |
 //! | `shutdown_budget` | | Bounds how much of the backlog a clean shutdown copies to segments |
 //! | `counters` | | The counters and gauges of a shard |
-//! | `failed_deletions` | | The files whose deletion has failed and must be retried |
 //! | `clock` | `ShardClock` | Keeps the shard's current time and detects wall clock jumps |
 //! | `health` | `Health` | Tracks whether the shard is online, offline after a disk failure, or shutting down |
 //! | `table` | `PartitionTable` | Holds the partitions of one core, indexed by key and by slot |
@@ -14,7 +13,6 @@
 pub(super) mod clock;
 pub(super) mod counters;
 pub(super) mod env;
-pub(super) mod failed_deletions;
 pub(super) mod health;
 pub(super) mod settings;
 pub(super) mod shutdown_budget;

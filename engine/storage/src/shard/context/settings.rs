@@ -9,8 +9,8 @@ use metadata::config::BacklogLimit;
 use super::shutdown_budget::ShutdownBudget;
 use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
+use crate::shard::disk::directory::SharedDirectory;
 use crate::shard::disk::space::admission::SpaceLimits;
-use crate::shard::disk::space::turns::SpaceTurns;
 use crate::shard::scheduler::shared::DiskScheduler;
 
 /// Limits and tuning parameters for one core's storage.
@@ -66,9 +66,8 @@ pub struct ShardSettings {
     pub scrub_interval_ms: u64,
     /// The initial free-space limits. See `SpaceMonitor::set_space_limits`.
     pub space: SpaceLimits,
-    /// The queue in which the shards of a data directory take turns using the free space when the disk is nearly
-    /// full.
-    pub space_turns: SpaceTurns,
+    /// The state that the shards of the log directory share.
+    pub directory: SharedDirectory,
     /// The scheduler that all shards on this disk share.
     pub scheduler: DiskScheduler,
     /// Whether the wall clock is synchronized externally, for example by NTP, and can be trusted after downtime.
@@ -128,7 +127,7 @@ impl Default for ShardSettings {
             scrub_bytes_per_second: 0,
             scrub_interval_ms: 0,
             space: SpaceLimits::default(),
-            space_turns: SpaceTurns::default(),
+            directory: SharedDirectory::default(),
             scheduler: DiskScheduler::default(),
             clock_synchronised: true,
         }

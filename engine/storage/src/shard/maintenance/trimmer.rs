@@ -22,6 +22,7 @@ use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
 use crate::shard::context::table::state::PartitionTable;
+use crate::shard::disk::remover::state::FileRemover;
 use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::replication::quiesce::state::Quiescer;
 use crate::shard::replication::quiesce_error::QuiesceError;
@@ -35,6 +36,7 @@ pub(in crate::shard) struct Trimmer<D: Disk> {
     health: Rc<Health<D>>,
     table: Rc<PartitionTable<D>>,
     space: Rc<SpaceMonitor<D>>,
+    remover: Rc<FileRemover<D>>,
     writer: Rc<SegmentWriter<D>>,
     quiescer: Rc<Quiescer<D>>,
     /// Whether a partition is being quiesced or rolled.
@@ -45,12 +47,14 @@ pub(in crate::shard) struct Trimmer<D: Disk> {
 }
 
 impl<D: Disk> Trimmer<D> {
+    #[expect(clippy::too_many_arguments, reason = "each dependency is passed explicitly")]
     pub(in crate::shard) fn new(
         env: &Rc<ShardEnv<D>>,
         clock: &Rc<ShardClock<D>>,
         health: &Rc<Health<D>>,
         table: &Rc<PartitionTable<D>>,
         space: &Rc<SpaceMonitor<D>>,
+        remover: &Rc<FileRemover<D>>,
         writer: &Rc<SegmentWriter<D>>,
         quiescer: &Rc<Quiescer<D>>,
     ) -> Rc<Self> {
@@ -60,6 +64,7 @@ impl<D: Disk> Trimmer<D> {
             health: Rc::clone(health),
             table: Rc::clone(table),
             space: Rc::clone(space),
+            remover: Rc::clone(remover),
             writer: Rc::clone(writer),
             quiescer: Rc::clone(quiescer),
             is_rolling: Cell::new(false),
@@ -143,10 +148,10 @@ impl<D: Disk> Trimmer<D> {
         let mut trimmed = 0;
         for &(bytes, key) in &files {
             // Go well below the limit, so that the next check does not start another round.
-            if unused <= self.space.unused_bytes_max() / 2 {
+            if unused <= self.space.unused_bytes_max() / 2 || self.health.is_stopping() {
                 break;
             }
-            if self.trim_segment(key, busy).await {
+            if self.remover.run_paced(bytes, self.trim_segment(key, busy)).await {
                 unused -= bytes;
                 trimmed += 1;
                 self.space.set_unused(unused, files.len() as u64 - trimmed);

@@ -55,7 +55,7 @@ impl Load {
         Load([ops, bytes, 0, 0, ops, bytes])
     }
 
-    pub(super) fn writes(ops: u64, bytes: u64) -> Load {
+    pub(in crate::shard) fn writes(ops: u64, bytes: u64) -> Load {
         Load([0, 0, ops, bytes, ops, bytes])
     }
 

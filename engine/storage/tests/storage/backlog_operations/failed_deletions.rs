@@ -26,13 +26,14 @@ fn journal_maps_are_deleted_after_the_fault_ends() {
         for partition in 0..2 {
             assert!(shard.delete(key(partition)).await.is_err());
         }
+        let has_obsolete_files = || w.has_file(|name| name.contains("/map-") || name.contains("/dead-"));
         w.sleep(Duration::from_secs(3)).await;
         assert_eq!(shard.stats().backlog_file_bytes, 0);
-        assert!(w.has_file(|name| name.contains("/map-")));
+        assert!(has_obsolete_files());
 
         w.faults(|f| f.eio_ppm = 0);
         w.sleep(Duration::from_secs(5)).await;
-        assert!(!w.has_file(|name| name.contains("/map-")));
+        assert!(!has_obsolete_files());
     });
 }
 

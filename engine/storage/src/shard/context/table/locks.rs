@@ -55,7 +55,7 @@ impl<D: Disk> PartitionTable<D> {
 
 impl<D: Disk> Partitions<D> {
     /// Whether a task still holds a lock on the removed partition in `slot`.
-    fn is_still_locked(&self, slot: u32) -> bool {
+    pub(in crate::shard) fn is_still_locked(&self, slot: u32) -> bool {
         self.removed_locks.iter().any(|(removed, locks)| *removed == slot && locks.is_any_held())
     }
 }

@@ -117,25 +117,25 @@ impl<F> FileCache<F> {
         self.unflushed += usize::from(was_flushed);
     }
 
-    /// Records that all writes to the file have been flushed.
-    pub(crate) fn mark_flushed(&mut self, key: FileKey) {
-        let Some(open) = self.find(key) else { return };
-        let was_unflushed = std::mem::take(&mut open.unflushed);
-        self.unflushed -= usize::from(was_unflushed);
-    }
-
     /// Returns the unflushed files in arbitrary order and marks them as flushed. The caller must flush them, and call
     /// [`FileCache::mark_unflushed`] for each if that fails.
     pub(crate) fn take_unflushed(&mut self) -> Vec<(FileKey, Rc<F>)> {
-        let mut taken = Vec::with_capacity(self.unflushed);
-        for (&partition, files) in &mut self.open {
-            for open in files.iter_mut().filter(|open| open.unflushed) {
+        let partitions: Vec<PartitionKey> = self.open.keys().copied().collect();
+        self.take_unflushed_of(&partitions)
+    }
+
+    /// Like [`FileCache::take_unflushed`], for the files of these partitions.
+    pub(crate) fn take_unflushed_of(&mut self, partitions: &[PartitionKey]) -> Vec<(FileKey, Rc<F>)> {
+        let mut taken = Vec::new();
+        for &partition in partitions {
+            for open in self.open.get_mut(&partition).into_iter().flatten().filter(|open| open.unflushed) {
                 open.unflushed = false;
                 let key = FileKey { partition, base: open.base, kind: open.kind };
                 taken.push((key, Rc::clone(&open.file)));
             }
         }
-        self.unflushed = 0;
+
+        self.unflushed -= taken.len();
         taken
     }
 
@@ -277,7 +277,7 @@ mod tests {
         drop(flushing);
         (8..12).for_each(|i| drop(handles.insert(key(i), i)));
         assert!(handles.get(key(0)).is_some());
-        handles.mark_flushed(key(0));
+        assert_eq!(handles.take_unflushed_of(&[key(0).partition]).len(), 1);
         assert!(!handles.needs_flush());
         (12..15).for_each(|i| drop(handles.insert(key(i), i)));
         assert_eq!(handles.get(key(0)), None);

@@ -38,6 +38,7 @@ pub(super) struct FilesState<D: Disk> {
     /// The files that are currently being flushed.
     pub(super) flushing_files: FxHashSet<FileKey>,
     pub(super) unsynced_dirs: UnsyncedDirs,
+    pub(super) failed_flushes: u64,
 }
 
 impl<D: Disk> SegmentFiles<D> {
@@ -84,11 +85,6 @@ impl<D: Disk> SegmentFiles<D> {
         self.state.borrow_mut().handles.mark_unflushed(key, file);
     }
 
-    /// Closes every idle file.
-    pub(in crate::shard) fn close_idle(&self) {
-        self.state.borrow_mut().handles.close_idle();
-    }
-
     /// Drops a partition's handles that have no unflushed writes, because the files may have been replaced.
     pub(in crate::shard) fn forget_flushed(&self, partition: PartitionKey) {
         self.state.borrow_mut().handles.forget_flushed(partition);
@@ -112,10 +108,6 @@ impl<D: Disk> SegmentFiles<D> {
         self.state.borrow_mut().unsynced_dirs.needs_full_sync = true;
     }
 
-    pub(in crate::shard) fn mark_flushed(&self, key: FileKey) {
-        self.state.borrow_mut().handles.mark_flushed(key);
-    }
-
     /// Records that the partition's directory has a new entry, which the next flush must make durable.
     pub(in crate::shard) fn mark_dir_unsynced(&self, key: PartitionKey) {
         self.state.borrow_mut().unsynced_dirs.partitions.insert(key);
@@ -137,6 +129,7 @@ impl<D: Disk> FilesState<D> {
             handles: FileCache::new(BudgetAccount::fixed(files_max)),
             flushing_files: FxHashSet::default(),
             unsynced_dirs: UnsyncedDirs::default(),
+            failed_flushes: 0,
         }
     }
 }

@@ -21,6 +21,11 @@ impl UnsyncedDirs {
         self.partitions.is_empty() && !self.needs_full_sync
     }
 
+    /// Takes one partition's directory, if it is unsynced.
+    pub(super) fn take(&mut self, key: PartitionKey) -> UnsyncedDirs {
+        UnsyncedDirs { partitions: self.partitions.take(&key).into_iter().collect(), needs_full_sync: false }
+    }
+
     /// Marks the directories of a failed sync as unsynced again.
     pub(super) fn put_back(&mut self, mut taken: UnsyncedDirs) {
         self.partitions.append(&mut taken.partitions);

@@ -1,13 +1,11 @@
-//! Disposes of deleted segment files, by reusing them or by reclaiming their space gradually.
+//! Keeps the files of deleted segments, so that new segments can reuse them.
 //!
 //! | File | Purpose |
 //! |---|---|
 //! | `state` | The `FileRecycler` type, its state and its invariants |
-//! | `deleted_files` | The queue of deleted files whose disk space has not been reclaimed yet |
-//! | `deletion` | Deletes files immediately, but reclaims their space gradually |
+//! | `candidates` | The deleted segment files that are kept for a limited time |
 //! | `reuse` | Reuses the files of deleted segments for new segments |
 
-pub(in crate::shard) mod deleted_files;
-pub(in crate::shard) mod deletion;
+mod candidates;
 pub(in crate::shard) mod reuse;
 pub(in crate::shard) mod state;

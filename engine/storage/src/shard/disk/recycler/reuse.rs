@@ -16,7 +16,7 @@ use std::time::Duration;
 use base::io::{Disk, DiskFault, DiskResult, FileName};
 use base::{Instant, PartitionKey, Site, buggify};
 
-use super::deleted_files::ReuseCandidate;
+use super::candidates::ReuseCandidate;
 use super::state::FileRecycler;
 use crate::journal::Lane;
 use crate::log::names::{DELETED_SUFFIX, SegmentFile};
@@ -43,7 +43,7 @@ impl<D: Disk> FileRecycler<D> {
     ) -> DiskResult<bool> {
         let timed_out = self.state.borrow_mut().timed_out_files.remove(name);
         if timed_out || !is_reusable || !self.can_keep_for_reuse(bytes) {
-            self.delete_file(name, bytes).await?;
+            self.remover.delete_file(name, bytes).await?;
             return Ok(false);
         }
         let free = {
@@ -51,7 +51,7 @@ impl<D: Disk> FileRecycler<D> {
             state.next_free += 1;
             FileName::core_dir(self.env.core).join(format_args!("free-{:08}", state.next_free))
         };
-        self.rename_obsolete(name, &free).await?;
+        self.remover.rename_obsolete(name, &free).await?;
         self.add_free(free, bytes, 0);
         Ok(true)
     }
@@ -68,7 +68,7 @@ impl<D: Disk> FileRecycler<D> {
             .min(REUSE_WINDOW_MAX)
     }
 
-    /// Like [`FileRecycler::delete_file`], for a file of a compacted or deleted partition. A `.log` file may first be
+    /// Deletes a file of a compacted or deleted partition. A `.log` file may first be
     /// kept for reuse for up to `time`.
     pub(in crate::shard) async fn delete_or_keep_for_reuse(
         &self,
@@ -81,19 +81,40 @@ impl<D: Disk> FileRecycler<D> {
             || !time.is_zero() && self.has_reuse_demand(owner) && self.can_keep_for_reuse(bytes);
         let base = match SegmentFile::parse(name.base().trim_end_matches(DELETED_SUFFIX)) {
             Some((base, SegmentFile::Log)) if should_keep() => base,
-            _ => return self.delete_file(name, bytes).await,
+            _ => return self.remover.delete_file(name, bytes).await,
         };
         let disk = &self.env.disk;
-        let Some(dead) = self.rename_for_deletion(name).await? else { return Ok(()) };
+        let Some(dead) = self.remover.rename_for_deletion(name).await? else { return Ok(()) };
         // Make the rename durable before reuse. If the old name reappeared after a crash, recovery would delete a file
         // that belongs to another segment.
         for dir in [FileName::core_dir(self.env.core), FileName::partition_dir(owner)] {
-            disk.sync_dir(&dir).await.inspect_err(|_| self.queue_for_deletion(dead.clone(), bytes))?;
+            disk.sync_dir(&dir).await.inspect_err(|_| self.remover.queue_file(dead.clone(), bytes))?;
         }
         let (last_frame, expires_at) =
             (self.journal.last_ticket().sequence(Lane::Durable), self.clock.now().mono.after(time));
         let candidate = ReuseCandidate { name: dead, bytes, base, last_frame, expires_at };
-        self.state.borrow_mut().deleted_files.add_reuse_candidate(candidate);
+        self.state.borrow_mut().candidates.add(candidate);
+        Ok(())
+    }
+
+    /// Takes the segment files that are worth reusing out of a deleted partition's directory. `bytes` is the size of its
+    /// segments.
+    pub(in crate::shard) async fn keep_segments_for_reuse(
+        &self,
+        owner: PartitionKey,
+        bytes: u64,
+        time: Duration,
+    ) -> DiskResult<()> {
+        if time.is_zero() || bytes == 0 || !self.has_reuse_demand(owner) {
+            return Ok(());
+        }
+
+        for entry in self.env.disk.list(&FileName::partition_dir(owner)).await? {
+            let is_log = matches!(SegmentFile::parse(entry.name.base()), Some((_, SegmentFile::Log)));
+            if is_log && self.can_keep_for_reuse(entry.len) {
+                self.delete_or_keep_for_reuse(owner, &entry.name, entry.len, time).await?;
+            }
+        }
         Ok(())
     }
 
@@ -128,7 +149,7 @@ impl<D: Disk> FileRecycler<D> {
             return Ok(false);
         }
         let (disk, name) = (&self.env.disk, key.name());
-        if disk.list(&FileName::partition_dir(key.partition)).await?.iter().any(|e| e.name == name) {
+        if disk.lengths(vec![name.clone()]).await? != [None] {
             return Ok(false);
         }
         let Some((kept, bytes)) = self.take_reusable_file(key) else { return Ok(false) };
@@ -137,7 +158,7 @@ impl<D: Disk> FileRecycler<D> {
         if let Err(error) = &renamed {
             // After a timeout, only remove the old name. The rename may still complete, and truncating the file could
             // then destroy the new segment.
-            self.queue_for_deletion(kept, if error.fault == DiskFault::Timeout { 0 } else { bytes });
+            self.remover.queue_file(kept, if error.fault == DiskFault::Timeout { 0 } else { bytes });
         }
         renamed.map(|()| true)
     }
@@ -150,9 +171,8 @@ impl<D: Disk> FileRecycler<D> {
         // timeout, no candidate is therefore known to be safe.
         if benefits
             && !state.any_timed_out
-            && let Some(candidate) = state
-                .deleted_files
-                .take_reuse_candidate(key.base, self.journal.durable().sequence(Lane::Durable))
+            && let Some(candidate) =
+                state.candidates.take_for(key.base, self.journal.durable().sequence(Lane::Durable))
         {
             return Some(candidate);
         }
@@ -161,12 +181,9 @@ impl<D: Disk> FileRecycler<D> {
 
     /// Queues the reuse candidates that have expired by `now` for deletion.
     pub(in crate::shard) fn expire_reuse_candidates(&self, now: Instant) {
-        let next = || {
-            let mut state = self.state.borrow_mut();
-            state.deleted_files.reuse_candidates.pop_front_if(|candidate| candidate.expires_at <= now)
-        };
-        while let Some(ReuseCandidate { name, bytes, .. }) = next() {
-            self.queue_for_deletion(name, bytes);
+        let next = || self.state.borrow_mut().candidates.take_expired(now);
+        while let Some((name, bytes)) = next() {
+            self.remover.queue_file(name, bytes);
         }
     }
 
@@ -175,7 +192,7 @@ impl<D: Disk> FileRecycler<D> {
         self.expire_reuse_candidates(Instant(u64::MAX));
         loop {
             let Some((name, bytes)) = self.state.borrow_mut().take_free() else { return };
-            self.queue_for_deletion(name, bytes);
+            self.remover.queue_file(name, bytes);
         }
     }
 }

@@ -7,22 +7,22 @@ use base::PartitionKey;
 use base::io::{Disk, DiskError, DiskFault, DiskOp, FileName};
 use rustc_hash::FxHashSet;
 
-use super::deleted_files::DeletedFiles;
+use super::candidates::ReuseCandidates;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::counters::ShardStats;
 use crate::shard::context::env::ShardEnv;
-use crate::shard::context::health::state::Health;
 use crate::shard::context::table::state::PartitionTable;
+use crate::shard::disk::remover::state::FileRemover;
 use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::write::journal::state::Journal;
 
-/// Disposes of deleted segment files, by reusing them or by reclaiming their space gradually.
-pub struct FileRecycler<D: Disk> {
+/// Keeps the files of deleted segments for reuse, and passes the others to the remover.
+pub(crate) struct FileRecycler<D: Disk> {
     pub(super) env: Rc<ShardEnv<D>>,
     pub(super) clock: Rc<ShardClock<D>>,
-    pub(super) health: Rc<Health<D>>,
     pub(super) table: Rc<PartitionTable<D>>,
     pub(super) space: Rc<SpaceMonitor<D>>,
+    pub(in crate::shard) remover: Rc<FileRemover<D>>,
     pub(super) journal: Rc<Journal<D>>,
     pub(super) state: RefCell<RecyclerState>,
 }
@@ -40,25 +40,24 @@ pub(super) struct RecyclerState {
     pub(super) any_timed_out: bool,
     /// The partition that most recently had appends large enough to benefit from a reused segment file.
     pub(super) reuse_beneficiary: Option<PartitionKey>,
-    /// Deleted files whose space has not been reclaimed yet.
-    pub(super) deleted_files: DeletedFiles,
+    pub(super) candidates: ReuseCandidates,
 }
 
 impl<D: Disk> FileRecycler<D> {
     pub(in crate::shard) fn new(
         env: &Rc<ShardEnv<D>>,
         clock: &Rc<ShardClock<D>>,
-        health: &Rc<Health<D>>,
         table: &Rc<PartitionTable<D>>,
         space: &Rc<SpaceMonitor<D>>,
+        remover: &Rc<FileRemover<D>>,
         journal: &Rc<Journal<D>>,
     ) -> Rc<Self> {
         Rc::new(FileRecycler {
             env: Rc::clone(env),
             clock: Rc::clone(clock),
-            health: Rc::clone(health),
             table: Rc::clone(table),
             space: Rc::clone(space),
+            remover: Rc::clone(remover),
             journal: Rc::clone(journal),
             state: RefCell::new(RecyclerState::new()),
         })
@@ -72,11 +71,6 @@ impl<D: Disk> FileRecycler<D> {
             state.timed_out_files.insert(error.file.clone());
             state.any_timed_out = true;
         }
-    }
-
-    /// Queues a file found at startup if its name marks it as deleted. Returns whether it was queued.
-    pub(in crate::shard) fn enqueue_if_deleted(&self, name: &FileName, bytes: u64) -> bool {
-        self.state.borrow_mut().deleted_files.enqueue_if_deleted(name, bytes)
     }
 
     /// Adds the file `free-<number>` to the pool of reusable segment files.
@@ -106,9 +100,7 @@ impl<D: Disk> FileRecycler<D> {
     }
 
     pub(in crate::shard) fn fill_recycler_stats(&self, stats: &mut ShardStats) {
-        let state = self.state.borrow();
-        stats.deleted_bytes = state.deleted_files.bytes();
-        stats.reusable_bytes = state.reusable().1;
+        stats.reusable_bytes = self.state.borrow().reusable().1;
     }
 
     /// Asserts the invariants that hold at every await point.
@@ -131,15 +123,14 @@ impl RecyclerState {
             timed_out_files: FxHashSet::default(),
             any_timed_out: false,
             reuse_beneficiary: None,
-            deleted_files: DeletedFiles::default(),
+            candidates: ReuseCandidates::default(),
         }
     }
 
     /// The number and total size of the files kept for reuse.
     pub(super) fn reusable(&self) -> (usize, u64) {
-        let candidates = &self.deleted_files.reuse_candidates;
-        let candidate_bytes: u64 = candidates.iter().map(|candidate| candidate.bytes).sum();
-        (self.free_segments.len() + candidates.len(), self.free_bytes + candidate_bytes)
+        let (files, bytes) = self.candidates.totals();
+        (self.free_segments.len() + files, self.free_bytes + bytes)
     }
 
     /// Takes a file from the pool of reusable segment files, and returns its name and size.

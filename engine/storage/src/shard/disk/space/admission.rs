@@ -51,6 +51,9 @@ const REPORT_LOW_FOR: Duration = Duration::from_secs(10);
 /// Active segment files may hold 1/N of the spare space beyond their records.
 const UNUSED_SHARE: u64 = 4;
 
+/// A shard relies on another shard's free-space check until it has admitted 1/N of its share.
+const SHARED_CHECK_SHARE: u64 = 8;
+
 /// No ballast file is created if it would take more than 1/N of the file system.
 const BALLAST_SHARE: u64 = 4;
 
@@ -224,6 +227,14 @@ impl SpaceTracker {
     pub(crate) fn needs_ballast_size(&self, disk: DiskSpace) -> bool {
         let floor = self.limits.floor_of(disk.total);
         self.limits.ballast > 0 && disk.free < floor + floor / 8 + 2 * self.limits.ballast
+    }
+
+    /// Returns the bytes admitted since this shard's own last check, which another shard's check of `disk` may not
+    /// include. Returns `None` if space is not ample even so.
+    pub(crate) fn admitted_if_ample(&self, disk: DiskSpace) -> Option<u64> {
+        let spare = disk.free.checked_sub(2 * (self.limits.floor_of(disk.total) + self.limits.ballast))?;
+        let is_ample = self.admitted < spare / SHARED_CHECK_SHARE / u64::from(self.limits.shards.max(1));
+        (is_ample && self.disk.is_some() && !self.is_tight()).then_some(self.admitted)
     }
 
     /// Records the size of the ballast file, or `None` if it was not checked.

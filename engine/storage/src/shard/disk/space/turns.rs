@@ -1,12 +1,11 @@
 //! Lets the shards of a nearly full file system use its free space one at a time.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The queue of shards that each need all of the disk's free space to copy deferred records to their segments. Clones
-/// share the queue.
-#[derive(Clone, Debug, Default)]
-pub struct SpaceTurns(Arc<Mutex<BTreeSet<u64>>>);
+/// The queue of shards that each need all of the disk's free space to copy deferred records to their segments.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct SpaceTurns(Mutex<BTreeSet<u64>>);
 
 /// A position in the queue, which is given up on drop.
 pub(in crate::shard) struct SpaceTurn<'a> {

@@ -1,5 +1,7 @@
 //! Polls the free disk space, releases space when it is low, and logs changes of the space level.
 
+use std::time::Duration;
+
 use base::io::{Disk, DiskError, DiskFault, DiskResult, DiskSpace, FileName, Open};
 use base::{CoreId, Now};
 
@@ -52,6 +54,14 @@ impl<D: Disk> SpaceMonitor<D> {
         self.state.borrow().space.is_tight()
     }
 
+    /// Whether space is low, or would not suffice to replace all of the journal's regular files.
+    pub(in crate::shard) fn lacks_space_for_journal_files(&self) -> bool {
+        let settings = self.env.settings();
+        let is_checked = self.spare_space() != u64::MAX;
+        is_checked && self.is_low_on_space()
+            || !self.has_space_for(settings.journal_bytes * settings.journal_files as u64)
+    }
+
     /// Reads the free space and updates the space level. The callback `unwritten` returns the accepted bytes that are
     /// not in segments yet. It is called after the free space has been read.
     pub(in crate::shard) async fn refresh(
@@ -60,11 +70,31 @@ impl<D: Disk> SpaceMonitor<D> {
         unwritten: impl FnOnce() -> usize,
     ) -> DiskResult<SpaceLevel> {
         let disk = self.env.disk.space().await?;
+        self.env.settings().directory.publish_space(now.mono, disk);
+
         let needs_ballast_size = self.state.borrow().space.needs_ballast_size(disk);
         let ballast = if needs_ballast_size { self.ballast_bytes().await.ok() } else { None };
+        Ok(self.apply_check(now, disk, ballast, unwritten() as u64))
+    }
+
+    /// Applies another shard's check instead of querying the disk, if it is recent and leaves ample space. Returns
+    /// whether it did.
+    pub(in crate::shard) fn adopt_shared_check(&self, now: Now, age_max: Duration) -> bool {
+        let latest = self.env.settings().directory.latest_space().filter(|_| self.env.core != CoreId(0));
+        let Some((_, disk)) = latest.filter(|(checked_at, _)| now.mono.since(*checked_at) <= age_max) else {
+            return false;
+        };
+
+        let Some(admitted) = self.state.borrow().space.admitted_if_ample(disk) else { return false };
+        self.apply_check(now, disk, None, admitted);
+        true
+    }
+
+    fn apply_check(&self, now: Now, disk: DiskSpace, ballast: Option<u64>, unwritten: u64) -> SpaceLevel {
         let mut state = self.state.borrow_mut();
         state.space.set_ballast_size(ballast);
-        state.space.update(now.mono, disk, unwritten() as u64);
+        state.space.update(now.mono, disk, unwritten);
+
         let unused_bytes_max = state.space.unused_bytes_max();
         state.unused.apply_limit(unused_bytes_max);
         self.env.signals.space_checked.notify();
@@ -72,7 +102,7 @@ impl<D: Disk> SpaceMonitor<D> {
         if std::mem::replace(&mut state.logged_space_level, reported) != reported {
             log_space_level(self.env.core, &state.space);
         }
-        Ok(state.space.level())
+        state.space.level()
     }
 
     /// Returns whether `error` was caused by lack of space. If so, produce requests are rejected for a while.

@@ -288,6 +288,9 @@ impl<D: Disk> Cleaner<D> {
                     .await?;
             }
         }
+
+        // The files were renamed into the core's directory.
+        self.env.disk.sync_dir(&FileName::core_dir(self.env.core)).await?;
         sync_dir_if_exists(&*self.env.disk, &dir).await
     }
 }

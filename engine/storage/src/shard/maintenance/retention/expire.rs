@@ -7,7 +7,7 @@ use base::io::{Disk, DiskResult, FileName};
 use base::{Bug, Now, Offset, PartitionKey, WallMs, planted};
 
 use super::state::Retention;
-use crate::log::names::{CLEANED_SUFFIX, COPIED_SUFFIX, DELETED_SUFFIX, SegmentFile};
+use crate::log::names::{CLEANED_SUFFIX, COPIED_SUFFIX, DELETED_SUFFIX, SegmentFile, TEMPORARY_PREFIX};
 use crate::log::retention::{self, RetentionLimits, RetentionPlan};
 use crate::shard::write::buffer::write_guard::WriteGuard;
 
@@ -19,7 +19,7 @@ impl<D: Disk> Retention<D> {
         if self.env.settings().read_only {
             return;
         }
-        self.recycler.delete_late_rename_targets().await;
+        self.recycler.remover.queue_late_targets().await;
 
         let keys: Vec<PartitionKey> = self.table.borrow().keys().collect();
         for key in keys {
@@ -140,8 +140,8 @@ impl<D: Disk> Retention<D> {
     }
 
     /// Removes a partition's orphaned files, unless that has already been done. These are segments that a crash or a
-    /// failed deletion left before the first live segment, temporary files that compaction failed to remove, and
-    /// abandoned segment copies from a leader.
+    /// failed deletion left before the first live segment, temporary files that compaction failed to remove,
+    /// snapshots of interrupted rolls, and abandoned segment copies from a leader.
     async fn remove_orphaned_files(&self, key: PartitionKey) -> DiskResult<()> {
         let first = {
             let mut table = self.table.borrow_mut();
@@ -156,8 +156,14 @@ impl<D: Disk> Retention<D> {
             let name = entry.name.base();
             let is_abandoned = name.ends_with(COPIED_SUFFIX) && !self.copier.is_copying(key);
             let temporary = is_abandoned || name.ends_with(CLEANED_SUFFIX) || name.ends_with(DELETED_SUFFIX);
-            if temporary || SegmentFile::parse(name).is_some_and(|(base, _)| base < first) {
-                self.recycler.delete_file(&entry.name, entry.len).await?;
+            let is_of_past_roll =
+                name.strip_prefix(TEMPORARY_PREFIX).and_then(SegmentFile::parse).is_some_and(|(base, _)| {
+                    self.table.borrow().by_key(key).is_some_and(|partition| partition.written().end() != base)
+                });
+
+            if temporary || is_of_past_roll || SegmentFile::parse(name).is_some_and(|(base, _)| base < first)
+            {
+                self.recycler.remover.delete_file(&entry.name, entry.len).await?;
             }
         }
         Ok(())
@@ -200,19 +206,27 @@ impl<D: Disk> Retention<D> {
         }
         let dir = FileName::partition_dir(key);
         let entries = self.env.disk.list(&dir).await?;
+        let length = |name: &FileName| {
+            entries.binary_search_by(|entry| entry.name.cmp(name)).ok().map(|at| entries[at].len)
+        };
+
         let mut kept = false;
         for segment in &dropped {
             let log = dir.join(SegmentFile::Log.name(segment.base));
-            if let Some(entry) = entries.iter().find(|entry| entry.name == log) {
+            if let Some(bytes) = length(&log) {
                 // The file of a segment with deferred ranges has holes, so it is not worth reusing.
                 let is_reusable = incomplete.binary_search(&segment.base).is_err();
-                kept |= self.recycler.recycle_segment_file(&log, entry.len, is_reusable).await?;
+                kept |= self.recycler.recycle_segment_file(&log, bytes, is_reusable).await?;
             }
+
             let auxiliary = SegmentFile::ALL.into_iter().filter(|file| *file != SegmentFile::Log);
-            for file in auxiliary {
-                self.env.disk.remove(&dir.join(file.name(segment.base))).await?;
+            for name in auxiliary.map(|file| dir.join(file.name(segment.base))) {
+                if let Some(bytes) = length(&name) {
+                    self.recycler.remover.delete_file(&name, bytes).await?;
+                }
             }
         }
+
         if kept {
             self.env.disk.sync_dir(&FileName::core_dir(self.env.core)).await?;
         }

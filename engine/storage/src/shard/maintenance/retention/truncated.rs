@@ -44,7 +44,7 @@ impl<D: Disk> Retention<D> {
         }
 
         for entry in &unlisted {
-            self.recycler.delete_before_reuse(&entry.name, entry.len).await?;
+            self.recycler.remover.delete_before_reuse(&entry.name, entry.len).await?;
             self.recycler.forget_timeout(&entry.name);
         }
         if !unlisted.is_empty() {

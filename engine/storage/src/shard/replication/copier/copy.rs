@@ -280,9 +280,12 @@ impl<D: Disk> SegmentCopier<D> {
                 }
             };
             let (disk, dir) = (&self.env.disk, FileName::partition_dir(key));
-            disk.make_dir(&dir).await?;
+            // The quiescing has made an existing directory durable.
+            if self.table.borrow().by_key(key).is_none_or(|partition| partition.written().bytes() == 0) {
+                disk.make_dir(&dir).await?;
+            }
             for stale in disk.list(&dir).await?.iter().filter(|e| e.name.base().ends_with(COPIED_SUFFIX)) {
-                self.recycler.delete_before_reuse(&stale.name, stale.len).await?;
+                self.recycler.remover.delete_before_reuse(&stale.name, stale.len).await?;
             }
             // Use unique names: a timed-out operation on an earlier copy's files may still complete at any time.
             let number = self.next_segment_copy_number();
@@ -317,7 +320,7 @@ impl<D: Disk> SegmentCopier<D> {
         let finished = self.writer.finish_segment(slot).boxed_local().await;
         finished.inspect_err(|error| self.recycler.record_if_timed_out(error))?;
         self.writer.write_snapshot(slot, segments.end()).await?;
-        self.env.disk.sync_dir(&FileName::partition_dir(key)).await?;
+        self.files.flush_partition(key).boxed_local().await?;
         let mut state = stored()?;
         state.segments.roll(self.clock.now());
         start_empty_segment(&mut state);
@@ -399,11 +402,16 @@ impl<D: Disk> SegmentCopier<D> {
         let index = &copied.index;
         let log = (copied.written(), &copied.pending[..]);
         let ends = [log, index.offsets.unwritten(), index.times.unwritten(), index.aborted.unwritten()];
-        for ((_, file), (at, bytes)) in copied.files.iter().zip(ends) {
+
+        // An empty transaction index is removed instead of renamed.
+        let kept = FILE_KINDS.len() - usize::from(index.aborted.is_empty());
+        let files: Vec<D::File> = copied.files[..kept].iter().map(|(_, file)| file.clone()).collect();
+        for (file, (at, bytes)) in files.iter().zip(ends) {
             self.buffer.write_padded(file, at, bytes).await?;
             self.env.disk.truncate(file, at + bytes.len() as u64).await?;
-            self.env.disk.flush(file).await?;
         }
+        self.env.disk.flush_each(&files).await?;
+
         let quiesced = self.quiescer.quiesce(copied.key).boxed_local().await.map_err(TruncateError::from)?;
         let adopted = self.adopt_quiesced(quiesced.slot(), *copied).await;
         quiesced.end();

@@ -202,7 +202,7 @@ impl<D: Disk> PartitionHost<D> {
         let dir = FileName::partition_dir(key);
         for entry in self.env.disk.list(&dir).await? {
             match expected.remove(&entry.name) {
-                None => self.recycler.delete_before_reuse(&entry.name, entry.len).await?,
+                None => self.recycler.remover.delete_before_reuse(&entry.name, entry.len).await?,
                 Some(len) if len != entry.len => return Err(DiskError::found(DiskOp::Write, entry.name)),
                 Some(_) => {}
             }

@@ -60,7 +60,7 @@ impl<D: Disk> PartitionHost<D> {
         })
     }
 
-    /// Copies the partition's current backlog and flushes the shard's segments while appends continue, so that little is
+    /// Copies the partition's current backlog and flushes its segments while appends continue, so that little is
     /// left to do once the partition is quiesced. The partition builds no new backlog and is not compacted until
     /// [`PartitionHost::end_copy_out`].
     ///
@@ -73,7 +73,7 @@ impl<D: Disk> PartitionHost<D> {
         }
 
         self.copy_backlog(key).await?;
-        Ok(self.files.flush_written().boxed_local().await?)
+        Ok(self.files.flush_partition(key).boxed_local().await?)
     }
 
     /// Quiesces a partition and returns the state that its new core needs. Reads continue. Appends wait or are rejected

@@ -87,7 +87,7 @@ impl<D: Disk> Quiescer<D> {
         slot: u32,
         key: PartitionKey,
     ) -> Result<(), QuiesceError> {
-        self.files.flush_written().boxed_local().await?;
+        self.files.flush_partition(key).boxed_local().await?;
         if self.table.borrow_mut().partition(slot).is_none_or(|p| p.health().needs_rewrite()) {
             return Err(QuiesceError::Offline);
         }

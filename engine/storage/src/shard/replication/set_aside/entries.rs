@@ -54,19 +54,14 @@ impl<D: Disk> SetAside<D> {
             .any(|file| matches!(SegmentFile::parse(file.name.base()), Some((_, SegmentFile::Log)))))
     }
 
-    /// Deletes an entry. The last segment and the manifest are deleted last, so that an interrupted deletion is
-    /// repeated.
+    /// Deletes an entry.
     pub async fn remove(&self, entry: &FileName) -> DiskResult<()> {
-        let mut files = self.env.disk.list(entry).await?;
-        files.sort_by(|a, b| a.name.cmp(&b.name));
-        for file in files {
-            if file.name.base() != MANIFEST_FILE {
-                self.recycler.delete_file(&file.name, file.len).await?;
-            }
-        }
-        self.env.disk.remove(entry).await?;
+        let bytes = self.known.borrow().get(entry).map_or(0, |(_, bytes)| *bytes);
+        self.recycler.remover.delete_dir(entry, bytes).await?;
+
         // Make the removal durable. If the entry reappeared after a crash, the broker might no longer be able to
         // confirm that its topic was deleted, and would keep it.
+        self.env.disk.sync_dir(&FileName::core_dir(self.env.core)).await?;
         self.env.disk.sync_dir(&FileName::new(SET_ASIDE_DIR)).await
     }
 }

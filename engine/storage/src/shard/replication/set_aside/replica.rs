@@ -41,7 +41,7 @@ impl<D: Disk> SetAside<D> {
         } else if !is_sealed {
             self.writer.seal_active_files(slot).await?;
         }
-        self.files.flush_written().boxed_local().await?;
+        self.files.flush_partition(key).boxed_local().await?;
         self.move_files(&manifest).await
     }
 

@@ -68,7 +68,7 @@ impl<D: Disk> SetAside<D> {
             let target = staging.join(file.name.base());
             // A file that was created after an interrupted move must not replace the one with the records.
             if base < first_base || moved.iter().any(|earlier| earlier.name == target) {
-                self.recycler.delete_file(&file.name, file.len).await?;
+                self.recycler.remover.delete_file(&file.name, file.len).await?;
             } else {
                 disk.rename(&file.name, &target).await?;
             }

@@ -105,7 +105,8 @@ struct RetainedSegment {
 
 impl<D: Disk> Truncator<D> {
     /// Replaces a follower's log with an empty one at `start`. The caller has made sure that the leader of `epoch` is
-    /// intact. Do not drop the future before it completes.
+    /// intact. `permit` is dropped before the wait for checkpoints, which may need the space of other discarded logs. Do
+    /// not drop the future before it completes.
     ///
     /// # Errors
     /// As [`Truncator::truncate`].
@@ -114,8 +115,11 @@ impl<D: Disk> Truncator<D> {
         key: PartitionKey,
         start: Offset,
         epoch: LeaderEpoch,
+        permit: impl Sized,
     ) -> Result<(), TruncateError> {
         self.reset_log(key, start, epoch).await?;
+        drop(permit);
+
         // Replace both checkpoints. The rebuilt segments reuse file names, so neither checkpoint may describe the old
         // segments.
         for _ in 0..CHECKPOINTS {
@@ -495,7 +499,7 @@ impl<D: Disk> Truncator<D> {
         obsolete
             .retain(|entry| SegmentFile::parse(entry.name.base()).is_some_and(|(base, _)| is_obsolete(base)));
         for entry in &obsolete {
-            self.recycler.delete_before_reuse(&entry.name, entry.len).await?;
+            self.recycler.remover.delete_before_reuse(&entry.name, entry.len).await?;
             self.recycler.forget_timeout(&entry.name);
         }
         if obsolete.is_empty() { Ok(()) } else { self.env.disk.sync_dir(&dir).await }

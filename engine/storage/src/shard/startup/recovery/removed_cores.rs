@@ -11,6 +11,7 @@ use super::numbering::restart_lanes;
 use crate::journal::{LANE_GUARD_NAME, LanePosition, PerLane, file_number};
 use crate::shard::components::Shard;
 use crate::shard::context::settings::CoreState;
+use crate::shard::disk::remover::state::OBSOLETE_PREFIX;
 use crate::shard::startup::inventory::format::ShardInventory;
 
 /// Replaces both checkpoints of a removed core with empty ones that cover every frame up to `positions`.
@@ -36,14 +37,14 @@ pub(crate) async fn write_empty_checkpoints<D: Disk>(
     Ok(())
 }
 
-/// Deletes the inventory and journal files of a removed core whose checkpoints are empty. These files must be deleted
+/// Deletes the inventory, journal and obsolete files of a removed core whose checkpoints are empty. These files must be deleted
 /// before the checkpoints, or the next startup would conclude that the checkpoints were lost.
 pub(crate) async fn remove_journal<D: Disk>(disk: &D, core: CoreId) -> DiskResult<()> {
     ShardInventory::remove(disk, core).await?;
     let dir = FileName::core_dir(core);
     for entry in disk.list(&dir).await? {
         let name = entry.name.base();
-        if file_number(name).is_some() || name == LANE_GUARD_NAME {
+        if file_number(name).is_some() || name == LANE_GUARD_NAME || name.starts_with(OBSOLETE_PREFIX) {
             disk.remove(&entry.name).await?;
         }
     }

@@ -335,6 +335,11 @@ impl<D: Disk> Appender<D> {
             JournaledBatch { header: &header, marker: batch.marker, place, bytes, sequence, needs_flush };
         partition.on_appended(journaled, batch.now);
 
+        self.buffer.check_rolls(partition, place.position == 0);
+        if place.position == 0 && partition.pending_rolls() > 0 {
+            self.journal.capacity.count_roll();
+        }
+
         if partition.role() == Role::Leader {
             let frame = self.journal.frame(lane);
             let (entries, ..) = frame.contents();

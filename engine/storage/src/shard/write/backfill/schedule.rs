@@ -138,7 +138,7 @@ impl<D: Disk> Backfiller<D> {
         count: usize,
         checkpointer: &Checkpointer<D>,
     ) -> DiskResult<bool> {
-        let turn = self.env.settings().space_turns.enqueue();
+        let turn = self.env.settings().directory.space_turns().enqueue();
         while !turn.is_current() && !self.health.is_closing() {
             self.env.signals.ticked.wait().await;
         }

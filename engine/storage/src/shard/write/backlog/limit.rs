@@ -39,7 +39,7 @@ impl<D: Disk> Backlog<D> {
     /// Whether the disk lacks the space to replace all of the journal's regular files. Deferring writes may retain
     /// each of those files, and the journal then needs new ones.
     pub(in crate::shard) fn is_space_tight(&self) -> bool {
-        self.space.is_low_on_space() || !self.space.has_space_for(self.ring_bytes())
+        self.space.is_low_on_space() || self.space.lacks_space_for_journal_files()
     }
 
     /// Whether the retained journal files waste so much space that backfill must run even without spare disk

@@ -159,11 +159,8 @@ impl<D: Disk> Backlog<D> {
     }
 
     pub(super) async fn remove_map(&self, incarnation: u64) {
-        let name = self.map_name(incarnation);
-        if let Err(error) = self.env.disk.remove(&name).await {
-            // A reused journal file gets a higher incarnation, so its map has another name.
-            self.env.failed_deletions.borrow_mut().record(name, 0, &error);
-        }
+        // A reused journal file gets a higher incarnation, so its map has another name.
+        self.remover.delete_numbered(&self.map_name(incarnation), 0).await;
     }
 
     fn map_name(&self, incarnation: u64) -> FileName {

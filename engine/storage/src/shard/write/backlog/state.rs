@@ -16,6 +16,7 @@ use crate::shard::context::counters::ShardStats;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
 use crate::shard::context::table::state::PartitionTable;
+use crate::shard::disk::remover::state::FileRemover;
 use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::write::buffer::state::WriteBuffer;
 use crate::shard::write::journal::state::Journal;
@@ -34,6 +35,7 @@ pub(crate) struct Backlog<D: Disk> {
     pub(super) health: Rc<Health<D>>,
     pub(super) table: Rc<PartitionTable<D>>,
     pub(super) space: Rc<SpaceMonitor<D>>,
+    pub(super) remover: Rc<FileRemover<D>>,
     pub(super) buffer: Rc<WriteBuffer<D>>,
     pub(super) journal: Rc<Journal<D>>,
     /// A task is loading a map. Loading one at a time bounds memory and avoids duplicate work.
@@ -96,12 +98,14 @@ pub(super) struct CachedMap {
 }
 
 impl<D: Disk> Backlog<D> {
+    #[expect(clippy::too_many_arguments, reason = "each dependency is passed explicitly")]
     pub(in crate::shard) fn new(
         env: &Rc<ShardEnv<D>>,
         cache: &Rc<RecordCache<D>>,
         health: &Rc<Health<D>>,
         table: &Rc<PartitionTable<D>>,
         space: &Rc<SpaceMonitor<D>>,
+        remover: &Rc<FileRemover<D>>,
         buffer: &Rc<WriteBuffer<D>>,
         journal: &Rc<Journal<D>>,
     ) -> Rc<Self> {
@@ -111,6 +115,7 @@ impl<D: Disk> Backlog<D> {
             health: Rc::clone(health),
             table: Rc::clone(table),
             space: Rc::clone(space),
+            remover: Rc::clone(remover),
             buffer: Rc::clone(buffer),
             journal: Rc::clone(journal),
             loading: Cell::new(false),

@@ -74,7 +74,13 @@ impl<D: Disk> WriteBuffer<D> {
             buffer[..part.len()].copy_from_slice(part);
             buffer[part.len()..padded].fill(0);
             let chunk = self.env.disk.seal(buffer, padded);
-            self.env.disk.write(file, at, chunk).await?;
+            let written = self.env.disk.write(file, at, chunk).await;
+
+            // A concurrent write may be waiting for this buffer, and recovery has no ticks to wake it.
+            if self.env.is_recovering() {
+                self.env.signals.capacity_freed.notify();
+            }
+            written?;
             at += padded as u64;
         }
         Ok(())
@@ -99,7 +105,11 @@ impl BufferState {
                 }
 
                 let slot = frame.slots[i];
-                if !table.evict_tail(slot, sequence) {
+                let is_released = table.evict_tail(slot, sequence)
+                    || table
+                        .partition(slot)
+                        .is_some_and(|p| self.copies.take_from_pool((slot, p), sequence, disk));
+                if !is_released {
                     // Do not schedule an offline partition, which would cause a busy loop. It is retried on the next
                     // tick.
                     if table.partition(slot).is_some_and(|p| !p.health().is_offline()) {

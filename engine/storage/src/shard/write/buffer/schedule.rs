@@ -63,6 +63,7 @@ impl<D: Disk> WriteBuffer<D> {
         let state = self.state.borrow();
         let Some(Some(partition)) = table.slots().get(slot as usize) else { return false };
         partition.tail().unwritten_bytes() >= WRITE_DUE_BYTES
+            || partition.pending_rolls() > 0
             || partition.tail().oldest_unwritten().is_some_and(|oldest| oldest <= state.force_below)
     }
 
@@ -78,6 +79,7 @@ impl<D: Disk> WriteBuffer<D> {
         }
         // A flush may have failed meanwhile, and a checkpoint may be waiting for the rewrite.
         let needs_rewrite = partition.health().needs_rewrite();
+        let has_pending_roll = partition.pending_rolls() > 0;
         let forced = partition.tail().oldest_unwritten().is_some_and(|oldest| oldest <= force_below);
         if forced {
             state.forced.push_back(slot);
@@ -85,7 +87,7 @@ impl<D: Disk> WriteBuffer<D> {
         if table.partition(slot).is_some_and(|p| p.tail().unwritten_bytes() > 0) {
             state.mark_dirty(table, slot);
         }
-        if needs_rewrite {
+        if needs_rewrite || has_pending_roll {
             state.mark_write_due(table, slot);
         }
     }

@@ -6,11 +6,18 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::rc::Rc;
 
 use base::io::Disk;
+use base::{BudgetAccount, PartitionKey, SharedBudget};
+use rustc_hash::FxHashSet;
 
+use super::copies::RollCopies;
+use crate::partition::hosted::Partition;
 use crate::partition::tail::TailFrames;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
 use crate::shard::context::table::state::PartitionTable;
+
+/// The batches that wait for rolls may always use as much memory as 1/N of the pool.
+const COPIES_SHARE: usize = 8;
 
 /// The partitions with unwritten batches, oldest first.
 #[derive(Default)]
@@ -25,10 +32,6 @@ pub(super) struct DirtyQueue {
 impl DirtyQueue {
     pub(super) fn push(&mut self, position: u64, slot: u32) {
         self.heap.push(Reverse((position, slot)));
-    }
-
-    pub(super) fn remove(&mut self, slot: u32) {
-        self.heap.retain(|Reverse((_, queued))| *queued != slot);
     }
 
     pub(super) fn count(&self) -> usize {
@@ -52,6 +55,9 @@ pub(super) struct BufferState {
     /// Partitions that a checkpoint is waiting for. They must be written up to and including frame `force_below`.
     pub(super) forced: VecDeque<u32>,
     pub(super) force_below: u64,
+    pub(super) copies: RollCopies,
+    /// The partitions that had too many pending rolls when they were last checked.
+    pub(super) held_for_rolls: FxHashSet<PartitionKey>,
 }
 
 impl<D: Disk> WriteBuffer<D> {
@@ -66,6 +72,13 @@ impl<D: Disk> WriteBuffer<D> {
             table: Rc::clone(table),
             state: RefCell::new(BufferState::new()),
         })
+    }
+
+    /// Lets the batches that wait for rolls borrow from `memory`, up to the size of the pool.
+    pub(in crate::shard) fn borrow_memory_from(&self, memory: &SharedBudget) {
+        let pool_bytes = self.env.disk.pool_size();
+        self.state.borrow_mut().copies =
+            RollCopies::new(memory.account(pool_bytes / COPIES_SHARE), pool_bytes);
     }
 
     /// The acknowledged bytes that are not in segments yet.
@@ -90,16 +103,19 @@ impl<D: Disk> WriteBuffer<D> {
         self.state.borrow_mut().tails.push(sequence, slots, bytes, memory_bytes);
     }
 
-    /// Records that `bytes` of batches have reached their segment.
-    pub(in crate::shard) fn mark_written(&self, bytes: usize) {
-        self.state.borrow_mut().tails.mark_written(bytes);
+    /// Records that `bytes` of the partition's batches have reached their segment.
+    pub(in crate::shard) fn mark_written(&self, slot: u32, partition: &mut Partition<D>, bytes: usize) {
+        let mut state = self.state.borrow_mut();
+        state.tails.mark_written(bytes);
+        state.copies.release_written(slot, partition);
     }
 
-    /// Forgets the unwritten batches of a removed partition.
-    pub(in crate::shard) fn discard_partition(&self, slot: u32, unwritten_bytes: usize) {
+    /// Forgets the unwritten batches of a removed partition. The queues drop its slot when they reach it.
+    pub(in crate::shard) fn discard_partition(&self, slot: u32, partition: &Partition<D>) {
         let mut state = self.state.borrow_mut();
-        state.dirty.remove(slot);
-        state.tails.discard_unwritten(unwritten_bytes);
+        state.tails.discard_unwritten(partition.tail().unwritten_bytes());
+        state.copies.discard(slot);
+        state.held_for_rolls.remove(&partition.key());
     }
 
     /// Records a write of `bytes` to a segment.
@@ -130,6 +146,8 @@ impl BufferState {
             write_due: VecDeque::new(),
             forced: VecDeque::new(),
             force_below: 0,
+            copies: RollCopies::new(BudgetAccount::fixed(0), 0),
+            held_for_rolls: FxHashSet::default(),
         }
     }
 }

@@ -40,6 +40,9 @@ pub struct Checkpointer<D: Disk> {
     pub(super) writer: Rc<SegmentWriter<D>>,
     /// Whether a checkpoint is in progress.
     pub(super) checkpointing: Cell<bool>,
+    /// The number of checkpoints that have begun, and the number of the last one that succeeded.
+    pub(super) begun: Cell<u64>,
+    pub(super) succeeded: Cell<u64>,
     pub(super) state: RefCell<CheckpointState>,
 }
 
@@ -81,6 +84,8 @@ impl<D: Disk> Checkpointer<D> {
             files: Rc::clone(files),
             writer: Rc::clone(writer),
             checkpointing: Cell::new(false),
+            begun: Cell::new(0),
+            succeeded: Cell::new(0),
             state: RefCell::new(CheckpointState::new(generation)),
         })
     }

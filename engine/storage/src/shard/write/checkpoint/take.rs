@@ -86,17 +86,27 @@ impl<D: Disk> Checkpointer<D> {
         }
     }
 
-    /// Writes the journaled batches to segments, flushes them and writes a checkpoint. Concurrent calls are serialized.
-    /// Returns false if the shard is shutting down while a segment or the journal cannot be written.
+    /// Writes the journaled batches to segments, flushes them and writes a checkpoint. Calls that wait for a running
+    /// checkpoint share the next one. Returns false if the shard is shutting down while a segment or the journal cannot be written.
     pub(in crate::shard) async fn take_checkpoint(&self) -> DiskResult<bool> {
+        let begun_before = self.begun.get();
         loop {
             let wait = self.env.signals.files.wait();
+            if self.succeeded.get() > begun_before {
+                return Ok(true);
+            }
             if !self.checkpointing.replace(true) {
                 break;
             }
             wait.await;
         }
+
+        self.begun.update(|begun| begun + 1);
         let taken = self.take_checkpoint_locked().await;
+        if taken == Ok(true) {
+            self.succeeded.set(self.begun.get());
+        }
+
         self.checkpointing.set(false);
         self.env.signals.files.notify();
         taken

@@ -107,6 +107,11 @@ impl<D: Disk> Journal<D> {
             source: frame
                 .map(|frame| JournalLocation { position: frame.position + u64::from(entry.start), ..frame }),
         });
+
+        // Start a roll at once, so that the partition's producers do not meet it at their next one.
+        if entry.position == 0 && partition.pending_rolls() > 0 {
+            self.buffer.mark_write_due(table, entry.slot);
+        }
         self.buffer.mark_dirty(table, entry.slot);
         true
     }

@@ -27,6 +27,9 @@ const PREPARE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// because recovery writes one block per extent sequentially.
 const EXTENTS_MAX: u32 = 8192;
 
+/// Recovery also repeats each roll, which writes this many files.
+const EXTENTS_PER_ROLL: u32 = 4;
+
 /// Keeps space available in the journal, by preallocating files and requesting checkpoints.
 pub(crate) struct JournalCapacity<D: Disk> {
     env: Rc<ShardEnv<D>>,
@@ -37,7 +40,7 @@ pub(crate) struct JournalCapacity<D: Disk> {
     frames: Rc<PerLane<OpenFrame<D::Buf>>>,
     files: Rc<JournalFiles<D>>,
     flusher: Rc<RelaxedFlusher<D>>,
-    /// The number of extent entries since the last checkpoint began.
+    /// The number of extent entries since the last checkpoint began, including the equivalent of its rolls.
     extents: Cell<u32>,
     /// Whether the lane's latest attempt to preallocate a file failed.
     preallocation_failed: PerLane<Cell<bool>>,
@@ -225,6 +228,11 @@ impl<D: Disk> JournalCapacity<D> {
     /// Counts an extent towards the limit that triggers a checkpoint.
     pub(in crate::shard) fn count_extent(&self) {
         self.extents.set(self.extents.get() + 1);
+    }
+
+    /// Counts a segment roll towards the same limit.
+    pub(in crate::shard) fn count_roll(&self) {
+        self.extents.set(self.extents.get() + EXTENTS_PER_ROLL);
     }
 
     /// Restarts the count of extents, at the start of a checkpoint.

@@ -10,6 +10,7 @@ use rustc_hash::FxHashMap;
 use super::progress::LaneProgress;
 use crate::journal::{JournalFile, JournalRing, Lane, PerLane, file_name, file_number};
 use crate::shard::context::env::ShardEnv;
+use crate::shard::disk::remover::state::FileRemover;
 use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::scheduler::budget::IoClass;
 use crate::shard::scheduler::load::Load;
@@ -36,6 +37,7 @@ pub(super) struct FillStep {
 pub(crate) struct JournalFiles<D: Disk> {
     env: Rc<ShardEnv<D>>,
     space: Rc<SpaceMonitor<D>>,
+    remover: Rc<FileRemover<D>>,
     progress: Rc<PerLane<LaneProgress>>,
     lanes: PerLane<RefCell<LaneFiles<D::File>>>,
 }
@@ -81,11 +83,13 @@ impl<D: Disk> JournalFiles<D> {
     pub(super) fn new(
         env: &Rc<ShardEnv<D>>,
         space: &Rc<SpaceMonitor<D>>,
+        remover: &Rc<FileRemover<D>>,
         progress: &Rc<PerLane<LaneProgress>>,
     ) -> Rc<Self> {
         Rc::new(JournalFiles {
             env: Rc::clone(env),
             space: Rc::clone(space),
+            remover: Rc::clone(remover),
             progress: Rc::clone(progress),
             lanes: PerLane::from_fn(|lane| RefCell::new(LaneFiles::new(lane))),
         })
@@ -356,8 +360,10 @@ impl<D: Disk> JournalFiles<D> {
             self.state_mut(file.lane()).unwritten_from.remove(&file.number);
             self.state_mut(file.lane()).zero_writes.remove(&file.number);
             let name = FileName::core_dir(self.env.core).join(file_name(file.number));
-            if let Err(error) = self.env.disk.remove(&name).await {
-                self.retry_removal(&name, &error);
+            if !self.env.is_recovering() {
+                self.remover.delete_numbered(&name, file.bytes).await;
+            } else if let Err(error) = self.env.disk.remove(&name).await {
+                tracing::debug!(%error, "failed to remove a journal file; the shard adopts it when it opens");
             }
         }
     }
@@ -366,8 +372,7 @@ impl<D: Disk> JournalFiles<D> {
     fn retry_removal(&self, name: &FileName, error: &DiskError) {
         // Opening the shard adopts every journal file that recovery has left.
         if !self.env.is_recovering() {
-            // Zero bytes, so that the file is never truncated: recovery may read it after a crash.
-            self.env.failed_deletions.borrow_mut().record(name.clone(), 0, error);
+            self.remover.retry_numbered(name, error);
         }
     }
 

@@ -22,6 +22,7 @@ use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
 use crate::shard::context::settings::CoreState;
 use crate::shard::context::table::state::PartitionTable;
+use crate::shard::disk::remover::state::FileRemover;
 use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::write::buffer::state::WriteBuffer;
 
@@ -54,12 +55,14 @@ pub struct Journal<D: Disk> {
 }
 
 impl<D: Disk> Journal<D> {
+    #[expect(clippy::too_many_arguments, reason = "each dependency is passed explicitly")]
     pub(in crate::shard) fn new(
         env: &Rc<ShardEnv<D>>,
         clock: &Rc<ShardClock<D>>,
         health: &Rc<Health<D>>,
         table: &Rc<PartitionTable<D>>,
         space: &Rc<SpaceMonitor<D>>,
+        remover: &Rc<FileRemover<D>>,
         buffer: &Rc<WriteBuffer<D>>,
         start: &CoreState,
     ) -> Rc<Self> {
@@ -68,7 +71,7 @@ impl<D: Disk> Journal<D> {
             LaneProgress::new(Lane::Relaxed, 1),
         ]));
         let frames = Rc::new(PerLane::from_fn(|_| OpenFrame::new()));
-        let files = JournalFiles::new(env, space, &progress);
+        let files = JournalFiles::new(env, space, remover, &progress);
         let inventory = JournalInventory::new(env, health, &progress, &files);
         let rotator = JournalRotator::new(
             env,

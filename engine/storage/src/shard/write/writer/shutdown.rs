@@ -1,162 +1,88 @@
 //! Seals the active segments and writes the partition metadata files at a clean shutdown.
 
-use base::io::{Disk, DiskFault, DiskResult, FileName, Open, join_all_boxed};
+use base::io::{Disk, DiskError, DiskOp, DiskResult, FileName, join_bounded};
 use futures_util::FutureExt;
-use smallvec::SmallVec;
 
+use super::seal::WriteMethod;
 use super::state::SegmentWriter;
-use crate::log::names::{self, SegmentFile};
-use crate::partition::segment_file::{FileKey, SegmentHandle};
+use crate::log::names;
 use crate::shard::write::buffer::write_guard::WriteGuard;
 
-/// Metadata files per partition: the producer snapshot, `leader-epoch-checkpoint` and `partition.metadata`.
-const METADATA_FILES: usize = 3;
-
 /// The number of partitions finalized concurrently.
-pub(crate) const CLOSE_CONCURRENCY: usize = 8;
+const CONCURRENCY: usize = 8;
+
+/// A metadata file's temporary and final names.
+type PendingRename = (FileName, FileName);
 
 impl<D: Disk> SegmentWriter<D> {
-    pub(in crate::shard) async fn finish_partition(&self, slot: u32) -> DiskResult<()> {
-        let Some(guard) = self.buffer.lock_partition_writes(slot).await else { return Ok(()) };
-        let finished = self.seal_active_files(slot).await;
-        guard.unlock();
+    /// Seals these partitions' active segments and replaces their changed metadata files, with one flush for all. The
+    /// next flush makes the new names durable.
+    pub(in crate::shard) async fn finish_partitions(&self, slots: &[u32]) -> DiskResult<()> {
+        let mut guards = Vec::with_capacity(slots.len());
+        for &slot in slots {
+            guards.extend(self.buffer.lock_partition_writes(slot).await);
+        }
+
+        let finished = self.finish_locked(&guards).await;
+        guards.into_iter().for_each(WriteGuard::unlock);
         finished
     }
 
-    /// Writes the remaining bytes of the active segment and its indexes, and truncates the files to their exact
-    /// lengths. The files are marked unflushed, so a checkpoint flushes them before recording the segment as sealed.
-    pub(in crate::shard) async fn seal_active_files(&self, slot: u32) -> DiskResult<()> {
-        if self.table.borrow_mut().partition(slot).is_none_or(|p| p.segment().size() == 0) {
-            return Ok(());
-        }
-        self.rewrite_after_failed_flush(slot).boxed_local().await?;
-        let Some(file) = self.open_active(slot).boxed_local().await? else { return Ok(()) };
-        let (log, at, open, size, ends) = {
-            let mut table = self.table.borrow_mut();
-            let Some(partition) = table.partition(slot) else { return Ok(()) };
-            partition.finish_indexes();
-            let log = partition.file_key(SegmentFile::Log);
-            let segment = partition.segment();
-            (log, segment.aligned, segment.open.clone(), segment.size(), partition.index_remainders())
+    async fn finish_locked(&self, guards: &[WriteGuard<'_, D>]) -> DiskResult<()> {
+        let failed_flushes = self.files.failed_flushes();
+        let write_files = async |slot: u32| {
+            self.seal_with(slot, WriteMethod::Small).await?;
+            self.write_temporary_metadata_files(slot).await
         };
-        self.write_tail_and_truncate(log, &file, at, &open).await?;
-        for (key, at, bytes) in ends {
-            let file = self.files.file_to_write(key).await?;
-            self.write_tail_and_truncate(key, &file, at, &bytes).await?;
+        let written = join_bounded(CONCURRENCY, guards.iter().map(|guard| write_files(guard.slot()))).await;
+        let renames = written.into_iter().collect::<DiskResult<Vec<_>>>()?;
+
+        self.files.flush_written().boxed_local().await?;
+        if self.files.failed_flushes() != failed_flushes {
+            return Err(DiskError::found(DiskOp::Flush, FileName::new("topics")));
         }
-        let mut table = self.table.borrow_mut();
+
+        let renames = renames.iter().flatten().map(|(from, to)| self.env.disk.rename(from, to));
+        let renamed = join_bounded(CONCURRENCY, renames).await;
         self.files.require_full_sync();
-        if let Some(partition) = table.partition(slot) {
-            partition.on_segment_trimmed(size);
-            partition.on_segment_sealed();
-        }
-        Ok(())
+        renamed.into_iter().collect()
     }
 
-    async fn write_tail_and_truncate(
-        &self,
-        key: FileKey,
-        file: &SegmentHandle<D>,
-        at: u64,
-        bytes: &[u8],
-    ) -> DiskResult<()> {
-        self.buffer.write_padded(file, at, bytes).await?;
-        self.env.disk.truncate(file, at + bytes.len() as u64).await?;
-        self.files.mark_unflushed(key, file);
-        Ok(())
-    }
-
-    /// Replaces the metadata files of these partitions, in groups that fit the open-file limit.
-    pub(in crate::shard) async fn write_partition_metadata_files(&self, mut slots: &[u32]) -> DiskResult<()> {
-        let mut group_size = (self.env.disk.files_max() / (2 * METADATA_FILES)).max(1);
-        while !slots.is_empty() {
-            let (group, rest) = slots.split_at(group_size.min(slots.len()));
-            let mut guards = Vec::with_capacity(group.len());
-            for &slot in group {
-                guards.extend(self.buffer.lock_partition_writes(slot).await);
-            }
-            let locked: Vec<u32> = guards.iter().map(WriteGuard::slot).collect();
-            let replaced = self.replace_metadata_files(&locked).await;
-            guards.into_iter().for_each(WriteGuard::unlock);
-            match replaced {
-                // The process has fewer file descriptors available than its budget assumes.
-                Err(error) if error.fault == DiskFault::NoDescriptor && group_size > 1 => {
-                    group_size /= 2;
-                    self.env.disk.pause().await;
-                }
-                replaced => {
-                    replaced?;
-                    slots = rest;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Replaces each metadata file atomically by flushing a temporary file and renaming it. The next directory sync
-    /// makes the renames durable.
-    async fn replace_metadata_files(&self, slots: &[u32]) -> DiskResult<()> {
-        let (mut files, mut names) = (Vec::new(), Vec::new());
-        for group in slots.chunks(CLOSE_CONCURRENCY) {
-            for written in
-                join_all_boxed(group.iter().map(|&slot| self.write_temporary_metadata_files(slot))).await
+    /// Writes each of a partition's metadata files under a temporary name, unless it is unchanged.
+    async fn write_temporary_metadata_files(&self, slot: u32) -> DiskResult<Vec<PendingRename>> {
+        let mut renames = Vec::new();
+        for (name, temporary, bytes) in self.metadata_files(slot) {
+            // A file that cannot be read is replaced too.
+            if self
+                .env
+                .disk
+                .read_small(&name, bytes.len())
+                .await
+                .is_ok_and(|old| old.as_ref() == Some(&bytes))
             {
-                for (file, from, to) in written? {
-                    files.push(file);
-                    names.push((from, to));
-                }
+                continue;
             }
+
+            let temporary = name.parent().expect("the file is in a partition's directory").join(temporary);
+            self.files.write_small(&temporary, &bytes).await?;
+            renames.push((temporary, name));
         }
-        if files.is_empty() {
-            return Ok(());
-        }
-        self.env.disk.sync_all(&files).await?;
-        drop(files);
-        for group in names.chunks(CLOSE_CONCURRENCY) {
-            for renamed in join_all_boxed(group.iter().map(|(from, to)| self.env.disk.rename(from, to))).await
-            {
-                renamed?;
-            }
-        }
-        self.files.require_full_sync();
-        Ok(())
+        Ok(renames)
     }
 
-    /// Writes a partition's metadata to temporary files. Returns each file with its temporary and final names.
-    async fn write_temporary_metadata_files(
-        &self,
-        slot: u32,
-    ) -> DiskResult<SmallVec<[(D::File, FileName, FileName); METADATA_FILES]>> {
-        let mut written = SmallVec::new();
-        let (dir, contents) = {
-            let mut table = self.table.borrow_mut();
-            let Some(partition) = table.partition(slot) else { return Ok(written) };
-            let end = partition.written().end();
-            let producers = partition.producers().snapshot_below(end);
-            let contents = [
-                (!producers.is_empty())
-                    .then(|| (SegmentFile::Snapshot.name(end), "tmp-snapshot", producers.encode_snapshot())),
-                Some((
-                    names::LEADER_EPOCH_CHECKPOINT.to_owned(),
-                    "tmp-leader-epoch-checkpoint",
-                    partition.epochs().encode().into_bytes(),
-                )),
-                Some((
-                    names::PARTITION_METADATA.to_owned(),
-                    "tmp-partition.metadata",
-                    names::encode_partition_metadata(partition.key().topic).into_bytes(),
-                )),
-            ];
-            (FileName::partition_dir(partition.key()), contents)
+    /// Returns the path, the temporary name and the contents of each of a partition's metadata files.
+    fn metadata_files(&self, slot: u32) -> Vec<(FileName, &'static str, Vec<u8>)> {
+        let (key, end, epochs) = match self.table.borrow_mut().partition(slot) {
+            Some(partition) => (partition.key(), partition.written().end(), partition.epochs().encode()),
+            None => return Vec::new(),
         };
-        let disk = &self.env.disk;
-        for (name, temporary, bytes) in contents.into_iter().flatten() {
-            let from = dir.join(temporary);
-            let file = disk.open(&from, Open::OrCreate).await?;
-            self.buffer.write_padded(&file, 0, &bytes).await?;
-            disk.truncate(&file, bytes.len() as u64).await?;
-            written.push((file, from, dir.join(name)));
-        }
-        Ok(written)
+        let (dir, topic) = (FileName::partition_dir(key), names::encode_partition_metadata(key.topic));
+
+        let mut files = vec![
+            (dir.join(names::LEADER_EPOCH_CHECKPOINT), "tmp-leader-epoch-checkpoint", epochs.into_bytes()),
+            (dir.join(names::PARTITION_METADATA), "tmp-partition.metadata", topic.into_bytes()),
+        ];
+        files.extend(self.encode_snapshot(slot, end).map(|(name, bytes)| (name, "tmp-snapshot", bytes)));
+        files
     }
 }

@@ -1,11 +1,13 @@
 //! The [`SegmentWriter`] type, its state and its invariants.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 use base::io::{Disk, DiskError};
 
 use crate::partition::hosted::Partition;
+use crate::partition::locks::WriteLock;
 use crate::shard::cache::state::RecordCache;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
@@ -45,6 +47,8 @@ pub(super) struct WriterState {
     /// Whether a failed flush has lost segment data of any partition. While this is false, a waiting checkpoint skips
     /// the scan for such partitions, which it would otherwise repeat after every write.
     pub(super) any_dropped: bool,
+    /// The partitions that wait for the roller, by slot.
+    pub(super) rolls: VecDeque<(u32, WriteLock)>,
 }
 
 impl<D: Disk> SegmentWriter<D> {
@@ -121,6 +125,6 @@ impl<D: Disk> SegmentWriter<D> {
 
 impl WriterState {
     fn new() -> Self {
-        WriterState { error: None, any_offline: false, any_dropped: false }
+        WriterState { error: None, any_offline: false, any_dropped: false, rolls: VecDeque::new() }
     }
 }

@@ -7,9 +7,10 @@
 use std::cell::Cell;
 use std::pin::pin;
 
-use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, join_all_boxed};
-use base::{Bug, Now, Offset, planted};
+use base::io::{BLOCK, Disk, DiskError, DiskResult, FileName, IO_BYTES_MAX, join_all_boxed};
+use base::{Bug, planted};
 use futures_util::FutureExt;
+use futures_util::future::join;
 use smallvec::SmallVec;
 
 use super::idle::poll_unless_idle;
@@ -34,12 +35,27 @@ const WORKERS_WHEN_LAGGING: usize = 8;
 /// The maximum number of buffers in flight for one partition.
 const BUFFERS_IN_FLIGHT: usize = 4;
 
+/// What the workers and the roller know about each other.
+#[derive(Default)]
+struct Activity {
+    /// The number of them that hold a partition.
+    busy: Cell<usize>,
+    has_ended: Cell<bool>,
+}
+
+/// Why a worker has stopped writing a partition.
+#[derive(PartialEq, Eq)]
+enum WriteEnd {
+    Done,
+    /// The next batch belongs to a new segment.
+    NeedsRoll,
+}
+
 impl<D: Disk> SegmentWriter<D> {
-    /// Runs one segment worker. An `is_extra` worker is active only while the writer is lagging. `writing` counts the
-    /// workers that hold a partition.
-    async fn run_segment_worker(&self, is_extra: bool, writing: &Cell<usize>) {
+    /// Runs one segment worker. An `is_extra` worker is active only while the writer is lagging.
+    async fn run_segment_worker(&self, is_extra: bool, activity: &Activity) {
         let mut gathered = GatheredWrite::new();
-        loop {
+        while !activity.has_ended.get() {
             let wait = self.env.signals.writer_wakeup.wait();
             let guard = {
                 let mut table = self.table.borrow_mut();
@@ -47,17 +63,44 @@ impl<D: Disk> SegmentWriter<D> {
                 if is_idle { None } else { self.buffer.next_write(&mut table) }
             };
             let Some(guard) = guard else {
-                if self.health.is_closing() {
+                if self.should_exit(activity) {
                     return;
                 }
                 wait.await;
                 continue;
             };
 
-            writing.update(|count| count + 1);
+            activity.busy.update(|count| count + 1);
             self.write_slot(guard, &mut gathered).await;
-            writing.update(|count| count - 1);
+            activity.busy.update(|count| count - 1);
         }
+    }
+
+    async fn run_roller(&self, activity: &Activity) {
+        loop {
+            let wait = self.env.signals.writer_wakeup.wait();
+            if self.has_queued_rolls() {
+                activity.busy.update(|count| count + 1);
+                self.roll_next_group().boxed_local().await;
+                activity.busy.update(|count| count - 1);
+            } else if self.should_exit(activity) {
+                return;
+            } else {
+                wait.await;
+            }
+        }
+    }
+
+    fn is_idle(&self, activity: &Activity) -> bool {
+        activity.busy.get() == 0 && !self.buffer.has_writes() && !self.has_queued_rolls()
+    }
+
+    /// The workers and the roller give each other work, so they all exit together.
+    fn should_exit(&self, activity: &Activity) -> bool {
+        if self.health.is_closing() && self.is_idle(activity) && !activity.has_ended.replace(true) {
+            self.env.signals.writer_wakeup.notify();
+        }
+        activity.has_ended.get()
     }
 
     /// Writes all pending batches to segments without the background tasks. Recovery calls this between journal reads.
@@ -66,15 +109,21 @@ impl<D: Disk> SegmentWriter<D> {
     /// Returns the disk error if a partition could not be written. The journal must then be kept.
     pub(in crate::shard) async fn write_everything(&self) -> DiskResult<()> {
         self.buffer.set_force_limit(u64::MAX);
-        join_all_boxed((0..WORKERS_WHEN_LAGGING).map(|_| async {
+        let run_worker = |_| async {
             let mut gathered = GatheredWrite::new();
             loop {
                 let guard = self.buffer.next_write(&mut self.table.borrow_mut());
                 let Some(guard) = guard else { return };
                 self.write_slot(guard, &mut gathered).await;
             }
-        }))
-        .await;
+        };
+        while self.buffer.has_writes() {
+            join_all_boxed((0..WORKERS_WHEN_LAGGING).map(run_worker)).await;
+            while self.has_queued_rolls() {
+                self.roll_next_group().boxed_local().await;
+            }
+        }
+
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();
         self.buffer.set_force_limit(0);
@@ -96,13 +145,19 @@ impl<D: Disk> SegmentWriter<D> {
             self.space.record_if_out_of_space(error);
             self.segment_failed(slot, error, SegmentFailure::Write);
         }
+
         let mut table = self.table.borrow_mut();
-        if let Some(partition) = table.partition(slot).filter(|_| written.is_ok())
+        if let Some(partition) = table.partition(slot).filter(|_| written == Ok(WriteEnd::Done))
             && partition.health_mut().go_online()
         {
             tracing::warn!(topic = %self.env.topic_name(partition.key()), partition = %partition.key(), "segment write succeeded; the partition accepts appends again");
         }
-        guard.unlock_without_waking(&mut table);
+        if written == Ok(WriteEnd::NeedsRoll) {
+            self.queue_roll(guard);
+        } else {
+            guard.unlock_without_waking(&mut table);
+        }
+
         self.buffer.evict_if_pool_low(&mut table, &self.env.disk);
         drop(table);
         self.env.signals.capacity_freed.notify();
@@ -131,32 +186,36 @@ impl<D: Disk> SegmentWriter<D> {
 
     /// Writes one partition's batches until less than one maximum-size disk write remains and no checkpoint is
     /// waiting for the rest.
-    async fn write_partition(&self, slot: u32, gathered: &mut GatheredWrite<D::Chunk>) -> DiskResult<()> {
+    async fn write_partition(
+        &self,
+        slot: u32,
+        gathered: &mut GatheredWrite<D::Chunk>,
+    ) -> DiskResult<WriteEnd> {
         self.rewrite_after_failed_flush(slot).boxed_local().await?;
         loop {
             let step = {
                 let mut table = self.table.borrow_mut();
-                let Some(partition) = table.partition(slot) else { return Ok(()) };
+                let Some(partition) = table.partition(slot) else { return Ok(WriteEnd::Done) };
                 partition.next_step(gathered)
             };
             match step {
-                SegmentWriteStep::Idle => return Ok(()),
+                SegmentWriteStep::Idle => return Ok(WriteEnd::Done),
                 SegmentWriteStep::Open => drop(self.open_active(slot).boxed_local().await?),
                 SegmentWriteStep::Buffer => {
                     gathered.keep_open_block();
                     self.buffer.record_copy(gathered.bytes as u64);
                     self.complete_segment_write(slot, gathered, None).await?;
                     if !self.buffer.should_keep_writing(&self.table.borrow(), slot) {
-                        return Ok(());
+                        return Ok(WriteEnd::Done);
                     }
                 }
                 SegmentWriteStep::SyncDirectory(dir) => self.sync_segment_dir(slot, &dir).await?,
-                SegmentWriteStep::Roll => self.roll_segment(slot).await?,
+                SegmentWriteStep::Roll => return Ok(WriteEnd::NeedsRoll),
                 SegmentWriteStep::Write { file, at } => {
                     self.write_or_defer(slot, &file, at, gathered).await?;
                     let table = self.table.borrow();
                     if !self.buffer.should_keep_writing(&table, slot) {
-                        return Ok(());
+                        return Ok(WriteEnd::Done);
                     }
                     // The worker continues with this busy partition, so wake any checkpoint that was waiting only for
                     // this write.
@@ -301,7 +360,7 @@ impl<D: Disk> SegmentWriter<D> {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             let bytes = partition.apply_write(gathered, self.clock.now());
-            self.buffer.mark_written(bytes);
+            self.buffer.mark_written(slot, partition, bytes);
             let records = (partition.key(), partition.segment().index.base(), EntryKind::Records);
             gathered.cached.drain(..).for_each(|(at, chunk)| self.cache.insert_written(records, at, chunk));
             if let Some(file) = file {
@@ -321,7 +380,7 @@ impl<D: Disk> SegmentWriter<D> {
     }
 
     /// Writes whole blocks of an index file, which the next checkpoint makes durable.
-    async fn write_index(&self, key: FileKey, at: u64, bytes: &[u8]) -> DiskResult<SegmentHandle<D>> {
+    async fn write_index(&self, key: FileKey, at: u64, bytes: &[u8]) -> DiskResult<()> {
         let file = self.files.file_to_write(key).await?;
         // Writing the first block of an index creates its file.
         if at == 0 {
@@ -330,133 +389,17 @@ impl<D: Disk> SegmentWriter<D> {
         self.buffer.write_padded(&file, at, bytes).await?;
         self.files.mark_unflushed(key, &file);
         self.cache_file_bytes(key, at, bytes);
-        Ok(file)
-    }
-
-    /// Closes the active segment: writes its last block, truncates and flushes its files, and saves the producer state
-    /// as the next segment's `.snapshot`.
-    async fn roll_segment(&self, slot: u32) -> DiskResult<()> {
-        self.finish_segment(slot).boxed_local().await?;
-        let next = {
-            let mut table = self.table.borrow_mut();
-            let Some(partition) = table.partition(slot) else { return Ok(()) };
-            let next = partition.roll_to_next_batch(self.clock.now());
-            self.env.stats().segments_rolled += 1;
-            next
-        };
-        self.write_snapshot(slot, next).await
-    }
-
-    /// Closes the active segment of a partition whose batches are all written, without waiting for another batch.
-    /// After an error, the next batch completes the roll.
-    pub(in crate::shard) async fn roll_now(&self, guard: &WriteGuard<'_, D>, now: Now) -> DiskResult<()> {
-        let slot = guard.slot();
-        match self.table.borrow_mut().partition(slot) {
-            Some(partition) => partition.roll_head(now),
-            None => return Ok(()),
-        }
-        self.finish_segment(slot)
-            .boxed_local()
-            .await
-            .inspect_err(|error| self.recycler.record_if_timed_out(error))?;
-        // The earlier segments of a tiered partition are about to be deleted, so only a snapshot can rebuild its
-        // producer state.
-        let snapshot_at = self.table.borrow_mut().partition(slot).and_then(|partition| {
-            partition.roll_written(now);
-            partition.settings().tiered.is_some().then(|| partition.written().end())
-        });
-        match snapshot_at {
-            Some(offset) => self.write_snapshot(slot, offset).await,
-            None => Ok(()),
-        }
-    }
-
-    /// Writes the producer state as of `offset` to `<offset>.snapshot`, unless it is empty.
-    pub(in crate::shard) async fn write_snapshot(&self, slot: u32, offset: Offset) -> DiskResult<()> {
-        let (dir, snapshot) = {
-            let mut table = self.table.borrow_mut();
-            let Some(partition) = table.partition(slot) else { return Ok(()) };
-            (FileName::partition_dir(partition.key()), partition.producers().snapshot_below(offset))
-        };
-        if snapshot.is_empty() {
-            return Ok(());
-        }
-        self.env.disk.make_dir(&dir).await?;
-        let name = dir.join(SegmentFile::Snapshot.name(offset));
-        self.env.disk.replace(&name, snapshot.encode_snapshot()).await
-    }
-
-    /// Writes out the active segment's files, truncates them to their exact lengths and flushes them. The partial
-    /// last block in memory remains authoritative until the segment is rolled. The caller must hold the partition's
-    /// write lock.
-    ///
-    /// A failed flush may lose data even if a second flush succeeds, so a retry rewrites that data first. The kernel
-    /// may report a write error to a checkpoint's flush instead of this one, so this also waits for any checkpoint
-    /// that is flushing the segment.
-    pub(in crate::shard) async fn finish_segment(&self, slot: u32) -> DiskResult<()> {
-        if self.table.borrow_mut().partition(slot).is_none_or(|p| p.segment().size() == 0) {
-            return Ok(());
-        }
-        self.rewrite_after_failed_flush(slot).boxed_local().await?;
-        // After recovery the file is not open yet, and its last block exists only in memory.
-        let Some(file) = self.open_active(slot).boxed_local().await? else { return Ok(()) };
-        let (log, at, open, size, flush_failures) = {
-            let mut table = self.table.borrow_mut();
-            let Some(partition) = table.partition(slot) else { return Ok(()) };
-            partition.finish_indexes();
-            let segment = partition.segment();
-            let log = partition.file_key(SegmentFile::Log);
-            (log, segment.aligned, segment.open.clone(), segment.size(), partition.health().flush_failures())
-        };
-        let disk = &self.env.disk;
-        if !open.is_empty() {
-            self.buffer.write_padded(&file, at, &open).await?;
-        }
-        disk.truncate(&file, size).await?;
-        self.flush_segment(slot, &file).await?;
-        drop(file);
-        self.files.until_no_checkpoint_flushes(log).await;
-        let ends = {
-            let mut table = self.table.borrow_mut();
-            if table.partition(slot).is_some_and(|p| p.health().flush_failures() != flush_failures) {
-                return Err(DiskError::found(DiskOp::Flush, log.name()));
-            }
-            self.files.mark_flushed(log);
-            let Some(partition) = table.partition(slot) else { return Ok(()) };
-            partition.on_segment_trimmed(size);
-            partition.on_segment_flushed();
-            partition.index_remainders()
-        };
-        self.cache_file_bytes(log, at, &open);
-        for (key, at, bytes) in ends {
-            let file = self.write_index(key, at, &bytes).await?;
-            disk.truncate(&file, at + bytes.len() as u64).await?;
-            // Keep the index marked as unflushed until this flush completes, because a concurrent checkpoint may
-            // depend on the index.
-            self.flush_segment(slot, &file).await?;
-            self.files.mark_flushed(key);
-        }
-        if let Some(partition) = self.table.borrow_mut().partition(slot) {
-            partition.on_segment_sealed();
-        }
         Ok(())
     }
 
-    async fn flush_segment(&self, slot: u32, file: &D::File) -> DiskResult<()> {
-        let flushed = self.env.disk.flush(file).await;
-        if let Err(error) = &flushed {
-            self.segment_failed(slot, error, SegmentFailure::Flush);
-        }
-        flushed
-    }
-
-    /// Runs the segment workers until the shard closes.
+    /// Runs the segment workers and the roller until the shard closes.
     pub(in crate::shard) async fn run_segment_workers(&self) {
-        let writing = Cell::new(0);
-        let worker = |number: usize| self.run_segment_worker(number >= WORKERS, &writing);
-        let workers = pin!(join_all_boxed((0..WORKERS_WHEN_LAGGING).map(worker)));
+        let activity = Activity::default();
+        let worker = |number: usize| self.run_segment_worker(number >= WORKERS, &activity);
+        let workers =
+            pin!(join(join_all_boxed((0..WORKERS_WHEN_LAGGING).map(worker)), self.run_roller(&activity)));
 
-        let is_idle = || writing.get() == 0 && !self.buffer.has_writes() && !self.health.is_closing();
+        let is_idle = || self.is_idle(&activity) && !self.health.is_closing();
         poll_unless_idle(workers, &self.env.signals.writer_wakeup, is_idle).await;
     }
 }

@@ -1,0 +1,84 @@
+//! Removes this core's partitions of deleted topics, one at a time.
+//!
+//! A quorum recovery may restore a topic meanwhile. Its partitions are then created only after their old files are gone.
+
+use std::rc::Rc;
+
+use base::io::{DiskResult, Runtime};
+use base::{PartitionKey, TopicId};
+use storage::shard::WithdrawnReplica;
+
+use super::remove_replica::RETRY_BACKOFF;
+use super::state::PartitionMover;
+
+impl<R: Runtime> PartitionMover<R> {
+    /// Removes a partition of a deleted topic from memory, and starts to remove its files.
+    pub(in crate::node) fn start_partition_deletion(self: &Rc<Self>, key: PartitionKey) {
+        let withdrawn = self.shard.host().withdraw(key);
+        self.deletions.borrow_mut().entry(key).or_insert(withdrawn);
+
+        if !self.is_deleting.replace(true) {
+            self.context.runtime.spawn(self.clone().delete_partitions());
+        }
+    }
+
+    async fn delete_partitions(self: Rc<Self>) {
+        let mut has_logged = false;
+        while !self.deletions.borrow().is_empty() {
+            let pending: Vec<WithdrawnReplica> = self.deletions.borrow().values().copied().collect();
+            let mut must_retry = false;
+
+            for replicas in pending.chunk_by(|a, b| a.key.topic == b.key.topic) {
+                let deleted = self.delete_topic_files(replicas[0].key.topic, replicas).await;
+                must_retry |= deleted != Ok(true);
+                if let Err(error) = deleted
+                    && !std::mem::replace(&mut has_logged, true)
+                {
+                    tracing::error!(%error, "failed to remove the files of a deleted partition; retrying");
+                }
+            }
+
+            if must_retry && self.context.is_stopping() {
+                break;
+            } else if must_retry {
+                self.context.runtime.sleep(RETRY_BACKOFF).await;
+            }
+        }
+        self.is_deleting.set(false);
+    }
+
+    /// Returns whether all `replicas` are gone. One that is locked or fails does not delay the others, because their space
+    /// may be what it waits for.
+    async fn delete_topic_files(
+        self: &Rc<Self>,
+        topic: TopicId,
+        replicas: &[WithdrawnReplica],
+    ) -> DiskResult<bool> {
+        let (host, mut result) = (self.shard.host(), Ok(true));
+        for (index, replica) in replicas.iter().enumerate() {
+            let mut deleted = if self.may_delete_files(replica.key) {
+                host.remove_deleted(replica).await
+            } else {
+                Ok(true)
+            };
+            if deleted == Ok(true) && index + 1 == replicas.len() {
+                deleted = host.remove_topic_dir(topic).await.map(|()| true);
+            }
+
+            if deleted == Ok(true) {
+                self.deletions.borrow_mut().remove(&replica.key);
+                self.host_if_assigned(replica.key);
+            } else {
+                result = result.and(deleted);
+            }
+        }
+        result
+    }
+
+    /// If the topic was restored on another core, the files may already belong to the new partition.
+    fn may_delete_files(&self, key: PartitionKey) -> bool {
+        let catalog = self.context.catalog();
+        let image = catalog.image();
+        image.was_deleted(key.topic) || image.partition(key).is_some_and(|state| self.context.owns(state))
+    }
+}
