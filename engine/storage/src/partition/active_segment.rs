@@ -79,6 +79,14 @@ impl<D: Disk> Partition<D> {
         }
     }
 
+    /// Records that the data of a failed flush has been rewritten. Returns false if there have been more than
+    /// `flush_failures` by now.
+    pub(crate) fn complete_rewrite(&mut self, flush_failures: u64) -> bool {
+        // A flush that is in flight began before the rewrite ended, so it does not cover that data.
+        self.segment.flushing = self.segment.flushed;
+        self.health.complete_rewrite(flush_failures)
+    }
+
     /// Adds the final time index entry, before the active segment is sealed.
     pub(crate) fn finish_indexes(&mut self) {
         self.segment.index.finish();

@@ -67,7 +67,7 @@ fn segment_does_not_roll_during_a_checkpoint_flush() {
     const JOURNAL: usize = 2048 * KIB;
     const BATCH: usize = 220 * KIB;
     let (mut failed, mut left) = (0, 0);
-    for seed in 0..12 {
+    for seed in 0..24 {
         let world = World::new(seed);
         world.faults(|f| f.buggify.slow_flushes = true);
         let (before, stats) = world.run(|w| async move {

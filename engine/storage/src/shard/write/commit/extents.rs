@@ -113,6 +113,10 @@ impl<D: Disk> Committer<D> {
         }
         let disk = &self.env.disk;
         let mut result = Ok(());
+        let flush_failures =
+            |slot| self.table.borrow_mut().partition(slot).map(|p| p.health().flush_failures());
+        let failures_before: SmallVec<[_; 8]> = extents.iter().map(|e| flush_failures(e.slot)).collect();
+
         let placed = extents.iter().filter(|e| !e.failed.get());
         let written = placed.map(|e| async move {
             // The file was open at append time, but may have been evicted from the handle cache since.
@@ -145,10 +149,13 @@ impl<D: Disk> Committer<D> {
             }
         }
         // Also fail the extents of segments for which another flush has failed. The kernel reports a write error only
-        // once, so another frame's flush of the same segment may have received it.
+        // once, so another flush of the same segment may have received it. A rewrite since then has not included the
+        // extents, because they lie beyond the segment's written end.
         let mut table = self.table.borrow_mut();
-        for extent in extents.iter().filter(|e| !e.failed.get()) {
-            let suspect = table.partition(extent.slot).filter(|p| p.health().needs_rewrite());
+        for (extent, before) in extents.iter().zip(failures_before).filter(|(e, _)| !e.failed.get()) {
+            let suspect = table
+                .partition(extent.slot)
+                .filter(|p| p.health().needs_rewrite() || Some(p.health().flush_failures()) != before);
             if let Some(name) = suspect.map(|p| p.segment_file(SegmentFile::Log)) {
                 extent.failed.set(true);
                 result = Err(DiskError::found(DiskOp::Flush, name));

@@ -58,7 +58,7 @@ impl<D: Disk> SegmentWriter<D> {
             }
         }
         let mut table = self.table.borrow_mut();
-        if table.partition(slot).is_some_and(|p| !p.health_mut().complete_rewrite(flush_failures)) {
+        if table.partition(slot).is_some_and(|p| !p.complete_rewrite(flush_failures)) {
             return Err(lost());
         }
         self.files.mark_unflushed(log, &file);
