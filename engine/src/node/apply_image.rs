@@ -47,6 +47,10 @@ impl<R: Runtime> Core<R> {
 
         for entry in new.topics_changed_from((!sessions_changed).then_some(&old)) {
             match old.topic_by_id(entry.topic.id) {
+                // A quorum recovery has restored the topic. Recovery must not find its earlier partitions.
+                None if old.image().was_deleted(entry.topic.id) => {
+                    self.context.own_partitions(entry).for_each(|key| self.mover.start_replica_removal(key))
+                }
                 None => {
                     self.context.own_partitions(entry).for_each(|key| self.mover.host_partition(entry, key))
                 }

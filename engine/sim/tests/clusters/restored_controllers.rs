@@ -14,6 +14,7 @@ use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 use crate::metadata_faults::{create_on, image, recover, values};
 use crate::roles::{start, start_isolated};
 use crate::set_aside::{lose_metadata, set_aside};
+use crate::txn_client::replica;
 
 const CONTROLLERS: &[NodeId] = &[NodeId(4), NodeId(5), NodeId(6)];
 
@@ -231,6 +232,28 @@ fn a_topic_that_another_history_lacks_is_set_aside_instead_of_deleted() {
     assert!(image(&cluster, 2).topic("new").is_none());
     let is_set_aside = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
     assert!(cluster.universe.machine(2).has_file(is_set_aside));
+}
+
+#[test]
+fn a_deleted_topic_that_another_history_restores_is_hosted_only_after_both_checkpoints_omit_it() {
+    let mut cluster = Cluster::found(1, 0, BROKERS + 1);
+    start_isolated(&mut cluster);
+    create_on(&cluster, "restored", &[2]);
+    let (mut other, (shard, key)) = (image(&cluster, 2), replica(&cluster, 2, "restored"));
+    cluster.delete(0, "restored");
+    cluster.universe.pass(SETTLED);
+
+    let Position { index, term } = image(&cluster, 2).position();
+    other.advance(Position { index: index + 100, term: term + 1 });
+    let (cores, before) =
+        (cluster.nodes[2].as_ref().expect("the broker runs").cores.clone(), shard.stats().checkpoints);
+    cluster
+        .universe
+        .run_until(2, async move { cores.iter().for_each(|core| core.apply_image(other.clone())) });
+
+    assert!(shard.replica_log().replica_offsets(key).is_none());
+    cluster.universe.pass(SETTLED);
+    assert!(shard.replica_log().replica_offsets(key).is_some() && shard.stats().checkpoints >= before + 2);
 }
 
 /// Returns a cluster whose brokers are down. Its controllers run on backups from before "orders" moved to machine 1

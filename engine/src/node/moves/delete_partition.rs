@@ -1,6 +1,7 @@
 //! Removes this core's partitions of deleted topics, one at a time.
 //!
-//! A quorum recovery may restore a topic meanwhile. Its partitions are then created only after their old files are gone.
+//! A quorum recovery may restore a topic meanwhile. Its partitions are then created like replicas that were reassigned
+//! away and back, so only after their old files are gone and no checkpoint lists them.
 
 use std::rc::Rc;
 
@@ -56,11 +57,7 @@ impl<R: Runtime> PartitionMover<R> {
     ) -> DiskResult<bool> {
         let (host, mut result) = (self.shard.host(), Ok(true));
         for (index, replica) in replicas.iter().enumerate() {
-            let mut deleted = if self.may_delete_files(replica.key) {
-                host.remove_deleted(replica).await
-            } else {
-                Ok(true)
-            };
+            let mut deleted = host.remove_deleted(replica).await;
             if deleted == Ok(true) && index + 1 == replicas.len() {
                 deleted = host.remove_topic_dir(topic).await.map(|()| true);
             }
@@ -73,12 +70,5 @@ impl<R: Runtime> PartitionMover<R> {
             }
         }
         result
-    }
-
-    /// If the topic was restored on another core, the files may already belong to the new partition.
-    fn may_delete_files(&self, key: PartitionKey) -> bool {
-        let catalog = self.context.catalog();
-        let image = catalog.image();
-        image.was_deleted(key.topic) || image.partition(key).is_some_and(|state| self.context.owns(state))
     }
 }

@@ -124,7 +124,11 @@ impl<R: Runtime> PartitionMover<R> {
             |core: &CoreId| *core != id && node.log_dirs.of_core(*core).id == node.log_dirs.of_core(id).id;
         for core in (0..node.cores).map(CoreId).filter(is_sibling) {
             let keys = keys.clone();
-            let erase = move |mover: Rc<Self>| async move { mover.shard.host().erase_moved(&keys).await };
+            let erase = move |mover: Rc<Self>| async move {
+                // A restored topic's old files may still wait for their deletion on that core.
+                let is_deleting = keys.iter().any(|key| mover.deletions.borrow().contains_key(key));
+                if is_deleting { Ok(false) } else { mover.shard.host().erase_moved(&keys).await }
+            };
             if !self.context.call(self, core, erase).await? {
                 return Ok(false);
             }
