@@ -1,8 +1,8 @@
 //! Writes a broker's log on a dedicated thread, so that a slow disk or a full pipe does not freeze the cores.
 //!
-//! While the sink is healthy, a thread that logs waits until its line is written, so even SIGKILL loses no line. Once
-//! a line is overdue, later lines are only queued until the writer has caught up. A full queue blocks the threads that
-//! log instead of dropping lines, because the log contains the audit events.
+//! While the sink is healthy, a thread that logs waits until its line is written, so that SIGKILL does not lose it. Once
+//! these waits reach their limit, later lines are only queued until the writer has caught up. A full queue blocks the
+//! threads that log instead of dropping lines, because the log contains the audit events.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};

@@ -62,7 +62,7 @@ enum LogCommand {
     Damage(damage::DamageArgs),
     /// List the truncated records and stray replicas that a broker has kept; `log dump` prints their contents
     SetAside(set_aside::SetAsideArgs),
-    /// Copy all records from a stopped broker's journals to its segments, after a crash or with a backlog
+    /// Copy all records from a stopped broker's journals to its segments, after a crash or an incomplete stop
     Seal(seal::SealArgs),
     /// Accept the loss of missing or corrupt files, and rebuild a stopped broker's partitions from the records that remain
     Salvage(salvage::SalvageArgs),

@@ -258,13 +258,15 @@ fn a_leftover_copy_is_removed_after_the_disk_errors_end() {
         fixture.cluster.universe.pass(WHOLE);
         fixture.restart_with_failing(fixture.target, op);
         fixture.cluster.universe.pass(SETTLED);
-        assert_eq!(fixture.disks_with_files(), [0, 1]);
+        let has_leftovers = || disk.has_file(|name| name.starts_with("topics/") || name.contains("/dead-"));
+        assert!(has_leftovers());
         if deletes_topic {
             fixture.cluster.delete(0, TOPIC);
         }
 
         end_faults(&disk);
         fixture.cluster.universe.pass(SETTLED);
+        assert!(!has_leftovers());
         if deletes_topic {
             assert!(fixture.disks_with_files().is_empty());
         } else {

@@ -113,13 +113,17 @@ fn throughput_with_a_full_backlog_matches_that_without_a_backlog() {
 #[test]
 fn fixed_rate_load_is_sustained_and_writes_are_deferred_only_above_half_the_bandwidth() {
     for share in [0.1, 0.7] {
-        let run = World::new(1).run(async move |w| {
-            let shard = open(&w, WriteCap::cgroup(CAP), &retaining(None), FollowsDisk).await;
-            start_open_loop(&w, &shard, share);
-            measure(&w, &shard, 6).await
+        // The seed decides whether the scheduler's next test for spare bandwidth falls within the measurement.
+        let shares = [1, 2, 3, 4, 5, 6].map(|seed| {
+            let run = World::new(seed).run(async move |w| {
+                let shard = open(&w, WriteCap::cgroup(CAP), &retaining(None), FollowsDisk).await;
+                start_open_loop(&w, &shard, share);
+                measure(&w, &shard, 6).await
+            });
+            assert_eq!(run.stats.backlog_bytes > 0, share > 0.5, "seed {seed}: {run:?}");
+            run.share_of_cap
         });
-        assert!(run.share_of_cap > 0.97 * share, "{run:?}");
-        assert_eq!(run.stats.backlog_bytes > 0, share > 0.5, "{run:?}");
+        assert!(shares.iter().sum::<f64>() / shares.len() as f64 > 0.97 * share, "{shares:?}");
     }
 }
 

@@ -385,6 +385,19 @@ mod tests {
     }
 
     #[test]
+    fn another_shards_check_is_used_only_while_space_is_ample() {
+        let (mut space, disk) = (space(100 * MIB, 0, 4), |free| DiskSpace { free: free * MIB, total: TOTAL });
+        assert_eq!(space.admitted_if_ample(disk(1_800)), None, "before its own first check");
+
+        read(&mut space, 0, 1_800 * MIB);
+        space.record_admitted(49 * MIB);
+        assert_eq!(
+            [1_800, 1_000, 150].map(|free| space.admitted_if_ample(disk(free))),
+            [Some(49 * MIB), None, None]
+        );
+    }
+
+    #[test]
     fn each_kind_of_append_leaves_space_for_the_more_important_ones() {
         use AppendPurpose::{Commit, Produce, RequiredReplica, Transaction};
         let mut space = space(80 * MIB, 0, 1);
