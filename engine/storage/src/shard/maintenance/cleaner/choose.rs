@@ -94,7 +94,10 @@ impl<D: Disk> Cleaner<D> {
         // segment files, so backfill those records first. That can take long, so it runs without the maintenance
         // lock, and the partition to compact is chosen again afterwards.
         if self.table.borrow().by_key(target.key).is_some_and(|p| !p.deferred().is_empty()) {
-            if let Err(error) = self.backfiller.backfill_partition(target.slot, Unreadable::Fail).await {
+            // A shutdown interrupts the backfill, which is no failure of compaction.
+            if let Err(error) = self.backfiller.backfill_partition(target.slot, Unreadable::Fail).await
+                && !self.health.is_draining()
+            {
                 self.handle_compaction_error(target, error.into()).await;
             }
             self.env.signals.ticked.wait().await;
