@@ -105,6 +105,27 @@ fn segment_does_not_roll_during_a_checkpoint_flush() {
     assert!(failed > 20 && left > 2, "{failed} checkpoints failed, {left} times as a segment was left");
 }
 
+#[test]
+fn successful_flush_covers_a_rewrite_that_ends_while_it_is_in_flight() {
+    World::new(1).run(async |w| {
+        let shard = open(&w, 8192 * KIB, 4096 * KIB).await;
+        for fill in 0..40 {
+            produce(&w, &shard, 0, fill, 20 * KIB).await;
+        }
+        w.sleep(Duration::from_millis(200)).await;
+
+        w.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Flush]));
+        assert!(shard.files().flush_written().await.is_err());
+
+        w.faults(|f| (f.eio_ppm, f.flushes_late) = (0, Duration::from_secs(1)));
+        shard.files().flush_written().await.expect("the fault has ended");
+
+        let flushes = w.counters().flushes;
+        shard.files().flush_written().await.expect("the fault has ended");
+        assert_eq!(w.counters().flushes, flushes, "the rewritten data was still unflushed");
+    });
+}
+
 /// Regression test: the core stayed offline although a new journal file was available. Only a successful checkpoint
 /// brought it back online, and with the new file nothing requested a checkpoint.
 #[test]

@@ -1,9 +1,11 @@
 //! Tests extents, which write the block-aligned part of a large batch directly to the segment. Covers their
 //! durability on power loss, and how much recovery reads to verify them.
 
+use std::time::Duration;
+
 use ::storage::partition::HostedPartition;
 use ::storage::shard::{RecoveryReport, Shard, ShardSettings, Ticket};
-use base::io::{BLOCK, Disk, FileName, Open};
+use base::io::{BLOCK, Disk, DiskOp, FileName, Open};
 use base::record::{BatchBuilder, BatchHeader, Codec};
 use base::{LeaderEpoch, Offset};
 use metadata::config::TopicSettings;
@@ -48,7 +50,7 @@ async fn warm(world: &World, shard: &Shard<SimDisk>, index: i32) -> Vec<Vec<u8>>
         produce(world, shard, index, &bytes).await;
         given.push(bytes);
         shard.tick(world.now());
-        world.sleep(std::time::Duration::from_millis(30)).await;
+        world.sleep(Duration::from_millis(30)).await;
         assert!(given.len() < 100, "no batch became an extent");
     }
     given
@@ -159,26 +161,9 @@ fn extent_in_a_reused_file_is_durable_with_the_journal_flush() {
     let mut replaced = 0;
     for seed in 0..SEEDS {
         let world = World::new(seed);
-        let topic =
-            TopicSettings { segment_bytes: 1100 << 10, retention_bytes: Some(0), ..TopicSettings::default() };
-        let hosted = hosted(1, &topic);
-        let (inner, parts) = (world.clone(), hosted.clone());
+        let (inner, hosted) = (world.clone(), with_short_retention());
         let given = world.run_until(async move {
-            let settings = ShardSettings {
-                extent_bytes_min: usize::MAX,
-                extent_bytes_min_reused: 2 * BLOCK,
-                ..storage::journals(1 << 20)
-            };
-            let (shard, _) = storage::open(&inner, POOL, &parts, settings).await;
-            let mut given = Vec::new();
-            // With these settings, extents are written only to files that retention has recycled.
-            while shard.stats().extents == 0 {
-                produce(&inner, &shard, 0, &batch(given.len() as u64, VALUE_BYTES)).await;
-                given.push(());
-                shard.tick(inner.now());
-                shard.retention().apply_retention(inner.now()).await;
-                assert!(given.len() < 500, "no batch replaced old blocks");
-            }
+            let shard = open_with_a_reused_file(&inner).await;
             inner.faults(|f| f.lie = Some(SilentFault::SegmentFlush));
             let from = shard.bounds(key(0)).expect("hosted").high_watermark;
             let last: Vec<Vec<u8>> = (0..3).map(|n| batch(n, VALUE_BYTES + 100 * seed as usize)).collect();
@@ -199,6 +184,66 @@ fn extent_in_a_reused_file_is_durable_with_the_journal_flush() {
         replaced += extents;
     }
     assert!(replaced >= SEEDS, "{replaced} extents in {SEEDS} runs");
+}
+
+fn with_short_retention() -> Vec<HostedPartition> {
+    hosted(
+        1,
+        &TopicSettings { segment_bytes: 1100 << 10, retention_bytes: Some(0), ..TopicSettings::default() },
+    )
+}
+
+/// Opens a shard, and produces until extents overwrite a file that retention has recycled.
+async fn open_with_a_reused_file(world: &World) -> Shard<SimDisk> {
+    let settings = ShardSettings {
+        extent_bytes_min: usize::MAX,
+        extent_bytes_min_reused: 2 * BLOCK,
+        ..storage::journals(1 << 20)
+    };
+    let (shard, _) = storage::open(world, POOL, &with_short_retention(), settings).await;
+
+    for seed in 0..500 {
+        produce(world, &shard, 0, &batch(seed, VALUE_BYTES)).await;
+        shard.tick(world.now());
+        shard.retention().apply_retention(world.now()).await;
+        if shard.stats().extents > 0 {
+            return shard;
+        }
+    }
+    panic!("no batch replaced old blocks");
+}
+
+#[test]
+fn extent_in_a_reused_file_survives_a_failed_segment_flush_during_the_journal_flush() {
+    let mut failed = 0;
+    for seed in 0..8 {
+        let world = World::new(seed);
+        let (from, has_failed) = world.run(async |w| {
+            let shard = open_with_a_reused_file(&w).await;
+            let from = shard.bounds(key(0)).expect("hosted").high_watermark;
+
+            w.faults(|f| (f.flushes_late, f.drops_cache) = (Duration::from_secs(1), true));
+            let ticket = append(&w, &shard, 0, &batch(7, VALUE_BYTES)).await;
+            w.sleep(Duration::from_millis(300)).await;
+
+            w.faults(|f| {
+                (f.flushes_late, f.eio_ppm, f.eio_ops) = (Duration::ZERO, 1_000_000, vec![DiskOp::Flush])
+            });
+            let has_failed = shard.files().flush_partition(key(0)).await.is_err();
+            w.faults(|f| f.eio_ppm = 0);
+
+            shard.until_durable(ticket).await.expect("the batch is acknowledged");
+            (from, has_failed)
+        });
+        failed += u32::from(has_failed);
+
+        world.crash();
+        world.run(async move |w| {
+            let found = read_from(&open(&w, &with_short_retention()).await.0, 0, from).await;
+            assert!(found == bare(&[batch(7, VALUE_BYTES)]), "seed {seed}: {} batches", found.len());
+        });
+    }
+    assert!(failed > 0, "no segment flush failed");
 }
 
 /// Writes a stale batch where the next extent will go, with the same offset and length but different records. This is
@@ -325,7 +370,7 @@ fn extent_recovered_after_a_kill_survives_a_power_loss() {
             let (shard, _) = open(&inner, &parts).await;
             warm(&inner, &shard, 0).await;
             append(&inner, &shard, 0, &batch(1, VALUE_BYTES)).await;
-            inner.sleep(std::time::Duration::from_micros(20 * (1 + seed % 20))).await;
+            inner.sleep(Duration::from_micros(20 * (1 + seed % 20))).await;
         });
         world.kill();
         let (inner, parts) = (world.clone(), hosted.clone());
@@ -399,10 +444,10 @@ fn successful_flush_of_a_failed_journal_file_acknowledges_nothing() {
                 f.stall_writes_of = Some(".log");
             });
             let small = append(&w, &shard, 1, &batch(1, 100)).await;
-            w.sleep(std::time::Duration::from_nanos(1)).await;
+            w.sleep(Duration::from_nanos(1)).await;
             append(&w, &shard, 0, &batch(2, VALUE_BYTES)).await;
             // The extent's write is still stalled after this wait.
-            w.sleep(std::time::Duration::from_secs(1)).await;
+            w.sleep(Duration::from_secs(1)).await;
             shard.durable().covers(small)
         });
         world.crash();

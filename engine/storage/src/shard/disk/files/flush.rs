@@ -72,6 +72,12 @@ impl<D: Disk> SegmentFiles<D> {
         self.state.borrow().failed_flushes
     }
 
+    /// Records that the data of a failed flush has been written to `file` again.
+    pub(in crate::shard) fn mark_rewritten(&self, key: FileKey, file: &SegmentHandle<D>) {
+        self.mark_unflushed(key, file);
+        self.state.borrow_mut().has_new_rewrite = true;
+    }
+
     async fn flush(&self, scope: FlushScope<'_>, others: &[D::File]) -> DiskResult<()> {
         loop {
             let wait = self.env.signals.files.wait();
@@ -81,7 +87,14 @@ impl<D: Disk> SegmentFiles<D> {
             wait.await;
         }
 
-        let flushed = self.flush_locked(scope, others).await;
+        // Callers take a partition that needs no rewrite as flushed, so a rewrite must not end during the last flush.
+        let flushed = loop {
+            let flushed = self.flush_locked(scope, others).await;
+            if flushed.is_err() || !self.state.borrow().has_new_rewrite {
+                break flushed;
+            }
+        };
+
         self.flushing.set(false);
         self.env.signals.files.notify();
         flushed
@@ -186,6 +199,7 @@ impl<D: Disk> FilesState<D> {
             FlushScope::Files(keys) => (self.handles.take_unflushed_of(keys), UnsyncedDirs::default()),
         };
 
+        self.has_new_rewrite = false;
         self.flushing_files = files.iter().map(|(key, _)| *key).collect();
         (files, dirs)
     }

@@ -39,6 +39,8 @@ pub(super) struct FilesState<D: Disk> {
     pub(super) flushing_files: FxHashSet<FileKey>,
     pub(super) unsynced_dirs: UnsyncedDirs,
     pub(super) failed_flushes: u64,
+    /// Whether the data of a failed flush was rewritten after the latest flush began.
+    pub(super) has_new_rewrite: bool,
 }
 
 impl<D: Disk> SegmentFiles<D> {
@@ -130,6 +132,7 @@ impl<D: Disk> FilesState<D> {
             flushing_files: FxHashSet::default(),
             unsynced_dirs: UnsyncedDirs::default(),
             failed_flushes: 0,
+            has_new_rewrite: false,
         }
     }
 }

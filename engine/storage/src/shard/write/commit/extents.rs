@@ -91,6 +91,7 @@ impl<D: Disk> Committer<D> {
                 at: extent.at,
                 in_place: table.partition(extent.slot).is_some_and(|p| end <= p.segment().recycled_bytes),
                 failed: Cell::new(false),
+                flush_failures: Cell::new(0),
                 chunks: extent.buffers.into_iter().map(|(b, bytes)| self.env.disk.seal(b, bytes)).collect(),
             }
         };
@@ -113,9 +114,11 @@ impl<D: Disk> Committer<D> {
         }
         let disk = &self.env.disk;
         let mut result = Ok(());
-        let flush_failures =
-            |slot| self.table.borrow_mut().partition(slot).map(|p| p.health().flush_failures());
-        let failures_before: SmallVec<[_; 8]> = extents.iter().map(|e| flush_failures(e.slot)).collect();
+        for extent in extents {
+            if let Some(partition) = self.table.borrow_mut().partition(extent.slot) {
+                extent.flush_failures.set(partition.health().flush_failures());
+            }
+        }
 
         let placed = extents.iter().filter(|e| !e.failed.get());
         let written = placed.map(|e| async move {
@@ -148,14 +151,18 @@ impl<D: Disk> Committer<D> {
                 result = Err(error);
             }
         }
-        // Also fail the extents of segments for which another flush has failed. The kernel reports a write error only
-        // once, so another flush of the same segment may have received it. A rewrite since then has not included the
-        // extents, because they lie beyond the segment's written end.
-        let mut table = self.table.borrow_mut();
-        for (extent, before) in extents.iter().zip(failures_before).filter(|(e, _)| !e.failed.get()) {
-            let suspect = table
-                .partition(extent.slot)
-                .filter(|p| p.health().needs_rewrite() || Some(p.health().flush_failures()) != before);
+
+        self.check_other_flushes(extents).and(result)
+    }
+
+    /// Fails the extents whose segment has had a failed flush since they were written, which may have dropped them. A
+    /// rewrite does not include them, because they lie beyond the segment's written end.
+    pub(super) fn check_other_flushes(&self, extents: &[ExtentWrite<D>]) -> DiskResult<()> {
+        let (mut table, mut result) = (self.table.borrow_mut(), Ok(()));
+        for extent in extents.iter().filter(|e| !e.failed.get()) {
+            let suspect = table.partition(extent.slot).filter(|p| {
+                p.health().needs_rewrite() || p.health().flush_failures() != extent.flush_failures.get()
+            });
             if let Some(name) = suspect.map(|p| p.segment_file(SegmentFile::Log)) {
                 extent.failed.set(true);
                 result = Err(DiskError::found(DiskOp::Flush, name));

@@ -205,6 +205,7 @@ impl<D: Disk> Committer<D> {
             disk.flush_with(file, &flight.overwritten(), flush)
                 .await
                 .inspect_err(|error| self.journal.mark_journal_failed(Lane::Durable, error))?;
+            self.check_other_flushes(&flight.extents)?;
         }
         if !planted(Bug::AcknowledgeOutOfOrder)
             && !self.journal.until_acknowledged(Lane::Durable, flight.sequence - 1).await

@@ -21,6 +21,8 @@ pub(crate) struct ExtentWrite<D: Disk> {
     pub(crate) chunks: SmallVec<[D::Chunk; 4]>,
     /// The segment write or flush failed. The batches are journaled in full and written to the segment later.
     pub(crate) failed: Cell<bool>,
+    /// The partition's count of failed flushes when the write began.
+    pub(crate) flush_failures: Cell<u64>,
 }
 
 impl<D: Disk> ExtentWrite<D> {

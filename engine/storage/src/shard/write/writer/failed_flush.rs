@@ -61,7 +61,7 @@ impl<D: Disk> SegmentWriter<D> {
         if table.partition(slot).is_some_and(|p| !p.complete_rewrite(flush_failures)) {
             return Err(lost());
         }
-        self.files.mark_unflushed(log, &file);
+        self.files.mark_rewritten(log, &file);
         Ok(())
     }
 
