@@ -47,12 +47,11 @@ impl<R: Runtime> Core<R> {
 
         for entry in new.topics_changed_from((!sessions_changed).then_some(&old)) {
             match old.topic_by_id(entry.topic.id) {
-                // A quorum recovery has restored the topic. Recovery must not find its earlier partitions.
-                None if old.image().was_deleted(entry.topic.id) => {
-                    self.context.own_partitions(entry).for_each(|key| self.mover.start_replica_removal(key))
-                }
                 None => {
-                    self.context.own_partitions(entry).for_each(|key| self.mover.host_partition(entry, key))
+                    if old.image().was_deleted(entry.topic.id) {
+                        self.mover.note_restored(entry.topic.id);
+                    }
+                    self.context.own_partitions(entry).for_each(|key| self.mover.host_new_replica(entry, key))
                 }
                 Some(before) if Rc::ptr_eq(before, entry) && !sessions_changed => continue,
                 Some(before) if Rc::ptr_eq(before, entry) => {}
@@ -95,7 +94,9 @@ impl<R: Runtime> Core<R> {
                         }
                     }
                     for key in self.context.own_partitions(entry) {
-                        if key.index >= old_partition_count || !holds(before, key) || changes_directory(key) {
+                        if key.index >= old_partition_count || !holds(before, key) {
+                            self.mover.host_new_replica(entry, key);
+                        } else if changes_directory(key) {
                             self.mover.host_partition(entry, key);
                         } else if before.settings != entry.settings || !owns(before, key) {
                             self.shard.update(key, TopicSettings::clone(&entry.settings));

@@ -245,15 +245,19 @@ fn a_deleted_topic_that_another_history_restores_is_hosted_only_after_both_check
 
     let Position { index, term } = image(&cluster, 2).position();
     other.advance(Position { index: index + 100, term: term + 1 });
-    let (cores, before) =
-        (cluster.nodes[2].as_ref().expect("the broker runs").cores.clone(), shard.stats().checkpoints);
+    let cores = cluster.nodes[2].as_ref().expect("the broker runs").cores.clone();
+    let checkpoints = || cores.iter().map(|core| core.shard.stats().checkpoints).collect::<Vec<_>>();
+    let (before, restored) = (checkpoints(), cores.clone());
     cluster
         .universe
-        .run_until(2, async move { cores.iter().for_each(|core| core.apply_image(other.clone())) });
+        .run_until(2, async move { restored.iter().for_each(|core| core.apply_image(other.clone())) });
 
     assert!(shard.replica_log().replica_offsets(key).is_none());
     cluster.universe.pass(SETTLED);
-    assert!(shard.replica_log().replica_offsets(key).is_some() && shard.stats().checkpoints >= before + 2);
+    assert!(shard.replica_log().replica_offsets(key).is_some());
+
+    // The partition may have been on any core when it was deleted.
+    assert!(cores.len() > 1 && checkpoints().iter().zip(before).all(|(now, before)| *now >= before + 2));
 }
 
 /// Returns a cluster whose brokers are down. Its controllers run on backups from before "orders" moved to machine 1

@@ -11,6 +11,7 @@ use storage::shard::WithdrawnReplica;
 
 use super::remove_replica::RETRY_BACKOFF;
 use super::state::PartitionMover;
+use crate::node::catalog::TopicEntry;
 
 impl<R: Runtime> PartitionMover<R> {
     /// Removes a partition of a deleted topic from memory, and starts to remove its files.
@@ -20,6 +21,20 @@ impl<R: Runtime> PartitionMover<R> {
 
         if !self.is_deleting.replace(true) {
             self.context.runtime.spawn(self.clone().delete_partitions());
+        }
+    }
+
+    /// Records that a deleted topic exists again.
+    pub(in crate::node) fn note_restored(&self, topic: TopicId) {
+        self.restored_topics.borrow_mut().insert(topic);
+    }
+
+    /// Creates a replica that the previous metadata did not assign to this broker.
+    pub(in crate::node) fn host_new_replica(self: &Rc<Self>, entry: &TopicEntry, key: PartitionKey) {
+        if self.restored_topics.borrow().contains(&key.topic) {
+            self.start_replica_removal(key);
+        } else {
+            self.host_partition(entry, key);
         }
     }
 

@@ -127,7 +127,8 @@ impl<R: Runtime> PartitionMover<R> {
             let erase = move |mover: Rc<Self>| async move {
                 // A restored topic's old files may still wait for their deletion on that core.
                 let is_deleting = keys.iter().any(|key| mover.deletions.borrow().contains_key(key));
-                if is_deleting { Ok(false) } else { mover.shard.host().erase_moved(&keys).await }
+                let is_restored = keys.iter().any(|key| mover.restored_topics.borrow().contains(&key.topic));
+                if is_deleting { Ok(false) } else { mover.shard.host().erase_moved(&keys, is_restored).await }
             };
             if !self.context.call(self, core, erase).await? {
                 return Ok(false);

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, Instant, PartitionKey};
+use base::{CoreId, Instant, PartitionKey, TopicId};
 use storage::shard::{Shard, WithdrawnReplica};
 
 use super::produce_gate::ProduceGate;
@@ -86,6 +86,8 @@ pub struct PartitionMover<R: Runtime> {
     pub(super) unconfirmed: RefCell<BTreeMap<PartitionKey, CoreId>>,
     /// Partitions of deleted topics whose files still exist.
     pub(super) deletions: RefCell<BTreeMap<PartitionKey, WithdrawnReplica>>,
+    /// Deleted topics that a quorum recovery has restored. Any core may still have files or checkpoint entries of them.
+    pub(super) restored_topics: RefCell<BTreeSet<TopicId>>,
     /// Whether a task is working through `deletions`.
     pub(super) is_deleting: Cell<bool>,
     /// Replicas that were reassigned and whose files still exist.
@@ -116,6 +118,7 @@ impl<R: Runtime> PartitionMover<R> {
             leaving: RefCell::default(),
             unconfirmed: RefCell::default(),
             deletions: RefCell::default(),
+            restored_topics: RefCell::default(),
             is_deleting: Cell::new(false),
             removals: RefCell::default(),
             is_removing: Cell::default(),

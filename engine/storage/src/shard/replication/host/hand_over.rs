@@ -316,14 +316,15 @@ impl<D: Disk> PartitionHost<D> {
 
     /// Removes the states that moves of these replicas have left in this core's checkpoints and journal. Call it before
     /// another core deletes the replicas. A replica that is assigned again starts at the first generation, so recovery
-    /// would prefer such a state. Returns false if the checkpoints cannot be taken now.
+    /// would prefer such a state. Set `may_list_them` if the checkpoints may list the replicas for another reason than a
+    /// move. Returns false if the checkpoints cannot be taken now.
     ///
     /// # Errors
     /// Returns any disk error.
-    pub async fn erase_moved(&self, keys: &[PartitionKey]) -> DiskResult<bool> {
+    pub async fn erase_moved(&self, keys: &[PartitionKey], may_list_them: bool) -> DiskResult<bool> {
         let moved: Vec<_> = keys.iter().filter(|key| self.table.borrow().has_moved(**key)).collect();
         moved.iter().for_each(|key| self.table.borrow_mut().note_moved(**key, None, false));
-        Ok(moved.is_empty() || self.remove_withdrawn(&[]).await?)
+        Ok(moved.is_empty() && !may_list_them || self.remove_withdrawn(&[]).await?)
     }
 
     /// Forgets that a partition moved away from this core. Call it when the partition has been deleted.
