@@ -121,6 +121,7 @@ fn fixed_rate_load_is_sustained_and_writes_are_deferred_only_above_half_the_band
                 measure(&w, &shard, 6).await
             });
             assert_eq!(run.stats.backlog_bytes > 0, share > 0.5, "seed {seed}: {run:?}");
+            assert!(run.share_of_cap > 0.9 * share, "seed {seed}: {run:?}");
             run.share_of_cap
         });
         assert!(shares.iter().sum::<f64>() / shares.len() as f64 > 0.97 * share, "{shares:?}");
