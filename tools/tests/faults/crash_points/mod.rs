@@ -213,6 +213,16 @@ fn dies(process: &mut Process, case: &Case) {
     assert_eq!(status.signal(), Some(Signal::KILL.as_raw()), "{case}: {}", process.said());
 }
 
+fn dies_at_startup(place: &Place, case: &Case) {
+    place.arm();
+    match place.start_doomed(case) {
+        Ok(mut process) => dies(&mut process, case),
+        Err(Ended { status, said }) => {
+            assert_eq!(status.signal(), Some(Signal::KILL.as_raw()), "{case}: {said}");
+        }
+    }
+}
+
 /// Runs one case until its broker has died. `full` is a directory with a nearly full metadata log. It is slow to
 /// create, so it is created once, by the first case that needs it.
 fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History) {
@@ -266,14 +276,14 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
                     file.set_len(LARGE_FILE_BYTES).expect("it grows");
                 }
             }
-            place.arm();
-            match place.start_doomed(case) {
-                Ok(mut process) => dies(&mut process, case),
-                Err(Ended { status, said }) => {
-                    assert_eq!(status.signal(), Some(Signal::KILL.as_raw()), "{case}: {said}");
-                }
-            }
+            dies_at_startup(&place, case);
             (place, killed.history.clone())
+        }
+        Phase::Swap => {
+            let interrupted = Case { phase: Phase::Load, step: "after rename deleted".to_owned(), hit: 1 };
+            let (place, history) = run(&interrupted, killed, full);
+            dies_at_startup(&place, case);
+            (place, history)
         }
         Phase::Delete => {
             let place = Place::copy_of(&killed.place);
@@ -358,7 +368,7 @@ fn directories(place: &Place) -> Vec<String> {
 
 #[test]
 fn topic_files_are_removed_after_a_crash_during_deletion() {
-    for step in ["after flush metadata", "before remove partition-dir", "before remove topic-dir"] {
+    for step in ["after flush metadata", "before rename partition-dir", "before remove topic-dir"] {
         let place = Place::new();
         let case = Case { phase: Phase::Load, step: step.to_owned(), hit: 1 };
         let mut process = place.start_doomed(&case).expect("it is not armed yet");

@@ -16,6 +16,8 @@ pub(crate) enum Phase {
     Full,
     /// The broker recovers from a kill.
     Start,
+    /// The broker recovers from a kill that interrupted the installation of a compacted segment.
+    Swap,
     /// The broker shuts down.
     Stop,
     /// The broker recovers a directory that has a half-deleted file, and checkpoint files that are much longer than
@@ -31,7 +33,7 @@ pub(crate) enum Phase {
     /// lost. The `backlog` tests run these cases, because they need a slow disk.
     Backfill,
 }
-use Phase::{Backfill, Delete, First, Full, Leftovers, Load, Shrink, Start, Stop, Stray};
+use Phase::{Backfill, Delete, First, Full, Leftovers, Load, Shrink, Start, Stop, Stray, Swap};
 
 /// One crash point to test.
 #[derive(Clone, Debug)]
@@ -70,7 +72,7 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     // This step writes the guard file that accompanies the journal files of relaxed topics.
     ("replace journal", &[(First, 1)]),
     ("replace map", &[(Backfill, 1)]),
-    ("remove map", &[(Backfill, 1)]),
+    ("rename map", &[(Backfill, 1)]),
     ("open checkpoint", &[(First, 2)]),
     ("write checkpoint", &[(Load, 3), (Start, 2), (Stop, 2)]),
     ("flush checkpoint", &[(Load, 3), (Start, 2), (Stop, 2)]),
@@ -84,30 +86,32 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("replace start-counter", &[(First, 1), (Load, 2)]),
     ("makedir set-aside", &[(Stray, 1)]),
     ("replace manifest", &[(Stray, 1)]),
-    ("rename partition-dir", &[(Stray, 1)]),
+    ("rename partition-dir", &[(Load, 2), (Stray, 1)]),
     ("syncdir set-aside", &[(Stray, 1)]),
     ("open log", &[(Load, 6), (Start, 2)]),
     ("allocate log", &[(Load, 6)]),
     ("write log", &[(Load, 40), (Start, 4)]),
     ("flush log", &[(Load, 8), (Start, 1), (Stop, 2)]),
     ("truncate log", &[(Load, 3), (Stop, 3)]),
-    ("remove log", &[(Load, 1)]),
     ("rename free", &[(Load, 3)]),
     ("open index", &[(Load, 2)]),
     ("write index", &[(Load, 2), (Stop, 1)]),
-    ("truncate index", &[(Load, 2), (Stop, 1)]),
+    ("truncate index", &[(Load, 2)]),
     ("flush index", &[(Load, 2)]),
+    ("rename index", &[(Load, 2)]),
     ("remove index", &[(Load, 2)]),
     ("open timeindex", &[(Load, 1)]),
     ("write timeindex", &[(Stop, 1)]),
-    ("truncate timeindex", &[(Stop, 1)]),
+    ("truncate timeindex", &[(Load, 1)]),
     ("flush timeindex", &[(Load, 1)]),
+    ("rename timeindex", &[(Load, 1)]),
     ("remove timeindex", &[(Load, 1)]),
-    ("replace snapshot", &[(Load, 3)]),
+    ("write snapshot", &[(Load, 3)]),
+    ("truncate snapshot", &[(Load, 3)]),
+    ("flush snapshot", &[(Load, 3)]),
+    ("rename snapshot", &[(Load, 3)]),
     ("remove snapshot", &[(Load, 2)]),
     ("write unnamed", &[(Stop, 4)]),
-    ("truncate unnamed", &[(Stop, 4)]),
-    ("flush unnamed", &[(Stop, 1)]),
     ("rename unnamed", &[(Stop, 4)]),
     ("remove partition-dir", &[(Load, 2)]),
     ("remove topic-dir", &[(Load, 1)]),
@@ -118,7 +122,7 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("rename deleted", &[(Load, 1)]),
     ("rename cleaned", &[(Load, 4)]),
     ("remove cleaned", &[(Load, 1)]),
-    ("remove deleted", &[(Load, 2)]),
+    ("remove deleted", &[(Swap, 1)]),
     ("replace swap", &[(Load, 4)]),
     ("remove swap", &[(Load, 2)]),
     ("open metadata", &[(First, 1), (Full, 1)]),
@@ -131,7 +135,7 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("replace clock", &[(First, 1)]),
     ("rename dead", &[(Delete, 1)]),
     ("truncate dead", &[(Leftovers, 1)]),
-    ("remove dead", &[(Leftovers, 1)]),
+    ("remove dead", &[(Load, 3), (Leftovers, 1)]),
     ("replace scrub", &[(Stop, 1)]),
     // This step writes the list of relaxed topics.
     ("replace metadata", &[(First, 1)]),
