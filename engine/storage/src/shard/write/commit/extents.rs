@@ -143,14 +143,14 @@ impl<D: Disk> Committer<D> {
         };
         let files =
             extents.iter().enumerate().filter(first).filter_map(|(_, e)| Some((e.file.get()?, e.slot)));
-        let flushed = files.map(|(file, slot)| async move { (slot, disk.flush(file).await) });
-        for (slot, flushed) in join_all(flushed).await {
-            if let Err(error) = flushed {
+        // A failure is recorded at once, because a checkpoint may end before the other segments are flushed.
+        let flushed = files.map(|(file, slot)| async move {
+            disk.flush(file).await.inspect_err(|error| {
                 extents.iter().filter(|e| e.slot == slot).for_each(|e| e.failed.set(true));
-                self.writer.segment_failed(slot, &error, SegmentFailure::Flush);
-                result = Err(error);
-            }
-        }
+                self.writer.segment_failed(slot, error, SegmentFailure::Flush);
+            })
+        });
+        let result = join_all(flushed).await.into_iter().fold(result, Result::and);
 
         self.check_other_flushes(extents).and(result)
     }
