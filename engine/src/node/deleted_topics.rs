@@ -22,13 +22,13 @@ impl<R: Runtime> Core<R> {
     }
 
     async fn remove_from_log_dir(self: Rc<Self>, mut deleted: Vec<TopicId>) {
-        let Err(error) = self.shard.host().remove_deleted_topics(&deleted).await else { return };
+        let Err(error) = self.mover.remove_leftovers(&deleted).await else { return };
         tracing::warn!(%error, "failed to remove the files of deleted topics; retrying");
 
         loop {
             self.runtime.sleep(RETRY_BACKOFF).await;
             deleted.retain(|topic| self.may_retry_removal(*topic));
-            if self.shard.host().remove_deleted_topics(&deleted).await.is_ok() {
+            if self.mover.remove_leftovers(&deleted).await.is_ok() {
                 return;
             }
         }

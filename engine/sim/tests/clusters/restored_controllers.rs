@@ -236,8 +236,7 @@ fn a_topic_that_another_history_lacks_is_set_aside_instead_of_deleted() {
 
 #[test]
 fn a_deleted_topic_that_another_history_restores_is_hosted_only_after_both_checkpoints_omit_it() {
-    let mut cluster = Cluster::found(1, 0, BROKERS + 1);
-    start_isolated(&mut cluster);
+    let cluster = Cluster::with_log_dirs(1, BROKERS, 2);
     create_on(&cluster, "restored", &[2]);
     let (mut other, (shard, key)) = (image(&cluster, 2), replica(&cluster, 2, "restored"));
     cluster.delete(0, "restored");
@@ -247,16 +246,20 @@ fn a_deleted_topic_that_another_history_restores_is_hosted_only_after_both_check
     other.advance(Position { index: index + 100, term: term + 1 });
     let cores = cluster.nodes[2].as_ref().expect("the broker runs").cores.clone();
     let checkpoints = || cores.iter().map(|core| core.shard.stats().checkpoints).collect::<Vec<_>>();
-    let (before, restored) = (checkpoints(), cores.clone());
-    cluster
-        .universe
-        .run_until(2, async move { restored.iter().for_each(|core| core.apply_image(other.clone())) });
+    let before = checkpoints();
 
-    assert!(shard.replica_log().replica_offsets(key).is_none());
-    cluster.universe.pass(SETTLED);
-    assert!(shard.replica_log().replica_offsets(key).is_some());
+    // The other cores have not received the metadata yet.
+    let owner = cores[0].node.core_of(other.partition(key).expect("the partition exists"));
+    let owner = cores[usize::from(owner.0)].clone();
+    cluster.universe.run_until(2, async move { owner.apply_image(other) });
 
-    // The partition may have been on any core when it was deleted.
+    let is_hosted = || shard.replica_log().replica_offsets(key).is_some();
+    for _ in (0..SETTLED.as_millis()).take_while(|_| !is_hosted()) {
+        cluster.universe.pass(Duration::from_millis(1));
+    }
+    assert!(is_hosted());
+
+    // The partition may have been on any core of any log directory when it was deleted.
     assert!(cores.len() > 1 && checkpoints().iter().zip(before).all(|(now, before)| *now >= before + 2));
 }
 

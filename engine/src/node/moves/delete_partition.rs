@@ -29,6 +29,26 @@ impl<R: Runtime> PartitionMover<R> {
         self.restored_topics.borrow_mut().insert(topic);
     }
 
+    /// Whether no deletion on this core can still remove files of these replicas. This core may not have the metadata
+    /// yet in which the topics of the `restored` ones exist again.
+    pub(super) fn has_ended_deletions(&self, others: &[PartitionKey], restored: &[PartitionKey]) -> bool {
+        restored.iter().for_each(|key| self.note_restored(key.topic));
+
+        let is_pending = others.iter().chain(restored).any(|key| self.deletions.borrow().contains_key(key));
+        !is_pending && (restored.is_empty() || !self.is_removing_leftovers.get())
+    }
+
+    /// Removes the files that the previous run left of deleted topics, unless those topics exist again.
+    pub(in crate::node) async fn remove_leftovers(&self, topics: &[TopicId]) -> DiskResult<()> {
+        let is_deleted = |topic: &TopicId| !self.restored_topics.borrow().contains(topic);
+        let deleted: Vec<_> = topics.iter().copied().filter(is_deleted).collect();
+
+        self.is_removing_leftovers.set(true);
+        let removed = self.shard.host().remove_deleted_topics(&deleted).await;
+        self.is_removing_leftovers.set(false);
+        removed
+    }
+
     /// Creates a replica that the previous metadata did not assign to this broker.
     pub(in crate::node) fn host_new_replica(self: &Rc<Self>, entry: &TopicEntry, key: PartitionKey) {
         if self.restored_topics.borrow().contains(&key.topic) {

@@ -119,16 +119,24 @@ impl<R: Runtime> PartitionMover<R> {
         if keys.iter().any(|key| self.leaving.borrow().contains_key(key)) {
             return Ok(false);
         }
+
+        let is_restored = |key: &PartitionKey| self.restored_topics.borrow().contains(&key.topic);
+        let restored: Vec<_> = keys.iter().copied().filter(is_restored).collect();
         let (node, id) = (&self.context.node, self.context.id);
-        let is_sibling =
-            |core: &CoreId| *core != id && node.log_dirs.of_core(*core).id == node.log_dirs.of_core(id).id;
-        for core in (0..node.cores).map(CoreId).filter(is_sibling) {
-            let keys = keys.clone();
+        for core in (0..node.cores).map(CoreId) {
+            let is_sibling = core != id && node.log_dirs.of_core(core).id == node.log_dirs.of_core(id).id;
+            let (moved, restored) = (if is_sibling { keys.clone() } else { Vec::new() }, restored.clone());
+            if moved.is_empty() && restored.is_empty() {
+                continue;
+            }
+
             let erase = move |mover: Rc<Self>| async move {
-                // A restored topic's old files may still wait for their deletion on that core.
-                let is_deleting = keys.iter().any(|key| mover.deletions.borrow().contains_key(key));
-                let is_restored = keys.iter().any(|key| mover.restored_topics.borrow().contains(&key.topic));
-                if is_deleting { Ok(false) } else { mover.shard.host().erase_moved(&keys, is_restored).await }
+                // An offline directory must not keep the replica out of a healthy one.
+                let is_skipped = !is_sibling && mover.shard.is_offline();
+                let may_list_them = !restored.is_empty() && core != id;
+                Ok(is_skipped
+                    || mover.has_ended_deletions(&moved, &restored)
+                        && mover.shard.host().erase_moved(&moved, may_list_them).await?)
             };
             if !self.context.call(self, core, erase).await? {
                 return Ok(false);

@@ -90,6 +90,8 @@ pub struct PartitionMover<R: Runtime> {
     pub(super) restored_topics: RefCell<BTreeSet<TopicId>>,
     /// Whether a task is working through `deletions`.
     pub(super) is_deleting: Cell<bool>,
+    /// Whether the files that the previous run left of deleted topics are being removed.
+    pub(super) is_removing_leftovers: Cell<bool>,
     /// Replicas that were reassigned and whose files still exist.
     pub(super) removals: RefCell<BTreeMap<PartitionKey, WithdrawnReplica>>,
     pub(super) is_removing: Cell<bool>,
@@ -120,6 +122,7 @@ impl<R: Runtime> PartitionMover<R> {
             deletions: RefCell::default(),
             restored_topics: RefCell::default(),
             is_deleting: Cell::new(false),
+            is_removing_leftovers: Cell::new(false),
             removals: RefCell::default(),
             is_removing: Cell::default(),
             retirement_permits: Permits::new(RETIREMENTS_MAX),
