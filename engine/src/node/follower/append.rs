@@ -202,7 +202,9 @@ impl<R: Runtime> Follower<R> {
             _ => RefusalCause::Storage,
         };
 
-        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+        if !self.context.is_stopping()
+            && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
+        {
             tracing::warn!(
                 topic = self.context.topic_name(key),
                 partition = %key,

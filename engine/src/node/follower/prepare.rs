@@ -178,7 +178,9 @@ impl<R: Runtime> Follower<R> {
             return Ok(());
         };
 
-        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+        if !self.context.is_stopping()
+            && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
+        {
             tracing::warn!(
                 topic = self.context.topic_name(key),
                 partition = %key,
