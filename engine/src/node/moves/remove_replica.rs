@@ -131,12 +131,9 @@ impl<R: Runtime> PartitionMover<R> {
             }
 
             let erase = move |mover: Rc<Self>| async move {
-                // An offline directory must not keep the replica out of a healthy one.
-                let is_skipped = !is_sibling && mover.shard.is_offline();
                 let may_list_them = !restored.is_empty() && core != id;
-                Ok(is_skipped
-                    || mover.has_ended_deletions(&moved, &restored)
-                        && mover.shard.host().erase_moved(&moved, may_list_them).await?)
+                Ok(mover.has_ended_deletions(&moved, &restored)
+                    && mover.shard.host().erase_moved(&moved, may_list_them).await?)
             };
             if !self.context.call(self, core, erase).await? {
                 return Ok(false);
