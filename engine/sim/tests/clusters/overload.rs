@@ -7,6 +7,8 @@
 mod disks;
 #[path = "overload/followers.rs"]
 mod followers;
+#[path = "overload/sick_broker.rs"]
+mod sick_broker;
 
 use std::time::Duration;
 
@@ -20,6 +22,8 @@ use crate::cluster::{BROKERS, id};
 type Outcome = Result<(), String>;
 
 const SECOND: Duration = Duration::from_secs(1);
+
+const MIB: u64 = 1 << 20;
 
 const LINK: Limit = Limit::Link(1 << 20);
 const DISK: Limit = Limit::DiskBandwidth(4 << 20);

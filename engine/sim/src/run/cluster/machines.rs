@@ -318,6 +318,10 @@ impl<'a> Machines<'a> {
         machine.schedulers.iter().for_each(|(disk, scheduler)| limits.change_cap(disk, scheduler));
     }
 
+    pub(super) fn delay_writes(&self, broker: usize, delay: Duration) {
+        self.disks(broker).iter().for_each(|disk| disk.faults(|faults| faults.writes_late = delay));
+    }
+
     /// Cuts the link between two brokers in both directions.
     pub(super) fn cut_link(&self, a: usize, b: usize) {
         self.universe.net().block(a, b, true);

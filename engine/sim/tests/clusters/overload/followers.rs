@@ -1,9 +1,12 @@
 //! Backpressure must neither keep a bad follower in the ISR, nor keep a good one out.
 
+use std::rc::Rc;
+use std::time::Duration;
+
 use base::NodeId;
 use sim::run::cluster::overload::{Limit, Load, LoadShape, Pace, Scenario};
 
-use super::{CPU, HEAVY, LINK, Outcome, SECOND, ensure, run};
+use super::{CPU, HEAVY, LINK, MIB, Outcome, SECOND, ensure, run};
 use crate::cluster::{BROKERS, id};
 
 /// Creates the topic with the active controller as its only leader, and returns one of the followers.
@@ -124,5 +127,121 @@ fn distant_follower_rejoins_under_a_load_that_it_sustained() {
         ensure(load.throughput() >= RATE * 9 / 10, "the full ISR did not sustain the load")?;
 
         restart(cluster, follower, &load)
+    });
+}
+
+/// Restarts the third broker on a link of `rate`, while the others carry `shape` to two partitions.
+fn restart_on_narrow_link(
+    cluster: &mut Scenario<'_, '_>,
+    shape: LoadShape,
+    rate: u64,
+    outage: Duration,
+) -> Result<Rc<Load>, String> {
+    let follower = create_with_one_leader(cluster, 2)?;
+    cluster.kill(follower);
+    cluster.wait_for(HEAVY.topic, 5 * SECOND, &|state| state.isr.len() == 2)?;
+    let load = cluster.produce(shape);
+    cluster.pass(outage)?;
+
+    cluster.limit(follower, Limit::Link(rate));
+    cluster.start(follower);
+    cluster.pass(4 * SECOND)?;
+    Ok(load)
+}
+
+#[test]
+pub(super) fn producers_are_not_paced_for_a_follower_that_could_not_stay_in_sync() {
+    for percent in [10, 40, 55] {
+        run(|cluster| {
+            let shape = LoadShape { pace: Pace::Open(MIB), ..HEAVY };
+            let load = restart_on_narrow_link(cluster, shape, MIB * percent / 100, SECOND)?;
+
+            load.restart_measurement();
+            cluster.pass(8 * SECOND)?;
+            ensure(load.throughput() >= MIB * 9 / 10, "the producers were paced")
+        });
+    }
+}
+
+#[test]
+pub(super) fn pacing_ends_when_the_load_outgrows_the_follower() {
+    run(|cluster| {
+        let shape = LoadShape { pace: Pace::Open(MIB / 2), ..HEAVY };
+        let first = restart_on_narrow_link(cluster, shape, MIB / 2, 15 * SECOND)?;
+        ensure(cluster.measure(&first)? < MIB * 2 / 5, "the producers were not paced")?;
+
+        let more = cluster.produce(LoadShape { pace: Pace::Open(MIB), ..HEAVY });
+        ensure(cluster.recovered_throughput(&more)? >= MIB * 9 / 10, "the producers are still paced")
+    });
+}
+
+#[test]
+pub(super) fn only_follower_rejoins_although_its_leader_alone_is_much_faster() {
+    run(|cluster| {
+        cluster.min_isr = 1;
+        let leader = cluster.controller().ok_or("there is no active controller")?;
+        let follower = (leader + 1) % BROKERS;
+        cluster.create_on(HEAVY.topic, vec![vec![leader, follower]; 2])?;
+        cluster.limit(follower, LINK);
+        cluster.kill(follower);
+        cluster.wait_for(HEAVY.topic, 5 * SECOND, &|state| state.isr.len() == 1)?;
+
+        cluster.produce(LoadShape { pace: Pace::Open(2 * MIB), ..HEAVY });
+        cluster.start(follower);
+        cluster.wait_for(HEAVY.topic, 40 * SECOND, &|state| state.isr.len() == 2).map(drop)
+    });
+}
+
+/// The follower could catch up with paced producers, and would then slow them down again.
+#[test]
+pub(super) fn far_slower_follower_stays_out_until_it_recovers() {
+    run(|cluster| {
+        let follower = create_with_one_leader(cluster, 2)?;
+        cluster.limit(follower, Limit::Link(MIB * 3 / 8));
+        let load = cluster.produce(LoadShape { pace: Pace::Open(MIB / 2), ..HEAVY });
+        cluster.wait_for(HEAVY.topic, 15 * SECOND, &|state| state.isr.len() == 2)?;
+
+        load.restart_measurement();
+        cluster.pass(25 * SECOND)?;
+        cluster.wait_for(HEAVY.topic, Duration::ZERO, &|state| state.isr.len() == 2)?;
+        ensure(load.latency(99) < SECOND / 10, "the producers have waited for the follower")?;
+
+        cluster.limit(follower, Limit::Link(20 * MIB));
+        cluster.wait_for(HEAVY.topic, 10 * SECOND, &|state| state.isr.len() == BROKERS).map(drop)
+    });
+}
+
+/// Backpressure gives the slower follower the whole queue, however small the difference is.
+#[test]
+pub(super) fn slightly_slower_follower_stays_in_the_isr() {
+    run(|cluster| {
+        let follower = create_with_one_leader(cluster, 2)?;
+        cluster.limit(follower, LINK);
+        cluster.limit((follower + 2) % BROKERS, Limit::Link(MIB * 3 / 2));
+        cluster.produce(LoadShape { request_bytes: 4 << 10, pace: Pace::Closed(40), ..HEAVY });
+
+        cluster.begin_checks();
+        cluster.pass(20 * SECOND)?;
+        cluster.end_checks()
+    });
+}
+
+#[test]
+pub(super) fn silent_follower_leaves_after_its_lag_time_and_no_sooner() {
+    run(|cluster| {
+        let follower = create_with_one_leader(cluster, 2)?;
+        let leader = (follower + 1) % BROKERS;
+        cluster.produce(LoadShape { pace: Pace::Open(MIB), ..HEAVY });
+        cluster.pass(2 * SECOND)?;
+
+        // The active controller still hears the follower, and so does not fence it.
+        let other = (follower + 2) % BROKERS;
+        cluster.create_on("other", vec![vec![other, leader, follower]])?;
+        cluster.produce(LoadShape { topic: "other", pace: Pace::Open(MIB), ..HEAVY });
+        cluster.pass(SECOND)?;
+        cluster.universe().net().block(other, follower, true);
+
+        let time = cluster.wait_for("other", 6 * SECOND, &|state| state.isr.len() == 2)?;
+        ensure(time >= SECOND * 49 / 10, &format!("the follower left after {time:?}"))
     });
 }

@@ -8,6 +8,7 @@ use sim_machine::{Random, sites};
 use super::limit::Limit;
 use super::load::{LoadShape, Pace};
 use super::scenario::{STEPS_PER_CHECK, Scenario};
+use super::sickness::{Sickness, check_recovered};
 use crate::run::cluster::brokers::BROKERS;
 use crate::run::cluster::features::Feature;
 use crate::run::cluster::plan::{Act, PRODUCERS, Plan};
@@ -17,6 +18,9 @@ use crate::run::topic::CheckResult;
 /// The duration of the checks, in seconds. Without backpressure, twice the capacity takes ten seconds to make a follower
 /// lag by five.
 const SECONDS: u64 = 12;
+
+/// The load beside a sick broker, in bytes per second.
+const SICK_RATE: u64 = 2 << 20;
 
 /// The limit and the load of a run with [`Feature::Overload`].
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +37,8 @@ pub(in crate::run::cluster) struct OverloadPlan {
     spans_partitions: bool,
     /// Whether another topic gets twice the capacity with `acks=1`.
     has_acks_one: bool,
+    /// If set, one broker gets sick instead of all being limited. The number selects the broker.
+    sick: Option<(usize, Sickness)>,
 }
 
 impl OverloadPlan {
@@ -59,6 +65,8 @@ impl OverloadPlan {
             request_bytes: 8 << 10 << random.index(4),
             spans_partitions: random.coin(),
             has_acks_one: random.index(4) == 0,
+            sick: (is_early && random.index(3) == 0)
+                .then(|| (random.index(BROKERS), Sickness::ALL[random.index(Sickness::ALL.len())])),
         }
     }
 }
@@ -78,6 +86,11 @@ impl Run<'_> {
             spans_partitions: plan.spans_partitions,
             pace: Pace::Open(plan.factor * capacity),
         };
+        if let Some((broker, sickness)) = plan.sick {
+            let shape = LoadShape { pace: Pace::Open(SICK_RATE), ..acks_all };
+            return scenario.run_with_sick_broker(broker % scenario.brokers, sickness, shape);
+        }
+
         let acks_one =
             LoadShape { topic: "heavy-acks-1", acks: 1, pace: Pace::Open(2 * capacity), ..acks_all };
         let shapes = &[acks_all, acks_one][..1 + usize::from(plan.has_acks_one)];
@@ -93,12 +106,7 @@ impl Run<'_> {
         // Forced segment rolls, trims and checkpoints multiply the I/O, so on a limited disk they are a fault.
         sites::suspend(plan.limit.disk_cap().is_some());
         scenario.begin_checks();
-        for _ in 0..SECONDS {
-            let act = scenario.universe().random(|random| draw_harmless_act(scenario.run.plan, random));
-            scenario.run.act(act, false)?;
-            scenario.pass(Duration::from_secs(1))?;
-            scenario.run.brokers.trace(|| scenario.to_string());
-        }
+        scenario.pass_with_harmless_acts(SECONDS)?;
         sites::suspend(false);
 
         scenario.run.brokers.story.borrow_mut().overloads += 1;
@@ -118,6 +126,7 @@ impl Run<'_> {
             self.universe.machine(broker).limit_cpu(None);
             self.universe.machine(broker).check_every(1);
             self.machines.limit_disks(broker, None);
+            self.machines.delay_writes(broker, Duration::ZERO);
         }
     }
 
@@ -130,6 +139,30 @@ impl Run<'_> {
             {
                 return Err(format!("the ISR of {}-{} is {:?}", topic.name, key.index, state.isr));
             }
+        }
+        Ok(())
+    }
+}
+
+impl Scenario<'_, '_> {
+    /// The other brokers have no limit, so producers would keep their whole throughput if the sick one were killed.
+    fn run_with_sick_broker(&mut self, broker: usize, sickness: Sickness, shape: LoadShape) -> CheckResult {
+        self.create(shape.topic, shape.connections.min(3 * self.brokers))?;
+        let load = self.produce(shape);
+        let healthy = self.measure(&load)?;
+
+        self.sicken(broker, sickness, healthy);
+        let sick = self.recovered_throughput(&load)?;
+        self.run.brokers.story.borrow_mut().overloads += 1;
+        check_recovered(sickness, sick, healthy).map_err(|error| format!("{error} ({self})"))
+    }
+
+    fn pass_with_harmless_acts(&mut self, seconds: u64) -> CheckResult {
+        for _ in 0..seconds {
+            let act = self.universe().random(|random| draw_harmless_act(self.run.plan, random));
+            self.run.act(act, false)?;
+            self.pass(Duration::from_secs(1))?;
+            self.run.brokers.trace(|| self.to_string());
         }
         Ok(())
     }

@@ -7,6 +7,7 @@
 //! | `probes` | light clients whose requests must complete |
 //! | `monitor` | checks the invariants |
 //! | `scenario` | the steps that random runs and scripted tests share |
+//! | `sickness` | one sick broker, and the throughput that producers must regain |
 //! | `episode` | the overload of a random run |
 //!
 //! Invariants while no fault is active:
@@ -22,8 +23,10 @@ mod load;
 mod monitor;
 mod probes;
 mod scenario;
+mod sickness;
 
 pub(super) use episode::OverloadPlan;
 pub use limit::Limit;
 pub use load::{Load, LoadShape, Pace};
 pub use scenario::{Scenario, script};
+pub use sickness::{Sickness, check_recovered};

@@ -1,11 +1,13 @@
 //! The steps of an overload, for both random runs and scripted tests.
 
+use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::{Image, PartitionState};
 use sim_machine::{Random, Universe};
+use wire::{Message, Reader};
 
 use super::limit::{Limit, REPLICAS};
 use super::load::{Load, LoadShape};
@@ -57,6 +59,10 @@ pub struct Scenario<'r, 'a> {
     pub(super) brokers: usize,
     /// Whether brokers are told the limits that their disks get from now on.
     pub states_disk_limits: bool,
+    /// The `min.insync.replicas` of the topics that are created from now on.
+    pub min_isr: usize,
+    /// Their retention and segment size, for loads that would not fit into memory.
+    pub retention_bytes: Option<u64>,
     monitor: Rc<Monitor>,
     /// The tasks of the monitor and the probes.
     checks: Vec<u64>,
@@ -80,7 +86,7 @@ impl<'r, 'a> Scenario<'r, 'a> {
 
         let brokers = (0..BROKERS).filter(|broker| run.brokers.serves(*broker)).count();
         let mut scenario =
-            Scenario { run, brokers, states_disk_limits: false, monitor: Rc::default(), checks: Vec::new() };
+            Scenario { run, brokers, states_disk_limits: false, min_isr: 2, retention_bytes: None, monitor: Rc::default(), checks: Vec::new() };
         scenario.create(PROBE, 1)?;
         Ok(scenario)
     }
@@ -91,11 +97,15 @@ impl<'r, 'a> Scenario<'r, 'a> {
         self.create_on(topic, (0..partitions).map(replicas).collect())
     }
 
-    /// Creates a topic with the given replicas for each partition, and `min.insync.replicas=2`.
+    /// Creates a topic with the given replicas for each partition.
     pub fn create_on(&mut self, topic: &'static str, replicas: Vec<Vec<usize>>) -> CheckResult {
+        let (min_isr, retention) = (self.min_isr.to_string(), self.retention_bytes.map(|bytes| bytes.to_string()));
         self.run.call(async move |brokers, random| {
             let mut topic = assigned(topic, replicas);
-            topic.configs.push(config("min.insync.replicas", "2"));
+            topic.configs.push(config("min.insync.replicas", &min_isr));
+            if let Some(bytes) = &retention {
+                topic.configs.extend([config("retention.bytes", bytes), config("segment.bytes", bytes)]);
+            }
             create(brokers, &mut brokers.connect(0, random).ok_or("broker 1 is down")?, vec![topic]).await
         })?;
         self.pass(2 * POLL_INTERVAL)
@@ -211,6 +221,28 @@ impl<'r, 'a> Scenario<'r, 'a> {
     #[must_use]
     pub fn image_of(&self, broker: usize) -> Option<Image> {
         self.run.brokers.first_core(broker).map(|core| core.catalog().image().clone())
+    }
+
+    /// The leader and leader epoch of each partition in a broker's Metadata response.
+    pub fn advertised_leaders(&mut self, broker: usize, topic: &'static str) -> Vec<(i32, i32)> {
+        const VERSION: i16 = 9;
+        let leaders = Rc::new(Cell::new(Vec::new()));
+        let result = leaders.clone();
+
+        let asked = self.run.call(async move |brokers, random| {
+            let mut connection = brokers.connect(broker, random).ok_or("the broker is down")?;
+            let request = wire::metadata::Request { topics: None, ..Default::default() };
+            let body = connection.call(VERSION, &request).await.map_err(|reason| format!("{reason:?}"))?;
+            let response = wire::metadata::Response::decode(VERSION, &mut Reader::new(&body));
+
+            let topics = response.map_err(|error| error.to_string())?.topics;
+            let named = topics.iter().filter(|described| described.name.as_deref() == Some(topic));
+            let partitions = named.flat_map(|described| &described.partitions);
+            result.set(partitions.map(|partition| (partition.leader_id, partition.leader_epoch)).collect());
+            Ok(())
+        });
+        asked.expect("the broker responds");
+        leaders.take()
     }
 
     /// The newest metadata of any broker.

@@ -1,0 +1,149 @@
+//! A sick broker must cost no more than a dead one.
+
+use base::NodeId;
+use sim::run::cluster::overload::{
+    Limit, LoadShape, Pace, Scenario, Sickness, check_recovered, script,
+};
+
+use super::{HEAVY, MIB, Outcome, PARTITIONS, SECOND, ensure, run, run_seed};
+use crate::cluster::{BROKERS, id};
+
+/// Runs a load with a sick broker, and compares its throughput to that after the broker is killed.
+fn compare_with_kill(
+    cluster: &mut Scenario<'_, '_>,
+    (broker, sickness): (usize, Sickness),
+    shape: LoadShape,
+) -> Outcome {
+    let load = cluster.produce(shape);
+    let healthy = cluster.measure(&load)?;
+
+    cluster.sicken(broker, sickness, healthy);
+    let sick = cluster.recovered_throughput(&load)?;
+
+    cluster.kill(broker);
+    cluster.pass(SECOND)?;
+    let dead = cluster.measure(&load)?;
+    println!("{sickness:?}: {:?} KiB/s when healthy, sick and dead", [healthy, sick, dead].map(|rate| rate >> 10));
+    check_recovered(sickness, sick, dead)
+}
+
+/// The first run has a load that the cluster can carry, and a sick active controller. The second saturates the links.
+fn costs_no_more_than_a_kill(sickness: Sickness) {
+    for (seed, pace) in [(0, Pace::Open(MIB)), (1, Pace::Closed(5))] {
+        run_seed(seed, |cluster| {
+            cluster.create(HEAVY.topic, 3 * PARTITIONS)?;
+            cluster.limit_all(Limit::Link(2 * MIB));
+
+            let controller = cluster.controller().ok_or("there is no active controller")?;
+            let shape = LoadShape { connections: 3 * PARTITIONS, pace, ..HEAVY };
+            compare_with_kill(cluster, ((controller + seed as usize) % BROKERS, sickness), shape)
+        });
+    }
+}
+
+#[test]
+pub(super) fn narrow_link_costs_no_more_than_a_kill() {
+    costs_no_more_than_a_kill(Sickness::NarrowLink);
+}
+
+#[test]
+fn narrow_disk_costs_no_more_than_a_kill() {
+    costs_no_more_than_a_kill(Sickness::NarrowDisk);
+}
+
+#[test]
+pub(super) fn late_writes_cost_no_more_than_a_kill() {
+    costs_no_more_than_a_kill(Sickness::LateWrites);
+}
+
+#[test]
+fn full_disk_costs_no_more_than_a_kill() {
+    costs_no_more_than_a_kill(Sickness::FullDisk);
+}
+
+#[test]
+fn replaced_leader_releases_producers_with_acks_1() {
+    run(|cluster| {
+        cluster.create(HEAVY.topic, PARTITIONS)?;
+        let shape = LoadShape { acks: 1, pace: Pace::Open(MIB), ..HEAVY };
+        compare_with_kill(cluster, (1, Sickness::LateWrites), shape)
+    });
+}
+
+#[test]
+pub(super) fn replaced_leader_names_its_successors_while_its_disk_hangs() {
+    run(|cluster| {
+        cluster.create(HEAVY.topic, PARTITIONS)?;
+        let load = cluster.produce(LoadShape { pace: Pace::Open(MIB), ..HEAVY });
+        cluster.pass(2 * SECOND)?;
+
+        cluster.universe().machine(1).faults(|faults| faults.writes_late = 25 * SECOND);
+        cluster.wait_for(HEAVY.topic, 10 * SECOND, &|state| state.leader != Some(NodeId(id(1))))?;
+        cluster.pass(SECOND)?;
+
+        let [replaced, healthy] = [1, 0].map(|broker| cluster.advertised_leaders(broker, HEAVY.topic));
+        ensure(replaced == healthy && !healthy.is_empty(), &format!("the leaders are {replaced:?}, not {healthy:?}"))?;
+        ensure(cluster.measure(&load)? >= MIB * 9 / 10, "producers still wait for the replaced leader")
+    });
+}
+
+#[test]
+pub(super) fn full_follower_leaves_the_isrs_of_idle_topics_at_once_but_not_those_of_internal_topics() {
+    run(|cluster| {
+        cluster.create(HEAVY.topic, 10 * PARTITIONS)?;
+        cluster.begin_checks();
+        cluster.pass(3 * SECOND)?;
+        cluster.end_checks()?;
+
+        cluster.sicken(2, Sickness::FullDisk, 0);
+        cluster.wait_for(HEAVY.topic, 4 * SECOND, &|state| !state.isr.contains(&NodeId(id(2))))?;
+        cluster.wait_for("__consumer_offsets", SECOND / 10, &|state| state.isr.len() == state.replicas.len())?;
+        Ok(())
+    });
+}
+
+#[test]
+pub(super) fn sick_follower_stays_as_the_second_replica() {
+    for sickness in [Sickness::NarrowLink, Sickness::FullDisk] {
+        run(|cluster| {
+            cluster.min_isr = 1;
+            cluster.create_on("pair", vec![vec![0, 2]])?;
+            cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; 2])?;
+            cluster.produce(LoadShape { pace: Pace::Open(MIB), ..HEAVY });
+
+            cluster.sicken(2, sickness, MIB);
+            cluster.wait_for(HEAVY.topic, 10 * SECOND, &|state| state.isr.len() == 2)?;
+            cluster.pass(3 * SECOND)?;
+            cluster.wait_for("pair", SECOND / 10, &|state| state.isr.len() == 2).map(drop)
+        });
+    }
+}
+
+/// Sixteen cores and a hundred times the rates of the other scenarios, because thresholds must not depend on either.
+fn at_scale(mut steps: impl FnMut(&mut Scenario<'_, '_>, LoadShape) -> Outcome) {
+    const PARTITIONS: usize = 48;
+    script(1, BROKERS, 16, &mut |cluster| {
+        cluster.retention_bytes = Some(MIB);
+        cluster.create(HEAVY.topic, PARTITIONS)?;
+        cluster.limit_all(Limit::Link(100 * MIB));
+        steps(cluster, LoadShape { connections: PARTITIONS, request_bytes: 512 << 10, ..HEAVY })
+    });
+}
+
+#[test]
+fn sixteen_cores_at_a_hundred_times_the_rate_keep_equally_overloaded_followers() {
+    at_scale(|cluster, shape| {
+        let load = cluster.produce(shape);
+        cluster.begin_checks();
+        cluster.pass(5 * SECOND)?;
+        let throughput = cluster.measure(&load)?;
+        cluster.end_checks()?;
+
+        ensure(throughput >= 135 * MIB, "throughput is below 90 % of the capacity")
+    });
+}
+
+#[test]
+fn sixteen_cores_at_a_hundred_times_the_rate_recover_from_a_narrow_link() {
+    at_scale(|cluster, shape| compare_with_kill(cluster, (2, Sickness::NarrowLink), shape));
+}
