@@ -310,6 +310,70 @@ bugs! {
     QueueLiveName,
     /// A queued file is truncated before its new name is durable.
     ShrinkBeforeRenameIsDurable,
+    /// A follower with a full disk stays in the ISR until it lags.
+    KeepFullFollower,
+    /// A follower with a full disk is sent batches that it will refuse.
+    SendToFullFollower,
+    /// A follower that is marked as slow stays in the ISR until it lags.
+    KeepSlowFollower,
+    /// No follower is judged far slower than the others.
+    KeepFarSlowerFollower,
+    /// A follower is judged far slower although the other could not carry much more.
+    IgnoreFollowerCapacity,
+    /// A far slower follower counts as recovered although it still is.
+    ForgetFarSlowerFollower,
+    /// An unfit follower leaves the ISR however few replicas remain.
+    DropSecondReplica,
+    /// A follower that keeps responding gets no more time than a silent one.
+    ExpelRespondingFollower,
+    /// A silent follower gets as much time as one that keeps responding.
+    WaitForSilentFollower,
+    /// Producers are never paced for a follower that is catching up.
+    NeverPace,
+    /// Producers are paced for a follower that could not stay in sync.
+    PaceForOutgrownFollower,
+    /// Producers are not paced for a slow follower although it is the only one.
+    AbandonOnlyFollower,
+    /// The demand is not measured again while producers are paced.
+    FreezeDemand,
+    /// Every produce request is admitted at once.
+    AdmitEverything,
+    /// Light producers wait for a full window like all others.
+    HoldLightProducers,
+    /// All produce requests share one window, whichever followers they wait for.
+    ShareOneWindow,
+    /// A stream's minimum window does not shrink on a congested link.
+    KeepStreamMinimum,
+    /// A stream's minimum window also shrinks for the time that commits take.
+    IgnoreCommitTime,
+    /// Catch-up gets no share of a stream that in-sync batches fill.
+    StarveCatchUp,
+    /// The network's round trip counts as zero.
+    IgnoreRoundTrip,
+    /// The round trip estimate rises with the broker's own queues.
+    RaiseRoundTripUnderLoad,
+    /// Internal topics share their streams with other topics.
+    ShareCoordinatorStreams,
+    /// No disk is reported as slow.
+    IgnoreSlowDisk,
+    /// A wait for the CPU counts as disk latency.
+    BlameDiskForCpu,
+    /// A disk counts as slow although the other brokers have the same latency.
+    IgnorePeerLatency,
+    /// A disk gets no more time while another broker's disk is loaded too.
+    IgnoreLoadedPeer,
+    /// A voter sends no heartbeats while it waits for its disk.
+    SilenceBlockedVoter,
+    /// A silent core loses its connections although the other cores of its broker are heard.
+    DropStarvedCore,
+    /// An overloaded voter starts an election as soon as the active controller is silent.
+    ReplaceStarvedController,
+    /// The metadata log waits behind records on a saturated disk.
+    QueueMetadataBehindRecords,
+    /// A voter persists one Raft message at a time.
+    PersistEachRaftMessage,
+    /// A replaced leader keeps its partitions until it has persisted the change.
+    LeadUntilPersisted,
 }
 
 #[cfg(all(feature = "planted", debug_assertions))]

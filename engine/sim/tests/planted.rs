@@ -37,9 +37,9 @@ struct Found {
     failure: String,
 }
 
-/// The bugs that short seed searches miss. `clusters/planted_bugs.rs` and `clusters/deferred_file_work.rs` have a
-/// scripted test for each of them.
-const SCRIPTED: [Bug; 13] = [
+/// The bugs that short seed searches miss. Each has a scripted test in `clusters/planted_bugs.rs`,
+/// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs` or `scenarios/universe.rs`.
+const SCRIPTED: [Bug; 45] = [
     Bug::RollWithoutFlush,
     Bug::RenameUnflushedSnapshot,
     Bug::QueueLiveName,
@@ -53,6 +53,38 @@ const SCRIPTED: [Bug; 13] = [
     Bug::IgnoreReplacedDisk,
     Bug::RelaxTransactionLog,
     Bug::IgnoreForeignClaim,
+    Bug::KeepFullFollower,
+    Bug::SendToFullFollower,
+    Bug::KeepSlowFollower,
+    Bug::KeepFarSlowerFollower,
+    Bug::IgnoreFollowerCapacity,
+    Bug::ForgetFarSlowerFollower,
+    Bug::DropSecondReplica,
+    Bug::ExpelRespondingFollower,
+    Bug::WaitForSilentFollower,
+    Bug::NeverPace,
+    Bug::PaceForOutgrownFollower,
+    Bug::AbandonOnlyFollower,
+    Bug::FreezeDemand,
+    Bug::AdmitEverything,
+    Bug::HoldLightProducers,
+    Bug::ShareOneWindow,
+    Bug::KeepStreamMinimum,
+    Bug::IgnoreCommitTime,
+    Bug::StarveCatchUp,
+    Bug::IgnoreRoundTrip,
+    Bug::ShareCoordinatorStreams,
+    Bug::IgnoreSlowDisk,
+    Bug::BlameDiskForCpu,
+    Bug::IgnorePeerLatency,
+    Bug::IgnoreLoadedPeer,
+    Bug::SilenceBlockedVoter,
+    Bug::PersistEachRaftMessage,
+    Bug::LeadUntilPersisted,
+    Bug::DropStarvedCore,
+    Bug::ReplaceStarvedController,
+    Bug::QueueMetadataBehindRecords,
+    Bug::RaiseRoundTripUnderLoad,
 ];
 
 /// The bugs that need a whole broker, but no cluster.

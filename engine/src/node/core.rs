@@ -8,6 +8,7 @@ use std::sync::Arc;
 use base::io::{Disk, READERS_SHARE, Runtime};
 use base::record::BatchValidator;
 use base::{CoreId, Instant, Now};
+use cluster::flow::Slowdown;
 use coordinator::{group, txn};
 use metadata::security::Audit;
 use storage::shard::Shard;
@@ -329,6 +330,13 @@ impl<R: Runtime> Core<R> {
     #[must_use]
     pub fn membership_fault(&self) -> Option<MembershipFault> {
         self.control.as_ref()?.liveness.membership_fault()
+    }
+
+    /// The brokers that slow producers down. Only core 0 knows them.
+    #[must_use]
+    pub fn slowdowns(&self) -> Vec<Slowdown> {
+        let control = self.control.as_ref().filter(|_| self.node.has_peers(self.catalog().image()));
+        control.map(|control| control.liveness.slowdowns()).unwrap_or_default()
     }
 
     pub(super) fn liveness(&self) -> &Rc<BrokerLiveness<R>> {

@@ -137,6 +137,7 @@ impl<R: Runtime> Core<R> {
             | RpcMessage::ProposeResponse { .. }
             | RpcMessage::DiskProblem { .. }
             | RpcMessage::DiskLatency { .. }
+            | RpcMessage::Slowdown(_)
             | RpcMessage::DiskFull
             | RpcMessage::DirectoryFull(_)
             | RpcMessage::Progress(_)
@@ -241,6 +242,7 @@ impl<R: Runtime> Core<R> {
             }
             RpcMessage::DiskProblem { is_slow: true } => self.liveness().record_slow_disk(from),
             RpcMessage::DiskLatency { millis } => self.liveness().record_disk_latency(from, millis),
+            RpcMessage::Slowdown(slowdown) => self.liveness().record_slowdown(slowdown),
             RpcMessage::DiskFull => self.liveness().record_full_disk(from, METADATA_DIRECTORY),
             RpcMessage::DirectoryFull(directory) => self.liveness().record_full_disk(from, directory),
             RpcMessage::Progress(report) => self.quorum().handle_progress(from, report),

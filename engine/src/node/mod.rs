@@ -47,6 +47,7 @@
 //! | `commits`, `apply_image` | notifying components of journal commits and new metadata |
 //! | `deleted_topics` | removing the files of deleted topics |
 //! | `quarantine` | returning a quarantined replica and its coordinator to service |
+//! | `replaced_leader` | giving up partitions before a slow disk has stored their leader change |
 //! | `audit_topic`, `sessions` | writing audit events; fetch session ids (KIP-227) |
 //! | `share_sessions` | the share sessions of the broker (KIP-932) |
 //! | `partition_route` | the metadata that each batch needs, in compact form |
@@ -55,6 +56,8 @@
 //! | `log_dirs`, `keep_replicas` | the log directories and their cores; keeping replicas where their files are |
 //! | `core_ownership` | keeping replicas on their cores until a move is ready |
 //! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
+//! | `last_heard` | when any core last heard from each broker |
+//! | `successors` | the new leaders that this broker's metadata does not have yet |
 //! | `mailbox`, `connection` | cross-core messages; response ordering and memory of client connections |
 //! | `sync`, `limits` | locks and queues; fixed limits |
 //! | `request_items` | bounding the working memory of request handlers |
@@ -100,6 +103,7 @@ mod fetch;
 mod follower;
 mod groups;
 mod keep_replicas;
+mod last_heard;
 mod last_write;
 pub mod limits;
 mod liveness;
@@ -115,6 +119,7 @@ mod quarantine;
 mod quorum;
 mod remote_reads;
 mod repair;
+mod replaced_leader;
 mod replicas;
 mod request_items;
 mod requests;
@@ -126,6 +131,7 @@ mod share_state;
 mod start;
 mod start_counter;
 mod status;
+mod successors;
 mod sync;
 mod tiering;
 mod topic_logs;

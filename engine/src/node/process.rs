@@ -16,8 +16,10 @@ use crate::node::clients::ClientSecurity;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::core_ownership::CoreOwnership;
 use crate::node::directory_status::DirectoryStatus;
+use crate::node::last_heard::LastHeard;
 use crate::node::log_dirs::LogDirs;
 use crate::node::share_sessions::ShareSessions;
+use crate::node::successors::Successors;
 use crate::telemetry::ClientTelemetry;
 
 /// The broker's identity and startup settings, shared by all cores. Only `slots`, `clients`, `is_unreachable`,
@@ -60,8 +62,9 @@ pub struct Node {
     pub is_unreachable: AtomicBool,
     /// When a core last exchanged bulk data with another broker, in monotonic nanoseconds.
     pub(super) bulk_transfer_at: AtomicU64,
-    /// The total size of that data, in both directions.
-    pub(super) bulk_bytes: AtomicU64,
+    pub(super) last_heard: LastHeard,
+    /// The new leaders that this broker's metadata does not have yet. They change at run time.
+    pub(crate) successors: Successors,
     /// Whether the broker rejects all writes (`server.read_only`).
     pub read_only: bool,
     /// Authentication and quota state.

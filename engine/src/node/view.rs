@@ -16,8 +16,10 @@ use std::sync::atomic::Ordering;
 
 use base::{CoreId, NodeId, PartitionKey};
 use metadata::{Image, Partition};
+use wire::LeaderIdAndEpoch;
 
 use super::process::{CoreDirect, Node};
+use super::successors::Successor;
 
 /// The lowest core node id. Every valid `node.id` is below it.
 const CORE_NODE_ID_BASE: i32 = 1 << 20;
@@ -146,20 +148,25 @@ impl ListenerView<'_> {
         self.core(CoreId(0))
     }
 
-    /// Returns the node ID of a partition's leader, or −1 if it has no reachable leader.
+    /// Returns a partition's leader and leader epoch. The node ID is −1 if the partition has no reachable leader.
     #[must_use]
-    pub fn leader(&self, partition: &Partition) -> i32 {
-        partition
-            .leader
-            .filter(|leader| !self.is_unreachable(*leader))
-            .map_or(-1, |leader| self.replica(partition, leader))
+    pub fn leader(&self, key: PartitionKey, partition: &Partition) -> LeaderIdAndEpoch {
+        let known = Successor { leader: partition.leader, epoch: partition.leader_epoch };
+        let Successor { leader, epoch } = self.node.successors.after(key, known.epoch).unwrap_or(known);
+
+        let reachable = leader.filter(|leader| !self.is_unreachable(*leader));
+        LeaderIdAndEpoch {
+            leader_id: reachable.map_or(-1, |leader| self.replica(partition, leader)),
+            leader_epoch: epoch.0,
+        }
     }
 
-    /// Like [`Self::leader`], but returns −1 if a standalone broker keeps the partition offline because files are
-    /// missing. In a cluster, the metadata already reflects missing files.
+    /// Like [`Self::leader`], but the node ID is also −1 if a standalone broker keeps the partition offline because files
+    /// are missing. In a cluster, the metadata already reflects missing files.
     #[must_use]
-    pub fn serving_leader(&self, key: PartitionKey, partition: &Partition) -> i32 {
-        if self.node.holds_offline(key) { -1 } else { self.leader(partition) }
+    pub fn serving_leader(&self, key: PartitionKey, partition: &Partition) -> LeaderIdAndEpoch {
+        let leader = self.leader(key, partition);
+        if self.node.holds_offline(key) { LeaderIdAndEpoch { leader_id: -1, ..leader } } else { leader }
     }
 
     /// Maps replicas of a partition to their advertised node ids.

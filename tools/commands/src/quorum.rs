@@ -26,6 +26,8 @@ pub(super) struct Quorum {
     pub(super) silent: Vec<i32>,
     /// The quorum's problems, each of which makes it unsafe to stop another node.
     pub(super) problems: Vec<String>,
+    /// The brokers that slow producers down, each with the cause.
+    pub(super) slowdowns: Vec<String>,
     /// The level of `ringlog.metadata.version`, if the broker reports it.
     pub(super) metadata_version: Option<i32>,
 }
@@ -153,7 +155,15 @@ fn ask(client: &mut Client) -> Result<QuorumResponse, ClientError> {
             let leader = Some(told.leader_id).filter(|node| *node >= 0);
             let problems = answer.ringlog_problems.into_iter().map(String::from).collect();
             let metadata_version = Some(answer.ringlog_metadata_version).filter(|level| *level > 0);
-            QuorumResponse::Leader(Quorum { leader, voters, silent: Vec::new(), problems, metadata_version })
+            let slowdowns = answer.ringlog_slowdowns.into_iter().map(String::from).collect();
+            QuorumResponse::Leader(Quorum {
+                leader,
+                voters,
+                silent: Vec::new(),
+                problems,
+                slowdowns,
+                metadata_version,
+            })
         }
         ErrorCode::NotLeaderOrFollower => QuorumResponse::NotLeader,
         _ => QuorumResponse::Nothing,

@@ -207,6 +207,7 @@ impl ClusterStatus {
             ("quorum_leader", self.quorum.as_ref().and_then(|quorum| quorum.leader).into()),
             ("quorum_voters", self.quorum.as_ref().map(|quorum| quorum.voters.clone()).into()),
             ("quorum_problems", self.quorum_problems().to_vec().into()),
+            ("slowdowns", self.quorum.as_ref().map_or(Vec::new(), |quorum| quorum.slowdowns.clone()).into()),
             ("metadata_version", self.quorum.as_ref().and_then(|quorum| quorum.metadata_version).into()),
             ("unwell_partitions", self.unwell().iter().map(one).collect::<Vec<_>>().into()),
         ]);
@@ -241,13 +242,16 @@ impl ClusterStatus {
             say(format!("leaders per core on broker {node}: {}", list(cores).replace(',', " + ")));
         }
         match &self.quorum {
-            Some(Quorum { leader: Some(leader), voters, metadata_version, problems, .. }) => {
+            Some(Quorum { leader: Some(leader), voters, metadata_version, problems, slowdowns, .. }) => {
                 say(format!("metadata: active controller {leader}, voters {}", list(voters)));
                 if let Some(level) = metadata_version {
                     say(format!("metadata version: {level}"));
                 }
                 for problem in problems {
                     say(format!("{}: {problem}", paint(VerdictStyle::Doubtful, "unhealthy")));
+                }
+                for slowdown in slowdowns {
+                    say(format!("{}: {slowdown}", paint(VerdictStyle::Doubtful, "slow")));
                 }
             }
             Some(_) => {
@@ -377,6 +381,13 @@ mod tests {
         let mut status = status(true, &[(1, &[1, 2, 3])]);
         status.quorum.as_mut().unwrap().problems.push("voter 3 lags".to_owned());
         assert!(!status.is_well() && status.text(None).contains("\nunhealthy: voter 3 lags\n"));
+    }
+
+    #[test]
+    fn a_slowdown_is_shown_but_does_not_make_it_unsafe_to_stop_a_broker() {
+        let mut status = status(true, &[(1, &[1, 2, 3])]);
+        status.quorum.as_mut().unwrap().slowdowns.push("broker 3 is catching up".to_owned());
+        assert!(status.is_well() && status.text(None).contains("\nslow: broker 3 is catching up\n"));
     }
 
     #[test]

@@ -6,16 +6,24 @@
 //! | `produce_window` | which produce request is admitted next |
 //! | `stream_window` | how in-sync and catch-up requests share a stream to one follower core |
 //! | `partition_queue` | which partition a stream serves next |
-//! | `follower_history` | whether a follower broker is the bottleneck, or cannot catch up with the producers |
+//! | `follower_health` | whether a follower broker is far slower than the others, or cannot catch up with the producers |
+//! | `probation` | when a sick disk or follower counts as recovered |
+//! | `slowdown` | what slows producers down, in words for the operator |
 
 mod drain;
-mod follower_history;
+mod follower_health;
 mod partition_queue;
+mod probation;
 mod produce_window;
+mod slowdown;
 mod stream_window;
 
 pub use drain::{Horizon, RecentBytes};
-pub use follower_history::{FollowerHistory, FollowerSample, FollowerVerdict, SAMPLE_INTERVAL};
+pub use follower_health::{
+    FollowerHealth, FollowerSample, FollowerVerdict, SAMPLE_INTERVAL, responding_lag_max,
+};
 pub use partition_queue::{PartitionQueue, QueueCursor};
+pub use probation::Probation;
 pub use produce_window::{ProduceWindow, WindowEntry};
+pub use slowdown::{Slowdown, SlowdownCause};
 pub use stream_window::{StreamWindow, Traffic};

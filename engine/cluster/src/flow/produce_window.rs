@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use base::Instant;
+use base::{Bug, Instant, planted};
 
 use super::drain::{Horizon, INITIAL_WINDOW_BYTES, RecentBytes};
 
@@ -55,9 +55,12 @@ impl<W> ProduceWindow<W> {
         let (rank, sequence) = (self.admitted_rank + bytes as u64, self.last_sequence);
         let mut entry = WindowEntry { rank, sequence, bytes, is_beyond_window: false };
 
-        if self.held.is_empty() && self.outstanding < self.limit {
+        if self.held.is_empty() && self.outstanding < self.limit || planted(Bug::AdmitEverything) {
             self.outstanding += bytes;
-        } else if is_light && self.light_outstanding + bytes <= LIGHT_BYTES_MAX {
+        } else if is_light
+            && self.light_outstanding + bytes <= LIGHT_BYTES_MAX
+            && !planted(Bug::HoldLightProducers)
+        {
             self.light_outstanding += bytes;
             entry.is_beyond_window = true;
         } else {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::Instant;
+use base::{Bug, Instant, planted};
 
 use super::drain::{Horizon, INITIAL_WINDOW_BYTES, RecentBytes};
 
@@ -77,6 +77,12 @@ impl StreamWindow {
         self.bytes[0] + self.bytes[1]
     }
 
+    /// When the oldest unacknowledged request was sent.
+    #[must_use]
+    pub fn oldest_sent(&self) -> Option<Instant> {
+        self.requests.values().next().map(|request| request.sent)
+    }
+
     /// The size at which a request is full.
     #[must_use]
     #[inline]
@@ -88,30 +94,9 @@ impl StreamWindow {
     #[must_use]
     #[inline]
     pub fn has_room(&self, traffic: Traffic, is_contended: bool) -> bool {
-        let thirds = if traffic == Traffic::InSync { 2 } else { 1 };
+        let thirds = if traffic == Traffic::InSync { 2 } else { usize::from(!planted(Bug::StarveCatchUp)) };
         self.bytes[traffic as usize] < self.limit / 3 * thirds
             || !is_contended && self.in_flight() < self.limit
-    }
-
-    /// Whether requests queue on their way. Otherwise a full window has merely not grown yet.
-    #[must_use]
-    pub fn is_queueing(&self, now: Instant) -> bool {
-        let unqueued_max = self.horizon.round_trip + QUEUE_TIME / 4;
-        self.requests.values().any(|request| now.since(request.sent) > unqueued_max)
-    }
-
-    /// Whether recent requests queued for so long that the window shrank.
-    #[must_use]
-    pub fn is_congested(&self) -> bool {
-        self.minimum < INITIAL_WINDOW_BYTES
-    }
-
-    /// Whether bulk data has been queueing for long. Backpressure can keep the window of a slow follower from filling.
-    #[must_use]
-    pub fn is_delayed(&self, now: Instant) -> bool {
-        let undelayed_max = self.horizon.round_trip + CONGESTED_TIME / 2;
-        self.in_flight() >= MINIMUM_BYTES_MIN
-            && self.requests.values().any(|request| now.since(request.sent) > undelayed_max)
     }
 
     /// Recomputes the limit. `budget` returns the memory that the core's other streams leave to this one, and is called
@@ -141,15 +126,11 @@ impl StreamWindow {
     ) -> Option<(Traffic, usize)> {
         let SentRequest { traffic, bytes, sent, queued } = self.requests.remove(&request_id)?;
         self.bytes[traffic as usize] -= bytes;
+        self.drained.add(bytes, now, self.horizon.time());
 
-        // The follower's own producers share its disk. With a shorter horizon than theirs, replication would starve.
-        self.horizon.queue = commit_time.clamp(QUEUE_TIME, CONGESTED_TIME);
-        let is_disk_bound = commit_time > QUEUE_TIME;
-        let credit = if is_disk_bound { self.horizon.credit(bytes, now.since(sent)) } else { bytes };
-        self.drained.add(credit, now, self.horizon.time());
-
+        let commit_time = if planted(Bug::IgnoreCommitTime) { Duration::ZERO } else { commit_time };
         let uncongested_max = CONGESTED_TIME + 2 * (self.horizon.round_trip + commit_time);
-        let minimum = if now.since(sent) > uncongested_max {
+        let minimum = if now.since(sent) > uncongested_max && !planted(Bug::KeepStreamMinimum) {
             // Shrinking only with each acknowledged byte would take longer than a follower may lag.
             let drained_in_time =
                 queued.max(self.minimum) as f64 * uncongested_max.div_duration_f64(now.since(sent));

@@ -53,8 +53,7 @@ pub struct ProtocolVersions {
 
 impl ProtocolVersions {
     /// The versions that this build supports. Version 2 adds metadata for users, ACLs, quotas and delegation tokens.
-    pub const SUPPORTED: ProtocolVersions =
-        ProtocolVersions { first: 1, last: ProtocolVersions::CONTROL_CHANNEL };
+    pub const SUPPORTED: ProtocolVersions = ProtocolVersions { first: 1, last: ProtocolVersions::SLOWDOWNS };
 
     /// The first version in which a follower can copy closed segments as whole files.
     pub const CLOSED_SEGMENTS: u8 = 3;
@@ -83,8 +82,12 @@ impl ProtocolVersions {
     pub const REPLICA_CORES: u8 = 11;
 
     /// The first version with a connection for each [`PeerChannel`], Response frames, disk latency reports and high
-    /// watermark lists. It adds no metadata version, so the next metadata version must be 13.
+    /// watermark lists.
     pub const CONTROL_CHANNEL: u8 = 12;
+
+    /// The first version in which leaders report what slows their producers down. Like version 12, it adds no metadata
+    /// version, so the next metadata version must be 14.
+    pub const SLOWDOWNS: u8 = 13;
 
     /// Returns the newest version in both ranges, or `None` if they do not overlap.
     pub(super) fn negotiate(self, other: ProtocolVersions) -> Option<u8> {

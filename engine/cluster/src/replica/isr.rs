@@ -12,23 +12,23 @@ use super::leader_state::{BACKOFF_MAX, LeaderState};
 /// that follower. This time exceeds any normal round trip to a follower, including the follower's flush.
 const JOIN_LAG_MAX: Duration = Duration::from_millis(500);
 
-/// Followers with slow disks are removed from the ISR only if at least this many replicas remain.
+/// Unfit followers are removed from the ISR only if at least this many replicas remain.
 const HEALTHY_ISR_MIN: usize = 2;
 
 impl LeaderState {
     /// Runs the periodic checks and returns a new ISR to propose, if one is needed. A follower that has not caught up
-    /// for its `lag_max` is removed. A follower whose disk `is_slow` does not join, and is removed if enough replicas
-    /// remain. Report the outcome with [`LeaderState::finish_proposal`] or [`LeaderState::reject_proposal`].
+    /// for its `lag_max` is removed. A follower that `is_unfit` is kept out of the ISR while it has enough other replicas.
+    /// Report the outcome with [`LeaderState::finish_proposal`] or [`LeaderState::reject_proposal`].
     pub fn tick(
         &mut self,
         now: Instant,
         lag_max: impl Fn(NodeId) -> Duration,
-        is_slow: impl Fn(NodeId) -> bool,
+        is_unfit: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
         self.update_announcement();
         self.note_caught_up(now);
         self.proposal_backoff_until = self.proposal_backoff_until.filter(|until| now < *until);
-        self.update_joins(now, &is_slow);
+        self.update_joins(now, &is_unfit);
         if self.is_proposing || self.proposal_backoff_until.is_some() || self.must_resign() {
             return None;
         }
@@ -39,9 +39,8 @@ impl LeaderState {
             .filter(|follower| self.belongs_in_isr(follower, now, lag_max(follower.node)));
         let mut proposed: SmallVec<[NodeId; 8]> = members.map(|follower| follower.node).collect();
         proposed.push(self.leader);
-        let is_healthy = |node: NodeId| node == self.leader || !is_slow(node);
-        if proposed.iter().filter(|node| is_healthy(**node)).count() >= self.min_isr.max(HEALTHY_ISR_MIN) {
-            proposed.retain(|node| is_healthy(*node));
+        if self.has_enough_fit(&proposed, &is_unfit) || planted(Bug::DropSecondReplica) {
+            proposed.retain(|node| *node == self.leader || !is_unfit(*node));
         }
 
         let is_unchanged =
@@ -50,20 +49,29 @@ impl LeaderState {
         (!is_unchanged || self.is_in_doubt || has_stale_elr).then(|| self.begin_proposal(proposed.into_vec()))
     }
 
-    /// The broker and core of each in-sync follower that has lagged for longer than `lag_max`.
+    /// The broker and core of each in-sync follower that has lagged for longer than `lag_max`, unless it refuses requests.
     pub fn overdue_followers(
         &self,
         now: Instant,
         lag_max: Duration,
     ) -> impl Iterator<Item = (NodeId, CoreId)> {
-        let overdue = self.followers.iter().filter(move |f| f.lag(now) > lag_max && self.is_in_sync(f.node));
-        overdue.map(|follower| (follower.node, follower.core))
+        let is_overdue =
+            move |f: &&Follower| f.lag(now) > lag_max && self.is_in_sync(f.node) && f.backoff.is_zero();
+        self.followers.iter().filter(is_overdue).map(|follower| (follower.node, follower.core))
+    }
+
+    fn has_enough_fit(&self, isr: &[NodeId], is_unfit: impl Fn(NodeId) -> bool) -> bool {
+        // A joining follower does not count, because the controller may refuse to add it.
+        let fit =
+            isr.iter().filter(|node| **node == self.leader || self.is_in_sync(**node) && !is_unfit(**node));
+        fit.count() >= self.min_isr.max(HEALTHY_ISR_MIN)
     }
 
     /// Ends expired backoffs, and starts or abandons the joins of followers outside the ISR.
-    fn update_joins(&mut self, now: Instant, is_slow: impl Fn(NodeId) -> bool) {
+    fn update_joins(&mut self, now: Instant, is_unfit: impl Fn(NodeId) -> bool) {
         let may_have_joined = self.is_proposing || self.is_in_doubt;
         let is_refused = self.proposal_backoff_until.is_some();
+        let is_needed = !self.has_enough_fit(&self.isr, &is_unfit);
 
         for follower in &mut self.followers {
             follower.backoff_until = follower.backoff_until.filter(|until| now < *until);
@@ -72,11 +80,13 @@ impl LeaderState {
             };
 
             let is_recent = follower.caught_up_at.is_some_and(|at| now.since(at) < JOIN_LAG_MAX);
+            let is_barred = !is_needed && is_unfit(follower.node);
             follower.joining_since = match follower.joining_since {
+                Some(_) if is_barred && !may_have_joined => None,
                 Some(since) if now.since(since) > JOIN_TIMEOUT && !may_have_joined => {
                     (acked >= self.high_watermark && follower.can_join(now)).then_some(since)
                 }
-                None if is_recent && !is_refused && !is_slow(follower.node) => Some(now),
+                None if is_recent && !is_refused && !is_barred => Some(now),
                 joining_since => joining_since,
             };
         }

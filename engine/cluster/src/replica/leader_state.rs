@@ -383,6 +383,14 @@ impl LeaderState {
         follower.probe_again();
     }
 
+    /// Treats a follower as if it had refused batches, without sending them. It still gets a probe now and then.
+    pub fn withhold_batches(&mut self, node: NodeId, now: Instant) {
+        if let Some(follower) = self.follower(node) {
+            follower.probe_again();
+            (follower.backoff, follower.backoff_until) = (BACKOFF_MAX, Some(now.after(BACKOFF_MAX)));
+        }
+    }
+
     /// Handles a follower's response. `common` maps the follower's last epoch and log end offset to the highest offset
     /// up to which the two logs may match. `log_start` is the leader's log start offset.
     pub fn handle_response(

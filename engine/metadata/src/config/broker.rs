@@ -496,7 +496,6 @@ impl BrokerSettings {
             liveness: LivenessSettings {
                 session_timeout: timeout("broker.session.timeout.ms"),
                 replica_lag_max: timeout("replica.lag.time.max.ms"),
-                is_replica_lag_set: given.contains_key("replica.lag.time.max.ms"),
             },
             rack: text("broker.rack").filter(|r| !r.is_empty()).map(str::to_owned),
             selects_by_rack: text("replica.selector.class") == Some(BY_RACK),

@@ -489,9 +489,9 @@ pub(super) const DEFS: &[Def] = &[
         "replica.lag.time.max.ms",
         LONG,
         Some("5000"),
-        "How long a follower may lag before it leaves the ISR. Unless it is set, the limit extends to 30 s under overload. \
-         When set, a disk is not reported as slow before a flush takes this long. Values below 500 count as 500. \
-         Kafka's default is 30000.",
+        "How long a silent follower may lag before it leaves the ISR. A follower that keeps responding gets at least 30 s, \
+         unless this is below its default. Above the default, a disk is not reported as slow before a flush takes this long. \
+         Values below 500 count as 500. Kafka's default is 30000.",
     )
     .fixed(),
     Def::new(

@@ -11,8 +11,11 @@ pub(super) const TIMEOUT_MIN: Duration = Duration::from_millis(500);
 pub struct LivenessSettings {
     /// `broker.session.timeout.ms`: the active controller fences a broker that is disconnected for this long.
     pub session_timeout: Duration,
-    /// `replica.lag.time.max.ms`: a follower that has not caught up for this long leaves the ISR.
+    /// `replica.lag.time.max.ms`: a silent follower that has not caught up for this long leaves the ISR.
     pub replica_lag_max: Duration,
-    /// Whether `replica.lag.time.max.ms` was set explicitly.
-    pub is_replica_lag_set: bool,
+}
+
+impl LivenessSettings {
+    /// The default of `replica.lag.time.max.ms`.
+    pub const REPLICA_LAG_DEFAULT: Duration = Duration::from_secs(5);
 }

@@ -54,6 +54,10 @@ impl Cpu {
             .insert(core, CoreQueue { meter, order: RunQueue::new(), turns: BTreeMap::new(), busy_until: 0 });
     }
 
+    pub(crate) fn stall(&mut self, core: CoreId, until: u64) {
+        self.cores.get_mut(&core).expect("the core is metered").busy_until = until;
+    }
+
     /// Forgets the cores and their tasks, but keeps the limit.
     pub(crate) fn reset(&mut self) {
         *self = Cpu { limit: self.limit, ..Cpu::default() };

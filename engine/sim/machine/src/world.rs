@@ -312,6 +312,12 @@ impl World {
         self.inner.is_cpu_limited.set(bytes_per_second.is_some());
     }
 
+    /// Gives one core no CPU until the universe's time is `until`. The machine must have a CPU limit.
+    pub fn stall_core(&self, core: CoreId, until: Duration) {
+        assert!(self.is_cpu_limited(), "only the cores of a limited machine take turns");
+        self.inner.cpu.borrow_mut().stall(core, until.as_nanos() as u64);
+    }
+
     /// Returns whether the tasks of cores take virtual time.
     #[must_use]
     pub fn is_cpu_limited(&self) -> bool {

@@ -56,9 +56,6 @@ fn a_leader_with_a_full_disk_gives_up_leadership_until_it_has_space() {
         fill_disk(&cluster, full);
         cluster.universe.pass(SETTLED);
         assert!(!cluster.led("orders").contains(&full), "machine {full} still leads");
-        // These records make the full follower lag, so that it leaves the ISR.
-        writable_partitions(&cluster);
-        cluster.universe.pass(WHOLE);
         assert_eq!(writable_partitions(&cluster), 3, "machine {full}");
         cluster.universe.machine(full).faults(|faults| faults.capacity = None);
         cluster.universe.pass(Duration::from_secs(40));
@@ -69,10 +66,14 @@ fn a_leader_with_a_full_disk_gives_up_leadership_until_it_has_space() {
 #[test]
 fn leadership_stays_when_every_disk_is_full() {
     let cluster = with_orders(2, &[FLOOR]);
-    let before = epochs(&cluster, 0);
     (0..BROKERS).for_each(|machine| fill_disk(&cluster, machine));
     cluster.universe.pass(WHOLE);
-    assert_eq!((writable_partitions(&cluster), epochs(&cluster, 0)), (0, before));
+
+    // The first broker to report leaves the ISRs until the others have reported too.
+    let image = cluster.nodes[0].as_ref().expect("it runs").cores[0].catalog().image().clone();
+    let partitions = &image.topic("orders").expect("it was created").partitions;
+    assert!(partitions.iter().all(|state| (state.leader_epoch.0, state.isr.len()) == (0, BROKERS)));
+    assert_eq!(writable_partitions(&cluster), 0);
 }
 
 #[test]

@@ -42,6 +42,7 @@ mod relaxed_transactions;
 mod replication;
 mod replication_costs;
 mod restored_controllers;
+mod retrying_producers;
 mod returning_disks;
 mod roles;
 mod set_aside;

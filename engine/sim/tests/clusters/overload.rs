@@ -3,12 +3,19 @@
 //! Between `begin_checks` and `end_checks`, the invariants of [`sim::run::cluster::overload`] apply. Each test prints its
 //! throughput and latencies, and `SIM_LOG=1` adds the brokers' logs.
 
+#[path = "overload/cpus.rs"]
+mod cpus;
 #[path = "overload/disks.rs"]
 mod disks;
 #[path = "overload/followers.rs"]
 mod followers;
+#[cfg(debug_assertions)]
+#[path = "overload/rules.rs"]
+mod rules;
 #[path = "overload/sick_broker.rs"]
 mod sick_broker;
+#[path = "overload/windows.rs"]
+mod windows;
 
 use std::time::Duration;
 

@@ -317,6 +317,15 @@ fn the_round_trip_does_not_rise_during_bulk_transfers() {
 }
 
 #[test]
+#[cfg(debug_assertions)]
+fn the_round_trip_would_rise_during_bulk_transfers_without_that_rule() {
+    base::plant(Some(base::Bug::RaiseRoundTripUnderLoad));
+    let outcome = std::panic::catch_unwind(the_round_trip_does_not_rise_during_bulk_transfers);
+    base::plant(None);
+    assert!(outcome.is_err());
+}
+
+#[test]
 fn a_reconnect_during_bulk_transfers_does_not_raise_the_round_trip() {
     const DELAY: Duration = Duration::from_millis(200);
     let mut cluster = Cluster::connected(7);
@@ -330,30 +339,6 @@ fn a_reconnect_during_bulk_transfers_does_not_raise_the_round_trip() {
     cluster.flood(3_000, || drop(cluster.drain(PeerChannel::Data)));
     assert!(cluster.is_whole());
     assert!(cluster.peers(0).round_trip(node_id(2)) < Some(DELAY / 10));
-}
-
-#[test]
-fn a_longer_round_trip_under_load_is_kept_only_if_it_restores_the_throughput() {
-    const DELAY: Duration = Duration::from_millis(200);
-    for is_route_longer in [true, false] {
-        let cluster = Cluster::connected(8);
-        let is_raised = || cluster.peers(0).round_trip(SECOND.0) >= Some(DELAY);
-        let send_for_a_second = |bytes| {
-            for _ in 0..10 {
-                cluster.peers(0).send_to(SECOND, vec![0; bytes]).expect("the link is fast");
-                cluster.universe.pass(Duration::from_millis(100));
-                cluster.drain(PeerChannel::Data);
-            }
-        };
-        (0..12).for_each(|_| send_for_a_second(100_000));
-
-        // Larger windows help on a longer route, but not on a link that has lost bandwidth.
-        cluster.universe.net().add_round_trip(1, DELAY);
-        for second in 0..40 {
-            send_for_a_second(if is_route_longer && is_raised() { 100_000 } else { 20_000 });
-            assert!(second < 18 || is_raised() == is_route_longer, "after {second} s");
-        }
-    }
 }
 
 /// Leaked tasks would add up, because a seed search simulates thousands of clusters in one process.

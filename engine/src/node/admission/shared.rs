@@ -9,7 +9,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use base::{Instant, NodeId};
-use cluster::flow::{FollowerHistory, FollowerSample, FollowerVerdict, ProduceWindow};
+use cluster::flow::{FollowerHealth, FollowerVerdict, ProduceWindow};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
@@ -39,7 +39,8 @@ pub(super) type SharedWindow = Arc<Mutex<ProduceWindow<Waker>>>;
 #[derive(Debug, Default)]
 pub(crate) struct SharedAdmission {
     windows: Mutex<BTreeMap<PathKey, SharedWindow>>,
-    followers: Mutex<BTreeMap<NodeId, Arc<SharedFollower>>>,
+    pub(super) health: Mutex<FollowerHealth>,
+    pacers: Mutex<BTreeMap<NodeId, Arc<Pacer>>>,
     overloaded_until: AtomicU64,
 }
 
@@ -57,34 +58,42 @@ impl SharedAdmission {
         lock(&self.windows).entry(path.clone()).or_default().clone()
     }
 
-    pub(super) fn follower(&self, node: NodeId) -> Arc<SharedFollower> {
-        lock(&self.followers).entry(node).or_default().clone()
+    pub(super) fn pacer(&self, node: NodeId) -> Arc<Pacer> {
+        lock(&self.pacers).entry(node).or_default().clone()
+    }
+
+    pub(in crate::node) fn set_round_trip(&self, node: NodeId, time: Duration) {
+        lock(&self.health).set_round_trip(node, time);
+    }
+
+    /// What the samples of all cores show about each follower broker.
+    pub(in crate::node) fn verdicts(&self) -> Vec<(NodeId, FollowerVerdict)> {
+        lock(&self.health).verdicts().collect()
     }
 }
 
-/// What all cores know about one follower broker.
+/// Holds the producers of all cores to the pace of one follower broker.
 #[derive(Debug, Default)]
-pub(super) struct SharedFollower {
-    /// The samples, and the time of the latest one.
-    history: Mutex<(FollowerHistory, Instant)>,
+pub(super) struct Pacer {
+    advanced_at: Mutex<Instant>,
     /// The bytes that paced requests have asked for, and those that the pace has allowed so far.
     requested: AtomicU64,
     allowed: AtomicU64,
 }
 
-impl SharedFollower {
-    pub(super) fn record(&self, sample: FollowerSample, now: Instant) -> FollowerVerdict {
-        let (history, sampled_at) = &mut *lock(&self.history);
-        let (verdict, elapsed) = (history.record(sample, now), now.since(*sampled_at));
-        *sampled_at = now.max(*sampled_at);
+impl Pacer {
+    /// Allows the bytes of the time since the previous call, or all bytes if there is no `pace`.
+    pub(super) fn advance(&self, pace: Option<f64>, now: Instant) {
+        let mut advanced_at = lock(&self.advanced_at);
+        let elapsed = now.since(*advanced_at);
+        *advanced_at = now.max(*advanced_at);
 
         let (requested, allowed) = (self.requested.load(Relaxed), self.allowed.load(Relaxed));
-        let allowed = verdict.pace.map_or(requested, |pace| {
+        let allowed = pace.map_or(requested, |pace| {
             let bytes_in = |time: Duration| (pace * time.as_secs_f64()) as u64;
             (allowed + bytes_in(elapsed)).min(requested + bytes_in(PACE_BURST))
         });
         self.allowed.store(allowed, Relaxed);
-        verdict
     }
 
     /// Queues a paced request, and returns its position.
@@ -94,7 +103,7 @@ impl SharedFollower {
 
     /// Passes the bytes of a request that has stopped waiting on to the others.
     pub(super) fn give_up_turn(&self, bytes: usize) {
-        let _excludes_record = lock(&self.history);
+        let _excludes_advance = lock(&self.advanced_at);
         self.allowed.fetch_add(bytes as u64, Relaxed);
     }
 

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{Instant, NodeId};
+use base::{Bug, Instant, NodeId, planted};
 use cluster::flow::{FollowerSample, FollowerVerdict, Horizon, RecentBytes, SAMPLE_INTERVAL};
 use futures_util::FutureExt;
 
 use super::demand::{LaggingDemand, ProduceDemand};
 use super::permit::{ProducePath, ProducePermit};
-use super::shared::{Followers, PathKey, SharedFollower};
+use super::shared::{Followers, Pacer, PathKey, lock};
 use crate::node::context::CoreContext;
 use crate::node::peers::queues::PeerRpc;
 
@@ -51,7 +51,7 @@ pub(crate) struct HoldAbandoned;
 
 /// This core's view of a follower broker.
 struct FollowerView {
-    shared: Arc<SharedFollower>,
+    pacer: Arc<Pacer>,
     verdict: Cell<FollowerVerdict>,
     /// Collects the next sample.
     sample: RefCell<FollowerSample>,
@@ -61,7 +61,11 @@ impl FollowerView {
     /// The bytes per second that apply to these bytes, if they are paced.
     fn pace(&self, lagging: &LaggingDemand) -> Option<f64> {
         let verdict = self.verdict.get();
-        verdict.pace.filter(|_| !verdict.is_pace_excessive || lagging.is_only_follower)
+
+        // A partition keeps its second replica at any speed, so that follower stays in sync once it has joined.
+        let could_stay =
+            !verdict.is_outgrown || lagging.is_only_follower && !planted(Bug::AbandonOnlyFollower);
+        verdict.pace.filter(|_| could_stay || planted(Bug::PaceForOutgrownFollower))
     }
 }
 
@@ -156,19 +160,19 @@ impl<R: Runtime> ProduceAdmission<R> {
         is_light: bool,
         is_abandoned: &dyn Fn() -> bool,
     ) -> Result<(), HoldAbandoned> {
-        let position = follower.shared.take_turn(lagging.bytes);
+        let position = follower.pacer.take_turn(lagging.bytes);
         let lead = if is_light { LIGHT_PACE_LEAD.as_secs_f64() } else { 0.0 };
 
         while follower
             .pace(lagging)
-            .is_some_and(|pace| follower.shared.bytes_ahead(position) as f64 > pace * lead)
+            .is_some_and(|pace| follower.pacer.bytes_ahead(position) as f64 > pace * lead)
         {
             let began = self.context.monotonic();
             self.context.runtime.sleep_until_tick(SAMPLE_INTERVAL).await;
             self.count_held_since(began);
 
             if is_abandoned() {
-                follower.shared.give_up_turn(lagging.bytes);
+                follower.pacer.give_up_turn(lagging.bytes);
                 return Err(HoldAbandoned);
             }
         }
@@ -196,7 +200,8 @@ impl<R: Runtime> ProduceAdmission<R> {
             return path.clone();
         }
 
-        let is_merged = paths.len() >= PATHS_MAX && demand.has_mixed_followers();
+        let is_merged =
+            paths.len() >= PATHS_MAX && demand.has_mixed_followers() || planted(Bug::ShareOneWindow);
         let key = if is_merged { PathKey::Followers(Followers::new()) } else { key };
         let create = |key: &PathKey| {
             let shared = self.context.node.admission.window(key);
@@ -207,8 +212,8 @@ impl<R: Runtime> ProduceAdmission<R> {
 
     fn follower(&self, node: NodeId) -> Rc<FollowerView> {
         let create = || {
-            let shared = self.context.node.admission.follower(node);
-            Rc::new(FollowerView { shared, verdict: Cell::default(), sample: RefCell::default() })
+            let pacer = self.context.node.admission.pacer(node);
+            Rc::new(FollowerView { pacer, verdict: Cell::default(), sample: RefCell::default() })
         };
         self.followers.borrow_mut().entry(node).or_insert_with(create).clone()
     }
@@ -220,13 +225,17 @@ impl<R: Runtime> ProduceAdmission<R> {
 
     /// Publishes this core's samples, and fetches the verdicts. Call this once per [`SAMPLE_INTERVAL`].
     pub(in crate::node) fn exchange_samples(&self, now: Instant) {
-        for follower in self.followers.borrow().values() {
-            follower.verdict.set(follower.shared.record(follower.sample.take(), now));
+        let (node, followers) = (&self.context.node, self.followers.borrow());
+        if followers.is_empty() {
+            return;
         }
-    }
 
-    /// Returns what the samples of all cores show about a follower broker.
-    pub(in crate::node) fn verdict(&self, node: NodeId) -> FollowerVerdict {
-        self.followers.borrow().get(&node).map(|follower| follower.verdict.get()).unwrap_or_default()
+        let (mut health, lag_max) = (lock(&node.admission.health), node.settings.liveness.replica_lag_max);
+        for (&broker, follower) in followers.iter() {
+            follower.verdict.set(health.record(broker, follower.sample.take(), lag_max, now));
+        }
+        drop(health);
+
+        followers.values().for_each(|follower| follower.pacer.advance(follower.verdict.get().pace, now));
     }
 }

@@ -4,6 +4,7 @@
 //! are pooled by size, so a warm broker allocates nothing per request.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 
 use base::{BudgetAccount, SharedBudget, Signal};
 use wire::Writer;
@@ -54,6 +55,8 @@ pub struct Buffers<P> {
     unsent_allowed: Cell<usize>,
     unsent_decreased: Signal,
     pub(super) backlogged: BackloggedConnections,
+    /// The number of rejected batches that all connections remember.
+    pub(super) rejections: Rc<Cell<usize>>,
     replies: RefCell<Vec<Writer>>,
     parts: RefCell<Vec<Vec<ReplyPart<P>>>>,
 }
@@ -84,6 +87,7 @@ impl<P> Buffers<P> {
             unsent_allowed: Cell::new(budget),
             unsent_decreased: Signal::new(),
             backlogged: BackloggedConnections::default(),
+            rejections: Rc::default(),
             replies: RefCell::new(Vec::with_capacity(POOLED_WRITERS_MAX)),
             parts: RefCell::default(),
         }

@@ -16,6 +16,7 @@
 //! | `memory_share` | one part of a budget, and its queue |
 //! | `transfer_rate` | tells fast clients from slow ones |
 //! | `socket` | the trait through which responses reach the socket |
+//! | `sequence_gaps` | the error for a batch that follows a rejected one |
 //! | `backlogged` | the connections to close if unsent responses exhaust their memory |
 //! | `leases` | the budget for the log buffers that unsent responses hold |
 //! | `timeouts` | when a stalled or idle connection is closed |
@@ -34,6 +35,7 @@ pub(crate) mod part;
 pub(crate) mod piece;
 mod receive_budget;
 pub(crate) mod reply;
+pub(crate) mod sequence_gaps;
 mod shared_reply;
 pub(crate) mod slots;
 pub(crate) mod socket;

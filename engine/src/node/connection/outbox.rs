@@ -14,11 +14,13 @@ use std::time::Duration;
 use base::io::Pieces;
 use base::{Instant, Signal};
 use smallvec::SmallVec;
+use wire::ErrorCode;
 
 use super::buffers::Buffers;
 use super::copy_grant::UNCHARGED_BYTES;
 use super::memory_share::Contention;
 use super::reply::Reply;
+use super::sequence_gaps::{BatchSequence, SequenceGaps};
 use super::shared_reply::{QueuedReply, ReplySlice, SharedReplies};
 use super::socket::OutboxSocket;
 use super::transfer_rate::TransferRate;
@@ -50,6 +52,7 @@ pub struct Outbox<P> {
     pub(super) queue_ticket: Cell<Option<u64>>,
     /// The size of the batch for which the previous fetch got no memory.
     pub(crate) awaited_batch: Cell<Option<usize>>,
+    pub(crate) sequence_gaps: SequenceGaps,
 }
 
 struct ResponseQueue<P> {
@@ -105,6 +108,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
     #[must_use]
     pub fn new(buffers: Rc<Buffers<P>>) -> Outbox<P> {
         Outbox {
+            sequence_gaps: SequenceGaps::new(buffers.rejections.clone()),
             buffers,
             queue: RefCell::default(),
             space: Signal::new(),
@@ -210,6 +214,15 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         if let Some(socket) = self.socket.get().and_then(Weak::upgrade) {
             socket.close(reason);
         }
+    }
+
+    /// Records that a produced batch was rejected with `code`, and returns the error for the response.
+    pub(crate) fn reject_batch(&self, batch: Option<BatchSequence>, code: ErrorCode) -> ErrorCode {
+        let code = self.sequence_gaps.reject(batch, code);
+        if self.sequence_gaps.has_overflowed() {
+            self.close(CloseReason::Rejections);
+        }
+        code
     }
 
     /// Returns whether the connection is closed.

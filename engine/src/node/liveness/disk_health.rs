@@ -4,10 +4,10 @@
 //! The disk here is that of the metadata directory. Other log directories are handled [individually](super::log_dirs).
 //!
 //! - **Failed disk:** the broker is [fenced](super::sessions), even if partitions go offline as a result.
-//! - **Slow disk:** other in-sync replicas take over its leaderships. It leaves each ISR that has two other members, or
+//! - **Slow disk:** other in-sync replicas take over its leaderships. It leaves each ISR that has two other replicas, or
 //!   as many as the topic requires.
-//! - **Full disk:** in-sync replicas with free space take over its leaderships. It stays in each ISR until it lags,
-//!   because it still replicates offset commits.
+//! - **Full disk:** in-sync replicas with free space take over its leaderships. It leaves the same ISRs, except those of
+//!   internal topics, which it can still write.
 //!
 //! Latency that [overload](super::overload) explains does not count as slow.
 //! If all replicas are slow, leadership does not move. A recovered broker rejoins the ISRs, and regains its preferred
@@ -18,14 +18,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::{Runtime, join_all_boxed};
-use base::{CoreId, Instant, NodeId, PartitionKey};
+use base::{Bug, CoreId, Instant, NodeId, PartitionKey, planted};
 use cluster::controller::{handover_records, metadata_version, unwritable_leader_records};
+use cluster::flow::{Probation, Slowdown, SlowdownCause};
 use cluster::peer::ProtocolVersions;
+use metadata::config::LivenessSettings;
 use metadata::{HEALING_LEVEL, METADATA_DIRECTORY};
 use storage::shard::{Shard, SpaceLevel};
 use uuid::Uuid;
 
-use super::overload::{EXPLAINED_LATENCY_MAX, REPORTED_LATENCY_MIN};
+use super::overload::REPORTED_LATENCY_MIN;
 use super::state::BrokerLiveness;
 use crate::node::catalog::Catalog;
 use crate::node::peers::rpc_message::RpcMessage;
@@ -35,8 +37,8 @@ use crate::node::replicas::state::ReplicaManager;
 /// How often a broker checks the disk health of its cores and reports problems.
 pub(super) const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A report of a disk problem expires unless it is repeated within this time.
-const REPORT_TTL: Duration = Duration::from_secs(2);
+/// A report expires unless it is repeated within this time.
+pub(super) const REPORT_TTL: Duration = Duration::from_secs(2);
 
 /// A broker that cannot persist committed metadata for this long reports a failed disk, because it would never learn of
 /// new leaderships.
@@ -48,53 +50,25 @@ const SLOW_AFTER: Duration = Duration::from_millis(1_500);
 /// A slow disk recovers only while its write latency stays below this.
 const HEALTHY_LATENCY_MAX: Duration = Duration::from_millis(500);
 
-/// How long the latency must stay low before a slow disk counts as healthy.
-const RECOVERY_PERIOD: Duration = Duration::from_secs(5);
-
-/// The longest recovery period. The period doubles whenever the disk turns slow again within ten periods.
-const RECOVERY_PERIOD_MAX: Duration = Duration::from_mins(10);
-
 /// Detects a slow disk. It triggers immediately but recovers slowly, so that leadership does not flap.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SlowDiskDetector {
     /// The write latency at which the disk counts as slow.
     slow_after: Duration,
-    is_slow: bool,
-    /// When high latency was last observed on the slow disk.
-    last_slow_at: Instant,
-    /// How long the latency must stay low for the disk to recover.
-    recovery_period: Duration,
+    probation: Probation,
 }
 
 impl SlowDiskDetector {
-    fn new(slow_after: Duration) -> SlowDiskDetector {
-        SlowDiskDetector {
-            slow_after,
-            is_slow: false,
-            last_slow_at: Instant::default(),
-            recovery_period: RECOVERY_PERIOD,
-        }
+    /// A follower with a slow disk leaves the ISR immediately, so an operator who has raised `lag_max` gets that time.
+    fn new(lag_max: Duration) -> SlowDiskDetector {
+        let slow_after = if lag_max > LivenessSettings::REPLICA_LAG_DEFAULT { lag_max } else { SLOW_AFTER };
+        SlowDiskDetector { slow_after, probation: Probation::default() }
     }
 
     /// Takes the age of the oldest in-flight journal frame, and returns whether the disk is slow.
     pub(super) fn observe(&mut self, now: Instant, latency: Duration) -> bool {
-        let healthy_for = now.since(self.last_slow_at);
-        if !self.is_slow && latency >= self.slow_after {
-            let is_relapse =
-                self.last_slow_at > Instant::default() && healthy_for < self.recovery_period * 10;
-            self.recovery_period = if is_relapse {
-                (self.recovery_period * 2).min(RECOVERY_PERIOD_MAX)
-            } else {
-                RECOVERY_PERIOD
-            };
-            self.is_slow = true;
-        }
-        if self.is_slow && latency >= HEALTHY_LATENCY_MAX {
-            self.last_slow_at = now;
-        } else if self.is_slow && healthy_for >= self.recovery_period {
-            self.is_slow = false;
-        }
-        self.is_slow
+        let begins = latency >= self.slow_after && !planted(Bug::IgnoreSlowDisk);
+        self.probation.observe(now, begins, latency >= HEALTHY_LATENCY_MAX)
     }
 }
 
@@ -109,12 +83,7 @@ pub(super) struct DirectoryProbe {
 
 impl<R: Runtime> BrokerLiveness<R> {
     pub(super) fn slow_disk_detector(&self) -> SlowDiskDetector {
-        // A follower with a slow disk leaves the ISR immediately. If the operator has configured a longer replica
-        // lag, use that as the threshold, so that the follower does not leave too early.
-        let liveness = self.context.node.settings.liveness;
-        let slow_after =
-            if liveness.is_replica_lag_set { liveness.replica_lag_max.max(SLOW_AFTER) } else { SLOW_AFTER };
-        SlowDiskDetector::new(slow_after)
+        SlowDiskDetector::new(self.context.node.settings.liveness.replica_lag_max)
     }
 
     pub(super) async fn until_next_disk_check(&self) {
@@ -134,7 +103,7 @@ impl<R: Runtime> BrokerLiveness<R> {
 
     /// Checks the shards of a log directory, and reports a high latency to the other brokers.
     pub(super) async fn probe_directory(&self, index: usize) -> DirectoryProbe {
-        let (mut worst, mut written) = (DirectoryProbe::default(), 0);
+        let mut worst = DirectoryProbe::default();
         for core in self.context.node.log_dirs.cores(index) {
             let asked_at = self.context.monotonic();
             let probe = move |shard: Shard<R::Disk>| async move {
@@ -142,28 +111,25 @@ impl<R: Runtime> BrokerLiveness<R> {
                     shard.is_offline(),
                     shard.journal().oldest_frame_age(),
                     shard.space().space_level(),
-                    shard.bytes_written(),
                     shard.blocked_since(asked_at),
                 )
             };
-            let (is_offline, latency, space, bytes, blocked) = self.context.call_shard(core, probe).await;
+            let (is_offline, latency, space, blocked) = self.context.call_shard(core, probe).await;
             self.record_cpu_delay(asked_at.after(blocked));
 
             worst.is_offline |= is_offline;
             worst.is_full |= space != SpaceLevel::Plenty;
             worst.latency = worst.latency.max(latency);
-            written += bytes;
         }
 
         let (now, mut evidence) = (self.context.monotonic(), self.overload.borrow_mut());
-        let is_busy = evidence.record_written(now, index, written);
         if index == 0 {
             evidence.record_own_latency(now, worst.latency);
         }
 
         if worst.latency >= REPORTED_LATENCY_MIN {
             self.report_disk_latency(worst.latency);
-            worst.latency = evidence.disk_latency(now, worst.latency, self.other_live_brokers(), is_busy);
+            worst.latency = evidence.disk_latency(now, worst.latency, self.other_live_brokers());
         }
         worst
     }
@@ -188,7 +154,6 @@ impl<R: Runtime> BrokerLiveness<R> {
     pub(in crate::node) fn record_disk_latency(&self, node: NodeId, millis: u64) {
         let (now, latency) = (self.context.monotonic(), Duration::from_millis(millis));
         self.overload.borrow_mut().record_peer_latency(now, node, latency);
-        self.replicas.record_commit_time(node, latency);
     }
 
     /// Reports to the other brokers while a core's journal is offline, the disk is slow or full, or the metadata cannot
@@ -214,12 +179,9 @@ impl<R: Runtime> BrokerLiveness<R> {
             if is_full {
                 self.report_full_disk();
             }
-            let was_slow = detector.is_slow;
-            let latency = if was_slow && self.reserve_disk_for_metadata() {
-                latency.max(HEALTHY_LATENCY_MAX)
-            } else {
-                latency
-            };
+            self.report_slowdowns();
+
+            let was_slow = detector.probation.is_sick();
             let is_slow = detector.observe(self.context.monotonic(), latency);
             self.limit_keep_alive(is_slow || has_failed);
             if is_slow && !self.peers.connected().is_empty() {
@@ -227,7 +189,6 @@ impl<R: Runtime> BrokerLiveness<R> {
                     tracing::warn!(
                         "this broker's disk is slow; leadership of its partitions will move to other in-sync replicas where possible"
                     );
-                    self.resign_as_controller();
                 }
                 self.record_slow_disk(self.context.node.id);
                 broadcast(true);
@@ -243,18 +204,6 @@ impl<R: Runtime> BrokerLiveness<R> {
                 self.context.metadata_applied.notify();
             }
         }
-    }
-
-    /// Pauses other I/O until the next check if the metadata log is waiting for a slow disk, and returns whether it is.
-    /// This broker would otherwise learn only much later that it has lost its leaderships, and keep producers waiting.
-    fn reserve_disk_for_metadata(&self) -> bool {
-        let is_queued = (HEALTHY_LATENCY_MAX..EXPLAINED_LATENCY_MAX).contains(&self.quorum.write_time());
-        let is_waiting = is_queued && self.other_live_brokers() > 0 && !self.context.is_stopping();
-        if is_waiting {
-            let until = self.context.monotonic().after(DISK_CHECK_INTERVAL * 3 / 2);
-            self.context.node.log_dirs.of_core(self.context.id).scheduler.reserve_for_metadata(until);
-        }
-        is_waiting
     }
 
     /// A voter on a bad disk may be unable to resign, so its silence must cause an election.
@@ -304,7 +253,7 @@ impl<R: Runtime> BrokerLiveness<R> {
     }
 
     /// Resigns as active controller, because every metadata change waits for the active controller's disk.
-    fn resign_as_controller(self: &Rc<Self>) {
+    pub(super) fn resign_as_controller(self: &Rc<Self>) {
         if self.quorum.leader() == Some(self.context.node.id) {
             let liveness = self.clone();
             self.context.runtime.spawn(async move {
@@ -329,8 +278,12 @@ impl<R: Runtime> BrokerLiveness<R> {
         })
     }
 
-    /// Records a broker's slow disk on every core, because each core manages the ISRs of its own partitions.
-    pub(in crate::node) fn record_slow_disk(self: &Rc<Self>, node: NodeId) {
+    pub(in crate::node) fn record_slow_disk(self: &Rc<Self>, broker: NodeId) {
+        self.record_slowdown(Slowdown { broker, cause: SlowdownCause::SlowDisk });
+    }
+
+    /// Marks a broker as slow on every core, because each core manages the ISRs of its own partitions.
+    pub(super) fn mark_slow(self: &Rc<Self>, node: NodeId) {
         let until = self.context.monotonic().after(REPORT_TTL);
         for core in (0..self.context.node.cores).map(CoreId) {
             let this = self.clone();
@@ -376,6 +329,8 @@ impl<R: Runtime> BrokerLiveness<R> {
 
     /// Records a broker's full log directory on every core, because each core admits the appends to its own partitions.
     pub(in crate::node) fn record_full_disk(self: &Rc<Self>, node: NodeId, directory: Uuid) {
+        self.record_slowdown(Slowdown { broker: node, cause: SlowdownCause::FullDisk });
+
         let until = self.context.monotonic().after(REPORT_TTL);
         for core in (0..self.context.node.cores).map(CoreId) {
             let this = self.clone();
@@ -392,12 +347,12 @@ impl<R: Runtime> BrokerLiveness<R> {
         self.replicas.is_full(node, METADATA_DIRECTORY)
     }
 
-    /// Whether a broker recently reported a slow or full disk.
+    /// Whether a broker recently reported a slow or full disk, or is far slower than other followers.
     pub(super) fn is_degraded(&self, node: NodeId) -> bool {
-        self.replicas.is_slow(node, self.context.monotonic()) || self.has_full_disk(node)
+        self.is_slow(node) || self.has_full_disk(node)
     }
 
-    /// Moves leadership off a broker with a slow or full disk. Runs on the active controller.
+    /// Moves leadership off a degraded broker. Runs on the active controller.
     pub(super) async fn move_leadership_off(
         self: &Rc<Self>,
         node: NodeId,
@@ -406,8 +361,13 @@ impl<R: Runtime> BrokerLiveness<R> {
         if handover_records(self.context.catalog().image(), node, &may_lead).is_empty() {
             return;
         }
-        let disk = if self.has_full_disk(node) { "full" } else { "slow" };
-        tracing::warn!(broker = node.0, "moving leadership off a broker with a {disk} disk");
+        let problem =
+            match self.slowdowns().iter().find(|slowdown| slowdown.broker == node).map(|found| found.cause) {
+                Some(SlowdownCause::FarSlower) => "that is far slower than the others",
+                Some(SlowdownCause::FullDisk) => "with a full disk",
+                _ => "with a slow disk",
+            };
+        tracing::warn!(broker = node.0, "moving leadership off a broker {problem}");
         let result = self
             .quorum
             .commit_change(ChangeCause::DegradedDisk(node), |catalog| {
@@ -415,10 +375,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             })
             .await;
         if let Err(error) = result {
-            tracing::warn!(
-                broker = node.0,
-                "failed to move leadership off a broker with a {disk} disk: {error}"
-            );
+            tracing::warn!(broker = node.0, "failed to move leadership off a broker {problem}: {error}");
         }
     }
 }
@@ -429,7 +386,7 @@ mod tests {
 
     /// Samples a constant latency twice a second for `seconds`, and returns whether the disk is then slow.
     fn sample(detector: &mut SlowDiskDetector, now: &mut Instant, seconds: u64, latency_ms: u64) -> bool {
-        (0..2 * seconds).fold(detector.is_slow, |_, _| {
+        (0..2 * seconds).fold(false, |_, _| {
             *now = now.after(DISK_CHECK_INTERVAL);
             detector.observe(*now, Duration::from_millis(latency_ms))
         })
@@ -437,7 +394,8 @@ mod tests {
 
     #[test]
     fn a_slow_disk_is_detected_immediately_and_recovers_after_a_delay() {
-        let (mut detector, mut now) = (SlowDiskDetector::new(SLOW_AFTER), Instant(1));
+        let (mut detector, mut now) =
+            (SlowDiskDetector::new(LivenessSettings::REPLICA_LAG_DEFAULT), Instant(1));
         assert!(!sample(&mut detector, &mut now, 60, 1_000), "below the threshold");
         assert!(sample(&mut detector, &mut now, 1, 1_500));
         assert!(sample(&mut detector, &mut now, 60, 600), "not recovered yet");
@@ -447,7 +405,8 @@ mod tests {
 
     #[test]
     fn the_recovery_period_doubles_with_each_relapse() {
-        let (mut detector, mut now) = (SlowDiskDetector::new(SLOW_AFTER), Instant(1));
+        let (mut detector, mut now) =
+            (SlowDiskDetector::new(LivenessSettings::REPLICA_LAG_DEFAULT), Instant(1));
         let mut times = Vec::new();
         for _ in 0..9 {
             assert!(sample(&mut detector, &mut now, 1, 2_000));

@@ -12,6 +12,7 @@
 //! | `registration_status` | the reason that a starting node has not registered |
 //! | `disk_health` | reporting a failed, slow or full disk |
 //! | `overload` | distinguishing overload from a slow disk |
+//! | `slowdowns` | sharing what slows producers down |
 //! | `log_dirs` | publishing the health of each log directory |
 
 pub(crate) mod disk_health;
@@ -23,5 +24,6 @@ mod reachability;
 mod registration;
 mod registration_status;
 mod sessions;
+mod slowdowns;
 pub(crate) mod state;
 mod unflushed;

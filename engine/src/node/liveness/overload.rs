@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use base::{Instant, NodeId};
+use base::{Bug, Instant, NodeId, planted};
 
 /// A commit needs its core about eight times, and a frame also waits for the commit before it.
 const WAKEUPS_PER_FRAME: u32 = 16;
@@ -12,8 +12,7 @@ const WAKEUPS_PER_FRAME: u32 = 16;
 /// A disk is slow only if its latency is this many times that of other brokers. Equally loaded disks differ by less.
 const SLOWER_FACTOR: u32 = 4;
 
-/// Lower latencies are not reported to other brokers. They could neither explain a latency that counts as slow, nor
-/// enlarge a replication window.
+/// Lower latencies are not reported to other brokers. They could not explain a latency that counts as slow.
 pub(super) const REPORTED_LATENCY_MIN: Duration = Duration::from_millis(125);
 
 /// How long an observation counts. The stalls of saturated disks do not coincide exactly.
@@ -26,21 +25,15 @@ pub(super) const EXPLAINED_LATENCY_MAX: Duration = Duration::from_secs(10);
 /// many commits.
 const COMMITS_PER_VOTER_STEP: u32 = 4;
 
-/// A disk that has completed this many bytes within [`BUSY_TIME`] is working through a queue. Backpressure gives the
-/// most loaded broker the whole queue, so the latencies of other brokers can be much lower.
-const BUSY_BYTES_MIN: u64 = 512 * 1024;
-const BUSY_TIME: Duration = Duration::from_millis(1_750);
-
-/// A busy disk is slow only at this multiple of the usual latency, unless no other broker shows any sign of load.
-const BUSY_FACTOR: u32 = 3;
+/// While any other broker's disk is loaded, a disk is slow only at this multiple of the usual latency. Backpressure gives
+/// the most loaded broker the whole queue, so the latencies of the others can be much lower.
+const LOADED_FACTOR: u32 = 3;
 
 /// Recent signs that this broker's CPUs, or the disks of the whole cluster, are saturated.
 #[derive(Default)]
 pub(super) struct OverloadEvidence {
     /// The longest wait for a core in each of the latest disk checks, newest first.
     cpu_delays: [Duration; 3],
-    /// The recent totals of completed writes in each log directory, oldest first.
-    written: BTreeMap<usize, VecDeque<(Instant, u64)>>,
     own_latency: RecentPeak,
     peer_latencies: BTreeMap<NodeId, RecentPeak>,
 }
@@ -53,15 +46,9 @@ impl OverloadEvidence {
 
     /// Records how long a task that was ready had to wait for a core.
     pub(super) fn record_cpu_delay(&mut self, delay: Duration) {
-        self.cpu_delays[0] = self.cpu_delays[0].max(delay);
-    }
-
-    /// Records a log directory's total of completed writes, and returns whether its disk is busy.
-    pub(super) fn record_written(&mut self, now: Instant, directory: usize, total: u64) -> bool {
-        let totals = self.written.entry(directory).or_default();
-        totals.retain(|(at, _)| now.since(*at) < BUSY_TIME);
-        totals.push_back((now, total));
-        total.saturating_sub(totals[0].1) >= BUSY_BYTES_MIN
+        if !planted(Bug::BlameDiskForCpu) {
+            self.cpu_delays[0] = self.cpu_delays[0].max(delay);
+        }
     }
 
     pub(super) fn record_own_latency(&mut self, now: Instant, latency: Duration) {
@@ -78,13 +65,7 @@ impl OverloadEvidence {
     }
 
     /// The part of a journal latency that the disk is to blame for. `peers` is the number of other live brokers.
-    pub(super) fn disk_latency(
-        &self,
-        now: Instant,
-        latency: Duration,
-        peers: usize,
-        is_busy: bool,
-    ) -> Duration {
+    pub(super) fn disk_latency(&self, now: Instant, latency: Duration, peers: usize) -> Duration {
         if latency >= EXPLAINED_LATENCY_MAX {
             return latency;
         }
@@ -97,12 +78,12 @@ impl OverloadEvidence {
 
         let is_comparable = |peer: &&RecentPeak| peer.peak(now) * SLOWER_FACTOR > latency;
         let is_shared = self.peer_latencies.values().filter(is_comparable).count() > peers / 2;
-        let is_loaded = |peer: &RecentPeak| peer.peak(now) * SLOWER_FACTOR * BUSY_FACTOR > latency;
+        let is_loaded = |peer: &RecentPeak| peer.peak(now) * SLOWER_FACTOR * LOADED_FACTOR > latency;
 
-        if is_shared {
+        if is_shared && !planted(Bug::IgnorePeerLatency) {
             Duration::ZERO
-        } else if is_busy && self.peer_latencies.values().any(is_loaded) {
-            latency / BUSY_FACTOR
+        } else if !planted(Bug::IgnoreLoadedPeer) && self.peer_latencies.values().any(is_loaded) {
+            latency / LOADED_FACTOR
         } else {
             latency
         }
@@ -138,40 +119,35 @@ mod tests {
     fn cpu_starvation_hides_a_hung_disk_only_for_a_while() {
         let mut evidence = OverloadEvidence::default();
         evidence.record_cpu_delay(SECOND);
-        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 2, false), 2 * SECOND, "a single stall");
+        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 2), 2 * SECOND, "a single stall");
 
         evidence.begin_check();
         evidence.record_cpu_delay(SECOND);
-        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 2, false), Duration::ZERO);
-        assert_eq!(evidence.disk_latency(NOW, 10 * SECOND, 2, false), 10 * SECOND);
+        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 2), Duration::ZERO);
+        assert_eq!(evidence.disk_latency(NOW, 10 * SECOND, 2), 10 * SECOND);
     }
 
     #[test]
-    fn a_disk_is_excused_only_while_it_completes_writes() {
-        let (mut evidence, mut now) = (OverloadEvidence::default(), NOW);
-        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 2, true), 3 * SECOND, "the others are idle");
+    fn a_disk_gets_more_time_while_another_is_loaded() {
+        let mut evidence = OverloadEvidence::default();
+        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 2), 3 * SECOND, "the others are idle");
 
         evidence.record_peer_latency(NOW, NodeId(2), SECOND / 2);
-        let seconds = [0, 1, 2, 2, 2, 2].map(|mib: u64| {
-            now = now.after(SECOND / 2);
-            let is_busy = evidence.record_written(now, 0, mib << 20);
-            evidence.disk_latency(now, 3 * SECOND, 2, is_busy).as_secs()
-        });
-
-        assert_eq!(seconds, [3, 1, 1, 1, 1, 3]);
+        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 2), SECOND);
+        assert_eq!(evidence.disk_latency(NOW, 9 * SECOND, 2), 9 * SECOND);
     }
 
     #[test]
-    fn a_disk_is_slow_unless_most_other_brokers_have_a_similar_latency() {
+    fn a_latency_is_excused_if_most_other_brokers_have_a_similar_one() {
         let mut evidence = OverloadEvidence::default();
         evidence.record_peer_latency(NOW, NodeId(2), 20 * SECOND);
-        assert_eq!(evidence.disk_latency(NOW, 2 * SECOND, 2, false), 2 * SECOND);
-        assert_eq!(evidence.disk_latency(NOW, 2 * SECOND, 1, false), Duration::ZERO, "the only other broker");
-        assert_eq!(evidence.disk_latency(NOW, 20 * SECOND, 1, false), 20 * SECOND, "both disks hang");
+        assert_eq!(evidence.disk_latency(NOW, 6 * SECOND, 2), 2 * SECOND);
+        assert_eq!(evidence.disk_latency(NOW, 6 * SECOND, 1), Duration::ZERO, "the only other broker");
+        assert_eq!(evidence.disk_latency(NOW, 20 * SECOND, 1), 20 * SECOND, "both disks hang");
 
         evidence.record_peer_latency(NOW, NodeId(3), SECOND);
-        assert_eq!(evidence.disk_latency(NOW, 2 * SECOND, 2, false), Duration::ZERO);
-        assert_eq!(evidence.disk_latency(NOW, 5 * SECOND, 2, false), 5 * SECOND);
-        assert_eq!(evidence.disk_latency(NOW, 2 * SECOND, 8, false), 2 * SECOND, "one zone of three");
+        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 2), Duration::ZERO);
+        assert_eq!(evidence.disk_latency(NOW, 6 * SECOND, 2), 2 * SECOND);
+        assert_eq!(evidence.disk_latency(NOW, 3 * SECOND, 8), SECOND, "one zone of three");
     }
 }

@@ -9,6 +9,7 @@ use base::{Instant, NodeId};
 use uuid::Uuid;
 
 use super::overload::OverloadEvidence;
+use super::slowdowns::Slowdowns;
 use crate::node::context::CoreContext;
 use crate::node::peers::queues::PeerRpc;
 use crate::node::quorum::error::ControlError;
@@ -25,6 +26,7 @@ pub(in crate::node) struct BrokerLiveness<R: Runtime> {
     /// When each broker last reported a failed disk, and the incarnation that did.
     pub(super) failed_disks: RefCell<BTreeMap<NodeId, (Instant, Uuid)>>,
     pub(super) overload: RefCell<OverloadEvidence>,
+    pub(super) slowdowns: Slowdowns,
     /// Whether this broker is in controlled shutdown and wants to be fenced.
     pub(super) is_shutting_down: Cell<bool>,
     /// The error of the latest failed registration.
@@ -47,6 +49,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             replicas: replicas.clone(),
             failed_disks: RefCell::default(),
             overload: RefCell::default(),
+            slowdowns: Slowdowns::default(),
             is_shutting_down: Cell::default(),
             registration_error: RefCell::default(),
         })

@@ -32,11 +32,13 @@ pub enum CloseReason {
     Offline,
     /// The broker is shutting down.
     Stopping,
+    /// More idempotent batches were rejected than the connection can keep in order.
+    Rejections,
 }
 
 impl CloseReason {
     /// The number of variants.
-    pub const COUNT: usize = 12;
+    pub const COUNT: usize = 13;
 
     /// Names for metrics, in the order of the variants.
     pub const NAMES: [&'static str; CloseReason::COUNT] = [
@@ -52,6 +54,7 @@ impl CloseReason {
         "login",
         "offline",
         "stopping",
+        "rejections",
     ];
 }
 

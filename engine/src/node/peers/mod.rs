@@ -12,7 +12,6 @@
 //! | `startup_status` | the reason that a starting node is waiting for its peers |
 //! | `transport` | framing, acknowledgements and detection of dead connections |
 //! | `round_trip` | the round trip to each broker |
-//! | `route_change` | telling a longer route from a queue |
 //! | `metadata_response` | encoding metadata fetch responses from shared buffers |
 //! | `request` | sending a request and waiting for its response |
 //! | `pending` | matching responses with requests by id |
@@ -44,7 +43,6 @@ pub(crate) mod queues;
 pub(crate) mod quorum_description;
 mod request;
 mod round_trip;
-mod route_change;
 mod rpc_codec;
 pub(crate) mod rpc_message;
 mod share_codec;

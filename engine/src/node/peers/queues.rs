@@ -16,7 +16,6 @@ use uuid::Uuid;
 
 use super::connection::{Incoming, Outgoing, ReceiveLease};
 use super::pending::PendingRequests;
-use super::route_change::RouteChangeDetector;
 use super::startup_status::StartupStatus;
 use crate::node::context::CoreContext;
 
@@ -91,7 +90,6 @@ pub struct PeerRpc<R: Runtime> {
     /// connection from core 0, right after `address_message`.
     pub(super) progress_messages: RefCell<BTreeMap<NodeId, Bytes>>,
     pub(super) round_trips: RefCell<BTreeMap<NodeId, Duration>>,
-    pub(super) route_changes: RefCell<BTreeMap<NodeId, RouteChangeDetector>>,
     pub(super) requests: PendingRequests,
 }
 
@@ -109,7 +107,6 @@ impl<R: Runtime> PeerRpc<R> {
             address_message: OnceCell::default(),
             progress_messages: RefCell::default(),
             round_trips: RefCell::default(),
-            route_changes: RefCell::default(),
             requests: PendingRequests::default(),
         })
     }
@@ -215,6 +212,12 @@ impl<R: Runtime> PeerRpc<R> {
     pub(crate) fn is_connected_both_ways(&self, node: NodeId, incarnation: Uuid) -> bool {
         let incoming = self.incoming_on((node, CoreId(0)), PeerChannel::Control);
         self.control_connection(node) > 0 && incoming.is_some_and(|from| from.peer.incarnation == incarnation)
+    }
+
+    /// For how long nothing has arrived on the open control connection from a broker's core 0.
+    pub(crate) fn control_silence(&self, node: NodeId) -> Option<Duration> {
+        let incoming = self.incoming_on((node, CoreId(0)), PeerChannel::Control)?;
+        Some(self.context.monotonic().since(incoming.last_received.get()))
     }
 
     /// Returns an incoming connection that comes from any core of broker `node` and matches `predicate`.

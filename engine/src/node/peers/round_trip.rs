@@ -2,7 +2,7 @@
 //! shares the result with the other cores.
 //!
 //! A saturated link delays heartbeats too. Replication windows grow with the round trip and would lengthen that delay
-//! in turn, so during bulk transfers the estimate rises only after a [route change](super::route_change).
+//! in turn, so the estimate rises only during a pause in bulk transfers.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, Instant, NodeId};
+use base::{Bug, CoreId, Instant, NodeId, planted};
 
 use super::queues::PeerRpc;
 use crate::node::mailbox::message::{CoreMessage, core_task};
@@ -45,17 +45,12 @@ impl<R: Runtime> PeerRpc<R> {
     /// estimated from the handshake.
     #[must_use]
     pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        self.round_trips.borrow().get(&node).copied()
+        self.round_trips.borrow().get(&node).copied().filter(|_| !planted(Bug::IgnoreRoundTrip))
     }
 
     /// Records that a part of a message was sent or received.
     pub(super) fn record_transfer(&self, bytes: usize) {
-        if bytes < BULK_PART_BYTES {
-            return;
-        }
-        self.context.node.bulk_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-
-        if self.time_since_bulk_transfer() > QUIET_TIME / 10 {
+        if bytes >= BULK_PART_BYTES && self.time_since_bulk_transfer() > QUIET_TIME / 10 {
             self.context.node.bulk_transfer_at.store(self.context.monotonic().0, Ordering::Relaxed);
         }
     }
@@ -66,21 +61,16 @@ impl<R: Runtime> PeerRpc<R> {
 
     /// Publishes a new estimate, unless this broker's own traffic may have raised it.
     pub(super) fn update_round_trip(&self, node: NodeId, time: Duration) {
+        // No window depends on this use, and a longer route must not make a follower look slow.
+        if !planted(Bug::IgnoreRoundTrip) {
+            self.context.node.admission.set_round_trip(node, time);
+        }
+
         if self.round_trip(node).is_none_or(|known| time < known)
             || self.time_since_bulk_transfer() > QUIET_TIME
+            || planted(Bug::RaiseRoundTripUnderLoad)
         {
             self.publish_round_trip(node, time);
-        }
-    }
-
-    /// Like [`Self::update_round_trip`], for the regular estimates from heartbeats, which can show a route change.
-    pub(super) fn track_round_trip(&self, node: NodeId, time: Duration) {
-        let (known, now) = (self.round_trip(node).unwrap_or(time), self.context.monotonic());
-        let bytes = self.context.node.bulk_bytes.load(Ordering::Relaxed);
-
-        match self.route_changes.borrow_mut().entry(node).or_default().observe(known, time, bytes, now) {
-            Some(changed) => self.publish_round_trip(node, changed),
-            None => self.update_round_trip(node, time),
         }
     }
 

@@ -3,6 +3,7 @@
 use base::io::Address;
 use base::{LeaderEpoch, NodeId};
 use bytes::Bytes;
+use cluster::flow::{Slowdown, SlowdownCause};
 use cluster::quorum::{CommittedMetadata, RaftMessage};
 use cluster::replica::{
     HighWatermarkList, RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest,
@@ -143,6 +144,11 @@ impl RpcMessage {
             }
             RpcMessage::Diverged { index } => put(26, &[*index]),
             RpcMessage::DiskLatency { millis } => put(62, &[*millis]),
+            RpcMessage::Slowdown(Slowdown { broker, cause }) => {
+                put(64, &[]);
+                out.extend_from_slice(&broker.0.to_be_bytes());
+                out.push(*cause as u8);
+            }
             RpcMessage::DiskFull => put(32, &[]),
             RpcMessage::DirectoryFull(directory) => {
                 put(33, &[]);
@@ -285,6 +291,11 @@ impl RpcMessage {
             }
             63 => HighWatermarkList::decode(r.0).map(RpcMessage::HighWatermarks),
             62 => r.u64().and_then(|millis| r.end().map(|()| RpcMessage::DiskLatency { millis })),
+            64 => {
+                let (broker, cause) = (NodeId(r.i32()?), r.u8()?);
+                let cause = *SlowdownCause::ALL.get(usize::from(cause)).ok_or(Malformed::Range)?;
+                r.end().map(|()| RpcMessage::Slowdown(Slowdown { broker, cause }))
+            }
             32 => r.end().map(|()| RpcMessage::DiskFull),
             33 => {
                 let directory = r.uuid()?;
@@ -457,7 +468,7 @@ mod tests {
     use crate::node::peers::lag_query::{FirstUnread, LagQuery, LagResult};
     use crate::node::peers::quorum_description::{FetchTimes, QuorumContact};
 
-    fn share_messages(key: PartitionKey) -> [RpcMessage; 8] {
+    fn share_messages(key: PartitionKey) -> [RpcMessage; 9] {
         let (snapshot, leader_epoch) = (ShareSnapshot::starting_at(Offset(300)), LeaderEpoch(4));
         let stored = |leader_epoch| Ok(Some(StoredShareState { snapshot: snapshot.clone(), leader_epoch }));
         let mut results = vec![Ok(None), stored(None), stored(Some(leader_epoch))];
@@ -471,6 +482,7 @@ mod tests {
             RpcMessage::ShareStateResponse { request_id: 1, results },
             RpcMessage::AppendDeadLetters { request_id: 2, key, batch: batch.finish().into() },
             RpcMessage::DiskLatency { millis: 700 },
+            RpcMessage::Slowdown(Slowdown { broker: NodeId(3), cause: SlowdownCause::Saturated }),
             RpcMessage::HighWatermarks(HighWatermarkList::default()),
             RpcMessage::DirectoryFull(Uuid::from_u128(7)),
             RpcMessage::AppendDeadLettersResponse { request_id: 2, code: ErrorCode::NotEnoughReplicas },

@@ -37,6 +37,7 @@
 //! | 60, 61 | `QueryAborted`, `AbortedResponse` | u64 request id · [query or result](super::aborted_query); between any cores, from metadata version 11 |
 //! | 62 | `DiskLatency` | u64 milliseconds; from protocol version 12 |
 //! | 63 | `HighWatermarks` | see [`HighWatermarkList`]; between any cores, from protocol version 12 |
+//! | 64 | `Slowdown` | i32 broker, u8 [cause](cluster::flow::SlowdownCause); from protocol version 13 |
 //!
 //! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
 //!
@@ -46,6 +47,7 @@ use base::io::Address;
 use base::{NodeId, PartitionKey};
 use bytes::Bytes;
 use cluster::controller::EpochAndLogEnd;
+use cluster::flow::Slowdown;
 use cluster::peer::PeerChannel;
 use cluster::quorum::{CommittedMetadata, RaftMessage};
 use cluster::replica::{
@@ -101,6 +103,8 @@ pub enum RpcMessage {
     DiskProblem { is_slow: bool },
     /// Reports a high journal latency, so that the receiver can compare its own disks with the sender's.
     DiskLatency { millis: u64 },
+    /// Reports a broker that slows the sender's producers down.
+    Slowdown(Slowdown),
     /// The sender refuses producers for lack of disk space.
     DiskFull,
     /// Like `DiskFull`, for another log directory than the metadata directory.

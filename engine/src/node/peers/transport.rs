@@ -11,8 +11,8 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use base::Instant;
 use base::io::{Link, LinkError, Runtime};
+use base::{Bug, Instant, NodeId, planted};
 use bytes::Bytes;
 use cluster::flow::SAMPLE_INTERVAL;
 use cluster::peer::{
@@ -107,7 +107,7 @@ impl<R: Runtime> PeerRpc<R> {
                     }
                     PeerFrame::Echo(sent) if is_timed => {
                         let sample = last_received.get().since(Instant(sent));
-                        self.track_round_trip(peer.0, round_trips.add(sample));
+                        self.update_round_trip(peer.0, round_trips.add(sample));
                     }
                     _ => return Err(MalformedFrame.into()),
                 }
@@ -128,7 +128,7 @@ impl<R: Runtime> PeerRpc<R> {
             }
         };
 
-        let watchdog = self.watch_for_silence(&*link, &last_received, || ());
+        let watchdog = self.watch_for_silence(peer.0, &*link, &last_received, || false, || ());
         disconnect_reason(race(race(watchdog, heartbeat_loop), race(receive_loop, send_loop)).await)
     }
 
@@ -203,7 +203,8 @@ impl<R: Runtime> PeerRpc<R> {
         };
 
         // The sender's heartbeats are queued behind a slow frame, so respond as if one had arrived.
-        let watchdog = self.watch_for_silence(&*link, &incoming.last_received, acknowledge);
+        let (node, is_paused) = (incoming.peer.node, || incoming.is_paused());
+        let watchdog = self.watch_for_silence(node, &*link, &incoming.last_received, is_paused, acknowledge);
         disconnect_reason(race(watchdog, race(send_loop, receive_loop)).await)
     }
 
@@ -259,23 +260,32 @@ impl<R: Runtime> PeerRpc<R> {
         Ok(())
     }
 
-    /// Fails once no byte has arrived for [`IDLE_TIMEOUT`]. Calls `on_slow_frame` while bytes arrive without completing
-    /// a frame.
+    /// Fails once no byte has arrived for [`IDLE_TIMEOUT`]. A core whose broker is heard on other connections gets
+    /// [`PAUSE_MAX`]. Calls `on_slow_frame` while bytes arrive without completing a frame.
     async fn watch_for_silence(
         &self,
+        node: NodeId,
         link: &impl Link,
         last_received: &Cell<Instant>,
+        is_paused: impl Fn() -> bool,
         on_slow_frame: impl Fn(),
     ) -> Result<Infallible, DisconnectReason> {
         // The byte count at the previous check, and the time of the last frame before it.
         let mut checked: Option<(u64, Instant)> = None;
+        let broker = self.context.node.last_heard.of(node);
         loop {
             let (now, last) = (self.context.monotonic(), last_received.get());
+            // A paused connection advances `last_received` without hearing anything.
+            let heard = broker.exchange(if is_paused() { Instant::default() } else { last });
             let silence = now.since(last);
             if silence < PARTIAL_FRAME_AFTER {
                 self.context.runtime.sleep(shorten_to_tick(now, PARTIAL_FRAME_AFTER - silence)).await;
                 continue;
             }
+
+            // The connections of a dead broker fall silent within one heartbeat of each other.
+            let is_alive = heard.since(last) > PARTIAL_FRAME_AFTER && now.since(heard) < IDLE_TIMEOUT;
+            let limit = if is_alive && !planted(Bug::DropStarvedCore) { PAUSE_MAX } else { IDLE_TIMEOUT };
 
             let arrived = link.arrived_bytes();
             match checked.filter(|(_, then)| *then == last) {
@@ -283,14 +293,14 @@ impl<R: Runtime> PeerRpc<R> {
                     last_received.set(now);
                     on_slow_frame();
                 }
-                Some(_) if silence >= IDLE_TIMEOUT => return Err(DisconnectReason::TimedOut),
+                Some(_) if silence >= limit => return Err(DisconnectReason::TimedOut),
                 // The first check never fails. If it is late, this core had no CPU, and frames may be waiting.
                 _ => {}
             }
             checked = Some((arrived, last_received.get()));
 
             // Do not sleep past the deadline, because any delay here adds to the failover time.
-            let remaining = IDLE_TIMEOUT.checked_sub(now.since(last_received.get()));
+            let remaining = limit.checked_sub(now.since(last_received.get()));
             let pause = remaining.map_or(HEARTBEAT_INTERVAL, |left| left.min(PARTIAL_FRAME_CHECK_INTERVAL));
             self.context.runtime.sleep(pause).await;
         }

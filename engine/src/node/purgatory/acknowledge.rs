@@ -94,9 +94,10 @@ impl<R: Runtime> Purgatory<R> {
         }
     }
 
-    /// Whether a partition has uncommitted `acks=all` batches. They count after a timeout too, because producers retry.
-    pub(in crate::node) fn has_awaited_batches(&self, key: PartitionKey) -> bool {
-        self.watchers.borrow().has_awaited_batches(key)
+    /// Fails the requests that wait only for the local journal.
+    pub(in crate::node) fn fail_unreplicated_produces(&self) {
+        let waiting = std::iter::from_fn(|| self.queue.borrow_mut().pop(Ticket::MAX));
+        waiting.for_each(|waiting| self.fail_produce_offline(waiting.completion));
     }
 
     /// Times out the delayed produce requests whose `timeout_ms` has elapsed.
@@ -184,7 +185,7 @@ impl<R: Runtime> Purgatory<R> {
                 self.defer_outbox_flush(outbox);
             }
             ProduceCompletion::NoReply(permit) => permit.drained(self.context.monotonic()),
-            ProduceCompletion::Part(sink, part, appended) => sink.appended(part, Ok(appended), errors),
+            ProduceCompletion::Part(_, sink, part, appended) => sink.appended(part, Ok(appended), errors),
             ProduceCompletion::CrossCore { to, op, part, bytes, appended } => {
                 let (result, errors) = (Ok(appended), errors.clone());
                 self.context.mailbox.return_result(to, CrossCoreResult { op, part, result, errors }, bytes);
@@ -205,7 +206,7 @@ impl<R: Runtime> Purgatory<R> {
             // The client retries and then learns that the partition is offline.
             ProduceCompletion::Reply(outbox, ..) => outbox.close(CloseReason::Offline),
             ProduceCompletion::NoReply(_) => {}
-            ProduceCompletion::Part(sink, part, _) => {
+            ProduceCompletion::Part(_, sink, part, _) => {
                 sink.appended(part, Err(AppendError::Offline), &AckErrors::new())
             }
             ProduceCompletion::CrossCore { to, op, part, bytes, .. } => {

@@ -7,14 +7,13 @@
 //! | fetch | any of its partitions changes; it is woken on every change until it is removed |
 
 use std::collections::VecDeque;
-use std::rc::Rc;
 
 use base::{Bug, CoreId, Instant, LeaderEpoch, Offset, PartitionKey, planted};
 use rustc_hash::FxHashMap;
 use slab::Slab;
 
-use super::produce::{AckError, AckErrors, AppendedPartition};
-use crate::node::replicas::sequence_gaps::{BatchSequence, SequenceGaps};
+use super::produce::{AckError, AckErrors, AppendedPartition, WaitingProduce};
+use crate::node::connection::sequence_gaps::BatchSequence;
 
 /// Identifies a delayed fetch by the core that serves it and a sequence number on that core.
 pub(crate) type FetchId = (CoreId, u64);
@@ -34,8 +33,6 @@ pub(crate) struct WatchLists<P> {
     fetches: FxHashMap<FetchId, DelayedFetch>,
     /// Fetches that still have to be notified that one of their partitions has changed.
     woken: VecDeque<FetchId>,
-    /// Updated as soon as a batch loses its leader, because its request may still wait for other partitions.
-    pub(super) sequence_gaps: Rc<SequenceGaps>,
 }
 
 /// The delayed requests that watch one partition.
@@ -44,8 +41,6 @@ struct PartitionWatchers {
     high_watermark: Offset,
     /// The batches of the produce requests that wait for this partition, sorted by offset.
     produces: VecDeque<UncommittedBatch>,
-    /// The end of the last batch that a produce request has waited for, even if the request has timed out.
-    awaited_end: Offset,
     /// Fetches in arrival order. Ended fetches are removed lazily.
     fetches: Vec<FetchId>,
     /// The number of fetches that have ended since `fetches` was last purged.
@@ -91,12 +86,11 @@ impl<P> Default for WatchLists<P> {
             last_sequence: 0,
             fetches: FxHashMap::default(),
             woken: VecDeque::new(),
-            sequence_gaps: Rc::default(),
         }
     }
 }
 
-impl<P> WatchLists<P> {
+impl<P: WaitingProduce> WatchLists<P> {
     /// The number of produces that are waiting, or have completed but not been collected.
     pub(crate) fn produce_count(&self) -> usize {
         self.produces.len()
@@ -119,7 +113,7 @@ impl<P> WatchLists<P> {
             // Fail the partition if its leader epoch has changed since the append, because a different batch may now
             // be at these offsets. That can happen while the request waits for buffer space for another partition.
             if known.is_some_and(|(newest, _)| newest != epoch) {
-                self.sequence_gaps.reject(sequence, AckError::NotLeader.code());
+                completion.record_lost_leader(sequence);
                 errors.push((position, AckError::NotLeader));
                 continue;
             }
@@ -132,7 +126,6 @@ impl<P> WatchLists<P> {
             let after = watchers.produces.iter().rev().take_while(|other| other.end > end).count();
             let batch = UncommittedBatch { end, position, slot: slot as u32, sequence };
             watchers.produces.insert(watchers.produces.len() - after, batch);
-            watchers.awaited_end = watchers.awaited_end.max(end);
             remaining += 1;
         }
         if remaining == 0 {
@@ -260,20 +253,15 @@ impl<P> WatchLists<P> {
         if error == AckError::NotLeader && planted(Bug::AnswerForReplaced) {
             return false;
         }
-        watchers.awaited_end = Offset::ZERO;
         let waiting = std::mem::take(&mut watchers.produces);
         for &UncommittedBatch { position, slot, sequence, .. } in &waiting {
             if error == AckError::NotLeader {
-                self.sequence_gaps.reject(sequence, error.code());
+                self.produces[slot as usize].completion.record_lost_leader(sequence);
             }
             self.record_error(slot, (position, error));
         }
         self.needs_sort |= !waiting.is_empty();
         !waiting.is_empty()
-    }
-
-    pub(super) fn has_awaited_batches(&self, key: PartitionKey) -> bool {
-        self.partitions.get(&key).is_some_and(|watchers| watchers.high_watermark < watchers.awaited_end)
     }
 
     /// Times out the produces whose deadline has passed. Returns whether there were any.
@@ -316,14 +304,8 @@ impl<P> WatchLists<P> {
             Entry::Occupied(entry) => Some(entry.into_mut()),
             Entry::Vacant(entry) => {
                 let high_watermark = high_watermark(key)?;
-                let (produces, awaited_end, fetches) = (VecDeque::new(), Offset::ZERO, Vec::new());
-                Some(entry.insert(PartitionWatchers {
-                    high_watermark,
-                    produces,
-                    awaited_end,
-                    fetches,
-                    ended: 0,
-                }))
+                let (produces, fetches) = (VecDeque::new(), Vec::new());
+                Some(entry.insert(PartitionWatchers { high_watermark, produces, fetches, ended: 0 }))
             }
         }
     }
@@ -358,6 +340,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    impl WaitingProduce for u32 {
+        fn record_lost_leader(&self, _: Option<BatchSequence>) {}
+    }
 
     fn key(index: i32) -> PartitionKey {
         PartitionKey { topic: TopicId::ZERO, index }
@@ -538,10 +524,6 @@ mod tests {
         assert_eq!(completed(&mut purgatory), [(1, late.clone()), (3, late.clone())]);
         assert!(!purgatory.expire(Instant(29)) && purgatory.expire(Instant(30)));
         assert_eq!(completed(&mut purgatory), [(2, late)]);
-
-        assert_eq!([0, 1].map(|index| purgatory.has_awaited_batches(key(index))), [false, true]);
-        purgatory.fail_partition(key(1), AckError::NotLeader);
-        assert!(!purgatory.has_awaited_batches(key(1)), "the next leader may truncate the batch");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::node::admission::permit::ProducePermit;
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
-use crate::node::replicas::sequence_gaps::BatchSequence;
+use crate::node::connection::sequence_gaps::BatchSequence;
 
 /// The condition for acknowledging a produce request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -142,7 +142,7 @@ pub(crate) enum ProduceCompletion<R: Runtime> {
     /// Only ends the admission of a request with `acks=0`.
     NoReply(ProducePermit),
     /// Completes the local part of a request that spans several cores.
-    Part(Rc<dyn AppendSink>, u32, Appended),
+    Part(Rc<Outbox<RecordBytes<R>>>, Rc<dyn AppendSink>, u32, Appended),
     /// Sends the result to the core that received the request.
     CrossCore {
         /// The core that received the request.
@@ -166,6 +166,20 @@ pub(crate) struct UnackedProduce<R: Runtime> {
     /// When the batches were appended.
     pub(super) appended_at: Instant,
     pub(super) completion: ProduceCompletion<R>,
+}
+
+/// A produce request that waits for high watermarks.
+pub(crate) trait WaitingProduce {
+    /// Called as soon as a batch loses its leader, because the request may still wait for other partitions.
+    fn record_lost_leader(&self, batch: Option<BatchSequence>);
+}
+
+impl<R: Runtime> WaitingProduce for UnackedProduce<R> {
+    fn record_lost_leader(&self, batch: Option<BatchSequence>) {
+        if let ProduceCompletion::Reply(outbox, ..) | ProduceCompletion::Part(outbox, ..) = &self.completion {
+            outbox.reject_batch(batch, AckError::NotLeader.code());
+        }
+    }
 }
 
 /// The journal frame whose requests are being acknowledged, for latency metrics.

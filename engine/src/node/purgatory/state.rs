@@ -14,7 +14,6 @@ use super::produce::{AckedFrame, UnackedProduce};
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::context::CoreContext;
-use crate::node::replicas::sequence_gaps::SequenceGaps;
 use crate::node::sync::ticket_queue::TicketQueue;
 
 /// One core's delayed produce and fetch requests.
@@ -45,11 +44,6 @@ impl<R: Runtime> Purgatory<R> {
             frame: Cell::default(),
             last_counted_ticket: Cell::default(),
         })
-    }
-
-    /// This core's sequence gaps, to which the purgatory adds the batches that lose their leader.
-    pub(in crate::node) fn sequence_gaps(&self) -> Rc<SequenceGaps> {
-        self.watchers.borrow().sequence_gaps.clone()
     }
 
     /// Asserts the invariants.

@@ -23,7 +23,7 @@ pub(in crate::node) enum ChangeCause {
     Unwritable(NodeId),
     #[error("broker {} lost records", .0.0)]
     DataLoss(NodeId),
-    #[error("the disk of broker {} is slow or full", .0.0)]
+    #[error("broker {} is slow, or its disk is full", .0.0)]
     DegradedDisk(NodeId),
     #[error("a log directory of broker {} changed state", .0.0)]
     LogDirectory(NodeId),

@@ -6,7 +6,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use base::Instant;
+use base::{Bug, Instant, planted};
 use cluster::quorum::{HEARTBEAT_INTERVAL, QuorumStatus, RaftMessage, RaftMessageBody, RaftRole};
 
 /// Tracks for how long the voter has been blocked.
@@ -70,6 +70,6 @@ impl KeepAlive {
 
     fn status_if_blocked(&self, now: Instant) -> Option<QuorumStatus> {
         let is_blocked = (HEARTBEAT_INTERVAL..self.limit.get()).contains(&now.since(self.ticked_at.get()));
-        self.status.borrow().as_ref().filter(|_| is_blocked).cloned()
+        self.status.borrow().as_ref().filter(|_| is_blocked && !planted(Bug::SilenceBlockedVoter)).cloned()
     }
 }

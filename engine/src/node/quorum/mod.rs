@@ -10,6 +10,7 @@
 //! | `raft_inbox` | the queue of incoming Raft messages |
 //! | `keep_alive` | heartbeats while the voter is blocked |
 //! | `observe` | fetching committed metadata as an observer, and serving such fetches |
+//! | `preview` | fetching committed metadata into memory while the disk is slow |
 //! | `reconnects` | a voter's metadata fetch over each new connection |
 //! | `describe` | reporting the progress of voters and observers |
 //! | `replica_progress` | the fetch and catch-up times of one voter or observer |
@@ -43,6 +44,7 @@ mod isr_batches;
 mod keep_alive;
 pub(crate) mod metadata_copy;
 mod observe;
+mod preview;
 pub(crate) mod propose;
 pub(crate) mod publisher;
 mod raft_driver;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::io::{Priority, Runtime, join_all_boxed};
-use base::{CoreId, NodeId};
+use base::{Bug, CoreId, NodeId, VoterId, planted};
 use cluster::quorum::{
     HEARTBEAT_INTERVAL, QuorumMember, RaftMessage, RaftMessageBody, RaftMessageError, RestartedVoter, Voter,
     VoterError,
@@ -20,6 +20,14 @@ use crate::node::peers::rpc_message::RpcMessage;
 
 /// The Raft tick interval.
 const TICK: Duration = Duration::from_millis(50);
+
+/// A message that the voter has processed, but whose writes may be pending.
+struct SteppedMessage {
+    from: NodeId,
+    /// The sender, if the message is a follower's response.
+    follower: Option<VoterId>,
+    result: Result<(), RaftMessageError>,
+}
 
 impl<R: Runtime> MetadataQuorum<R> {
     /// Runs `step` on the voter and performs the resulting I/O. Returns `None` if this broker is an observer. When it
@@ -134,7 +142,9 @@ impl<R: Runtime> MetadataQuorum<R> {
             let tick = |voter: &mut Voter<R::Disk>| {
                 let now = self.context.monotonic();
                 self.keep_alive.record_tick(now);
-                voter.tick(now);
+                if !self.may_controller_lack_cpu() {
+                    voter.tick(now);
+                }
             };
             if self.is_voter()
                 && let Some(((), settled)) = self.with_voter(tick).await
@@ -142,6 +152,15 @@ impl<R: Runtime> MetadataQuorum<R> {
                 self.log_voter_error(settled);
             }
         }
+    }
+
+    /// Under overload, a silent active controller is more likely to wait for a CPU than to be dead. The election timer then
+    /// stands still until the connection times out.
+    fn may_controller_lack_cpu(&self) -> bool {
+        let silence = self.leader().and_then(|leader| self.peers.control_silence(leader));
+        silence.is_some_and(|silence| silence > 2 * HEARTBEAT_INTERVAL)
+            && self.context.node.admission.is_overloaded(self.context.monotonic())
+            && !planted(Bug::ReplaceStarvedController)
     }
 
     /// Sends the heartbeats of a blocked active controller, until the task is stopped.
@@ -157,40 +176,80 @@ impl<R: Runtime> MetadataQuorum<R> {
     /// Feeds queued Raft messages to the voter, in order, until the task is stopped.
     pub(in crate::node) async fn process_raft_messages(self: Rc<Self>) {
         loop {
-            let (from, message) = self.raft_inbox.next().await;
-            if message.to != self.context.node.replica_key().voter() {
-                // Drop the message, because it is addressed to the voter id of this broker's previous data directory.
+            let first = self.raft_inbox.next().await;
+            let Some((stepped, settled)) = self.with_voter(|voter| self.step_queued(voter, first)).await
+            else {
                 continue;
-            }
-            self.record_voter_id(from, message.from);
-            if let RaftMessageBody::Snapshot { image, .. } = &message.body
-                && decode_snapshot(image).is_ok_and(|image| !self.accepts_snapshot(from, true, &image))
-            {
-                continue;
-            }
-            let follower = matches!(
-                message.body,
-                RaftMessageBody::AppendAccepted { .. } | RaftMessageBody::HeartbeatResponse
-            )
-            .then_some(message.from);
-            let step = |voter: &mut Voter<R::Disk>| {
-                if appends_other_history(voter, &message) {
-                    return Err(RaftMessageError::Diverged { index: voter.image().position().index });
-                }
-                if self.passes_election_gate(voter, from, &message) { voter.step(message) } else { Ok(()) }
             };
-            let Some((stepped, settled)) = self.with_voter(step).await else { continue };
-            if let Some(follower) = follower {
-                self.record_follower_response(follower);
-            }
-            if let Err(RaftMessageError::Diverged { .. }) = stepped {
-                self.handle_diverged(from, self.applied_index.get());
-            } else if let Err(refused) = stepped
-                && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
-            {
-                tracing::warn!(suppressed, broker = from.0, "rejected a metadata quorum message: {refused}");
-            }
+
+            stepped.into_iter().for_each(|message| self.finish_message(message));
             self.log_voter_error(settled);
+        }
+    }
+
+    /// Steps a message, and those behind it that can share its writes. A slow disk would otherwise fall behind the quorum.
+    fn step_queued(&self, voter: &mut Voter<R::Disk>, first: (NodeId, RaftMessage)) -> Vec<SteppedMessage> {
+        let term = voter.status().term;
+        let shares_writes = |message: &RaftMessage| {
+            use RaftMessageBody::{Append, AppendAccepted, Heartbeat, HeartbeatResponse};
+            message.term == term
+                && matches!(
+                    message.body,
+                    Append { .. } | AppendAccepted { .. } | Heartbeat { .. } | HeartbeatResponse
+                )
+                && !planted(Bug::PersistEachRaftMessage)
+        };
+
+        let is_shared = shares_writes(&first.1);
+        let more = std::iter::from_fn(|| self.raft_inbox.take_if(|next| is_shared && shares_writes(next)));
+        let messages = std::iter::once(first).chain(more);
+        messages.filter_map(|(from, message)| self.step_message(voter, from, message)).collect()
+    }
+
+    /// Returns `None` if the message is dropped.
+    fn step_message(
+        &self,
+        voter: &mut Voter<R::Disk>,
+        from: NodeId,
+        message: RaftMessage,
+    ) -> Option<SteppedMessage> {
+        // The message may be addressed to the voter ID of this broker's previous data directory.
+        if message.to != self.context.node.replica_key().voter() {
+            return None;
+        }
+        self.record_voter_id(from, message.from);
+        if let RaftMessageBody::Snapshot { image, .. } = &message.body
+            && decode_snapshot(image).is_ok_and(|image| !self.accepts_snapshot(from, true, &image))
+        {
+            return None;
+        }
+
+        let is_response = matches!(
+            message.body,
+            RaftMessageBody::AppendAccepted { .. } | RaftMessageBody::HeartbeatResponse
+        );
+        let follower = is_response.then_some(message.from);
+        let result = if appends_other_history(voter, &message) {
+            Err(RaftMessageError::Diverged { index: voter.image().position().index })
+        } else if self.passes_election_gate(voter, from, &message) {
+            voter.step(message)
+        } else {
+            Ok(())
+        };
+        Some(SteppedMessage { from, follower, result })
+    }
+
+    fn finish_message(self: &Rc<Self>, SteppedMessage { from, follower, result }: SteppedMessage) {
+        if let Some(follower) = follower {
+            self.record_follower_response(follower);
+        }
+
+        if let Err(RaftMessageError::Diverged { .. }) = result {
+            self.handle_diverged(from, self.applied_index.get());
+        } else if let Err(refused) = result
+            && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
+        {
+            tracing::warn!(suppressed, broker = from.0, "rejected a metadata quorum message: {refused}");
         }
     }
 

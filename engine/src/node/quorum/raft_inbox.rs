@@ -38,13 +38,22 @@ impl RaftInbox {
     pub(super) async fn next(&self) -> (NodeId, RaftMessage) {
         loop {
             let changed = self.changed.wait();
-            let next = self.queue.borrow_mut().pop_front();
-            if let Some((from, message, bytes)) = next {
-                self.bytes.set(self.bytes.get() - bytes);
-                self.changed.notify();
-                return (from, message);
+            if let Some(next) = self.take_if(|_| true) {
+                return next;
             }
             changed.await;
         }
+    }
+
+    /// Removes the next message if there is one, and if `is_wanted` accepts it.
+    pub(super) fn take_if(
+        &self,
+        is_wanted: impl FnOnce(&RaftMessage) -> bool,
+    ) -> Option<(NodeId, RaftMessage)> {
+        let (from, message, bytes) =
+            self.queue.borrow_mut().pop_front_if(|(_, message, _)| is_wanted(message))?;
+        self.bytes.set(self.bytes.get() - bytes);
+        self.changed.notify();
+        Some((from, message))
     }
 }

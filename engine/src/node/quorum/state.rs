@@ -48,6 +48,8 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     /// metadata log does not list yet.
     voter_ids_seen: RefCell<BTreeMap<NodeId, VoterId>>,
     member_taken_at: Cell<Instant>,
+    /// The durable metadata when the member was last available.
+    pub(super) durable_image: RefCell<Option<Image>>,
     member_released: Signal,
     /// The voter's status after its last step, or `None` on an observer.
     status: RefCell<Option<QuorumStatus>>,
@@ -113,6 +115,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             applied_index: Cell::new(member.durable_image().position().index),
             member: RefCell::default(),
             member_taken_at: Cell::default(),
+            durable_image: RefCell::default(),
             member_released: Signal::new(),
             producer_ids: Cell::new((0, 0)),
             change_lock: LocalLock::default(),
@@ -284,6 +287,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         self.keep_alive.record_durable(status.clone());
         self.status.replace(status);
         self.voters.replace(voters);
+        self.durable_image.replace(Some(member.durable_image().clone()));
         self.member.replace(Some(member));
         self.member_released.notify();
         self.changed.notify();

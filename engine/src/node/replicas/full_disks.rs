@@ -7,10 +7,11 @@
 //! - Followers use their reserved space for the records that the leader has already accepted.
 //! - The leader rejects producers, even if its own disk has space, so that those records fit in that reserve.
 //!
-//! A follower that the high watermark does not need keeps its reserve, and leaves the ISR.
+//! A follower that the high watermark does not need keeps its reserve, and [leaves the ISR](super::health).
 
 use base::io::Runtime;
-use base::{Instant, NodeId, PartitionKey};
+use base::{Bug, Instant, NodeId, PartitionKey, planted};
+use cluster::replica::LeaderState;
 use metadata::Partition;
 use storage::shard::AppendPurpose;
 use uuid::Uuid;
@@ -21,6 +22,9 @@ use crate::node::catalog::{Catalog, TopicEntry, internal_append_purpose};
 impl<R: Runtime> ReplicaManager<R> {
     /// Marks a broker's log directory as full until the given time.
     pub(in crate::node) fn note_full(&self, node: NodeId, directory: Uuid, until: Instant) {
+        if !self.is_full(node, directory) {
+            self.check_idle_partitions_soon();
+        }
         self.full_directories.borrow_mut().insert((node, directory), until);
     }
 
@@ -42,6 +46,21 @@ impl<R: Runtime> ReplicaManager<R> {
             self.others_with_space(state) + 1 < entry.min_isr(state)
                 && followers.any(|node| self.is_replica_full(*node, state))
         })
+    }
+
+    /// Whether a follower outside the ISR has no space for the partition. Sending it batches would only take the
+    /// leader's bandwidth from the other followers.
+    pub(super) fn would_refuse_for_space(
+        &self,
+        key: PartitionKey,
+        leader: &LeaderState,
+        node: NodeId,
+    ) -> bool {
+        let may_use_reserve = leader.is_internal || leader.is_under_min_isr() || leader.waits_for(node);
+        if may_use_reserve || self.full_directories.borrow().is_empty() || planted(Bug::SendToFullFollower) {
+            return false;
+        }
+        self.context.catalog().image().partition(key).is_some_and(|state| self.is_replica_full(node, state))
     }
 
     /// Passes the log ends of full followers to local retention, and reports a partition that waits for their space.
@@ -100,7 +119,7 @@ impl<R: Runtime> ReplicaManager<R> {
         others.filter(|node| !has_reports || !self.is_replica_full(**node, state)).count()
     }
 
-    fn is_replica_full(&self, node: NodeId, state: &Partition) -> bool {
+    pub(super) fn is_replica_full(&self, node: NodeId, state: &Partition) -> bool {
         self.is_full(node, state.directory_on(node, &[]))
     }
 }

@@ -10,7 +10,7 @@
 //! | `request` | building a replication request |
 //! | `stream` | the leader's requests to one core of another broker |
 //! | `stream_state` | the queues and the window of such a stream |
-//! | `bottleneck` | finding a follower that is far slower than the others |
+//! | `health` | whether a follower is fit for the ISR, and how long it may lag |
 //! | `missed_deletion` | how a new leader applies a DeleteRecords that it missed |
 //! | `remote_end` | what a new leader does if its log lacks or contradicts uploaded records |
 //! | `local_start` | how a leader starts a follower at a tiered partition's local log start offset |
@@ -25,18 +25,17 @@
 //! | `status` | partition counts and log reports |
 //! | `produce` | appending produced batches, including those from other cores |
 //! | `roll_holds` | making producers wait while their partition has too many pending segment rolls |
-//! | `sequence_gaps` | the error for a batch that follows a rejected one |
 //!
 //! A leader sends batches while it is still writing them, so all replicas flush concurrently before an `acks=all`
 //! request is acknowledged. A follower may therefore hold records that its leader loses in a crash; `ReplicaLog`
 //! explains why that is safe.
 
-mod bottleneck;
 pub(crate) mod counts;
 pub(crate) mod data_loss;
 mod delete;
 mod expired_tail;
 mod full_disks;
+mod health;
 mod local_start;
 mod lost_range;
 mod missed_deletion;
@@ -46,7 +45,6 @@ mod remote_end;
 mod request;
 mod role;
 mod roll_holds;
-pub(crate) mod sequence_gaps;
 mod stale_leader;
 pub(crate) mod state;
 mod status;

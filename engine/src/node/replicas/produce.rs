@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::record::BatchHeader;
-use base::{CoreId, Instant, Now, PartitionKey, Verification};
+use base::{CoreId, Instant, LeaderEpoch, Now, PartitionKey, Verification};
 use storage::shard::{AppendError, Appended, PREFETCH_PARTITIONS};
 
 use super::state::ReplicaManager;
@@ -30,6 +30,14 @@ impl<R: Runtime> ReplicaManager<R> {
         if self.followers_lack_space(key, now.mono) {
             return Err(self.shard.appender().reject_for_lack_of_space(key, batch));
         }
+
+        // The shard would first wait for memory, which only the slow disk frees.
+        if self.context.node.successors.has_any() && self.has_stepped_down(key, LeaderEpoch(i32::MAX)) {
+            BatchHeader::peek(batch)
+                .inspect(|header| self.shard.appender().record_rejected_batch(key, header));
+            return Err(AppendError::NotLeader);
+        }
+
         let header = BatchHeader::peek(batch).filter(|header| header.attributes().is_transactional());
         let opening = header.filter(|header| self.shard.appender().verification(key, header).is_some());
         let appended = match (opening, verification) {

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use base::io::{Priority, Runtime};
-use base::{Instant, NodeId, Offset, PartitionKey};
+use base::{Instant, Offset, PartitionKey};
 use cluster::controller::IsrChange;
 use cluster::flow::SAMPLE_INTERVAL;
 use cluster::peer::PART_BYTES_MAX;
@@ -131,24 +131,25 @@ impl<R: Runtime> ReplicaManager<R> {
         loop {
             self.context.runtime.sleep_until_tick(SAMPLE_INTERVAL).await;
             let now = self.context.monotonic();
-            let saturated = self.sample_followers(now);
+            self.sample_followers(now);
 
             if self.has_followers() {
                 self.purgatory.expire_produces();
                 self.poll_tail_expiry(now, &mut next_tail_check);
-                self.check_due_partitions(now, &saturated).await;
+                self.refresh_reports(now);
+                self.check_due_partitions(now).await;
             }
             self.watch_streams(now);
         }
     }
 
-    async fn check_due_partitions(self: &Rc<Self>, now: Instant, saturated: &[NodeId]) {
+    async fn check_due_partitions(self: &Rc<Self>, now: Instant) {
         let (mut proposals, mut short_logs) = (Vec::new(), Vec::new());
         for keys in self.take_due_partitions(now).chunks(PARTITIONS_PER_YIELD) {
             let work = self.context.begin_work();
             for &key in keys {
                 let is_hosted = self.update_leader(key, |leader, _| {
-                    proposals.extend(self.check_followers(key, leader, now, saturated));
+                    proposals.extend(self.check_followers(key, leader, now));
                     short_logs
                         .extend(leader.take_missing_records().map(|missing| (key, leader.epoch(), missing)));
                 });
@@ -179,14 +180,12 @@ impl<R: Runtime> ReplicaManager<R> {
         key: PartitionKey,
         leader: &mut LeaderState,
         now: Instant,
-        saturated: &[NodeId],
     ) -> Option<IsrChange> {
         let (epoch, kind) = (leader.epoch(), StreamKind::of(leader));
         self.shard.replica_log().set_replicated_end(key, epoch, leader.replicated_end());
 
-        let far_slower = self.far_slower_follower(leader, saturated);
-        let is_slow = |node| far_slower == Some(node) || self.is_slow(node, now);
-        let proposal = leader.tick(now, self.lag_max(key, leader, now), is_slow);
+        let standing = self.follower_standing(key, leader, now);
+        let proposal = leader.tick(now, |node| standing.lag_max(node), |node| standing.is_unfit(node));
         leader.announce_high_watermark(|peer, offset| {
             self.replication_stream(peer, kind).announce(key, epoch, offset)
         });

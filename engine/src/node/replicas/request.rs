@@ -133,16 +133,21 @@ impl<R: Runtime> ReplicaManager<R> {
         None
     }
 
-    /// Returns `None` if the follower needs nothing, is throttled or cannot start a segment transfer. The next ISR
+    /// Returns `None` if the follower needs nothing, is full or throttled, or cannot start a segment transfer. The next ISR
     /// maintenance tick then queues the partition again.
     fn plan_entry(
         &self,
         draft: &RequestDraft<'_, R>,
         key: PartitionKey,
-        leader: &LeaderState,
+        leader: &mut LeaderState,
     ) -> Option<ReplicatePlan> {
         let RequestDraft { peer, stream, traffic, now, .. } = *draft;
         let plan = leader.next_request_to(peer)?;
+        if plan.has_batches && traffic == Traffic::CatchUp && self.would_refuse_for_space(key, leader, peer.0)
+        {
+            leader.withhold_batches(peer.0, now);
+            return None;
+        }
         if plan.has_batches && !leader.is_in_sync(peer.0) && self.is_throttled(peer.0, key) {
             stream.throttled_at.set(Some(now));
             return None;

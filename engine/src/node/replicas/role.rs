@@ -90,7 +90,8 @@ impl<R: Runtime> ReplicaManager<R> {
                 epoch,
             );
         }
-        if !self.context.node.leads(state) || !self.is_registered(image) {
+        let is_replaced = self.context.node.successors.after(key, epoch).is_some();
+        if !self.context.node.leads(state) || !self.is_registered(image) || is_replaced {
             if state.unclean_epoch > self.shard.table().leader_epoch(key) && !planted(Bug::KeepShown) {
                 // An unclean election may have lost committed records, so the old high watermark must
                 // not block truncation.
@@ -145,8 +146,8 @@ impl<R: Runtime> ReplicaManager<R> {
         self.drive_replication(key);
     }
 
-    /// Applies the current metadata again, after a task has changed the replica's log.
-    pub(super) fn reapply_replica_role(self: &Rc<Self>, key: PartitionKey) {
+    /// Applies the current metadata again, after a task has changed the replica's log or found its successor.
+    pub(in crate::node) fn reapply_replica_role(self: &Rc<Self>, key: PartitionKey) {
         let catalog = self.context.catalog();
         if let Some(entry) = catalog.topic_by_id(key.topic)
             && catalog.image().partition(key).is_some_and(|state| self.context.owns(state))

@@ -14,7 +14,7 @@ use storage::shard::Shard;
 use uuid::Uuid;
 
 use super::counts::PartitionCounts;
-use super::sequence_gaps::SequenceGaps;
+use super::health::HealthReports;
 use super::stream_state::{ReplicationStream, StreamKind};
 use crate::node::admission::state::ProduceAdmission;
 use crate::node::context::CoreContext;
@@ -27,7 +27,7 @@ use crate::node::sync::permits::Permits;
 use crate::node::tiering::state::RemoteLogManager;
 
 /// How often the leader also checks its idle (quiesced) partitions. Retention may have advanced a log start offset,
-/// or a broker's disk may have become slow, and neither event reactivates a partition.
+/// or a log directory may have become slow, and neither event reactivates a partition.
 const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The number of logs whose tails a core copies to `set-aside/` at once.
@@ -59,10 +59,7 @@ pub struct ReplicaManager<R: Runtime> {
     replicated_bytes: Cell<ReplicatedBytes>,
     /// Recovery found journal corruption, so any partition on this core may have lost records.
     pub(super) may_have_lost_records: Cell<bool>,
-    /// Brokers that reported a slow disk, each with the time at which the report expires.
-    slow_brokers: RefCell<BTreeMap<NodeId, Instant>>,
-    /// The earliest time for another warning about a follower that is far slower than the others.
-    pub(super) next_bottleneck_warning: Cell<Instant>,
+    pub(super) reports: HealthReports,
     /// Log directories that their brokers reported as full, each with the time at which the report expires.
     pub(super) full_directories: RefCell<BTreeMap<(NodeId, Uuid), Instant>>,
     /// Cached partition counts, or `None` until they are first requested.
@@ -82,7 +79,6 @@ pub struct ReplicaManager<R: Runtime> {
     pub(super) blocked_appends: Vec<BlockedAppends>,
     /// Partitions on other cores that have reported too many pending segment rolls to this core.
     pub(super) roll_holds: RefCell<FxHashSet<PartitionKey>>,
-    pub(in crate::node) sequence_gaps: Rc<SequenceGaps>,
 }
 
 impl<R: Runtime> ReplicaManager<R> {
@@ -113,8 +109,7 @@ impl<R: Runtime> ReplicaManager<R> {
             lent: LentBuffers::default(),
             replicated_bytes: Cell::default(),
             may_have_lost_records: Cell::default(),
-            slow_brokers: RefCell::default(),
-            next_bottleneck_warning: Cell::default(),
+            reports: HealthReports::default(),
             full_directories: RefCell::default(),
             counts: Cell::default(),
             adjusting: RefCell::default(),
@@ -124,7 +119,6 @@ impl<R: Runtime> ReplicaManager<R> {
             throttles: Throttles::default(),
             blocked_appends: (0..context.node.cores).map(|_| BlockedAppends::default()).collect(),
             roll_holds: RefCell::default(),
-            sequence_gaps: purgatory.sequence_gaps(),
         })
     }
 
@@ -175,14 +169,9 @@ impl<R: Runtime> ReplicaManager<R> {
         self.leaders.borrow().get(&key).map(|leader| leader.has_deleted(log_start))
     }
 
-    /// Marks a broker's disk as slow until the given time.
-    pub(crate) fn note_slow(&self, node: NodeId, until: Instant) {
-        self.slow_brokers.borrow_mut().insert(node, until);
-    }
-
-    /// Whether a broker's disk is currently marked as slow.
-    pub fn is_slow(&self, node: NodeId, now: Instant) -> bool {
-        self.slow_brokers.borrow().get(&node).is_some_and(|until| now < *until)
+    /// Makes the next tick check the idle partitions too.
+    pub(super) fn check_idle_partitions_soon(&self) {
+        self.next_full_scan.take();
     }
 
     /// Whether this core leads the partition and its ISR is smaller than `min.insync.replicas`.

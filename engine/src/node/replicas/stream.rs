@@ -258,7 +258,10 @@ impl<R: Runtime> ReplicaManager<R> {
         peer: PeerCore,
         response: ReplicateResponse,
     ) {
-        let (now, commit_time) = (self.context.monotonic(), self.commit_time(peer.0));
+        let now = self.context.monotonic();
+        // Brokers usually have similar disks and loads, so the own journal stands in for the follower's.
+        let own = self.shard.journal().frame_times(self.shard.durable()).unwrap_or_default();
+        let commit_time = own.durable.since(own.sealed);
         let acknowledge = |kind| {
             let stream = self.streams.borrow().get(&(peer, kind))?.clone();
             let request = stream.window.borrow_mut().acknowledge(response.request_id, commit_time, now)?;
@@ -268,6 +271,7 @@ impl<R: Runtime> ReplicaManager<R> {
             return;
         };
         stream.last_progress.set(now);
+        stream.last_response.set(now);
         stream.drained.update(|drained| drained + bytes);
 
         let mut results = response.partitions.iter().map(|entry| entry.result);

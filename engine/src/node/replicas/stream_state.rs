@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::WorkLoop;
-use base::{Instant, LeaderEpoch, Offset, PartitionKey};
+use base::{Bug, Instant, LeaderEpoch, Offset, PartitionKey, planted};
 use cluster::flow::{FollowerSample, PartitionQueue, StreamWindow, Traffic};
 use cluster::replica::{LeaderState, LentBuffers};
 use rustc_hash::FxHashSet;
@@ -34,7 +34,11 @@ impl StreamKind {
     pub(super) const ALL: [StreamKind; 2] = [StreamKind::Records, StreamKind::Coordinators];
 
     pub(super) fn of(leader: &LeaderState) -> Self {
-        if leader.is_internal { StreamKind::Coordinators } else { StreamKind::Records }
+        if leader.is_internal && !planted(Bug::ShareCoordinatorStreams) {
+            StreamKind::Coordinators
+        } else {
+            StreamKind::Records
+        }
     }
 }
 
@@ -62,6 +66,7 @@ pub(super) struct ReplicationStream {
     pub(super) connections: Cell<(u64, u64)>,
     /// The last time at which a response arrived or no request was in flight.
     pub(super) last_progress: Cell<Instant>,
+    pub(super) last_response: Cell<Instant>,
     /// Whether a request of each [`Traffic`] has been begun but not sent. It may wait for the disk.
     building: [Cell<bool>; 2],
     /// The partitions of the catch-up request that is being built. An in-sync request must not overtake it with their
@@ -131,14 +136,6 @@ impl ReplicationStream {
         self.has_queued(Traffic::InSync) || self.has_queued(Traffic::CatchUp)
     }
 
-    /// Whether in-sync batches are queueing, although the follower has responded within `time`.
-    pub(super) fn is_congested_but_responding(&self, now: Instant, time: Duration) -> bool {
-        let window = self.window.borrow();
-        let is_busy = window.in_flight() > 0 || self.building.iter().any(Cell::get);
-        (self.has_queued(Traffic::InSync) || is_busy && window.is_congested())
-            && now.since(self.last_progress.get()) < time
-    }
-
     /// Returns the kind of the next request, or `None` if nothing can be sent now. The kinds never share a request,
     /// because the follower responds to a request as a whole.
     pub(super) fn next_traffic(&self, preferred: Traffic) -> Option<Traffic> {
@@ -171,9 +168,9 @@ impl ReplicationStream {
         sample.in_flight += self.window.borrow().in_flight();
         sample.drained += self.drained.take();
         sample.copied += self.copied.take();
-        let is_full = self.has_work() && !self.may_send(Traffic::InSync) && !self.may_send(Traffic::CatchUp);
-        sample.is_blocked |=
-            is_full && self.window.borrow().is_queueing(now) || self.window.borrow().is_delayed(now);
+        if let Some(sent) = self.window.borrow().oldest_sent() {
+            sample.silence = sample.silence.max(now.since(sent.max(self.last_response.get())));
+        }
 
         let has_backlog = self.has_queued(Traffic::CatchUp) || self.is_building(Traffic::CatchUp);
         let is_throttled = self.throttled_at.get().is_some_and(|at| now.since(at) < THROTTLED_TIME);

@@ -77,6 +77,7 @@ impl<R: Runtime> Core<R> {
             self.runtime.start_with(Priority::Control, self.quorum().clone().run_raft_ticks()),
             self.runtime.start_with(Priority::Control, self.quorum().clone().send_heartbeats_while_blocked()),
             self.runtime.start_with(Priority::Control, self.quorum().clone().run_metadata_fetcher()),
+            self.runtime.start_with(Priority::Control, self.clone().watch_for_successors()),
             self.runtime.start(self.controller().clone().maintain_voter_set()),
             self.runtime.start_with(
                 Priority::Control,

@@ -178,6 +178,11 @@ impl<D: Disk> Shard<D> {
         self.inner.buffer.wait_for_capacity().await;
     }
 
+    /// Makes the callers of [`Self::wait_for_capacity`] try again, because their batches may now be rejected.
+    pub fn wake_capacity_waiters(&self) {
+        self.inner.env.signals.capacity_freed.notify();
+    }
+
     /// See [`LogReader::read`].
     pub async fn read(
         &self,

@@ -39,13 +39,6 @@ impl<D: Disk> Shard<D> {
         stats
     }
 
-    /// The total of the flushed journal frames and the completed segment writes.
-    #[must_use]
-    pub fn bytes_written(&self) -> u64 {
-        let stats = self.inner.env.stats();
-        stats.journal_bytes - stats.relaxed_bytes + stats.segment_bytes
-    }
-
     /// The size of this core's buffer pool in bytes.
     #[must_use]
     pub fn pool_size(&self) -> usize {

@@ -57,6 +57,8 @@ message! {
         10_000, 0.. => ringlog_metadata_version: i32;
         /// The quorum's problems, each of which makes it unsafe to stop another node.
         10_001, 0.. => ringlog_problems: Vec<Cow<'a, str>>;
+        /// The brokers that slow producers down, each with the cause.
+        10_002, 0.. => ringlog_slowdowns: Vec<Cow<'a, str>>;
     }
 }
 

@@ -173,7 +173,12 @@ impl Brokers {
 
     /// Core 0 of a running broker.
     pub(super) fn first_core(&self, broker: usize) -> Option<Rc<Core<SimRuntime>>> {
-        self.nodes.borrow()[broker].as_ref().map(|node| node.cores[0].clone())
+        self.core(broker, 0)
+    }
+
+    /// A core of a running broker.
+    pub(super) fn core(&self, broker: usize, index: usize) -> Option<Rc<Core<SimRuntime>>> {
+        self.nodes.borrow()[broker].as_ref()?.cores.get(index).cloned()
     }
 
     /// Whether a broker has kept a replica on another core than the committed metadata names.

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use base::NodeId;
-use sim::run::cluster::overload::{Limit, LoadShape, Scenario, script};
+use sim::run::cluster::overload::{Limit, LoadShape, Pace, Scenario, script};
 
-use super::{DISK, HEAVY, IOPS, LIGHT, PARTITIONS, SECOND, ensure, overload, reaches, run, times};
+use super::{DISK, HEAVY, IOPS, LIGHT, Outcome, PARTITIONS, SECOND, ensure, overload, reaches, run, times};
 use crate::cluster::{BROKERS, id};
 
 fn delay_writes(cluster: &Scenario<'_, '_>, broker: usize, delay: Duration) {
@@ -13,7 +13,7 @@ fn delay_writes(cluster: &Scenario<'_, '_>, broker: usize, delay: Duration) {
 }
 
 #[test]
-fn controller_is_kept_while_metadata_writes_outlast_the_election_timeout() {
+pub(super) fn controller_is_kept_while_metadata_writes_outlast_the_election_timeout() {
     for (controller_ms, follower_ms) in [(1_200, 0), (0, 1_200)] {
         run(|cluster| {
             cluster.create(LIGHT.topic, BROKERS)?;
@@ -81,7 +81,7 @@ fn controller_with_a_hung_disk_is_replaced() {
 }
 
 #[test]
-fn metadata_changes_overtake_records_on_saturated_disks() {
+pub(super) fn metadata_changes_overtake_records_on_saturated_disks() {
     run(|cluster| {
         cluster.create(HEAVY.topic, PARTITIONS)?;
         cluster.limit_all(DISK);
@@ -89,13 +89,13 @@ fn metadata_changes_overtake_records_on_saturated_disks() {
         cluster.pass(4 * SECOND)?;
 
         let began = cluster.universe().now();
-        for topic in ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"] {
-            cluster.create(topic, 1)?;
+        for number in 0..30 {
+            cluster.create(format!("topic-{number}").leak(), 1)?;
         }
 
         let time = cluster.universe().now() - began;
-        println!("ten topics took {time:?}");
-        ensure(time < 10 * SECOND, "the metadata log waited behind records")
+        println!("30 topics took {time:?}");
+        ensure(time < 28 * SECOND, "the metadata log waited behind records")
     });
 }
 
@@ -109,11 +109,11 @@ fn acks_0_overload_of_the_iops_leaves_other_topics_in_sync() {
     overload(IOPS, LoadShape { acks: 0, ..times(10, IOPS) }, |heavy| reaches(heavy, 25, IOPS));
 }
 
-/// A tenth is at the edge of what leaders detect. In about one seed of 40, one leader removes the follower first, and
-/// its producers then keep the healthy follower too busy for the other leader to see the difference.
 #[test]
 fn follower_with_a_tenth_of_the_disk_bandwidth_leaves_the_isrs() {
-    for (seed, request_bytes) in [(1, 32 << 10), (2, 512 << 10), (3, 512 << 10)] {
+    for (seed, request_bytes) in
+        [(1, 32 << 10), (2, 512 << 10), (3, 512 << 10), (4, 128 << 10), (5, 512 << 10), (6, 32 << 10)]
+    {
         super::run_seed(seed, |cluster| {
             cluster.create(HEAVY.topic, 3 * PARTITIONS)?;
             cluster.limit_all(Limit::DiskBandwidth(20 << 20));
@@ -146,6 +146,75 @@ fn broker_whose_disk_degrades_learns_that_it_has_lost_its_leaderships() {
         ensure(
             cluster.image_of(2).is_some_and(|image| image.position() >= moved),
             "the broker's metadata is stale",
+        )
+    });
+}
+
+/// Fails if any broker loses a leadership or its place in an ISR within 15 s.
+fn nothing_moves(cluster: &mut Scenario<'_, '_>) -> Outcome {
+    cluster.pass(15 * SECOND)?;
+    cluster.wait_for(HEAVY.topic, Duration::ZERO, &|state| state.partition_epoch == 0)?;
+    ensure(!cluster.has_slow_broker(), "a broker is marked as slow")
+}
+
+#[test]
+pub(super) fn no_disk_is_slow_if_all_stall_together() {
+    run(|cluster| {
+        cluster.create(HEAVY.topic, PARTITIONS)?;
+        cluster.produce(LoadShape { request_bytes: 1_000, pace: Pace::Open(100_000), ..HEAVY });
+        cluster.pass(SECOND)?;
+
+        (0..BROKERS).for_each(|broker| delay_writes(cluster, broker, 7 * SECOND));
+        cluster.pass(SECOND / 2)?;
+        (0..BROKERS).for_each(|broker| delay_writes(cluster, broker, Duration::ZERO));
+        cluster.pass(6 * SECOND)?;
+
+        ensure(!cluster.has_slow_broker(), "a broker is marked as slow")?;
+        nothing_moves(cluster)
+    });
+}
+
+#[test]
+pub(super) fn disk_that_works_through_large_batches_is_not_slow() {
+    run(|cluster| {
+        cluster.create(HEAVY.topic, PARTITIONS)?;
+        cluster.limit_all(Limit::DiskBandwidth(3 << 20));
+        cluster.limit(2, Limit::DiskBandwidth(2 << 20));
+        cluster.produce(LoadShape { request_bytes: 1_000_000, ..HEAVY });
+        nothing_moves(cluster)
+    });
+}
+
+#[test]
+pub(super) fn disk_of_a_broker_that_waits_for_its_cpus_is_not_slow() {
+    run(|cluster| {
+        cluster.create(HEAVY.topic, PARTITIONS)?;
+        (0..BROKERS).for_each(|broker| delay_writes(cluster, broker, SECOND / 10));
+        cluster.produce(LoadShape { acks: 1, request_bytes: 1_000, ..HEAVY });
+
+        let paused = (cluster.controller().ok_or("there is no active controller")? + 1) % BROKERS;
+        for _ in 0..4 {
+            cluster.pass(SECOND * 23 / 10)?;
+            cluster.universe().freeze(paused, SECOND * 29 / 20);
+        }
+        nothing_moves(cluster)
+    });
+}
+
+#[test]
+pub(super) fn voter_with_a_slow_disk_keeps_up_with_a_burst_of_changes() {
+    run(|cluster| {
+        let slow = (cluster.controller().ok_or("there is no active controller")? + 1) % BROKERS;
+        let others: Vec<_> = (0..BROKERS).filter(|broker| *broker != slow).collect();
+        delay_writes(cluster, slow, SECOND);
+        for topic in ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"] {
+            cluster.create_via(others[0], topic, vec![others.clone()])?;
+        }
+
+        cluster.pass(5 * SECOND)?;
+        ensure(
+            cluster.image_of(slow).is_some_and(|image| image.topic("l").is_some()),
+            "the voter's metadata is stale",
         )
     });
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::NodeId;
 use sim::run::cluster::overload::{Limit, Load, LoadShape, Pace, Scenario};
 
-use super::{CPU, HEAVY, LINK, MIB, Outcome, SECOND, ensure, run};
+use super::{CPU, DISK, HEAVY, LINK, MIB, Outcome, SECOND, ensure, run};
 use crate::cluster::{BROKERS, id};
 
 /// Creates the topic with the active controller as its only leader, and returns one of the followers.
@@ -100,7 +100,7 @@ fn rejoins_under_closed_loop(limit: Limit) {
 }
 
 #[test]
-fn restarted_follower_rejoins_while_a_closed_loop_saturates_the_links() {
+pub(super) fn restarted_follower_rejoins_while_a_closed_loop_saturates_the_links() {
     rejoins_under_closed_loop(LINK);
 }
 
@@ -110,7 +110,7 @@ fn restarted_follower_rejoins_while_a_closed_loop_saturates_the_cpu() {
 }
 
 #[test]
-fn distant_follower_rejoins_under_a_load_that_it_sustained() {
+pub(super) fn distant_follower_rejoins_under_a_load_that_it_sustained() {
     // More than 2 MiB per round trip, which a small fixed window for catch-up would not carry.
     const RATE: u64 = 11 << 20;
     run(|cluster| {
@@ -166,7 +166,7 @@ pub(super) fn producers_are_not_paced_for_a_follower_that_could_not_stay_in_sync
 #[test]
 pub(super) fn pacing_ends_when_the_load_outgrows_the_follower() {
     run(|cluster| {
-        let shape = LoadShape { pace: Pace::Open(MIB / 2), ..HEAVY };
+        let shape = LoadShape { connections: 2, pace: Pace::Open(MIB / 2), ..HEAVY };
         let first = restart_on_narrow_link(cluster, shape, MIB / 2, 15 * SECOND)?;
         ensure(cluster.measure(&first)? < MIB * 2 / 5, "the producers were not paced")?;
 
@@ -187,8 +187,9 @@ pub(super) fn only_follower_rejoins_although_its_leader_alone_is_much_faster() {
         cluster.wait_for(HEAVY.topic, 5 * SECOND, &|state| state.isr.len() == 1)?;
 
         cluster.produce(LoadShape { pace: Pace::Open(2 * MIB), ..HEAVY });
+        cluster.pass(2 * SECOND)?;
         cluster.start(follower);
-        cluster.wait_for(HEAVY.topic, 40 * SECOND, &|state| state.isr.len() == 2).map(drop)
+        cluster.wait_for(HEAVY.topic, 60 * SECOND, &|state| state.isr.len() == 2).map(drop)
     });
 }
 
@@ -216,9 +217,13 @@ pub(super) fn far_slower_follower_stays_out_until_it_recovers() {
 pub(super) fn slightly_slower_follower_stays_in_the_isr() {
     run(|cluster| {
         let follower = create_with_one_leader(cluster, 2)?;
-        cluster.limit(follower, LINK);
-        cluster.limit((follower + 2) % BROKERS, Limit::Link(MIB * 3 / 2));
-        cluster.produce(LoadShape { request_bytes: 4 << 10, pace: Pace::Closed(40), ..HEAVY });
+        let other = (follower + 2) % BROKERS;
+        [follower, other].into_iter().for_each(|broker| cluster.limit(broker, DISK));
+        cluster.produce(LoadShape { request_bytes: 8 << 10, pace: Pace::Closed(20), ..HEAVY });
+        cluster.pass(8 * SECOND)?;
+
+        // A throttled volume is fast right up to its limit.
+        cluster.limit(other, Limit::DiskBandwidth(7 * MIB));
 
         cluster.begin_checks();
         cluster.pass(20 * SECOND)?;

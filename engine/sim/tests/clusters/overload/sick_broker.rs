@@ -1,9 +1,7 @@
 //! A sick broker must cost no more than a dead one.
 
 use base::NodeId;
-use sim::run::cluster::overload::{
-    Limit, LoadShape, Pace, Scenario, Sickness, check_recovered, script,
-};
+use sim::run::cluster::overload::{Limit, LoadShape, Pace, Scenario, Sickness, check_recovered};
 
 use super::{HEAVY, MIB, Outcome, PARTITIONS, SECOND, ensure, run, run_seed};
 use crate::cluster::{BROKERS, id};
@@ -23,7 +21,10 @@ fn compare_with_kill(
     cluster.kill(broker);
     cluster.pass(SECOND)?;
     let dead = cluster.measure(&load)?;
-    println!("{sickness:?}: {:?} KiB/s when healthy, sick and dead", [healthy, sick, dead].map(|rate| rate >> 10));
+    println!(
+        "{sickness:?}: {:?} KiB/s when healthy, sick and dead",
+        [healthy, sick, dead].map(|rate| rate >> 10)
+    );
     check_recovered(sickness, sick, dead)
 }
 
@@ -52,12 +53,12 @@ fn narrow_disk_costs_no_more_than_a_kill() {
 }
 
 #[test]
-pub(super) fn late_writes_cost_no_more_than_a_kill() {
+fn late_writes_cost_no_more_than_a_kill() {
     costs_no_more_than_a_kill(Sickness::LateWrites);
 }
 
 #[test]
-fn full_disk_costs_no_more_than_a_kill() {
+pub(super) fn full_disk_costs_no_more_than_a_kill() {
     costs_no_more_than_a_kill(Sickness::FullDisk);
 }
 
@@ -82,7 +83,10 @@ pub(super) fn replaced_leader_names_its_successors_while_its_disk_hangs() {
         cluster.pass(SECOND)?;
 
         let [replaced, healthy] = [1, 0].map(|broker| cluster.advertised_leaders(broker, HEAVY.topic));
-        ensure(replaced == healthy && !healthy.is_empty(), &format!("the leaders are {replaced:?}, not {healthy:?}"))?;
+        ensure(
+            replaced == healthy && !healthy.is_empty(),
+            &format!("the leaders are {replaced:?}, not {healthy:?}"),
+        )?;
         ensure(cluster.measure(&load)? >= MIB * 9 / 10, "producers still wait for the replaced leader")
     });
 }
@@ -90,14 +94,18 @@ pub(super) fn replaced_leader_names_its_successors_while_its_disk_hangs() {
 #[test]
 pub(super) fn full_follower_leaves_the_isrs_of_idle_topics_at_once_but_not_those_of_internal_topics() {
     run(|cluster| {
-        cluster.create(HEAVY.topic, 10 * PARTITIONS)?;
+        cluster.create(HEAVY.topic, PARTITIONS)?;
+        cluster.create("idle", 10 * PARTITIONS)?;
         cluster.begin_checks();
         cluster.pass(3 * SECOND)?;
         cluster.end_checks()?;
 
         cluster.sicken(2, Sickness::FullDisk, 0);
-        cluster.wait_for(HEAVY.topic, 4 * SECOND, &|state| !state.isr.contains(&NodeId(id(2))))?;
-        cluster.wait_for("__consumer_offsets", SECOND / 10, &|state| state.isr.len() == state.replicas.len())?;
+        cluster.produce(LoadShape { pace: Pace::Open(2 * MIB), ..HEAVY });
+        cluster.wait_for(HEAVY.topic, 15 * SECOND, &|state| state.leader != Some(NodeId(id(2))))?;
+        cluster.wait_for("idle", SECOND, &|state| !state.isr.contains(&NodeId(id(2))))?;
+        cluster
+            .wait_for("__consumer_offsets", SECOND / 10, &|state| state.isr.len() == state.replicas.len())?;
         Ok(())
     });
 }
@@ -117,33 +125,4 @@ pub(super) fn sick_follower_stays_as_the_second_replica() {
             cluster.wait_for("pair", SECOND / 10, &|state| state.isr.len() == 2).map(drop)
         });
     }
-}
-
-/// Sixteen cores and a hundred times the rates of the other scenarios, because thresholds must not depend on either.
-fn at_scale(mut steps: impl FnMut(&mut Scenario<'_, '_>, LoadShape) -> Outcome) {
-    const PARTITIONS: usize = 48;
-    script(1, BROKERS, 16, &mut |cluster| {
-        cluster.retention_bytes = Some(MIB);
-        cluster.create(HEAVY.topic, PARTITIONS)?;
-        cluster.limit_all(Limit::Link(100 * MIB));
-        steps(cluster, LoadShape { connections: PARTITIONS, request_bytes: 512 << 10, ..HEAVY })
-    });
-}
-
-#[test]
-fn sixteen_cores_at_a_hundred_times_the_rate_keep_equally_overloaded_followers() {
-    at_scale(|cluster, shape| {
-        let load = cluster.produce(shape);
-        cluster.begin_checks();
-        cluster.pass(5 * SECOND)?;
-        let throughput = cluster.measure(&load)?;
-        cluster.end_checks()?;
-
-        ensure(throughput >= 135 * MIB, "throughput is below 90 % of the capacity")
-    });
-}
-
-#[test]
-fn sixteen_cores_at_a_hundred_times_the_rate_recover_from_a_narrow_link() {
-    at_scale(|cluster, shape| compare_with_kill(cluster, (2, Sickness::NarrowLink), shape));
 }

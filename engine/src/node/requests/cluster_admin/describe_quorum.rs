@@ -35,9 +35,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             }
             _ => Vec::new(),
         };
-        (quorum, problems)
+        (quorum, problems, if checks_health { core.slowdowns() } else { Vec::new() })
     };
-    let (quorum, problems) = call.core.clone().call(CoreId(0), query).await;
+    let (quorum, problems, slowdowns) = call.core.clone().call(CoreId(0), query).await;
     let (catalog, node) = (call.core.catalog(), &call.core.node);
     let now = call.core.runtime.now().wall.0;
     // Converts a Raft log index, which starts at 1, to the offset after that entry.
@@ -127,6 +127,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         nodes,
         ringlog_metadata_version: if checks_health { metadata_version(catalog.image()).into() } else { 0 },
         ringlog_problems: problems.iter().map(|problem| problem.to_string().into()).collect(),
+        ringlog_slowdowns: slowdowns.iter().map(|slowdown| slowdown.to_string().into()).collect(),
         ..Response::default()
     };
     call.respond(&response);

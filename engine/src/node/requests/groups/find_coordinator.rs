@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use base::PartitionKey;
 use base::io::Runtime;
 use metadata::Operation;
 use wire::ErrorCode;
@@ -98,16 +99,16 @@ fn coordinator<R: Runtime>(
         return failed(code, message);
     }
     let catalog = call.core.catalog();
-    let found = match key_type {
-        KEY_TRANSACTION => partition_of_transaction(&catalog, key),
-        _ => group::partition_of_group(&catalog, key),
+    let (topic, found) = match key_type {
+        KEY_TRANSACTION => (TRANSACTIONS_TOPIC, partition_of_transaction(&catalog, key)),
+        _ => (OFFSETS_TOPIC, group::partition_of_group(&catalog, key)),
     };
-    let Ok((_, partition)) = found else {
+    let (Some(entry), Ok((index, partition))) = (catalog.topic(topic), found) else {
         return failed(ErrorCode::CoordinatorNotAvailable, "the coordinator's internal topic does not exist");
     };
     let view = call.view();
     let nodes = nodes.get_or_insert_with(|| view.nodes(catalog.image()));
-    let leader = view.leader(partition);
+    let leader = view.leader(PartitionKey { topic: entry.topic.id, index }, partition).leader_id;
     match nodes.iter().find(|node| node.id == leader) {
         Some(node) => Coordinator {
             key: Cow::Owned(key.to_owned()),

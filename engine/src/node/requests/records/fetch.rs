@@ -117,6 +117,7 @@ pub(crate) fn serve_now<'a, R: Runtime>(
     }
 
     if core.node.cores > 1
+        && call.out.sequence_gaps.is_empty()
         && let Some(owner) = call.session.affinity.on_fetch(started, mode, listed.cores())
     {
         return Ok(FastPathOutcome::MigrateTo(owner));

@@ -190,13 +190,15 @@ fn resolve_partition<R: Runtime>(
 
     let state = &entry.topic.partitions[requested.partition as usize];
     target.core = route.core;
-    target.leader = LeaderIdAndEpoch {
-        leader_id: route.leader.map_or(-1, |node| node.0),
-        leader_epoch: route.leader_epoch.0,
-    };
+    let successor = core.node.successors.after(target.key, route.leader_epoch);
+    let (leader, epoch) =
+        successor.map_or((route.leader, route.leader_epoch), |next| (next.leader, next.epoch));
+    target.leader = LeaderIdAndEpoch { leader_id: leader.map_or(-1, |node| node.0), leader_epoch: epoch.0 };
     target.is_follower = !route.is_leader;
 
-    let is_served = !target.is_follower || reader.supports_followers && route.has_replica;
+    // A replica accepts no records from a leader that its metadata does not have yet.
+    let is_served =
+        successor.is_none() && (route.is_leader || reader.supports_followers && route.has_replica);
     target.error = if core.node.holds_offline(target.key) {
         Some(ErrorCode::KafkaStorageError)
     } else if is_served {

@@ -25,10 +25,10 @@ use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
+use crate::node::connection::sequence_gaps::BatchSequence;
 use crate::node::core::Core;
 use crate::node::measure::stages::Stage;
 use crate::node::purgatory::produce::{Acks, ProduceAppends, ProduceCompletion};
-use crate::node::replicas::sequence_gaps::BatchSequence;
 use crate::node::requests::common::call::{ConnectionState, RequestError};
 use crate::node::requests::common::permit::Permit;
 use crate::node::transactions::admission::Admissions;
@@ -94,7 +94,7 @@ pub(crate) async fn serve<R: Runtime>(
             false => id_denied.or(permit.topic(Operation::Write, name).err()),
         };
         let topic = context.check_topic(&data, entry.map(|entry| &**entry), denied);
-        outcomes.append_topic(&context, session, &topic, &data, &mut results).await;
+        outcomes.append_topic(&context, session, out, &topic, &data, &mut results).await;
     }
 
     session.throttle.charge_and_throttle(core, Quota::Produce, bytes as f64);
@@ -122,12 +122,12 @@ impl<'a> ProduceOutcomes<'a> {
         &mut self,
         context: &ProduceContext<'_, R>,
         session: &ConnectionState<R>,
+        out: &Outbox<RecordBytes<R>>,
         topic: &ProduceTopic<'_>,
         data: &TopicData<'a>,
         results: &mut ResponseWriter<'_>,
     ) {
-        let gaps = &context.core.replicas.sequence_gaps;
-        let route = FxBuildHasher.hash_one((session.peer, data.name, data.topic_id));
+        let topic_hash = FxBuildHasher.hash_one((data.name, data.topic_id));
         results.topic(data.name, data.topic_id, data.partition_data.len());
 
         let mut upcoming = data.partition_data.iter();
@@ -142,9 +142,11 @@ impl<'a> ProduceOutcomes<'a> {
             }
 
             let (index, batch) = (partition.index, partition.records.as_bytes().unwrap_or_default());
-            let sequence = BatchSequence::of((route, index), batch);
+            let route = FxBuildHasher.hash_one((topic_hash, index));
+            let sequence = BatchSequence::of(route, batch);
 
-            let result = match context.append(topic, index, batch, gaps.on_arrival(sequence)).await {
+            let gap_error = out.sequence_gaps.on_arrival(route, sequence);
+            let result = match context.append(topic, index, batch, gap_error).await {
                 BatchOutcome::Local { key, appended, append_time } => {
                     self.local.add(key, &appended, results.position(), sequence);
                     accepted(index, &appended, append_time)
@@ -156,7 +158,10 @@ impl<'a> ProduceOutcomes<'a> {
                 }
                 BatchOutcome::Rejected { code, error } => {
                     self.rejected += 1;
-                    let mut result = error_response(index, gaps.reject(sequence, code), error.as_ref());
+                    if code == ErrorCode::CorruptMessage {
+                        out.sequence_gaps.note_corrupt(route);
+                    }
+                    let mut result = error_response(index, out.reject_batch(sequence, code), error.as_ref());
                     if let Some((entry, _)) = topic.known.filter(|_| context.version >= VERSION_WITH_HINTS) {
                         self.hints.add(context.core.node.view(session.listener), &entry.topic, &mut result);
                     }

@@ -5,9 +5,7 @@ use std::rc::Rc;
 use base::io::Runtime;
 use base::record::{BatchError, BatchHeader, Limits};
 use base::{CoreId, Now, PartitionKey, Verification};
-use cluster::controller::TOPIC_NAME_BYTES_MAX;
 use storage::shard::{AppendError, Appended};
-use uuid::Uuid;
 use wire::ErrorCode;
 use wire::produce::TopicData;
 
@@ -43,9 +41,6 @@ pub(super) struct ProduceContext<'a, R: Runtime> {
 
 /// State shared by the batches for one topic.
 pub(super) struct ProduceTopic<'a> {
-    /// The name and the ID as they appear in the request, which has only one of them.
-    name: &'a str,
-    id: Uuid,
     /// The topic and the limits for its batches, or `None` if the topic is unknown.
     pub(super) known: Option<(&'a TopicEntry, Limits)>,
     /// A permanent error for all batches.
@@ -88,13 +83,7 @@ impl<R: Runtime> ProduceContext<'_, R> {
             limits.timestamp_after_max_ms = limits.timestamp_after_max_ms.saturating_add(self.later_max_ms);
             (entry, limits)
         });
-        ProduceTopic {
-            // The name is hashed for each rejected batch, and no topic can have an overlong one.
-            name: if data.name.len() > TOPIC_NAME_BYTES_MAX { "" } else { data.name },
-            id: data.topic_id,
-            known,
-            error: denied.or(invalid_acks).or(internal),
-        }
+        ProduceTopic { known, error: denied.or(invalid_acks).or(internal) }
     }
 
     /// `gap_error` is the error of the producer's previous batch, if that batch has not been retried yet.
@@ -111,22 +100,13 @@ impl<R: Runtime> ProduceContext<'_, R> {
             return BatchOutcome::rejected(code);
         }
 
-        let requested = (topic.name, topic.id, index);
         let (entry, limits, route) = match self.find_replica(topic, index) {
             Ok(found) => found,
-            Err(code) => {
-                // The metadata may be stale, so this broker may lead the partition when the next batch arrives.
-                self.core.shard.appender().record_early_rejection(self.now.mono, requested, batch);
-                return BatchOutcome::rejected(code);
-            }
+            Err(code) => return BatchOutcome::rejected(code),
         };
         let (key, owner) = (PartitionKey { topic: entry.topic.id, index }, route.core);
 
-        if let Some(header) = self.core.shard.appender().take_early_rejection(self.now.mono, requested, batch)
-        {
-            Box::pin(self.record_rejected_header(owner, key, header)).await;
-        }
-        if let Some(code) = self.retriable_error(route).or(gap_error) {
+        if let Some(code) = self.retriable_error(key, route).or(gap_error) {
             Box::pin(self.record_rejection(owner, key, batch)).await;
             return BatchOutcome::rejected(code);
         }
@@ -165,8 +145,9 @@ impl<R: Runtime> ProduceContext<'_, R> {
     }
 
     /// Returns why this broker's replica cannot accept a batch of this request.
-    fn retriable_error(&self, route: &PartitionRoute) -> Option<ErrorCode> {
-        if route.leader != Some(self.core.node.id) {
+    fn retriable_error(&self, key: PartitionKey, route: &PartitionRoute) -> Option<ErrorCode> {
+        let node = &self.core.node;
+        if route.leader != Some(node.id) || node.successors.after(key, route.leader_epoch).is_some() {
             Some(ErrorCode::NotLeaderOrFollower)
         } else if self.acks == -1 && !route.has_min_isr {
             Some(ErrorCode::NotEnoughReplicas)
@@ -221,12 +202,9 @@ impl<R: Runtime> ProduceContext<'_, R> {
     /// Notifies the partition's core that an idempotent batch was rejected, before the producer's later batches
     /// arrive there. This keeps those batches from being appended ahead of the retry.
     async fn record_rejection(&self, owner: CoreId, key: PartitionKey, batch: &[u8]) {
-        if let Some(&header) = BatchHeader::peek(batch).filter(|header| header.producer_id() >= 0) {
-            self.record_rejected_header(owner, key, header).await;
-        }
-    }
-
-    async fn record_rejected_header(&self, owner: CoreId, key: PartitionKey, header: BatchHeader) {
+        let Some(&header) = BatchHeader::peek(batch).filter(|header| header.producer_id() >= 0) else {
+            return;
+        };
         if owner == self.core.id {
             return self.core.shard.appender().record_rejected_batch(key, &header);
         }

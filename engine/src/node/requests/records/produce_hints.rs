@@ -1,6 +1,7 @@
 //! Leader hints in Produce responses (KIP-951). With a hint, a producer retries at the new leader without a backoff or
 //! a Metadata request.
 
+use base::PartitionKey;
 use metadata::{Image, Topic};
 use wire::produce::PartitionResponse;
 use wire::{ErrorCode, LeaderIdAndEpoch, NodeEndpoint};
@@ -20,9 +21,10 @@ impl LeaderHints {
     pub(super) fn add(&mut self, view: ListenerView<'_>, topic: &Topic, result: &mut PartitionResponse<'_>) {
         if result.error_code == ErrorCode::NotLeaderOrFollower
             && let Some(partition) = usize::try_from(result.index).ok().and_then(|i| topic.partitions.get(i))
-            && let leader_id @ 0.. = view.leader(partition)
+            && let leader @ LeaderIdAndEpoch { leader_id: leader_id @ 0.., .. } =
+                view.leader(PartitionKey { topic: topic.id, index: result.index }, partition)
         {
-            result.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch: partition.leader_epoch.0 };
+            result.current_leader = leader;
             if !self.0.contains(&leader_id) {
                 self.0.push(leader_id);
             }

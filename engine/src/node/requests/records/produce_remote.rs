@@ -15,12 +15,13 @@ use base::{CoreId, Instant, LeaderEpoch, Offset, PartitionKey, Verification};
 use bytes::Bytes;
 use smallvec::SmallVec;
 use storage::shard::{AppendError, Appended};
-use wire::Writer;
+use wire::{ErrorCode, Writer};
 
 use crate::node::admission::permit::ProducePermit;
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
+use crate::node::connection::sequence_gaps::BatchSequence;
 use crate::node::core::Core;
 use crate::node::errors;
 use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
@@ -29,7 +30,6 @@ use crate::node::measure::stages::{ResponseTiming, Stage};
 use crate::node::purgatory::produce::{
     AckError, AckErrors, Acks, AppendSink, ProduceAppends, ProduceCompletion,
 };
-use crate::node::replicas::sequence_gaps::{BatchSequence, SequenceGaps};
 
 /// The part number for all batches of a request that are appended on the connection's own core. Each batch for
 /// another core has its own part number.
@@ -89,7 +89,6 @@ impl<'a> RemoteAppends<'a> {
         let pending = Rc::new(PendingProduce {
             runtime: core.runtime.clone(),
             counters: core.counters.clone(),
-            sequence_gaps: core.replicas.sequence_gaps.clone(),
             out: out.clone(),
             slot,
             version,
@@ -120,7 +119,7 @@ impl<'a> RemoteAppends<'a> {
             core.replicas.acknowledge(
                 local_appends,
                 core.monotonic(),
-                ProduceCompletion::Part(pending, LOCAL_PART, local),
+                ProduceCompletion::Part(out.clone(), pending, LOCAL_PART, local),
             );
         }
     }
@@ -151,7 +150,6 @@ fn send_to_owner<R: Runtime>(core: &Core<R>, op: usize, acks: Acks, batches: &mu
 struct PendingProduce<R: Runtime> {
     runtime: R,
     counters: Rc<Counters>,
-    sequence_gaps: Rc<SequenceGaps>,
     out: Rc<Outbox<RecordBytes<R>>>,
     slot: Option<ResponseSlot>,
     version: i16,
@@ -178,7 +176,7 @@ impl<R: Runtime> AppendSink for PendingProduce<R> {
         for (position, failure) in failures {
             let remote = self.parts.get(part as usize);
             if *failure == AckError::NotLeader {
-                self.sequence_gaps.reject(remote.and_then(|part| part.sequence), failure.code());
+                self.out.reject_batch(remote.and_then(|part| part.sequence), failure.code());
             }
 
             // Another core does not know where its result goes in the response, so use the position that was stored
@@ -207,11 +205,13 @@ impl<R: Runtime> PendingProduce<R> {
     fn fill(&self, part: RemotePart, result: &Result<Appended, AppendError>) {
         let (code, base, time, start) = match result {
             Ok(a) => {
-                let code = self.sequence_gaps.on_remote_append(part.sequence);
+                // The batch is stored, but the producer must retry it together with a rejected one before it.
+                let cause = self.out.sequence_gaps.on_remote_append(part.sequence);
+                let code = cause.map_or(ErrorCode::None, |cause| self.out.reject_batch(part.sequence, cause));
                 (code, a.base_offset.0, log_append_time(a, part.append_time), a.log_start.0)
             }
             Err(error) => {
-                (self.sequence_gaps.reject(part.sequence, errors::from_append_error(error)), -1, -1, -1)
+                (self.out.reject_batch(part.sequence, errors::from_append_error(error)), -1, -1, -1)
             }
         };
         let mut at = part.position + size_of::<i32>();

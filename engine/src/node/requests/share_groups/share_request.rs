@@ -267,9 +267,9 @@ impl<R: Runtime> ShareRequest<R> {
         if errors.contains(&ErrorCode::NotLeaderOrFollower)
             && let Ok(partition) = find_partition(&self.core.catalog(), key)
         {
-            let leader_id = self.core.node.view(self.listener).leader(partition);
-            self.hinted.insert(leader_id);
-            return LeaderIdAndEpoch { leader_id, leader_epoch: partition.leader_epoch.0 };
+            let leader = self.core.node.view(self.listener).leader(key, partition);
+            self.hinted.insert(leader.leader_id);
+            return leader;
         }
         LeaderIdAndEpoch::default()
     }

@@ -117,21 +117,18 @@ fn page(
     limit: usize,
 ) -> Vec<Partition> {
     let page = entry.topic.keyed().skip(from).take(limit);
-    page.map(|(key, state)| Partition {
-        error_code: if view.serving_leader(key, state) >= 0 {
-            ErrorCode::None
-        } else {
-            ErrorCode::LeaderNotAvailable
-        },
-        partition_index: key.index,
-        leader_id: view.serving_leader(key, state),
-        leader_epoch: state.leader_epoch.0,
-        replica_nodes: view.replicas(state, &state.replicas),
-        isr_nodes: view.replicas(state, &state.isr),
-        // The Java client does not expect null for an empty list.
-        eligible_leader_replicas: Some(view.replicas(state, &state.elr)),
-        last_known_elr: Some(view.replicas(state, &state.last_known_elr)),
-        offline_replicas: view.offline_replicas(state, catalog.image()),
-    })
-    .collect()
+    page.map(|(key, state)| (key, state, view.serving_leader(key, state)))
+        .map(|(key, state, leader)| Partition {
+            error_code: if leader.leader_id >= 0 { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },
+            partition_index: key.index,
+            leader_id: leader.leader_id,
+            leader_epoch: leader.leader_epoch,
+            replica_nodes: view.replicas(state, &state.replicas),
+            isr_nodes: view.replicas(state, &state.isr),
+            // The Java client does not expect null for an empty list.
+            eligible_leader_replicas: Some(view.replicas(state, &state.elr)),
+            last_known_elr: Some(view.replicas(state, &state.last_known_elr)),
+            offline_replicas: view.offline_replicas(state, catalog.image()),
+        })
+        .collect()
 }

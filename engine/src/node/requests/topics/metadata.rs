@@ -279,19 +279,19 @@ fn describe_topic(
     view: ListenerView<'_>,
     operations: i32,
 ) -> Topic<'static> {
-    let partitions = entry.topic.keyed().map(|(key, state)| Partition {
-        partition_index: key.index,
-        error_code: if view.serving_leader(key, state) >= 0 {
-            ErrorCode::None
-        } else {
-            ErrorCode::LeaderNotAvailable
-        },
-        leader_id: view.serving_leader(key, state),
-        leader_epoch: state.leader_epoch.0,
-        replica_nodes: view.replicas(state, &state.replicas),
-        isr_nodes: view.replicas(state, &state.isr),
-        offline_replicas: view.offline_replicas(state, catalog.image()),
-    });
+    let partitions = entry
+        .topic
+        .keyed()
+        .map(|(key, state)| (key, state, view.serving_leader(key, state)))
+        .map(|(key, state, leader)| Partition {
+            partition_index: key.index,
+            error_code: if leader.leader_id >= 0 { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },
+            leader_id: leader.leader_id,
+            leader_epoch: leader.leader_epoch,
+            replica_nodes: view.replicas(state, &state.replicas),
+            isr_nodes: view.replicas(state, &state.isr),
+            offline_replicas: view.offline_replicas(state, catalog.image()),
+        });
     Topic {
         name: Some(Cow::Owned(entry.topic.name.clone())),
         topic_id: entry.topic.id.0,

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use base::Instant;
+use base::{Bug, Instant, planted};
 
 use super::budget::{BackgroundShares, Budget, lower_limit};
 use super::congestion::WINDOW;
@@ -32,7 +32,6 @@ struct Shared {
     is_saturated: AtomicBool,
     /// When the metadata writes in progress began, or 0.
     metadata_since: AtomicU64,
-    reserved_until: AtomicU64,
     /// A shard takes this lock only at the end of a window.
     observations: Mutex<Observations>,
 }
@@ -84,21 +83,13 @@ impl DiskScheduler {
         self.0.metadata_since.store(since.map_or(0, |since| since.0), Relaxed);
     }
 
-    /// Keeps commits, segment writes and reads from starting before `until`, so that a slow disk serves the metadata log.
-    pub fn reserve_for_metadata(&self, until: Instant) {
-        self.0.reserved_until.store(until.0, Relaxed);
-    }
-
     #[inline]
     pub(super) fn must_yield_to_metadata(&self, now: impl FnOnce() -> Instant) -> bool {
-        let (since, until) = (self.0.metadata_since.load(Relaxed), self.0.reserved_until.load(Relaxed));
-        let has_precedence = since != 0 && self.is_saturated();
-        if !has_precedence && until == 0 {
-            return false;
-        }
-
-        let now = now();
-        now.0 < until || has_precedence && METADATA_QUEUED.contains(&now.since(Instant(since)))
+        let since = self.0.metadata_since.load(Relaxed);
+        since != 0
+            && self.is_saturated()
+            && METADATA_QUEUED.contains(&now().since(Instant(since)))
+            && !planted(Bug::QueueMetadataBehindRecords)
     }
 
     pub(super) fn background(&self) -> &BackgroundShares {

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::Instant;
+use cluster::controller::is_in_maintenance;
 use metadata::Image;
 
 use super::load::Load;
@@ -25,8 +26,9 @@ pub(super) struct Monitor {
     pub(super) loads: RefCell<Vec<Rc<Load>>>,
     /// The cluster's capacity in bytes per second, if all brokers have the same limit.
     pub(super) capacity: Cell<Option<u64>>,
-    /// The longest time that each kind of light request took.
-    pub(super) slowest: RefCell<BTreeMap<String, Duration>>,
+    /// The times that each kind of light request took.
+    pub(super) request_times: RefCell<BTreeMap<String, Vec<Duration>>>,
+    expects_election: Cell<bool>,
     /// The first violation of each invariant. A run continues after one, because the later ones show its consequences.
     violations: RefCell<BTreeMap<&'static str, (Instant, String)>>,
 }
@@ -48,6 +50,13 @@ impl Monitor {
 
     /// Checks the cluster until the task is stopped.
     pub(super) async fn run(self: Rc<Self>, brokers: Rc<Brokers>, mut before: Image) {
+        // A controller in maintenance mode resigns as soon as it has a successor.
+        let is_resigning = |broker| {
+            brokers.first_core(broker).is_some_and(|core| core.metadata.leads_quorum())
+                && is_in_maintenance(&before, id(broker))
+        };
+        self.expects_election.set((0..brokers.count).any(is_resigning));
+
         loop {
             brokers.world.sleep(CHECK_INTERVAL).await;
             self.check_brokers(&brokers);
@@ -63,11 +72,13 @@ impl Monitor {
     fn check_brokers(&self, brokers: &Brokers) {
         for broker in 0..brokers.count {
             let (Some(core), node) = (brokers.first_core(broker), id(broker)) else { continue };
-            if core.metadata.quorum_members().is_some_and(|(controller, _)| controller.is_none()) {
+            let is_headless =
+                core.metadata.quorum_members().is_some_and(|(controller, _)| controller.is_none());
+            if is_headless && !self.expects_election.get() {
                 self.report(brokers, "controller", format!("broker {} has no active controller", node.0));
             }
             if core.replicas.is_slow(node, core.monotonic()) {
-                self.report(brokers, "disk", format!("broker {} reports a slow disk", node.0));
+                self.report(brokers, "disk", format!("broker {} is marked as slow", node.0));
             }
         }
     }
@@ -99,7 +110,7 @@ impl Monitor {
     }
 
     fn check_change(&self, brokers: &Brokers, before: &Image, image: &Image) {
-        if image.position().term != before.position().term {
+        if image.position().term != before.position().term && !self.expects_election.get() {
             self.report(
                 brokers,
                 "election",

@@ -1,20 +1,22 @@
 //! The steps of an overload, for both random runs and scripted tests.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::CoreId;
 use metadata::{Image, PartitionState};
 use sim_machine::{Random, Universe};
-use wire::{Message, Reader};
+use wire::{ApiKey, Message, Reader};
 
 use super::limit::{Limit, REPLICAS};
 use super::load::{Load, LoadShape};
 use super::monitor::Monitor;
 use super::probes::{self, HEARTBEAT_MS, PROBE, SESSION_MS};
 use crate::run::cluster::admin::{assigned, config, create, set_group_configs};
-use crate::run::cluster::brokers::BROKERS;
+use crate::run::cluster::brokers::{BROKERS, id};
 use crate::run::cluster::features::{Feature, FeatureOverrides};
 use crate::run::cluster::plan::{Plan, Shutdown};
 use crate::run::cluster::run::{POLL_INTERVAL, Run};
@@ -61,8 +63,6 @@ pub struct Scenario<'r, 'a> {
     pub states_disk_limits: bool,
     /// The `min.insync.replicas` of the topics that are created from now on.
     pub min_isr: usize,
-    /// Their retention and segment size, for loads that would not fit into memory.
-    pub retention_bytes: Option<u64>,
     monitor: Rc<Monitor>,
     /// The tasks of the monitor and the probes.
     checks: Vec<u64>,
@@ -85,8 +85,14 @@ impl<'r, 'a> Scenario<'r, 'a> {
         })?;
 
         let brokers = (0..BROKERS).filter(|broker| run.brokers.serves(*broker)).count();
-        let mut scenario =
-            Scenario { run, brokers, states_disk_limits: false, min_isr: 2, retention_bytes: None, monitor: Rc::default(), checks: Vec::new() };
+        let mut scenario = Scenario {
+            run,
+            brokers,
+            states_disk_limits: false,
+            min_isr: 2,
+            monitor: Rc::default(),
+            checks: Vec::new(),
+        };
         scenario.create(PROBE, 1)?;
         Ok(scenario)
     }
@@ -99,14 +105,22 @@ impl<'r, 'a> Scenario<'r, 'a> {
 
     /// Creates a topic with the given replicas for each partition.
     pub fn create_on(&mut self, topic: &'static str, replicas: Vec<Vec<usize>>) -> CheckResult {
-        let (min_isr, retention) = (self.min_isr.to_string(), self.retention_bytes.map(|bytes| bytes.to_string()));
+        self.create_via(0, topic, replicas)
+    }
+
+    /// Like [`Self::create_on`], but sends the request to `broker`.
+    pub fn create_via(
+        &mut self,
+        broker: usize,
+        topic: &'static str,
+        replicas: Vec<Vec<usize>>,
+    ) -> CheckResult {
+        let min_isr = self.min_isr.to_string();
         self.run.call(async move |brokers, random| {
             let mut topic = assigned(topic, replicas);
             topic.configs.push(config("min.insync.replicas", &min_isr));
-            if let Some(bytes) = &retention {
-                topic.configs.extend([config("retention.bytes", bytes), config("segment.bytes", bytes)]);
-            }
-            create(brokers, &mut brokers.connect(0, random).ok_or("broker 1 is down")?, vec![topic]).await
+            create(brokers, &mut brokers.connect(broker, random).ok_or("the broker is down")?, vec![topic])
+                .await
         })?;
         self.pass(2 * POLL_INTERVAL)
     }
@@ -161,6 +175,13 @@ impl<'r, 'a> Scenario<'r, 'a> {
         if violations.is_empty() { Ok(()) } else { Err(format!("overload: {}", violations.join("; "))) }
     }
 
+    /// The mean time of the light requests of one API during the checks.
+    #[must_use]
+    pub fn mean_time(&self, api: ApiKey) -> Duration {
+        let times = &self.monitor.request_times.borrow()[&format!("{api:?}")];
+        times.iter().sum::<Duration>() / times.len() as u32
+    }
+
     /// Advances time.
     pub fn pass(&mut self, time: Duration) -> CheckResult {
         self.run.pass(time)
@@ -191,6 +212,20 @@ impl<'r, 'a> Scenario<'r, 'a> {
             self.pass(WAIT_STEP)?;
             waited += WAIT_STEP;
         }
+    }
+
+    /// Whether any broker is marked as slow.
+    #[must_use]
+    pub fn has_slow_broker(&self) -> bool {
+        let mut cores = (0..BROKERS).filter_map(|broker| self.run.brokers.first_core(broker));
+        cores.any(|core| core.replicas.is_slow(core.node.id, core.monotonic()))
+    }
+
+    /// The IDs of the data connections from all cores of one broker to a core of another.
+    #[must_use]
+    pub fn connections(&self, from: usize, (to, core): (usize, CoreId)) -> Vec<u64> {
+        let cores = (0..).map_while(|index| self.run.brokers.core(from, index));
+        cores.map(|own| own.peers.connection((id(to), core))).filter(|number| *number != 0).collect()
     }
 
     /// Kills a broker.
@@ -258,6 +293,10 @@ impl fmt::Display for Scenario<'_, '_> {
             write!(f, "capacity: at most {} KiB/s; ", capacity >> 10)?;
         }
         self.monitor.loads.borrow().iter().try_for_each(|load| write!(f, "{load}; "))?;
-        write!(f, "slowest light requests: {:.1?}", self.monitor.slowest.borrow())
+
+        let times = self.monitor.request_times.borrow();
+        let slowest: BTreeMap<_, _> =
+            times.iter().filter_map(|(api, times)| Some((api, times.iter().max()?))).collect();
+        write!(f, "slowest light requests: {slowest:.1?}")
     }
 }

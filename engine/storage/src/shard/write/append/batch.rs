@@ -76,7 +76,7 @@ impl<D: Disk> Appender<D> {
     ) -> Result<Appended, AppendError> {
         self.clock.set_now(now);
         if self.health.is_offline() || self.health.is_draining() || self.env.settings().read_only {
-            return Err(self.state.borrow_mut().record_rejected_append(
+            return Err(record_rejected_append(
                 &mut self.table.borrow_mut(),
                 origin,
                 key,
@@ -115,7 +115,7 @@ impl<D: Disk> Appender<D> {
                 Err(AppendError::Backpressure)
             }
             Err(error @ AppendError::LargerThanSegment { .. }) => Err(error),
-            Err(error) => Err(state.record_rejected_append(&mut table, origin, key, batch, error)),
+            Err(error) => Err(record_rejected_append(&mut table, origin, key, batch, error)),
         }
     }
 
@@ -138,7 +138,7 @@ impl<D: Disk> Appender<D> {
         self.env.stats().appends_no_space += 1;
         let origin = AppendOrigin::Local(AppendPurpose::Produce, TxnCheck::None);
         let table = &mut *self.table.borrow_mut();
-        self.state.borrow_mut().record_rejected_append(table, origin, key, batch, AppendError::NoSpace)
+        record_rejected_append(table, origin, key, batch, AppendError::NoSpace)
     }
 
     /// Tries to evict the last batch that was allocated outside the buffer pool, and returns whether another such
@@ -171,42 +171,28 @@ impl<D: Disk> Appender<D> {
     }
 }
 
-impl AppendState {
-    /// Remembers a refused batch that may be retried, and returns the error for its producer.
-    fn record_rejected_append<D: Disk>(
-        &mut self,
-        table: &mut Partitions<D>,
-        origin: AppendOrigin,
-        key: PartitionKey,
-        batch: &[u8],
-        error: AppendError,
-    ) -> AppendError {
-        let partition = table.slot(key).and_then(|slot| table.partition(slot));
-        let (AppendOrigin::Local(..), Some(partition), Some(header)) =
-            (origin, partition, BatchHeader::peek(batch))
-        else {
-            return error;
-        };
-        partition.on_rejected(header);
-        match error {
-            AppendError::NoSpace
-            | AppendError::Offline
-            | AppendError::Producer(ProducerError::TooManyProducers { .. }) => {
-                self.storage_refusals.note(key, partition.producers(), header);
-                error
-            }
-            // The mark blocks its producer until it is taken, so an outdated storage refusal must not hide it.
-            AppendError::Producer(ProducerError::OutOfOrder { producer, .. })
-                if partition.take_interruption(producer) =>
-            {
-                AppendError::NotLeader
-            }
-            AppendError::Producer(ProducerError::OutOfOrder { .. })
-                if self.storage_refusals.blocks(key, partition.producers(), header) =>
-            {
-                AppendError::Offline
-            }
-            _ => error,
+/// Remembers a refused batch that may be retried, and returns the error for its producer.
+fn record_rejected_append<D: Disk>(
+    table: &mut Partitions<D>,
+    origin: AppendOrigin,
+    key: PartitionKey,
+    batch: &[u8],
+    error: AppendError,
+) -> AppendError {
+    let partition = table.slot(key).and_then(|slot| table.partition(slot));
+    let (AppendOrigin::Local(..), Some(partition), Some(header)) =
+        (origin, partition, BatchHeader::peek(batch))
+    else {
+        return error;
+    };
+
+    partition.on_rejected(header);
+    match error {
+        AppendError::Producer(ProducerError::OutOfOrder { producer, .. })
+            if partition.take_interruption(producer) =>
+        {
+            AppendError::NotLeader
         }
+        _ => error,
     }
 }

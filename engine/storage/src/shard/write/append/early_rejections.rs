@@ -1,13 +1,13 @@
-//! Tracks idempotent batches that were rejected before their partition existed on this broker or core.
+//! Tracks idempotent batches that were rejected before their partition existed on this core.
 //!
 //! A partition accepts any sequence number from an unknown producer. If it opens between two in-flight batches, it
-//! must learn that the first was rejected. Otherwise it appends the second, and the retry can never succeed.
+//! must learn that the first was rejected. Otherwise it appends the second, and the retry can never succeed. The
+//! connection cannot prevent that, because it may have forwarded both batches to this core already.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use base::Instant;
 use base::record::BatchHeader;
+use base::{Instant, PartitionKey};
 use rustc_hash::FxHashMap;
 
 use crate::log::producers::is_later;
@@ -22,18 +22,17 @@ const IN_FLIGHT_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct EarlyRejections {
-    /// The earliest rejected batch and the time of the last rejection, by producer ID and partition. The partition is
-    /// hashed because the name of an unknown topic may have any length.
-    batches: FxHashMap<(i64, u64), (BatchHeader, Instant)>,
+    /// The earliest rejected batch and the time of the last rejection, by producer ID and partition.
+    batches: FxHashMap<(i64, PartitionKey), (BatchHeader, Instant)>,
     last_rejection: Instant,
 }
 
 impl EarlyRejections {
-    pub(super) fn insert(&mut self, now: Instant, partition: impl Hash, header: &BatchHeader) {
+    pub(super) fn insert(&mut self, now: Instant, partition: PartitionKey, header: &BatchHeader) {
         if header.producer_id() < 0 || header.base_sequence() < 0 {
             return;
         }
-        let earlier = self.take(now, &partition, header).filter(|known| {
+        let earlier = self.take(now, partition, header).filter(|known| {
             known.producer_epoch() > header.producer_epoch()
                 || (known.producer_epoch() == header.producer_epoch()
                     && is_later(header.base_sequence(), known.base_sequence()))
@@ -41,7 +40,7 @@ impl EarlyRejections {
         if self.batches.len() >= REJECTIONS_MAX {
             self.batches.clear();
         }
-        self.batches.insert(entry_key(partition, header), (earlier.unwrap_or(*header), now));
+        self.batches.insert((header.producer_id(), partition), (earlier.unwrap_or(*header), now));
         self.last_rejection = now;
     }
 
@@ -49,7 +48,7 @@ impl EarlyRejections {
     pub(super) fn take(
         &mut self,
         now: Instant,
-        partition: impl Hash,
+        partition: PartitionKey,
         next: &BatchHeader,
     ) -> Option<BatchHeader> {
         if self.batches.is_empty() {
@@ -58,13 +57,7 @@ impl EarlyRejections {
         if now.since(self.last_rejection) > IN_FLIGHT_TIME {
             self.batches = FxHashMap::default();
         }
-        let (header, rejected_at) = self.batches.remove(&entry_key(partition, next))?;
+        let (header, rejected_at) = self.batches.remove(&(next.producer_id(), partition))?;
         (now.since(rejected_at) <= IN_FLIGHT_TIME).then_some(header)
     }
-}
-
-fn entry_key(partition: impl Hash, header: &BatchHeader) -> (i64, u64) {
-    let mut hasher = DefaultHasher::new();
-    partition.hash(&mut hasher);
-    (header.producer_id(), hasher.finish())
 }

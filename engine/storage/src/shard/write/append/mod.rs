@@ -6,9 +6,8 @@
 //! | `batch` | The entry points of the append path |
 //! | `frame` | The steps that check a batch and add it to the open journal frame |
 //! | `outcome` | The results of an append |
-//! | `early_rejections` | Idempotent batches that were rejected before their partition existed on this broker or core |
+//! | `early_rejections` | Idempotent batches that were rejected before their partition existed on this core |
 //! | `precedence` | Whether replication or a producer gets scarce memory first |
-//! | `storage_refusals` | Idempotent batches that were refused with a storage error, and that their producers will retry |
 //! | `transactions` | The partition side of transactions: verification, markers and open transactions (KIP-98) |
 
 pub(in crate::shard) mod batch;
@@ -17,5 +16,4 @@ mod frame;
 pub(in crate::shard) mod outcome;
 mod precedence;
 pub(in crate::shard) mod state;
-pub(in crate::shard) mod storage_refusals;
 pub(in crate::shard) mod transactions;

@@ -1,16 +1,13 @@
 //! The [`Appender`] type, its state and its invariants.
 
 use std::cell::RefCell;
-use std::hash::Hash;
 use std::rc::Rc;
 
 use base::Instant;
 use base::io::Disk;
-use base::record::BatchHeader;
 
 use super::early_rejections::EarlyRejections;
 use super::precedence::MemoryPrecedence;
-use super::storage_refusals::StorageRefusals;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
@@ -49,7 +46,6 @@ pub(super) struct AppendState {
     /// The most recent batch that was too large for the buffer pool.
     pub(super) large: Option<LargeBatch>,
     pub(super) precedence: MemoryPrecedence,
-    pub(super) storage_refusals: StorageRefusals,
     pub(super) early_rejections: EarlyRejections,
 }
 
@@ -87,25 +83,6 @@ impl<D: Disk> Appender<D> {
             "a large batch is in a frame that does not exist yet"
         );
     }
-
-    /// Remembers a rejected batch whose partition has no replica on this broker. `partition` identifies the partition
-    /// as the request does, because its topic may be unknown.
-    pub fn record_early_rejection(&self, now: Instant, partition: impl Hash, batch: &[u8]) {
-        if let Some(header) = BatchHeader::peek(batch) {
-            self.state.borrow_mut().early_rejections.insert(now, partition, header);
-        }
-    }
-
-    /// Removes and returns the header that [`Self::record_early_rejection`] stored for the producer of `batch`.
-    #[must_use]
-    pub fn take_early_rejection(
-        &self,
-        now: Instant,
-        partition: impl Hash,
-        batch: &[u8],
-    ) -> Option<BatchHeader> {
-        self.state.borrow_mut().early_rejections.take(now, partition, BatchHeader::peek(batch)?)
-    }
 }
 
 impl AppendState {
@@ -113,7 +90,6 @@ impl AppendState {
         AppendState {
             large: None,
             precedence: MemoryPrecedence::default(),
-            storage_refusals: StorageRefusals::default(),
             early_rejections: EarlyRejections::default(),
         }
     }

@@ -1,0 +1,389 @@
+//! Judges the follower brokers of one leader, from periodic samples of all its streams.
+//!
+//! `docs/tuning.md` states the policy. Backpressure gives the slower of two followers the whole queue,
+//! even if it is only slightly slower. A longer acknowledgement time therefore counts only if the other follower could
+//! carry much more.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base::{Bug, Instant, NodeId, planted};
+use metadata::config::LivenessSettings;
+
+use super::probation::Probation;
+
+/// How often each core samples its streams. All cores of a broker do so at the same times.
+pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How often followers are judged.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// Kafka's default `replica.lag.time.max.ms`.
+const RESPONDING_LAG_MAX: Duration = Duration::from_secs(30);
+
+/// Requests queue if they take this long beyond the round trip, with this many bytes in flight. Light producers always
+/// keep a few bytes in flight.
+const QUEUED_TIME_MIN: Duration = Duration::from_millis(30);
+const QUEUED_BYTES_MIN: f64 = 16.0 * 1024.0;
+
+/// A follower is far slower if its requests take this many times as long as those of another follower, which could carry
+/// [`HEADROOM`] times its rate.
+const SLOWER_FACTOR: f64 = 10.0;
+const HEADROOM: f64 = 2.0;
+
+/// For this long after a brief queue, a follower's highest rate counts as its capacity.
+const BRIEF_QUEUE_TTL: Duration = Duration::from_mins(10);
+
+/// A follower gains by itself if it copies this multiple of what is produced.
+const GAIN_MIN: f64 = 1.15;
+
+/// The rate of paced producers, relative to the catch-up rate. A backlog of one second then takes three to copy. It is
+/// also the share of the load that a follower must carry to be worth that.
+const PACED_SHARE: f64 = 2.0 / 3.0;
+
+/// Pacing hides the demand, so it lapses for one period after this many.
+const PACED_PERIODS_MAX: u32 = 8;
+
+/// A follower that copies fewer bytes per second counts as stalled. Producers do not wait for it.
+const CATCH_UP_RATE_MIN: f64 = 64.0 * 1024.0;
+
+/// How long a follower may lag if it keeps responding. A limit below the default applies to every follower.
+#[must_use]
+pub fn responding_lag_max(lag_max: Duration) -> Duration {
+    if lag_max < LivenessSettings::REPLICA_LAG_DEFAULT { lag_max } else { lag_max.max(RESPONDING_LAG_MAX) }
+}
+
+/// The state of one core's streams to a follower broker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct FollowerSample {
+    /// The bytes of unacknowledged requests.
+    pub in_flight: usize,
+    /// The bytes of all requests that the follower has responded to since the previous sample.
+    pub drained: usize,
+    /// The bytes of catch-up requests that the follower has accepted since the previous sample.
+    pub copied: usize,
+    /// The `acks=all` bytes since the previous sample, for partitions whose ISR lacks the follower.
+    pub produced: usize,
+    /// An unthrottled replica outside the ISR has batches waiting, and may join once it has them.
+    pub is_catching_up: bool,
+    /// The longest time that a stream has been waiting for any response.
+    pub silence: Duration,
+}
+
+/// What the latest periods showed about a follower broker.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub struct FollowerVerdict {
+    /// The follower must leave the ISRs that can do without it, and stay out.
+    pub is_far_slower: bool,
+    /// In-sync batches are queueing.
+    pub is_queueing: bool,
+    /// They have been for `replica.lag.time.max.ms`, while another follower acknowledges a similar load much sooner.
+    pub is_slowest: bool,
+    /// The follower could not stay in sync unless producers gave up much of their throughput.
+    pub is_outgrown: bool,
+    /// The bytes per second to which producers must slow down so that the follower catches up.
+    pub pace: Option<f64>,
+}
+
+/// The samples of one follower in the current period.
+#[derive(Debug, Default)]
+struct Period {
+    in_flight: usize,
+    drained: usize,
+    copied: usize,
+    produced: usize,
+    silence: Duration,
+    /// The number of sample intervals in which any core had catch-up waiting, and the latest of them.
+    catching_up: (u32, Option<u64>),
+}
+
+/// How a follower did in the latest period. Rates are in bytes per second, and smoothed because batches can be large.
+#[derive(Clone, Copy, Debug, Default)]
+struct Performance {
+    drained: f64,
+    copied: f64,
+    produced: f64,
+    /// The drain rate over about `replica.lag.time.max.ms`. A fast follower gets its batches long before a slow one.
+    load: f64,
+    /// The mean time until an acknowledgement, in seconds and without the round trip.
+    ack_time: f64,
+    round_trip: Duration,
+    has_responded: bool,
+    is_catching_up: bool,
+    /// The number of consecutive periods in which requests queued.
+    queued_periods: u32,
+    saturated_periods: u32,
+    /// The highest rate since the follower was last saturated for long.
+    peak: f64,
+    /// Until this time, `peak` counts as the follower's capacity.
+    capacity_known_until: Instant,
+}
+
+impl Performance {
+    fn update(&mut self, period: &Period, elapsed: Duration, lasting_periods: u32) {
+        let rate = |bytes: usize| bytes as f64 / elapsed.as_secs_f64();
+        let intervals = elapsed.div_duration_f64(SAMPLE_INTERVAL);
+        self.drained = self.drained.midpoint(rate(period.drained));
+        self.copied = self.copied.midpoint(rate(period.copied));
+        self.produced = self.produced.midpoint(rate(period.produced));
+        self.load += (rate(period.drained) - self.load) / f64::from(lasting_periods);
+        self.has_responded = period.silence < PERIOD;
+        self.is_catching_up = f64::from(period.catching_up.0) > intervals / 2.0;
+
+        // By Little's law, which also covers requests that have no response yet.
+        let in_flight = period.in_flight as f64 / intervals;
+        self.ack_time = (in_flight / rate(period.drained.max(1)) - self.round_trip.as_secs_f64()).max(0.0);
+        let is_queued = in_flight >= QUEUED_BYTES_MIN && self.ack_time >= QUEUED_TIME_MIN.as_secs_f64();
+        self.queued_periods = if is_queued { self.queued_periods + 1 } else { 0 };
+    }
+
+    /// Learns the capacity. A queue shows it only if it is not far shorter than the `longest`, because even a fast follower
+    /// needs some time for a large batch.
+    fn update_capacity(&mut self, longest: f64, lasting_periods: u32, now: Instant) {
+        let is_saturated = self.queued_periods > 0 && self.ack_time * SLOWER_FACTOR / HEADROOM > longest;
+        self.saturated_periods = if is_saturated { self.saturated_periods + 1 } else { 0 };
+
+        self.peak = self.peak.max(self.drained);
+        if self.saturated_periods >= lasting_periods {
+            (self.peak, self.capacity_known_until) = (self.drained, Instant(u64::MAX));
+        } else if is_saturated {
+            self.capacity_known_until = self.capacity_known_until.max(now.after(BRIEF_QUEUE_TTL));
+        }
+    }
+
+    /// Whether this follower acknowledges a similar load much sooner than `slow`.
+    fn responds_sooner_than(&self, slow: &Performance) -> bool {
+        let is_in_sync = self.produced * HEADROOM <= self.load;
+        slow.queued_periods > 0
+            && self.ack_time * SLOWER_FACTOR <= slow.ack_time
+            && self.load * HEADROOM >= slow.load
+            && is_in_sync
+    }
+}
+
+#[derive(Debug, Default)]
+struct Follower {
+    period: Period,
+    performance: Performance,
+    /// The periods in a row in which the follower was far slower than another.
+    slower_periods: f64,
+    probation: Probation,
+    paced_periods: u32,
+    /// The bytes per second that the follower would have to carry in the ISR, as of the last period without pacing.
+    demand: f64,
+    verdict: FollowerVerdict,
+}
+
+impl Follower {
+    fn compare(&mut self, others: &[Performance], lasting_periods: u32, now: Instant) {
+        let own = self.performance;
+        let faster = || others.iter().filter(|other| other.responds_sooner_than(&own));
+
+        // Catch-up saturates a follower of any speed, so a queue alone does not mark it.
+        let is_suspect = !own.is_catching_up || self.verdict.is_far_slower;
+        let has_headroom = |other: &Performance| {
+            other.peak > own.drained * HEADROOM
+                || is_suspect && now >= other.capacity_known_until
+                || planted(Bug::IgnoreFollowerCapacity)
+        };
+        let is_slower = faster().any(has_headroom);
+
+        // Silence counts half, so that a follower stays if it or one of its cores stalls for less than its lag time.
+        let weight = if own.has_responded { 1.0 } else { 0.5 };
+        self.slower_periods = if is_slower { self.slower_periods + weight } else { 0.0 };
+        let begins = self.slower_periods >= lasting_periods.into() && !planted(Bug::KeepFarSlowerFollower);
+        let persists = (is_slower || self.verdict.is_outgrown) && !planted(Bug::ForgetFarSlowerFollower);
+
+        self.verdict.is_far_slower = self.probation.observe(now, begins, persists);
+        self.verdict.is_queueing = own.queued_periods > 0 && !own.is_catching_up;
+        self.verdict.is_slowest = own.queued_periods >= lasting_periods && faster().next().is_some();
+    }
+
+    fn set_pace(&mut self) {
+        let Performance { drained, copied, produced, is_catching_up, queued_periods, .. } = self.performance;
+        let was_paced = self.verdict.pace.is_some();
+        if !was_paced || self.verdict.is_outgrown {
+            self.demand = drained - copied + produced;
+        }
+        self.verdict.is_outgrown = queued_periods > 0 && drained < self.demand * PACED_SHARE;
+
+        let is_needed = self.paced_periods > 0 || copied < produced * GAIN_MIN;
+        let is_paced = is_catching_up && is_needed && copied >= CATCH_UP_RATE_MIN;
+        self.paced_periods = if is_paced { self.paced_periods + 1 } else { 0 };
+
+        let lapses =
+            self.paced_periods % (PACED_PERIODS_MAX + 1) == PACED_PERIODS_MAX && !planted(Bug::FreezeDemand);
+        self.verdict.pace = (is_paced && !lapses && !planted(Bug::NeverPace)).then_some(copied * PACED_SHARE);
+    }
+}
+
+/// The samples of all follower brokers, from all cores of the leader.
+#[derive(Debug, Default)]
+pub struct FollowerHealth {
+    period_start: Option<Instant>,
+    followers: BTreeMap<NodeId, Follower>,
+}
+
+impl FollowerHealth {
+    /// Adds one core's sample of a follower. `lag_max` is `replica.lag.time.max.ms`.
+    pub fn record(
+        &mut self,
+        node: NodeId,
+        sample: FollowerSample,
+        lag_max: Duration,
+        now: Instant,
+    ) -> FollowerVerdict {
+        let elapsed = now.since(*self.period_start.get_or_insert(now));
+        if elapsed >= PERIOD {
+            self.judge(elapsed, lag_max, now);
+            self.period_start = Some(now);
+        }
+
+        let Follower { period, verdict, .. } = self.followers.entry(node).or_default();
+        period.in_flight += sample.in_flight;
+        period.drained += sample.drained;
+        period.copied += sample.copied;
+        period.produced += sample.produced;
+        period.silence = period.silence.max(sample.silence);
+
+        let interval = Some(now.0 / SAMPLE_INTERVAL.as_nanos() as u64);
+        if sample.is_catching_up && period.catching_up.1 < interval {
+            period.catching_up = (period.catching_up.0 + 1, interval);
+        }
+        *verdict
+    }
+
+    /// Sets the time that heartbeats to a broker currently take, which is no fault of that broker.
+    pub fn set_round_trip(&mut self, node: NodeId, time: Duration) {
+        self.followers.entry(node).or_default().performance.round_trip = time;
+    }
+
+    /// The current verdict on each follower broker.
+    pub fn verdicts(&self) -> impl Iterator<Item = (NodeId, FollowerVerdict)> {
+        self.followers.iter().map(|(node, follower)| (*node, follower.verdict))
+    }
+
+    fn judge(&mut self, elapsed: Duration, lag_max: Duration, now: Instant) {
+        let lasting = lag_max.max(LivenessSettings::REPLICA_LAG_DEFAULT);
+        let lasting_periods = lasting.div_duration_f64(PERIOD).ceil() as u32;
+        for follower in self.followers.values_mut() {
+            follower.performance.update(&std::mem::take(&mut follower.period), elapsed, lasting_periods);
+        }
+
+        let queued =
+            self.followers.values().map(|follower| follower.performance).filter(|own| own.queued_periods > 0);
+        let longest = queued.map(|own| own.ack_time).fold(0.0, f64::max);
+        for follower in self.followers.values_mut() {
+            follower.performance.update_capacity(longest, lasting_periods, now);
+        }
+
+        let all: Vec<_> = self.followers.values().map(|follower| follower.performance).collect();
+        for follower in self.followers.values_mut() {
+            follower.set_pace();
+            follower.compare(&all, lasting_periods, now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LAG_MAX: Duration = LivenessSettings::REPLICA_LAG_DEFAULT;
+
+    /// One core's sample of a follower that acknowledges `rate` bytes per second after `ack_ms`.
+    fn carrying(rate: usize, ack_ms: usize) -> FollowerSample {
+        FollowerSample { in_flight: rate * ack_ms / 1000, drained: rate / 20, ..FollowerSample::default() }
+    }
+
+    fn catching_up(rate: usize, produced: usize) -> FollowerSample {
+        FollowerSample {
+            copied: rate / 20,
+            produced: produced / 20,
+            is_catching_up: true,
+            ..carrying(rate, 200)
+        }
+    }
+
+    /// Returns the verdict on the first of two followers after each second. `samples` receives the second.
+    fn judge(
+        cores: usize,
+        lag_max: Duration,
+        samples: impl Fn(u32) -> [FollowerSample; 2],
+    ) -> Vec<FollowerVerdict> {
+        let (mut health, mut verdicts) = (FollowerHealth::default(), Vec::new());
+        health.set_round_trip(NodeId(0), Duration::from_millis(20));
+        for interval in 0..60 * 20 {
+            let now = Instant(1).after(SAMPLE_INTERVAL * interval);
+            for _ in 0..cores {
+                for (node, sample) in (0..).zip(samples(interval / 20)) {
+                    health.record(NodeId(node), sample, lag_max, now);
+                }
+            }
+            verdicts
+                .extend(health.verdicts().next().filter(|_| interval % 20 == 0).map(|(_, verdict)| verdict));
+        }
+        verdicts
+    }
+
+    fn marked_at(verdicts: &[FollowerVerdict]) -> Option<usize> {
+        verdicts.iter().position(|verdict| verdict.is_far_slower)
+    }
+
+    #[test]
+    fn the_policy_is_the_same_from_a_megabyte_to_a_gigabyte_per_second() {
+        for (cores, rate) in [(1, 1_000_000), (4, 8_000_000), (16, 64_000_000), (96, 11_000_000)] {
+            let after_saturation = |later: [FollowerSample; 2]| {
+                let samples = |second| if second < 10 { [carrying(rate, 300); 2] } else { later };
+                marked_at(&judge(cores, LAG_MAX, samples))
+            };
+
+            let degraded = after_saturation([carrying(rate / 10, 400), carrying(rate / 10, 2)]);
+            assert!(degraded.is_some_and(|second| (15..=17).contains(&second)), "{rate}: {degraded:?}");
+            assert_eq!(after_saturation([carrying(rate, 300); 2]), None, "equally overloaded");
+            assert_eq!(after_saturation([carrying(rate * 3 / 4, 400), carrying(rate * 3 / 4, 2)]), None);
+        }
+    }
+
+    #[test]
+    fn distance_light_load_and_a_short_stall_are_not_slowness() {
+        let distant = carrying(5_000_000, 40);
+        let silent = FollowerSample { silence: PERIOD, ..carrying(5_000_000, 400) };
+
+        for (slow, rate) in [(distant, 5_000_000), (carrying(10_000, 200), 10_000)] {
+            assert_eq!(marked_at(&judge(1, LAG_MAX, |_| [slow, carrying(rate, 1)])), None, "{slow:?}");
+        }
+
+        let stalled = |second| match second {
+            10 | 15 => carrying(5_000_000, 400),
+            11..15 => silent,
+            _ => carrying(5_000_000, 1),
+        };
+        assert_eq!(marked_at(&judge(1, LAG_MAX, |second| [stalled(second), carrying(5_000_000, 1)])), None);
+    }
+
+    #[test]
+    fn a_higher_lag_limit_never_removes_a_follower_sooner() {
+        let limits = [500, 3_000, 4_999, 5_000, 5_001, 10_000, 30_000, 45_000].map(Duration::from_millis);
+        let samples = |_| [carrying(1_000_000, 400), carrying(1_000_000, 2)];
+        let marked = limits.map(|limit| marked_at(&judge(1, limit, samples)).expect("it is far slower"));
+
+        assert!(marked.is_sorted(), "{marked:?}");
+        assert!(limits.map(responding_lag_max).is_sorted());
+        assert!(limits.iter().all(|limit| responding_lag_max(*limit) >= *limit));
+    }
+
+    #[test]
+    fn producers_are_paced_only_for_a_follower_that_progresses_without_gaining() {
+        let pace = |rate, produced| {
+            let verdict = judge(1, LAG_MAX, |_| [catching_up(rate, produced), carrying(produced, 300)])[6];
+            verdict.pace.filter(|_| !verdict.is_outgrown).map(|pace| (pace / 1e6).round())
+        };
+
+        assert_eq!(pace(6_000_000, 5_000_000), None);
+        assert_eq!(pace(6_000_000, 6_000_000), Some(4.0));
+        assert_eq!(pace(6_000_000, 8_000_000), Some(4.0));
+        assert_eq!(pace(6_000_000, 10_000_000), None);
+        assert_eq!(pace(0, 100_000), None);
+    }
+}

@@ -1,0 +1,86 @@
+//! Each rule of flow control, disk health and the ISR has a planted bug that switches it off, and a scenario that then
+//! fails. A rule without such a scenario should be deleted.
+
+use base::{Bug, plant};
+
+#[track_caller]
+fn assert_fails_with(bug: Bug, scenario: fn()) {
+    plant(Some(bug));
+    let outcome = std::panic::catch_unwind(scenario);
+    plant(None);
+    assert!(outcome.is_err(), "the scenario passes with {bug:?}");
+}
+
+macro_rules! rules {
+    ($($test:ident: $bug:ident => $($scenario:ident)::+,)*) => {$(
+        #[test]
+        fn $test() {
+            assert_fails_with(Bug::$bug, super::$($scenario)::+);
+        }
+    )*};
+}
+
+rules! {
+    keep_full_follower: KeepFullFollower =>
+        sick_broker::full_follower_leaves_the_isrs_of_idle_topics_at_once_but_not_those_of_internal_topics,
+    send_to_full_follower: SendToFullFollower =>
+        sick_broker::full_disk_costs_no_more_than_a_kill,
+    keep_slow_follower: KeepSlowFollower =>
+        sick_broker::narrow_link_costs_no_more_than_a_kill,
+    keep_far_slower_follower: KeepFarSlowerFollower =>
+        sick_broker::narrow_link_costs_no_more_than_a_kill,
+    ignore_follower_capacity: IgnoreFollowerCapacity =>
+        followers::slightly_slower_follower_stays_in_the_isr,
+    forget_far_slower_follower: ForgetFarSlowerFollower =>
+        followers::far_slower_follower_stays_out_until_it_recovers,
+    drop_second_replica: DropSecondReplica =>
+        sick_broker::sick_follower_stays_as_the_second_replica,
+    expel_responding_follower: ExpelRespondingFollower =>
+        acks_1_overload_of_many_streams_leaves_the_isrs_of_other_topics_whole,
+    wait_for_silent_follower: WaitForSilentFollower =>
+        followers::silent_follower_leaves_after_its_lag_time_and_no_sooner,
+    never_pace: NeverPace =>
+        followers::restarted_follower_rejoins_while_a_closed_loop_saturates_the_links,
+    pace_for_outgrown_follower: PaceForOutgrownFollower =>
+        followers::producers_are_not_paced_for_a_follower_that_could_not_stay_in_sync,
+    abandon_only_follower: AbandonOnlyFollower =>
+        followers::only_follower_rejoins_although_its_leader_alone_is_much_faster,
+    freeze_demand: FreezeDemand =>
+        followers::pacing_ends_when_the_load_outgrows_the_follower,
+    admit_everything: AdmitEverything =>
+        links_at_twice_their_capacity,
+    hold_light_producers: HoldLightProducers =>
+        windows::light_producer_does_not_wait_for_the_admission_of_large_requests,
+    share_one_window: ShareOneWindow =>
+        windows::congested_path_does_not_hold_back_another,
+    keep_stream_minimum: KeepStreamMinimum =>
+        windows::many_streams_keep_the_queue_on_their_link_short,
+    ignore_commit_time: IgnoreCommitTime =>
+        windows::acks_all_keeps_a_share_of_disks_that_acks_1_saturates,
+    starve_catch_up: StarveCatchUp =>
+        windows::catch_up_gets_a_share_of_streams_that_in_sync_batches_fill,
+    ignore_round_trip: IgnoreRoundTrip =>
+        followers::distant_follower_rejoins_under_a_load_that_it_sustained,
+    share_coordinator_streams: ShareCoordinatorStreams =>
+        windows::offset_commits_do_not_queue_behind_records,
+    ignore_slow_disk: IgnoreSlowDisk =>
+        sick_broker::replaced_leader_names_its_successors_while_its_disk_hangs,
+    blame_disk_for_cpu: BlameDiskForCpu =>
+        disks::disk_of_a_broker_that_waits_for_its_cpus_is_not_slow,
+    ignore_peer_latency: IgnorePeerLatency =>
+        disks::no_disk_is_slow_if_all_stall_together,
+    ignore_loaded_peer: IgnoreLoadedPeer =>
+        disks::disk_that_works_through_large_batches_is_not_slow,
+    silence_blocked_voter: SilenceBlockedVoter =>
+        disks::controller_is_kept_while_metadata_writes_outlast_the_election_timeout,
+    persist_each_raft_message: PersistEachRaftMessage =>
+        disks::voter_with_a_slow_disk_keeps_up_with_a_burst_of_changes,
+    queue_metadata_behind_records: QueueMetadataBehindRecords =>
+        disks::metadata_changes_overtake_records_on_saturated_disks,
+    drop_starved_core: DropStarvedCore =>
+        cpus::starved_core_keeps_its_connections,
+    replace_starved_controller: ReplaceStarvedController =>
+        cpus::starved_controller_of_an_overloaded_cluster_is_kept,
+    lead_until_persisted: LeadUntilPersisted =>
+        sick_broker::replaced_leader_names_its_successors_while_its_disk_hangs,
+}

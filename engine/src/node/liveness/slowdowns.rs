@@ -1,0 +1,114 @@
+//! Shares what slows producers down with all brokers, so that any of them can show it to the operator.
+//!
+//! A leader's verdict that a follower is far slower also takes effect everywhere. Otherwise that broker would keep its
+//! leaderships, and its place in the ISRs of leaders that have too little load to notice. If several brokers are accused,
+//! the fault is more likely in a link, and each verdict applies only to its leader's ISRs.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use base::io::Runtime;
+use base::{CoreId, Instant, NodeId};
+use cluster::flow::{FollowerVerdict, Slowdown, SlowdownCause};
+use cluster::peer::ProtocolVersions;
+
+use super::disk_health::REPORT_TTL;
+use super::state::BrokerLiveness;
+use crate::node::peers::rpc_message::RpcMessage;
+
+/// The slowdowns that this broker knows of.
+#[derive(Default)]
+pub(super) struct Slowdowns {
+    /// Each with the time at which its report expires.
+    reported: RefCell<BTreeMap<Slowdown, Instant>>,
+    /// Since when this broker has kept holding producers back.
+    holding_since: Cell<Option<Instant>>,
+}
+
+impl<R: Runtime> BrokerLiveness<R> {
+    /// The brokers that currently slow producers down, each with its most serious cause.
+    pub(in crate::node) fn slowdowns(&self) -> Vec<Slowdown> {
+        let (now, reported) = (self.context.monotonic(), self.slowdowns.reported.borrow());
+        let current = reported.iter().filter(|(_, until)| now < **until);
+
+        let mut slowdowns: Vec<_> = current.map(|(slowdown, _)| *slowdown).collect();
+        slowdowns.dedup_by_key(|slowdown| slowdown.broker);
+        slowdowns
+    }
+
+    /// Whether a broker reports a slow disk, or is the only one that leaders find far slower than others.
+    pub(super) fn is_slow(&self, node: NodeId) -> bool {
+        let (now, reported) = (self.context.monotonic(), self.slowdowns.reported.borrow());
+        let brokers_with = |cause| {
+            let current =
+                reported.iter().filter(move |(slowdown, until)| slowdown.cause == cause && now < **until);
+            current.map(|(slowdown, _)| slowdown.broker)
+        };
+
+        brokers_with(SlowdownCause::SlowDisk).any(|broker| broker == node)
+            || brokers_with(SlowdownCause::FarSlower).eq([node])
+    }
+
+    /// Reports this broker's findings as a leader. Call this with each disk check.
+    pub(super) fn report_slowdowns(self: &Rc<Self>) {
+        for slowdown in self.find_slowdowns() {
+            self.record_slowdown(slowdown);
+            if slowdown.cause == SlowdownCause::FarSlower && !self.is_slow(slowdown.broker) {
+                self.mark_slow(slowdown.broker);
+            }
+
+            let has_message =
+                |other: &NodeId| self.peers.protocol_to((*other, CoreId(0))) >= ProtocolVersions::SLOWDOWNS;
+            for other in self.peers.connected().into_iter().filter(has_message) {
+                // Ignore a send error, because the report is repeated with the next check.
+                let _ = self.peers.send(other, RpcMessage::Slowdown(slowdown).encode());
+            }
+        }
+    }
+
+    fn find_slowdowns(&self) -> Vec<Slowdown> {
+        let (node, now) = (&self.context.node, self.context.monotonic());
+        let since =
+            node.admission.is_overloaded(now).then(|| self.slowdowns.holding_since.get().unwrap_or(now));
+        self.slowdowns.holding_since.set(since);
+        let is_holding =
+            since.is_some_and(|since| now.since(since) >= node.settings.liveness.replica_lag_max);
+
+        let blame = |(broker, verdict)| Some(Slowdown { broker, cause: cause_of(verdict, is_holding)? });
+        let mut found: Vec<_> = node.admission.verdicts().into_iter().filter_map(blame).collect();
+        if is_holding && found.is_empty() {
+            found.push(Slowdown { broker: node.id, cause: SlowdownCause::Overloaded });
+        }
+        found
+    }
+
+    /// Records a report from any broker, and logs it if it is new.
+    pub(in crate::node) fn record_slowdown(self: &Rc<Self>, slowdown: Slowdown) {
+        let now = self.context.monotonic();
+        let before = self.slowdowns.reported.borrow_mut().insert(slowdown, now.after(REPORT_TTL));
+        let is_new = before.is_none_or(|until| until <= now);
+        if is_new && self.context.node.has_peers(self.context.catalog().image()) {
+            tracing::warn!(broker = slowdown.broker.0, "{slowdown}");
+        }
+
+        if matches!(slowdown.cause, SlowdownCause::SlowDisk | SlowdownCause::FarSlower)
+            && self.is_slow(slowdown.broker)
+        {
+            self.mark_slow(slowdown.broker);
+            if is_new && slowdown.broker == self.context.node.id {
+                self.resign_as_controller();
+            }
+        }
+    }
+}
+
+fn cause_of(verdict: FollowerVerdict, is_holding: bool) -> Option<SlowdownCause> {
+    if verdict.is_far_slower {
+        Some(SlowdownCause::FarSlower)
+    } else if verdict.is_queueing && (is_holding || verdict.is_slowest) {
+        Some(SlowdownCause::Saturated)
+    } else {
+        (is_holding && verdict.pace.is_some()).then_some(SlowdownCause::CatchingUp)
+    }
+}
