@@ -11,6 +11,7 @@ from limited_cluster import LimitedCluster
 
 CONTROLLER_ELECTIONS, LEADER_ELECTIONS = "controller elections", "leader elections"
 ISR_SHRINKS, FENCINGS, SLOW_DISKS = "ISR shrinks", "fencings", "slow-disk resignations"
+LOST_PEERS = "lost inter-broker connections"
 
 
 class Events:
@@ -30,6 +31,7 @@ class Events:
             message = entry.get("message", "")
             self.counts[FENCINGS] += message.startswith("fencing a broker")
             self.counts[SLOW_DISKS] += "is slow" in message
+            self.counts[LOST_PEERS] += message.startswith("lost the connection")
 
             if "in_sync_before" in entry:
                 before, after = (set(json.loads(entry[name])) for name in ("in_sync_before", "in_sync"))

@@ -75,8 +75,7 @@ class HeavyLoad:
     def _bench_command(self) -> list[str]:
         flags = f"--brokers {BOOTSTRAP} --topic {LOAD_TOPIC} --existing-topic --mode produce {self.cluster.limit.bench_flags}"
         flags += f" --duration {self.seconds}s"
-        # Unsent batches put no load on the brokers, and would only lengthen the drain.
-        flags += " --buffer-memory 1MiB --no-read-back --broker-admin none --unpinned --out report"
+        flags += f" --buffer-memory {self.cluster.limit.buffer_mib}MiB --no-read-back --broker-admin none --unpinned --out report"
 
         if self.multiple is None:
             flags += f" --warmup {CLOSED_LOOP_WARMUP_SECONDS}s --rate 0"

@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import os
 import struct
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -75,6 +76,15 @@ def link_cap(node: int, mbit_per_s: int) -> Iterator[None]:
         tc("qdisc del dev bridge root")
 
 
+@contextlib.contextmanager
+def cpu_hog(cpu: int) -> Iterator[None]:
+    with subprocess.Popen(["taskset", "--cpu-list", str(cpu), "sh", "-c", "while :; do :; done"]) as process:
+        try:
+            yield
+        finally:
+            process.kill()
+
+
 class LimitedCluster:
     def __init__(self, binary: str, directory: Path, limit: Limit, settings: list[str]) -> None:
         self.binary, self.directory, self.limit = binary, directory, limit
@@ -98,6 +108,8 @@ class LimitedCluster:
             self._wait_until_in_sync()
             self.create_topic(LIGHT_TOPIC, LIGHT_PARTITIONS)
             self.create_topic(LOAD_TOPIC, self.limit.partitions)
+            for _ in range(self.limit.cpu_hogs):
+                cleanup.enter_context(cpu_hog(min(os.sched_getaffinity(0))))
             yield
 
     def _create_caps(self, node: int, cleanup: contextlib.ExitStack) -> None:

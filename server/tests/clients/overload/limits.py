@@ -1,4 +1,4 @@
-"""The four bottlenecks, and a load that saturates each. The caps are low, so that a machine with two CPUs reaches them."""
+"""The bottlenecks, and a load that saturates each. The caps are low, so that a machine with two CPUs reaches them."""
 
 from dataclasses import dataclass
 
@@ -14,6 +14,10 @@ class Limit:
     partitions: int
     bench_flags: str
     shares_one_cpu: bool = False
+    # Other processes that compete for that CPU.
+    cpu_hogs: int = 0
+    # Unsent batches put no load on the brokers, and would only lengthen the drain.
+    buffer_mib: int = 1
     link_mbit_per_s: int = 0
     disk_mb_per_s: int = 0
     disk_iops: int = 0
@@ -22,8 +26,10 @@ class Limit:
 
 SMALL_BATCHES = "--producers 12 --record-size 512 --batch-size 1KiB --request-size 64KiB"
 LARGE_BATCHES = "--producers 8 --record-size 4KiB --batch-size 64KiB --request-size 256KiB"
+HUGE_BATCHES = "--producers 4 --depth 1 --record-size 1MiB --batch-size 8MiB --request-size 9MiB --linger 1s"
 LIMITS = {
     "cpu": Limit(1000, SMALL_BATCHES, shares_one_cpu=True),
+    "batches": Limit(6, HUGE_BATCHES, shares_one_cpu=True, cpu_hogs=64, buffer_mib=16, settings=(f"message.max.bytes={9 * MIB}",)),
     "links": Limit(18, LARGE_BATCHES, link_mbit_per_s=40),
     "disk": Limit(18, LARGE_BATCHES, disk_mb_per_s=10, settings=SMALL_JOURNAL),
     "iops": Limit(18, "--producers 8 --record-size 4KiB --batch-size 16KiB", disk_iops=150, settings=SMALL_JOURNAL),

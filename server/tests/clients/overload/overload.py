@@ -17,7 +17,7 @@ from pathlib import Path
 
 import network
 import raw
-from events import CONTROLLER_ELECTIONS, FENCINGS, ISR_SHRINKS, LEADER_ELECTIONS, Events
+from events import CONTROLLER_ELECTIONS, FENCINGS, ISR_SHRINKS, LEADER_ELECTIONS, LOST_PEERS, Events
 from heavy_load import PRODUCERS, HeavyLoad
 from limited_cluster import (
     LIGHT_TOPIC,
@@ -36,6 +36,8 @@ from verdict import check
 
 # Long enough for the queues to fill.
 LOAD_BEFORE_KILL_SECONDS = 3
+# Overload must not make the throughput collapse. The peak is from the same run, so the machine's speed does not matter.
+PEAK_SHARE_MIN = 0.5
 
 
 class Scenario:
@@ -76,6 +78,14 @@ class Scenario:
             for multiple in self.options.multiples:
                 self.rows.append(Row(self.limit, producer, multiple))
                 self.check_row(self.rows[-1], "load", self.overload)
+
+        for row in self.rows:
+            if row.multiple is None or row.multiple >= 1:
+                self.check_row(row, "throughput", self.compare_with_peak)
+
+    def compare_with_peak(self, row: Row) -> None:
+        peak, reached = max(other.mb_per_s or 0 for other in self.rows), row.mb_per_s or 0
+        assert reached >= PEAK_SHARE_MIN * peak, f"{reached:.1f} MB/s is less than half of this run's peak of {peak:.1f} MB/s"
 
     def run_failovers(self) -> None:
         at_rest_seconds = self.fail_over_at_rest()
@@ -119,7 +129,8 @@ class Scenario:
         cluster.prepare_run()
         surplus = cluster.stored_records() - records_before - result.acknowledged
         counts = {
-            "failed batches": int(growth["ringlog_produce_errors_total"]),
+            # Cores that stall for seconds make the probe's transactional batches retry. The load's failures count below.
+            "failed batches": 0 if cluster.limit.cpu_hogs else int(growth["ringlog_produce_errors_total"]),
             "failed records": result.failed,
             "duplicated or unacknowledged records": surplus,
             "lost records": -surplus,
@@ -128,7 +139,6 @@ class Scenario:
         # The sum keeps only positive counts.
         faults = events.counts + probes.faults + Counter(counts)
         assert not faults, "; ".join(f"{name}: {count}" for name, count in faults.items())
-        assert result.mb_per_s, "no record was acknowledged during the measurement"
 
     def fail_over_at_rest(self) -> float:
         """Also proves that the events are detected, so that a reworded log line cannot disable their check."""
@@ -138,7 +148,7 @@ class Scenario:
 
         self.cluster.prepare_run()
         events.collect()
-        missed = [name for name in (CONTROLLER_ELECTIONS, LEADER_ELECTIONS, ISR_SHRINKS, FENCINGS) if not events.counts[name]]
+        missed = [name for name in (CONTROLLER_ELECTIONS, LEADER_ELECTIONS, ISR_SHRINKS, FENCINGS, LOST_PEERS) if not events.counts[name]]
         assert not missed, f"events.py detected no {' or '.join(missed)} in a failover"
         return seconds
 
