@@ -57,6 +57,13 @@ groups:
         annotations:
           summary: "{{ $value }} partitions are under-replicated"
           description: "A broker is unreachable or lagging. Run ringlog cluster status to list the partitions."
+      - alert: RinglogProducersHeld
+        expr: sum by (instance) (rate(ringlog_produce_held_seconds_total[2m])) > 0.5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Broker {{ $labels.instance }} is holding producers back"
+          description: "The cluster is overloaded, or a broker is slow or catching up. Run ringlog cluster status to see the broker and the cause."
       - alert: RinglogDiskNearlyFull
         expr: min by (instance) (ringlog_disk_free_bytes) < 2 * max by (instance) (ringlog_disk_floor_bytes)
         for: 5m

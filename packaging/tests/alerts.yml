@@ -1,6 +1,21 @@
-# Unit tests of the alerts for memory and tiered storage, for `promtool test rules`.
+# Unit tests of the alerts for held producers, memory and tiered storage, for `promtool test rules`.
 rule_files: [../monitoring/alerts.yml]
 tests:
+  - name: producers that keep waiting raise an alert, and brief holds do not
+    interval: 1m
+    input_series:
+      - series: ringlog_produce_held_seconds_total{job="ringlog",instance="a",core="0"}
+        values: 0+20x10
+      - series: ringlog_produce_held_seconds_total{job="ringlog",instance="a",core="1"}
+        values: 0+20x10
+      - series: ringlog_produce_held_seconds_total{job="ringlog",instance="b",core="0"}
+        values: 0+2x10
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{alertname="RinglogProducersHeld",instance="a"}'
+            value: 1
   - name: memory alerts fire before refusals begin, and not for a full cache or evictable producers
     interval: 1m
     input_series:
