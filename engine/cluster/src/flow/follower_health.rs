@@ -31,6 +31,9 @@ const QUEUED_BYTES_MIN: f64 = 16.0 * 1024.0;
 const SLOWER_FACTOR: f64 = 10.0;
 const HEADROOM: f64 = 2.0;
 
+/// The factor if the other follower has never been saturated. Just below its limit, it can still respond 20 times sooner.
+const UNPROVEN_SLOWER_FACTOR: f64 = 25.0;
+
 /// For this long after a brief queue, a follower's highest rate counts as its capacity.
 const BRIEF_QUEUE_TTL: Duration = Duration::from_mins(10);
 
@@ -182,8 +185,9 @@ impl Follower {
         // Catch-up saturates a follower of any speed, so a queue alone does not mark it.
         let is_suspect = !own.is_catching_up || self.verdict.is_far_slower;
         let has_headroom = |other: &Performance| {
+            let is_unproven = now >= other.capacity_known_until;
             other.peak > own.drained * HEADROOM
-                || is_suspect && now >= other.capacity_known_until
+                || is_suspect && is_unproven && other.ack_time * UNPROVEN_SLOWER_FACTOR <= own.ack_time
                 || planted(Bug::IgnoreFollowerCapacity)
         };
         let is_slower = faster().any(has_headroom);
@@ -360,6 +364,12 @@ mod tests {
             _ => carrying(5_000_000, 1),
         };
         assert_eq!(marked_at(&judge(1, LAG_MAX, |second| [stalled(second), carrying(5_000_000, 1)])), None);
+    }
+
+    #[test]
+    fn a_nearly_saturated_follower_is_no_standard() {
+        let nearly_saturated = |_| [carrying(5_000_000, 520), carrying(5_000_000, 25)];
+        assert_eq!(marked_at(&judge(1, LAG_MAX, nearly_saturated)), None);
     }
 
     #[test]

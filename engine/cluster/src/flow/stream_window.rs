@@ -136,7 +136,8 @@ impl StreamWindow {
                 queued.max(self.minimum) as f64 * uncongested_max.div_duration_f64(now.since(sent));
             self.minimum.saturating_sub(bytes / 2).min(drained_in_time as usize)
         } else {
-            self.minimum + bytes / 8
+            // All streams grow by the same amount per round trip, so that a small one regains its share of a follower.
+            self.minimum + bytes.min(self.minimum) * MINIMUM_BYTES_MIN / self.minimum
         };
         self.minimum = minimum.clamp(MINIMUM_BYTES_MIN, INITIAL_WINDOW_BYTES);
         Some((traffic, bytes))

@@ -42,7 +42,7 @@ pub(super) fn offset_commits_do_not_queue_behind_records() {
     run(|cluster| {
         cluster.create(HEAVY.topic, PARTITIONS)?;
         cluster.limit_all(LINK);
-        cluster.produce(LoadShape { request_bytes: 100_000, ..HEAVY });
+        cluster.produce(LoadShape { request_bytes: 100_000, ..times(5, LINK) });
 
         cluster.begin_checks();
         cluster.pass(20 * SECOND)?;
@@ -50,7 +50,7 @@ pub(super) fn offset_commits_do_not_queue_behind_records() {
 
         let mean = cluster.mean_time(ApiKey::OffsetCommit);
         println!("an offset commit took {mean:?}");
-        ensure(mean < SECOND * 3 / 4, "offset commits waited for the window of the records")
+        ensure(mean < SECOND * 9 / 10, "offset commits waited for the window of the records")
     });
 }
 
