@@ -18,6 +18,9 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 /// How often followers are judged.
 const PERIOD: Duration = Duration::from_secs(1);
 
+/// A queue or a difference counts once it has lasted for the default `replica.lag.time.max.ms`.
+const LASTING_PERIODS: u32 = LivenessSettings::REPLICA_LAG_DEFAULT.as_secs() as u32;
+
 /// Kafka's default `replica.lag.time.max.ms`.
 const RESPONDING_LAG_MAX: Duration = Duration::from_secs(30);
 
@@ -80,7 +83,7 @@ pub struct FollowerVerdict {
     pub is_far_slower: bool,
     /// In-sync batches are queueing.
     pub is_queueing: bool,
-    /// They have been for `replica.lag.time.max.ms`, while another follower acknowledges a similar load much sooner.
+    /// They have been for several periods, while another follower acknowledges a similar load much sooner.
     pub is_slowest: bool,
     /// The follower could not stay in sync unless producers gave up much of their throughput.
     pub is_outgrown: bool,
@@ -106,7 +109,7 @@ struct Performance {
     drained: f64,
     copied: f64,
     produced: f64,
-    /// The drain rate over about `replica.lag.time.max.ms`. A fast follower gets its batches long before a slow one.
+    /// The drain rate over several periods. A fast follower gets its batches long before a slow one.
     load: f64,
     /// The mean time until an acknowledgement, in seconds and without the round trip.
     ack_time: f64,
@@ -123,13 +126,13 @@ struct Performance {
 }
 
 impl Performance {
-    fn update(&mut self, period: &Period, elapsed: Duration, lasting_periods: u32) {
+    fn update(&mut self, period: &Period, elapsed: Duration) {
         let rate = |bytes: usize| bytes as f64 / elapsed.as_secs_f64();
         let intervals = elapsed.div_duration_f64(SAMPLE_INTERVAL);
         self.drained = self.drained.midpoint(rate(period.drained));
         self.copied = self.copied.midpoint(rate(period.copied));
         self.produced = self.produced.midpoint(rate(period.produced));
-        self.load += (rate(period.drained) - self.load) / f64::from(lasting_periods);
+        self.load += (rate(period.drained) - self.load) / f64::from(LASTING_PERIODS);
         self.has_responded = period.silence < PERIOD;
         self.is_catching_up = f64::from(period.catching_up.0) > intervals / 2.0;
 
@@ -142,12 +145,12 @@ impl Performance {
 
     /// Learns the capacity. A queue shows it only if it is not far shorter than the `longest`, because even a fast follower
     /// needs some time for a large batch.
-    fn update_capacity(&mut self, longest: f64, lasting_periods: u32, now: Instant) {
+    fn update_capacity(&mut self, longest: f64, now: Instant) {
         let is_saturated = self.queued_periods > 0 && self.ack_time * SLOWER_FACTOR / HEADROOM > longest;
         self.saturated_periods = if is_saturated { self.saturated_periods + 1 } else { 0 };
 
         self.peak = self.peak.max(self.drained);
-        if self.saturated_periods >= lasting_periods {
+        if self.saturated_periods >= LASTING_PERIODS {
             (self.peak, self.capacity_known_until) = (self.drained, Instant(u64::MAX));
         } else if is_saturated {
             self.capacity_known_until = self.capacity_known_until.max(now.after(BRIEF_QUEUE_TTL));
@@ -171,6 +174,7 @@ struct Follower {
     /// The periods in a row in which the follower was far slower than another.
     slower_periods: f64,
     probation: Probation,
+    on_probation_since: Option<Instant>,
     paced_periods: u32,
     /// The bytes per second that the follower would have to carry in the ISR, as of the last period without pacing.
     demand: f64,
@@ -178,7 +182,7 @@ struct Follower {
 }
 
 impl Follower {
-    fn compare(&mut self, others: &[Performance], lasting_periods: u32, now: Instant) {
+    fn compare(&mut self, others: &[Performance], lag_max: Duration, now: Instant) {
         let own = self.performance;
         let faster = || others.iter().filter(|other| other.responds_sooner_than(&own));
 
@@ -195,12 +199,17 @@ impl Follower {
         // Silence counts half, so that a follower stays if it or one of its cores stalls for less than its lag time.
         let weight = if own.has_responded { 1.0 } else { 0.5 };
         self.slower_periods = if is_slower { self.slower_periods + weight } else { 0.0 };
-        let begins = self.slower_periods >= lasting_periods.into() && !planted(Bug::KeepFarSlowerFollower);
+        let begins = self.slower_periods >= LASTING_PERIODS.into() && !planted(Bug::KeepFarSlowerFollower);
         let persists = (is_slower || self.verdict.is_outgrown) && !planted(Bug::ForgetFarSlowerFollower);
+        let is_on_probation = self.probation.observe(now, begins, persists);
+        self.on_probation_since = is_on_probation.then(|| self.on_probation_since.unwrap_or(now));
 
-        self.verdict.is_far_slower = self.probation.observe(now, begins, persists);
+        // A higher lag limit only delays the verdict. A longer unbroken run of periods would hardly ever occur.
+        let delay = lag_max.saturating_sub(LivenessSettings::REPLICA_LAG_DEFAULT);
+        let is_due = is_slower && self.on_probation_since.is_some_and(|since| now.since(since) >= delay);
+        self.verdict.is_far_slower = is_on_probation && (is_due || self.verdict.is_far_slower);
         self.verdict.is_queueing = own.queued_periods > 0 && !own.is_catching_up;
-        self.verdict.is_slowest = own.queued_periods >= lasting_periods && faster().next().is_some();
+        self.verdict.is_slowest = own.queued_periods >= LASTING_PERIODS && faster().next().is_some();
     }
 
     fn set_pace(&mut self) {
@@ -268,23 +277,21 @@ impl FollowerHealth {
     }
 
     fn judge(&mut self, elapsed: Duration, lag_max: Duration, now: Instant) {
-        let lasting = lag_max.max(LivenessSettings::REPLICA_LAG_DEFAULT);
-        let lasting_periods = lasting.div_duration_f64(PERIOD).ceil() as u32;
         for follower in self.followers.values_mut() {
-            follower.performance.update(&std::mem::take(&mut follower.period), elapsed, lasting_periods);
+            follower.performance.update(&std::mem::take(&mut follower.period), elapsed);
         }
 
         let queued =
             self.followers.values().map(|follower| follower.performance).filter(|own| own.queued_periods > 0);
         let longest = queued.map(|own| own.ack_time).fold(0.0, f64::max);
         for follower in self.followers.values_mut() {
-            follower.performance.update_capacity(longest, lasting_periods, now);
+            follower.performance.update_capacity(longest, now);
         }
 
         let all: Vec<_> = self.followers.values().map(|follower| follower.performance).collect();
         for follower in self.followers.values_mut() {
             follower.set_pace();
-            follower.compare(&all, lasting_periods, now);
+            follower.compare(&all, lag_max, now);
         }
     }
 }
@@ -375,10 +382,16 @@ mod tests {
     #[test]
     fn a_higher_lag_limit_never_removes_a_follower_sooner() {
         let limits = [500, 3_000, 4_999, 5_000, 5_001, 10_000, 30_000, 45_000].map(Duration::from_millis);
-        let samples = |_| [carrying(1_000_000, 400), carrying(1_000_000, 2)];
+        // A slow disk drains its queue now and then.
+        let samples =
+            |second| [carrying(1_000_000, if second % 8 == 7 { 10 } else { 400 }), carrying(1_000_000, 2)];
         let marked = limits.map(|limit| marked_at(&judge(1, limit, samples)).expect("it is far slower"));
 
         assert!(marked.is_sorted(), "{marked:?}");
+        assert!(
+            marked.iter().zip(limits).all(|(second, limit)| *second as u64 >= limit.as_secs()),
+            "{marked:?}"
+        );
         assert!(limits.map(responding_lag_max).is_sorted());
         assert!(limits.iter().all(|limit| responding_lag_max(*limit) >= *limit));
     }

@@ -12,6 +12,7 @@ use base::io::Runtime;
 use base::{CoreId, Instant, NodeId};
 use cluster::flow::{FollowerVerdict, Slowdown, SlowdownCause};
 use cluster::peer::ProtocolVersions;
+use metadata::config::LivenessSettings;
 
 use super::disk_health::REPORT_TTL;
 use super::state::BrokerLiveness;
@@ -72,8 +73,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         let since =
             node.admission.is_overloaded(now).then(|| self.slowdowns.holding_since.get().unwrap_or(now));
         self.slowdowns.holding_since.set(since);
-        let is_holding =
-            since.is_some_and(|since| now.since(since) >= node.settings.liveness.replica_lag_max);
+        let is_holding = since.is_some_and(|since| now.since(since) >= LivenessSettings::REPLICA_LAG_DEFAULT);
 
         let blame = |(broker, verdict)| Some(Slowdown { broker, cause: cause_of(verdict, is_holding)? });
         let mut found: Vec<_> = node.admission.verdicts().into_iter().filter_map(blame).collect();
