@@ -190,37 +190,28 @@ impl Probe {
         let runtime = SimRuntime::new(self.brokers.world.clone(), true);
         let (api, started, mut last_error) = (format!("{:?}", M::KEY), runtime.monotonic(), None);
 
-        let mut deadline = started.after(PROGRESS_WITHIN);
-        let result = loop {
-            let attempt = self.attempt(destination, version, request);
-            let Some(body) = runtime.run_with_timeout(deadline.since(runtime.monotonic()), attempt).await
-            else {
-                break Err(format!("{api} took more than {PROGRESS_WITHIN:?} (last error: {last_error:?})"));
-            };
-            match body.and_then(|body| decode(version, &mut Reader::new(&body))) {
-                Some((ErrorCode::None, result)) => break Ok(result),
-                Some((code, _)) if !code.is_retriable() && code != ErrorCode::ConcurrentTransactions => {
-                    break Err(format!("{api} failed with {code:?}"));
-                }
-                response => last_error = response.map(|(code, _)| code),
-            }
-            runtime.sleep(RETRY_BACKOFF).await;
+        // A transaction's first batch waits for four replicated writes in a row: the previous transaction's markers, its
+        // completion, the new partition and the batch itself.
+        let limit = if M::KEY == ApiKey::Produce { 2 * PROGRESS_WITHIN } else { PROGRESS_WITHIN };
 
-            // A transaction's first batch is refused until the previous transaction has completed. That takes replicated
-            // writes of its own, so each of the two gets the time limit.
-            let now = runtime.monotonic();
-            if M::KEY == ApiKey::Produce && now.since(started) < PROGRESS_WITHIN {
-                deadline = now.after(PROGRESS_WITHIN);
+        let attempts = async {
+            loop {
+                let body = self.attempt(destination, version, request).await;
+                match body.and_then(|body| decode(version, &mut Reader::new(&body))) {
+                    Some((ErrorCode::None, result)) => return Ok(result),
+                    Some((code, _)) if !code.is_retriable() && code != ErrorCode::ConcurrentTransactions => {
+                        return Err(format!("{api} failed with {code:?}"));
+                    }
+                    response => last_error = response.map(|(code, _)| code),
+                }
+                runtime.sleep(RETRY_BACKOFF).await;
             }
         };
+        let result = runtime.run_with_timeout(limit, attempts).await;
 
-        self.monitor
-            .request_times
-            .borrow_mut()
-            .entry(api)
-            .or_default()
-            .push(runtime.monotonic().since(started));
-        result
+        let time = runtime.monotonic().since(started);
+        self.monitor.request_times.borrow_mut().entry(api.clone()).or_default().push(time);
+        result.ok_or_else(|| format!("{api} took more than {limit:?} (last error: {last_error:?})"))?
     }
 
     async fn attempt<'a, M: Message<'a>>(
