@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ::metadata::config::TopicSettings;
 use ::metadata::{AppendError as MetadataError, ConfigResource, MetadataRecord};
+use ::storage::log::producers::ProducerError;
 use ::storage::partition::HostedPartition;
 use ::storage::shard::{
     AppendError, AppendPurpose, DeleteRecords, RecoveryError, Shard, ShardSettings, SpaceLevel, SpaceLimits,
@@ -135,8 +136,9 @@ fn set_capacity(world: &World, bytes: Option<u64>) {
     world.faults(|f| f.capacity = bytes);
 }
 
+/// The connection turns these sequence errors into the storage error, as `clusters/retrying_producers.rs` shows.
 #[test]
-fn later_batches_get_a_storage_error_until_the_rejected_batch_is_retried() {
+fn later_batches_cannot_overtake_one_that_a_full_disk_rejected() {
     World::new(1).run(async |w| {
         let shard = open_watched(&w, &small_segments(), limits()).await;
         let send = |producer, sequence| {
@@ -145,6 +147,7 @@ fn later_batches_get_a_storage_error_until_the_rejected_batch_is_retried() {
             builder.push(1_000, None, Some(b"value"), &[]);
             shard.append(w.now(), key(0), &builder.finish()).map(drop)
         };
+        let is_gap = |result| matches!(result, Err(AppendError::Producer(ProducerError::OutOfOrder { .. })));
         // Two producers with their next sequence numbers. Only the first producer has written to the partition before
         // the disk fills.
         let next = [(1, 1), (2, 0)];
@@ -153,14 +156,14 @@ fn later_batches_get_a_storage_error_until_the_rejected_batch_is_retried() {
         w.sleep(Duration::from_secs(5)).await;
         for (producer, sequence) in next {
             assert_eq!(send(producer, sequence), Err(AppendError::NoSpace));
-            assert_eq!(send(producer, sequence + 1), Err(AppendError::Offline));
+            assert!(is_gap(send(producer, sequence + 1)));
         }
         set_capacity(&w, None);
         w.sleep(Duration::from_secs(15)).await;
         for (producer, sequence) in next {
-            assert_eq!(send(producer, sequence + 2), Err(AppendError::Offline), "it was still in flight");
+            assert!(is_gap(send(producer, sequence + 1)), "it was still in flight");
             assert_eq!(send(producer, sequence), Ok(()));
-            assert!(matches!(send(producer, sequence + 2), Err(AppendError::Producer(_))), "a real gap");
+            assert_eq!(send(producer, sequence + 1), Ok(()));
         }
     });
 }

@@ -157,8 +157,8 @@ fn run(seed: u64) -> (u64, NetFaultCounts) {
     cluster.suffer();
     cluster.universe.net().heal();
     // Wait for timeouts, because a connection that lost its traffic during the faults still appears connected until
-    // it times out.
-    cluster.universe.pass(Duration::from_secs(3));
+    // it times out. That takes 5 s while its broker is heard on other connections, as if one core had no CPU.
+    cluster.universe.pass(Duration::from_secs(6));
     cluster.until_whole();
     // The first send after a disconnect fails, and later sends must arrive.
     cluster.talk();

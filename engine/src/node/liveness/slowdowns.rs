@@ -4,12 +4,10 @@
 //! leaderships, and its place in the ISRs of leaders that have too little load to notice. If several brokers are accused,
 //! the fault is more likely in a link, and each verdict applies only to its leader's ISRs.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{CoreId, Instant, NodeId};
+use base::{CoreId, NodeId};
 use cluster::flow::{FollowerVerdict, Slowdown, SlowdownCause};
 use cluster::peer::ProtocolVersions;
 use metadata::config::LivenessSettings;
@@ -17,15 +15,6 @@ use metadata::config::LivenessSettings;
 use super::disk_health::REPORT_TTL;
 use super::state::BrokerLiveness;
 use crate::node::peers::rpc_message::RpcMessage;
-
-/// The slowdowns that this broker knows of.
-#[derive(Default)]
-pub(super) struct Slowdowns {
-    /// Each with the time at which its report expires.
-    reported: RefCell<BTreeMap<Slowdown, Instant>>,
-    /// Since when this broker has kept holding producers back.
-    holding_since: Cell<Option<Instant>>,
-}
 
 impl<R: Runtime> BrokerLiveness<R> {
     /// The brokers that currently slow producers down, each with its most serious cause.

@@ -6,15 +6,24 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::{Instant, NodeId};
+use cluster::flow::Slowdown;
 use uuid::Uuid;
 
 use super::overload::OverloadEvidence;
-use super::slowdowns::Slowdowns;
 use crate::node::context::CoreContext;
 use crate::node::peers::queues::PeerRpc;
 use crate::node::quorum::error::ControlError;
 use crate::node::quorum::state::MetadataQuorum;
 use crate::node::replicas::state::ReplicaManager;
+
+/// The slowdowns that this broker knows of.
+#[derive(Default)]
+pub(super) struct Slowdowns {
+    /// Each with the time at which its report expires.
+    pub(super) reported: RefCell<BTreeMap<Slowdown, Instant>>,
+    /// Since when this broker has kept holding producers back.
+    pub(super) holding_since: Cell<Option<Instant>>,
+}
 
 /// Keeps this broker registered, tracks the health of all brokers and fences the failed ones. It lives on core 0.
 pub(in crate::node) struct BrokerLiveness<R: Runtime> {

@@ -47,4 +47,6 @@ mod rpc_codec;
 pub(crate) mod rpc_message;
 mod share_codec;
 pub(super) mod startup_status;
+#[cfg(test)]
+mod tests;
 pub(crate) mod transport;

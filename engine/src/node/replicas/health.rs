@@ -3,8 +3,6 @@
 //! The signals are the brokers' reports about their own disks, and the [verdicts](cluster::flow::FollowerHealth) of the
 //! leaders, for which this module samples the streams.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::io::Runtime;
@@ -16,15 +14,6 @@ use smallvec::SmallVec;
 
 use super::state::ReplicaManager;
 use super::stream_state::StreamKind;
-
-/// What this core has been told about other brokers. Each entry has the time at which it expires.
-#[derive(Default)]
-pub(super) struct HealthReports {
-    /// The brokers that have a slow disk, or that a leader has found far slower than other followers.
-    slow: RefCell<BTreeMap<NodeId, Instant>>,
-    /// Whether any broker or log directory may be unfit. Otherwise no partition needs a look-up.
-    has_any: Cell<bool>,
-}
 
 /// The followers of one partition that get another treatment than the usual one.
 pub(super) struct FollowerStanding {

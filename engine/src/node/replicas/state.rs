@@ -14,7 +14,6 @@ use storage::shard::Shard;
 use uuid::Uuid;
 
 use super::counts::PartitionCounts;
-use super::health::HealthReports;
 use super::stream_state::{ReplicationStream, StreamKind};
 use crate::node::admission::state::ProduceAdmission;
 use crate::node::context::CoreContext;
@@ -35,6 +34,15 @@ const TAIL_COPIES_MAX: usize = 4;
 
 /// The number of leaders' logs that a core adjusts at once. Most adjustments only wait for a shared journal commit.
 const ADJUSTMENTS_MAX: usize = 32;
+
+/// What this core has been told about other brokers. Each entry has the time at which it expires.
+#[derive(Default)]
+pub(super) struct HealthReports {
+    /// The brokers that have a slow disk, or that a leader has found far slower than other followers.
+    pub(super) slow: RefCell<BTreeMap<NodeId, Instant>>,
+    /// Whether any broker or log directory may be unfit. Otherwise no partition needs a look-up.
+    pub(super) has_any: Cell<bool>,
+}
 
 /// Decides the role of each of this core's replicas. As the leader it appends produced batches, streams them to the
 /// followers and maintains the ISR and the high watermark.

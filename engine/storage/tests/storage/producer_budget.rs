@@ -156,9 +156,10 @@ fn new_producers_are_refused_until_others_expire() {
         let shard = open(&w, &SharedBudget::new(MINIMUM)).await;
         let refused = fill(&w, &shard).await;
         assert!(refused > 250 && shard.stats().producer_bytes <= 2 * MINIMUM as u64, "{refused}");
+        let gap = ProducerError::OutOfOrder { producer: refused, epoch: 0, last: -1, got: 1 };
         assert_eq!(
             send(&w, &shard, refused, 1).await,
-            Err(AppendError::Offline),
+            Err(AppendError::Producer(gap)),
             "it cannot overtake the retry"
         );
         flood(&w, &shard, 0).await;

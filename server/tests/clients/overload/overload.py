@@ -17,7 +17,14 @@ from pathlib import Path
 
 import network
 import raw
-from events import CONTROLLER_ELECTIONS, FENCINGS, ISR_SHRINKS, LEADER_ELECTIONS, LOST_PEERS, Events
+from events import (
+    CONTROLLER_ELECTIONS,
+    FENCINGS,
+    ISR_SHRINKS,
+    LEADER_ELECTIONS,
+    LOST_PEERS,
+    Events,
+)
 from heavy_load import PRODUCERS, HeavyLoad
 from limited_cluster import (
     LIGHT_TOPIC,
