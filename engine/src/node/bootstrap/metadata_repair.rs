@@ -14,7 +14,7 @@ use bytes::Bytes;
 use cluster::controller::is_quorum_recovery;
 use cluster::peer::{
     ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
-    PeerFrame, ProtocolVersions,
+    PeerChannel, PeerFrame, ProtocolVersions,
 };
 use cluster::quorum::QuorumMember;
 use futures_util::future::{Either, select};
@@ -258,9 +258,12 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
             // Yields whether the peer asks for the intact replicas.
             let opened = async {
                 // Refuse the peer if neither side has a cluster ID. A new broker would otherwise mistake this
-                // directory for an empty one, and bootstrap a new cluster with it.
+                // directory for an empty one, and bootstrap a new cluster with it. Data connections announce no
+                // address, so waiting for one would starve the control connections behind them.
                 let screen = async |peer: &ConnectingBroker| {
-                    peer.cluster.or(cluster).is_none().then_some(HandshakeRefusal::Starting)
+                    let is_refused =
+                        peer.cluster.or(cluster).is_none() || peer.channel() == PeerChannel::Data;
+                    is_refused.then_some(HandshakeRefusal::Starting)
                 };
                 let (acceptor, own) =
                     (InboundHandshake::new(self.runtime.random_id()), (&myself, &self.peers.secret));
