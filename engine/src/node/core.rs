@@ -201,7 +201,7 @@ impl<R: Runtime> Core<R> {
         let no_tasks: TaskSpawner<group::Coordinator> = Rc::new(|_, task| match task {});
         let group_coordinators = CoordinatorRuntime::new(&context, &shard, &replicas, &repair, &no_tasks);
         let groups = Groups::new(&context, &shard, &peers, &group_coordinators, &remote_reads);
-        let share_state = ShareStateClient::new(&context, &peers, &group_coordinators);
+        let share_state = ShareStateClient::new(&context, &peers, &replicas, &group_coordinators);
         let dead_letters =
             DeadLetterWriter::new(&context, &shard, &peers, &metadata, &replicas, &repair, &remote_reads);
         let share =

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::Signal;
 use base::io::Runtime;
+use base::{PartitionKey, Signal};
 use coordinator::group::{
     Coordinator, GroupRequest, GroupResponse, ShareStateError, ShareStateOperation, ShareStateRequest,
     ShareStateResult,
@@ -20,6 +20,7 @@ use crate::node::context::CoreContext;
 use crate::node::coordinators::state::CoordinatorRuntime;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::peers::rpc_message::RpcMessage;
+use crate::node::replicas::state::ReplicaManager;
 
 /// Kafka's default for `share.coordinator.write.timeout.ms`.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,6 +42,7 @@ struct Batch {
 pub(in crate::node) struct ShareStateClient<R: Runtime> {
     context: Rc<CoreContext<R>>,
     peers: Rc<PeerRpc<R>>,
+    replicas: Rc<ReplicaManager<R>>,
     coordinators: Rc<CoordinatorRuntime<R, Coordinator>>,
     /// For each `__consumer_offsets` partition, the batch that still accepts requests and its size in bytes.
     open: RefCell<BTreeMap<i32, (Rc<Batch>, usize)>>,
@@ -50,11 +52,13 @@ impl<R: Runtime> ShareStateClient<R> {
     pub(in crate::node) fn new(
         context: &Rc<CoreContext<R>>,
         peers: &Rc<PeerRpc<R>>,
+        replicas: &Rc<ReplicaManager<R>>,
         coordinators: &Rc<CoordinatorRuntime<R, Coordinator>>,
     ) -> Rc<Self> {
         context.register(ShareStateClient {
             context: context.clone(),
             peers: peers.clone(),
+            replicas: replicas.clone(),
             coordinators: coordinators.clone(),
             open: RefCell::default(),
         })
@@ -67,12 +71,12 @@ impl<R: Runtime> ShareStateClient<R> {
         if request.group.len() > i16::MAX as usize {
             return Err(ShareStateError::UnknownGroup);
         }
-        let partition = self
-            .context
-            .catalog()
-            .coordinator_partition(OFFSETS_TOPIC, &request.group)
-            .ok_or(ShareStateError::UnknownGroup)?
-            .0;
+
+        // The first member's join creates the offsets topic, but this broker's metadata may be stale.
+        let coordinator =
+            self.context.catalog().coordinator_partition(OFFSETS_TOPIC, &request.group).map(|found| found.0);
+        let partition = coordinator.ok_or(ShareStateError::Unavailable)?;
+
         let (batch, index) = self.enqueue(partition, request);
         let completed = batch.completed.wait();
         if index == 0 {
@@ -141,18 +145,33 @@ impl<R: Runtime> ShareStateClient<R> {
         partition: i32,
         requests: Vec<ShareStateRequest>,
     ) -> Option<Vec<ShareStateResult>> {
-        let core = {
+        let (core, key) = {
             let (catalog, node) = (self.context.catalog(), &self.context.node);
-            let state = catalog.topic(OFFSETS_TOPIC)?.topic.partitions.get(partition as usize)?;
-            node.leads(state).then(|| node.core_of(state))?
+            let topic = &catalog.topic(OFFSETS_TOPIC)?.topic;
+            let state = topic.partitions.get(partition as usize)?;
+            (
+                node.leads(state).then(|| node.core_of(state))?,
+                PartitionKey { topic: topic.id, index: partition },
+            )
         };
+
         let submit = move |client: Rc<Self>| async move {
             let response = client.coordinators.submit(partition, GroupRequest::ShareState(requests));
             match client.context.runtime.run_with_timeout(TIMEOUT, response).await?.ok()? {
-                GroupResponse::ShareState(results) => Some(results),
+                GroupResponse::ShareState(results) => Some(client.retry_if_stale(key, results)),
                 other => unreachable!("unexpected response to ShareState: {other:?}"),
             }
         };
         self.context.call(self, core, submit).await
+    }
+
+    /// A coordinator that may have been replaced cannot tell whether a group exists.
+    fn retry_if_stale(&self, key: PartitionKey, mut results: Vec<ShareStateResult>) -> Vec<ShareStateResult> {
+        if self.replicas.may_be_stale_leader(key) {
+            for result in results.iter_mut().filter(|result| **result == Err(ShareStateError::UnknownGroup)) {
+                *result = Err(ShareStateError::Unavailable);
+            }
+        }
+        results
     }
 }

@@ -85,6 +85,11 @@ impl Run<'_> {
                 entries.retain(|(_, entry)| !entry.starts_with(&key.topic.to_string()));
             }
         }
+
+        // An existing entry is renamed once its comparison with the leader's log has found a difference.
+        entries.retain(|(broker, entry)| {
+            !known.contains(&(*broker, entry.replace("-orphaned-", "-reassigned-")))
+        });
         match entries.difference(known).next() {
             Some((broker, entry)) => {
                 Err(format!("a clean restart made broker {} set aside {entry}", id(*broker).0))
