@@ -166,7 +166,13 @@ pub enum DiskFault {
     NoSpace,
     /// `EMFILE` or `ENFILE`: the process or the system has too many open files. The file itself may be healthy.
     NoDescriptor,
-    /// `EIO`, or any other kernel error.
+    /// `EACCES` or `EPERM`: the file's owner, mode or attributes, or a security policy, forbid the operation.
+    Denied,
+    /// `EROFS`: the file system is mounted read-only.
+    ReadOnly,
+    /// The kernel lacked the memory or the worker thread for the operation, which may succeed later.
+    NoResources,
+    /// `EIO`, or any other kernel error. This is the only fault that suggests a bad block or file.
     Io,
     /// The operation did not complete before its deadline. Its buffer returns to the pool only when the operation
     /// completes.
@@ -175,9 +181,37 @@ pub enum DiskFault {
     TooLarge,
 }
 
+impl DiskFault {
+    /// Returns whether the fault lies in the process's rights or limits, and so says nothing about the stored data.
+    #[must_use]
+    pub fn is_environmental(self) -> bool {
+        self.remedy().is_some()
+    }
+
+    /// Returns the explanation and remedy for a fault of the environment.
+    fn remedy(self) -> Option<&'static str> {
+        Some(match self {
+            DiskFault::NoDescriptor => "too many open files; raise the limit (`ulimit -n`, fs.file-max)",
+            DiskFault::Denied => {
+                "permission denied; give the broker's user access to the whole data directory (see `ringlog doctor`)"
+            }
+            DiskFault::ReadOnly => "the file system is read-only; check its mount options and the kernel log",
+            DiskFault::NoResources => {
+                "the kernel lacked a thread or memory; raise the thread limit (pids.max, `ulimit -u`) or the memory limit"
+            }
+            DiskFault::NotFound
+            | DiskFault::NoSpace
+            | DiskFault::Io
+            | DiskFault::Timeout
+            | DiskFault::TooLarge => {
+                return None;
+            }
+        })
+    }
+}
+
 /// A failed disk operation, with its file and cause.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{op:?} of {file} failed: {fault:?} (errno {errno})")]
 pub struct DiskError {
     /// The operation.
     pub op: DiskOp,
@@ -187,6 +221,14 @@ pub struct DiskError {
     pub fault: DiskFault,
     /// The OS error number, or 0 if there is none.
     pub errno: i32,
+}
+
+impl fmt::Display for DiskError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let DiskError { op, file, fault, errno } = self;
+        write!(f, "{op:?} of {file} failed: {fault:?} (errno {errno})")?;
+        fault.remedy().map_or(Ok(()), |remedy| write!(f, ": {remedy}"))
+    }
 }
 
 impl DiskError {
