@@ -33,7 +33,15 @@ pub struct Cluster {
 impl Cluster {
     /// Connects to the first reachable bootstrap broker and discovers the others.
     pub fn connect(brokers: &ConnectionArgs) -> anyhow::Result<Cluster> {
-        let profile = brokers.profile()?;
+        Cluster::with_profile(brokers.profile()?)
+    }
+
+    /// Opens separate connections to the same cluster, for another thread.
+    pub fn connect_again(&self) -> anyhow::Result<Cluster> {
+        Cluster::with_profile(self.profile.clone())
+    }
+
+    fn with_profile(profile: ClientProfile) -> anyhow::Result<Cluster> {
         let first = Client::connect_any(&profile.brokers, &profile.access)?;
         let mut cluster = Cluster {
             profile,

@@ -10,6 +10,7 @@ use crate::group::{self, view};
 use crate::pattern::Pattern;
 
 /// A group's committed offsets in one partition.
+#[derive(Clone, Debug)]
 pub struct GroupPosition {
     /// The group ID.
     pub group: String,

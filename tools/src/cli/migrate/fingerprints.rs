@@ -3,57 +3,36 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fs::File;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use base::record::Record;
-
-/// The number of fingerprints that are sorted in memory. They take 64 MiB.
-pub(super) const RUN_LENGTH: usize = 2 << 20;
+/// The number of fingerprints that are sorted in memory. They take 16 MiB.
+pub(super) const RUN_LENGTH: usize = 1 << 19;
 
 const ENCODED_BYTES: usize = 25;
 
-/// The facts about a record that the comparison needs. Fingerprints sort by identity, and then by offset.
+/// The facts about a record that the comparison needs. Fingerprints sort by identity, and then by content.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Fingerprint {
     /// The hash of the key in a compacted topic, and otherwise the same as `content`.
     pub(super) identity: u64,
-    pub(super) offset: i64,
     /// The hash of the timestamp, key, value and headers.
     pub(super) content: u64,
+    pub(super) offset: i64,
     pub(super) is_on_target: bool,
     pub(super) is_tombstone: bool,
-    /// Whether the record is older than the source's `retention.ms`.
+    /// Whether this record and all before it are older than the source's `retention.ms`.
     pub(super) is_expired: bool,
+    pub(super) is_aborted: bool,
 }
 
 impl Fingerprint {
-    pub(super) fn of(record: &Record<'_>, is_compacted: bool) -> Fingerprint {
-        let mut hasher = DefaultHasher::new();
-        record.key.hash(&mut hasher);
-        let key = (is_compacted && record.key.is_some()).then(|| hasher.finish());
-
-        (record.timestamp, record.value).hash(&mut hasher);
-        for header in record.headers {
-            (header.key, header.value).hash(&mut hasher);
-        }
-        let content = hasher.finish();
-
-        Fingerprint {
-            identity: key.unwrap_or(content),
-            offset: record.offset.0,
-            content,
-            is_tombstone: record.value.is_none(),
-            ..Fingerprint::default()
-        }
-    }
-
     fn write(&self, out: &mut impl Write) -> io::Result<()> {
         let flags = u8::from(self.is_on_target)
             | (u8::from(self.is_tombstone) << 1)
-            | (u8::from(self.is_expired) << 2);
+            | (u8::from(self.is_expired) << 2)
+            | (u8::from(self.is_aborted) << 3);
         out.write_all(&self.identity.to_le_bytes())?;
         out.write_all(&self.offset.to_le_bytes())?;
         out.write_all(&self.content.to_le_bytes())?;
@@ -72,6 +51,7 @@ impl Fingerprint {
             is_on_target: flags[0] & 1 != 0,
             is_tombstone: flags[0] & 2 != 0,
             is_expired: flags[0] & 4 != 0,
+            is_aborted: flags[0] & 8 != 0,
         })
     }
 }
@@ -112,17 +92,19 @@ impl<'a> FingerprintSorter<'a> {
         Ok(out.into_inner()?)
     }
 
-    /// Visits all fingerprints in ascending order.
-    pub(super) fn finish(mut self, visit: impl FnMut(Fingerprint)) -> io::Result<()> {
-        if self.runs.is_empty() {
-            self.pending.sort_unstable();
-            self.pending.into_iter().for_each(visit);
-            return Ok(());
+    /// Visits all fingerprints in ascending order. This can be repeated.
+    pub(super) fn visit_sorted(&mut self, visit: impl FnMut(Fingerprint)) -> io::Result<()> {
+        if !self.runs.is_empty() && !self.pending.is_empty() {
+            self.file = Some(self.spill()?);
+            self.pending = Vec::new();
         }
 
-        let file = self.spill()?;
-        drop(self.pending);
-        merge(&file, self.runs, self.run_length * ENCODED_BYTES, visit)
+        if let Some(file) = &self.file {
+            return merge(file, self.runs.clone(), self.run_length * ENCODED_BYTES, visit);
+        }
+        self.pending.sort_unstable();
+        self.pending.iter().copied().for_each(visit);
+        Ok(())
     }
 }
 
@@ -181,6 +163,7 @@ mod tests {
                 is_on_target: n & 1 != 0,
                 is_tombstone: n & 2 != 0,
                 is_expired: n & 4 != 0,
+                is_aborted: n & 8 != 0,
             };
             let mut expected: Vec<Fingerprint> = (0..count).map(fingerprint).collect();
 
@@ -189,11 +172,13 @@ mod tests {
                 sorter.push(*fingerprint).unwrap();
                 assert!(sorter.pending.capacity() <= 16);
             }
-            let mut sorted = Vec::new();
-            sorter.finish(|fingerprint| sorted.push(fingerprint)).unwrap();
 
             expected.sort_unstable();
-            assert_eq!(sorted, expected);
+            for _ in 0..2 {
+                let mut sorted = Vec::new();
+                sorter.visit_sorted(|fingerprint| sorted.push(fingerprint)).unwrap();
+                assert_eq!(sorted, expected);
+            }
         }
     }
 }

@@ -2,20 +2,36 @@
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `verify` | Compares the topics, one partition at a time |
-//! | `scan` | Reads the committed records of a partition |
-//! | `fingerprints` | Hashes records, and sorts the hashes in bounded memory |
-//! | `compare` | Counts missing records, and those that each group would miss or read again |
+//! | `verify` | Compares the topics, many partitions at a time |
+//! | `workers` | Runs jobs on threads with their own connections |
+//! | `partition` | Verifies one partition and its groups |
+//! | `ordered` | Compares a log with its copy, record by record |
+//! | `sorted` | Compares the latest value of each key, and counts differences |
+//! | `fingerprints` | Sorts record hashes in bounded memory |
+//! | `checkpoint` | How far a partition has been verified |
+//! | `progress` | Keeps the checkpoints between runs |
+//! | `log` | A log as a sequence of record hashes |
+//! | `scan`, `batches` | Fetch and decode a partition |
 //! | `report` | Sums the counts and prints the result |
 //!
-//! Offsets differ between the clusters, and the copy can have gaps and duplicates anywhere. Records are therefore
-//! matched by content: sorting the fingerprints of both sides puts each record next to its copies.
+//! Offsets differ between the clusters, so records are matched by content and position.
 
-mod compare;
+mod batches;
+mod checkpoint;
 mod fingerprints;
+mod log;
+mod ordered;
+mod partition;
+mod progress;
 mod report;
 mod scan;
+mod sorted;
+#[cfg(test)]
+mod test_log;
+#[cfg(test)]
+mod tests;
 mod verify;
+mod workers;
 
 use clap::{Args, Subcommand};
 use commands::migrate::prepare;
@@ -34,7 +50,7 @@ pub struct MigrateArgs {
 enum MigrateCommand {
     /// Create the topics with the source's effective settings, and write MirrorMaker's properties
     Prepare(prepare::PrepareArgs),
-    /// Compare settings, committed records and group positions; exit with 5 if anything is missing
+    /// Compare settings, committed records and group positions; exit with 5 if consumers would see other data
     Verify(verify::VerifyArgs),
 }
 

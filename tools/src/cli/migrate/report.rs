@@ -1,14 +1,17 @@
 //! Sums and prints the results of `ringlog migrate verify`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use commands::migrate::positions::GroupPosition;
+use commands::migrate::clusters::MigratedTopic;
 use commands::output::{OutputFormat, print_json};
 use commands::printable::printable;
 use commands::table::{counted, table};
 use serde_json::{Value, json};
 
-use super::compare::{GroupCounts, RecordCounts};
+use super::batches::CodecSet;
+use super::partition::{CopyFault, PartitionResult, TargetOffset};
+use super::sorted::{GroupCounts, RecordCounts};
 
 /// ListGroups omits unauthorized groups without an error, so the reason cannot be determined.
 const NO_GROUPS: &str = "no group was compared: the source's user may lack Describe on the groups, no group has \
@@ -19,48 +22,83 @@ struct GroupTotals {
     counts: GroupCounts,
     /// The partitions with records in which the group has no valid offset on the target, as `TOPIC:PARTITION`.
     without_offset: Vec<String>,
+    /// The empty partitions in which `prepare --finish` will commit its offset.
+    pending_offsets: Vec<String>,
 }
 
 /// The results for all topics and groups.
 #[derive(Default)]
 pub(super) struct VerifyReport {
     topics: BTreeMap<String, RecordCounts>,
+    /// Each topic's codecs on the source and on the target.
+    codecs: BTreeMap<String, [CodecSet; 2]>,
     groups: BTreeMap<String, GroupTotals>,
-    pub(super) problems: Vec<String>,
+    problems: Vec<String>,
     /// The topics that still need `prepare --finish`.
-    pub(super) unfinished: Vec<String>,
-    /// The partitions of each topic whose order was not compared, because the clusters hold different records.
-    pub(super) order_unchecked: BTreeMap<String, Vec<i32>>,
+    unfinished: BTreeSet<String>,
+    /// The topics whose source has records after the compared ones.
+    pub(super) growing: BTreeSet<String>,
+    /// The number of partitions that continued from saved progress.
+    resumed: usize,
+    pub(super) bytes_read: u64,
+    pub(super) elapsed: Duration,
 }
 
 impl VerifyReport {
-    pub(super) fn add_records(&mut self, topic: &str, counts: RecordCounts) {
-        let total = self.topics.entry(topic.to_owned()).or_default();
-        total.records += counts.records;
-        total.missing += counts.missing;
-        total.expired += counts.expired;
-        total.extra += counts.extra;
+    pub(super) fn add_settings(&mut self, topic: &MigratedTopic) {
+        let name = &topic.source.name;
+        let Some((_, settings)) = &topic.target else {
+            self.problems.push(format!("topic {name} does not exist on the target"));
+            return;
+        };
+
+        for difference in topic.partition_difference().into_iter().chain(topic.plan.mismatches(settings)) {
+            self.problems.push(format!("topic {name}: {difference}"));
+        }
+        if topic.plan.needs_last_step(settings) {
+            self.unfinished.insert(name.clone());
+        }
     }
 
-    pub(super) fn add_group(
+    pub(super) fn add_partition(
         &mut self,
         topic: &str,
         index: i32,
-        position: &GroupPosition,
-        counts: GroupCounts,
+        result: &PartitionResult,
+        codecs: [CodecSet; 2],
     ) {
-        let total = self.groups.entry(position.group.clone()).or_default();
-        total.counts.missed += counts.missed;
-        total.counts.reread += counts.reread;
+        self.topics.entry(topic.to_owned()).or_default().add(result.records.counts);
+        self.resumed += usize::from(result.records.is_resumed);
+        let known = self.codecs.entry(topic.to_owned()).or_default();
+        known.iter_mut().zip(codecs).for_each(|(known, codecs)| known.extend(codecs));
 
-        // MirrorMaker copies no offsets for an empty partition.
-        if position.target.is_none() && counts.missed + counts.reread > 0 {
-            total.without_offset.push(format!("{topic}:{index}"));
+        if let Some(fault) = result.records.fault {
+            self.problems.push(format!("partition {topic}/{index}: {}", describe(fault)));
+        }
+
+        for group in &result.groups {
+            let total = self.groups.entry(group.group.clone()).or_default();
+            total.counts.missed += group.counts.missed;
+            total.counts.reread += group.counts.reread;
+
+            match group.offset {
+                TargetOffset::Valid => {}
+                TargetOffset::Missing => total.without_offset.push(format!("{topic}:{index}")),
+                TargetOffset::Pending => {
+                    total.pending_offsets.push(format!("{topic}:{index}"));
+                    self.unfinished.insert(topic.to_owned());
+                }
+            }
         }
     }
 
     /// Prints the report, and returns whether the verification passed.
     pub(super) fn conclude(mut self, format: OutputFormat) -> bool {
+        for topic in &self.growing {
+            self.problems.push(format!(
+                "topic {topic}: the source has new records or an open transaction; stop its producers"
+            ));
+        }
         for (topic, counts) in self.topics.iter().filter(|(_, counts)| counts.missing > 0) {
             self.problems.push(format!("topic {topic}: the target lacks {} of its records", counts.missing));
         }
@@ -83,13 +121,22 @@ impl VerifyReport {
         self.problems.is_empty()
     }
 
-    /// Describes the checks that could not be made. They do not fail the verification.
+    /// Describes the risks that do not fail the verification.
     fn warnings(&self) -> Vec<String> {
-        let order = self.order_unchecked.iter().map(|(topic, partitions)| {
-            let partitions = counted(partitions.len(), "partition");
-            format!("topic {topic}: the order was not checked in {partitions} with extra, missing or expired records")
-        });
-        self.groups.is_empty().then(|| NO_GROUPS.to_owned()).into_iter().chain(order).collect()
+        let mut warnings = Vec::from_iter(self.groups.is_empty().then(|| NO_GROUPS.to_owned()));
+
+        for (topic, [source, target]) in &self.codecs {
+            warnings.extend(target.optional_beyond(*source).map(|codec| {
+                format!("topic {topic}: only the copy uses {codec}; check that all its consumers support that codec")
+            }));
+        }
+        for (group, total) in self.groups.iter().filter(|(_, total)| !total.pending_offsets.is_empty()) {
+            let partitions = total.pending_offsets.join(", ");
+            warnings.push(format!(
+                "group {group} has no offset in the empty {partitions} until you run `prepare --finish`"
+            ));
+        }
+        warnings
     }
 
     fn print_as_json(&self) {
@@ -99,7 +146,7 @@ impl VerifyReport {
         });
         let groups = self.groups.iter().map(|(group, total)| {
             json!({"group": group, "missed": total.counts.missed, "reread": total.counts.reread,
-                "without_offset": total.without_offset})
+                "without_offset": total.without_offset, "pending_offsets": total.pending_offsets})
         });
 
         print_json([
@@ -109,6 +156,8 @@ impl VerifyReport {
             ("unfinished", json!(self.unfinished)),
             ("topics", Value::Array(topics.collect())),
             ("groups", Value::Array(groups.collect())),
+            ("bytes_read", json!(self.bytes_read)),
+            ("resumed_partitions", json!(self.resumed)),
         ]);
     }
 
@@ -138,9 +187,28 @@ impl VerifyReport {
             self.groups.iter().map(|(group, total)| row(group, &[total.counts.missed, total.counts.reread]));
         print!("\n{}", table(&["GROUP", "MISSED", "REREAD"], &groups.collect::<Vec<_>>()));
 
+        let (megabytes, seconds) = (self.bytes_read as f64 / 1e6, self.elapsed.as_secs_f64());
+        let resumed = counted(self.resumed, "partition");
+        println!("\nRead {megabytes:.1} MB in {seconds:.1} s; {resumed} continued from saved progress.");
+
         if self.problems.is_empty() && !self.unfinished.is_empty() {
             let topics = counted(self.unfinished.len(), "topic");
             println!("\nNext, stop MirrorMaker and run `ringlog migrate prepare --finish` for {topics}.");
+        }
+    }
+}
+
+fn describe(fault: CopyFault) -> String {
+    match fault {
+        CopyFault::Foreign(count) => {
+            format!(
+                "the target has {} that the source has aborted, deleted or never had",
+                counted(count as usize, "record")
+            )
+        }
+        CopyFault::Gap => "records are missing or outdated before others that were copied".to_owned(),
+        CopyFault::Order { target_offset } => {
+            format!("the records are in another order from offset {target_offset} on the target")
         }
     }
 }

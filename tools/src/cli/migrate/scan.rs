@@ -1,19 +1,22 @@
 //! Reads the committed records of one partition, without joining a group.
 
+use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::slice::from_ref;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::ensure;
-use base::record::{BatchHeader, Record, Records, crc_matches, payload};
+use anyhow::Context;
 use client::metadata::{NamedPartition, TopicInfo};
 use client::retry::Retry;
 use client::{ClientError, granted, refused};
 use commands::cluster::Cluster;
-use metadata::config::PLAIN_BYTES_MAX;
 use wire::list_offsets::{EARLIEST, LATEST};
 use wire::{ErrorCode, List, fetch};
 
+use super::batches::BatchDecoder;
+use super::log::{LogEntry, PartitionLog};
 use crate::cli::aborted::AbortedTransactionFilter;
 
 const READ_UNCOMMITTED: i8 = 0;
@@ -29,53 +32,75 @@ const EMPTY_TAIL_FETCHES: u32 = 3;
 /// A reader of one partition that follows its leader.
 pub(super) struct PartitionScanner<'a> {
     cluster: &'a mut Cluster,
-    topic: &'a mut TopicInfo,
+    /// Names the cluster in errors.
+    side: &'static str,
+    topic: TopicInfo,
     partition: NamedPartition,
     /// Whether the last offsets may have no batch. Before KAFKA-17076, compaction could remove a log's last batch.
     pub(super) may_have_empty_tail: bool,
     empty_fetches: u32,
+    pub(super) decoder: BatchDecoder,
+    /// Whether retention has deleted records that were about to be read.
+    pub(super) has_skipped: bool,
+    bytes_read: &'a AtomicU64,
 }
 
-impl<'a> PartitionScanner<'a> {
-    pub(super) fn new(
-        cluster: &'a mut Cluster,
-        topic: &'a mut TopicInfo,
-        index: i32,
-    ) -> PartitionScanner<'a> {
-        let partition = (topic.name.clone(), index);
-        PartitionScanner { cluster, topic, partition, may_have_empty_tail: false, empty_fetches: 0 }
-    }
+/// A partition that does not exist is `None`, and counts as empty.
+impl PartitionLog for RefCell<Option<PartitionScanner<'_>>> {
+    fn committed_range(&self) -> anyhow::Result<Range<i64>> {
+        let Some(scanner) = &mut *self.borrow_mut() else { return Ok(0..0) };
 
-    /// Returns the offsets from the log start offset to the last stable offset.
-    pub(super) fn committed_range(&mut self) -> anyhow::Result<Range<i64>> {
-        let start = self.list_offset(EARLIEST, READ_COMMITTED)?;
-        let end = self.list_offset(LATEST, READ_COMMITTED)?;
+        let start = scanner.list_offset(EARLIEST, READ_COMMITTED).context(scanner.side)?;
+        let end = scanner.list_offset(LATEST, READ_COMMITTED).context(scanner.side)?;
         Ok(start..end)
     }
 
+    fn read(&self, unread: &mut Range<i64>, entries: &mut VecDeque<LogEntry>) -> anyhow::Result<()> {
+        let mut scanner = self.borrow_mut();
+        let scanner = scanner.as_mut().expect("an empty log is not read");
+        scanner.read(unread, entries).context(scanner.side)
+    }
+}
+
+impl<'a> PartitionScanner<'a> {
+    /// Returns `None` if the topic has no such partition.
+    pub(super) fn new(
+        (cluster, side): (&'a mut Cluster, &'static str),
+        topic: &TopicInfo,
+        index: i32,
+        bytes_read: &'a AtomicU64,
+    ) -> Option<PartitionScanner<'a>> {
+        let at = topic.partitions.binary_search_by_key(&index, |partition| partition.index).ok()?;
+        let partitions = vec![topic.partitions[at].clone()];
+
+        Some(PartitionScanner {
+            cluster,
+            side,
+            topic: TopicInfo { name: topic.name.clone(), partitions, ..*topic },
+            partition: (topic.name.clone(), index),
+            may_have_empty_tail: false,
+            empty_fetches: 0,
+            decoder: BatchDecoder::default(),
+            has_skipped: false,
+            bytes_read,
+        })
+    }
+
     pub(super) fn high_watermark(&mut self) -> anyhow::Result<i64> {
-        self.list_offset(LATEST, READ_UNCOMMITTED)
+        self.list_offset(LATEST, READ_UNCOMMITTED).context(self.side)
     }
 
     fn list_offset(&mut self, timestamp: i64, isolation_level: i8) -> anyhow::Result<i64> {
         self.cluster.isolation_level = isolation_level;
         self.with_retries(|scanner| {
-            let offsets = scanner.cluster.offsets(
-                from_ref(&*scanner.topic),
-                from_ref(&scanner.partition),
-                timestamp,
-            )?;
+            let offsets =
+                scanner.cluster.offsets(from_ref(&scanner.topic), from_ref(&scanner.partition), timestamp)?;
             Ok(offsets.of(&scanner.partition)?)
         })
     }
 
-    /// Visits the records of one fetch from the start of `unread`, and advances that start.
-    pub(super) fn read(
-        &mut self,
-        unread: &mut Range<i64>,
-        mut visit: impl FnMut(&Record<'_>) -> anyhow::Result<()>,
-    ) -> anyhow::Result<()> {
-        let Err(error) = self.with_retries(|scanner| scanner.fetch(unread, &mut visit)) else {
+    fn read(&mut self, unread: &mut Range<i64>, entries: &mut VecDeque<LogEntry>) -> anyhow::Result<()> {
+        let Err(error) = self.with_retries(|scanner| scanner.fetch(unread, entries)) else {
             return Ok(());
         };
 
@@ -85,7 +110,7 @@ impl<'a> PartitionScanner<'a> {
         {
             let start = self.list_offset(EARLIEST, READ_COMMITTED)?;
             if start > unread.start {
-                unread.start = start;
+                (unread.start, self.has_skipped) = (start, true);
                 return Ok(());
             }
         }
@@ -110,16 +135,12 @@ impl<'a> PartitionScanner<'a> {
             // If the refresh fails, the next attempt reports the outage.
             let refreshed = self.cluster.topics(Some(from_ref(&self.partition.0))).unwrap_or_default();
             if let Some(topic) = refreshed.into_iter().find(|topic| topic.id == self.topic.id) {
-                *self.topic = topic;
+                self.topic = topic;
             }
         }
     }
 
-    fn fetch(
-        &mut self,
-        unread: &mut Range<i64>,
-        visit: &mut impl FnMut(&Record<'_>) -> anyhow::Result<()>,
-    ) -> anyhow::Result<()> {
+    fn fetch(&mut self, unread: &mut Range<i64>, entries: &mut VecDeque<LogEntry>) -> anyhow::Result<()> {
         let (partition, fetch_offset) = (self.partition.1, unread.start);
         let partitions = [fetch::Partition {
             partition,
@@ -156,7 +177,8 @@ impl<'a> PartitionScanner<'a> {
                     && data.last_stable_offset >= unread.end;
 
                 let aborted = AbortedTransactionFilter::of(data.aborted_transactions);
-                visit_batches(bytes, aborted, unread, visit)?;
+                self.decoder.decode(bytes, aborted, unread, entries)?;
+                self.bytes_read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
             }
         }
 
@@ -166,7 +188,7 @@ impl<'a> PartitionScanner<'a> {
                 "warning: {}/{partition} returns no records from offset {fetch_offset} to {}; treating them as compacted",
                 self.topic.name, unread.end
             );
-            unread.start = unread.end;
+            (unread.start, self.empty_fetches) = (unread.end, 0);
         }
 
         // A throttled fetch or a slow tiered read returns nothing, and is retried.
@@ -176,35 +198,4 @@ impl<'a> PartitionScanner<'a> {
         }
         Ok(())
     }
-}
-
-fn visit_batches(
-    mut bytes: &[u8],
-    mut aborted: AbortedTransactionFilter,
-    unread: &mut Range<i64>,
-    visit: &mut impl FnMut(&Record<'_>) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    while let Some(header) = BatchHeader::peek(bytes) {
-        let offset = header.base_offset().0;
-        ensure!(header.magic() == 2, "the records at offset {offset} have a format from before Kafka 0.11");
-        // A response can end with a partial batch.
-        let Some((batch, rest)) = header.total_bytes().and_then(|total| bytes.split_at_checked(total)) else {
-            break;
-        };
-        ensure!(crc_matches(batch), "the batch at offset {offset} has a wrong checksum");
-
-        if aborted.lets_through(header, batch) && header.record_count() > 0 {
-            let records = payload(batch, PLAIN_BYTES_MAX)?;
-            for record in Records::of(header, &records) {
-                let record = record?;
-                if unread.contains(&record.offset.0) {
-                    visit(&record)?;
-                }
-            }
-        }
-
-        unread.start = unread.start.max(header.next_offset().0);
-        bytes = rest;
-    }
-    Ok(())
 }

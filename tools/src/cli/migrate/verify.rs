@@ -1,26 +1,29 @@
-//! `ringlog migrate verify`: compares settings, committed records and group positions, one partition at a time.
+//! `ringlog migrate verify`: compares settings, committed records and group positions, many partitions at a time.
 
-use std::hash::{DefaultHasher, Hasher};
-use std::ops::Range;
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use commands::cluster::Cluster;
 use commands::migrate::clusters::{MigratedTopic, Migration, MigrationArgs};
 use commands::migrate::positions::{GroupPosition, group_positions};
 use commands::output::OutputFormat;
 use commands::pattern::Pattern;
 use perf::exit::DATA_CHECK;
 
-use super::compare::PartitionComparison;
-use super::fingerprints::{Fingerprint, FingerprintSorter, RUN_LENGTH};
+use super::batches::CodecSet;
+use super::partition::{PartitionResult, PartitionVerifier, RemovalRules};
+use super::progress::{ProgressFile, SavedPartition};
 use super::report::VerifyReport;
 use super::scan::PartitionScanner;
+use super::workers::{Worker, run_jobs};
 
+/// How often the progress is printed and saved.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-const SORT_FAILED: &str = "cannot use the temporary file; choose another directory with --temp-dir";
+/// How often a partition is compared if retention keeps deleting the records that are about to be read.
+const ATTEMPTS: u32 = 3;
 
 /// The arguments of `ringlog migrate verify`.
 #[derive(clap::Args, Clone, Debug)]
@@ -30,192 +33,178 @@ pub(super) struct VerifyArgs {
     /// Group to leave out, such as an abandoned one: NAME, NAME* or ^REGEX; may be repeated
     #[arg(long, value_name = "GROUP")]
     ignore_group: Vec<Pattern>,
-    /// Directory for a temporary file of 50 bytes per record of the largest partition
+    /// Directory for the saved progress and for temporary files
     #[arg(long, value_name = "DIR", default_value = ".")]
     temp_dir: PathBuf,
+    /// Partitions to read at once, from 1 to 256
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=256))]
+    parallel: u16,
+    /// Ignore the saved progress, and read every record
+    #[arg(long)]
+    from_start: bool,
+}
+
+/// One partition to verify.
+struct PartitionJob<'a> {
+    topic: &'a MigratedTopic,
+    index: i32,
+    positions: Vec<GroupPosition>,
+    /// See [`SavedPartition::scope`].
+    scope: String,
+    saved: Option<SavedPartition>,
 }
 
 /// Runs the verification, and returns the exit code.
 pub(super) fn run(args: &VerifyArgs, format: OutputFormat) -> anyhow::Result<u8> {
     let mut migration = Migration::connect(&args.migration)?;
     let mut positions = group_positions(&mut migration, &args.ignore_group)?;
+    let Migration { source, target, topics } = migration;
 
-    let Migration { source, target, mut topics } = migration;
-    let partitions: usize = topics.iter().map(|topic| topic.source.partitions.len()).sum();
-    let progress = Progress { partitions, done: 0, printed_at: None };
-    let mut verifier =
-        Verifier { source, target, temp_dir: &args.temp_dir, progress, report: VerifyReport::default() };
+    let (mut report, mut file) = (VerifyReport::default(), ProgressFile::open(&args.temp_dir));
+    let mut jobs = Vec::new();
+    for topic in &topics {
+        report.add_settings(topic);
 
-    let mut compared_ends = Vec::new();
-    for topic in &mut topics {
-        verifier.compare_settings(topic);
-
-        let partitions: Vec<_> = topic.source.places().collect();
-        let mut ends = Vec::new();
-        for partition in partitions {
-            let mut groups = positions.remove(&partition).unwrap_or_default();
-            let (name, index) = partition;
-            let end = verifier.compare_partition(topic, index, &mut groups);
-            ends.push((index, end.with_context(|| format!("cannot compare {name}/{index}"))?));
+        let copy_id = topic.target.as_ref().map(|(copy, _)| copy.id);
+        let scope = format!("{:?}", (&source.id, topic.source.id, &target.id, copy_id, rules(topic)));
+        for partition in topic.source.places() {
+            let (positions, index) = (positions.remove(&partition).unwrap_or_default(), partition.1);
+            let mut job = PartitionJob { topic, index, positions, scope: scope.clone(), saved: None };
+            job.saved = file.get(&job.name(), &scope).filter(|_| !args.from_start).cloned();
+            jobs.push(job);
         }
-        compared_ends.push(ends);
     }
-    eprintln!("{partitions} of {partitions} partitions compared");
 
-    for (topic, ends) in topics.iter_mut().zip(&compared_ends) {
-        verifier.check_source_is_idle(topic, ends)?;
+    let mut workers = Vec::new();
+    for _ in 1..jobs.len().min(args.parallel.into()) {
+        workers.push(Worker {
+            source: source.connect_again().context("source")?,
+            target: target.connect_again().context("target")?,
+        });
     }
-    Ok(if verifier.report.conclude(format) { 0 } else { DATA_CHECK })
+    workers.push(Worker { source, target });
+
+    let ends = compare_partitions(&mut workers, &jobs, &args.temp_dir, &mut file, &mut report);
+    file.save();
+    check_source_is_idle(&mut workers, &jobs, &ends?, &mut report)?;
+
+    Ok(if report.conclude(format) { 0 } else { DATA_CHECK })
 }
 
-struct Verifier<'a> {
-    source: Cluster,
-    target: Cluster,
-    temp_dir: &'a Path,
-    progress: Progress,
-    report: VerifyReport,
-}
+/// Adds all partitions to the report. Returns the source offsets up to which they were compared.
+fn compare_partitions(
+    workers: &mut [Worker],
+    jobs: &[PartitionJob<'_>],
+    temp_dir: &Path,
+    file: &mut ProgressFile,
+    report: &mut VerifyReport,
+) -> anyhow::Result<Vec<i64>> {
+    let (bytes_read, started) = (AtomicU64::new(0), Instant::now());
+    let (mut results, mut printed_at) = (Vec::new(), started);
+    eprintln!("0 of {} partitions compared", jobs.len());
 
-/// The summary of reading a partition on one cluster.
-#[derive(Default)]
-struct ScannedLog {
-    offsets: Range<i64>,
-    /// The hash of all records in their order.
-    sequence: u64,
-}
-
-impl Verifier<'_> {
-    fn compare_settings(&mut self, topic: &MigratedTopic) {
-        let name = &topic.source.name;
-        let Some((_, settings)) = &topic.target else {
-            self.report.problems.push(format!("topic {name} does not exist on the target"));
-            return;
-        };
-
-        for difference in topic.partition_difference().into_iter().chain(topic.plan.mismatches(settings)) {
-            self.report.problems.push(format!("topic {name}: {difference}"));
-        }
-        if topic.plan.needs_last_step(settings) {
-            self.report.unfinished.push(name.clone());
-        }
-    }
-
-    /// Adds one partition to the report. Returns the source offset up to which it was compared.
-    fn compare_partition(
-        &mut self,
-        topic: &mut MigratedTopic,
-        index: i32,
-        positions: &mut [GroupPosition],
-    ) -> anyhow::Result<i64> {
-        let mut sorter = FingerprintSorter::new(self.temp_dir, RUN_LENGTH);
-        // The target is read first. A record that it had deleted by age is then seen as expired on the source.
-        let copy = self.scan(topic, index, true, &mut sorter).context("target")?;
-        let original = self.scan(topic, index, false, &mut sorter).context("source")?;
-
-        // A consumer treats an offset that is out of range like a missing offset.
-        let valid = copy.offsets.start..=copy.offsets.end;
-        for position in positions.iter_mut() {
-            position.target = position.target.filter(|offset| valid.contains(offset));
-        }
-
-        let (name, cleanup) = (&topic.source.name, topic.plan.cleanup());
-        let mut comparison = PartitionComparison::new(cleanup, positions);
-        sorter.finish(|fingerprint| comparison.add(fingerprint)).context(SORT_FAILED)?;
-        let (records, groups) = comparison.finish();
-
-        self.report.add_records(name, records);
-        for (position, counts) in positions.iter().zip(groups) {
-            self.report.add_group(name, index, position, counts);
-        }
-
-        if !cleanup.compacts() && records.records > 0 {
-            if records.missing + records.expired + records.extra > 0 {
-                self.report.order_unchecked.entry(name.clone()).or_default().push(index);
-            } else if original.sequence != copy.sequence {
-                self.report
-                    .problems
-                    .push(format!("partition {name}/{index}: the records are in another order"));
-            }
-        }
-
-        self.progress.done += 1;
-        Ok(original.offsets.end)
-    }
-
-    /// Adds a partition's committed records on one cluster to the sorter. An absent partition counts as empty.
-    fn scan(
-        &mut self,
-        topic: &mut MigratedTopic,
-        index: i32,
-        is_on_target: bool,
-        sorter: &mut FingerprintSorter<'_>,
-    ) -> anyhow::Result<ScannedLog> {
-        let label = format!(
-            "{}/{index} on the {}",
-            topic.source.name,
-            if is_on_target { "target" } else { "source" }
-        );
-        let is_compacted = topic.plan.cleanup().compacts();
-        let now = server::runtime::clock::now().wall.0;
-        let expired = 0..topic.plan.retention_ms().map_or(0, |ms| now.saturating_sub(ms));
-
-        let mut scanner = if !is_on_target {
-            PartitionScanner::new(&mut self.source, &mut topic.source, index)
-        } else if let Some((copy, _)) = &mut topic.target
-            && copy.partitions.iter().any(|partition| partition.index == index)
-        {
-            PartitionScanner::new(&mut self.target, copy, index)
-        } else {
-            return Ok(ScannedLog::default());
-        };
-        scanner.may_have_empty_tail = is_compacted && !is_on_target;
-
-        let offsets = scanner.committed_range()?;
-        let (mut unread, mut sequence) = (offsets.clone(), DefaultHasher::new());
-        while !unread.is_empty() {
-            self.progress.print_if_due(&label, &unread);
-            scanner.read(&mut unread, |record| {
-                let is_expired = expired.contains(&record.timestamp);
-                let fingerprint =
-                    Fingerprint { is_on_target, is_expired, ..Fingerprint::of(record, is_compacted) };
-                sequence.write_u64(fingerprint.content);
-                sorter.push(fingerprint).context(SORT_FAILED)
-            })?;
-        }
-        Ok(ScannedLog { offsets, sequence: sequence.finish() })
-    }
-
-    /// Reports records after the compared offsets, because nothing is known about their copies.
-    fn check_source_is_idle(&mut self, topic: &mut MigratedTopic, ends: &[(i32, i64)]) -> anyhow::Result<()> {
-        for &(index, end) in ends {
-            let mut scanner = PartitionScanner::new(&mut self.source, &mut topic.source, index);
-            if scanner.high_watermark().context("source")? != end {
-                self.report.problems.push(format!(
-                    "topic {}: the source has new records or an open transaction; stop its producers",
-                    topic.source.name
-                ));
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Prints progress to standard error.
-struct Progress {
-    partitions: usize,
-    done: usize,
-    printed_at: Option<Instant>,
-}
-
-impl Progress {
-    fn print_if_due(&mut self, label: &str, unread: &Range<i64>) {
-        if self.printed_at.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL) {
-            self.printed_at = Some(Instant::now());
-            eprintln!(
-                "{} of {} partitions compared; reading {label}, at offset {} of {}",
-                self.done, self.partitions, unread.start, unread.end
+    let compare = |worker: &mut Worker, job: &PartitionJob<'_>| {
+        job.compare(worker, temp_dir, &bytes_read).with_context(|| format!("cannot compare {}", job.name()))
+    };
+    run_jobs(workers, jobs, compare, |done| {
+        if let Some((index, (mut result, codecs))) = done {
+            let (job, checkpoint) = (&jobs[index], result.records.checkpoint.take());
+            file.set(
+                job.name(),
+                checkpoint.map(|checkpoint| SavedPartition { scope: job.scope.clone(), checkpoint, codecs }),
             );
+            results.push((index, result, codecs));
         }
+
+        if printed_at.elapsed() >= PROGRESS_INTERVAL {
+            let megabytes = bytes_read.load(Ordering::Relaxed) / 1_000_000;
+            eprintln!("{} of {} partitions compared; {megabytes} MB read", results.len(), jobs.len());
+            file.save();
+            printed_at = Instant::now();
+        }
+    })?;
+    eprintln!("{0} of {0} partitions compared", jobs.len());
+
+    (report.bytes_read, report.elapsed) = (bytes_read.into_inner(), started.elapsed());
+    results.sort_unstable_by_key(|(index, ..)| *index);
+    for (job, (_, result, codecs)) in jobs.iter().zip(&results) {
+        report.add_partition(&job.topic.source.name, job.index, result, *codecs);
+    }
+    Ok(results.iter().map(|(_, result, _)| result.source_end).collect())
+}
+
+/// Reports records after the compared offsets, because nothing is known about their copies.
+fn check_source_is_idle(
+    workers: &mut [Worker],
+    jobs: &[PartitionJob<'_>],
+    ends: &[i64],
+    report: &mut VerifyReport,
+) -> anyhow::Result<()> {
+    let bytes_read = AtomicU64::new(0);
+    let high_watermark = |worker: &mut Worker, job: &PartitionJob<'_>| {
+        let scanner =
+            PartitionScanner::new((&mut worker.source, "source"), &job.topic.source, job.index, &bytes_read);
+        scanner.expect("the source has the partition").high_watermark()
+    };
+
+    run_jobs(workers, jobs, high_watermark, |done| {
+        if let Some((index, _)) = done.filter(|(index, end)| ends[*index] != *end) {
+            report.growing.insert(jobs[index].topic.source.name.clone());
+        }
+    })
+}
+
+fn rules(topic: &MigratedTopic) -> RemovalRules {
+    RemovalRules {
+        cleanup: topic.plan.cleanup(),
+        retention_ms: topic.plan.retention_ms(),
+        delete_retention_ms: topic.plan.delete_retention_ms().unwrap_or(0),
+    }
+}
+
+impl PartitionJob<'_> {
+    fn name(&self) -> String {
+        format!("{}/{}", self.topic.source.name, self.index)
+    }
+
+    /// Returns the result, and the codecs on the source and on the target.
+    fn compare(
+        &self,
+        worker: &mut Worker,
+        temp_dir: &Path,
+        bytes_read: &AtomicU64,
+    ) -> anyhow::Result<(PartitionResult, [CodecSet; 2])> {
+        let (rules, copy) = (rules(self.topic), self.topic.target.as_ref().map(|(copy, _)| copy));
+        let mut original =
+            PartitionScanner::new((&mut worker.source, "source"), &self.topic.source, self.index, bytes_read);
+        if let Some(original) = &mut original {
+            original.may_have_empty_tail = rules.cleanup.compacts();
+        }
+        let copy = copy.and_then(|copy| {
+            PartitionScanner::new((&mut worker.target, "target"), copy, self.index, bytes_read)
+        });
+        let logs = [original, copy].map(RefCell::new);
+
+        let mut attempts = 0;
+        let result = loop {
+            let now_ms = server::runtime::clock::now().wall.0;
+            let verifier = PartitionVerifier::new((&logs[0], &logs[1]), rules, now_ms, temp_dir)?;
+            let result = verifier.run(&self.positions, self.saved.as_ref().map(|saved| &saved.checkpoint))?;
+
+            let take_skipped = |log: &RefCell<Option<PartitionScanner<'_>>>| {
+                log.borrow_mut().as_mut().is_some_and(|log| std::mem::take(&mut log.has_skipped))
+            };
+            let has_skipped = logs.each_ref().map(take_skipped).contains(&true);
+            attempts += 1;
+            if result.records.fault.is_none() || !has_skipped || attempts == ATTEMPTS {
+                break result;
+            }
+        };
+
+        let mut codecs = logs.map(|log| log.into_inner().map(|log| log.decoder.codecs).unwrap_or_default());
+        if let Some(saved) = self.saved.as_ref().filter(|_| result.records.is_resumed) {
+            codecs.iter_mut().zip(saved.codecs).for_each(|(codecs, earlier)| codecs.extend(earlier));
+        }
+        Ok((result, codecs))
     }
 }

@@ -8,26 +8,26 @@ use crate::commands::secured::Secured;
 use crate::commands::{Said, World, said};
 use crate::harness::batch_at;
 
-struct Clusters {
-    source: World,
-    target: World,
-    directory: tempfile::TempDir,
+pub(super) struct Clusters {
+    pub(super) source: World,
+    pub(super) target: World,
+    pub(super) directory: tempfile::TempDir,
 }
 
 impl Clusters {
-    fn start() -> Clusters {
+    pub(super) fn start() -> Clusters {
         Clusters::with_partitions("1")
     }
 
     /// Starts both brokers. The source's topic `orders` inherits unlimited retention.
-    fn with_partitions(count: &str) -> Clusters {
+    pub(super) fn with_partitions(count: &str) -> Clusters {
         let source = World::with("0", &["log.retention.ms=-1"]);
         source.ok(&["topic", "create", "orders", "-p", count]);
         Clusters { source, target: World::start(), directory: tempfile::tempdir().expect("a directory") }
     }
 
     #[track_caller]
-    fn migrate(&self, args: &[&str], code: i32) -> Said {
+    pub(super) fn migrate(&self, args: &[&str], code: i32) -> Said {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
         command.current_dir(self.directory.path()).arg("migrate").args(args).arg("orders");
         command.arg("--source").arg(&self.source.address).arg("--target").arg(&self.target.address);
@@ -38,23 +38,23 @@ impl Clusters {
     }
 
     #[track_caller]
-    fn verify(&self, code: i32) -> Value {
+    pub(super) fn verify(&self, code: i32) -> Value {
         serde_json::from_str(&self.migrate(&["verify", "--json"], code).out).expect("one JSON object")
     }
 }
 
 /// Produces one record with an old timestamp for each letter.
-fn produce(world: &World, letters: &str) {
+pub(super) fn produce(world: &World, letters: &str) {
     let values: Vec<&[u8]> = letters.as_bytes().chunks(1).collect();
     let (code, _) = world.broker.client().produce("orders", 0, -1, &batch_at(1000, &values));
     assert_eq!(code, wire::ErrorCode::None);
 }
 
-fn commit(world: &World, offset: &str) {
+pub(super) fn commit(world: &World, offset: &str) {
     world.ok(&["group", "reset-offsets", "pay", "-t", "orders", "--to-offset", offset, "--execute"]);
 }
 
-fn setting(world: &World, name: &str) -> Value {
+pub(super) fn setting(world: &World, name: &str) -> Value {
     let described = world.json(&["config", "describe", "topic/orders"]);
     let settings = described["configs"].as_array().expect("a list");
     settings.iter().find(|setting| setting["name"] == name).expect("the setting")["value"].clone()
@@ -118,10 +118,9 @@ fn verify_names_the_checks_that_it_could_not_make() {
 
     clusters.migrate(&["prepare"], 0);
     produce(&clusters.source, "ab");
-    produce(&clusters.target, "bab");
+    produce(&clusters.target, "aab");
     let result = clusters.migrate(&["verify"], 0);
     assert!(result.out.contains("no group was compared") && !result.out.contains("no group would miss"));
-    assert!(result.out.contains("the order was not checked in 1 partition"));
     assert_eq!(result.err.lines().last(), Some("1 of 1 partitions compared"));
 }
 
@@ -162,6 +161,34 @@ fn verify_rejects_reordered_records() {
 
     let result = clusters.migrate(&["verify"], 5);
     assert!(result.out.contains("in another order") && result.err.contains("0 of 1 partitions compared"));
+}
+
+#[test]
+fn verify_continues_from_its_progress_unless_a_topic_was_recreated() {
+    let clusters = Clusters::start();
+    clusters.migrate(&["prepare"], 0);
+    produce(&clusters.source, "abc");
+    produce(&clusters.target, "ab");
+    assert_eq!(clusters.verify(5)["resumed_partitions"], 0);
+
+    produce(&clusters.target, "c");
+    let report = clusters.verify(0);
+    assert_eq!((&report["resumed_partitions"], &report["topics"][0]["records"]), (&json!(1), &json!(3)));
+    assert!(clusters.migrate(&["verify", "--from-start"], 0).out.contains("0 partitions continued"));
+
+    // The new topic ends with the same record at the same offset.
+    clusters.target.ok(&["topic", "delete", "orders"]);
+    clusters.migrate(&["prepare"], 0);
+    produce(&clusters.target, "axc");
+    assert!(
+        clusters
+            .migrate(&["verify"], 5)
+            .out
+            .contains("1 record that the source has aborted, deleted or never had")
+    );
+
+    std::fs::write(clusters.directory.path().join("ringlog-verify.json"), "{").expect("written");
+    assert!(clusters.migrate(&["verify"], 5).err.contains("ignoring the progress"));
 }
 
 #[test]
