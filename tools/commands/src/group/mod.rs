@@ -14,7 +14,7 @@
 mod describe;
 pub(super) mod membership;
 mod offsets_file;
-mod reset;
+pub(super) mod reset;
 mod selector;
 pub mod view;
 

@@ -85,10 +85,10 @@ impl ResetArgs {
 }
 
 /// The planned offset reset for one partition.
-struct OffsetReset {
-    place: NamedPartition,
-    from: Option<i64>,
-    to: i64,
+pub(crate) struct OffsetReset {
+    pub(crate) place: NamedPartition,
+    pub(crate) from: Option<i64>,
+    pub(crate) to: i64,
 }
 
 /// Runs `ringlog group reset-offsets`.
@@ -200,7 +200,12 @@ fn plan(
 }
 
 /// Commits the offsets without joining the group, which the coordinator allows only while the group is empty.
-fn commit(cluster: &mut Cluster, coordinator: i32, group: &str, steps: &[OffsetReset]) -> anyhow::Result<()> {
+pub(crate) fn commit(
+    cluster: &mut Cluster,
+    coordinator: i32,
+    group: &str,
+    steps: &[OffsetReset],
+) -> anyhow::Result<()> {
     let (code, place) = until_ready(|| {
         let mut topics: Vec<offset_commit::Topic<'_>> = Vec::new();
         for step in steps {

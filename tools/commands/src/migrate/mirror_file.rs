@@ -1,41 +1,46 @@
 //! Generates the properties file of MirrorMaker 2.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use auth::config_file::read_properties;
+use anyhow::bail;
+use auth::config_file::{parse_properties, read_properties};
 
 use super::clusters::{Migration, MigrationArgs};
+use super::credentials::{Credentials, CredentialsCopy};
+use super::java_properties::escaped;
 use super::topic_settings::LARGEST_BATCH;
 use crate::connect::ConnectionArgs;
+use crate::printable::printable;
 
 /// The replication factor of MirrorMaker's topics, if the target has enough brokers.
 pub(super) const REPLICAS: usize = 3;
 
-/// Prefixes of the security settings that only librdkafka, rpk or Ringlog understand.
-const NOT_JAVA: [&str; 12] = [
-    "tls.",
-    "user",
-    "pass",
-    "token",
-    "ssl.ca.",
-    "ssl.certificate.",
-    "ssl.key.location",
-    "ssl.key.pem",
-    "sasl.username",
-    "sasl.password",
-    "sasl.tokenauth",
-    "enable.ssl.",
-];
+/// The first release of MirrorMaker that stores references to secrets on the target, instead of the secrets.
+pub(super) const VERSION_MIN: &str = "3.5";
 
-/// Returns the file's text. Client settings that MirrorMaker cannot use are added to `omitted`.
+const CODEC: &str = "ringlog.producer.compression.type";
+
+/// MirrorMaker's file before it is written.
+#[derive(Default)]
+pub(super) struct MirrorFile {
+    pub(super) text: String,
+    /// The files of credentials that `text` refers to, and that must be written with it.
+    pub(super) copies: Vec<CredentialsCopy>,
+    /// The client settings that MirrorMaker cannot use.
+    pub(super) omitted: Vec<String>,
+}
+
+/// Generates the file that will be written to `path`.
 pub(super) fn render(
     args: &MigrationArgs,
     migration: &Migration,
     compression: &str,
-    omitted: &mut Vec<String>,
-) -> anyhow::Result<String> {
-    let source = connection("kafka", &args.source(), omitted)?;
-    let target = connection("ringlog", &args.target(), omitted)?;
+    path: &Path,
+) -> anyhow::Result<MirrorFile> {
+    let mut file = MirrorFile::default();
+    let source = connection("kafka", &args.source(), path, &mut file)?;
+    let target = connection("ringlog", &args.target(), path, &mut file)?;
     let replicas = migration.target.members.len().min(REPLICAS);
 
     // MirrorMaker takes regular expressions, and the dot is the only special character in a topic name.
@@ -43,9 +48,10 @@ pub(super) fn render(
         migration.topics.iter().map(|topic| topic.source.name.replace('.', "[.]")).collect();
     let topics = topics.join(",");
 
-    Ok(format!(
+    file.text = format!(
         "\
 # Written by `ringlog migrate prepare`.
+# Use MirrorMaker {VERSION_MIN} or later. Earlier releases store the passwords in a topic on the target.
 clusters = kafka, ringlog
 config.providers = file
 config.providers.file.class = org.apache.kafka.common.config.provider.FileConfigProvider
@@ -81,7 +87,7 @@ offset.lag.max = 0
 ringlog.offset.flush.interval.ms = 1000
 
 # MirrorMaker decompresses the records. The size limits apply before it compresses them again.
-ringlog.producer.compression.type = {compression}
+{CODEC} = {compression}
 ringlog.producer.batch.size = 65536
 ringlog.producer.linger.ms = 20
 ringlog.producer.max.request.size = {LARGEST_BATCH}
@@ -97,14 +103,20 @@ config.storage.replication.factor = {replicas}
 offset.storage.replication.factor = {replicas}
 status.storage.replication.factor = {replicas}
 "
-    ))
+    );
+    Ok(file)
 }
 
 /// Returns the lines that connect MirrorMaker to one cluster.
-fn connection(alias: &str, args: &ConnectionArgs, omitted: &mut Vec<String>) -> anyhow::Result<String> {
+fn connection(
+    alias: &str,
+    args: &ConnectionArgs,
+    mirror_path: &Path,
+    file: &mut MirrorFile,
+) -> anyhow::Result<String> {
     let profile = args.profile()?;
     let mut lines = vec![
-        format!("{alias}.bootstrap.servers = {}", profile.brokers.join(",")),
+        format!("{alias}.bootstrap.servers = {}", escaped(&profile.brokers.join(","))),
         format!("{alias}.security.protocol = {}", profile.access.protocol()),
     ];
     if let Some(sasl) = &profile.access.sasl {
@@ -112,10 +124,11 @@ fn connection(alias: &str, args: &ConnectionArgs, omitted: &mut Vec<String>) -> 
     }
 
     if let Some(path) = args.security()?.command_config {
-        let (references, is_complete) = security_references(alias, &path)?;
-        lines.extend(references);
-        if !is_complete {
-            omitted.push(format!(
+        let credentials = Credentials::read(alias, &path, mirror_path)?;
+        lines.extend(credentials.references);
+        file.copies.extend(credentials.copy);
+        if !credentials.is_complete {
+            file.omitted.push(format!(
                 "some settings in {} (MirrorMaker needs a regular file with Java's names and literal values; add \
                  them to its file with the prefix `{alias}.`)",
                 path.display()
@@ -125,54 +138,23 @@ fn connection(alias: &str, args: &ConnectionArgs, omitted: &mut Vec<String>) -> 
     Ok(lines.join("\n"))
 }
 
-/// Returns lines that refer to the security settings in a client property file, and whether they cover all of them.
-/// The values are not copied, because MirrorMaker stores its configuration in a topic on the target.
-fn security_references(alias: &str, path: &Path) -> anyhow::Result<(Vec<String>, bool)> {
-    if !path.is_file() {
-        return Ok((Vec::new(), false));
-    }
-    let file = escaped(&std::path::absolute(path)?.to_string_lossy());
+/// Protects a file that the user has edited, or that belongs to another migration. Comments and layout may differ.
+pub(super) fn check_existing(path: &Path, text: &str) -> anyhow::Result<()> {
+    let shown = path.display();
+    let wanted = BTreeMap::from_iter(parse_properties(path, text).map_err(anyhow::Error::msg)?);
+    let found = BTreeMap::from_iter(read_properties(path).unwrap_or_default());
 
-    let (mut lines, mut is_complete) = (Vec::new(), true);
-    for (name, value) in read_properties(path).map_err(anyhow::Error::msg)? {
-        let is_security = name.starts_with("ssl.") || name.starts_with("sasl.");
-        let is_foreign =
-            name == "sasl.oauthbearer.token" || NOT_JAVA.into_iter().any(|prefix| name.starts_with(prefix));
+    let names: BTreeSet<&str> = wanted.keys().chain(found.keys()).map(String::as_str).collect();
+    let changed: Vec<&str> = names.into_iter().filter(|name| wanted.get(*name) != found.get(*name)).collect();
 
-        // Kafka does not resolve a reference in the result of another reference.
-        if is_foreign || (is_security && value.contains("${")) {
-            is_complete = false;
-        } else if is_security && !name.starts_with("sasl.mechanism") {
-            lines.push(format!("{alias}.{name} = ${{file:{file}:{name}}}"));
-        }
-    }
-    Ok((lines, is_complete))
-}
-
-/// Escapes a value for a properties file, which Java reads as Latin-1.
-fn escaped(value: &str) -> String {
-    let escape = |unit: u16| match u8::try_from(unit) {
-        Ok(byte) if byte.is_ascii_graphic() && byte != b'\\' => char::from(byte).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    value.encode_utf16().map(escape).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn secrets_are_referenced_and_foreign_settings_are_reported() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("é");
-        for (more, expected) in [("acks=1", true), ("pass=x", false), ("sasl.jaas.config=${env:X}", false)] {
-            std::fs::write(&path, format!("ssl.key.password=secret\n{more}\n")).unwrap();
-            let (lines, is_complete) = security_references("kafka", &path).unwrap();
-
-            assert_eq!((lines.len(), is_complete), (1, expected), "{more}");
-            assert!(lines[0].starts_with("kafka.ssl.key.password = ${file:/"));
-            assert!(lines[0].ends_with("/\\u00e9:ssl.key.password}"));
-        }
+    match (changed.as_slice(), found.get(CODEC)) {
+        ([], _) => Ok(()),
+        ([CODEC], Some(codec)) => bail!(
+            "{shown} exists with other contents: it compresses with {codec} instead of {}; pass --compression \
+             {codec} if every consumer supports that codec, or else remove the file and copy the topics again",
+            wanted[CODEC],
+            codec = printable(codec),
+        ),
+        _ => bail!("{shown} exists with other contents; remove it or pass --mirror-file"),
     }
 }

@@ -4,13 +4,21 @@
 //! |---|---|
 //! | `clusters` | Connects to both clusters, and describes the selected topics on each |
 //! | `topic_settings` | Decides which settings are carried over, and in which step |
+//! | `durability` | Finds copied settings that are less safe than the target's defaults |
+//! | `credentials` | Makes the client property files readable for MirrorMaker |
+//! | `java_properties` | Escapes names and values for Java's properties files |
 //! | `mirror_file` | Generates MirrorMaker's properties |
 //! | `prepare` | `ringlog migrate prepare` |
+//! | `finish` | `ringlog migrate prepare --finish` |
 //! | `positions` | Reads each group's committed offsets on both clusters |
 //!
 //! The source cluster receives only requests that read.
 
 pub mod clusters;
+mod credentials;
+mod durability;
+mod finish;
+mod java_properties;
 mod mirror_file;
 pub mod positions;
 pub mod prepare;

@@ -1,22 +1,25 @@
-//! `ringlog migrate prepare`: creates the topics and writes MirrorMaker's file, or applies the last settings.
+//! `ringlog migrate prepare`: creates the topics and writes MirrorMaker's file.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
+use client::metadata::TopicInfo;
 use client::setup::create_topic;
-use wire::describe_configs::RESOURCE_TOPIC;
+use perf::bench::shell_quoted;
 
 use super::clusters::{MigratedTopic, Migration, MigrationArgs};
-use super::mirror_file;
+use super::durability::DurabilityDefaults;
+use super::finish;
+use super::mirror_file::{self, MirrorFile, VERSION_MIN};
 use super::topic_settings::differences;
-use crate::config::change::apply;
-use crate::config::settings::Resource;
-use crate::exit::UsageError;
 use crate::group;
 use crate::output::{OutputFormat, print_json};
 use crate::printable::printable;
 use crate::table::counted;
+
+/// The only codec that clients support without an additional library.
+const UNIVERSAL_CODEC: &str = "gzip";
 
 /// The arguments of `ringlog migrate prepare`.
 #[derive(clap::Args, Clone, Debug)]
@@ -26,13 +29,15 @@ pub struct PrepareArgs {
     /// Where to write MirrorMaker's properties
     #[arg(long, value_name = "FILE", default_value = "mm2.properties")]
     mirror_file: PathBuf,
-    /// Codec with which MirrorMaker compresses the copied records
-    #[arg(long, value_name = "CODEC", default_value = "zstd", value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
-    compression: String,
+    /// Codec with which MirrorMaker compresses the copied records [default: gzip, or the compression.type that all
+    /// topics share]
+    #[arg(long, value_name = "CODEC", value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
+    compression: Option<String>,
     /// Replicas of each new topic [default: as on the source, but at most the number of target brokers]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// The last step, after MirrorMaker has stopped: apply the source's timestamp settings and max.message.bytes
+    /// The last step, after MirrorMaker has stopped: apply the source's timestamp settings and max.message.bytes, and
+    /// commit the offsets of groups in empty partitions
     #[arg(long)]
     finish: bool,
 }
@@ -41,34 +46,87 @@ pub struct PrepareArgs {
 pub fn run(args: &PrepareArgs, format: OutputFormat) -> anyhow::Result<()> {
     let mut migration = Migration::connect(&args.migration)?;
     if args.finish {
-        return finish(&mut migration, format);
+        return finish::run(&mut migration, format);
     }
 
     migration.topics.iter().try_for_each(check_existing)?;
     check_target_brokers(args, &mut migration)?;
     let mut omitted = omissions(args, &mut migration)?;
-    let properties = mirror_file::render(&args.migration, &migration, &args.compression, &mut omitted)?;
-    check_overwrite(&args.mirror_file, &properties)?;
+    let warnings = warnings(args, &mut migration);
+
+    let codec = args.compression.as_deref().unwrap_or_else(|| default_codec(&migration.topics));
+    let mut file = mirror_file::render(&args.migration, &migration, codec, &args.mirror_file)?;
+    omitted.append(&mut file.omitted);
+    if args.mirror_file.is_file() {
+        mirror_file::check_existing(&args.mirror_file, &file.text)?;
+    }
 
     // The file is written last, because MirrorMaker would create a missing topic with the wrong settings.
     let created = create_topics(args, &mut migration)?;
-    let path = args.mirror_file.display().to_string();
-    std::fs::write(&args.mirror_file, properties).with_context(|| format!("cannot write {path}"))?;
+    let copies = write_files(&args.mirror_file, &file)?;
 
+    for warning in &warnings {
+        eprintln!("warning: {}", printable(warning));
+    }
+    let path = args.mirror_file.display().to_string();
     if format.is_json() {
         print_json([
             ("created", created.into()),
             ("mirror_file", path.into()),
+            ("mirror_version_min", VERSION_MIN.into()),
+            ("credential_files", copies.into()),
             ("not_carried_over", omitted.into()),
+            ("warnings", warnings.into()),
         ]);
-        return Ok(());
+    } else {
+        print_summary(created.len(), &path, &copies, &omitted);
     }
-    println!("Created {} and wrote {path}.\n\nNot carried over:", counted(created.len(), "topic"));
-    for line in &omitted {
+    Ok(())
+}
+
+/// Returns a codec that the consumers of every topic can read. A shared `compression.type` also spares the target
+/// from compressing each batch again.
+fn default_codec(topics: &[MigratedTopic]) -> &'static str {
+    let is_shared = |codec: &&str| topics.iter().all(|topic| topic.plan.stored_codec() == Some(codec));
+    ["snappy", "lz4", "zstd"].into_iter().find(is_shared).unwrap_or(UNIVERSAL_CODEC)
+}
+
+/// Writes MirrorMaker's file and the copies of credentials that it refers to. Returns the paths of the copies.
+fn write_files(path: &Path, file: &MirrorFile) -> anyhow::Result<Vec<String>> {
+    let mut copies = Vec::new();
+    for copy in &file.copies {
+        copy.write()?;
+        copies.push(copy.path.display().to_string());
+    }
+
+    // An existing file has the same properties, and may have the user's comments.
+    if !path.is_file() {
+        std::fs::write(path, &file.text).with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    Ok(copies)
+}
+
+fn print_summary(created: usize, path: &str, copies: &[String], omitted: &[String]) {
+    println!("Created {} and wrote {}.", counted(created, "topic"), printable(path));
+    for copy in copies {
+        println!(
+            "Copied credentials to {}, because MirrorMaker cannot read their file. Delete the copy after the \
+             migration.",
+            printable(copy)
+        );
+    }
+
+    println!("\nNot carried over:");
+    for line in omitted {
         println!("  {}", printable(line));
     }
-    println!("\nNext, run: connect-mirror-maker.sh {path} --clusters ringlog");
-    Ok(())
+
+    // MirrorMaker would take a leading dash for an option.
+    let argument = shell_quoted(&if path.starts_with('-') { format!("./{path}") } else { path.to_owned() });
+    println!(
+        "\nUse MirrorMaker {VERSION_MIN} or later. Earlier releases store the passwords in a topic on the target."
+    );
+    println!("Next, run: connect-mirror-maker.sh {argument} --clusters ringlog");
 }
 
 /// Accepts an existing topic only as an earlier run would have created it. Any other topic may be in use, and changing
@@ -90,7 +148,8 @@ fn check_existing(topic: &MigratedTopic) -> anyhow::Result<()> {
 /// Keeps an outage from lowering the replication factors, which are capped at the number of live brokers.
 fn check_target_brokers(args: &PrepareArgs, migration: &mut Migration) -> anyhow::Result<()> {
     let live = migration.target.members.len();
-    let wanted = migration.topics.iter().map(source_replicas).fold(mirror_file::REPLICAS, usize::max);
+    let wanted =
+        migration.topics.iter().map(|topic| replicas(&topic.source)).fold(mirror_file::REPLICAS, usize::max);
     let down = migration.target.out_of_reach(&[]).context("target")?;
     if down.is_empty() || live >= wanted {
         return Ok(());
@@ -108,24 +167,16 @@ fn check_target_brokers(args: &PrepareArgs, migration: &mut Migration) -> anyhow
     Ok(())
 }
 
-/// Protects a file that the user has edited, or that belongs to another migration.
-fn check_overwrite(path: &Path, properties: &str) -> anyhow::Result<()> {
-    if path.is_file() && !std::fs::read_to_string(path).is_ok_and(|existing| existing == properties) {
-        bail!("{} exists with other contents; remove it or pass --mirror-file", path.display());
-    }
-    Ok(())
-}
-
-fn source_replicas(topic: &MigratedTopic) -> usize {
+fn replicas(topic: &TopicInfo) -> usize {
     // A partition has additional replicas while it is being reassigned.
-    topic.source.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(1)
+    topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(1)
 }
 
 fn create_topics(args: &PrepareArgs, migration: &mut Migration) -> anyhow::Result<Vec<String>> {
     let mut created = Vec::new();
     for topic in migration.topics.iter().filter(|topic| topic.target.is_none()) {
         let partitions = i32::try_from(topic.source.partitions.len())?;
-        let possible = i16::try_from(source_replicas(topic).min(migration.target.members.len()))?;
+        let possible = i16::try_from(replicas(&topic.source).min(migration.target.members.len()))?;
         let replicas = args.replication_factor.unwrap_or(possible);
         let settings: Vec<(String, String)> = topic.plan.while_copying().into_iter().collect();
 
@@ -140,7 +191,7 @@ fn omissions(args: &PrepareArgs, migration: &mut Migration) -> anyhow::Result<Ve
     let brokers = migration.target.members.len();
     let mut topics_by_omission: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for topic in &migration.topics {
-        let (name, replicas) = (topic.source.name.as_str(), source_replicas(topic));
+        let (name, replicas) = (topic.source.name.as_str(), replicas(&topic.source));
         let mut omitted = topic.plan.omitted.clone();
         if args.replication_factor.is_none() && replicas > brokers {
             omitted.push(format!(
@@ -167,43 +218,45 @@ fn omissions(args: &PrepareArgs, migration: &mut Migration) -> anyhow::Result<Ve
     );
 
     let groups = group::list(&mut migration.source, &[]).context("source")?;
-    let share_groups = groups.iter().filter(|group| group.has_type("share"));
-    lines.extend(share_groups.map(|group| format!("the progress of share group {}", group.name)));
+    for group in groups {
+        if group.has_type("share") {
+            lines.push(format!("the progress of share group {}", group.name));
+        } else if group.has_type("streams") {
+            lines.push(format!("the offsets of streams group {} (MirrorMaker skips them)", group.name));
+        }
+    }
     Ok(lines)
 }
 
-/// Protects the real source when both clusters run Ringlog.
-fn check_direction(topic: &MigratedTopic) -> Result<(), UsageError> {
-    if topic.target.as_ref().is_some_and(|(_, settings)| topic.plan.is_reversed(settings)) {
-        return Err(UsageError::new(format!(
-            "--source and --target appear to be swapped: topic {} has the temporary settings of `prepare` only on \
-             the source; nothing was changed",
-            topic.source.name
-        )));
-    }
-    Ok(())
-}
+/// Lists what makes the copy less durable than a new topic, or unreadable for some consumers.
+fn warnings(args: &PrepareArgs, migration: &mut Migration) -> Vec<String> {
+    let mut lines = Vec::new();
+    // A user who may create topics is not always allowed to describe brokers.
+    let defaults = DurabilityDefaults::read(&mut migration.target).unwrap_or_else(|error| {
+        lines.push(format!("the topics' durability was not compared with the target's defaults: {error}"));
+        DurabilityDefaults::default()
+    });
+    let optional_codec =
+        args.compression.as_deref().filter(|codec| !["none", UNIVERSAL_CODEC].contains(codec));
 
-fn finish(migration: &mut Migration, format: OutputFormat) -> anyhow::Result<()> {
-    if let Some(topic) = migration.topics.iter().find(|topic| topic.target.is_none()) {
-        bail!("topic {} does not exist on the target; use --finish only after copying", topic.source.name);
-    }
-    migration.topics.iter().try_for_each(check_direction)?;
-
-    let mut finished = Vec::new();
+    let mut topics_by_warning: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for topic in &migration.topics {
-        let resource = Resource { kind: RESOURCE_TOPIC, name: topic.source.name.clone() };
-        apply(&mut migration.target, &resource, &topic.plan.last_step(), false)?;
-        finished.push(resource.name);
+        let copied_replicas = match &topic.target {
+            Some((copy, _)) => Some(replicas(copy)).filter(|count| *count == replicas(&topic.source)),
+            None => args.replication_factor.is_none().then(|| replicas(&topic.source)),
+        };
+        let mut found = defaults.weaknesses(&topic.plan.while_copying(), copied_replicas);
+        if let (Some(codec), None) = (optional_codec, topic.plan.stored_codec()) {
+            found.push(format!("every consumer needs support for {codec}"));
+        }
+
+        for warning in found {
+            topics_by_warning.entry(warning).or_default().push(&topic.source.name);
+        }
     }
 
-    if format.is_json() {
-        print_json([("finished", finished.into())]);
-    } else {
-        println!(
-            "Applied the source's timestamp settings and size limit to {}.",
-            counted(finished.len(), "topic")
-        );
+    for (warning, topics) in topics_by_warning {
+        lines.push(format!("{warning} ({}: {})", counted(topics.len(), "topic"), topics.join(", ")));
     }
-    Ok(())
+    lines
 }

@@ -4,9 +4,10 @@
 //! cannot delete records that the source keeps.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr;
 
-use metadata::config::topic::DEFS;
-use metadata::config::{Cleanup, Support};
+use metadata::config::topic::{DEFS, DURABILITY};
+use metadata::config::{Cleanup, Def, Kind, Support};
 use wire::describe_configs::SOURCE_DEFAULT;
 
 use crate::config::change::ConfigChange;
@@ -19,6 +20,7 @@ pub type SettingValues = BTreeMap<String, String>;
 pub(super) const LARGEST_BATCH: &str = "134217728";
 
 const UNLIMITED: &str = "9223372036854775807";
+const DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
 const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
 const AFTER_MAX: &str = "message.timestamp.after.max.ms";
 
@@ -44,22 +46,27 @@ pub struct SettingsPlan {
 impl SettingsPlan {
     pub(super) fn of(source: &[Setting]) -> anyhow::Result<SettingsPlan> {
         let (mut carried, mut omitted) = (SettingValues::new(), Vec::new());
+        let is_ringlog = source.iter().any(|setting| setting.name == DURABILITY);
+        let mut old_bound = None;
         for setting in source {
             let (name, Some(value)) = (setting.name.as_str(), setting.value.as_deref()) else { continue };
             // Kafka treats every negative retention as unlimited.
             let value = if REQUIRED.contains(&name) && value.starts_with('-') { "-1" } else { value };
 
-            // Before Kafka 3.6, this setting was the bound in both directions.
-            if name == "message.timestamp.difference.max.ms" {
-                for bound in [BEFORE_MAX, AFTER_MAX] {
-                    carried.entry(bound.to_owned()).or_insert_with(|| value.to_owned());
-                }
-            }
-
             match obstacle(name, value) {
                 None => _ = carried.insert(name.to_owned(), value.to_owned()),
+                Some(_) if name == DIFFERENCE_MAX && !is_ringlog => old_bound = Some(value),
                 Some(_) if setting.source == SOURCE_DEFAULT => {}
                 Some(reason) => omitted.push(format!("{name}={value} ({reason})")),
+            }
+        }
+
+        // Up to Kafka 3.9, the old setting is the bound in each direction that the newer settings leave unlimited.
+        for name in [BEFORE_MAX, AFTER_MAX] {
+            if let Some(bound) = old_bound
+                && (!carried.contains_key(name) || has_value(&carried, name, UNLIMITED))
+            {
+                carried.insert(name.to_owned(), bound.to_owned());
             }
         }
 
@@ -85,6 +92,16 @@ impl SettingsPlan {
         self.carried["retention.ms"].parse::<i64>().ok().filter(|ms| *ms >= 0 && self.cleanup().deletes())
     }
 
+    /// Returns the age at which the source may remove tombstones, if it compacts the topic.
+    pub fn delete_retention_ms(&self) -> Option<i64> {
+        self.carried.get("delete.retention.ms")?.parse().ok().filter(|_| self.cleanup().compacts())
+    }
+
+    /// Returns the `compression.type` of the stored batches, unless it is the producer's choice.
+    pub(super) fn stored_codec(&self) -> Option<&str> {
+        self.carried.get("compression.type").map(String::as_str).filter(|codec| *codec != "producer")
+    }
+
     /// Returns the settings with which the topic is created.
     pub(super) fn while_copying(&self) -> SettingValues {
         let mut values = self.carried.clone();
@@ -104,7 +121,7 @@ impl SettingsPlan {
     pub fn mismatches(&self, target: &SettingValues) -> Vec<String> {
         let mut expected = self.carried.clone();
         for (name, value) in WHILE_COPYING {
-            if target.get(name).is_some_and(|found| found == value) {
+            if has_value(target, name, value) {
                 expected.remove(name);
             }
         }
@@ -115,9 +132,7 @@ impl SettingsPlan {
     /// direction, a source with these values gives the target the same values, both before and after the last step.
     pub(super) fn is_reversed(&self, target: &SettingValues) -> bool {
         let is_prepared = |values: &SettingValues| {
-            WHILE_COPYING
-                .into_iter()
-                .all(|(name, value)| values.get(name).is_some_and(|found| found == value))
+            WHILE_COPYING.into_iter().all(|(name, value)| has_value(values, name, value))
         };
         is_prepared(&self.carried) && !is_prepared(target)
     }
@@ -126,7 +141,7 @@ impl SettingsPlan {
     pub fn needs_last_step(&self, target: &SettingValues) -> bool {
         WHILE_COPYING
             .into_iter()
-            .any(|(name, _)| self.carried.get(name).is_some_and(|value| target.get(name) != Some(value)))
+            .any(|(name, _)| self.carried.get(name).is_some_and(|value| !has_value(target, name, value)))
     }
 }
 
@@ -134,21 +149,41 @@ impl SettingsPlan {
 pub(super) fn differences(expected: &SettingValues, target: &SettingValues) -> Vec<String> {
     let mut described = Vec::new();
     for (name, value) in expected {
-        let found = target.get(name).map_or("unset", String::as_str);
-        if items(found) != items(value) {
+        if !has_value(target, name, value) {
+            let found = target.get(name).map_or("unset", String::as_str);
             described.push(format!("{name} is {found} instead of {value}"));
         }
     }
     described
 }
 
+/// Compares a setting by its type, because brokers spell values differently, such as `1.0E-4` and `0.0001`.
+fn has_value(values: &SettingValues, name: &str, expected: &str) -> bool {
+    fn is_equal<T: FromStr + PartialEq>(a: &str, b: &str) -> bool {
+        matches!((a.parse::<T>(), b.parse::<T>()), (Ok(a), Ok(b)) if a == b)
+    }
+
+    let Some(found) = values.get(name) else { return false };
+    match definition(name).map_or(Kind::Text, |def| def.kind) {
+        Kind::Bool => found.eq_ignore_ascii_case(expected),
+        Kind::Short(..) | Kind::Int(..) | Kind::Long(..) => is_equal::<i64>(found, expected),
+        Kind::Double(..) => is_equal::<f64>(found, expected),
+        Kind::List(_) => items(found) == items(expected),
+        Kind::Text | Kind::Choice(_) | Kind::Class | Kind::Password => found == expected,
+    }
+}
+
+fn definition(name: &str) -> Option<&'static Def> {
+    DEFS.iter().find(|def| def.name == name)
+}
+
 fn items(list: &str) -> BTreeSet<&str> {
-    list.split(',').map(str::trim).collect()
+    list.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
 }
 
 /// Returns the reason why a setting is not carried over, if there is one.
 fn obstacle(name: &str, value: &str) -> Option<String> {
-    let Some(def) = DEFS.iter().find(|def| def.name == name) else {
+    let Some(def) = definition(name) else {
         return Some("Ringlog has no such setting".to_owned());
     };
 
@@ -212,6 +247,43 @@ mod tests {
         assert_eq!(copying[BEFORE_MAX], UNLIMITED);
         assert!(plan.mismatches(&copying).is_empty() && plan.needs_last_step(&copying));
         assert!(plan.last_step().contains(&ConfigChange::set(BEFORE_MAX, "7")));
+    }
+
+    #[test]
+    fn the_old_timestamp_bound_replaces_only_unlimited_newer_bounds() {
+        let mut settings = vec![
+            ("cleanup.policy", "delete"),
+            (AFTER_MAX, "9"),
+            (BEFORE_MAX, UNLIMITED),
+            (DIFFERENCE_MAX, "7"),
+        ];
+        let kafka = plan(&settings).unwrap();
+        assert_eq!([&kafka.carried[BEFORE_MAX], &kafka.carried[AFTER_MAX]], ["7", "9"]);
+        assert!(kafka.omitted.is_empty());
+
+        // Ringlog stores the old setting without applying it.
+        settings.push((DURABILITY, "durable"));
+        assert_eq!(plan(&settings).unwrap().carried[BEFORE_MAX], UNLIMITED);
+    }
+
+    #[test]
+    fn settings_are_compared_by_value() {
+        for (name, value, same, other) in [
+            ("min.cleanable.dirty.ratio", "5.0E-4", "0.0005", "0.00051"),
+            ("min.cleanable.dirty.ratio", "1", "1.0", "0.1"),
+            ("unclean.leader.election.enable", "TRUE", "true", "false"),
+            ("cleanup.policy", "delete, compact", "compact,delete", "compact"),
+            (AFTER_MAX, "+09007199254740993", "9007199254740993", "9007199254740992"),
+        ] {
+            let plan = plan(&[("cleanup.policy", "delete"), (name, value)]).unwrap();
+            let mut target = plan.carried.clone();
+
+            target.insert(name.to_owned(), same.to_owned());
+            assert!(plan.mismatches(&target).is_empty() && !plan.needs_last_step(&target), "{name}");
+
+            target.insert(name.to_owned(), other.to_owned());
+            assert_eq!(plan.mismatches(&target), [format!("{name} is {other} instead of {value}")]);
+        }
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod group;
 mod group_types;
 mod lag;
 mod migrate;
+mod migrate_prepare;
 mod produce;
 mod profile;
 mod reference;

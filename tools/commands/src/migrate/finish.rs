@@ -1,0 +1,164 @@
+//! `ringlog migrate prepare --finish`: applies the last settings, and gives groups a position in empty partitions.
+//!
+//! MirrorMaker translates an offset only through a copied record, so it leaves groups without an offset in an empty
+//! partition. With `auto.offset.reset=latest`, they would skip the records that arrive before they next start.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
+
+use anyhow::{Context, bail, ensure};
+use client::metadata::{NamedPartition, TopicInfo};
+use serde_json::{Value, json};
+use wire::describe_configs::RESOURCE_TOPIC;
+use wire::list_offsets::{EARLIEST, LATEST};
+
+use super::clusters::{MigratedTopic, Migration};
+use super::positions::group_positions;
+use crate::cluster::Cluster;
+use crate::config::change::apply;
+use crate::config::settings::Resource;
+use crate::exit::UsageError;
+use crate::group::membership;
+use crate::group::reset::{OffsetReset, commit};
+use crate::output::{OutputFormat, print_json};
+use crate::printable::printable;
+use crate::table::{counted, table};
+
+const READ_COMMITTED: i8 = 1;
+
+/// Offsets on the target, by group.
+type GroupOffsets = BTreeMap<String, Vec<OffsetReset>>;
+
+/// Runs the last step of a migration.
+pub(super) fn run(migration: &mut Migration, format: OutputFormat) -> anyhow::Result<()> {
+    if let Some(topic) = migration.topics.iter().find(|topic| topic.target.is_none()) {
+        bail!("topic {} does not exist on the target; use --finish only after copying", topic.source.name);
+    }
+    migration.topics.iter().try_for_each(check_direction)?;
+
+    let mut finished = Vec::new();
+    for topic in &migration.topics {
+        let resource = Resource { kind: RESOURCE_TOPIC, name: topic.source.name.clone() };
+        apply(&mut migration.target, &resource, &topic.plan.last_step(), false)?;
+        finished.push(resource.name);
+    }
+
+    let (mut committed, mut failed) = (GroupOffsets::new(), 0);
+    for (group, offsets) in missing_offsets(migration)? {
+        match commit_if_idle(&mut migration.target, &group, &offsets) {
+            Ok(()) => _ = committed.insert(group, offsets),
+            Err(error) => {
+                eprintln!("error: {}", printable(&format!("{error:#}")));
+                failed += 1;
+            }
+        }
+    }
+
+    print_result(finished, &committed, format);
+    ensure!(
+        failed == 0,
+        "{} got no offset in empty partitions, and may skip new records; correct this and repeat --finish",
+        counted(failed, "group")
+    );
+    Ok(())
+}
+
+/// Protects the real source when both clusters run Ringlog.
+fn check_direction(topic: &MigratedTopic) -> Result<(), UsageError> {
+    if topic.target.as_ref().is_some_and(|(_, settings)| topic.plan.is_reversed(settings)) {
+        return Err(UsageError::new(format!(
+            "--source and --target appear to be swapped: topic {} has the temporary settings of `prepare` only on \
+             the source; nothing was changed",
+            topic.source.name
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the end offset of each partition that is empty on either cluster, for each of its groups that has no valid
+/// offset on the target.
+fn missing_offsets(migration: &mut Migration) -> anyhow::Result<GroupOffsets> {
+    let positions = group_positions(migration, &[])?;
+    let Migration { source, target, topics } = migration;
+
+    let mut missing = GroupOffsets::new();
+    for topic in topics {
+        let Some((copy, _)) = &topic.target else { continue };
+        let partitions: Vec<_> =
+            copy.places().filter(|partition| positions.contains_key(partition)).collect();
+        let originals = valid_offsets(source, &topic.source, &partitions).context("source")?;
+        let copies = valid_offsets(target, copy, &partitions).context("target")?;
+
+        for partition in partitions {
+            let (original, valid) = (&originals[&partition], &copies[&partition]);
+            if original.start() < original.end() && valid.start() < valid.end() {
+                continue;
+            }
+
+            // A consumer treats an offset that is out of range like a missing offset.
+            for position in &positions[&partition] {
+                if !position.target.is_some_and(|offset| valid.contains(&offset)) {
+                    let reset =
+                        OffsetReset { place: partition.clone(), from: position.target, to: *valid.end() };
+                    missing.entry(position.group.clone()).or_default().push(reset);
+                }
+            }
+        }
+    }
+    Ok(missing)
+}
+
+/// Returns the range from the log start offset to the last stable offset of each partition.
+fn valid_offsets(
+    cluster: &mut Cluster,
+    topic: &TopicInfo,
+    partitions: &[NamedPartition],
+) -> anyhow::Result<HashMap<NamedPartition, RangeInclusive<i64>>> {
+    cluster.isolation_level = READ_COMMITTED;
+    let starts = cluster.offsets(std::slice::from_ref(topic), partitions, EARLIEST)?;
+    let ends = cluster.offsets(std::slice::from_ref(topic), partitions, LATEST)?;
+
+    partitions
+        .iter()
+        .map(|partition| Ok((partition.clone(), starts.of(partition)?..=ends.of(partition)?)))
+        .collect()
+}
+
+fn commit_if_idle(target: &mut Cluster, group: &str, offsets: &[OffsetReset]) -> anyhow::Result<()> {
+    let coordinator = target.coordinator(group)?;
+    let is_active =
+        membership::fetch(target, coordinator, group)?.is_some_and(|found| !found.members.is_empty());
+    ensure!(!is_active, "group {group} is active on the target; stop its consumers");
+
+    commit(target, coordinator, group, offsets)
+}
+
+fn print_result(finished: Vec<String>, committed: &GroupOffsets, format: OutputFormat) {
+    let offsets = committed.iter().flat_map(|(group, resets)| {
+        resets
+            .iter()
+            .map(move |OffsetReset { place: (topic, partition), to, .. }| (group, topic, partition, to))
+    });
+
+    if format.is_json() {
+        let entries = offsets.map(|(group, topic, partition, offset)| {
+            json!({"group": group, "topic": topic, "partition": partition, "offset": offset})
+        });
+        print_json([("finished", finished.into()), ("committed", Value::Array(entries.collect()))]);
+        return;
+    }
+
+    println!(
+        "Applied the source's timestamp settings and size limit to {}.",
+        counted(finished.len(), "topic")
+    );
+    let rows: Vec<Vec<String>> = offsets
+        .map(|(group, topic, partition, offset)| {
+            vec![group.clone(), topic.clone(), partition.to_string(), offset.to_string()]
+        })
+        .collect();
+    if !rows.is_empty() {
+        println!("\nCommitted {} in empty partitions:", counted(rows.len(), "offset"));
+        print!("{}", table(&["GROUP", "TOPIC", "PARTITION", "OFFSET"], &rows));
+    }
+}
