@@ -2,7 +2,8 @@
 //!
 //! While the sink is healthy, a thread that logs waits until its line is written, so that SIGKILL does not lose it. Once
 //! these waits reach their limit, later lines are only queued until the writer has caught up. A full queue blocks the
-//! threads that log instead of dropping lines, because the log contains the audit events.
+//! threads that log instead of dropping lines, because the log contains the audit events. Lines
+//! that the sink rejects are lost, and the next line that it accepts says how many.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -43,8 +44,6 @@ struct QueueState {
     is_lagging: bool,
     /// The start of the current [`WAIT_PERIOD`], and how long threads have waited for their lines since.
     waited: Option<(Instant, Duration)>,
-    /// The error of a failed write, until it is returned to a thread that logs.
-    error: Option<io::Error>,
 }
 
 impl LogQueue {
@@ -74,9 +73,8 @@ impl LogQueue {
         self.wait_until_written(state, end, limit).written_bytes >= end
     }
 
-    /// Queues a line, and waits at most `limit` for its write unless the writer is lagging. Returns the error of this
-    /// write, or of an earlier one that no thread waited for.
-    fn append(&self, line: &[u8], limit: Duration) -> io::Result<()> {
+    /// Queues a line, and waits at most `limit` for its write unless the writer is lagging.
+    fn append(&self, line: &[u8], limit: Duration) {
         let line = line.to_vec();
         let is_full = |state: &mut QueueState| !state.has_capacity(line.len(), self.bytes_max);
         let mut state =
@@ -96,7 +94,6 @@ impl LogQueue {
             state.waited = Some((since, waited + now.elapsed()));
             state.is_lagging |= state.written_bytes < end;
         }
-        state.error.take().map_or(Ok(()), Err)
     }
 
     fn wait_until_written<'a>(
@@ -110,13 +107,14 @@ impl LogQueue {
     }
 
     fn run_writer(&self, mut sink: impl Write) {
+        let mut lost_lines = 0;
         loop {
             let waited = self.line_queued.wait_while(self.lock(), |state| state.lines.is_empty());
             let batch = waited.unwrap_or_else(PoisonError::into_inner).take_batch();
 
-            let result = sink.write_all(&batch);
+            write_batch(&mut sink, &batch, &mut lost_lines);
 
-            self.lock().finish_batch(batch.len(), result);
+            self.lock().finish_batch(batch.len());
             self.batch_written.notify_all();
         }
     }
@@ -127,9 +125,26 @@ impl LogQueue {
     }
 }
 
+/// Writes a batch after the report of any `lost_lines`, or adds its lines to them.
+fn write_batch(sink: &mut impl Write, batch: &[u8], lost_lines: &mut usize) {
+    if *lost_lines > 0 {
+        // The first newline ends a line that was written in part.
+        let report =
+            format!("\nringlog: standard error failed, and up to {lost_lines} log lines were lost\n");
+        if sink.write_all(report.as_bytes()).is_ok() {
+            *lost_lines = 0;
+        }
+    }
+
+    if *lost_lines > 0 || sink.write_all(batch).is_err() {
+        *lost_lines += batch.split_inclusive(|byte| *byte == b'\n').count();
+    }
+}
+
 impl Write for &LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.append(line, LINE_WAIT).map(|()| line.len())
+        self.append(line, LINE_WAIT);
+        Ok(line.len())
     }
 
     /// Does not wait, because a core may call it. See [`LogQueue::drain`].
@@ -154,14 +169,10 @@ impl QueueState {
         batch
     }
 
-    fn finish_batch(&mut self, bytes: usize, result: io::Result<()>) {
+    fn finish_batch(&mut self, bytes: usize) {
         self.written_bytes += bytes as u64;
         if self.written_bytes == self.queued_bytes {
             self.is_lagging = false;
-        }
-
-        if let Err(error) = result {
-            self.error = Some(error);
         }
     }
 }
@@ -205,7 +216,7 @@ mod tests {
         let (queue, line) = (queue.clone(), line.to_owned());
         let (sender, returned) = mpsc::channel();
         std::thread::spawn(move || {
-            queue.append(line.as_bytes(), limit).unwrap();
+            queue.append(line.as_bytes(), limit);
             sender.send(()).unwrap();
         });
         returned
@@ -271,12 +282,14 @@ mod tests {
     }
 
     #[test]
-    fn write_error_is_returned_to_the_caller() {
-        let (queue, writes) = blocked_queue(QUEUE_BYTES_MAX);
-        drop(writes);
+    fn lost_lines_are_reported_once_the_sink_works_again() {
+        let (mut full, mut working, mut lost) = (&mut [0_u8; 0][..], Vec::new(), 0);
+        write_batch(&mut full, b"a\nb\n", &mut lost);
+        write_batch(&mut full, b"c\n", &mut lost);
+        write_batch(&mut working, b"d\n", &mut lost);
+        write_batch(&mut working, b"e\n", &mut lost);
 
-        let error = queue.append(b"lost\n", HANG_LIMIT).unwrap_err();
-        assert_eq!(error.kind(), io::ErrorKind::BrokenPipe);
+        assert_eq!(working, b"\nringlog: standard error failed, and up to 3 log lines were lost\nd\ne\n");
     }
 
     #[test]

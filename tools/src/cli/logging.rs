@@ -143,13 +143,13 @@ pub(super) fn flush() {
 
 /// Prints a line on standard error, after all lines that have been logged.
 pub(super) fn print_line(text: &str) {
-    match QUEUE.get().map(Arc::as_ref) {
-        Some(mut queue) => {
-            // An error cannot be reported anywhere else.
-            let _ = queue.write_all(format!("{text}\n").as_bytes());
-        }
-        None => eprintln!("{text}"),
-    }
+    let line = format!("{text}\n");
+
+    // An error cannot be reported anywhere else.
+    let _ = match QUEUE.get().map(Arc::as_ref) {
+        Some(mut queue) => queue.write_all(line.as_bytes()),
+        None => std::io::stderr().write_all(line.as_bytes()),
+    };
 }
 
 /// Sends the log to standard error.
@@ -158,7 +158,9 @@ pub(super) fn start(format: Option<LogFormat>, filter: EnvFilter) {
         Some(queue) => BoxMakeWriter::new(Arc::clone(queue)),
         None => BoxMakeWriter::new(std::io::stderr),
     };
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
+    // The subscriber would report a failed write with `eprintln!`, which panics when standard error fails.
+    let builder =
+        tracing_subscriber::fmt().log_internal_errors(false).with_env_filter(filter).with_writer(writer);
 
     let terminal = std::io::stderr().is_terminal();
     let format = format.unwrap_or(if terminal { LogFormat::Pretty } else { LogFormat::Json });
