@@ -75,7 +75,11 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartEr
     let path = data.join(NODE_FILE);
     let shown = path.display();
     let failed = |e: io::Error| StartError::precondition(format!("{shown} cannot be used: {e}"));
-    if let Some(copy) = read_copy(data).filter(|copy| fs::read(&path).ok().as_ref() != Some(copy)) {
+    let stored = match fs::read(&path) {
+        Err(e) if e.kind() == ErrorKind::PermissionDenied => return Err(failed(e)),
+        read => read.ok(),
+    };
+    if let Some(copy) = read_copy(data).filter(|copy| stored.as_ref() != Some(copy)) {
         replace(&path, &copy).map_err(failed)?;
         tracing::error!("{shown} was corrupt or missing; restored it from {COPY_FILE}");
     }

@@ -29,7 +29,7 @@ use crate::direct_io::{self, DirectFile};
 use crate::disk_settings::DiskSettings;
 use crate::failpoint::{Moment, Step};
 use crate::faults::{FaultPoints, SkippedSync};
-use crate::file::{File, OpenFile, disk_error};
+use crate::file::{File, OpenFile, disk_error, logged_disk_error};
 use crate::memory::Memory;
 use crate::pool::{Pool, PoolStats};
 use crate::read_buffer::memory;
@@ -155,7 +155,7 @@ impl RingDisk {
     fn outcome<T>(&self, op: DiskOp, file: &FileName, result: Option<io::Result<T>>) -> DiskResult<T> {
         match result {
             Some(Ok(value)) => Ok(value),
-            Some(Err(e)) => Err(disk_error(op, file, &e)),
+            Some(Err(e)) => Err(logged_disk_error(op, file, &e)),
             None => {
                 tracing::error!(?op, %file, deadline = ?self.inner.settings.deadline, "disk operation timed out");
                 Err(DiskError { op, file: file.clone(), fault: DiskFault::Timeout, errno: 0 })

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use base::io::{DiskOp, FileName};
+use base::io::{DiskFault, DiskOp, FileName};
 
 use crate::bandwidth::{IoCap, WriteCap};
 
@@ -27,6 +27,9 @@ pub struct Faults {
     /// The unreadable blocks of each file. Any read that touches one fails with EIO. Writing a block makes it
     /// readable again, as when a disk remaps a bad sector.
     pub bad_blocks: BTreeMap<FileName, BTreeSet<u64>>,
+    /// Files that cannot be opened, renamed or removed because of a fault of the environment, such as a missing
+    /// permission.
+    pub refused: BTreeMap<FileName, DiskFault>,
     /// Whether flushes of several files at once, as for a checkpoint, fail with EIO.
     pub eio_flush_of_many: bool,
     /// The sequence numbers of operations that never complete. The caller gets a timeout, and its buffer is never

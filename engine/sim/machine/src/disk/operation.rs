@@ -87,7 +87,8 @@ impl SimDisk {
         match self.begin(op) {
             IoOutcome::Works => {
                 latency.await;
-                Ok(())
+                let refusal = self.world().volume.faults.borrow().refused.get(file).copied();
+                refusal.map_or(Ok(()), |fault| Err(SimDisk::error(op, file, fault, 0)))
             }
             IoOutcome::Eio => {
                 latency.await;

@@ -3,6 +3,7 @@
 
 mod bad_blocks;
 mod compacted;
+mod environment;
 mod lengths;
 mod load;
 mod log;

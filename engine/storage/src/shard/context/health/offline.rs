@@ -28,7 +28,7 @@ impl<D: Disk> Health<D> {
         }
         if read_only {
             let file = FileName::core_dir(self.env.core);
-            let error = DiskError { op: DiskOp::Write, file, fault: DiskFault::Io, errno: EROFS };
+            let error = DiskError { op: DiskOp::Write, file, fault: DiskFault::ReadOnly, errno: EROFS };
             self.go_offline(OfflineCause::ReadOnly, &error);
         } else {
             self.clear_offline_cause(OfflineCause::ReadOnly);

@@ -160,7 +160,9 @@ impl<D: Disk> LogReader<D> {
     ) -> Result<bool, FetchError> {
         let before = (found.transactions.len(), found.next);
         match self.scan_txn_index_file(key, part, found).await {
-            Err(error) if error.fault == DiskFault::Timeout => Err(error.into()),
+            Err(error) if error.fault == DiskFault::Timeout || error.fault.is_environmental() => {
+                Err(error.into())
+            }
             Err(error) => {
                 tracing::warn!(topic = %self.env.topic_name(key), partition = %key, %error, "transaction index is corrupt or unreadable; scanning its segment instead");
                 found.transactions.truncate(before.0);

@@ -8,7 +8,7 @@
 //! pass this test, because no offsets are left for them.
 
 use base::Offset;
-use base::io::{BLOCK, Disk, IO_BYTES_MAX};
+use base::io::{BLOCK, Disk, DiskResult, IO_BYTES_MAX};
 use base::record::HEADER_BYTES;
 use futures_util::FutureExt;
 
@@ -81,7 +81,7 @@ impl<D: Disk> SegmentVerifier<D> {
         position: u64,
         first: Offset,
     ) -> Result<NextValidBatch, FetchError> {
-        let entries = self.read_offset_index(source).await;
+        let entries = self.read_offset_index(source).await?;
         let is_after = |e: &&OffsetEntry| u64::from(e.position) > position && e.offset(source.base) >= first;
         let candidates: Vec<OffsetEntry> = entries.iter().filter(is_after).copied().collect();
         // Search linearly at first, then exponentially, and finally bisect the entries that were skipped.
@@ -178,8 +178,9 @@ impl<D: Disk> SegmentVerifier<D> {
         Ok((checked.bytes == found.bytes).then_some(base))
     }
 
-    /// Returns a segment's offset index entries, as far as they can be read.
-    async fn read_offset_index(&self, source: &SegmentSource<D>) -> Vec<OffsetEntry> {
+    /// Returns a segment's offset index entries, as far as they can be read. A fault of the environment is an error,
+    /// because without the index the quarantine would cover the rest of the segment.
+    async fn read_offset_index(&self, source: &SegmentSource<D>) -> DiskResult<Vec<OffsetEntry>> {
         let (on_disk, buffered) = {
             let table = self.table.borrow();
             let active = table.by_key(source.key).filter(|p| p.segment().index.base() == source.base);
@@ -188,32 +189,36 @@ impl<D: Disk> SegmentVerifier<D> {
                 None => (INDEX_BYTES_MAX, Vec::new()),
             }
         };
-        let mut bytes = self.read_offset_index_bytes(source, on_disk).await;
-        bytes.extend(buffered);
-        bytes.chunks_exact(OffsetEntry::BYTES).map(OffsetEntry::read).collect()
+
+        let mut bytes = Vec::new();
+        match self.read_offset_index_bytes(source, on_disk, &mut bytes).await {
+            Err(error) if error.fault.is_environmental() => return Err(error),
+            _ => bytes.extend(buffered),
+        }
+        Ok(bytes.chunks_exact(OffsetEntry::BYTES).map(OffsetEntry::read).collect())
     }
 
-    async fn read_offset_index_bytes(&self, source: &SegmentSource<D>, end: u64) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        let Ok(file) = self
+    async fn read_offset_index_bytes(
+        &self,
+        source: &SegmentSource<D>,
+        end: u64,
+        bytes: &mut Vec<u8>,
+    ) -> DiskResult<()> {
+        let file = self
             .segment_reader
             .read_handle(source.key, source.revision, source.base, SegmentFile::Index)
-            .await
-        else {
-            return bytes;
-        };
+            .await?;
+
         let end = end.min(INDEX_BYTES_MAX);
         while (bytes.len() as u64) < end {
             let left = (end - bytes.len() as u64).min(IO_BYTES_MAX as u64) as usize;
             let want = left.next_multiple_of(BLOCK);
-            match self.env.disk.read(&file, bytes.len() as u64, want).await {
-                Ok(chunk) if !chunk.is_empty() => bytes.extend_from_slice(&chunk[..chunk.len().min(left)]),
-                _ => break,
-            }
-            if !bytes.len().is_multiple_of(BLOCK) {
+            let chunk = self.env.disk.read(&file, bytes.len() as u64, want).await?;
+            bytes.extend_from_slice(&chunk[..chunk.len().min(left)]);
+            if chunk.is_empty() || !bytes.len().is_multiple_of(BLOCK) {
                 break;
             }
         }
-        bytes
+        Ok(())
     }
 }

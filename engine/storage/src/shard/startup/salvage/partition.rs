@@ -177,7 +177,7 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
             return Ok(());
         }
         self.add_filler_segments(base).await?;
-        self.restore_producers().await;
+        self.restore_producers().await?;
         let (disk, evidence) = (self.disk, &self.input.evidence);
         let listed = evidence.state.as_ref().and_then(|state| {
             let segment = state.segments.find(base).filter(|segment| segment.base == base)?;
@@ -224,18 +224,25 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
     /// Loads the `.snapshot` at the current offset if a tiered partition has no producer state yet. Consumers can still
     /// read the earlier batches, so a retry of one would be a duplicate. The open transactions are dropped, because
     /// their markers may be among the lost records.
-    async fn restore_producers(&mut self) {
+    async fn restore_producers(&mut self) -> DiskResult<()> {
         if self.input.uploaded_end.is_none() || !self.state.producers.is_empty() {
-            return;
+            return Ok(());
         }
+
         let name = self.dir.join(SegmentFile::Snapshot.name(self.end()));
-        let Ok(Some(bytes)) = self.disk.read_small(&name, SNAPSHOT_BYTES_MAX).await else { return };
-        let Ok(mut producers) = ProducerTable::decode_snapshot(&bytes) else { return };
+        let bytes = match self.disk.read_small(&name, SNAPSHOT_BYTES_MAX).await {
+            Ok(Some(bytes)) => bytes,
+            Err(error) if error.fault.is_environmental() => return Err(error),
+            _ => return Ok(()),
+        };
+        let Ok(mut producers) = ProducerTable::decode_snapshot(&bytes) else { return Ok(()) };
+
         producers.forget_open();
         if producers.has_transactions() {
             producers.know_ends_from(self.end());
         }
         self.state.producers = producers;
+        Ok(())
     }
 
     /// Moves the local log start offset past `offsets` as far as they are uploaded. The local batch there only takes
@@ -348,7 +355,7 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
     async fn finish(mut self) -> DiskResult<(PartitionState, SalvagedPartition)> {
         let evidence = &self.input.evidence;
         self.add_filler_segments(evidence.log_end.max(evidence.log_start)).await?;
-        self.restore_producers().await;
+        self.restore_producers().await?;
         if self.report.is_end_unknown && !self.input.has_other_copy && self.state.producers.open_len() > 0 {
             let mut output = SegmentOutput::open(self.disk, self.dir.clone(), self.end()).await?;
             self.abort_open_transactions(&mut output, Offset(i64::MAX)).await?;
