@@ -92,6 +92,16 @@ impl CgroupStats {
     }
 }
 
+/// Reads the lowest `pids.max`, which limits threads as well as processes.
+pub(crate) fn thread_limit() -> Option<u64> {
+    parse_thread_limit(&MOUNTS, &memberships(), read_kernel_file)
+}
+
+fn parse_thread_limit(mounts: &str, groups: &str, read: impl Fn(PathBuf) -> Option<String>) -> Option<u64> {
+    let limit = |dir: PathBuf| read(dir.join("pids.max"))?.trim().parse().ok();
+    directories(mounts, groups, "pids").into_iter().filter_map(limit).min()
+}
+
 /// Reads the current I/O limits for the disk whose device number is `disk`, given as `MAJOR:MINOR`.
 pub(crate) fn io_limits(disk: &str) -> DiskLimits {
     parse_io_limits(&MOUNTS, &memberships(), disk, read_kernel_file)
@@ -298,6 +308,20 @@ mod tests {
         ] {
             assert_eq!(parse_io_limits(mounts, groups, "8:1", read), expected);
             assert_eq!(parse_io_limits(mounts, groups, "8:0", read), DiskLimits::default());
+        }
+    }
+
+    #[test]
+    fn the_thread_limit_is_the_lowest_of_the_enclosing_cgroups() {
+        let files =
+            [("/cg/a/b/c/pids.max", "max\n"), ("/cg/a/b/pids.max", "100\n"), ("/cg/a/pids.max", "900\n")];
+        let read = |path: PathBuf| Some(files.iter().find(|(name, _)| Path::new(name) == path)?.1.to_owned());
+
+        for (mounts, groups) in [
+            ("35 31 0:32 / /cg rw - cgroup cgroup rw,pids\n", "7:pids:/a/b/c\n"),
+            ("29 22 0:26 / /cg rw - cgroup2 cgroup2 rw\n", "0::/a/b/c\n"),
+        ] {
+            assert_eq!(parse_thread_limit(mounts, groups, read), Some(100));
         }
     }
 

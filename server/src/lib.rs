@@ -42,5 +42,6 @@ fn commit() -> &'static str {
 pub use config::{Config, ConfigSources, InvalidConfig};
 pub use start::{
     DiskIops, MemoryLimit, PendingRecovery, Preflight, RunningBroker, SalvageReport, ShardPlan, StartError,
-    StoredDirs, ephemeral_bucket_place, leave_first_users, open_bucket, run, salvage, start,
+    StoredDirs, ThreadBudget, ThreadLimit, ephemeral_bucket_place, leave_first_users, open_bucket, run,
+    salvage, start,
 };

@@ -33,6 +33,7 @@
 //! | `blocking_fs` | calls that run on blocking threads, such as rename, list and directory fsync |
 //! | [`file_system`] | unsuitable file systems and mount options |
 //! | [`data_dir`] | the data directory lock and the direct I/O probe |
+//! | [`file_owner`] | makes root create files as the owner of a data directory |
 //! | `past_errors` | clears the write errors that the kernel stored for an earlier process |
 //! | `read_only` | [`ReadOnlyDisk`]: reads a data directory without a runtime |
 //! | `dir_watch` | detects a removed or replaced data directory |
@@ -49,6 +50,7 @@ pub mod clock;
 pub mod data_dir;
 pub mod executor;
 pub mod fairness;
+pub mod file_owner;
 pub mod file_system;
 pub mod heap;
 pub mod huge_pages;

@@ -104,7 +104,8 @@ pub(super) fn wait_for_stop(
         }
     }
     tracing::error!("stopping the broker because its metadata directory {} has failed", dirs[0].path);
-    std::thread::spawn(move || {
+    // At the thread limit, the shutdown runs without a deadline.
+    let _ = std::thread::Builder::new().spawn(move || {
         std::thread::sleep(EXIT_DEADLINE);
         before_exit();
         std::process::exit(1);

@@ -44,6 +44,13 @@ impl StartError {
         StartError::Failed(message.into())
     }
 
+    /// Returns the error for a thread that could not be started.
+    pub(super) fn thread(error: &std::io::Error) -> StartError {
+        StartError::precondition(format!(
+            "cannot start a thread ({error}): raise the thread limit (pids.max, `ulimit -u`)"
+        ))
+    }
+
     /// Returns the error for a core that exited without reporting a result.
     pub(super) fn silent() -> StartError {
         StartError::failed("a core's thread exited during startup")

@@ -22,6 +22,7 @@ const INITIAL_FILE: &str = "initial_users";
 /// # Errors
 /// Fails if the files cannot be read or written.
 pub fn leave_first_users(data: &Path, users: BootstrapUsers) -> io::Result<()> {
+    super::owner::adopt(data).map_err(io::Error::other)?;
     append(data, INITIAL_FILE, users.initial)?;
     append(data, ADDED_FILE, users.added)
 }

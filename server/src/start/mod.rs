@@ -7,6 +7,8 @@
 //! | `executors` | Starts the cores, and waits until they serve |
 //! | `running` | The handle to a running broker, and its shutdown |
 //! | `descriptors` | Divides the open file limit between segment files and connections |
+//! | `threads` | Checks the thread limit |
+//! | `owner` | Makes root create files as the owner of the log directories |
 //! | `directory` | Detects that a log directory has disappeared or become read-only |
 //! | `space_watch` | Detects that a log directory that was too full to open has space again |
 //! | `disk_limits` | Gives each disk a scheduler and its I/O limits |
@@ -50,6 +52,7 @@ mod memory;
 mod memory_limits;
 mod node_file;
 mod object_store;
+mod owner;
 mod ports;
 mod preflight;
 mod process;
@@ -61,6 +64,7 @@ mod shards;
 mod space_watch;
 mod stage;
 mod startup;
+mod threads;
 
 pub use disk_limits::DiskIops;
 pub use error::StartError;
@@ -75,3 +79,4 @@ pub use running::RunningBroker;
 pub use salvage::{SalvageReport, salvage};
 pub use shards::ShardPlan;
 pub use startup::start;
+pub use threads::{ThreadBudget, ThreadLimit};

@@ -10,6 +10,7 @@ use super::descriptors::DescriptorBudget;
 use super::error::StartError;
 use super::memory_limits::{MemoryLimit, MemoryLimits};
 use super::shards::{DiskProbes, ShardPlan};
+use super::threads::ThreadBudget;
 use super::{io_backend, log_dirs, memory, object_store};
 use crate::config::Config;
 
@@ -24,6 +25,8 @@ pub struct Preflight {
     pub memory: MemoryPlan,
     /// The use of locked memory, if the broker runs on io_uring.
     pub rings: RingPlan,
+    /// The need for threads, and their limit.
+    pub threads: ThreadBudget,
     /// The error with which startup would reject the open file limit.
     pub open_files_error: Option<StartError>,
 }
@@ -55,6 +58,7 @@ impl Preflight {
             shards,
             rings: io_backend::ring_plan(config, &memory),
             memory,
+            threads: ThreadBudget::of_process(cores),
             open_files_error: DescriptorBudget::of_process(cores, of_bucket).err(),
         })
     }

@@ -49,14 +49,15 @@ pub fn run(config: Config, restart: Option<Command>) -> Result<(), StartError> {
     let (wish, wishes) = mpsc::channel();
     let stop = Arc::new(AtomicBool::new(false));
     let told_to_stop = stop.clone();
-    std::thread::spawn(move || {
+    let forward_signals = move || {
         for _ in signals.forever() {
             told_to_stop.store(true, Ordering::Relaxed);
             if wish.send(Instant::now()).is_err() {
                 return;
             }
         }
-    });
+    };
+    std::thread::Builder::new().spawn(forward_signals).map_err(|error| StartError::thread(&error))?;
 
     let running = match start_unless(config, &stop) {
         Err(_) if stop.load(Ordering::Relaxed) => {
@@ -72,7 +73,8 @@ pub fn run(config: Config, restart: Option<Command>) -> Result<(), StartError> {
 
     let stop_began = Instant::now();
     tracing::info!("stopping");
-    std::thread::spawn(move || {
+    // At the thread limit, the shutdown still runs, but a second signal cannot cut it short.
+    let _ = std::thread::Builder::new().spawn(move || {
         let Some(told) = told.or_else(|| wishes.recv().ok()) else { return };
         wishes.iter().find(|again| again.duration_since(told) >= DUPLICATE_SIGNAL_WINDOW);
         tracing::warn!("received a second signal, stopping at once; the next startup replays the journals");

@@ -11,7 +11,7 @@ use runtime::{DiskSettings, RingDisk};
 
 use super::error::StartError;
 use super::log_dirs::StoredDirs;
-use super::node_file;
+use super::{node_file, owner};
 
 /// A metadata quorum recovery that is planned but not yet written. It keeps the data directory locked.
 #[derive(Debug)]
@@ -32,6 +32,8 @@ impl PendingRecovery {
         let data = &StoredDirs::identify(data)?.metadata;
         // Read the identity before locking, because locking would create the directory if its path was mistyped.
         let own = node_file::replica_key(data)?;
+        // A dry run must work without the privilege, so only `apply` insists on it.
+        let _ = owner::adopt(data);
         let _lock = DataDir::lock(data)?;
         let (image, ballot) = with_metadata(data, async |stored| Ok((stored.newest, stored.ballot)))?;
         let plan = plan_quorum_recovery(&image, ballot.unwrap_or_default(), own, lost)
@@ -44,6 +46,7 @@ impl PendingRecovery {
     /// # Errors
     /// Returns any disk error. The directory then holds either the old metadata or the new.
     pub fn apply(&self) -> Result<(), StartError> {
+        owner::adopt(&self.data)?;
         let image = self.plan.image.clone();
         with_metadata(&self.data, async move |stored| Ok(stored.advance_to(&image).await?))
     }

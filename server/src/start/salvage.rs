@@ -1,7 +1,6 @@
 //! The I/O of `ringlog log salvage`: locks a stopped broker's log directories and runs the engine's salvage on each.
 
 use std::error::Error;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use metadata::{MoveIntent, ReplicaKey, StoredMetadata};
@@ -12,7 +11,7 @@ use storage::shard::{SalvageReplica, SalvagedPartition, StartCounters, salvage_d
 
 use super::error::StartError;
 use super::log_dirs::StoredDirs;
-use super::node_file;
+use super::{node_file, owner};
 
 /// The result of [`salvage`].
 #[derive(Debug, Default)]
@@ -28,7 +27,7 @@ pub struct SalvageReport {
 /// Salvages the comma-separated log directories of a stopped broker.
 ///
 /// # Errors
-/// The broker is running, its metadata is unreadable, another user owns the files, or a disk operation fails.
+/// The broker is running, its metadata is unreadable, the new files cannot get the owner of the old ones, or a disk operation fails.
 pub fn salvage(list: &Path) -> Result<SalvageReport, StartError> {
     let dirs = StoredDirs::identify(list)?;
     let own = node_file::replica_key(&dirs.metadata)?;
@@ -38,6 +37,8 @@ pub fn salvage(list: &Path) -> Result<SalvageReport, StartError> {
             omitted.display()
         );
     }
+
+    owner::adopt(&dirs.metadata)?;
     let mut locks = Vec::new();
     for (path, id) in &dirs.all {
         let refuse = |why| Err(StartError::precondition(format!("{} {why}", path.display())));
@@ -46,11 +47,7 @@ pub fn salvage(list: &Path) -> Result<SalvageReport, StartError> {
                 "is not an initialized log directory: mount its disk, or leave it out of the list",
             );
         }
-        if path
-            .join("node.json")
-            .metadata()
-            .is_ok_and(|file| file.uid() != rustix::process::geteuid().as_raw())
-        {
+        if owner::of(path).is_some_and(|owner| !owner.can_own_new_files()) {
             return refuse(
                 "belongs to another user, who could not write the new files: run this command as that user",
             );

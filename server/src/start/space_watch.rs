@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use engine::node::LogDir;
 
+use super::error::StartError;
 use crate::config::Config;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,12 +23,12 @@ pub(super) struct SpaceWatch {
 
 impl SpaceWatch {
     /// Must be called before recovery, so that space that is freed during the startup counts too.
-    pub(super) fn start(path: &Path, config: &Config) -> SpaceWatch {
+    pub(super) fn start(path: &Path, config: &Config) -> Result<SpaceWatch, StartError> {
         let file_bytes = config.journal_bytes;
         let journals_bytes = file_bytes * (config.journal_files * config.cores.executors().len()) as u64;
         let ((_stop, stopped), freed) = (mpsc::channel(), Arc::new(AtomicBool::new(false)));
         let (watched, report) = (path.to_owned(), Arc::clone(&freed));
-        std::thread::spawn(move || {
+        let watch = move || {
             let free = || runtime::data_dir::space(&watched).ok().map(|space| space.free);
             let Some(initial) = free().filter(|&bytes| bytes < journals_bytes) else { return };
             while stopped.recv_timeout(CHECK_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
@@ -37,8 +38,10 @@ impl SpaceWatch {
                     return;
                 }
             }
-        });
-        SpaceWatch { path: path.to_owned(), freed, _stop }
+        };
+
+        std::thread::Builder::new().spawn(watch).map_err(|error| StartError::thread(&error))?;
+        Ok(SpaceWatch { path: path.to_owned(), freed, _stop })
     }
 
     /// Whether the startup has left the watched directory offline.

@@ -27,6 +27,7 @@ use super::serve::{self, BrokerContext};
 use super::shards::{DiskProbes, ShardCpuWatch, ShardPlan};
 use super::space_watch::SpaceWatch;
 use super::stage::Lifecycle;
+use super::threads::ThreadBudget;
 use super::{disk_limits, encryption, first_users, node_file};
 use crate::admin::{self, AdminState};
 use crate::config::Config;
@@ -46,7 +47,8 @@ pub(super) fn start_unless(config: Config, stop: &AtomicBool) -> Result<RunningB
     let _first_reading = clock::now();
     config.warning.iter().for_each(|warning| tracing::warn!("{warning}"));
     let mut dirs = LockedDirs::lock(&config)?;
-    let mut full_dirs: Vec<_> = dirs.extra_paths().map(|path| SpaceWatch::start(path, &config)).collect();
+    let full_dirs = dirs.extra_paths().map(|path| SpaceWatch::start(path, &config));
+    let mut full_dirs = full_dirs.collect::<Result<Vec<_>, _>>()?;
     let mut probes = DiskProbes::default();
 
     loop {
@@ -76,6 +78,7 @@ fn try_start(
 
     let memory = memory::plan(&config, &shards, memory_limit)?;
     memory::apply(&memory);
+    ThreadBudget::of_process(cores).check()?;
     let pressure = PressureMonitor::start(&memory, limits)?;
     let bucket = open_bucket(&config, cores)?.inspect(object_store::warn_if_ephemeral);
     let of_bucket = bucket.as_ref().map_or(0, |_| BucketClient::descriptors(cores));

@@ -18,6 +18,7 @@ mod cluster_resize;
 mod commands;
 mod commands_page;
 mod data_dir;
+mod environment;
 #[path = "../../../server/tests/harness/mod.rs"]
 mod harness;
 mod log;

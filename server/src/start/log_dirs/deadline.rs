@@ -3,6 +3,8 @@
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use crate::start::error::StartError;
+
 /// How long a directory may take for one startup step. It equals the timeout of a disk operation in a running broker.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -17,7 +19,7 @@ pub(in crate::start) fn run_each<I: Send + 'static, T: Send + 'static>(
     let start = |input| {
         let (job, (sender, receiver)) = (job.clone(), mpsc::channel());
         let thread = std::thread::Builder::new().spawn(move || drop(sender.send(job(input))));
-        thread.map(|_| receiver).map_err(|e| format!("cannot start a thread: {e}"))
+        thread.map(|_| receiver).map_err(|e| StartError::thread(&e).to_string())
     };
     let running: Vec<_> = inputs.into_iter().map(start).collect();
     let timed_out = |_| format!("the disk did not respond within {} s", deadline.as_secs());

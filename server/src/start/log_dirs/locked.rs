@@ -15,6 +15,7 @@ use super::survey::{SurveyedDir, survey, take_metadata_dir, take_replacement};
 use crate::config::Config;
 use crate::start::error::StartError;
 use crate::start::node_file::{self, DataDirIdentity, DirContents};
+use crate::start::owner;
 
 /// The directories of a broker, locked until this is dropped.
 #[derive(Debug)]
@@ -45,6 +46,7 @@ impl LockedDirs {
     pub(in crate::start) fn lock(config: &Config) -> Result<LockedDirs, StartError> {
         let (metadata, others, is_metadata_only) = select(config)?;
         let limits = engine::node::space_limits(&config.broker, 1);
+        owner::adopt(&metadata)?;
         let metadata = DataDir::lock(&metadata)?;
         prepare(metadata.path(), limits)?;
         let known = roster::read(metadata.path());

@@ -1,9 +1,9 @@
-//! Checks memory, locked memory and open files with the broker's own calculations, and predicts its I/O backend.
+//! Checks memory, locked memory, open files and threads with the broker's own calculations, and predicts its I/O backend.
 
 use perf::report::units;
 use runtime::executor::{IoUringUnavailable, RingKind, RingPlan, probe_io_uring};
 use rustix::process::{Resource, getrlimit};
-use server::{Config, Preflight, StartError};
+use server::{Config, Preflight, StartError, ThreadBudget};
 
 use super::{Finding, Severity};
 
@@ -33,7 +33,19 @@ pub(super) fn findings(config: &Config, preflight: &Result<Preflight, StartError
         memory(preflight),
         nofile(getrlimit(Resource::Nofile).maximum, files_error),
     ]);
+    all.extend(preflight.iter().map(|preflight| threads(preflight.threads)));
     all
+}
+
+fn threads(budget: ThreadBudget) -> Finding {
+    Finding {
+        condition: "threads",
+        required: format!("{} ({} to start)", budget.wanted, budget.needed),
+        current: budget.limit.map_or("unlimited".to_string(), |limit| limit.to_string()),
+        severity: if budget.allows(budget.needed) { Severity::Warning } else { Severity::Fatal },
+        passed: budget.allows(budget.wanted),
+        fix: ThreadBudget::REMEDY,
+    }
 }
 
 fn io_uring(error: Option<IoUringUnavailable>, severity: Severity) -> Finding {

@@ -1,6 +1,7 @@
 //! `ringlog doctor`, which checks this machine against the broker's requirements and suggests fixes.
 
 mod limits;
+mod owners;
 mod shards;
 
 use std::fs;
@@ -180,6 +181,7 @@ fn findings(args: &DoctorArgs, config: &server::Config, with_env: &server::Confi
     for dir in directories(args, config) {
         // Do not require write access to the directories from `--config`, because they often belong to another user.
         all.extend(disk(&dir, args.config.is_none() || args.data.contains(&dir)));
+        all.extend(owners::finding(&dir));
     }
     all.extend(stored_files(directories(args, config)));
     all.push(clocksource(&line("/sys/devices/system/clocksource/clocksource0/current_clocksource")));
