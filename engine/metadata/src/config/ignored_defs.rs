@@ -19,7 +19,7 @@ const PEERS: Support = Support::NoEffect(
 );
 const PURGATORY: Support = Support::NoEffect("delayed requests are removed as soon as they complete");
 const QUEUES: Support = Support::NoEffect("queued requests are limited by net.receive_bytes");
-const QUOTAS: Support = Support::NoEffect("quotas are enforced continuously, without sampling windows");
+const QUOTAS: Support = Support::NoEffect("quotas are enforced continuously, with a fixed window");
 const REPLICATION: Support = Support::NoEffect("this aspect of replication is not configurable");
 const SECURITY: Support =
     Support::NoEffect("specific to Java, Kerberos or a security feature that Ringlog does not have");

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use base::Instant;
 
-use crate::security::{Meters, Quota, check_amount};
+use crate::security::{Limits, Meters, Quota, check_amount};
 use crate::{QuotaEntity, QuotaEntityName, QuotaValue, Quotas};
 
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -38,6 +38,90 @@ fn an_over_quota_client_is_throttled_until_it_is_within_quota() {
     assert_eq!(limits.take(Quota::Fetch, at(0), 1e9), Duration::ZERO, "of another kind");
     let raised = meters.limits(&quotas(&[(name("alice"), None, 2000.0)]), "alice", "any");
     assert_eq!(raised.take(Quota::Produce, at(10_000), 1.0), Duration::ZERO, "a new quota forgives");
+}
+
+/// Returns a function that opens a connection of a user who may use 1,000 units of `quota` per second.
+fn connections(quota: Quota) -> impl Fn() -> Limits {
+    let entity = QuotaEntity { user: name("alice"), ..QuotaEntity::default() };
+    let amounts = [(quota.name().to_owned(), QuotaValue::new(1000.0))];
+    let (quotas, meters) = (Quotas::from([(entity, amounts.into())]), Meters::default());
+    move || meters.limits(&quotas, "alice", "any")
+}
+
+#[test]
+fn debt_of_other_connections_expires_after_the_window() {
+    for quota in [Quota::Produce, Quota::Fetch, Quota::Mutations] {
+        let connect = connections(quota);
+        let first = connect();
+        first.take(quota, at(0), 100_000.0);
+        connect().take(quota, at(5000), 30_000.0);
+
+        let newcomer = |ms| connect().take(quota, at(ms), 0.0).as_secs();
+        assert_eq!([5000, 10_999].map(newcomer), [124, 118], "both bursts count");
+        assert_eq!([11_000, 15_999].map(newcomer), [24, 19], "the second burst counts");
+        assert_eq!([16_000, 24_000].map(newcomer), [0, 0]);
+
+        let mut refreshed = connect();
+        refreshed.inherit_debt(&first);
+        assert_eq!(refreshed.take(quota, at(24_000), 0.0).as_secs(), 75, "a connection owes its own usage");
+    }
+}
+
+#[test]
+fn request_time_debt_expires_within_two_seconds() {
+    let connection = connections(Quota::Requests)();
+    assert_eq!(connection.take(Quota::Requests, at(0), 1e6).as_secs(), 1);
+    assert_eq!(connection.take(Quota::Requests, at(2000), 1000.0), Duration::ZERO);
+}
+
+#[test]
+fn usage_below_the_quota_does_not_keep_old_debt_alive() {
+    let connect = connections(Quota::Produce);
+    connect().take(Quota::Produce, at(0), 180_000.0);
+
+    for ms in (100..30_000).step_by(100) {
+        let throttle = connect().take(Quota::Produce, at(ms), 80.0);
+        assert_eq!(throttle.is_zero(), ms >= 11_000, "{throttle:?} at {ms} ms");
+    }
+}
+
+/// Returns the rate, as a multiple of the quota, of producers that each send a batch whenever their throttle time ends.
+fn steady_rate(producers: usize, batch: f64, reconnects: bool) -> f64 {
+    const RUN_MS: u64 = 5_000_000;
+    let connect = connections(Quota::Produce);
+    let mut producers: Vec<_> = (0..producers).map(|_| (0, connect())).collect();
+
+    let mut sent = 0.0;
+    while let Some((ms, limits)) =
+        producers.iter_mut().filter(|(ms, _)| *ms < RUN_MS).min_by_key(|(ms, _)| *ms)
+    {
+        if reconnects {
+            *limits = connect();
+        }
+        *ms += limits.take(Quota::Produce, at(*ms), batch).as_millis() as u64 + 1;
+        sent += batch;
+    }
+    sent / RUN_MS as f64
+}
+
+#[test]
+fn steady_rates_are_enforced() {
+    for batch in [900.0, 5000.0, 13_000.0, 40_000.0] {
+        let rate = steady_rate(1, batch, false);
+        assert!((0.99..1.01).contains(&rate), "batches of {batch}: {rate}");
+    }
+    for (producers, reconnects) in [(3, false), (3, true), (10, false), (10, true)] {
+        let rate = steady_rate(producers, 900.0, reconnects);
+        assert!((0.99..1.01).contains(&rate), "{producers} producers: {rate}");
+    }
+
+    // At r times the quota, Kafka's 10 s of samples throttle each producer for 10 (r - 1) s. In that time, the
+    // producers send one round of batches, so r (r - 1) is a tenth of the seconds that a round is worth.
+    for producers in [20, 60, 200] {
+        let in_kafka = 0.5 + (0.25 + producers as f64 * 0.09).sqrt();
+        let rate = steady_rate(producers, 900.0, true);
+        assert!((1.0..in_kafka).contains(&rate), "{producers} producers: {rate}, in Kafka {in_kafka}");
+    }
 }
 
 #[test]

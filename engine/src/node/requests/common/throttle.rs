@@ -69,11 +69,15 @@ impl Throttle {
         {
             return;
         }
-        let limits = core.node.clients.meters.limits(quotas, user, client_id);
+        let mut limits = core.node.clients.meters.limits(quotas, user, client_id);
         let unchanged = self
             .0
             .take()
             .filter(|state| Quota::ALL.iter().all(|&quota| state.limits.rate(quota) == limits.rate(quota)));
+        if let Some(state) = &unchanged {
+            limits.inherit_debt(&state.limits);
+        }
+
         let (throttled_until, has_fetched) =
             unchanged.map_or((Instant(0), false), |state| (state.throttled_until, state.has_fetched));
         let state = ThrottleState {
