@@ -10,6 +10,7 @@ use super::classic::Group;
 use super::coordinator::Coordinator;
 use super::limits::{EXPELLED_MAX, RETRY};
 use super::managed::{ManagedChange, ManagedGroup, Step, StepContext, out_of_memory};
+use super::queued_joins::{ManagedHeartbeat, plan_shared_join};
 use super::request::{ConsumerHeartbeatRequest, GroupRequest};
 use super::response::{Effect, GroupError, GroupRejection, GroupResponse};
 use super::share::ShareHeartbeatRequest;
@@ -57,7 +58,7 @@ impl Coordinator {
                 self.enqueue(now, token, GroupRequest::ConsumerHeartbeat(request.clone()));
                 return Ok(Step { changes, ..Step::default() });
             }
-            self.plan_step(now, name, &CONSUMER, request.epoch == 0, |group, cx| group.heartbeat(request, cx))
+            self.plan_heartbeat(now, name, &CONSUMER, request)
         });
         match planned {
             Ok(step) => self.start_step(now, Some(token), name, step, out),
@@ -73,9 +74,7 @@ impl Coordinator {
         out: &mut Vec<Effect>,
     ) {
         let name = &request.group;
-        let planned = share::check(request).and_then(|()| {
-            self.plan_step(now, name, &SHARE, request.epoch == 0, |group, cx| group.heartbeat(request, cx))
-        });
+        let planned = share::check(request).and_then(|()| self.plan_heartbeat(now, name, &SHARE, request));
         match planned {
             Ok(step) => self.start_step(now, Some(token), name, step, out),
             Err(error) => out.push(Effect::Answer(token, GroupResponse::ShareHeartbeat(Err(error)))),
@@ -90,13 +89,35 @@ impl Coordinator {
         out: &mut Vec<Effect>,
     ) {
         let name = &request.group;
-        let planned = streams::check(request).and_then(|()| {
-            self.plan_step(now, name, &STREAMS, request.epoch == 0, |group, cx| group.heartbeat(request, cx))
-        });
+        let planned =
+            streams::check(request).and_then(|()| self.plan_heartbeat(now, name, &STREAMS, request));
         match planned {
             Ok(step) => self.start_step(now, Some(token), name, step, out),
             Err(error) => out.push(Effect::Answer(token, GroupResponse::StreamsHeartbeat(Err(error)))),
         }
+    }
+
+    /// Computes the update for a validated heartbeat. A join shares its assignment with the joins that are queued.
+    fn plan_heartbeat<H: ManagedHeartbeat>(
+        &mut self,
+        now: Now,
+        name: &str,
+        group_type: &GroupType<H::Change>,
+        request: &H,
+    ) -> Result<Step<GroupChange>, GroupRejection> {
+        if request.is_join()
+            && let Some(group) = self.groups.get(name)
+            && let Some(managed) = (group_type.select)(group)
+        {
+            let steady = self.timers.steady(now.mono);
+            let cx = self.step_context(name, steady, now.wall);
+            let queued = group.waiting.iter().map(|(_, request)| request);
+            if let Some(step) = plan_shared_join(managed, request, queued, &cx) {
+                return Ok(step.map(group_type.wrap));
+            }
+        }
+
+        self.plan_step(now, name, group_type, request.is_join(), |group, cx| request.plan(group, cx))
     }
 
     /// Calls `plan` to compute the changes to the named group. If no group of this type exists, `plan` gets a new

@@ -75,19 +75,21 @@ pub(crate) struct Step<C> {
     pub(crate) metadata_check: Option<MetadataCheck>,
     /// The member whose session this update renews.
     pub(crate) alive: Option<String>,
+    /// The members that this update adds ahead of their queued joins. Their sessions start with the update.
+    pub(crate) enrolled: Vec<String>,
     pub(crate) response: Option<GroupResponse>,
 }
 
 impl<C> Default for Step<C> {
     fn default() -> Self {
-        Step { changes: Vec::new(), metadata_check: None, alive: None, response: None }
+        Step { changes: Vec::new(), metadata_check: None, alive: None, enrolled: Vec::new(), response: None }
     }
 }
 
 impl<C> Step<C> {
     pub(super) fn map<D>(self, wrap: impl FnMut(C) -> D) -> Step<D> {
-        let Step { changes, metadata_check, alive, response } = self;
-        Step { changes: changes.into_iter().map(wrap).collect(), metadata_check, alive, response }
+        let Step { changes, metadata_check, alive, enrolled, response } = self;
+        Step { changes: changes.into_iter().map(wrap).collect(), metadata_check, alive, enrolled, response }
     }
 }
 

@@ -34,6 +34,7 @@
 //! | `reconcile` | moves a consumer or streams member towards its target assignment |
 //! | `managed`, `sessions`, `change` | what consumer, share and streams groups have in common |
 //! | `heartbeats`, `steps` | plan the updates of those groups, and run them one at a time |
+//! | `queued_joins` | lets concurrent joins share one target assignment |
 //! | `bridge`, `migrate` | classic members in KIP-848 groups, and migration between the protocols |
 //! | `deletion` | deletion and expiry of groups and offsets |
 //! | `coordinator` | request routing, replay and admin operations |
@@ -63,6 +64,7 @@ mod memory;
 mod migrate;
 mod offsets;
 mod pending_offsets;
+mod queued_joins;
 mod reconcile;
 mod records;
 mod request;

@@ -221,7 +221,7 @@ fn apply_step(name: &str, group: &mut Group, step: Step<GroupChange>, cx: &mut G
     if was_classic {
         managed.start_sessions(name, cx.settings, cx.now, cx.timers);
     }
-    if let Some(id) = &step.alive {
+    for id in step.alive.iter().chain(&step.enrolled) {
         managed.keep_alive(name, id, cx.settings, cx.now, cx.timers);
     }
     if has_changes && !managed.has_members() {

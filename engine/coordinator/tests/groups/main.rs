@@ -12,6 +12,7 @@ mod member_timers;
 mod memory_budget;
 mod migration;
 mod offset_retention;
+mod queued_joins;
 mod racks;
 mod regex_acls;
 mod share;

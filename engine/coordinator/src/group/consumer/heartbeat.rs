@@ -122,6 +122,23 @@ impl ConsumerGroup {
         Ok(step)
     }
 
+    /// Returns the update that only adds the sender of a join, if it is a new member that the group accepts. A member
+    /// with a new regex is left to its own heartbeat, which resolves the regex or rejects it.
+    pub(crate) fn enroll(&self, ask: &ConsumerHeartbeatRequest, place: &StepContext<'_>) -> Option<Step> {
+        let Caller { known: None, replaces: None } = self.identify(ask).ok()? else { return None };
+        check(ask, place.settings).and_then(|()| place.check_capacity()).ok()?;
+
+        let mut member = Member::default();
+        update(&mut member, ask);
+        let is_resolved = member.regex.as_ref().is_none_or(|pattern| self.regexes.contains_key(pattern));
+        if !is_resolved || self.members.len() >= place.settings.consumer.members_max {
+            return None;
+        }
+
+        let changes = vec![Change::Member(Box::new(member))];
+        Some(Step { changes, enrolled: vec![ask.member.clone()], ..Step::default() })
+    }
+
     fn identify(&self, ask: &ConsumerHeartbeatRequest) -> Result<Caller<'_>, GroupRejection> {
         let joins = ask.epoch == JOINS;
         let known = self.members.get(&ask.member);
@@ -136,7 +153,8 @@ impl ConsumerGroup {
             Some((_, Some(id))) if *id == ask.member => {}
             Some((instance, Some(id))) if !joins => return self.fenced(&ask.member, instance, id),
             Some((instance, Some(id))) => {
-                if self.holdings.get(id).is_none_or(|h| h.epoch != LEAVES_FOR_A_WHILE) {
+                // An enrolled member has no assignment yet. If the broker chose its ID, it retries under another.
+                if self.holdings.get(id).is_some_and(|h| h.epoch != LEAVES_FOR_A_WHILE) {
                     let text = format!(
                         "Static member {} with instance id {instance} cannot join the group because the \
                          instance id is owned by {id} member.",

@@ -32,7 +32,7 @@ pub(crate) struct ShareAssignment {
 
 /// A change to a share group, which is stored as one record. In each variant, the string is a member ID and `None` is
 /// a tombstone.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Change {
     Epoch(Option<EpochValue>),
     TargetEpoch(Option<i32>),

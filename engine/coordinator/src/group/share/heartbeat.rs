@@ -81,6 +81,22 @@ impl ShareGroup {
         Ok(step)
     }
 
+    /// Returns the update that only adds the sender of a join, if it is a new member that the group accepts.
+    pub(crate) fn enroll(
+        &self,
+        request: &ShareHeartbeatRequest,
+        cx: &StepContext<'_>,
+    ) -> Option<Step<Change>> {
+        if self.members.contains_key(&request.member) {
+            return None;
+        }
+        check(request).and_then(|()| cx.check_capacity()).ok()?;
+        self.check_member(request, &ShareAssignment::default(), cx).ok()?;
+
+        let changes = vec![Change::Member(request.member.clone(), Some(updated_member(None, request)))];
+        Some(Step { changes, enrolled: vec![request.member.clone()], ..Step::default() })
+    }
+
     fn check_member(
         &self,
         request: &ShareHeartbeatRequest,

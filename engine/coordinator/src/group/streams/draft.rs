@@ -85,6 +85,18 @@ impl<'a> HeartbeatDraft<'a> {
         Ok(self.into_step())
     }
 
+    /// Returns the update that adds a new member with the inputs that the assignor needs, but assigns no tasks.
+    pub(super) fn enroll(mut self) -> Result<Step<Change>, GroupRejection> {
+        self.check_owned_tasks()?;
+        self.update_metadata()?;
+        self.update_offsets();
+
+        let id = &self.request.member;
+        self.step.changes.push(Change::Member(id.clone(), Some(Box::new(self.member.metadata))));
+        self.step.changes.push(Change::Progress(id.clone(), self.member.progress));
+        Ok(Step { enrolled: vec![id.clone()], ..self.step })
+    }
+
     /// Rejects a heartbeat that reports owning a task which the topology does not have. Tasks that are still assigned
     /// to the member are accepted, because a topic may have been recreated with fewer partitions.
     fn check_owned_tasks(&self) -> Result<(), GroupRejection> {

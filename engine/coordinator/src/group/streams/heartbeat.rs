@@ -14,7 +14,7 @@ use super::messages::{
 use super::state::StreamsGroup;
 use super::task::{TaskReplica, TaskRole, TaskSet};
 use super::topology::Topology;
-use super::validate::invalid;
+use super::validate::{check, invalid};
 use crate::group::managed::{Step, StepContext};
 use crate::group::reconcile::Phase;
 use crate::group::response::{GroupError, GroupRejection, GroupResponse};
@@ -37,6 +37,22 @@ impl StreamsGroup {
             &request.member
         };
         HeartbeatDraft::new(self, request, context, self.topology_for(request)?, stored_id).finish()
+    }
+
+    /// Returns the update that only adds the sender of a join, if it is a new member that the group accepts. The first
+    /// member is left to its own heartbeat, which starts the initial rebalance delay.
+    pub(crate) fn enroll(
+        &self,
+        request: &StreamsHeartbeatRequest,
+        context: &StepContext<'_>,
+    ) -> Option<Step<Change>> {
+        let stored_id = self.admit(request, context).ok()?;
+        if self.members().is_empty() || self.members().contains_key(stored_id) {
+            return None;
+        }
+        check(request).ok()?;
+
+        HeartbeatDraft::new(self, request, context, self.topology_for(request).ok()?, stored_id).enroll().ok()
     }
 
     /// Checks that a member may join. Returns the ID of the static member that it replaces, or else the joining

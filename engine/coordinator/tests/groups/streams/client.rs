@@ -44,7 +44,7 @@ pub(super) fn internal(name: &'static str, partitions: i32) -> TopicInfo<'static
     TopicInfo { name: name.into(), partitions, ..TopicInfo::default() }
 }
 
-pub(super) fn reading(id: &'static str, topics: &[&'static str]) -> Subtopology<'static> {
+pub(crate) fn reading(id: &'static str, topics: &[&'static str]) -> Subtopology<'static> {
     Subtopology { subtopology_id: id, source_topics: topics.to_vec(), ..Subtopology::default() }
 }
 
@@ -52,7 +52,7 @@ pub(super) fn aggregation() -> Subtopology<'static> {
     Subtopology { state_changelog_topics: vec![internal("totals", 0)], ..reading("0", &["orders"]) }
 }
 
-pub(super) fn join_request(
+pub(crate) fn join_request(
     member: &'static str,
     subtopologies: Vec<Subtopology<'static>>,
 ) -> Request<'static> {

@@ -1,6 +1,6 @@
 //! Streams groups (KIP-1071).
 
 mod assignment;
-mod client;
+pub(crate) mod client;
 mod membership;
 mod topologies;
