@@ -45,27 +45,30 @@ pub(super) const REGEX_UNICODE_CLASSES_MAX: usize = 128;
 /// The same limit for a regex that also ignores case. Case folding can visit every code point of a class.
 pub(super) const REGEX_FOLDED_CLASSES_MAX: usize = 8;
 
-/// The maximum length of a subscription regex, in bytes.
-pub(super) const REGEX_PATTERN_BYTES_MAX: usize = 4096;
+/// The same limit for any other regex. Parsing takes about a kilobyte per class.
+pub(super) const REGEX_CLASSES_MAX: usize = 2048;
 
 /// The first size limit under which a regex is compiled. Simple patterns fit in it, and others are compiled again
 /// with a higher limit.
 pub(super) const REGEX_SIMPLE_BYTES: usize = 4 << 10;
 
-/// The maximum size of a compiled regex automaton, in bytes. That is enough to repeat a class for each character of
-/// the longest topic name. Matching a topic name costs at most this size times the name's length.
+/// The maximum size of a short regex's automaton, in bytes. That is enough to repeat a class for each character of
+/// the longest topic name.
 pub(super) const REGEX_COMPILED_BYTES_MAX: usize = 64 << 10;
 
-/// The maximum regex matching work that is done at once, measured as topic name bytes × automaton KiB. For a simple
-/// pattern, that is 1,600 names of 20 bytes. Matching continues on later ticks, so that a pattern cannot stall a
-/// core.
+/// The automaton size that a long regex may have for each of its bytes. That is enough for a list of topics.
+pub(super) const REGEX_COMPILED_PER_BYTE: usize = 48;
+
+/// The maximum regex matching work that is done at once. A byte of a topic name costs at most the automaton's size in
+/// KiB. For a simple pattern, the limit is 1,600 names of 20 bytes. Matching continues on later ticks, so that a
+/// pattern cannot stall a core.
 pub(super) const REGEX_WORK_MAX: usize = 128 << 10;
 
 /// The work limit for matching created and deleted topics against all patterns at once. If a metadata change exceeds
 /// the limit, every pattern restarts its incremental scan of all topics.
 pub(super) const REGEX_CHANGED_WORK_MAX: usize = 8 * REGEX_WORK_MAX;
 
-/// The maximum total size of the topic names that one pattern matches. The record that lists those names must fit in
+/// The maximum encoded size of the topic names that one pattern matches. The record that lists those names must fit in
 /// a batch of Kafka's default size. A pattern that matches more fails with INVALID_REGULAR_EXPRESSION.
 pub(super) const REGEX_MATCHED_BYTES_MAX: usize = 900 << 10;
 

@@ -121,7 +121,7 @@ fn topic_names_and_a_regex_can_be_combined() {
 #[test]
 fn invalid_overlong_or_oversized_regex_is_rejected() {
     let mut world = world(&[("orders", 1)]);
-    let long = "a".repeat(5_000);
+    let long = r"\w".repeat(2_500);
     for pattern in ["shop-(", "a)|(b", "(?=x)", r"(x)\1", r"((\w{100}){100}){100}", r"\pL{9000}", &long] {
         let ask = TestMember::by_pattern("a", pattern).asks();
         assert_eq!(world.beat_as(ask), Err(GroupError::InvalidRegularExpression), "{pattern}");

@@ -37,6 +37,7 @@ mod managed;
 mod member;
 mod member_update;
 mod patterns;
+mod topic_regex;
 mod repair;
 mod state;
 mod topics;

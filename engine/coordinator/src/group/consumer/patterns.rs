@@ -4,20 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Image;
-use regex::bytes::{Regex, RegexBuilder};
 
-use crate::group::GroupError;
+use super::topic_regex::TopicRegex;
 use crate::group::limits::{
-    PATTERNS_BYTES_MAX, REGEX_CHANGED_WORK_MAX, REGEX_COMPILED_BYTES_MAX, REGEX_FOLDED_CLASSES_MAX,
-    REGEX_MATCHED_BYTES_MAX, REGEX_PATTERN_BYTES_MAX, REGEX_SIMPLE_BYTES, REGEX_UNICODE_CLASSES_MAX,
-    REGEX_WORK_MAX,
+    PATTERNS_BYTES_MAX, REGEX_CHANGED_WORK_MAX, REGEX_MATCHED_BYTES_MAX, REGEX_WORK_MAX,
 };
 use crate::group::response::GroupRejection;
-use crate::re2::{self, Alphabet};
 
 /// A compiled pattern's total memory, including its search tables, is estimated as this multiple of its automaton's
 /// size limit.
 const BYTES_PER_COMPILED: usize = 4;
+
+/// The size of the length that precedes a topic name in a record.
+const LENGTH_BYTES: usize = 2;
 
 /// The patterns that a coordinator's groups use or recently used.
 #[derive(Debug, Default)]
@@ -33,7 +32,7 @@ pub(crate) struct Patterns {
 
 #[derive(Debug)]
 struct Pattern {
-    compiled: Compiled,
+    compiled: TopicRegex,
     topics: BTreeSet<String>,
     /// The memory used by `topics`, in bytes.
     names_bytes: usize,
@@ -50,13 +49,6 @@ enum Progress {
     Done,
     /// The matching topics exceed the size limit.
     TooMany,
-}
-
-#[derive(Clone, Debug)]
-struct Compiled {
-    regex: Regex,
-    /// The size limit that the automaton was compiled under.
-    size: usize,
 }
 
 /// The result of looking up a pattern's topics.
@@ -82,7 +74,7 @@ impl Patterns {
                 known.used = self.uses;
                 continue;
             }
-            let Ok(compiled) = compile(pattern) else { continue };
+            let Ok(compiled) = TopicRegex::compile(pattern) else { continue };
             self.insert(pattern, compiled, &mut work);
         }
         self.evict();
@@ -115,7 +107,7 @@ impl Patterns {
         }
     }
 
-    fn insert(&mut self, name: &str, compiled: Compiled, work: &mut usize) {
+    fn insert(&mut self, name: &str, compiled: TopicRegex, work: &mut usize) {
         let mut pattern = Pattern {
             compiled,
             topics: BTreeSet::new(),
@@ -179,7 +171,7 @@ impl Pattern {
             // The pattern's scan of all topics has not reached this name yet, and will handle it later.
             Progress::At(last) if name > last.as_str() => {}
             _ if !exists => self.take_out(name),
-            Progress::At(_) | Progress::Done => self.look_at(name),
+            Progress::At(_) | Progress::Done => _ = self.look_at(name),
             Progress::TooMany => {}
         }
     }
@@ -190,14 +182,19 @@ impl Pattern {
         }
     }
 
-    fn look_at(&mut self, name: &str) {
-        if self.compiled.regex.is_match(name.as_bytes()) && self.topics.insert(name.to_owned()) {
+    /// Adds the topic if it matches. Returns the work that this took.
+    fn look_at(&mut self, name: &str) -> usize {
+        let (is_match, work) = self.compiled.matches(name);
+        if is_match && self.topics.insert(name.to_owned()) {
             self.names_bytes += bytes_of_name(name);
         }
-        if self.names_bytes > REGEX_MATCHED_BYTES_MAX {
+
+        let encoded_bytes = self.names_bytes - self.topics.len() * (size_of::<String>() - LENGTH_BYTES);
+        if encoded_bytes > REGEX_MATCHED_BYTES_MAX {
             self.begin();
             self.progress = Progress::TooMany;
         }
+        work
     }
 
     /// Continues the scan after the last matched name, until it finishes or `work` is used up.
@@ -208,8 +205,7 @@ impl Pattern {
             if *work == 0 {
                 return;
             }
-            *work = work.saturating_sub(topic.name.len() * (self.compiled.size >> 10));
-            self.look_at(&topic.name);
+            *work = work.saturating_sub(self.look_at(&topic.name));
             if self.progress == Progress::TooMany {
                 return;
             }
@@ -250,102 +246,5 @@ fn changed(before: &Image, after: &Image) -> Vec<(String, bool)> {
 
 /// Checks that a pattern is valid and not too large.
 pub(crate) fn check(pattern: &str) -> Result<(), GroupRejection> {
-    compile(pattern).map(drop)
-}
-
-/// Compiles a pattern so that it matches whole topic names, in linear time. Character classes such as `\w` match only
-/// ASCII, as in Kafka. That is enough for topic names, and keeps the automaton small.
-fn compile(pattern: &str) -> Result<Compiled, GroupRejection> {
-    let refuse = |reason: &str| {
-        let start: String = pattern.chars().take(64).collect();
-        let text = format!("SubscribedTopicRegex `{start}` is not a valid regular expression: {reason}.");
-        GroupRejection::new(GroupError::InvalidRegularExpression, text)
-    };
-    if pattern.len() > REGEX_PATTERN_BYTES_MAX {
-        return Err(refuse("it is too long"));
-    }
-    let build = |pattern: &str, is_unicode: bool, size: usize| {
-        let mut builder = RegexBuilder::new(pattern);
-        builder.unicode(is_unicode).size_limit(size).dfa_size_limit(2 * size).build()
-    };
-
-    let translated = re2::translate(pattern, Alphabet::Ascii);
-    let whole = format!(r"\A(?:{translated})\z");
-    // An empty quotation translates to nothing, so it could hide a flag from the class limit.
-    let pattern = &pattern.replace(r"\Q\E", "");
-
-    let mut refused = "it does not parse";
-    for is_unicode in [false, true] {
-        if (is_unicode || may_set_flag(pattern, 'u')) && has_too_many_unicode_classes(pattern) {
-            return Err(refuse("it is malformed, or uses Unicode and has too many character classes"));
-        }
-
-        for size in [REGEX_SIMPLE_BYTES, REGEX_COMPILED_BYTES_MAX] {
-            // Compile the pattern alone first, so that `a)|(b` does not become valid by being wrapped in parentheses.
-            match build(&translated, is_unicode, size).and_then(|_| build(&whole, is_unicode, size)) {
-                Ok(regex) => return Ok(Compiled { regex, size }),
-                Err(regex::Error::CompiledTooBig(_)) => refused = "it is too large",
-                // Retry in Unicode mode. Non-ASCII text is valid in a pattern, although it matches no topic.
-                Err(_) => break,
-            }
-        }
-        if refused == "it is too large" {
-            break;
-        }
-    }
-    Err(refuse(refused))
-}
-
-/// Returns whether a pattern would be slow to compile in Unicode mode. Escaped text can make the count too high.
-fn has_too_many_unicode_classes(pattern: &str) -> bool {
-    let markers = ["[", r"\p", r"\P", r"\w", r"\W", "&&", "--", "~~"];
-    let classes: usize = markers.into_iter().map(|marker| pattern.matches(marker).count()).sum();
-    let limit = if may_set_flag(pattern, 'i') { REGEX_FOLDED_CLASSES_MAX } else { REGEX_UNICODE_CLASSES_MAX };
-    classes > limit
-}
-
-/// Returns whether a pattern appears to enable an inline flag, as `(?i)` and `(?si:a)` do.
-fn may_set_flag(pattern: &str, flag: char) -> bool {
-    pattern.split('?').skip(1).any(|text| {
-        let rest = text.trim_start_matches(['i', 'm', 's', 'u', 'x', 'R', 'U']);
-        rest.starts_with([')', ':', '-']) && text[..text.len() - rest.len()].contains(flag)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{check, compile};
-
-    #[test]
-    fn re2_patterns_match_as_in_kafka() {
-        for (pattern, matching, other) in [
-            (r"[\w-.]+", "a-b.c", ""),
-            (r"\Qa.b\E", "a.b", "a-b"),
-            ("[a-z0-9._-]{1,249}", "a-1", "A"),
-            (r"(?i)[\w.-]{1,249}", "a-1", ""),
-            (r"orders-\p{L}+", "orders-a", "orders-1"),
-            (r"\p{L}{1,20}-\d+", "ab-1", "a1-1"),
-            (r"\pL{9}.{1,240}", "abcdefghi1", "a"),
-            ("[^].]{1,255}", "a", "a.b"),
-            ("orders-{x}|a{2}", "aa", "orders-x"),
-        ] {
-            let regex = compile(pattern).expect(pattern).regex;
-            assert!(regex.is_match(matching.as_bytes()) && !regex.is_match(other.as_bytes()), "{pattern}");
-        }
-    }
-
-    #[test]
-    fn only_unicode_patterns_have_a_limit_on_classes() {
-        for (flags, class, count, is_valid) in [
-            ("(?i)", "[ab]", 129, true),
-            ("", "[aé]", 9, true),
-            ("", "[é]", 129, false),
-            ("(?i)", "[aé]", 8, true),
-            ("(?i)", "[aé]", 9, false),
-            ("(?iu)", "[ab]", 9, false),
-        ] {
-            let pattern = format!("{flags}{}", class.repeat(count));
-            assert_eq!(check(&pattern).is_ok(), is_valid, "{pattern}");
-        }
-    }
+    TopicRegex::compile(pattern).map(drop)
 }
