@@ -120,6 +120,8 @@ pub struct Core<R: Runtime> {
     pub offload: OffloadLimiter,
     /// A lock that lets the core process only one memory-intensive request at a time.
     pub large_requests: Rc<LocalLock>,
+    /// A lock that lets the core encode only one large response at a time.
+    pub(crate) wide_responses: LocalLock,
     /// Limits the items of the requests that are handled concurrently.
     pub(super) request_items: Rc<InFlightItems>,
     /// The audit log of changes and denied operations.
@@ -260,6 +262,7 @@ impl<R: Runtime> Core<R> {
             inspector: RefCell::default(),
             offload: OffloadLimiter::default(),
             large_requests,
+            wide_responses: LocalLock::default(),
             request_items: Rc::default(),
             audit: Rc::new(Audit::new(node.id, node.settings.security.audit_topic.as_deref())),
             apply_settings: apply,

@@ -29,8 +29,12 @@ pub const ITEMS_PER_YIELD: u32 = 256;
 /// COORDINATOR_NOT_AVAILABLE, which makes clients retry them.
 pub const GROUPS_RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// The most producers described in one response. The partition that crosses the limit is the last one described.
-pub const PRODUCERS_PER_RESPONSE_MAX: usize = 20_000;
+/// The size from which the remaining resources of a request get an error instead of a description. This fits the
+/// documented settings of 20,000 topics. A core with less memory for responses has a lower limit.
+pub const WIDE_RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// The lowest value of that limit, however short memory is.
+pub const WIDE_RESPONSE_BYTES_MIN: usize = 64 * 1024 * 1024;
 
 /// The largest partition count for which a fetch's allocations are reused by the connection's next fetch.
 pub const FETCH_REUSED_PARTITIONS_MAX: usize = 1024;
@@ -55,7 +59,10 @@ pub const CROSS_CORE_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const COORDINATOR_APPENDS_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The most topics created, reconfigured or deleted in one metadata change.
-pub const TOPICS_PER_REQUEST_MAX: usize = 1000;
+pub const TOPICS_PER_CHANGE_MAX: usize = 1000;
+
+/// The most partitions, ACLs, quotas or users in one metadata change. A wider request becomes several changes.
+pub const CHANGE_COST_MAX: usize = 10_000;
 
 /// The most committed-offset series on the metrics page, across all cores. A metric counts the omitted ones.
 pub const GROUP_SERIES_MAX: usize = 5000;

@@ -204,7 +204,8 @@ fn describe_configs_handles_very_many_resources_and_removes_duplicates() {
 
 #[test]
 fn resources_beyond_the_response_size_limit_fail_individually() {
-    let broker = Broker::start(&[]);
+    // With this little memory, a response has its lowest limit.
+    let broker = Broker::start(&["memory.limit_bytes=268435456"]);
     let mut client = broker.client();
     let list = "leader.replication.throttled.replicas";
     let long = (10_000..12_000).map(|n| format!("0:{n}")).collect::<Vec<_>>().join(",");

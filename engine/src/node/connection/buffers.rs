@@ -134,6 +134,11 @@ impl<P> Buffers<P> {
         self.unsent.used()
     }
 
+    /// Returns the memory that unsent responses may use, including what they can borrow.
+    pub(crate) fn unsent_limit(&self) -> usize {
+        self.unsent.backpressure_limit()
+    }
+
     /// Accounts for newly encoded response bytes. Record bytes that the response references are not counted here.
     pub(crate) fn add_unsent(&self, bytes: usize) {
         self.unsent.add(bytes);
@@ -171,7 +176,7 @@ impl<P> Buffers<P> {
     }
 
     /// Brings the unsent responses below the hard limit. Waiting for their clients instead would stop the whole core.
-    pub(super) fn close_slow_connections(&self) {
+    pub(crate) fn close_slow_connections(&self) {
         while self.must_close_connection() {
             self.backlogged.close_oldest();
         }

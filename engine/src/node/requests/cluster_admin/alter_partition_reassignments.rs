@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base::NodeId;
 use base::io::Runtime;
-use cluster::controller::{ControllerContext, ReassignPartition, reassign};
+use cluster::controller::{ReassignPartition, reassign};
 use metadata::Operation;
 use wire::ErrorCode;
 use wire::alter_partition_reassignments::{Partition, PartitionResult, Request, Response, TopicResult};
@@ -19,6 +19,7 @@ use crate::node::errors::{ApiError, error_fields};
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 use crate::node::requests::common::partition_lookup;
+use crate::node::requests::common::stepped_change::{decide_in_steps, refuse_duplicates};
 use crate::node::view::ListenerView;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -72,22 +73,23 @@ async fn move_to_brokers<R: Runtime>(
             replicas: requested.replicas.as_ref().map(nodes),
         }));
     }
-    let (cores, count) = (call.core.node.cores, reassignments.len());
+
+    let catalog = call.core.catalog();
+    let mut requested: Vec<_> = reassignments.into_iter().map(Ok).collect();
+    refuse_duplicates(&mut requested, "partition", |partition| {
+        partition_lookup::find(&catalog, &partition.topic, partition.index).ok().map(|(key, _)| key)
+    });
+
+    let timeout = ChangeTimeout::from_millis(request.timeout_ms);
     let may_resize = request.allow_replication_factor_change;
-    let change = call.core.metadata.change_metadata_within(
-        ChangeTimeout::from_millis(request.timeout_ms),
-        move |catalog| {
-            let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
-            let decision = reassign(context, &reassignments, may_resize);
-            (decision.records, decision.replies)
-        },
-    );
-    match change.await {
-        Ok(replies) => {
-            replies.into_iter().map(|r| r.map_err(|e| (errors::from_rejection(&e), e.message))).collect()
-        }
-        Err(error) => vec![Err(errors::from_control_error(&error)); count],
-    }
+    decide_in_steps(
+        call.core,
+        timeout,
+        requested,
+        |_| 1,
+        move |context, step| reassign(context, step, may_resize),
+    )
+    .await
 }
 
 async fn move_to_cores<R: Runtime>(

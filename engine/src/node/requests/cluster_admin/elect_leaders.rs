@@ -10,8 +10,7 @@ use std::sync::Arc;
 
 use base::CoreId;
 use base::io::Runtime;
-use cluster::controller;
-use cluster::controller::{ControllerContext, elect_preferred};
+use cluster::controller::elect_preferred;
 use metadata::{Operation, Topic};
 use wire::ErrorCode;
 use wire::elect_leaders::{PartitionResult, Request, Response, TopicResult};
@@ -19,9 +18,10 @@ use wire::elect_leaders::{PartitionResult, Request, Response, TopicResult};
 use crate::node::core::Core;
 use crate::node::errors;
 use crate::node::errors::{ApiError, error_fields};
-use crate::node::quorum::error::ControlError;
+use crate::node::limits::CHANGE_COST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
+use crate::node::requests::common::stepped_change::{decide_in_steps, to_outcomes};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -61,25 +61,15 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         indexes.iter().map(|index| (topic.clone(), *index)).collect::<Vec<_>>()
     };
     let requested: Vec<(Arc<str>, i32)> = topics.iter().flat_map(expand).collect();
-    let count = requested.len();
+
     let timeout = ChangeTimeout::from_millis(request.timeout_ms);
-    let decided = match request.election_type {
-        UNCLEAN => {
-            let run = move |core: Rc<Core<R>>| async move {
-                let elect =
-                    |deadline| core.controller().clone().elect_unclean_on_request(requested, deadline);
-                core.quorum().run_within(timeout, elect).await
-            };
-            call.core.call(CoreId(0), run).await
-        }
-        _ => elect(&call, requested, timeout).await,
+    let outcomes = if request.election_type == UNCLEAN {
+        elect_unclean(call.core, &requested, timeout).await
+    } else {
+        let requested = requested.into_iter().map(Ok).collect();
+        decide_in_steps(call.core, timeout, requested, |_| 1, elect_preferred).await
     };
-    let outcomes: Vec<Result<(), ApiError>> = match decided {
-        Ok(replies) => {
-            replies.into_iter().map(|r| r.map_err(|e| (errors::from_rejection(&e), e.message))).collect()
-        }
-        Err(error) => vec![Err(errors::from_control_error(&error)); count],
-    };
+
     let elected = topics.iter().flat_map(expand).zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
     call.audit_change("elected leaders", elected.map(|((topic, index), _)| format!("{topic}-{index}")));
     let mut outcomes = outcomes.into_iter();
@@ -101,16 +91,26 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     Ok(())
 }
 
-async fn elect<R: Runtime>(
-    call: &ApiCall<'_, R>,
-    requested: Vec<(Arc<str>, i32)>,
+/// Holds the elections in steps, each of which first asks the replicas for their logs.
+async fn elect_unclean<R: Runtime>(
+    core: &Rc<Core<R>>,
+    requested: &[(Arc<str>, i32)],
     timeout: ChangeTimeout,
-) -> Result<Vec<Result<(), controller::ControllerError>>, ControlError> {
-    let cores = call.core.node.cores;
-    let change = call.core.metadata.change_metadata_within(timeout, move |catalog| {
-        let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
-        let decision = elect_preferred(context, &requested);
-        (decision.records, decision.replies)
-    });
-    change.await
+) -> Vec<Result<(), ApiError>> {
+    let mut outcomes = Vec::with_capacity(requested.len());
+    for step in requested.chunks(CHANGE_COST_MAX).map(<[_]>::to_vec) {
+        let run = move |core: Rc<Core<R>>| async move {
+            let elect = |deadline| core.controller().clone().elect_unclean_on_request(step, deadline);
+            core.quorum().run_within(timeout, elect).await
+        };
+
+        match core.call(CoreId(0), run).await {
+            Ok(replies) => outcomes.extend(to_outcomes(replies)),
+            Err(error) => {
+                outcomes.resize(requested.len(), Err(errors::from_control_error(&error)));
+                break;
+            }
+        }
+    }
+    outcomes
 }

@@ -8,9 +8,11 @@ use metadata::{MetadataRecord, Operation, QuotaEntity, QuotaValue};
 use wire::alter_client_quotas::{Entry, EntryResult, Request, Response};
 
 use super::quota_entity;
-use crate::node::errors::{ApiError, authorization_failure, error_fields, from_control_error};
+use crate::node::catalog::Catalog;
+use crate::node::errors::{ApiError, authorization_failure, error_fields};
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
+use crate::node::requests::common::stepped_change::{StepDecision, change_in_steps};
 
 /// An entity with the quota keys and values to set on it. A value of `None` removes the quota.
 type QuotaChange = (QuotaEntity, Vec<(String, Option<f64>)>);
@@ -36,36 +38,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         }
         position == next
     });
-    let changes: Vec<QuotaChange> = outcomes.iter().flatten().cloned().collect();
-    if !request.validate_only && !changes.is_empty() {
-        let change = call.core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
-            let existing = catalog.image().quotas();
-            let records = changes.iter().flat_map(|(entity, ops)| {
-                ops.iter().filter_map(move |(name, value)| {
-                    let before = existing.get(entity).and_then(|amounts| amounts.get(name));
-                    match value.map(QuotaValue::new) {
-                        Some(amount) if before == Some(&amount) => None,
-                        Some(amount) => Some(MetadataRecord::QuotaSet {
-                            entity: entity.clone(),
-                            name: name.clone(),
-                            amount,
-                        }),
-                        None => before.map(|_| MetadataRecord::QuotaRemoved {
-                            entity: entity.clone(),
-                            name: name.clone(),
-                        }),
-                    }
-                })
-            });
-            (records.collect(), ())
-        });
-        if let Err(error) = change.await {
-            let api_error = from_control_error(&error);
-            outcomes
-                .iter_mut()
-                .filter(|outcome| outcome.is_ok())
-                .for_each(|failed| *failed = Err(api_error.clone()));
-        }
+
+    let outcomes = if request.validate_only {
+        outcomes.into_iter().map(|outcome| outcome.map(drop)).collect()
+    } else {
+        change_in_steps(call.core, ChangeTimeout::DEFAULT, outcomes, |(_, ops)| ops.len(), decide).await
+    };
+
+    if !request.validate_only {
         let names = request.entries.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
         let names = names.flat_map(|(entry, _)| &entry.entity);
         call.audit_change(
@@ -74,11 +54,27 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         );
     }
     let entries = request.entries.into_iter().zip(outcomes).map(|(entry, outcome)| {
-        let (error_code, error_message) = error_fields(outcome.map(|_| ()));
+        let (error_code, error_message) = error_fields(outcome);
         EntryResult { error_code, error_message, entity: entry.entity }
     });
     call.respond(&Response { entries: entries.collect(), ..Response::default() });
     Ok(())
+}
+
+fn decide(catalog: &Catalog, changes: &[QuotaChange]) -> StepDecision<()> {
+    let existing = catalog.image().quotas();
+    let records = changes.iter().flat_map(|(entity, ops)| {
+        ops.iter().filter_map(move |(name, value)| {
+            let before = existing.get(entity).and_then(|amounts| amounts.get(name));
+            let (entity, name) = (entity.clone(), name.clone());
+            match value.map(QuotaValue::new) {
+                Some(amount) if before == Some(&amount) => None,
+                Some(amount) => Some(MetadataRecord::QuotaSet { entity, name, amount }),
+                None => before.map(|_| MetadataRecord::QuotaRemoved { entity, name }),
+            }
+        })
+    });
+    (records.collect(), vec![Ok(()); changes.len()])
 }
 
 fn parse_entry(entry: &Entry<'_>) -> Result<QuotaChange, ApiError> {

@@ -1,11 +1,10 @@
 //! Shared by the config APIs: resolving and authorizing a resource, and applying changes to its settings.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use base::NodeId;
 use base::io::Runtime;
-use cluster::controller::{AlterConfigs, AlterTarget, Alteration, ControllerContext, alter_configs};
+use cluster::controller::{AlterConfigs, AlterTarget, Alteration, alter_configs};
 use metadata::Operation;
 use wire::ErrorCode;
 use wire::describe_configs::{
@@ -15,11 +14,11 @@ use wire::describe_configs::{
 use crate::node::core::Core;
 use crate::node::errors;
 use crate::node::errors::ApiError;
-use crate::node::limits::TOPICS_PER_REQUEST_MAX;
 use crate::node::process::Node;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::RequestPacer;
 use crate::node::requests::common::permit::Permit;
+use crate::node::requests::common::stepped_change::{decide_in_steps, refuse_duplicates, topic_cost};
 
 /// Resolves the resource whose settings are to be altered.
 pub(crate) fn resolve_target(resource_type: i8, name: &str, node: &Node) -> Result<AlterTarget, ApiError> {
@@ -93,62 +92,19 @@ pub(crate) async fn alter<R: Runtime>(
     validate_only: bool,
 ) -> Vec<Result<(), ApiError>> {
     let mut pacer = RequestPacer::begin(core);
-    let mut outcomes = Vec::with_capacity(requested.len());
-    let mut valid: Vec<(usize, AlterConfigs)> = Vec::new();
-    let mut occurrences: BTreeMap<AlterTarget, usize> = BTreeMap::new();
-    for (index, item) in requested.into_iter().enumerate() {
+    let mut changes = Vec::with_capacity(requested.len());
+    for item in requested {
         pacer.step().await;
-        outcomes.push(item.and_then(|(target, alteration)| {
+        changes.push(item.and_then(|(target, alteration)| {
             check_cordon(core, &target, &alteration)?;
-            *occurrences.entry(target.clone()).or_default() += 1;
-            valid.push((index, AlterConfigs { target, alteration }));
-            Ok(())
+            Ok(AlterConfigs { target, alteration })
         }));
     }
+    refuse_duplicates(&mut changes, "resource", |change| Some(change.target.clone()));
 
-    // Core 0 decides a metadata change without yielding, so a wide request becomes several changes.
-    let mut failure: Option<ApiError> = None;
-    for chunk in valid.chunks(TOPICS_PER_REQUEST_MAX) {
-        let (mut indexes, mut changes) = (Vec::new(), Vec::new());
-        for (index, change) in chunk {
-            pacer.step().await;
-            if occurrences[&change.target] > 1 {
-                outcomes[*index] =
-                    Err((ErrorCode::InvalidRequest, "duplicate resource in the request".to_owned()));
-            } else {
-                indexes.push(*index);
-                changes.push(change.clone());
-            }
-        }
-
-        // After a failure, each further change could wait for another timeout.
-        let decided = match failure.take() {
-            Some(error) => Err(error),
-            None => commit(core, changes, validate_only).await,
-        };
-        failure = decided.as_ref().err().cloned();
-
-        let results = decided.unwrap_or_else(|error| vec![Err(error); indexes.len()]);
-        for (index, result) in indexes.into_iter().zip(results) {
-            outcomes[index] = result;
-        }
-    }
-    outcomes
-}
-
-/// Applies `changes` as one metadata change, and returns a result for each.
-async fn commit<R: Runtime>(
-    core: &Rc<Core<R>>,
-    changes: Vec<AlterConfigs>,
-    validate_only: bool,
-) -> Result<Vec<Result<(), ApiError>>, ApiError> {
-    let cores = core.node.cores;
-    let committed = core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
-        let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
-        let decision = alter_configs(context, &changes, validate_only);
-        (decision.records, decision.replies)
+    let cost = |_: &AlterConfigs| topic_cost(0);
+    let change = decide_in_steps(core, ChangeTimeout::DEFAULT, changes, cost, move |context, step| {
+        alter_configs(context, step, validate_only)
     });
-
-    let replies = committed.await.map_err(|error| errors::from_control_error(&error))?;
-    Ok(replies.into_iter().map(|r| r.map_err(|e| (errors::from_rejection(&e), e.message))).collect())
+    change.await
 }

@@ -18,10 +18,7 @@ use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::errors::ApiError;
 use crate::node::requests::common::call::{ApiCall, RequestError};
-
-/// Once the settings in a response use this much memory, the remaining resources get an error. This fits more than
-/// 10,000 topics without documentation. The encoded response is smaller, and common clients reject one above 100 MB.
-const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
+use crate::node::requests::common::incremental_response::IncrementalResponse;
 
 /// The maximum number of distinct sets of topic overrides whose descriptions are cached during one request.
 const CACHE_ENTRIES_MAX: usize = 64;
@@ -31,22 +28,29 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let mut describer =
         ConfigDescriber { core: call.core, catalog: &catalog, request: &request, cache: BTreeMap::new() };
+
     let mut seen = BTreeSet::new();
-    let mut bytes = 0;
-    let mut results = Vec::with_capacity(request.resources.len());
-    for requested in &request.resources {
-        let keys = requested.configuration_keys.as_deref();
-        if !seen.insert((requested.resource_type, requested.resource_name, keys)) {
-            continue;
-        }
+    let resources = request.resources.iter().filter(|requested| {
+        seen.insert((
+            requested.resource_type,
+            requested.resource_name,
+            requested.configuration_keys.as_deref(),
+        ))
+    });
+    let resources: Vec<&Resource<'_>> = resources.collect();
+
+    let mut response = IncrementalResponse::begin::<Response<'_>>(&call, resources.len());
+    for requested in resources {
         let work = call.core.begin_work();
-        let outcome = if bytes > RESPONSE_BYTES_MAX {
+        let outcome = if response.is_full() {
             let message = "response too large; request fewer resources at a time";
             Err((ErrorCode::PolicyViolation, message.to_owned()))
         } else {
             authorize(&permit, Operation::DescribeConfigs, requested.resource_type, requested.resource_name)
                 .and_then(|()| describer.configs(requested))
         };
+        call.core.end_work(work).await;
+
         let mut result = ResourceResult {
             resource_type: requested.resource_type,
             resource_name: Cow::Borrowed(requested.resource_name),
@@ -59,11 +63,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                 result.error_message = Some(Cow::Owned(message));
             }
         }
-        bytes += result.configs.iter().map(memory_bytes).sum::<usize>();
-        results.push(result);
-        call.core.end_work(work).await;
+        response.push(&result).await;
     }
-    call.respond(&Response { results, ..Response::default() });
+    response.finish();
     Ok(())
 }
 
@@ -99,14 +101,6 @@ impl<R: Runtime> ConfigDescriber<'_, R> {
         }
         Ok(selected)
     }
-}
-
-/// Estimates the memory used by a setting's description.
-fn memory_bytes(config: &Config<'_>) -> usize {
-    let text = |text: &Option<Cow<'_, str>>| text.as_ref().map_or(0, |text| text.len());
-    let synonym = |s: &Synonym<'_>| size_of::<Synonym<'_>>() + s.name.len() + text(&s.value);
-    let synonyms = config.synonyms.iter().map(synonym).sum::<usize>();
-    size_of::<Config<'_>>() + config.name.len() + text(&config.value) + text(&config.documentation) + synonyms
 }
 
 fn settings<R: Runtime>(

@@ -13,7 +13,7 @@ const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
 /// The maximum length of an ACL's resource name, principal or host, in bytes.
-const TEXT_BYTES_MAX: usize = 4096;
+pub(super) const TEXT_BYTES_MAX: usize = 4096;
 
 /// Returns Kafka's permission type code (ALLOW or DENY) for an ACL.
 pub(crate) fn permission(acl: &Acl) -> i8 {
@@ -81,10 +81,10 @@ pub(crate) fn parse_creation(creation: &wire::create_acls::Creation<'_>) -> Resu
 #[derive(Clone, Debug)]
 pub(crate) struct AclFilter {
     resource_type: Option<ResourceType>,
-    name: Option<String>,
+    pub(super) name: Option<String>,
     pattern: i8,
-    principal: Option<String>,
-    host: Option<String>,
+    pub(super) principal: Option<String>,
+    pub(super) host: Option<String>,
     operation: Option<Operation>,
     is_allowed: Option<bool>,
 }
@@ -118,10 +118,15 @@ impl AclFilter {
         })
     }
 
+    /// Returns whether the filter also selects the wildcard and the prefixes that apply to its name.
+    pub(super) fn includes_patterns(&self) -> bool {
+        self.pattern == MATCH
+    }
+
     pub(crate) fn matches(&self, acl: &Acl) -> bool {
         let name_matches = match &self.name {
             None => true,
-            Some(name) if self.pattern == MATCH => match acl.pattern {
+            Some(name) if self.includes_patterns() => match acl.pattern {
                 PatternType::Literal => acl.name == *name || acl.name == WILDCARD,
                 PatternType::Prefixed => name.starts_with(&acl.name),
             },

@@ -10,9 +10,10 @@ use metadata::{CredentialKey, Credentials, MetadataRecord, Operation};
 use wire::ErrorCode;
 use wire::alter_user_scram_credentials::{Request, Response, Upsertion, UserResult};
 
-use crate::node::errors::{ApiError, authorization_failure, error_fields, from_control_error};
+use crate::node::errors::{ApiError, authorization_failure, error_fields};
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
+use crate::node::requests::common::stepped_change::change_in_steps;
 
 /// The maximum length of a user name, in bytes.
 const NAME_BYTES_MAX: usize = 1024;
@@ -92,23 +93,23 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     }
     let names: Vec<&str> = users.keys().copied().collect();
     let requested: Vec<Result<Vec<CredentialChange>, ApiError>> = users.into_values().collect();
-    let (count, per_user) = (requested.len(), requested);
-    let change = call.core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
-        let existing = catalog.image().credentials();
-        let outcomes: Vec<Result<(), ApiError>> =
-            per_user.iter().map(|user_changes| check_deletions(existing, user_changes)).collect();
-        let accepted = per_user.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
-        let records =
-            accepted.flat_map(|(user_changes, _)| user_changes.iter().flatten()).map(|(key, credential)| {
+    let change =
+        change_in_steps(call.core, ChangeTimeout::DEFAULT, requested, Vec::len, |catalog, per_user| {
+            let existing = catalog.image().credentials();
+            let outcomes: Vec<Result<(), ApiError>> =
+                per_user.iter().map(|user_changes| check_deletions(existing, user_changes)).collect();
+            let accepted = per_user.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+            let records = accepted.flat_map(|(user_changes, _)| user_changes).map(|(key, credential)| {
                 let key = key.clone();
                 match credential.clone() {
                     Some(credential) => MetadataRecord::CredentialSet { key, credential },
                     None => MetadataRecord::CredentialRemoved { key },
                 }
             });
-        (records.collect(), outcomes)
-    });
-    let outcomes = change.await.unwrap_or_else(|error| vec![Err(from_control_error(&error)); count]);
+            (records.collect(), outcomes)
+        });
+    let outcomes = change.await;
+
     let done = names.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
     call.audit_change("altered passwords", done.map(|(name, _)| *name));
     let results = names.into_iter().zip(outcomes).map(|(user, outcome)| {
@@ -129,11 +130,7 @@ fn denied<'a>(request: &Request<'a>, code: ErrorCode) -> Response<'a> {
     Response { results: results.collect(), ..Response::default() }
 }
 
-fn check_deletions(
-    existing: &Credentials,
-    user_changes: &Result<Vec<CredentialChange>, ApiError>,
-) -> Result<(), ApiError> {
-    let changes = user_changes.as_ref().map_err(Clone::clone)?;
+fn check_deletions(existing: &Credentials, changes: &[CredentialChange]) -> Result<(), ApiError> {
     let missing = changes.iter().any(|(key, credential)| credential.is_none() && !existing.contains_key(key));
     let message = || "Attempt to delete a user credential that does not exist".to_owned();
     if missing { Err((ErrorCode::ResourceNotFound, message())) } else { Ok(()) }

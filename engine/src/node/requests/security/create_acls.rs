@@ -7,9 +7,11 @@ use wire::create_acls::{CreationResult, Request, Response};
 
 use super::acl::parse_creation;
 use super::describe_acls::NO_AUTHORIZER;
-use crate::node::errors::{ApiError, authorization_failure, error_fields, from_control_error};
+use crate::node::catalog::Catalog;
+use crate::node::errors::{ApiError, authorization_failure, error_fields};
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
+use crate::node::requests::common::stepped_change::{StepDecision, change_in_steps};
 
 /// The maximum number of ACLs in a cluster, well above practical needs. It bounds memory: an authorization check
 /// examines only the ACLs for one name, but every core stores all of them.
@@ -22,26 +24,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         None => Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())),
         Some(_) => permit.cluster(Operation::Alter).map_err(authorization_failure),
     };
-    let mut outcomes: Vec<Result<Acl, ApiError>> =
-        request.creations.iter().map(|new| authorized.clone().and_then(|()| parse_creation(new))).collect();
-    let valid: Vec<Acl> = outcomes.iter().flatten().cloned().collect();
-    if !valid.is_empty() {
-        let change = call.core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
-            let existing = catalog.image().acls();
-            if existing.len() + valid.len() > ACLS_MAX {
-                let message = format!("the request would exceed the limit of {ACLS_MAX} ACLs per cluster");
-                return (Vec::new(), Err((ErrorCode::PolicyViolation, message)));
-            }
-            let new = valid.iter().filter(|acl| !existing.contains(acl));
-            (new.map(|acl| MetadataRecord::AclAdded { acl: acl.clone() }).collect(), Ok(()))
-        });
-        if let Err(api_error) = change.await.unwrap_or_else(|error| Err(from_control_error(&error))) {
-            outcomes
-                .iter_mut()
-                .filter(|outcome| outcome.is_ok())
-                .for_each(|failed| *failed = Err(api_error.clone()));
-        }
-    }
+    let requested = request.creations.iter().map(|new| authorized.clone().and_then(|()| parse_creation(new)));
+
+    let outcomes =
+        change_in_steps(call.core, ChangeTimeout::DEFAULT, requested.collect(), |_| 1, decide).await;
+
     call.audit_change("created ACLs", outcomes.iter().flatten());
     let result = |outcome: Result<Acl, ApiError>| {
         let (error_code, error_message) = error_fields(outcome.map(|_| ()));
@@ -49,4 +36,23 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     };
     call.respond(&Response { results: outcomes.into_iter().map(result).collect(), ..Response::default() });
     Ok(())
+}
+
+/// Adds the ACLs that do not exist yet.
+fn decide(catalog: &Catalog, acls: &[Acl]) -> StepDecision<Acl> {
+    let existing = catalog.image().acls();
+    let mut records = Vec::new();
+    let outcomes = acls.iter().map(|acl| {
+        if !existing.contains(acl) {
+            if existing.len() + records.len() >= ACLS_MAX {
+                let message = format!("the cluster has reached its limit of {ACLS_MAX} ACLs");
+                return Err((ErrorCode::PolicyViolation, message));
+            }
+            records.push(MetadataRecord::AclAdded { acl: acl.clone() });
+        }
+        Ok(acl.clone())
+    });
+
+    let outcomes = outcomes.collect();
+    (records, outcomes)
 }

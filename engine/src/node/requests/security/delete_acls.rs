@@ -1,25 +1,30 @@
 //! DeleteAcls (31): deletes the ACLs that match the given filters.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
 
 use base::io::Runtime;
 use metadata::{Acl, MetadataRecord, Operation};
 use wire::ErrorCode;
-use wire::delete_acls::{FilterResult, MatchingAcl, Request, Response};
+use wire::delete_acls::{Filter, FilterResult, MatchingAcl, Request, Response};
 
 use super::acl::{AclFilter, permission};
+use super::acl_index::AclIndex;
 use super::describe_acls::NO_AUTHORIZER;
-use crate::node::errors::{ApiError, authorization_failure, from_control_error};
+use crate::node::catalog::Catalog;
+use crate::node::core::Core;
+use crate::node::errors::{ApiError, authorization_failure, error_fields, from_control_error};
+use crate::node::limits::WIDE_RESPONSE_BYTES_MIN;
+use crate::node::quorum::change_log::ChangeCause;
 use crate::node::quorum::requested_change::ChangeTimeout;
-use crate::node::requests::common::call::{ApiCall, RequestError};
+use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
+use crate::node::requests::common::incremental_response::IncrementalResponse;
+use crate::node::requests::common::stepped_change::{StepDecision, change_in_steps};
 
-/// The maximum number of ACLs that one request may delete, as in Kafka.
-const DELETED_MAX: usize = 10_000;
-
-/// The limit on the number of filters in a request multiplied by the number of ACLs. It bounds how long the request
-/// blocks core 0.
-const COMPARISONS_MAX: usize = 20_000_000;
+/// The ACLs that a filter matches, or the reason why it deletes nothing.
+type FilterMatches<'a> = Result<Vec<&'a Acl>, ApiError>;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
@@ -28,65 +33,138 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         None => Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())),
         Some(_) => permit.cluster(Operation::Alter).map_err(authorization_failure),
     };
-    let filter = |f: &wire::delete_acls::Filter<'_>| {
-        AclFilter::new((
-            f.resource_type_filter,
-            f.resource_name_filter,
-            f.pattern_type_filter,
-            f.principal_filter,
-            f.host_filter,
-            f.operation,
-            f.permission_type,
-        ))
+    let filters: Vec<_> =
+        request.filters.iter().map(|filter| authorized.clone().and_then(|()| parse(filter))).collect();
+
+    let existing =
+        if filters.iter().any(Result::is_ok) { latest_acls(call.core).await } else { Ok(Arc::default()) };
+    let matches = match &existing {
+        Ok(existing) => find_matches(call.core, existing, filters).await,
+        Err(error) => filters.into_iter().map(|filter| filter.and(Err(error.clone()))).collect(),
     };
-    let filters: Vec<Result<AclFilter, ApiError>> =
-        request.filters.iter().map(|requested| authorized.clone().and_then(|()| filter(requested))).collect();
-    let requested = filters.clone();
-    let change = call.core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
-        let existing = catalog.image().acls();
-        let (mut comparisons, mut matches) = (0, 0);
-        let found = |filter: &Result<AclFilter, ApiError>| -> Result<Vec<Acl>, ApiError> {
-            let filter = filter.as_ref().map_err(Clone::clone)?;
-            let limit_error = || (ErrorCode::InvalidRequest, format!("too many filters or more than {DELETED_MAX} matching ACLs; send this filter separately or narrow it"));
-            comparisons += existing.len();
-            if comparisons > COMPARISONS_MAX {
-                return Err(limit_error());
-            }
-            let found: Vec<&Acl> = existing.iter().filter(|acl| filter.matches(acl)).collect();
-            matches += found.len();
-            if matches > DELETED_MAX { Err(limit_error()) } else { Ok(found.into_iter().cloned().collect()) }
-        };
-        let found: Vec<Result<Vec<Acl>, ApiError>> = requested.iter().map(found).collect();
-        let deleted: BTreeSet<Acl> = found.iter().flatten().flatten().cloned().collect();
-        (deleted.into_iter().map(|acl| MetadataRecord::AclRemoved { acl }).collect(), found)
-    });
-    let outcomes = match filters.iter().any(Result::is_ok) {
-        true => change.await.unwrap_or_else(|error| vec![Err(from_control_error(&error)); filters.len()]),
-        false => filters.into_iter().map(|refused| refused.map(|_| Vec::new())).collect(),
-    };
-    call.audit_change("deleted ACLs", outcomes.iter().flatten().flatten());
-    let filter_results = outcomes.into_iter().map(result).collect();
-    call.respond(&Response { filter_results, ..Response::default() });
+
+    let outcomes = delete(call.core, &matches).await;
+    call.audit_change(
+        "deleted ACLs",
+        outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).map(|(acl, _)| acl),
+    );
+
+    let mut response = IncrementalResponse::begin::<Response<'_>>(&call, matches.len());
+    for found in &matches {
+        let acls = found.as_deref().unwrap_or_default();
+        // Some clients check only the filter's error, so it also reports a deletion that failed.
+        let failure = acls.iter().find_map(|acl| outcomes[acl].as_ref().err()).or(found.as_ref().err());
+        let (error_code, error_message) = error_fields(failure.cloned().map_or(Ok(()), Err));
+
+        response.open(&FilterResult { error_code, error_message, matching_acls: Vec::new() }, acls.len());
+        for acl in acls {
+            response.push(&result(acl, outcomes[acl].clone())).await;
+        }
+        response.close();
+    }
+    response.finish();
     Ok(())
 }
 
-fn result(outcome: Result<Vec<Acl>, ApiError>) -> FilterResult<'static> {
-    match outcome {
-        Ok(found) => {
-            let matching_acls = found.into_iter().map(|acl| MatchingAcl {
-                resource_type: acl.resource_type as i8,
-                pattern_type: acl.pattern as i8,
-                operation: acl.operation as i8,
-                permission_type: permission(&acl),
-                resource_name: Cow::Owned(acl.name),
-                principal: Cow::Owned(acl.principal),
-                host: Cow::Owned(acl.host),
-                ..MatchingAcl::default()
-            });
-            FilterResult { matching_acls: matching_acls.collect(), ..FilterResult::default() }
-        }
-        Err((error_code, message)) => {
-            FilterResult { error_code, error_message: Some(Cow::Owned(message)), matching_acls: Vec::new() }
-        }
+fn parse(filter: &Filter<'_>) -> Result<AclFilter, ApiError> {
+    AclFilter::new((
+        filter.resource_type_filter,
+        filter.resource_name_filter,
+        filter.pattern_type_filter,
+        filter.principal_filter,
+        filter.host_filter,
+        filter.operation,
+        filter.permission_type,
+    ))
+}
+
+/// Returns the ACLs as confirmed by the active controller. This broker's copy may lack one that was just created.
+async fn latest_acls<R: Runtime>(core: &Rc<Core<R>>) -> Result<Arc<BTreeSet<Acl>>, ApiError> {
+    let read = |catalog: &Catalog| (Vec::new(), catalog.image().acls().clone());
+    let confirmed = core.metadata.change_metadata_confirmed(ChangeCause::Requested, read).await;
+    confirmed.map_err(|error| from_control_error(&error))
+}
+
+/// Returns the matches of each filter. Filters can overlap, so their matches are limited by the size of the response.
+async fn find_matches<'a, R: Runtime>(
+    core: &Core<R>,
+    existing: &'a BTreeSet<Acl>,
+    filters: Vec<Result<AclFilter, ApiError>>,
+) -> Vec<FilterMatches<'a>> {
+    let mut pacer = RequestPacer::begin(core);
+    let mut index = AclIndex::default();
+    for acl in existing {
+        pacer.step().await;
+        index.insert(acl);
+    }
+
+    let mut matches = Vec::with_capacity(filters.len());
+    let mut bytes = 0;
+    for filter in filters {
+        pacer.step().await;
+        matches.push(match filter {
+            Err(error) => Err(error),
+            Ok(_) if bytes > WIDE_RESPONSE_BYTES_MIN => {
+                let message = "the preceding filters fill the response; send this filter again";
+                Err((ErrorCode::InvalidRequest, message.to_owned()))
+            }
+            Ok(filter) => {
+                let mut found = Vec::new();
+                for &acl in index.candidates(&filter).into_iter().flatten() {
+                    pacer.step().await;
+                    found.extend(filter.matches(acl).then_some(acl));
+                }
+                bytes += found.iter().map(|acl| result_bytes(acl)).sum::<usize>();
+                Ok(found)
+            }
+        });
+    }
+    matches
+}
+
+/// Deletes the ACLs that any filter matches, and returns the result for each.
+async fn delete<'a, R: Runtime>(
+    core: &Rc<Core<R>>,
+    matches: &[FilterMatches<'a>],
+) -> BTreeMap<&'a Acl, Result<(), ApiError>> {
+    let mut pacer = RequestPacer::begin(core);
+    let (mut distinct, mut requested) = (BTreeSet::new(), Vec::new());
+    for &acl in matches.iter().flatten().flatten() {
+        pacer.step().await;
+        distinct.insert(acl);
+    }
+    for &acl in &distinct {
+        pacer.step().await;
+        requested.push(Ok(acl.clone()));
+    }
+
+    let outcomes = change_in_steps(core, ChangeTimeout::DEFAULT, requested, |_| 1, decide).await;
+    distinct.into_iter().zip(outcomes).collect()
+}
+
+/// Removes the ACLs, unless a concurrent request has done so.
+fn decide(catalog: &Catalog, acls: &[Acl]) -> StepDecision<()> {
+    let remaining = acls.iter().filter(|acl| catalog.image().acls().contains(acl));
+    let records = remaining.map(|acl| MetadataRecord::AclRemoved { acl: acl.clone() });
+    (records.collect(), vec![Ok(()); acls.len()])
+}
+
+/// Returns an upper bound for the size of a deleted ACL in the response.
+fn result_bytes(acl: &Acl) -> usize {
+    size_of::<MatchingAcl<'_>>() + acl.name.len() + acl.principal.len() + acl.host.len()
+}
+
+fn result(acl: &Acl, outcome: Result<(), ApiError>) -> MatchingAcl<'_> {
+    let (error_code, error_message) = error_fields(outcome);
+    MatchingAcl {
+        error_code,
+        error_message,
+        resource_type: acl.resource_type as i8,
+        resource_name: Cow::Borrowed(&acl.name),
+        pattern_type: acl.pattern as i8,
+        principal: Cow::Borrowed(&acl.principal),
+        host: Cow::Borrowed(&acl.host),
+        operation: acl.operation as i8,
+        permission_type: permission(acl),
     }
 }

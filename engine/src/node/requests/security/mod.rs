@@ -3,6 +3,7 @@
 //! `acl` and `delegation` hold the code that these APIs share.
 
 pub(crate) mod acl;
+mod acl_index;
 pub(crate) mod alter_user_scram_credentials;
 pub(crate) mod create_acls;
 pub(crate) mod create_delegation_token;

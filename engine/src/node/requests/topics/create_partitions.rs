@@ -4,64 +4,28 @@ use std::borrow::Cow;
 
 use base::NodeId;
 use base::io::Runtime;
-use cluster::controller::{ControllerContext, NewPartitions, add_partitions};
+use cluster::controller::{NewPartitions, add_partitions};
 use metadata::Operation;
-use wire::ErrorCode;
 use wire::create_partitions::{Request, Response, Topic, TopicResult};
 
 use crate::node::catalog::INTERNAL_TOPICS;
 use crate::node::errors;
 use crate::node::errors::{ApiError, error_fields};
-use crate::node::limits::TOPICS_PER_REQUEST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
+use crate::node::requests::common::stepped_change::{decide_in_steps, refuse_duplicates, topic_cost};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     let permit = call.permit();
-    let denied: Vec<Option<ApiError>> = request
-        .topics
-        .iter()
-        .map(|topic| permit.topic(Operation::Alter, topic.name).err().map(errors::authorization_failure))
-        .collect();
-    let allowed = request.topics.iter().zip(&denied).filter(|(_, denied)| denied.is_none());
-    let expansions: Vec<NewPartitions> = allowed.map(|(topic, _)| parse_topic(topic)).collect();
-    let catalog = call.core.catalog();
-    let added = |grown: &NewPartitions| {
-        usize::try_from(grown.partitions)
-            .ok()?
-            .checked_sub(catalog.topic(&grown.name)?.topic.partitions.len())
+    let authorized = |topic: &Topic<'_>| {
+        permit.topic(Operation::Alter, topic.name).map_err(errors::authorization_failure)?;
+        Ok(parse_topic(topic))
     };
-    let partitions = if request.validate_only { 0 } else { expansions.iter().filter_map(added).sum() };
-    let outcomes: Vec<Result<(), ApiError>> = if expansions.len() > TOPICS_PER_REQUEST_MAX {
-        let message = format!("more than {TOPICS_PER_REQUEST_MAX} topics in one request");
-        vec![Err((ErrorCode::PolicyViolation, message)); expansions.len()]
-    } else if let Err(api_error) =
-        call.session.throttle.charge_mutations(call.core, partitions, call.header.api_version >= 3)
-    {
-        vec![Err(api_error); expansions.len()]
-    } else {
-        let (cores, validate_only, count) = (call.core.node.cores, request.validate_only, expansions.len());
-        let change = call.core.metadata.change_metadata_within(
-            ChangeTimeout::from_millis(request.timeout_ms),
-            move |catalog| {
-                let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
-                let decision = add_partitions(context, &expansions, &INTERNAL_TOPICS, validate_only);
-                (decision.records, decision.replies)
-            },
-        );
-        match change.await {
-            Ok(replies) => {
-                replies.into_iter().map(|r| r.map_err(|e| (errors::from_rejection(&e), e.message))).collect()
-            }
-            Err(error) => vec![Err(errors::from_control_error(&error)); count],
-        }
-    };
-    let mut outcomes = outcomes.into_iter();
-    let outcomes = denied.into_iter().map(|denied| match denied {
-        Some(api_error) => Err(api_error),
-        None => outcomes.next().expect("one result per authorized topic"),
-    });
+    let requested = request.topics.iter().map(authorized).collect();
+
+    let outcomes = expand(&mut call, &request, requested).await;
+
     let results: Vec<TopicResult<'_>> =
         request.topics.iter().zip(outcomes).map(|(topic, outcome)| result(topic, outcome)).collect();
     if !request.validate_only {
@@ -70,6 +34,36 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     }
     call.respond(&Response { results, ..Response::default() });
     Ok(())
+}
+
+/// Charges the client's quota and adds the partitions. Returns one result per topic of the request.
+async fn expand<R: Runtime>(
+    call: &mut ApiCall<'_, R>,
+    request: &Request<'_>,
+    mut requested: Vec<Result<NewPartitions, ApiError>>,
+) -> Vec<Result<(), ApiError>> {
+    let (core, catalog, validate_only) = (call.core, call.core.catalog(), request.validate_only);
+    let added = |grown: &NewPartitions| {
+        usize::try_from(grown.partitions)
+            .ok()?
+            .checked_sub(catalog.topic(&grown.name)?.topic.partitions.len())
+    };
+
+    let partitions = if validate_only { 0 } else { requested.iter().flatten().filter_map(added).sum() };
+    if let Err(error) = call.session.throttle.charge_mutations(core, partitions, call.header.api_version >= 3)
+    {
+        return requested.into_iter().map(|topic| topic.and(Err(error.clone()))).collect();
+    }
+
+    refuse_duplicates(&mut requested, "topic", |topic| Some(topic.name.clone()));
+
+    // Placing new partitions also visits the existing ones.
+    let cost = |grown: &NewPartitions| topic_cost(usize::try_from(grown.partitions).unwrap_or(0));
+    let timeout = ChangeTimeout::from_millis(request.timeout_ms);
+    let change = decide_in_steps(core, timeout, requested, cost, move |context, step| {
+        add_partitions(context, step, &INTERNAL_TOPICS, validate_only)
+    });
+    change.await
 }
 
 fn parse_topic(topic: &Topic<'_>) -> NewPartitions {

@@ -15,83 +15,76 @@ use wire::ErrorCode;
 use wire::create_topics::{Request, Response, Topic, TopicConfigResult, TopicResult};
 
 use crate::node::core::Core;
-use crate::node::errors;
-use crate::node::limits::TOPICS_PER_REQUEST_MAX;
+use crate::node::errors::{self, ApiError};
 use crate::node::quorum::error::ControlError;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
+use crate::node::requests::common::incremental_response::IncrementalResponse;
+use crate::node::requests::common::stepped_change::{decide_in_steps, refuse_duplicates, topic_cost};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     let permit = call.permit();
     let can_create_any = permit.allows(Operation::Create, ResourceType::Cluster, CLUSTER_NAME);
-    let denial = |topic: &Topic<'_>| {
-        if can_create_any { None } else { permit.topic(Operation::Create, topic.name).err() }
-    };
-    let refused = request.topics.iter().filter_map(|topic| {
-        let (code, message) = errors::authorization_failure(denial(topic)?);
-        Some(failed(topic.name.to_owned(), code, message))
-    });
-    let refused: Vec<TopicResult<'_>> = refused.collect();
-    let new_topics: Vec<CreateTopic> =
-        request.topics.iter().filter(|topic| denial(topic).is_none()).map(parse_topic).collect();
-    let names: Vec<String> = new_topics.iter().map(|t| t.name.clone()).collect();
-    let fail_all = |code: ErrorCode, message: &str| -> Vec<TopicResult<'static>> {
-        names.iter().map(|name| failed(name.clone(), code, message.to_owned())).collect()
-    };
-    let default_partitions = call.core.catalog().broker().num_partitions as usize;
-    let size = |topic: &CreateTopic| {
-        usize::try_from(topic.partitions).unwrap_or(default_partitions).max(topic.assignments.len())
-    };
-    let partitions = if request.validate_only { 0 } else { new_topics.iter().map(size).sum() };
-    let mut topics = if new_topics.len() > TOPICS_PER_REQUEST_MAX {
-        let message = format!("more than {TOPICS_PER_REQUEST_MAX} topics in one request");
-        fail_all(ErrorCode::PolicyViolation, &message)
-    } else if let Err((code, message)) =
-        call.session.throttle.charge_mutations(call.core, partitions, call.header.api_version >= 6)
-    {
-        fail_all(code, &message)
-    } else {
-        match create(
-            call.core,
-            new_topics,
-            request.validate_only,
-            ChangeTimeout::from_millis(request.timeout_ms),
-        )
-        .await
-        {
-            Err(error) => {
-                let (code, message) = errors::from_control_error(&error);
-                fail_all(code, &message)
-            }
-            Ok(replies) => names
-                .iter()
-                .zip(replies)
-                .map(|(name, reply)| match reply {
-                    Ok(created) => {
-                        let mut result = result(call.core, created);
-                        if let Err(code) = permit.topic(Operation::DescribeConfigs, name) {
-                            result.topic_config_error_code = code;
-                            result.configs = Some(Vec::new());
-                            (result.num_partitions, result.replication_factor) = (-1, -1);
-                        }
-                        result
-                    }
-                    Err(refused) => failed(name.clone(), errors::from_rejection(&refused), refused.message),
-                })
-                .collect(),
+    let authorized = |topic: &Topic<'_>| {
+        if !can_create_any {
+            permit.topic(Operation::Create, topic.name).map_err(errors::authorization_failure)?;
         }
+        Ok(parse_topic(topic))
     };
+    let requested = request.topics.iter().map(authorized).collect();
+
+    let outcomes = create_requested(&mut call, &request, requested).await;
     if !request.validate_only {
-        let succeeded = topics.iter().filter(|topic| !topic.error_code.is_err());
-        call.audit_change("created topics", succeeded.map(|topic| &*topic.name));
+        call.audit_change("created topics", outcomes.iter().flatten().map(|created| &created.name));
     }
-    topics.extend(refused);
-    call.respond(&Response { topics, ..Response::default() });
+
+    let mut response = IncrementalResponse::begin::<Response<'_>>(&call, outcomes.len());
+    for (topic, outcome) in request.topics.iter().zip(outcomes) {
+        let result = match (outcome, permit.topic(Operation::DescribeConfigs, topic.name)) {
+            (Err((code, message)), _) => failed(topic.name, code, message),
+            (Ok(created), Err(code)) => undescribed(created, code),
+            (Ok(created), Ok(())) if response.is_full() => undescribed(created, ErrorCode::PolicyViolation),
+            (Ok(created), Ok(())) => described(call.core, created),
+        };
+        response.push(&result).await;
+    }
+    response.finish();
     Ok(())
 }
 
-/// Creates the topics, or only validates them if `validate_only` is set.
+/// Charges the client's quota and creates the topics. Returns one result per topic of the request.
+async fn create_requested<R: Runtime>(
+    call: &mut ApiCall<'_, R>,
+    request: &Request<'_>,
+    mut requested: Vec<Result<CreateTopic, ApiError>>,
+) -> Vec<Result<CreatedTopic, ApiError>> {
+    let (core, validate_only) = (call.core, request.validate_only);
+    let default_partitions = core.catalog().broker().num_partitions as usize;
+    let size = |topic: &CreateTopic| {
+        usize::try_from(topic.partitions).unwrap_or(default_partitions).max(topic.assignments.len())
+    };
+
+    let partitions = if validate_only { 0 } else { requested.iter().flatten().map(size).sum() };
+    if let Err(error) = call.session.throttle.charge_mutations(core, partitions, call.header.api_version >= 6)
+    {
+        return requested.into_iter().map(|topic| topic.and(Err(error.clone()))).collect();
+    }
+
+    refuse_duplicates(&mut requested, "topic", |topic| Some(topic.name.clone()));
+    let with_id = |topic: Result<CreateTopic, ApiError>| Ok((topic?, core.runtime.random_id()));
+    let requested = requested.into_iter().map(with_id).collect();
+
+    let timeout = ChangeTimeout::from_millis(request.timeout_ms);
+    let cost = |(topic, _): &(CreateTopic, Uuid)| topic_cost(size(topic));
+    let change = decide_in_steps(core, timeout, requested, cost, move |context, step| {
+        let (topics, mut ids): (Vec<_>, Vec<_>) = step.iter().cloned().unzip();
+        create_topics(context, &topics, validate_only, || ids.pop().expect("one ID per topic"))
+    });
+    change.await
+}
+
+/// Creates the topics in one metadata change, or only validates them if `validate_only` is set.
 pub(crate) async fn create<R: Runtime>(
     core: &Rc<Core<R>>,
     new_topics: Vec<CreateTopic>,
@@ -122,7 +115,7 @@ fn parse_topic(topic: &Topic<'_>) -> CreateTopic {
     }
 }
 
-fn result<R: Runtime>(core: &Core<R>, created: CreatedTopic) -> TopicResult<'static> {
+fn described<R: Runtime>(core: &Core<R>, created: CreatedTopic) -> TopicResult<'static> {
     let described = topic::describe(&created.configs, core.catalog().broker());
     let configs = described.into_iter().map(|d| TopicConfigResult {
         name: d.name,
@@ -141,9 +134,22 @@ fn result<R: Runtime>(core: &Core<R>, created: CreatedTopic) -> TopicResult<'sta
     }
 }
 
-fn failed(name: String, error_code: ErrorCode, message: String) -> TopicResult<'static> {
+/// Reports a created topic without its settings.
+fn undescribed(created: CreatedTopic, topic_config_error_code: ErrorCode) -> TopicResult<'static> {
     TopicResult {
-        name: Cow::Owned(name),
+        name: Cow::Owned(created.name),
+        topic_id: created.id.0,
+        topic_config_error_code,
+        num_partitions: -1,
+        replication_factor: -1,
+        configs: Some(Vec::new()),
+        ..TopicResult::default()
+    }
+}
+
+fn failed(name: &str, error_code: ErrorCode, message: String) -> TopicResult<'_> {
+    TopicResult {
+        name: Cow::Borrowed(name),
         error_code,
         error_message: Some(Cow::Owned(message)),
         ..TopicResult::default()

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use base::TopicId;
 use base::io::Runtime;
-use cluster::controller::{ControllerContext, DeleteTopic, delete_topics, split_duplicates};
+use cluster::controller::{DeleteTopic, delete_topics, split_duplicates};
 use metadata::{CLUSTER_NAME, Operation, ResourceType};
 use wire::delete_topics::{Request, Response, TopicResult};
 use wire::{ApiKey, ErrorCode};
@@ -14,10 +14,10 @@ use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::error_versions::error_for_version;
 use crate::node::errors;
-use crate::node::limits::TOPICS_PER_REQUEST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::permit::Permit;
+use crate::node::requests::common::stepped_change::{decide_in_steps, topic_cost};
 
 /// The first version that can identify topics by ID.
 const VERSION_WITH_IDS: i16 = 6;
@@ -66,10 +66,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         call.respond(&Response { responses, ..Response::default() });
         return Ok(());
     }
-    // Split a large deletion into several metadata changes, so that the cores can do other work in between.
-    for part in deletions.chunks(TOPICS_PER_REQUEST_MAX) {
-        responses.extend(delete(call.core, part, ChangeTimeout::from_millis(request.timeout_ms)).await);
-    }
+    responses.extend(delete(call.core, &deletions, ChangeTimeout::from_millis(request.timeout_ms)).await);
     for result in &mut responses {
         result.error_code = error_for_version(ApiKey::DeleteTopics, version, result.error_code);
     }
@@ -103,33 +100,24 @@ fn authorization_error(
     })
 }
 
-/// Deletes the topics in a single metadata change.
+/// Deletes the topics, and returns a result for each.
 async fn delete<R: Runtime>(
     core: &Rc<Core<R>>,
     requested: &[DeleteTopic],
     timeout: ChangeTimeout,
 ) -> Vec<TopicResult<'static>> {
-    let (deletions, cores) = (requested.to_vec(), core.node.cores);
-    let change = core.metadata.change_metadata_within(timeout, move |catalog| {
-        let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
-        let decision = delete_topics(context, &deletions);
-        (decision.records, decision.replies)
+    let deletions = requested.iter().cloned().map(Ok).collect();
+    let outcomes = decide_in_steps(core, timeout, deletions, |_| topic_cost(0), delete_topics).await;
+
+    let results = requested.iter().zip(outcomes).map(|(requested, outcome)| match outcome {
+        Ok(deleted) => TopicResult {
+            name: Some(Cow::Owned(deleted.name)),
+            topic_id: deleted.id.0,
+            ..TopicResult::default()
+        },
+        Err((code, message)) => failed(requested, code, message),
     });
-    match change.await.map_err(|error| errors::from_control_error(&error)) {
-        Err((code, message)) => requested.iter().map(|a| failed(a, code, message.clone())).collect(),
-        Ok(replies) => requested
-            .iter()
-            .zip(replies)
-            .map(|(requested, reply)| match reply {
-                Ok(deleted) => TopicResult {
-                    name: Some(Cow::Owned(deleted.name)),
-                    topic_id: deleted.id.0,
-                    ..TopicResult::default()
-                },
-                Err(refused) => failed(requested, errors::from_rejection(&refused), refused.message),
-            })
-            .collect(),
-    }
+    results.collect()
 }
 
 fn failed(requested: &DeleteTopic, error_code: ErrorCode, message: String) -> TopicResult<'static> {

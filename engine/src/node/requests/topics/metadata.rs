@@ -15,7 +15,7 @@ use super::create_topics::create;
 use crate::node::catalog::{Catalog, INTERNAL_TOPICS, TopicEntry};
 use crate::node::error_versions::error_for_version;
 use crate::node::errors;
-use crate::node::limits::TOPICS_PER_REQUEST_MAX;
+use crate::node::limits::TOPICS_PER_CHANGE_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 use crate::node::requests::common::operations;
@@ -157,7 +157,7 @@ async fn create_missing<R: Runtime>(
         let should_create = !INTERNAL_TOPICS.contains(&name)
             && catalog.topic(name).is_none()
             && check_topic_name(name).is_ok()
-            && missing.len() < TOPICS_PER_REQUEST_MAX
+            && missing.len() < TOPICS_PER_CHANGE_MAX
             && may_create(&permit, name);
         if should_create {
             missing.push(CreateTopic::with_defaults(name));

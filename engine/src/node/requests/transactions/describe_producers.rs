@@ -12,30 +12,33 @@ use wire::describe_producers::{PartitionResult, ProducerState, Request, Response
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::errors;
-use crate::node::limits::PRODUCERS_PER_RESPONSE_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
+use crate::node::requests::common::incremental_response::IncrementalResponse;
 use crate::node::requests::common::partition_lookup;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     let core = call.core.clone();
     let (catalog, permit) = (core.catalog(), call.permit());
-    let mut remaining = PRODUCERS_PER_RESPONSE_MAX;
-    let mut topics = Vec::with_capacity(request.topics.len());
+
+    let mut response = IncrementalResponse::begin::<Response<'_>>(&call, request.topics.len());
     for topic in &request.topics {
         let denied = permit.topic(Operation::Read, topic.name).err();
-        let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
+        let result = TopicResult { name: Cow::Borrowed(topic.name), partitions: Vec::new() };
+        response.open(&result, topic.partition_indexes.len());
+
         for &index in &topic.partition_indexes {
-            partitions.push(match denied {
+            let result = match denied {
                 Some(error_code) => {
                     PartitionResult { partition_index: index, error_code, ..PartitionResult::default() }
                 }
-                None => describe(&core, &catalog, topic.name, index, &mut remaining).await,
-            });
+                None => describe(&core, &catalog, topic.name, index, response.is_full()).await,
+            };
+            response.push(&result).await;
         }
-        topics.push(TopicResult { name: Cow::Borrowed(topic.name), partitions });
+        response.close();
     }
-    call.respond(&Response { topics, ..Response::default() });
+    response.finish();
     Ok(())
 }
 
@@ -44,7 +47,7 @@ async fn describe<R: Runtime>(
     catalog: &Catalog,
     topic: &str,
     index: i32,
-    remaining: &mut usize,
+    is_response_full: bool,
 ) -> PartitionResult<'static> {
     let mut result = PartitionResult { partition_index: index, ..PartitionResult::default() };
     match partition_lookup::find(catalog, topic, index) {
@@ -52,7 +55,7 @@ async fn describe<R: Runtime>(
         Ok((_, state)) if !state.replicas.contains(&core.node.id) => {
             result.error_code = ErrorCode::NotLeaderOrFollower
         }
-        Ok(_) if *remaining == 0 => {
+        Ok(_) if is_response_full => {
             result.error_code = ErrorCode::InvalidRequest;
             result.error_message =
                 Some("too many producers for one response; request fewer partitions".into());
@@ -60,10 +63,7 @@ async fn describe<R: Runtime>(
         Ok((key, state)) => {
             let lookup = move |core: Rc<Core<R>>| async move { core.shard.reader().producers(key) };
             match core.call(core.node.core_of(state), lookup).await {
-                Ok(producers) => {
-                    *remaining = remaining.saturating_sub(producers.len());
-                    result.active_producers = producers.iter().map(state_of).collect();
-                }
+                Ok(producers) => result.active_producers = producers.iter().map(state_of).collect(),
                 Err(error) => result.error_code = errors::from_fetch_error(&error),
             }
         }
