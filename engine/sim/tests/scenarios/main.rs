@@ -18,3 +18,4 @@ mod simulated_disk;
 mod slow_clients;
 mod transactions;
 mod universe;
+mod wide_requests;
