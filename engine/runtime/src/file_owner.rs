@@ -8,7 +8,7 @@ use rustix::process::{
     dumpable_behavior, geteuid, parent_process_death_signal, set_dumpable_behavior,
     set_parent_process_death_signal,
 };
-use rustix::thread::{capabilities, set_capabilities};
+use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 
 /// The user and group that own a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,7 +36,8 @@ impl FileOwner {
     /// unless the process runs as root.
     ///
     /// Only the file system IDs change, so root can still read its keys and bind its ports. Unlike a `chown` after each
-    /// creation, this leaves no moment at which a crash would leave a file to root.
+    /// creation, this leaves no moment at which a crash would leave a file to root. Root can then write only where the
+    /// owner can. Otherwise a symbolic link in the directory would give that user a new file in any place.
     ///
     /// # Errors
     /// If the process lacks `CAP_SETUID` or `CAP_SETGID`, or its user namespace lacks the IDs.
@@ -49,7 +50,9 @@ impl FileOwner {
         let (privileges, dumpable) = (capabilities(None)?, dumpable_behavior()?);
         let death_signal = parent_process_death_signal()?;
         let is_changed = self.set_file_system_ids();
-        set_capabilities(None, privileges)?;
+        let mut reduced = capabilities(None)?;
+        reduced.effective |= privileges.effective & CapabilitySet::DAC_READ_SEARCH;
+        set_capabilities(None, reduced)?;
         set_parent_process_death_signal(death_signal)?;
         // The kernel refuses one of its own modes here, and then only core dumps are affected.
         let _ = set_dumpable_behavior(dumpable);

@@ -9,7 +9,9 @@ use super::error::StartError;
 /// Returns the owner of the broker's files in `data`, or of the directory if it has none yet. The files come first,
 /// because a broker may run in a directory that another user has provided.
 pub(super) fn of(data: &Path) -> Option<FileOwner> {
-    FileOwner::of(&data.join("node.json")).or_else(|| FileOwner::of(data))
+    // A symbolic link would let the directory's user choose any owner.
+    let identity = Some(data.join("node.json")).filter(|path| !path.is_symlink());
+    identity.and_then(|path| FileOwner::of(&path)).or_else(|| FileOwner::of(data))
 }
 
 /// Makes root create files as the owner of `data`, on this thread and on the threads that it starts later.

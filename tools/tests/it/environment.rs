@@ -103,6 +103,18 @@ fn root_gives_new_files_to_the_owner_and_refuses_only_if_it_cannot() {
 }
 
 #[test]
+fn root_creates_no_file_where_the_owner_could_not() {
+    let Some(service) = Service::new(3) else { return };
+    write_a_record(service.start(&service.as_user()));
+
+    let (lock, outside) = (service.data.join("lock"), service.home.path().join("outside"));
+    fs::remove_file(&lock).unwrap();
+    std::os::unix::fs::symlink(&outside, &lock).unwrap();
+    let output = service.run("", "log seal");
+    assert!(!outside.exists() && !output.status.success(), "{output:?}");
+}
+
+#[test]
 fn a_file_of_another_user_is_named_and_not_called_corrupt() {
     let Some(service) = Service::new(1) else { return };
     write_a_record(service.start(&service.as_user()));
