@@ -75,8 +75,8 @@ fn check_direction(topic: &MigratedTopic) -> Result<(), UsageError> {
     Ok(())
 }
 
-/// Returns the end offset of each partition that is empty on either cluster, for each of its groups that has no valid
-/// offset on the target.
+/// Returns the target's start offset of each partition that is empty on either cluster, for each of its groups that has no valid
+/// offset on the target. The end offset would skip the records that were produced after an earlier, incomplete run.
 fn missing_offsets(migration: &mut Migration) -> anyhow::Result<GroupOffsets> {
     let positions = group_positions(migration, &[])?;
     let Migration { source, target, topics } = migration;
@@ -99,7 +99,7 @@ fn missing_offsets(migration: &mut Migration) -> anyhow::Result<GroupOffsets> {
             for position in &positions[&partition] {
                 if !position.target.is_some_and(|offset| valid.contains(&offset)) {
                     let reset =
-                        OffsetReset { place: partition.clone(), from: position.target, to: *valid.end() };
+                        OffsetReset { place: partition.clone(), from: position.target, to: *valid.start() };
                     missing.entry(position.group.clone()).or_default().push(reset);
                 }
             }

@@ -75,6 +75,16 @@ impl<'a> LogSlice<'a> {
         Ok(())
     }
 
+    pub(super) fn has_aborted(&self, content: u64) -> anyhow::Result<bool> {
+        let mut cursor = self.cursor();
+        while let Some(entry) = cursor.next_entry()? {
+            if entry.kind == EntryKind::Aborted && entry.content == content {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the offset of the last committed record with this content. The time grows with its distance from the end.
     pub(super) fn find_last(&self, content: u64) -> anyhow::Result<Option<i64>> {
         let (mut rest, mut window) = (self.clone(), 256_i64);

@@ -23,6 +23,8 @@ pub(super) struct OrderedCopy {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Divergence {
     pub(super) target_offset: i64,
+    /// Whether the source has aborted the record, so that retention cannot explain it.
+    is_aborted: bool,
 }
 
 pub(super) type OrderedResult = anyhow::Result<Result<OrderedCopy, Divergence>>;
@@ -56,9 +58,12 @@ impl OrderedComparison<'_> {
                 Ok(copy) => return Ok(Ok(copy)),
                 Err(divergence) => divergence,
             },
-            None => Divergence { target_offset: first.offset },
+            None => Divergence { target_offset: first.offset, is_aborted: false },
         };
 
+        if divergence.is_aborted {
+            return Ok(Err(divergence));
+        }
         if let Some(copy) = self.after_deleted(divergence.target_offset)? {
             return Ok(Ok(copy));
         }
@@ -79,7 +84,7 @@ impl OrderedComparison<'_> {
         let tails = self.logs.starting_at(source_offset, target_offset);
         let (mut source, mut target) = (tails.source.cursor(), tails.target.cursor());
         let mut copy = OrderedCopy { uncopied: source_offset, ..OrderedCopy::default() };
-        let mut repeats = RepeatFinder { logs: self.logs, replay: None };
+        let mut repeats = RepeatFinder { logs: self.logs, replay: None, previous: None };
 
         let mut expected = source.next_record()?;
         while copy.matched < self.limit
@@ -92,7 +97,14 @@ impl OrderedComparison<'_> {
             } else if repeats.is_repeat(&record, copy.uncopied)? {
                 copy.extra += 1;
             } else {
-                return Ok(Err(Divergence { target_offset: record.offset }));
+                let skipped = tails
+                    .source
+                    .starting_at(copy.uncopied)
+                    .before(expected.map_or(i64::MAX, |next| next.offset));
+                return Ok(Err(Divergence {
+                    target_offset: record.offset,
+                    is_aborted: skipped.has_aborted(record.content)?,
+                }));
             }
             copy.last_on_target = Some(record);
         }
@@ -153,6 +165,7 @@ impl OrderedComparison<'_> {
                 }
                 match self.continue_from(first.offset, record.offset)? {
                     Ok(copy) => return Ok(Some(OrderedCopy { extra: copy.extra + deleted, ..copy })),
+                    Err(divergence) if divergence.is_aborted => return Ok(None),
                     Err(divergence) => unexplained = divergence.target_offset,
                 }
             }
@@ -169,14 +182,24 @@ struct RepeatFinder<'a> {
     logs: &'a LogPair<'a>,
     /// The records after the original of the previous repeat, which are likely to be repeated next.
     replay: Option<LogCursor<'a>>,
+    /// The content of the previous repeat. A search finds only the last of many equal records.
+    previous: Option<u64>,
 }
 
 impl RepeatFinder<'_> {
     fn is_repeat(&mut self, record: &LogEntry, uncopied: i64) -> anyhow::Result<bool> {
-        if let Some(replay) = &mut self.replay
-            && replay.next_record()?.is_some_and(|original| original.content == record.content)
-        {
+        let previous = self.previous.replace(record.content);
+        if previous == Some(record.content) {
             return Ok(true);
+        }
+
+        while let Some(original) = self.replay.as_mut().map(LogCursor::next_record).transpose()?.flatten() {
+            if original.content == record.content {
+                return Ok(true);
+            }
+            if previous != Some(original.content) {
+                break;
+            }
         }
 
         // Retention may have removed the original from either log.

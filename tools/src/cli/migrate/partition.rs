@@ -164,7 +164,7 @@ impl<'a> PartitionVerifier<'a> {
     }
 
     fn compare_ordered(&self) -> anyhow::Result<RecordsResult> {
-        let Divergence { target_offset } = match self.ordered(u64::MAX).run()? {
+        let Divergence { target_offset, .. } = match self.ordered(u64::MAX).run()? {
             Ok(copy) => return self.conclude_ordered(copy, None),
             Err(divergence) => divergence,
         };
@@ -328,7 +328,7 @@ impl<'a> PartitionVerifier<'a> {
         let (target, offset) =
             match position.target.filter(|offset| (target.start..=target.end).contains(offset)) {
                 Some(valid) => (Some(valid), TargetOffset::Valid),
-                None if source.is_empty() || target.is_empty() => (Some(target.end), TargetOffset::Pending),
+                None if source.is_empty() || target.is_empty() => (Some(target.start), TargetOffset::Pending),
                 None => (None, TargetOffset::Missing),
             };
         (GroupPosition { target, ..position.clone() }, offset)

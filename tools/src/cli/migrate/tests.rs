@@ -260,6 +260,20 @@ fn aborted_records_on_the_target_fail_in_any_position() {
 }
 
 #[test]
+fn a_second_correct_copy_does_not_hide_the_aborted_records_of_the_first() {
+    let mut m = Migrated::new(1, Cleanup::Delete);
+    m.produce_and_copy(OLD);
+    m.source.start = m.source.end;
+
+    let (before, aborted) = (m.produce_and_copy(RECENT), m.records(3, RECENT));
+    m.source.append_aborted(&aborted);
+    m.copy(&aborted);
+    let after = m.produce_and_copy(RECENT);
+    m.copy(&[before, after].concat());
+    assert!(!m.passes());
+}
+
+#[test]
 fn retention_explains_only_the_first_keys_of_a_compacted_topic() {
     for (removed, is_trimmed_source, passes) in
         [(0, false, true), (5, false, false), (0, true, true), (5, true, false)]
@@ -403,7 +417,7 @@ fn missed_and_reread_records_are_counted_exactly() {
         ("abc", "aac", (0, Some(0)), (1, 1, Valid)),
         ("abc", "ababc", (1, Some(1)), (0, 2, Valid)),
         ("___", "", (3, None), (0, 0, Pending)),
-        ("___", "abc", (3, None), (0, 0, Pending)),
+        ("___", "abc", (3, None), (0, 3, Pending)),
         ("abc", "", (1, None), (2, 0, Missing)),
     ] {
         assert_eq!(group(source, target, position), expected, "{source} / {target} at {position:?}");

@@ -65,8 +65,11 @@ pub(super) fn run(args: &VerifyArgs, format: OutputFormat) -> anyhow::Result<u8>
     for topic in &topics {
         report.add_settings(topic);
 
-        let copy_id = topic.target.as_ref().map(|(copy, _)| copy.id);
-        let scope = format!("{:?}", (&source.id, topic.source.id, &target.id, copy_id, rules(topic)));
+        // With another policy, the target may remove verified records from the middle of its log.
+        let copy = topic.target.as_ref().map(|(copy, settings)| {
+            (copy.id, settings.get("cleanup.policy"), settings.get("delete.retention.ms"))
+        });
+        let scope = format!("{:?}", (&source.id, topic.source.id, &target.id, copy, rules(topic)));
         for partition in topic.source.places() {
             let (positions, index) = (positions.remove(&partition).unwrap_or_default(), partition.1);
             let mut job = PartitionJob { topic, index, positions, scope: scope.clone(), saved: None };

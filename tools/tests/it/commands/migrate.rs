@@ -176,8 +176,13 @@ fn verify_continues_from_its_progress_unless_a_topic_was_recreated() {
     assert_eq!((&report["resumed_partitions"], &report["topics"][0]["records"]), (&json!(1), &json!(3)));
     assert!(clusters.migrate(&["verify", "--from-start"], 0).out.contains("0 partitions continued"));
 
+    clusters.target.ok(&["config", "set", "topic/orders", "cleanup.policy=compact"]);
+    assert_eq!(clusters.verify(5)["resumed_partitions"], 0);
+    clusters.target.ok(&["config", "set", "topic/orders", "cleanup.policy=delete"]);
+    assert_eq!(clusters.verify(0)["resumed_partitions"], 0);
+
     // The new topic ends with the same record at the same offset.
-    clusters.target.ok(&["topic", "delete", "orders"]);
+    clusters.target.ok(&["topic", "delete", "orders", "--yes"]);
     clusters.migrate(&["prepare"], 0);
     produce(&clusters.target, "axc");
     assert!(

@@ -142,11 +142,11 @@ fn finish_commits_only_missing_offsets_of_empty_partitions() {
     trim(target, 3, 3);
 
     let offset = |partition: i32, offset: i64| json!({"group": "pay", "topic": "orders", "partition": partition, "offset": offset});
-    let expected = json!([offset(0, 0), offset(1, 5), offset(3, 5), offset(4, 5)]);
+    let expected = json!([offset(0, 0), offset(1, 0), offset(3, 3), offset(4, 5)]);
     assert_eq!(prepare(&clusters, &["--finish"])["committed"], expected);
 
     let stored = target.ok(&["group", "reset-offsets", "pay", "--all-topics", "--to-current", "--export"]);
-    assert_eq!(stored, "orders,0,0\norders,1,5\norders,2,2\norders,3,5\norders,4,5\n");
+    assert_eq!(stored, "orders,0,0\norders,1,0\norders,2,2\norders,3,3\norders,4,5\n");
     assert_eq!(prepare(&clusters, &["--finish"])["committed"], json!([]));
 }
 
