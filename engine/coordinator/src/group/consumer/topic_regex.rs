@@ -151,8 +151,8 @@ mod tests {
     fn unicode_patterns_have_a_lower_limit_on_classes() {
         for (flags, class, count, is_valid) in [
             ("(?i)", "[ab]", 129, true),
-            ("", r"\w", 2048, true),
-            ("", r"\w", 2049, false),
+            ("", "[a-z]", 2048, true),
+            ("", "[a-z]", 2049, false),
             ("", "[aé]", 9, true),
             ("", "[é]", 129, false),
             ("(?i)", "[aé]", 8, true),
