@@ -34,6 +34,8 @@ pub(super) struct VerifyReport {
     codecs: BTreeMap<String, [CodecSet; 2]>,
     groups: BTreeMap<String, GroupTotals>,
     problems: Vec<String>,
+    /// The topics whose copy does not merely lag.
+    faulty: BTreeSet<String>,
     /// The topics that still need `prepare --finish`.
     unfinished: BTreeSet<String>,
     /// The topics whose source has records after the compared ones.
@@ -74,6 +76,7 @@ impl VerifyReport {
 
         if let Some(fault) = result.records.fault {
             self.problems.push(format!("partition {topic}/{index}: {}", describe(fault)));
+            self.faulty.insert(topic.to_owned());
         }
 
         for group in &result.groups {
@@ -100,7 +103,13 @@ impl VerifyReport {
             ));
         }
         for (topic, counts) in self.topics.iter().filter(|(_, counts)| counts.missing > 0) {
-            self.problems.push(format!("topic {topic}: the target lacks {} of its records", counts.missing));
+            let cause = if self.faulty.contains(topic) {
+                ""
+            } else {
+                ", which are the latest and may not be copied yet"
+            };
+            self.problems
+                .push(format!("topic {topic}: the target lacks {} of its records{cause}", counts.missing));
         }
         for (group, total) in &self.groups {
             if !total.without_offset.is_empty() {
