@@ -519,7 +519,7 @@ impl Coordinator {
                 classic => self.classic_time_is_over(now, at, classic, out),
             }
         }
-        self.patterns.go_on();
+        self.patterns.go_on(steady);
         self.update_charge();
     }
 

@@ -181,7 +181,7 @@ impl Coordinator {
         }
         wanted.extend(of_member);
         if !wanted.is_empty() {
-            self.patterns.look_for(&self.image, wanted.iter());
+            self.patterns.look_for(&self.image, &wanted, steady);
         }
     }
 

@@ -72,8 +72,8 @@ pub(super) const REGEX_CHANGED_WORK_MAX: usize = 8 * REGEX_WORK_MAX;
 /// a batch of Kafka's default size. A pattern that matches more fails with INVALID_REGULAR_EXPRESSION.
 pub(super) const REGEX_MATCHED_BYTES_MAX: usize = 900 << 10;
 
-/// The memory limit for one coordinator's compiled patterns and their matches, in bytes. Beyond it, the least
-/// recently used patterns are evicted, and recompiled when needed.
+/// The memory limit for one coordinator's compiled patterns and their matches, in bytes. Beyond it,
+/// patterns are evicted, and recompiled when needed.
 pub(super) const PATTERNS_BYTES_MAX: usize = 32 << 20;
 
 /// The maximum number of distinct patterns in one group.

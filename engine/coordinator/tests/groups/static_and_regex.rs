@@ -311,3 +311,24 @@ fn static_members_change_the_assignor_by_restarting() {
         assert_eq!(members.each_ref().map(|member| member.owned.len()), expected);
     }
 }
+
+#[test]
+fn long_regexes_that_do_not_fit_into_the_cache_together_are_all_resolved() {
+    let names: Vec<String> = (0..1_000).map(|n| format!("{n:04}-{}", "x".repeat(21))).collect();
+    let topics: Vec<(&str, i32)> = names[..20].iter().map(|name| (name.as_str(), 1)).collect();
+    let mut world = world(&topics);
+
+    let member = |nth| {
+        let mut member = TestMember::by_pattern("a", &format!("{}|other-{nth}.*", names.join("|")));
+        member.ask.group = format!("g{nth}");
+        member
+    };
+    let mut members: Vec<_> = (0..14).map(member).collect();
+    for _ in 0..8 {
+        for member in &mut members {
+            world.sleep_until_tick(member);
+        }
+        world.pass(Duration::from_secs(5));
+    }
+    assert_eq!(members.iter().map(|member| member.owned.len()).collect::<Vec<_>>(), [20; 14]);
+}

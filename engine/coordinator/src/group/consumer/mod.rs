@@ -37,9 +37,9 @@ mod managed;
 mod member;
 mod member_update;
 mod patterns;
-mod topic_regex;
 mod repair;
 mod state;
+mod topic_regex;
 mod topics;
 
 pub(super) use change::{Change, by_topic, of_topics, read};

@@ -1,8 +1,12 @@
 //! A cache of regex subscriptions and their matching topics. Each pattern is compiled once, matched against the
 //! topics in bounded steps, and updated incrementally as topics are created and deleted.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hasher};
+use std::time::Duration;
 
+use base::Instant;
 use metadata::Image;
 
 use super::topic_regex::TopicRegex;
@@ -18,6 +22,9 @@ const BYTES_PER_COMPILED: usize = 4;
 /// The size of the length that precedes a topic name in a record.
 const LENGTH_BYTES: usize = 2;
 
+/// How long a pattern stays queued without a lookup. A waiting member looks its pattern up in every heartbeat.
+const QUEUE_TIMEOUT: Duration = Duration::from_mins(1);
+
 /// The patterns that a coordinator's groups use or recently used.
 #[derive(Debug, Default)]
 pub(crate) struct Patterns {
@@ -26,8 +33,18 @@ pub(crate) struct Patterns {
     known: BTreeMap<String, Pattern>,
     /// The memory used by all patterns, in bytes.
     bytes: usize,
-    /// A counter of lookups, which serves as the clock for LRU eviction.
+    /// A counter of lookups and scan steps, which serves as the clock for eviction and for taking turns.
     uses: u64,
+    /// The patterns whose result no lookup has seen yet, by their hash. An evicted pattern keeps its ticket, and the
+    /// oldest ticket is evicted last, so every pattern finishes even if they do not all fit into the cache.
+    queue: BTreeMap<u64, Ticket>,
+}
+
+#[derive(Debug)]
+struct Ticket {
+    /// The value of `Patterns::uses` at the first lookup.
+    number: u64,
+    expires: Instant,
 }
 
 #[derive(Debug)]
@@ -39,6 +56,10 @@ struct Pattern {
     progress: Progress,
     /// The value of `Patterns::uses` at the last lookup.
     used: u64,
+    /// The value of `Patterns::uses` at the last step of the scan.
+    scanned: u64,
+    /// The key in `Patterns::queue`.
+    hash: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,19 +86,31 @@ pub(crate) enum RegexLookup<'a> {
 impl Patterns {
     /// Updates the cache to `image`, and adds any of `patterns` that are missing. Patterns that are invalid or too
     /// large are skipped.
-    pub(crate) fn look_for<'p>(&mut self, image: &Image, patterns: impl Iterator<Item = &'p String>) {
+    pub(crate) fn look_for(&mut self, image: &Image, patterns: &BTreeSet<String>, now: Instant) {
         self.follow(image);
         let mut work = REGEX_WORK_MAX;
         for pattern in patterns {
             self.uses += 1;
             if let Some(known) = self.known.get_mut(pattern) {
                 known.used = self.uses;
-                continue;
+                if known.is_finished() {
+                    continue;
+                }
+            } else {
+                let Ok(compiled) = TopicRegex::compile(pattern) else { continue };
+                self.insert(pattern, compiled, &mut work);
             }
-            let Ok(compiled) = TopicRegex::compile(pattern) else { continue };
-            self.insert(pattern, compiled, &mut work);
+
+            let (number, expires) = (self.uses, now.after(QUEUE_TIMEOUT));
+            self.queue.entry(self.known[pattern].hash).or_insert(Ticket { number, expires }).expires =
+                expires;
         }
         self.evict();
+
+        // The caller reads these results next.
+        for pattern in patterns.iter().filter_map(|name| self.known.get(name)).filter(|p| p.is_finished()) {
+            self.queue.remove(&pattern.hash);
+        }
     }
 
     /// Returns whether the pattern is in the cache.
@@ -94,10 +127,18 @@ impl Patterns {
         }
     }
 
-    /// Continues matching the unfinished patterns, for a bounded amount of work.
-    pub(crate) fn go_on(&mut self) {
+    /// Continues matching the unfinished patterns in turn, for a bounded amount of work.
+    pub(crate) fn go_on(&mut self, now: Instant) {
+        self.queue.retain(|_, ticket| now < ticket.expires);
+
+        let mut unfinished: Vec<_> = self.known.values_mut().filter(|p| !p.is_finished()).collect();
+        unfinished.sort_by_key(|pattern| pattern.scanned);
+
         let mut work = REGEX_WORK_MAX;
-        for pattern in self.known.values_mut() {
+        for pattern in unfinished {
+            self.uses += 1;
+            pattern.scanned = self.uses;
+
             let before = pattern.names_bytes;
             pattern.go_on(&self.image, &mut work);
             self.bytes = self.bytes + pattern.names_bytes - before;
@@ -108,22 +149,29 @@ impl Patterns {
     }
 
     fn insert(&mut self, name: &str, compiled: TopicRegex, work: &mut usize) {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(name.as_bytes());
+
         let mut pattern = Pattern {
             compiled,
             topics: BTreeSet::new(),
             names_bytes: 0,
             progress: Progress::At(String::new()),
             used: self.uses,
+            scanned: self.uses,
+            hash: hasher.finish(),
         };
         pattern.go_on(&self.image, work);
         self.bytes += pattern.bytes();
         self.known.insert(name.to_owned(), pattern);
     }
 
+    /// Evicts the least recently used patterns that are not queued, and then those with the newest tickets.
     fn evict(&mut self) {
         while self.bytes > PATTERNS_BYTES_MAX && self.known.len() > 1 {
-            let oldest = self.known.iter().min_by_key(|(_, p)| p.used).map(|(name, _)| name.clone());
-            let Some(gone) = oldest.and_then(|name| self.known.remove(&name)) else { return };
+            let rank = |p: &Pattern| (self.queue.get(&p.hash).map(|ticket| Reverse(ticket.number)), p.used);
+            let lowest = self.known.iter().min_by_key(|(_, p)| rank(p)).map(|(name, _)| name.clone());
+            let Some(gone) = lowest.and_then(|name| self.known.remove(&name)) else { return };
             self.bytes -= gone.bytes();
         }
     }
@@ -157,6 +205,10 @@ impl Patterns {
 impl Pattern {
     fn bytes(&self) -> usize {
         self.compiled.size * BYTES_PER_COMPILED + self.names_bytes
+    }
+
+    fn is_finished(&self) -> bool {
+        !matches!(self.progress, Progress::At(_))
     }
 
     fn begin(&mut self) {
