@@ -1,5 +1,6 @@
 //! Keeps a command that root runs from leaving files that the broker's user cannot open.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use runtime::file_owner::FileOwner;
@@ -10,8 +11,8 @@ use super::error::StartError;
 /// because a broker may run in a directory that another user has provided.
 pub(super) fn of(data: &Path) -> Option<FileOwner> {
     // A symbolic link would let the directory's user choose any owner.
-    let identity = Some(data.join("node.json")).filter(|path| !path.is_symlink());
-    identity.and_then(|path| FileOwner::of(&path)).or_else(|| FileOwner::of(data))
+    let identity = data.join("node.json").symlink_metadata().ok().filter(|file| !file.is_symlink());
+    identity.map(|file| FileOwner { uid: file.uid(), gid: file.gid() }).or_else(|| FileOwner::of(data))
 }
 
 /// Makes root create files as the owner of `data`, on this thread and on the threads that it starts later.
