@@ -122,6 +122,8 @@ pub struct Core<R: Runtime> {
     pub large_requests: Rc<LocalLock>,
     /// A lock that lets the core encode only one large response at a time.
     pub(crate) wide_responses: LocalLock,
+    /// A lock that lets the core handle only one DeleteAcls at a time, because even a small one indexes all ACLs.
+    pub(crate) acl_deletions: LocalLock,
     /// Limits the items of the requests that are handled concurrently.
     pub(super) request_items: Rc<InFlightItems>,
     /// The audit log of changes and denied operations.
@@ -263,6 +265,7 @@ impl<R: Runtime> Core<R> {
             offload: OffloadLimiter::default(),
             large_requests,
             wide_responses: LocalLock::default(),
+            acl_deletions: LocalLock::default(),
             request_items: Rc::default(),
             audit: Rc::new(Audit::new(node.id, node.settings.security.audit_topic.as_deref())),
             apply_settings: apply,

@@ -26,6 +26,7 @@ const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 const READ: i8 = 3;
+const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
 fn with_broker(test: impl AsyncFnOnce((&World, &SimNode), &mut Connection) + 'static) {
@@ -174,7 +175,7 @@ fn partitions_are_added_to_many_topics() {
 fn all_producers_of_many_partitions_are_described() {
     with_broker(async |_, client| {
         assert_eq!(create(client, "load", 500).await, ErrorCode::None);
-        for producer in 0..50 {
+        for producer in 0..60 {
             let mut builder = BatchBuilder::new(Codec::None);
             builder.set_producer(ProducerId(producer), ProducerEpoch(0), 0);
             builder.push(-1, None, Some(b"value"), &[]);
@@ -206,7 +207,7 @@ fn all_producers_of_many_partitions_are_described() {
             .iter()
             .flat_map(|topic| &topic.partitions)
             .map(|partition| partition.active_producers.len());
-        assert_eq!(described.collect::<Vec<_>>(), [50; 500]);
+        assert_eq!(described.collect::<Vec<_>>(), [60; 500]);
     });
 }
 
@@ -255,6 +256,10 @@ async fn delete_acls(
 }
 
 async fn count_acls(client: &mut Connection) -> usize {
+    count_acls_of(client, ANY).await
+}
+
+async fn count_acls_of(client: &mut Connection, permission_type: i8) -> usize {
     let request = describe_acls::Request {
         resource_type_filter: ANY,
         resource_name_filter: None,
@@ -262,7 +267,7 @@ async fn count_acls(client: &mut Connection) -> usize {
         principal_filter: None,
         host_filter: None,
         operation: ANY,
-        permission_type: ANY,
+        permission_type,
     };
     let body = client.call(3, &request).await.expect("a response");
     decode::<describe_acls::Response<'_>>(3, &body).resources.iter().map(|resource| resource.acls.len()).sum()
@@ -301,5 +306,58 @@ fn each_filter_lists_all_of_its_matches() {
         let filters = filters.map(|(pattern, principal)| filter(Some("orders"), pattern, principal));
         assert_eq!(delete_acls(client, 3, filters.into()).await, [4, 2, 0]);
         assert_eq!(count_acls(client).await, others.len());
+    });
+}
+
+#[test]
+fn no_step_leaves_an_allow_without_the_deny_of_its_request() {
+    with_broker(async |(world, node), client| {
+        let (names, mut other) = (names(35_000), node.connect(0));
+        let deny = |name| create_acls::Creation { permission_type: DENY, ..acl(name, LITERAL, "User:a") };
+
+        // One DENY is last in the request, and the other is first in the stored order. The empty name is invalid.
+        let allows = names.iter().map(|name| acl(name, LITERAL, "User:a"));
+        let creations = allows.chain([deny(""), deny("a"), deny("z")]).collect();
+        client.send(3, &create_acls::Request { creations });
+        while count_acls_of(&mut other, ALLOW).await == 0 {
+            world.sleep(Duration::from_micros(100)).await;
+        }
+        assert_eq!(count_acls_of(&mut other, DENY).await, 2);
+        while count_acls_of(&mut other, ALLOW).await < names.len() {
+            world.sleep(Duration::from_millis(1)).await;
+        }
+
+        let mut deleter = node.connect(1);
+        deleter.send(3, &delete_acls::Request { filters: vec![filter(None, ANY, None)] });
+        while count_acls_of(&mut other, DENY).await == 2 {
+            world.sleep(Duration::from_micros(100)).await;
+        }
+        assert_eq!(count_acls_of(&mut other, ALLOW).await, 0);
+    });
+}
+
+#[test]
+fn acl_results_keep_the_order_of_the_request() {
+    with_broker(async |_, client| {
+        let deny = |name| create_acls::Creation { permission_type: DENY, ..acl(name, LITERAL, "User:a") };
+        let creations = vec![acl("a", LITERAL, "User:a"), deny(""), deny("b")];
+        let body = client.call(3, &create_acls::Request { creations }).await.expect("a response");
+
+        let results = decode::<create_acls::Response<'_>>(3, &body).results;
+        assert!(results.iter().map(|result| result.error_code.is_err()).eq([false, true, false]));
+    });
+}
+
+#[test]
+fn steps_share_the_timeout_of_their_request() {
+    with_broker(async |_, client| {
+        let names = names(20_000);
+        let request = create_topics::Request { timeout_ms: 1, ..new_topics(&names, 1, ("segment.ms", "9")) };
+        let failed = create_all(client, 7, &request).await;
+
+        let first = *failed.first().expect("the timeout expires");
+        assert!(first >= 1_000 && failed.iter().copied().eq(first..names.len()));
+        assert_eq!(create(client, &names[first - 1], 1).await, ErrorCode::TopicAlreadyExists);
+        assert_eq!(create(client, &names[first], 1).await, ErrorCode::None);
     });
 }

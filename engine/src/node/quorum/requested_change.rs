@@ -43,6 +43,15 @@ impl ChangeTimeout {
             _ => ChangeTimeout::DEFAULT,
         }
     }
+
+    /// Returns what is left of the timeout after `elapsed`, or `None` if it has expired.
+    pub(crate) fn left_after(self, elapsed: Duration) -> Option<ChangeTimeout> {
+        (elapsed < self.0).then(|| ChangeTimeout(self.0.saturating_sub(elapsed)))
+    }
+
+    pub(crate) fn duration(self) -> Duration {
+        self.0
+    }
 }
 
 /// A proposed metadata change, and the log position of the metadata from which it was computed.

@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base::CoreId;
 use base::io::Runtime;
@@ -21,7 +22,7 @@ use crate::node::errors::{ApiError, error_fields};
 use crate::node::limits::CHANGE_COST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
-use crate::node::requests::common::stepped_change::{decide_in_steps, to_outcomes};
+use crate::node::requests::common::stepped_change::{decide_in_steps, not_attempted, to_outcomes};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -98,7 +99,14 @@ async fn elect_unclean<R: Runtime>(
     timeout: ChangeTimeout,
 ) -> Vec<Result<(), ApiError>> {
     let mut outcomes = Vec::with_capacity(requested.len());
+    let began = core.monotonic();
     for step in requested.chunks(CHANGE_COST_MAX).map(<[_]>::to_vec) {
+        let elapsed = if outcomes.is_empty() { Duration::ZERO } else { core.monotonic().since(began) };
+        let Some(timeout) = timeout.left_after(elapsed) else {
+            outcomes.resize(requested.len(), Err(not_attempted(ErrorCode::RequestTimedOut)));
+            break;
+        };
+
         let run = move |core: Rc<Core<R>>| async move {
             let elect = |deadline| core.controller().clone().elect_unclean_on_request(step, deadline);
             core.quorum().run_within(timeout, elect).await

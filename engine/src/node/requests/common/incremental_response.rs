@@ -77,9 +77,21 @@ impl<'c, R: Runtime> IncrementalResponse<'c, R> {
         self.charged_bytes = bytes;
         core.end_work(work).await;
 
-        if bytes > REPLY_BYTES_MAX && self.turn.is_none() {
-            self.turn = Some(core.wide_responses.lock().await);
-            buffers.close_slow_connections();
+        if bytes > REPLY_BYTES_MAX {
+            self.wait_for_turn().await;
+        }
+    }
+
+    /// Returns the size of the largest result that may be built without [`Self::wait_for_turn`].
+    pub(crate) fn spare_bytes(&self) -> usize {
+        if self.turn.is_some() { usize::MAX } else { REPLY_BYTES_MAX.saturating_sub(self.charged_bytes) }
+    }
+
+    /// Waits until this is the only large response that the core builds.
+    pub(crate) async fn wait_for_turn(&mut self) {
+        if self.turn.is_none() {
+            self.turn = Some(self.call.core.wide_responses.lock().await);
+            self.call.out.buffers().close_slow_connections();
         }
     }
 

@@ -77,8 +77,8 @@ pub(crate) async fn decide_in_steps<R: Runtime, I: Send + Sync + 'static, T: Sen
 
 /// Commits the items in order, and returns a result for each. Items that are already errors are passed through.
 ///
-/// `cost` is an item's part of [`CHANGE_COST_MAX`]. If a step fails, so do all later items, because each further step
-/// could wait for another `timeout`.
+/// `cost` is an item's part of [`CHANGE_COST_MAX`]. All steps share the `timeout`. If it expires or a step fails, no
+/// later item is attempted, so an item can rely on the steps before it.
 pub(crate) async fn change_in_steps<R: Runtime, I: Send + Sync + 'static, T: Send + 'static>(
     core: &Rc<Core<R>>,
     timeout: ChangeTimeout,
@@ -92,13 +92,18 @@ pub(crate) async fn change_in_steps<R: Runtime, I: Send + Sync + 'static, T: Sen
 
     let mut outcomes = Vec::with_capacity(items.len());
     let mut count_max = usize::MAX;
+    let (began, mut time_left) = (core.monotonic(), Some(timeout));
     while outcomes.len() < items.len() {
+        let Some(step_timeout) = time_left else {
+            outcomes.resize_with(items.len(), || Err(not_attempted(ErrorCode::RequestTimedOut)));
+            break;
+        };
         let start = outcomes.len();
         let end = start + step_length(items[start..].iter().take(count_max).map(&cost));
 
         let (shared, decide) = (items.clone(), decide.clone());
         let step = move |catalog: &Catalog| decide_fitting(&shared[start..end], |step| decide(catalog, step));
-        match core.metadata.change_metadata_within(timeout, step).await {
+        match core.metadata.change_metadata_within(step_timeout, step).await {
             Ok(decided) => {
                 // The following items are probably as large, so a much longer step would be decided in vain.
                 let was_shortened = decided.len() < end - start;
@@ -107,14 +112,21 @@ pub(crate) async fn change_in_steps<R: Runtime, I: Send + Sync + 'static, T: Sen
             }
             Err(error) => {
                 let error = errors::from_control_error(&error);
-                outcomes.resize_with(items.len(), || Err(error.clone()));
+                outcomes.resize_with(end, || Err(error.clone()));
+                outcomes.resize_with(items.len(), || Err(not_attempted(error.0)));
             }
         }
+        time_left = timeout.left_after(core.monotonic().since(began));
     }
 
     let mut outcomes = outcomes.into_iter();
     let outcome = |check: Result<(), ApiError>| check.and_then(|()| outcomes.next().expect("one per item"));
     checks.into_iter().map(outcome).collect()
+}
+
+/// Returns the error for the items after the last step that was attempted.
+pub(crate) fn not_attempted(code: ErrorCode) -> ApiError {
+    (code, "not attempted, because the preceding items failed or used up the request's timeout".to_owned())
 }
 
 /// Returns how many items form the next step, which is at least one.

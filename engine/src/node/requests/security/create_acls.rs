@@ -1,5 +1,8 @@
 //! CreateAcls (30): adds ACLs to the cluster metadata.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use base::io::Runtime;
 use metadata::{Acl, MetadataRecord, Operation};
 use wire::ErrorCode;
@@ -26,8 +29,18 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     };
     let requested = request.creations.iter().map(|new| authorized.clone().and_then(|()| parse_creation(new)));
 
-    let outcomes =
-        change_in_steps(call.core, ChangeTimeout::DEFAULT, requested.collect(), |_| 1, decide).await;
+    // DENYs come first, so that no step grants more access than the whole request does.
+    let (allows, denies): (Vec<_>, Vec<_>) =
+        requested.enumerate().partition(|(_, acl)| acl.as_ref().is_ok_and(|acl| acl.is_allowed));
+    let (positions, requested): (Vec<_>, Vec<_>) = denies.into_iter().chain(allows).unzip();
+
+    let is_deny_refused = Arc::new(AtomicBool::new(false));
+    let decide = move |catalog: &Catalog, acls: &[Acl]| decide(catalog, acls, &is_deny_refused);
+    let outcomes = change_in_steps(call.core, ChangeTimeout::DEFAULT, requested, |_| 1, decide).await;
+
+    let mut outcomes: Vec<_> = positions.into_iter().zip(outcomes).collect();
+    outcomes.sort_by_key(|(position, _)| *position);
+    let outcomes: Vec<_> = outcomes.into_iter().map(|(_, outcome)| outcome).collect();
 
     call.audit_change("created ACLs", outcomes.iter().flatten());
     let result = |outcome: Result<Acl, ApiError>| {
@@ -38,13 +51,16 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     Ok(())
 }
 
-/// Adds the ACLs that do not exist yet.
-fn decide(catalog: &Catalog, acls: &[Acl]) -> StepDecision<Acl> {
+/// Adds the ACLs that do not exist yet. After a DENY was refused, so is every ALLOW, even if another request has freed
+/// capacity between the steps.
+fn decide(catalog: &Catalog, acls: &[Acl], is_deny_refused: &AtomicBool) -> StepDecision<Acl> {
     let existing = catalog.image().acls();
     let mut records = Vec::new();
     let outcomes = acls.iter().map(|acl| {
         if !existing.contains(acl) {
-            if existing.len() + records.len() >= ACLS_MAX {
+            let is_full = existing.len() + records.len() >= ACLS_MAX;
+            if is_full || (acl.is_allowed && is_deny_refused.load(Ordering::Relaxed)) {
+                is_deny_refused.fetch_or(!acl.is_allowed, Ordering::Relaxed);
                 let message = format!("the cluster has reached its limit of {ACLS_MAX} ACLs");
                 return Err((ErrorCode::PolicyViolation, message));
             }

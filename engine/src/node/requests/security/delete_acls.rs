@@ -36,8 +36,20 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let filters: Vec<_> =
         request.filters.iter().map(|filter| authorized.clone().and_then(|()| parse(filter))).collect();
 
-    let existing =
-        if filters.iter().any(Result::is_ok) { latest_acls(call.core).await } else { Ok(Arc::default()) };
+    let mut turn = None;
+    let existing = if filters.iter().any(Result::is_ok) {
+        let core = call.core;
+        turn =
+            core.runtime.run_with_timeout(ChangeTimeout::DEFAULT.duration(), core.acl_deletions.lock()).await;
+        match turn {
+            Some(_) => latest_acls(core).await,
+            None => {
+                Err((ErrorCode::RequestTimedOut, "timed out behind other DeleteAcls requests".to_owned()))
+            }
+        }
+    } else {
+        Ok(Arc::default())
+    };
     let matches = match &existing {
         Ok(existing) => find_matches(call.core, existing, filters).await,
         Err(error) => filters.into_iter().map(|filter| filter.and(Err(error.clone()))).collect(),
@@ -63,6 +75,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         response.close();
     }
     response.finish();
+    drop(turn);
     Ok(())
 }
 
@@ -122,7 +135,8 @@ async fn find_matches<'a, R: Runtime>(
     matches
 }
 
-/// Deletes the ACLs that any filter matches, and returns the result for each.
+/// Deletes the ACLs that any filter matches, and returns the result for each. ALLOWs are deleted first, so that none
+/// outlasts a DENY that restricts it.
 async fn delete<'a, R: Runtime>(
     core: &Rc<Core<R>>,
     matches: &[FilterMatches<'a>],
@@ -131,15 +145,15 @@ async fn delete<'a, R: Runtime>(
     let (mut distinct, mut requested) = (BTreeSet::new(), Vec::new());
     for &acl in matches.iter().flatten().flatten() {
         pacer.step().await;
-        distinct.insert(acl);
+        distinct.insert((!acl.is_allowed, acl));
     }
-    for &acl in &distinct {
+    for &(_, acl) in &distinct {
         pacer.step().await;
         requested.push(Ok(acl.clone()));
     }
 
     let outcomes = change_in_steps(core, ChangeTimeout::DEFAULT, requested, |_| 1, decide).await;
-    distinct.into_iter().zip(outcomes).collect()
+    distinct.into_iter().map(|(_, acl)| acl).zip(outcomes).collect()
 }
 
 /// Removes the ACLs, unless a concurrent request has done so.

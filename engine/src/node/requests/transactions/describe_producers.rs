@@ -32,7 +32,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                 Some(error_code) => {
                     PartitionResult { partition_index: index, error_code, ..PartitionResult::default() }
                 }
-                None => describe(&core, &catalog, topic.name, index, response.is_full()).await,
+                None => describe(&core, &catalog, topic.name, index, &mut response).await,
             };
             response.push(&result).await;
         }
@@ -47,7 +47,7 @@ async fn describe<R: Runtime>(
     catalog: &Catalog,
     topic: &str,
     index: i32,
-    is_response_full: bool,
+    response: &mut IncrementalResponse<'_, R>,
 ) -> PartitionResult<'static> {
     let mut result = PartitionResult { partition_index: index, ..PartitionResult::default() };
     match partition_lookup::find(catalog, topic, index) {
@@ -55,18 +55,26 @@ async fn describe<R: Runtime>(
         Ok((_, state)) if !state.replicas.contains(&core.node.id) => {
             result.error_code = ErrorCode::NotLeaderOrFollower
         }
-        Ok(_) if is_response_full => {
+        Ok(_) if response.is_full() => {
             result.error_code = ErrorCode::InvalidRequest;
             result.error_message =
                 Some("too many producers for one response; request fewer partitions".into());
         }
-        Ok((key, state)) => {
-            let lookup = move |core: Rc<Core<R>>| async move { core.shard.reader().producers(key) };
+        Ok((key, state)) => loop {
+            // A long list stays on its core until the response has its turn, so that waiting requests hold little.
+            let count_max = response.spare_bytes() / size_of::<ProducerState>();
+            let lookup = move |core: Rc<Core<R>>| async move {
+                core.shard.reader().producers(key).map(|all| (all.len() <= count_max).then_some(all))
+            };
+
             match core.call(core.node.core_of(state), lookup).await {
-                Ok(producers) => result.active_producers = producers.iter().map(state_of).collect(),
-                Err(error) => result.error_code = errors::from_fetch_error(&error),
+                Ok(Some(producers)) => {
+                    break result.active_producers = producers.iter().map(state_of).collect();
+                }
+                Ok(None) => response.wait_for_turn().await,
+                Err(error) => break result.error_code = errors::from_fetch_error(&error),
             }
-        }
+        },
     }
     result
 }
