@@ -57,7 +57,7 @@ pub(super) const REGEX_SIMPLE_BYTES: usize = 4 << 10;
 pub(super) const REGEX_COMPILED_BYTES_MAX: usize = 64 << 10;
 
 /// The automaton size that a long regex may have for each of its bytes. That is enough for a list of topics.
-pub(super) const REGEX_COMPILED_PER_BYTE: usize = 48;
+pub(super) const REGEX_COMPILED_PER_BYTE: usize = 80;
 
 /// The maximum regex matching work that is done at once. A byte of a topic name costs at most the automaton's size in
 /// KiB. For a simple pattern, the limit is 1,600 names of 20 bytes. Matching continues on later ticks, so that a

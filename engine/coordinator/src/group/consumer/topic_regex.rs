@@ -148,6 +148,16 @@ mod tests {
     }
 
     #[test]
+    fn a_long_list_of_plain_names_is_accepted() {
+        for count in [100, 700, 3_000] {
+            let names: Vec<_> =
+                (0..count).map(|number| format!("{number}-orders-of-the-european-warehouse")).collect();
+            let mut regex = TopicRegex::compile(&names.join("|")).expect("a valid pattern");
+            assert!(regex.matches(&names[count / 2]).0 && !regex.matches("orders").0);
+        }
+    }
+
+    #[test]
     fn unicode_patterns_have_a_lower_limit_on_classes() {
         for (flags, class, count, is_valid) in [
             ("(?i)", "[ab]", 129, true),
