@@ -102,6 +102,21 @@ async fn values(client: &mut Connection, names: &[String], setting: &str) -> Vec
 }
 
 #[test]
+fn validation_foresees_what_later_steps_would_refuse() {
+    with_broker(async move |_, client| {
+        let mut names = names(2_500);
+        names.extend(["orders.a", "orders_a"].map(str::to_owned));
+        names.swap(0, 2_500);
+        let mut request = new_topics(&names, 1, ("cleanup.policy", "delete"));
+
+        for validate_only in [true, true, false] {
+            request.validate_only = validate_only;
+            assert_eq!(create_all(client, 7, &request).await, [2_501]);
+        }
+    });
+}
+
+#[test]
 fn topics_are_created_with_their_settings_and_described() {
     for (count, version) in [(1_100, 4), (4_500, 7), (20_000, 7)] {
         with_broker(async move |_, client| {

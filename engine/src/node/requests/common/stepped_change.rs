@@ -75,6 +75,50 @@ pub(crate) async fn decide_in_steps<R: Runtime, I: Send + Sync + 'static, T: Sen
     change_in_steps(core, timeout, requested, cost, decide).await
 }
 
+/// Like [`decide_in_steps`], but commits nothing. Each step sees the earlier ones in a private copy of the metadata, so
+/// that limits and name collisions give the results of the real request.
+pub(crate) async fn validate_in_steps<R: Runtime, I, T>(
+    core: &Rc<Core<R>>,
+    timeout: ChangeTimeout,
+    requested: Vec<Result<I, ApiError>>,
+    cost: impl Fn(&I) -> usize,
+    decide: impl Fn(ControllerContext<'_>, &[I]) -> Decision<T>,
+) -> Vec<Result<T, ApiError>> {
+    let mut items = Vec::new();
+    let checks: Vec<_> = requested.into_iter().map(|item| item.map(|valid| items.push(valid))).collect();
+    if items.is_empty() {
+        return merge(checks, Vec::new());
+    }
+
+    let began = core.monotonic();
+    let current =
+        core.metadata.change_metadata_within(timeout, |catalog| (Vec::new(), catalog.image().clone()));
+    let mut image = match current.await {
+        Ok(image) => image,
+        Err(error) => {
+            return merge(checks, items.iter().map(|_| Err(errors::from_control_error(&error))).collect());
+        }
+    };
+
+    let mut outcomes = Vec::with_capacity(items.len());
+    loop {
+        let work = core.begin_work();
+        let (rest, catalog) = (&items[outcomes.len()..], core.catalog());
+        let context = ControllerContext { image: &image, settings: catalog.broker(), cores: core.node.cores };
+        let decision = decide(context, &rest[..step_length(rest.iter().map(&cost))]);
+        outcomes.extend(to_outcomes(decision.replies));
+
+        if outcomes.len() == items.len() || timeout.left_after(core.monotonic().since(began)).is_none() {
+            outcomes.resize_with(items.len(), || Err(not_attempted(ErrorCode::RequestTimedOut)));
+            return merge(checks, outcomes);
+        }
+        for record in &decision.records {
+            image.apply(record).expect("the controller decided it for this image");
+        }
+        core.end_work(work).await;
+    }
+}
+
 /// Commits the items in order, and returns a result for each. Items that are already errors are passed through.
 ///
 /// `cost` is an item's part of [`CHANGE_COST_MAX`]. All steps share the `timeout`. If it expires or a step fails, no
@@ -119,6 +163,14 @@ pub(crate) async fn change_in_steps<R: Runtime, I: Send + Sync + 'static, T: Sen
         time_left = timeout.left_after(core.monotonic().since(began));
     }
 
+    merge(checks, outcomes)
+}
+
+/// Gives each item that passed its check the next outcome.
+fn merge<T>(
+    checks: Vec<Result<(), ApiError>>,
+    outcomes: Vec<Result<T, ApiError>>,
+) -> Vec<Result<T, ApiError>> {
     let mut outcomes = outcomes.into_iter();
     let outcome = |check: Result<(), ApiError>| check.and_then(|()| outcomes.next().expect("one per item"));
     checks.into_iter().map(outcome).collect()

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use base::NodeId;
 use base::io::Runtime;
-use cluster::controller::{NewPartitions, add_partitions};
+use cluster::controller::{ControllerContext, NewPartitions, add_partitions};
 use metadata::Operation;
 use wire::create_partitions::{Request, Response, Topic, TopicResult};
 
@@ -13,7 +13,9 @@ use crate::node::errors;
 use crate::node::errors::{ApiError, error_fields};
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
-use crate::node::requests::common::stepped_change::{decide_in_steps, refuse_duplicates, topic_cost};
+use crate::node::requests::common::stepped_change::{
+    decide_in_steps, refuse_duplicates, topic_cost, validate_in_steps,
+};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
@@ -60,10 +62,14 @@ async fn expand<R: Runtime>(
     // Placing new partitions also visits the existing ones.
     let cost = |grown: &NewPartitions| topic_cost(usize::try_from(grown.partitions).unwrap_or(0));
     let timeout = ChangeTimeout::from_millis(request.timeout_ms);
-    let change = decide_in_steps(core, timeout, requested, cost, move |context, step| {
-        add_partitions(context, step, &INTERNAL_TOPICS, validate_only)
-    });
-    change.await
+    let decide = |context: ControllerContext<'_>, step: &[NewPartitions]| {
+        add_partitions(context, step, &INTERNAL_TOPICS, false)
+    };
+    if validate_only {
+        validate_in_steps(core, timeout, requested, cost, decide).await
+    } else {
+        decide_in_steps(core, timeout, requested, cost, decide).await
+    }
 }
 
 fn parse_topic(topic: &Topic<'_>) -> NewPartitions {

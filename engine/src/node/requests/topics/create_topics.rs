@@ -20,7 +20,9 @@ use crate::node::quorum::error::ControlError;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::incremental_response::IncrementalResponse;
-use crate::node::requests::common::stepped_change::{decide_in_steps, refuse_duplicates, topic_cost};
+use crate::node::requests::common::stepped_change::{
+    decide_in_steps, refuse_duplicates, topic_cost, validate_in_steps,
+};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
@@ -77,11 +79,15 @@ async fn create_requested<R: Runtime>(
 
     let timeout = ChangeTimeout::from_millis(request.timeout_ms);
     let cost = |(topic, _): &(CreateTopic, Uuid)| topic_cost(size(topic));
-    let change = decide_in_steps(core, timeout, requested, cost, move |context, step| {
+    let decide = |context: ControllerContext<'_>, step: &[(CreateTopic, Uuid)]| {
         let (topics, mut ids): (Vec<_>, Vec<_>) = step.iter().cloned().unzip();
-        create_topics(context, &topics, validate_only, || ids.pop().expect("one ID per topic"))
-    });
-    change.await
+        create_topics(context, &topics, false, || ids.pop().expect("one ID per topic"))
+    };
+    if validate_only {
+        validate_in_steps(core, timeout, requested, cost, decide).await
+    } else {
+        decide_in_steps(core, timeout, requested, cost, decide).await
+    }
 }
 
 /// Creates the topics in one metadata change, or only validates them if `validate_only` is set.
