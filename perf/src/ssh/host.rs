@@ -5,10 +5,14 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 /// Validates an SSH destination. OpenSSH may substitute it into a `ProxyCommand`, which a shell runs.
+/// Whitespace around it is dropped, as in `a, b` or a list from a file with CRLF line endings.
 pub(super) fn destination(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
     let allowed = |c: char| c.is_alphanumeric() || "-_.@:/[]%+".contains(c);
     let valid = !text.is_empty() && !text.starts_with('-') && text.chars().all(allowed);
-    valid.then(|| text.to_owned()).ok_or("expected [USER@]HOST or ssh://[USER@]HOST[:PORT]")
+    valid
+        .then(|| text.to_owned())
+        .ok_or("expected [USER@]HOST or ssh://[USER@]HOST[:PORT], with commas between hosts")
 }
 
 /// A host for a temporary broker: `[USER@]HOST[=ADDRESS]`.
@@ -27,6 +31,7 @@ impl FromStr for BrokerHost {
         let Some((host, address)) = text.split_once('=') else {
             return Ok(BrokerHost { destination: destination(text)?, address: None });
         };
+        let address = address.trim();
         let address = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
         let is_name = address.starts_with(|c: char| c.is_ascii_alphanumeric())
             && address.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
@@ -59,7 +64,7 @@ impl FromStr for MonitoredHost {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (host, broker) = text.split_once('=').unwrap_or((text, ""));
+        let (host, broker) = text.trim().split_once('=').unwrap_or((text, ""));
         let (pid, dir) = broker.split_once(':').unwrap_or((broker, ""));
         let pid = (!pid.is_empty()).then(|| pid.parse()).transpose();
         Ok(MonitoredHost {
@@ -90,9 +95,16 @@ mod tests {
         for valid in ["a", "me@load-1.example", "ssh://me@[fd00::1]:2222"] {
             assert_eq!(destination(valid).as_deref(), Ok(valid));
         }
-        for invalid in ["", "-v", "a b", "$(a)", "a;b", "a\n"] {
+        for invalid in ["", "-v", "a b", "$(a)", "a;b", "a\nb", " -v"] {
             assert!(destination(invalid).is_err(), "{invalid:?}");
         }
+    }
+
+    #[test]
+    fn spaces_and_line_endings_around_a_host_are_dropped() {
+        assert_eq!(destination(" a\r\n").as_deref(), Ok("a"));
+        assert_eq!(" a=10.0.0.1\r".parse::<BrokerHost>().unwrap().to_string(), "a=10.0.0.1");
+        assert_eq!(" a=7:/data\r".parse::<MonitoredHost>().unwrap().to_string(), "a=7:/data");
     }
 
     #[test]

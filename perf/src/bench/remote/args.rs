@@ -54,6 +54,7 @@ impl FromStr for AdminOverride {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let expected = || "expected ID=HOST:PORT (as in 1=broker1:9644), a PORT or `none`".to_string();
+        let text = text.trim();
         match text.split_once('=') {
             None if text == "none" => Ok(Self::Disabled),
             None => text.parse().map(Self::Port).map_err(|_| expected()),
