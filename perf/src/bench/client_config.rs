@@ -15,7 +15,7 @@ use super::resolve::settle;
 use crate::report::data::Origin;
 
 /// Adds the properties to `workload` if they are to be applied. Returns notes for the user.
-pub(super) fn merge(args: &BenchArgs, workload: &mut LoadOptions) -> anyhow::Result<Vec<String>> {
+pub(crate) fn merge(args: &BenchArgs, workload: &mut LoadOptions) -> anyhow::Result<Vec<String>> {
     let given = match args.security.other_properties() {
         // The file may have been set by an environment variable. A run with a local broker does not need it, so
         // ignore errors.
@@ -35,7 +35,7 @@ pub(super) fn merge(args: &BenchArgs, workload: &mut LoadOptions) -> anyhow::Res
 }
 
 /// Returns whether `-X NAME=VALUE` sets a producer or consumer property, rather than a connection property.
-pub(super) fn is_load_property(assignment: &str) -> bool {
+pub(crate) fn is_load_property(assignment: &str) -> bool {
     assignment.split_once('=').is_some_and(|(name, _)| properties::find(name.trim()).is_some())
 }
 

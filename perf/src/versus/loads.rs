@@ -10,14 +10,14 @@ use load::plan::{Pace, Plan, Slice, Worker};
 
 use super::args::{VersusArgs, texts};
 use super::document::{Side, SideDocument};
-use super::flags;
 use super::suite::{Kind, Row, Suite};
 use super::system::Systems;
+use super::{clients, flags};
 use crate::bench::experiment::{Parameter, core_count, first_cpus};
 use crate::bench::load_options::LoadOptions;
 use crate::bench::quantity::{DurationArg, SettingArg};
 use crate::bench::resolve::settle;
-use crate::bench::{Bench, BenchArgs, disk, omb, workload};
+use crate::bench::{Bench, BenchArgs, client_config, disk, omb, workload};
 use crate::deploy::Mode;
 use crate::topology::{AUTO_PREFIX, parse_cpus};
 
@@ -157,13 +157,19 @@ impl RowResolver<'_> {
     ) -> anyhow::Result<BrokerLoad> {
         let system = &self.systems[&side];
         let workload = self.workload_path(row, name);
-        let given = self.given_flags(row, row_flags);
+        let given = flags::merged(&self.given_flags(row, row_flags), &clients::load_flags(self.args)?);
         let options = parse(&given)?;
         if let Some(vary) = &self.args.vary {
             vary.check_topic_profiles(&options.knobs)?;
         }
 
-        let (file, mut notes) = read_workload(&workload, options.driver.as_deref())?;
+        let (mut file, mut notes) = read_workload(&workload, options.driver.as_deref())?;
+        let (security, apply_properties) = (self.args.clients.0.clone(), self.args.apply_properties);
+        notes.extend(client_config::merge(
+            &BenchArgs { security, apply_properties, ..options.clone() },
+            &mut file,
+        )?);
+
         let asked = settle(&options.knobs, &file, String::new());
         ensure!(!asked.plan.existing_topic, "a comparison creates its own topics; remove existing-topic");
         ensure!(!asked.kill_one, "a comparison does not kill brokers; remove kill-one");
@@ -273,7 +279,7 @@ impl RowResolver<'_> {
             Parameter::Cores => {
                 let (count, is_local) = (core_count(value)?, self.args.has_local_brokers());
                 let list = if is_local {
-                    first_cpus(&parse_cpus(&self.args.broker_cores), count.saturating_mul(cluster.nodes))?
+                    first_cpus(&parse_cpus(&self.args.broker_cores()), count.saturating_mul(cluster.nodes))?
                 } else {
                     format!("0-{}", count - 1)
                 };
@@ -389,11 +395,16 @@ impl RowResolver<'_> {
         if !row.is_user_workload {
             flag("--bytes", &rule.slot_bytes);
             // `--brokers` enables idempotence by default, but a row is to match a plain run on one local broker.
-            let is_decided =
-                file.idempotence.is_some() || given.transactional.or(file.transactional).is_some();
+            let property = file.properties.as_ref().and_then(|properties| properties.idempotence);
+            let is_decided = property.or(file.idempotence).is_some()
+                || given.transactional.or(file.transactional).is_some();
             if !is_decided && nodes == 1 && self.args.is_all_local() {
                 flag("--idempotence", &false);
             }
+        }
+        // One generator thread cannot saturate brokers on many CPUs.
+        if self.args.leaves_cpus_to_generator() && given.threads.is_none() && file.threads.is_none() {
+            flag("--threads", &"auto");
         }
         if file.nodes.is_some() {
             // The comparison starts the brokers, so the run must not.

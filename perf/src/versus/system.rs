@@ -1,7 +1,7 @@
 //! The two systems of a comparison. Each is either started temporarily or an existing cluster.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -10,6 +10,7 @@ use client::security::SecurityArgs;
 use wire::metadata;
 
 use super::args::{VersusArgs, texts};
+use super::clients;
 use super::document::Side;
 use crate::deploy::BrokerDefinition;
 use crate::exit::UsageError;
@@ -42,8 +43,7 @@ pub(super) struct ComparedSystem {
 #[derive(Debug)]
 pub(super) struct ExistingCluster {
     pub(super) addresses: Vec<String>,
-    /// The file with its credentials. Only the path is passed on.
-    pub(super) config: Option<PathBuf>,
+    pub(super) security: SecurityArgs,
     pub(super) hosts: Vec<MonitoredHost>,
     pub(super) broker_count: usize,
 }
@@ -76,6 +76,9 @@ pub(super) fn read(args: &VersusArgs, peers: &Path) -> anyhow::Result<Systems> {
         args.ssh.broker_hosts.is_empty() || args.starts_brokers(),
         UsageError::new("both sides are existing clusters; remove --broker-hosts")
     );
+    // Report invalid shared settings even if no cluster uses them.
+    clients::connection(args, None).and_then(|shared| shared.read()).map_err(UsageError::because)?;
+
     let sides = [
         (Side::Ours, OURS, &args.set, &args.our_brokers, &args.our_config, &args.our_hosts),
         (
@@ -92,14 +95,15 @@ pub(super) fn read(args: &VersusArgs, peers: &Path) -> anyhow::Result<Systems> {
         let mut definition = BrokerDefinition::read(peers, name).map_err(UsageError::because)?;
         let mut existing = None;
         if let Some(first) = addresses.first() {
-            let broker_count = count_brokers(addresses, config.clone())
+            let security = clients::connection(args, config.as_ref()).map_err(UsageError::because)?;
+            let broker_count = count_brokers(addresses, &security)
                 .with_context(|| format!("cannot use the {} cluster at {first}", definition.title))?;
             // The definition describes the package that a comparison downloads, not the user's cluster.
             definition.version = format!("at {first}");
             definition.about = "an existing cluster, with its own version, hardware and settings".to_string();
             (definition.warm.at_least, definition.warm.at_most) = (None, None);
-            let (addresses, config, hosts) = (addresses.clone(), config.clone(), hosts.clone());
-            existing = Some(ExistingCluster { addresses, config, hosts, broker_count });
+            let (addresses, hosts) = (addresses.clone(), hosts.clone());
+            existing = Some(ExistingCluster { addresses, security, hosts, broker_count });
         } else if definition.warm.at_least.is_some() && args.broker_warmup.is_some() {
             (definition.warm.at_least, definition.warm.at_most) = (args.broker_warmup, args.broker_warmup);
         }
@@ -109,8 +113,7 @@ pub(super) fn read(args: &VersusArgs, peers: &Path) -> anyhow::Result<Systems> {
     Ok(systems)
 }
 
-fn count_brokers(addresses: &[String], command_config: Option<PathBuf>) -> anyhow::Result<usize> {
-    let security = SecurityArgs { command_config, properties: Vec::new() };
+fn count_brokers(addresses: &[String], security: &SecurityArgs) -> anyhow::Result<usize> {
     let mut client = Client::connect_any(addresses, &security.read().map_err(UsageError::because)?.access)?;
     let request = metadata::Request { topics: Some(Vec::new()), ..metadata::Request::default() };
     Ok(client.call::<_, metadata::Response<'_>>(&request)?.brokers.len())
