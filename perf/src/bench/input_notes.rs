@@ -1,20 +1,91 @@
 //! Notes about input that is valid, but probably does not mean what the user intended.
 
+use std::collections::BTreeSet;
 use std::sync::Once;
 
 use load::plan::{Mode, Plan};
 
 use super::load_options::LoadOptions;
-use super::slo;
+use super::{Bench, BenchArgs, BenchCommand, BrokerSettingChecks, Variation, slo};
 
 /// Options for times that Kafka users usually write in milliseconds.
-const USUALLY_MILLISECONDS: [&str; 6] =
-    ["linger", "request-timeout", "delivery-timeout", "commit-interval", "processing-time", "rtt"];
+const USUALLY_MILLISECONDS: [&str; 7] = [
+    "linger",
+    "request-timeout",
+    "delivery-timeout",
+    "commit-interval",
+    "processing-time",
+    "fetch-max-wait",
+    "rtt",
+];
 
-/// Prints a note for each ambiguous time on the command line.
-pub(super) fn print_for_command_line() {
+/// Options for times that are plausible in seconds, unless they are whole thousands.
+const USUALLY_SECONDS: [&str; 6] =
+    ["duration", "warmup", "warmup-max", "broker-warmup", "catch-up-after", "ssh-timeout"];
+
+/// Prints the notes for the command line. `bench compare` calls [`print_for_settings`] once it has read its sides.
+pub(super) fn print_for_command_line(bench: &Bench, known: BrokerSettingChecks) {
+    let mut vary = None;
+    match &bench.question {
+        None => print_for_settings([&bench.args], known),
+        Some(BenchCommand::Search(args)) => print_for_settings([&args.bench], known),
+        Some(BenchCommand::Curve(args)) => print_for_settings([&args.bench], known),
+        Some(BenchCommand::Noise(args)) => print_for_settings([&args.bench], known),
+        Some(BenchCommand::Compare(args)) => vary = args.vary.as_ref(),
+        Some(BenchCommand::Versus(args)) => {
+            vary = args.vary.as_ref();
+            let varied = vary.map(|vary| vary.name.trim_start_matches("our:"));
+            print_without_effect(args.set.iter().map(|setting| setting.name.as_str()).chain(varied), known);
+        }
+        Some(_) => {}
+    }
+
     let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
-    bare_times(&words.join(" ")).iter().for_each(|note| eprintln!("note    {note}"));
+    of_command_line(&words.join(" "), vary).iter().for_each(|note| eprintln!("note    {note}"));
+}
+
+/// Each value of `vary` gets the notes that it would get as an option of its own.
+fn of_command_line(line: &str, vary: Option<&Variation>) -> Vec<String> {
+    let assignments = vary.into_iter().flat_map(Variation::assignments);
+    let varied = assignments.flat_map(|assignment| bare_times(&assignment));
+    bare_times(line).into_iter().chain(varied).chain(line.split(' ').filter_map(thousands_in_list)).collect()
+}
+
+/// Names the broker and topic settings of `loads` that this binary's broker accepts but ignores.
+pub(super) fn print_for_settings<'a>(
+    loads: impl IntoIterator<Item = &'a BenchArgs>,
+    known: BrokerSettingChecks,
+) {
+    let on_this_build = loads
+        .into_iter()
+        .filter(|args| args.brokers.is_empty() && args.broker_binary.is_none() && args.starts_ringlog());
+    let names = on_this_build.flat_map(|args| {
+        let broker = args.set.iter().filter_map(|setting| setting.split('=').next());
+        broker.chain(args.knobs.topic_config.iter().map(|setting| setting.name.as_str()))
+    });
+    print_without_effect(names, known);
+}
+
+fn print_without_effect<'a>(names: impl Iterator<Item = &'a str>, known: BrokerSettingChecks) {
+    for name in names.filter(|name| (known.has_no_effect)(name)).collect::<BTreeSet<_>>() {
+        eprintln!(
+            "note    {name} has no effect in Ringlog, which accepts it only for compatibility with Kafka"
+        );
+    }
+}
+
+/// Returns a note if a list has an item such as `000`, which only a thousands separator explains.
+fn thousands_in_list(word: &str) -> Option<String> {
+    let items: Vec<&str> = word.rsplit('=').next()?.split(',').collect();
+    items.windows(2).find_map(|pair| {
+        let (first, second) = (pair[0], pair[1]);
+        let digits = second.bytes().take_while(u8::is_ascii_digit).count();
+        (first.parse::<u64>().is_ok() && digits == 3 && second.starts_with('0')).then(|| {
+            format!(
+                "{first},{second} means the two values {first} and {second}; write {first}{second} for one"
+            )
+        })
+    })
 }
 
 /// Prints, once, that a run on a local broker ignores the variables that select a cluster for other commands.
@@ -68,8 +139,11 @@ fn bare_times(text: &str) -> Vec<String> {
     let words: Vec<&str> = text.split(is_separator).filter(|word| !word.is_empty()).collect();
     let note = |pair: &[&str]| {
         let (name, value) = (pair[0], pair[1]);
+        let option = name.trim_start_matches('-');
         let is_ambiguous = value.replace('_', "").parse::<f64>().is_ok_and(|number| number > 0.0)
-            && (USUALLY_MILLISECONDS.contains(&name.trim_start_matches('-')) || slo::is_latency(name));
+            && (USUALLY_MILLISECONDS.contains(&option)
+                || slo::is_latency(name)
+                || (USUALLY_SECONDS.contains(&option) && value.ends_with("000")));
         is_ambiguous
             .then(|| format!("{name} {value} means {value} seconds; write {value}ms for milliseconds"))
     };
@@ -79,7 +153,6 @@ fn bare_times(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::Bench;
     use crate::bench::resolve::settle;
 
     #[test]
@@ -110,6 +183,19 @@ mod tests {
         let clear =
             "--linger 5ms --rtt 0 --duration 30 -X linger.ms=5 --set net.send_stall_ms=9 --slo throughput>5";
         assert!(bare_times(clear).is_empty());
+    }
+
+    #[test]
+    fn swept_values_and_lists_get_notes() {
+        let notes = |vary: &str| of_command_line(&format!("--vary {vary}"), Some(&vary.parse().unwrap()));
+
+        assert_eq!(notes("linger=0,5ms,10"), ["linger 10 means 10 seconds; write 10ms for milliseconds"]);
+        assert_eq!(notes("rate=500,1,000"), ["1,000 means the two values 1 and 000; write 1000 for one"]);
+        assert_eq!(notes("duration=30,30000").len(), 1);
+        assert_eq!(of_command_line("curve --rates 2,050", None).len(), 1);
+        for clear in ["rate=0,100,1000", "partitions=10,100,1", "broker-cores=0,1;0,1,2"] {
+            assert!(notes(clear).is_empty(), "{clear}");
+        }
     }
 
     #[test]

@@ -9,14 +9,15 @@ use load::clock;
 use super::experiment::{self, Experiment, Variation};
 use super::quantity::DurationArg;
 use super::side::{BrokerSettingChecks, SideOverrides};
-use super::{BenchArgs, describe};
-use crate::compare::overlay::source_id;
+use super::{BenchArgs, describe, input_notes};
+use crate::compare::overlay::{FailedValue, source_id};
 use crate::compare::runs::RunSet;
 use crate::compare::source::Source;
 use crate::compare::writer::TextFormat;
 use crate::compare::{self, CompareOptions, overlay_text, text};
 use crate::default_dirs;
 use crate::exit;
+use crate::judge::LimitVerdict;
 use crate::report::terminal::{self, Screen};
 use crate::report::{calendar, folder, machine, page, units, validity};
 
@@ -82,6 +83,7 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
     compare::check_metrics(&args.metric)?;
     let mut loads = variants(args, known)?;
     experiment::note_unused_options(&args.bench, &loads.iter().map(|(_, load)| load).collect::<Vec<_>>());
+    input_notes::print_for_settings(loads.iter().map(|(_, load)| load), known);
 
     let hardware_id = machine::fingerprint(default_dirs::split(&args.bench.data)[0]).hardware_id;
     let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &hardware_id);
@@ -99,7 +101,15 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
     let stopped = experiment.stop();
     measured?;
 
-    let code = judge(args, &experiment.results()?, &out)?;
+    let sets = experiment.results()?;
+    let failures: Vec<_> =
+        experiment.variants.into_iter().filter_map(|it| Some((it.label, it.failure?))).collect();
+    if sets.is_empty() {
+        let (_, error) = failures.into_iter().next().expect("a variant without runs has failed");
+        return Err(error.context("every value failed"));
+    }
+
+    let code = judge(args, &sets, &failures, &out)?;
     stopped.map(|()| code)
 }
 
@@ -116,8 +126,8 @@ fn variants(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<Ve
         };
         anyhow::ensure!(!has_flag, vary.conflict());
 
-        for value in values {
-            let side = SideOverrides::read(&[format!("{name}={value}")], known)?;
+        for (value, assignment) in values.iter().zip(vary.assignments()) {
+            let side = SideOverrides::read(&[assignment], known)?;
             loads.push((value.clone(), side.of(&args.bench, known)?));
         }
     } else {
@@ -146,7 +156,7 @@ fn variants(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<Ve
 fn measure(args: &CompareArgs, experiment: &mut Experiment, out: &Path) -> anyhow::Result<()> {
     let (count, mut has_steal) = (experiment.variants.len(), false);
     let (planned, mut finished) = (count * args.pairs as usize, 0);
-    experiment.repeat(parameter(args), planned, out, |report| {
+    experiment.repeat(args.vary.as_ref().map(|vary| vary.name.as_str()), planned, out, |report| {
         finished += 1;
         has_steal |= validity::is_only_steal(report);
         if finished == count && has_steal {
@@ -182,12 +192,19 @@ fn sides(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<[Side
 
 /// Validates every load, and prints the variants and their total time.
 fn announce(experiment: &Experiment, pairs: u32, out: &Path) -> anyhow::Result<()> {
-    let mut seconds = 0.0;
+    let (mut seconds, mut first_notes) = (0.0, None);
     for (index, variant) in experiment.variants.iter().enumerate() {
         let plan = variant.session.settle(&variant.knobs, None)?.plan;
         seconds += (*variant.session.broker_warm_up().start() + plan.warm_up + plan.duration).as_secs_f64()
             + AROUND_A_RUN_S;
         terminal::note(&format!("{:<8}{}", source_id(index), variant.label));
+
+        // The header of the first run has the notes of the first variant.
+        let notes = input_notes::of_unused_flags(&variant.knobs, &plan);
+        let in_header = first_notes.get_or_insert_with(|| notes.clone());
+        for note in notes.iter().filter(|note| !in_header.contains(note)) {
+            terminal::note(&format!("note    {note}"));
+        }
     }
 
     let time = units::about(seconds * f64::from(pairs));
@@ -198,13 +215,13 @@ fn announce(experiment: &Experiment, pairs: u32, out: &Path) -> anyhow::Result<(
     Ok(())
 }
 
-/// Names what the variants differ in.
-fn parameter(args: &CompareArgs) -> &str {
-    args.vary.as_ref().map_or("side", |vary| vary.name.as_str())
-}
-
-/// Compares the runs of all variants, prints the result and writes it to `out`.
-fn judge(args: &CompareArgs, sets: &[RunSet], out: &Path) -> anyhow::Result<u8> {
+/// Compares the runs of all variants, prints the result and writes it to `out`. Only a sweep can have `failures`.
+fn judge(
+    args: &CompareArgs,
+    sets: &[RunSet],
+    failures: &[(String, anyhow::Error)],
+    out: &Path,
+) -> anyhow::Result<u8> {
     let question = CompareOptions {
         metrics: args.metric.clone(),
         deliberate: true,
@@ -234,28 +251,52 @@ fn judge(args: &CompareArgs, sets: &[RunSet], out: &Path) -> anyhow::Result<u8> 
             Ok(())
         };
 
-    if let (None, [a, b]) = (&args.vary, sets) {
+    let Some(Variation { name: parameter, .. }) = &args.vary else {
+        let (a, b) = (&sets[0], &sets[1]);
         let document = compare::answer(a, b, &stores, question)?;
         let (json, table) =
             (serde_json::to_string_pretty(&document)?, text::terminal(&document, Screen::output()));
         publish("comparison.json", json, table, &|here: &Path| page::comparison(&document, a, b, here))?;
         return Ok(document.exit_code());
-    }
+    };
 
     let sources: Vec<Source> = sets.iter().cloned().map(Source::from).collect();
     let mut document = compare::compare_sources(&sources, &stores, &question)?;
-    document.parameter = Some(parameter(args).to_owned());
     // The variants differ on purpose.
     document.warnings.clear();
-    let (json, table) =
-        (serde_json::to_string_pretty(&document)?, overlay_text::render(&document, TextFormat::Plain));
-    publish("sweep.json", json, table, &|here: &Path| page::sweep(parameter(args), sets, here))?;
+    let code = sweep_exit_code(sets, failures);
+    (document.parameter, document.exit_code) = (Some(parameter.clone()), Some(code));
+    let failed = failures
+        .iter()
+        .map(|(value, error)| FailedValue { value: value.clone(), error: exit::sentence(error) });
+    document.failures = failed.collect();
 
-    // A slower value is the result of a sweep, so only a violated SLO fails it.
-    let mut code = 0;
-    for set in sets.iter().filter(|set| set.violates_slo()) {
-        eprintln!("ringlog: the value {} violated an SLO", set.label.as_deref().unwrap_or_default());
-        code = exit::SLO;
+    let (json, notice) =
+        (serde_json::to_string_pretty(&document)?, FailedValue::notice(parameter, &document.failures));
+    let table = Screen::output().shown(&overlay_text::render(&document, TextFormat::Plain));
+    publish("sweep.json", json, table, &|here: &Path| {
+        page::with_notice(&page::sweep_by(&document.metrics, parameter, sets, here), &notice)
+    })?;
+
+    if !notice.is_empty() {
+        terminal::note(&format!("ringlog: {notice}"));
+    }
+    for set in sets {
+        let value = set.label.as_deref().unwrap_or_default();
+        match set.slos_verdict() {
+            LimitVerdict::Met => {}
+            LimitVerdict::Open => {
+                eprintln!("ringlog: the value {value} has no verdict on an SLO, which lies within its bounds")
+            }
+            LimitVerdict::Unmet => eprintln!("ringlog: the value {value} violated an SLO"),
+        }
     }
     Ok(code)
+}
+
+/// A slower value is the result of a sweep, so only a failed value or an SLO fails it. A failed data check comes first.
+fn sweep_exit_code(sets: &[RunSet], failures: &[(String, anyhow::Error)]) -> u8 {
+    let failed =
+        failures.iter().map(|(_, error)| exit::code(error)).min_by_key(|code| *code != exit::DATA_CHECK);
+    failed.or_else(|| sets.iter().map(RunSet::slos_verdict).max().map(exit::of_limit)).unwrap_or(0)
 }

@@ -23,6 +23,8 @@ const CORES: &str = "server.cores=";
 pub struct BrokerSettingChecks {
     /// Returns whether a name is a topic setting.
     pub is_of_topics: fn(&str) -> bool,
+    /// Returns whether a name is a broker or topic setting that the broker accepts but ignores.
+    pub has_no_effect: fn(&str) -> bool,
     /// Validates broker settings of the form `NAME=VALUE`.
     pub check: fn(&[String]) -> anyhow::Result<()>,
 }
@@ -51,6 +53,7 @@ impl SideOverrides {
     pub(super) fn read(words: &[String], known: BrokerSettingChecks) -> anyhow::Result<SideOverrides> {
         let mut side = SideOverrides { words: words.to_vec(), ..SideOverrides::default() };
         for word in words.iter().filter(|word| *word != PLAIN) {
+            let addresses = || word.split(',').map(str::trim).filter(|address| !address.is_empty());
             let setting = word.split_once('=').filter(|(name, _)| !name.contains('/'));
             if let Some((name, value)) = setting {
                 side.set(name, value, word, known)?;
@@ -60,8 +63,9 @@ impl SideOverrides {
                 )));
             } else if Path::new(word).is_file() {
                 side.binary = Some(std::path::absolute(word)?);
-            } else if word.split(',').all(is_address) {
-                side.brokers = word.split(',').map(str::to_string).collect();
+            } else if addresses().next().is_some() && addresses().all(is_address) {
+                // A list with spaces after its commas arrives as several words.
+                side.brokers.extend(addresses().map(str::to_string));
             } else {
                 bail!(UsageError::new(format!(
                     "{word} is not NAME=VALUE, a ringlog binary, a broker's HOST:PORT or `{PLAIN}`"
@@ -204,6 +208,7 @@ mod tests {
     /// Test stub that knows one broker setting and one topic setting.
     const KNOWN: BrokerSettingChecks = BrokerSettingChecks {
         is_of_topics: |name| name == "flush.messages",
+        has_no_effect: |_| false,
         check: |sets| match sets.iter().find(|set| !set.starts_with("log.segment.bytes=")) {
             Some(unknown) => bail!("there is no setting {unknown}"),
             None => Ok(()),
@@ -272,7 +277,10 @@ mod tests {
         let exe = std::env::current_exe().expect("this test");
         let exe = exe.to_str().expect("utf-8");
         assert!(side(exe).expect("a file").binary.is_some());
-        assert_eq!(side("a:9092,[::1]:9093").expect("brokers").brokers, ["a:9092", "[::1]:9093"]);
+        assert_eq!(
+            side("a:9092, b:1\r,[::1]:9093").expect("brokers").brokers,
+            ["a:9092", "b:1", "[::1]:9093"]
+        );
         let refused = |words: &str| {
             let side = side(words).and_then(|side| side.of(&BenchArgs::default(), KNOWN));
             side.expect_err(words).to_string()

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::comparability;
 use super::source::{Distribution, LatencySummary, Operation, Source, SourceFacts};
@@ -23,6 +23,15 @@ pub struct OverlayDocument {
     /// The name of the parameter that a sweep varies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parameter: Option<String>,
+    /// The values of a sweep that failed. Those without any run are not among the sources.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<FailedValue>,
+    /// The exit code of a sweep.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<u8>,
+    /// The metrics of `--metric`. The page leads with the first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub metrics: Vec<String>,
     /// The sources, in command-line order.
     pub sources: Vec<OverlayEntry>,
     /// Reasons why the Ringlog runs are not directly comparable.
@@ -34,6 +43,23 @@ pub struct OverlayDocument {
     pub differences: BTreeMap<String, BTreeMap<String, Vec<String>>>,
     /// The command line that reproduces the comparison.
     pub command_line: String,
+}
+
+/// A value that a sweep stopped running.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct FailedValue {
+    /// The parameter's value.
+    pub value: String,
+    /// The error that ended its last run.
+    pub error: String,
+}
+
+impl FailedValue {
+    /// Describes the `failures` of a sweep over `parameter`. The text is empty if there are none.
+    pub fn notice(parameter: &str, failures: &[FailedValue]) -> String {
+        let sentence = |it: &FailedValue| format!("{parameter}={} failed: {}.", it.value, it.error);
+        failures.iter().map(sentence).collect::<Vec<_>>().join(" ")
+    }
 }
 
 /// The results of one source.
@@ -121,6 +147,9 @@ impl OverlayDocument {
             schema_version: 1,
             kind: "overlay",
             parameter: None,
+            metrics: Vec::new(),
+            failures: Vec::new(),
+            exit_code: None,
             sources: entries,
             warnings,
             caveats,

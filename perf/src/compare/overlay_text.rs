@@ -1,5 +1,7 @@
 //! An overlay as text.
 
+use console::truncate_str;
+
 use super::overlay::{OverlayDocument, OverlayEntry};
 use super::source::{LatencySummary, Operation, SourceFacts};
 use super::writer::TextFormat;
@@ -8,6 +10,10 @@ use crate::report::{identity, units};
 
 /// The headings of [`fact_cells`].
 pub const FACT_HEADINGS: [&str; 4] = ["broker", "workload", "data check", "records/s"];
+
+/// The widest values with which a sweep's first table and its latency tables fit into 100 columns.
+const VALUE_WIDTH_MAX: usize = 36;
+const SHORT_VALUE_WIDTH_MAX: usize = 16;
 
 /// Returns the table cells for a source's broker, workload, data check and rate.
 pub fn fact_cells(facts: &SourceFacts) -> [String; 4] {
@@ -27,15 +33,10 @@ pub fn fact_cells(facts: &SourceFacts) -> [String; 4] {
 
 /// The sources, one table per operation, and the notes.
 pub fn render(document: &OverlayDocument, format: TextFormat) -> String {
-    let row = |entry: &OverlayEntry| {
-        let caveat = entry.facts.caveat.map(|caveat| format!(" ({caveat})")).unwrap_or_default();
-        [format!("{} {}{caveat}", entry.id, entry.facts.name)]
-            .into_iter()
-            .chain(fact_cells(&entry.facts))
-            .collect()
+    let mut out = match &document.parameter {
+        Some(parameter) => value_table(document, parameter, format),
+        None => source_table(document, format),
     };
-    let mut out = format.heading("Compared results");
-    out += &format.table(&[&[""], &FACT_HEADINGS[..]].concat(), 4, document.sources.iter().map(row));
     for operation in document.operations() {
         out += &format.heading(operation.title());
         out += &latency_table(document, operation, format);
@@ -43,16 +44,47 @@ pub fn render(document: &OverlayDocument, format: TextFormat) -> String {
     out + &format.notes(&document.notes())
 }
 
+/// Lists the values of a sweep. They share their broker and workload, which the command has already printed.
+fn value_table(document: &OverlayDocument, parameter: &str, format: TextFormat) -> String {
+    let row = |entry: &OverlayEntry| {
+        let [_, _, check, rate] = fact_cells(&entry.facts);
+        let marks = Vec::from_iter(
+            entry.facts.saturated.then_some("saturated").into_iter().chain(entry.facts.caveat),
+        );
+        vec![labelled_value(entry, VALUE_WIDTH_MAX), marks.join(", "), check, rate]
+    };
+
+    let headings = [&truncate_str(parameter, VALUE_WIDTH_MAX, "…"), "", FACT_HEADINGS[2], FACT_HEADINGS[3]];
+    format.heading(&format!("Results by {parameter}"))
+        + &format.table(&headings, 3, document.sources.iter().map(row))
+}
+
+fn labelled_value(entry: &OverlayEntry, width: usize) -> String {
+    format!("{} {}", entry.id, truncate_str(&entry.facts.name, width, "…"))
+}
+
+fn source_table(document: &OverlayDocument, format: TextFormat) -> String {
+    let row = |entry: &OverlayEntry| {
+        let caveat = entry.facts.caveat.map(|caveat| format!(" ({caveat})")).unwrap_or_default();
+        [format!("{} {}{caveat}", entry.id, entry.facts.name)]
+            .into_iter()
+            .chain(fact_cells(&entry.facts))
+            .collect()
+    };
+    format.heading("Compared results")
+        + &format.table(&[&[""], &FACT_HEADINGS[..]].concat(), 4, document.sources.iter().map(row))
+}
+
 fn latency_table(document: &OverlayDocument, operation: Operation, format: TextFormat) -> String {
     let row = |(index, entry): (usize, &OverlayEntry)| {
         let summary = entry.latency_us.get(&operation)?;
-        // Plain text shows only each source's letter, because the names would not fit into 80 columns.
-        let name = if format == TextFormat::Plain {
-            entry.id.clone()
-        } else {
-            format!("{} {}", entry.id, entry.facts.name)
-        };
-        let mut cells = vec![Some(if entry.facts.saturated { name + " (saturated)" } else { name })];
+        let mark = if entry.facts.saturated { " (saturated)" } else { "" };
+        let mut cells = vec![Some(match format {
+            _ if document.parameter.is_some() => labelled_value(entry, SHORT_VALUE_WIDTH_MAX),
+            // The names would not fit into 80 columns.
+            TextFormat::Plain => format!("{}{mark}", entry.id),
+            TextFormat::Markdown => format!("{} {}{mark}", entry.id, entry.facts.name),
+        })];
         cells.extend(summary.values().map(|us| us.map(|us| units::with_unit(us, "us"))));
         cells.extend([
             summary.count.map(units::grouped),
@@ -92,6 +124,23 @@ mod tests {
             (BrokerFacts::UNKNOWN.into(), "b1:9092".into());
         let source = source_of(run);
         assert_eq!(fact_cells(&source.facts)[..2], ["b1:9092", "Unnamed workload"]);
+    }
+
+    #[test]
+    fn a_sweep_names_its_parameter_and_fits_100_columns() {
+        let sources = ["10".to_owned(), "x".repeat(200)].map(|name| {
+            let mut source = source_of(sample::run(7));
+            source.facts =
+                SourceFacts { name, saturated: true, caveat: Some("data check failed"), ..source.facts };
+            source
+        });
+        let document = OverlayDocument::new(&sources, String::new());
+        let text =
+            render(&OverlayDocument { parameter: Some("keys".to_owned()), ..document }, TextFormat::Plain);
+
+        assert!(text.starts_with("Results by keys\n") && text.contains("A 10 "), "{text}");
+        let mut rows = text.lines().filter(|line| line.starts_with("  "));
+        assert!(rows.all(|row| row.chars().count() <= 100), "{text}");
     }
 
     #[test]

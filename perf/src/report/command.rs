@@ -10,6 +10,7 @@ use super::index::{self, command::IndexArgs};
 use crate::bench::experiment::saved;
 use crate::bench::merge::{self, MergeArgs};
 use crate::compare;
+use crate::compare::overlay::FailedValue;
 use crate::compare::runs::{self, RunSet};
 use crate::default_dirs;
 use crate::exit;
@@ -93,12 +94,13 @@ fn run_page(dir: &Path) -> anyhow::Result<()> {
             format!("{} is not a valid comparison", dir.join("comparison.json").display())
         })?;
         page::comparison(&document, &side(&dir.join("a"))?, &side(&dir.join("b"))?, dir)
-    } else if let Some((parameter, values)) = saved::sweep(dir) {
+    } else if let Some(sweep) = saved::sweep(dir) {
         let mut sets = Vec::new();
-        for (index, value) in values.into_iter().enumerate() {
-            sets.push(RunSet { label: Some(value), ..side(&saved::variant_dir(dir, index))? });
+        for value in &sweep.sources {
+            sets.push(RunSet { label: Some(value.name.clone()), ..side(&value.dir(dir))? });
         }
-        page::sweep(&parameter, &sets, dir)
+        let notice = FailedValue::notice(&sweep.parameter, &sweep.failures);
+        page::with_notice(&page::sweep_by(&sweep.metrics, &sweep.parameter, &sets, dir), &notice)
     } else if dir.join("curve.json").is_file() {
         page::curve_in(&curve::read(dir)?, dir)
     } else {

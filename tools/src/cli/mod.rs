@@ -8,7 +8,7 @@
 //! | Modules | Purpose |
 //! |---|---|
 //! | `aborted` | Filters out the records of aborted transactions |
-//! | `bench_usage` | The short help of `ringlog bench`, and advice for mistaken options |
+//! | `bench_usage` | The help of `ringlog bench`, and advice for mistaken options |
 //! | `escape`, `format` | Delimiters and record templates |
 //! | `logging` | The filter and format of the process's own log |
 //! | `log_queue` | The thread that writes a broker's log |
@@ -38,7 +38,7 @@ use commands::{
     acl, bench, broker, clock, config, debug, exit, group, health, partition, profile, quota, serve, topic,
     txn, user,
 };
-use metadata::config::topic as topic_settings;
+use metadata::config::{Support, broker as broker_settings, topic as topic_settings};
 use perf::bench::BrokerSettingChecks;
 use perf::report::command::{self as report, ReportArgs};
 use server::config::{Config, ConfigSources};
@@ -279,6 +279,11 @@ fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
 /// The hooks through which the benchmark commands validate settings for the embedded broker.
 const SETTINGS: BrokerSettingChecks = BrokerSettingChecks {
     is_of_topics: |name| topic_settings::DEFS.iter().any(|def| def.name == name),
+    has_no_effect: |name| {
+        let def =
+            broker_settings::def(name).or_else(|| topic_settings::DEFS.iter().find(|def| def.name == name));
+        def.is_some_and(|def| def.support != Support::Works)
+    },
     check: |sets| {
         let sources = ConfigSources {
             set: sets.iter().map(|set| secrets::as_typed(set)).collect(),

@@ -152,7 +152,7 @@ fn noise_measurement_gives_up_after_two_invalid_runs() {
     let output = ringlog(&place, &[&command[..], &SHORT].concat());
     let said = text(&output.stderr);
     assert_eq!(output.status.code(), Some(6), "{said}");
-    assert!(said.contains("2 of 2 runs were invalid") && said.contains("What to do next"), "{said}");
+    assert!(said.contains("2 of 2 runs were invalid") && said.contains(" next: "), "{said}");
     assert!(place.path().join("out/02/report.json").is_file() && !place.path().join("out/03").exists());
 }
 
@@ -163,8 +163,8 @@ fn invalid_run_reports_usable_results_and_next_steps() {
     let output = ringlog(&place, &[&command[..], &SHORT[..6]].concat());
     let said = text(&output.stdout);
     assert_eq!(output.status.code(), Some(6), "{said}");
-    for words in ["INVALID", "Usable results:", "lower bound", "What to do next:", "ringlog bench "] {
-        assert!(said.contains(words), "{words}: {said}");
+    for words in [" INVALID", " next: ", "ringlog bench "] {
+        assert_eq!(said.matches(words).count(), 1, "{words}: {said}");
     }
     let page = fs::read_to_string(place.path().join("out/index.html")).expect("a page");
     for words in
@@ -196,6 +196,30 @@ fn a_sweep_interleaves_its_values_and_counts_only_its_own_runs() {
     for run in ["a/06", "c/03"] {
         assert!(out.join("earlier").join(run).is_dir() && !out.join(run).exists(), "{run}");
     }
+}
+
+#[test]
+fn a_sweep_survives_a_failing_value_and_is_indexed() {
+    let place = directory();
+    let out = place.path().join("out");
+    // The broker refuses to create the topic of the first value.
+    let (code, said) = compare(&place, "--vary cleanup.policy=never,delete --set num.io.threads=3 --pairs 2");
+    assert_eq!(code, Some(1), "{said}");
+    assert_eq!(said.matches("num.io.threads has no effect").count(), 1, "{said}");
+    assert_eq!(said.matches("is skipped from now on").count(), 1, "{said}");
+
+    let sweep = json(&out.join("sweep.json"));
+    assert_eq!(sweep["failures"][0]["value"], "never");
+    assert_eq!(sweep["sources"][0]["runs"], 2);
+
+    let page = fs::read_to_string(out.join("index.html")).expect("a page");
+    assert!(page.contains("cleanup.policy=never failed"));
+    fs::remove_file(out.join("index.html")).expect("removed");
+    assert!(ringlog(&place, &["report", "page", "out"]).status.success());
+    assert_eq!(fs::read_to_string(out.join("index.html")).expect("a page"), page);
+
+    let index = text(&ringlog(&place, &["report", "index", "out", "--html", "all.html", "--json"]).stdout);
+    assert!(index.contains("\"kind\": \"sweep\"") && index.contains("VALUE FAILED"), "{index}");
 }
 
 #[test]

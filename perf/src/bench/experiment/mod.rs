@@ -8,6 +8,7 @@ mod variation;
 pub(crate) mod warm_up;
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context, bail, ensure};
 use load::Outcome;
@@ -16,13 +17,15 @@ use super::BenchArgs;
 use super::load_options::LoadOptions;
 use super::quantity::DurationArg;
 use super::session::BenchSession;
-use crate::compare::overlay::source_id;
+use crate::compare::overlay::{OverlayDocument, source_id};
 use crate::compare::runs::{self, RunSet};
+use crate::compare::source::Source;
 use crate::default_dirs;
 use crate::deploy::disk_idle::DiskIdleMonitor;
 use crate::exit::{self, RunFailed, UsageError};
 use crate::report::json::RunReport;
 use crate::report::{Run, folder, page, terminal, units};
+use crate::stop::{self, check_interrupt};
 pub use variation::Variation;
 pub(crate) use variation::{Parameter, core_count, first_cpus};
 
@@ -55,6 +58,8 @@ pub(super) struct Variant {
     pub(super) knobs: LoadOptions,
     /// The directories of this experiment's runs. A reused `--out` may contain others.
     runs: Vec<PathBuf>,
+    /// Why a sweep stopped running this variant.
+    pub(super) failure: Option<anyhow::Error>,
 }
 
 /// The runs of one command.
@@ -63,6 +68,8 @@ pub(super) struct Experiment {
     pub(super) variants: Vec<Variant>,
     /// Present if every run gets new brokers and an idle disk.
     disk: Option<DiskIdleMonitor>,
+    /// The number of runs so far, including those that failed without a report.
+    attempts: usize,
 }
 
 impl Experiment {
@@ -92,9 +99,9 @@ impl Experiment {
                 Some(first) => first.session.open_alternate(args)?,
                 None => BenchSession::open(&args)?,
             };
-            variants.push(Variant { label, session, knobs, runs: Vec::new() });
+            variants.push(Variant { label, session, knobs, runs: Vec::new(), failure: None });
         }
-        Ok(Experiment { variants, disk })
+        Ok(Experiment { variants, disk, attempts: 0 })
     }
 
     /// Runs the load `knobs` on the brokers of variant `index`. Also returns the name of the run's directory.
@@ -103,14 +110,15 @@ impl Experiment {
         index: usize,
         knobs: &LoadOptions,
     ) -> anyhow::Result<(String, Run, Outcome)> {
-        let number = 1 + self.variants.iter().map(|variant| variant.runs.len()).sum::<usize>();
+        self.attempts += 1;
+        let (number, is_first) = (self.attempts, self.variants.iter().all(|variant| variant.runs.is_empty()));
         let Variant { session, runs, .. } = &mut self.variants[index];
         let settled = session.settle(knobs, Some(number))?;
         if let Some(disk) = &mut self.disk {
             let waited = disk.await_space();
             disk.wait(waited);
             session.start(&settled)?;
-            if number == 1 {
+            if is_first {
                 session.header(&settled);
             }
         }
@@ -126,33 +134,59 @@ impl Experiment {
 
     /// Runs the variants in interleaved repeats while `wants_more` accepts the latest report, and keeps the page in `out`
     /// current. `planned` is the expected number of runs.
+    ///
+    /// A sweep has a `parameter`. It skips the remaining runs of a value that fails, and ends after the planned runs.
     pub(super) fn repeat(
         &mut self,
-        parameter: &str,
+        parameter: Option<&str>,
         planned: usize,
         out: &Path,
         mut wants_more: impl FnMut(&RunReport) -> bool,
     ) -> anyhow::Result<()> {
         saved::move_earlier(out, self.variants.iter().map(|variant| variant.session.out()))?;
+        let stop = stop::on_signal_or_hangup()?;
 
         let count = self.variants.len();
-        let mut order = (1..).flat_map(|repeat| interleaved((0..count).collect(), repeat));
+        let order = (1..).flat_map(|repeat| interleaved((0..count).collect(), repeat));
+        let mut order = order.take(parameter.map_or(usize::MAX, |_| planned));
         let run_next = |this: &mut Self| {
-            let index = order.next().expect("the repeats are endless");
-            let knobs = this.variants[index].knobs.clone();
-            let (name, run, outcome) = this.measure(index, &knobs)?;
-
-            let id = if count > 1 { format!(" {}", source_id(index)) } else { String::new() };
-            terminal::note(&format!("run {name} of {planned}{id}  {}", line(&run.document)));
-            check_run(&run.document, outcome)
-                .with_context(|| format!("run {name} ({})", this.variants[index].label))?;
-            Ok(wants_more(&run.document))
+            let Some(index) = order.find(|index| this.variants[*index].failure.is_none()) else {
+                return Ok(false);
+            };
+            match this.run_variant(index, planned) {
+                Ok(report) => Ok(wants_more(&report)),
+                Err(error) if parameter.is_some() => this.give_up(index, error, &stop).map(|()| true),
+                Err(error) => Err(error),
+            }
         };
 
-        run_all(self, run_next, |this, is_running| match &this.results()?[..] {
+        let save = |this: &mut Self, is_running| match &this.results()?[..] {
             [] => Ok(()),
-            sets => write_page(out, page::sweep(parameter, sets, out), is_running),
-        })
+            sets => write_page(out, page_of(parameter, sets, out), is_running),
+        };
+        run_all(self, run_next, save).inspect_err(|error| mark_unfinished(out, error))
+    }
+
+    fn run_variant(&mut self, index: usize, planned: usize) -> anyhow::Result<RunReport> {
+        let knobs = self.variants[index].knobs.clone();
+        let (name, run, outcome) = self.measure(index, &knobs)?;
+
+        let id = if self.variants.len() > 1 { format!(" {}", source_id(index)) } else { String::new() };
+        terminal::note(&format!("run {name} of {planned}{id}  {}", line(&run.document)));
+        check_run(&run.document, outcome)
+            .with_context(|| format!("run {name} ({})", self.variants[index].label))?;
+        Ok(run.document)
+    }
+
+    /// Records the failure of a sweep's value. An interruption makes a run fail too, but it ends the sweep.
+    fn give_up(&mut self, index: usize, error: anyhow::Error, stop: &AtomicBool) -> anyhow::Result<()> {
+        check_interrupt(stop)?;
+
+        let variant = &mut self.variants[index];
+        let reason = exit::sentence(&error);
+        terminal::note(&format!("failed  the value {} is skipped from now on: {reason}", variant.label));
+        variant.failure = Some(error);
+        Ok(())
     }
 
     /// Reads the runs of each variant that has any.
@@ -221,6 +255,32 @@ pub(crate) fn write_page(out: &Path, html: String, is_running: bool) -> anyhow::
     folder::write_atomically(&file, html).with_context(|| format!("cannot write {}", file.display()))
 }
 
+/// Renders the page of a sweep over `parameter`, or else overlays the variants under their labels.
+pub(super) fn page_of(parameter: Option<&str>, sets: &[RunSet], here: &Path) -> String {
+    if let Some(parameter) = parameter {
+        return page::sweep(parameter, sets, here);
+    }
+
+    let sources: Vec<Source> = sets.iter().cloned().map(Source::from).collect();
+    // The variants differ on purpose.
+    let document = OverlayDocument {
+        warnings: Vec::new(),
+        ..OverlayDocument::new(&sources, super::describe::as_typed())
+    };
+    page::overlay(&document, &sources, here)
+}
+
+/// States on the page in `out`, if there is one, that `error` ended the experiment.
+pub(crate) fn mark_unfinished(out: &Path, error: &anyhow::Error) {
+    let cause = if exit::code(error) == exit::INTERRUPTED { "Interrupted" } else { "Stopped by an error" };
+    let notice = format!("{cause}: this page shows only the runs until then.");
+
+    // The error is the cause to report, even if the page cannot be written.
+    if let Ok(html) = std::fs::read_to_string(out.join("index.html")) {
+        let _ = write_page(out, page::with_notice(&html, &notice), false);
+    }
+}
+
 /// Prints the part that limited most of a variant's runs, with the evidence from the last such run.
 pub(crate) fn print_limit(set: &RunSet) {
     let limits: Vec<_> = set.runs.iter().map(|run| run.document.limited_by()).collect();
@@ -240,6 +300,6 @@ fn line(document: &RunReport) -> String {
     format!(
         "{:>7.1} MB/s  p50 {p50:>5}  p99 {p99:>5}  p99.9 {p999:>5} ms  {}",
         moved.unwrap_or(document.throughput).mb_per_s,
-        document.verdict.word()
+        document.verdict_word()
     )
 }

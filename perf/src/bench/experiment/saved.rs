@@ -5,9 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use serde::Deserialize;
 use serde_json::Value;
 
-use crate::compare::overlay::source_id;
+use crate::compare::overlay::{FailedValue, source_id};
 use crate::default_dirs;
 use crate::report::{folder, terminal};
 
@@ -18,20 +19,44 @@ pub(crate) fn variant_dir(out: &Path, index: usize) -> PathBuf {
     out.join(source_id(index).to_lowercase())
 }
 
-/// Returns the parameter and the values of the sweep in `out`, if there is one.
-pub(crate) fn sweep(out: &Path) -> Option<(String, Vec<String>)> {
-    let document = read_json(&out.join("sweep.json"))?;
-    let text = |value: &Value| value.as_str().map(str::to_owned);
-    let values: Option<Vec<_>> =
-        document["sources"].as_array()?.iter().map(|source| text(&source["name"])).collect();
-    text(&document["parameter"]).zip(values.filter(|values| !values.is_empty()))
+/// The parts of `sweep.json` that other commands read.
+#[derive(Debug, Deserialize)]
+pub(crate) struct SavedSweep {
+    pub(crate) parameter: String,
+    #[serde(default)]
+    pub(crate) metrics: Vec<String>,
+    pub(crate) sources: Vec<SavedValue>,
+    #[serde(default)]
+    pub(crate) failures: Vec<FailedValue>,
+    pub(crate) exit_code: Option<u8>,
+}
+
+/// A value that has runs.
+#[derive(Debug, Deserialize)]
+pub(crate) struct SavedValue {
+    pub(crate) name: String,
+    path: PathBuf,
+    pub(crate) broker: Option<String>,
+}
+
+impl SavedValue {
+    /// The directory of the value's runs, even if the sweep was moved to `out`.
+    pub(crate) fn dir(&self, out: &Path) -> PathBuf {
+        out.join(self.path.file_name().unwrap_or_default())
+    }
+}
+
+/// Returns the sweep in `out`, if there is one.
+pub(crate) fn sweep(out: &Path) -> Option<SavedSweep> {
+    let sweep: SavedSweep = serde_json::from_value(read_json(&out.join("sweep.json"))?).ok()?;
+    (!sweep.sources.is_empty()).then_some(sweep)
 }
 
 /// Moves an earlier experiment to a new subdirectory of `out`, so that its results are neither overwritten nor taken
 /// for new ones. It keeps its layout, so its links still work. `variants` are the new experiment's directories.
 pub(crate) fn move_earlier<'a>(out: &Path, variants: impl Iterator<Item = &'a Path>) -> anyhow::Result<()> {
     let sides = if folder::has_document(out, "comparison.json") { 2 } else { 0 };
-    let count = sweep(out).map_or(sides, |(_, values)| values.len());
+    let count = sweep(out).map_or(sides, |sweep| sweep.sources.len() + sweep.failures.len());
     let mut parents: BTreeSet<PathBuf> = variants.map(Path::to_path_buf).collect();
     parents.extend((0..count).map(|index| variant_dir(out, index)).chain([out.to_path_buf()]));
 

@@ -20,6 +20,11 @@ pub struct Variation {
 }
 
 impl Variation {
+    /// Returns `NAME=VALUE` for each value.
+    pub(crate) fn assignments(&self) -> impl Iterator<Item = String> {
+        self.values.iter().map(|value| format!("{}={value}", self.name))
+    }
+
     /// Refuses a command line that also gives the parameter a fixed value, which the sweep would override.
     /// `settings` are broker settings as `NAME=VALUE`.
     pub(crate) fn check_not_fixed(&self, load: &LoadOptions, settings: &[String]) -> Result<(), UsageError> {
@@ -73,6 +78,7 @@ impl FromStr for Variation {
 
     fn from_str(text: &str) -> Result<Variation, String> {
         let (name, list) = text.split_once('=').ok_or("expected NAME=V1,V2, such as partitions=10,100")?;
+        let name = name.trim();
         let separator = if list.contains(';') { ';' } else { ',' };
         let values: Vec<String> = list.split(separator).map(|value| value.trim().to_owned()).collect();
 
@@ -83,7 +89,7 @@ impl FromStr for Variation {
         } else if !(2..=SOURCES_MAX).contains(&values.len()) {
             Err(format!("expected 2 to {SOURCES_MAX} values"))
         } else if (1..values.len()).any(|index| values[..index].contains(&values[index])) {
-            Err("a value is given twice".to_owned())
+            Err("a value is given twice; commas separate values, so write 1000 rather than 1,000".to_owned())
         } else {
             Ok(Variation { name: name.to_owned(), values })
         }

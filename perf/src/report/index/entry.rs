@@ -1,15 +1,18 @@
 //! One row of the index: the summary of a report of any kind.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use serde::Serialize;
 
+use crate::bench::experiment::saved::SavedSweep;
 use crate::compare::verdict::ComparisonDocument;
+use crate::exit;
 use crate::report::backlog::{BacklogGrowth, DEPENDS_ON_BACKLOG, GROWING_BACKLOG};
 use crate::report::curve::{CurveDocument, CurveKind, CurvePoint, RateStatus};
 use crate::report::json::RunReport;
 use crate::report::{identity, page, units};
-use crate::versus::document::{GoalVerdict, VersusReport};
+use crate::versus::document::VersusReport;
 
 /// The command that wrote a report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -24,6 +27,8 @@ pub enum ReportKind {
     Search,
     /// `bench compare`.
     Comparison,
+    /// `bench compare --vary`.
+    Sweep,
     /// `bench versus`.
     Versus,
 }
@@ -36,6 +41,7 @@ impl ReportKind {
             Self::Curve => "curve",
             Self::Search => "search",
             Self::Comparison => "comparison",
+            Self::Sweep => "sweep",
             Self::Versus => "versus",
         }
     }
@@ -185,23 +191,36 @@ impl IndexEntry {
         )
     }
 
+    pub(super) fn of_sweep(sweep: &SavedSweep) -> IndexEntry {
+        let badge = match sweep.exit_code {
+            Some(exit::DATA_CHECK) => ("bad", "DATA CHECK FAILED"),
+            _ if !sweep.failures.is_empty() => ("bad", "VALUE FAILED"),
+            Some(exit::SLO) => ("bad", "SLO NOT MET"),
+            Some(exit::INVALID) => ("warn", "NO VERDICT"),
+            _ => ("plain", "MEASURED"),
+        };
+
+        let values: Vec<&str> = sweep.sources.iter().map(|value| value.name.as_str()).collect();
+        let brokers: BTreeSet<&str> =
+            sweep.sources.iter().filter_map(|value| value.broker.as_deref()).collect();
+        IndexEntry {
+            detail: format!("{} = {}", sweep.parameter, values.join(", ")),
+            target: Vec::from_iter(brokers).join(" and "),
+            ..IndexEntry::new(ReportKind::Sweep, [badge])
+        }
+    }
+
     pub(super) fn of_versus(versus: &VersusReport) -> IndexEntry {
-        let goals = || versus.rows.iter().flat_map(|row| &row.goals);
-        let count = |verdict| goals().filter(|goal| goal.verdict == verdict && !goal.in_doubt).count();
-        let (reached, all) = (count(GoalVerdict::Reached), goals().count());
         let badge = if versus.data_check_failed() {
             ("bad", "DATA CHECK FAILED")
-        } else if count(GoalVerdict::Missed) > 0 {
-            ("bad", "GOAL MISSED")
-        } else if reached == all && all > 0 && versus.rows.iter().all(|row| row.not_measured.is_none()) {
-            ("good", "GOALS REACHED")
+        } else if versus.rows.iter().all(|row| row.not_measured.is_none()) {
+            ("plain", "MEASURED")
         } else {
-            ("warn", "NO VERDICT")
+            ("warn", "PARTIAL")
         };
         IndexEntry {
             started_unix_ms: Some(versus.started_unix_ms),
             workload: units::counted(versus.rows.len() as u64, "row"),
-            detail: if all == 0 { String::new() } else { format!("{reached} of {all} goals reached") },
             target: versus.names().join(" and "),
             ..IndexEntry::new(ReportKind::Versus, [badge])
         }

@@ -10,6 +10,7 @@ use anyhow::{Context, ensure};
 use serde::Serialize;
 
 use super::entry::{IndexEntry, ReportKind};
+use crate::bench::experiment::saved;
 use crate::compare::trend::history::read_report;
 use crate::compare::verdict::{COMPARISON_SCHEMA_VERSION, ComparisonDocument};
 use crate::report::{curve, folder};
@@ -23,10 +24,11 @@ const DIRECTORIES_MAX: usize = 200_000;
 
 const DOCUMENT_BYTES_MAX: u64 = 64 << 20;
 
-const DOCUMENTS: [(&str, ReportKind); 4] = [
+const DOCUMENTS: [(&str, ReportKind); 5] = [
     ("report.json", ReportKind::Run),
     ("curve.json", ReportKind::Curve),
     ("comparison.json", ReportKind::Comparison),
+    ("sweep.json", ReportKind::Sweep),
     ("versus.json", ReportKind::Versus),
 ];
 
@@ -107,8 +109,8 @@ impl RunIndex {
         }
     }
 
-    /// Marks the runs that belong to another report, and gives each comparison the workload name and start time of
-    /// its runs.
+    /// Marks the runs that belong to another report, and gives each comparison or sweep the workload name and start
+    /// time of its runs.
     fn link_nested_runs(&mut self) {
         let dir = |entry: &IndexEntry| self.root.join(&entry.path);
         let (runs, parents): (Vec<_>, Vec<_>) =
@@ -122,7 +124,7 @@ impl RunIndex {
             if let Some((_, badge)) = parent.rate_badges.iter().find(|(name, _)| path.ends_with(name)) {
                 run.badges.push(*badge);
             }
-            if parent.kind == ReportKind::Comparison && run.readable {
+            if matches!(parent.kind, ReportKind::Comparison | ReportKind::Sweep) && run.readable {
                 parent.workload.clone_from(&run.workload);
                 parent.started_unix_ms = parent.started_unix_ms.into_iter().chain(run.started_unix_ms).min();
             }
@@ -160,6 +162,9 @@ fn summarize(dir: &Path, file: &Path, kind: ReportKind) -> anyhow::Result<IndexE
     Ok(match kind {
         ReportKind::Run => IndexEntry::of_run(&read_report(file)?),
         ReportKind::Curve | ReportKind::Search => IndexEntry::of_curve(&curve::read(dir)?),
+        ReportKind::Sweep => {
+            IndexEntry::of_sweep(&saved::sweep(dir).context("sweep.json is not a valid sweep")?)
+        }
         ReportKind::Versus => IndexEntry::of_versus(&versus::document::read(dir)?),
         ReportKind::Comparison => {
             let document: ComparisonDocument = serde_json::from_str(&text::read(file, DOCUMENT_BYTES_MAX)?)
