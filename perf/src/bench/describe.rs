@@ -28,10 +28,16 @@ pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broke
     let generator = generator_label(plan);
     terminal::note(&format!("broker  {}{place}{pinned}{generator}", identity::target(broker)));
     let way = if plan.rtt.is_zero() { String::new() } else { format!(" · rtt +{}", DurationArg(plan.rtt)) };
+    // The size of any other cluster is known only after it has been queried, so the summary states it.
+    let size = match broker.placement.len() {
+        0 => String::new(),
+        brokers => format!(" · {}", identity::size(brokers, broker.cpu_count())),
+    };
     terminal::note(&format!(
-        "load    {} · {} · {} · {} · {} · acks={}{way}{} · warm-up {}",
+        "load    {} · {} · {} · {} · {} · {}{size} · acks={}{way}{} · warm-up {}",
         pace_label(settled),
         report::units::bytes(plan.value_bytes_mean() as u64),
+        load_settings(plan).linger(),
         load_settings(plan).layout(),
         report::units::counted(plan.producers as u64, "producer"),
         consumers_label(plan),
@@ -68,18 +74,15 @@ fn generator_label(plan: &Plan) -> String {
 }
 
 fn consumers_label(plan: &Plan) -> String {
+    let counted = |count: usize, noun| report::units::counted(count as u64, noun);
+    let members = counted(plan.consumers * plan.groups, "consumer");
     if plan.queue.is_some() {
-        let groups = report::units::counted(plan.groups as u64, "share group");
-        return format!("{} consumers in {groups}", plan.consumers * plan.groups);
+        return format!("{members} in {}", counted(plan.groups, "share group"));
     }
-    let Some(membership) = plan.membership else { return format!("{} consumers", plan.consumers) };
-    let groups = report::units::counted(plan.groups as u64, "group");
+
+    let Some(membership) = plan.membership else { return counted(plan.consumers, "consumer") };
     let scope = if membership.per_topic { " per topic" } else { "" };
-    format!(
-        "{} consumers in {groups}{scope} ({} protocol)",
-        plan.consumers * plan.groups,
-        membership.protocol
-    )
+    format!("{members} in {}{scope} ({} protocol)", counted(plan.groups, "group"), membership.protocol)
 }
 
 fn pace_label(settled: &ResolvedLoad) -> String {

@@ -11,7 +11,7 @@ use crate::compare::noise::counts;
 use crate::default_dirs;
 use crate::exit;
 use crate::report::json::RunReport;
-use crate::report::{page, terminal, validity};
+use crate::report::{terminal, validity};
 
 /// Minimum number of unusable runs before the command may stop without measuring a noise floor.
 const MISSED_MIN: usize = 2;
@@ -51,7 +51,7 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
     let stopped = experiment.stop();
     let sets = experiment.results()?;
     let has_enough = measured?;
-    experiment::write_page(&out, page::sweep("noise", &sets, &out), false)?;
+    experiment::write_page(&out, experiment::page_of(None, &sets, &out), false)?;
     if !has_enough {
         eprintln!("runs    {}", out.display());
         return stopped.map(|()| exit::INVALID);
@@ -71,15 +71,24 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
 
 /// Repeats the load, and returns whether enough runs were usable.
 fn measure(args: &NoiseArgs, experiment: &mut Experiment, out: &Path) -> anyhow::Result<bool> {
-    let (mut counted, mut missed) = (0, 0);
-    experiment.repeat("noise", args.runs as usize, out, |document| {
+    let (mut counted, mut missed, mut noisy) = (0, 0, 0);
+    experiment.repeat(None, args.runs as usize, out, |document| {
         if counts(document, args.disturbed) {
             counted += 1;
         } else {
             missed += 1;
+            noisy += usize::from(document.is_noisy());
         }
         if missed >= MISSED_MIN && missed >= counted {
-            terminal::note(&given_up(document, missed, missed + counted));
+            let kind = match noisy {
+                0 => "invalid",
+                _ if noisy == missed => "noisy",
+                _ => "noisy or invalid",
+            };
+            terminal::note(&given_up(
+                document,
+                &format!("{missed} of {} runs were {kind}", missed + counted),
+            ));
             return false;
         }
         counted < args.runs as usize
@@ -88,16 +97,18 @@ fn measure(args: &NoiseArgs, experiment: &mut Experiment, out: &Path) -> anyhow:
 }
 
 /// Returns a message that explains why no noise floor was measured and what to do next.
-fn given_up(last: &RunReport, missed: usize, runs: usize) -> String {
+fn given_up(last: &RunReport, why: &str) -> String {
     let reason = last.validity.reasons.first().map_or("no reason given", String::as_str);
-    let mut next = validity::rest(last).map(|rest| rest.next).unwrap_or_default();
-    if validity::is_only_disturbed(last) {
-        let why = "include disturbed runs, since comparisons on this machine will have them too".to_string();
-        next.insert(0, (why, validity::command(last, "noise --disturbed", &[])));
-    }
+    let next = if last.is_noisy() {
+        let why = "include noisy runs, since comparisons on this machine will have them too".to_string();
+        Some((why, validity::command(last, "noise --disturbed", &[])))
+    } else {
+        validity::rest(last).and_then(|rest| rest.next.into_iter().next())
+    };
+
+    let next = next.as_ref().map(validity::next_text).unwrap_or_default();
     format!(
-        "\nNo noise floor: {missed} of {runs} runs were invalid, so the measurement was abandoned. Last \
-         run: {reason}\n{}",
-        validity::next_text(&next).trim_end()
+        "\nNo noise floor: {why}, so the measurement was abandoned. Last run: {reason}\n{}",
+        next.trim_end()
     )
 }

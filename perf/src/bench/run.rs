@@ -11,14 +11,14 @@ use crate::exit;
 use crate::exit::sentence;
 use crate::report::json::RunReport;
 use crate::report::judgement::RunProblem;
-use crate::report::{Run, summary, terminal};
+use crate::report::print_summary;
 
 /// Runs a benchmark and returns its exit code.
 ///
 /// # Errors
 /// The load could not start, or the report could not be written.
 pub fn run(args: &BenchArgs) -> anyhow::Result<u8> {
-    run_and_conclude(args, |run, code| (summary::summary(run), code))
+    run_and_conclude(args, |_, code| code)
 }
 
 /// Runs `ringlog` without arguments: the default benchmark, except that CPU steal time is only a warning.
@@ -26,11 +26,11 @@ pub fn run(args: &BenchArgs) -> anyhow::Result<u8> {
 /// # Errors
 /// As for [`run`].
 pub fn run_default() -> anyhow::Result<u8> {
-    run_and_conclude(&super::Bench::parse(["bench"])?.args, first_run::conclusion)
+    run_and_conclude(&super::Bench::parse(["bench"])?.args, first_run::exit_code)
 }
 
-/// Runs a benchmark. `conclude` turns the report and its exit code into the summary and the final exit code.
-fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) -> anyhow::Result<u8> {
+/// Runs a benchmark. `conclude` turns the report and its exit code into the final exit code.
+fn run_and_conclude(args: &BenchArgs, conclude: fn(&RunReport, u8) -> u8) -> anyhow::Result<u8> {
     super::experiment::note_unused_options(args, &[args]);
     let mut session = BenchSession::open(args)?;
     let settled = session.settle(&args.knobs, None)?;
@@ -65,11 +65,11 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) ->
     if args.floors.is_some() || turns.is_some() {
         run.write(&out).with_context(|| format!("cannot write the report to {}", out.display()))?;
     }
-    let (summary, mut code) = conclude(&run, exit_code(&run.document, &outcome));
+    let mut code = conclude(&run.document, exit_code(&run.document, &outcome));
     if args.json {
         println!("{}", serde_json::to_string_pretty(&run.document)?);
     } else {
-        terminal::print(&summary);
+        print_summary(&run);
         println!("report  {}", out.join("index.html").display());
     }
     if let Some(dir) = turns.and_then(|turns| turns.broken) {

@@ -5,7 +5,8 @@ use super::backlog::GROWING_BACKLOG;
 use super::data::{SloResult, Verdict};
 use super::json::RunReport;
 use super::judgement::RunProblem;
-use super::{units, validity};
+use super::units;
+use crate::judge::LimitVerdict;
 
 /// The colour of a label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,12 +35,10 @@ impl RunReport {
     pub fn badges(&self) -> Vec<(Severity, &'static str)> {
         let has_slo = |severity| self.slo.iter().any(|slo| self.slo_severity(slo) == severity);
         let unchecked = if self.check.is_incomplete() { "DATA CHECK INCOMPLETE" } else { "DATA NOT CHECKED" };
-        let is_disturbed = validity::is_only_disturbed(self);
         let judgement = self.judgement();
         let warning = |problem, label| judgement.has(problem).then_some((Severity::Warn, label));
 
         let qualifiers = [
-            is_disturbed.then_some((Severity::Warn, "LATENCIES ARE UPPER BOUNDS")),
             warning(RunProblem::Partial, "PARTIAL"),
             warning(RunProblem::Unchecked, unchecked),
             warning(RunProblem::ReplicasBehind, "REPLICAS BEHIND"),
@@ -53,10 +52,10 @@ impl RunReport {
         let severity = match self.verdict {
             Verdict::Valid if qualifiers.iter().all(Option::is_none) => Severity::Good,
             Verdict::Valid => Severity::Warn,
-            Verdict::Invalid if is_disturbed => Severity::Warn,
+            Verdict::Invalid if self.is_noisy() => Severity::Warn,
             Verdict::Invalid | Verdict::DataCheckFailed => Severity::Bad,
         };
-        std::iter::once((severity, self.verdict.word())).chain(qualifiers.into_iter().flatten()).collect()
+        std::iter::once((severity, self.verdict_word())).chain(qualifiers.into_iter().flatten()).collect()
     }
 
     /// One line per limit, such as `met: check.lost <= 0 · actual: 0`.
@@ -91,7 +90,7 @@ impl RunReport {
     }
 
     fn slo_severity(&self, slo: &SloResult) -> Severity {
-        if self.partial || slo.value.is_none() {
+        if self.partial || slo.value.is_none() || self.slo_verdict(slo, None) == LimitVerdict::Open {
             Severity::Warn
         } else if slo.held {
             Severity::Good
@@ -109,7 +108,7 @@ mod tests {
     fn a_recovery_limit_that_disregards_a_later_outage_says_so_and_is_not_green() {
         let mut report = crate::report::sample_distributed::run(7).document;
         let (key, limit) = ("faults.recovery_s".to_string(), "< 10s".to_string());
-        report.slo = vec![SloResult { key, limit, value: Some(0.0), held: true }];
+        report.slo = vec![SloResult { key, limit, value: Some(0.0), held: true, open: None }];
         for (seconds, is_named) in [(0.0, false), (3.0, true)] {
             report.faults.as_mut().unwrap().commands[0].effect.unattributed_s = Some(seconds);
             assert_eq!(report.badges().contains(&(Severity::Warn, "LATER SPIKES")), is_named);

@@ -7,14 +7,8 @@ use super::units;
 /// The maximum number of slow intervals that a report lists.
 const INTERVALS_MAX: usize = 5;
 
-/// The maximum number of slow intervals that the terminal summary lists.
-const SENTENCES_MAX: usize = 3;
-
 /// Two intervals count as adjacent if the gap between them is shorter than this.
 const ADJACENT_S: f64 = 0.001;
-
-/// The evidence of a peak during which a broker throttled clients.
-pub(crate) const CLIENT_QUOTA: &str = "enforced a client quota";
 
 /// Explains the peaks of produce latency.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -115,17 +109,6 @@ impl Attribution {
         (!intervals.is_empty())
             .then(|| Attribution { intervals: worst(intervals, |interval| &interval.peak) })
     }
-
-    /// Returns one line for each distinct pair of cause and broker, describing that pair's worst interval.
-    pub(super) fn sentences(&self) -> Vec<String> {
-        let first_of_kind = self.intervals.iter().enumerate().filter(|&(rank, interval)| {
-            !self.intervals[..rank].iter().any(|i| (i.cause, i.broker) == (interval.cause, interval.broker))
-        });
-        let sentences = first_of_kind.map(|(_, AttributedInterval { peak, cause, evidence, .. })| {
-            format!("peak of {} at {} · {}: {evidence}", peak.response(), peak.period(), cause.name())
-        });
-        sentences.take(SENTENCES_MAX).collect()
-    }
 }
 
 #[cfg(test)]
@@ -157,7 +140,6 @@ mod tests {
         let starts: Vec<f64> = merged.intervals.iter().map(|interval| interval.peak.start_s).collect();
         assert_eq!(starts, [2.0, 4.0, 12.0, 6.0, 8.0]);
         assert_eq!(merged.intervals[1].cause, LatencyCause::Unexplained);
-        assert_eq!(merged.sentences().len(), 2);
         assert_eq!(Attribution::merged([].iter()), None);
     }
 }

@@ -38,16 +38,6 @@ impl BrokerContainer {
         (self.periods > 0).then(|| format!("{throttled} of {all} periods"))
     }
 
-    pub(super) fn sentence(&self) -> String {
-        let parts = [
-            self.cpus().map(|cpus| format!("limited to {cpus}")),
-            self.memory_limit_bytes.map(|bytes| format!("memory limit {}", units::bytes(bytes))),
-            self.throttling().map(|periods| format!("throttled in {periods}")),
-        ];
-        let parts: Vec<String> = parts.into_iter().flatten().collect();
-        format!("container of broker {}: {}", self.broker, parts.join(" · "))
-    }
-
     /// Returns a warning about the most throttled broker, because CPU use alone can make a throttled broker look
     /// idle.
     pub(super) fn caveat(containers: &[BrokerContainer]) -> Option<String> {

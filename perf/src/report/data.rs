@@ -244,6 +244,12 @@ impl LoadSettings {
         }
     }
 
+    /// Describes the linger, such as `linger 5 ms`.
+    #[must_use]
+    pub fn linger(&self) -> String {
+        format!("linger {} ms", units::significant_trimmed(self.linger_ms))
+    }
+
     /// Returns the transaction and security settings as a suffix for a summary line, each preceded by ` · `. Empty if
     /// the load uses neither.
     #[must_use]
@@ -398,6 +404,9 @@ pub struct BrokerFacts {
     /// How the benchmark set up the brokers on `--broker-hosts`.
     #[serde(default)]
     pub tuning: Option<String>,
+    /// Whether the benchmark started a JVM and measured it before its throughput was stable.
+    #[serde(default)]
+    pub cold_jvm: bool,
 }
 
 impl BrokerFacts {
@@ -406,6 +415,11 @@ impl BrokerFacts {
 
     /// The name of the I/O backend that does not use io_uring.
     pub const EPOLL: &str = "epoll";
+
+    /// The number of CPUs on which the brokers could work, if it is known.
+    pub fn cpu_count(&self) -> Option<usize> {
+        self.cpus_available.or(Some(self.cores.len())).filter(|count| *count > 0)
+    }
 
     /// Whether the broker ran without io_uring.
     pub fn uses_epoll(&self) -> bool {
@@ -442,6 +456,7 @@ impl BrokerFacts {
             containers: Vec::new(),
             host_warnings: Vec::new(),
             tuning: None,
+            cold_jvm: false,
         }
     }
 }
@@ -506,6 +521,9 @@ pub struct SloResult {
     pub value: Option<f64>,
     /// Whether the limit was met. False if the figure was not measured or the run is partial.
     pub held: bool,
+    /// Whether the limit lies between the figure's bounds. Reports of earlier releases lack this.
+    #[serde(default)]
+    pub open: Option<bool>,
 }
 
 /// The verdict of the data check.

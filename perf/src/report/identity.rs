@@ -46,3 +46,13 @@ pub fn target(broker: &BrokerFacts) -> String {
         name => format!("{name} at {}", broker.address),
     }
 }
+
+/// Describes the size of the system under test, such as `3 brokers on 6 CPUs`. A count of zero is unknown.
+pub fn size(brokers: usize, cpus: Option<usize>) -> String {
+    let counted = |count: usize, noun| super::units::counted(count as u64, noun);
+    match (brokers, cpus) {
+        (0, _) => "brokers unknown".to_string(),
+        (_, None | Some(0)) => format!("{}, CPUs unknown", counted(brokers, "broker")),
+        (_, Some(cpus)) => format!("{} on {}", counted(brokers, "broker"), counted(cpus, "CPU")),
+    }
+}

@@ -2,24 +2,17 @@
 
 use std::fmt::Write;
 
-use hdrhistogram::Histogram;
-
 use super::Run;
-use super::attribution::Attribution;
 use super::cluster::sentences;
 use super::data::{CheckVerdict, LatencySet, OTHERS_SHARE_MAX};
 use super::disk::per_s;
-use super::events::EventKind;
 use super::groups::{ConsumerGroups, share_sentence};
-use super::json::{Percentiles, RunReport, Transactions};
+use super::json::{Percentiles, RunReport, Transactions, Validity};
 use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::{RemoteBroker, RemoteCluster};
-use super::send_delay::SendDelay;
-use super::shards::BrokerShards;
-use super::stages::core_balance;
 use super::{terminal, units, validity};
 
-/// The maximum number of brokers and of events that the summary lists. The HTML page lists more.
+/// The maximum number of brokers that the summary lists. The HTML page lists more.
 const LISTED_MAX: usize = 5;
 
 /// Prints [`summary`] to standard output.
@@ -27,32 +20,27 @@ pub fn print_summary(run: &Run) {
     terminal::print(&summary(run));
 }
 
-/// Formats the percentile table, the data check, the verdict and the throughput. Adds a line in the format of
-/// `kafka-producer-perf-test`, for comparison with that tool's results. A percentile with too few samples is shown as
-/// `-`.
+/// Formats the figures, the verdict and its caveats, and for an invalid run one command to try. Diagnostics and
+/// further advice are on the page.
 pub fn summary(run: &Run) -> String {
     let mut out = figures(run);
     let document = &run.document;
-    tail(&mut out, document);
-    verdict(&mut out, document);
-    generator(&mut out, document);
     remote(&mut out, document);
-    document.hosts.iter().for_each(|host| line(&mut out, &format!("host {}", host.sentence())));
-    cores(&mut out, document);
-    document.broker.containers.iter().for_each(|container| line(&mut out, &container.sentence()));
-    document.attribution.iter().flat_map(Attribution::sentences).for_each(|peak| line(&mut out, &peak));
     sentences(document).iter().for_each(|sentence| line(&mut out, sentence));
+    shares(&mut out, document);
+    generator_ceiling(&mut out, &document.validity);
+
+    verdict(&mut out, document);
     let remote_notes = document.remote.iter().flat_map(RemoteCluster::all_notes);
     remote_notes.chain(document.caveats()).for_each(|note| line(&mut out, &format!("note: {note}")));
-    shares(&mut out, document);
-    perf_test_line(&mut out, run);
-    if let Some(rest) = validity::rest(document) {
-        out.push_str(&rest.text());
-    }
+
+    let advice = validity::rest(document).filter(|_| !document.is_noisy());
+    out.extend(advice.and_then(|advice| advice.next.first().map(validity::next_text)));
     out
 }
 
-/// The start of [`summary`]: latencies, throughput and the data check, without verdict or advice.
+/// The start of [`summary`]: latencies, throughput and the data check. A percentile with too few samples is shown as
+/// `-`.
 pub fn figures(run: &Run) -> String {
     let mut out = String::new();
     let document = &run.document;
@@ -101,31 +89,11 @@ fn line(out: &mut String, text: &str) {
     let _ = writeln!(out, " {}", text.replace(char::is_control, " "));
 }
 
-fn generator(out: &mut String, document: &RunReport) {
-    let generator = &document.generator;
-    if !generator.is_empty() {
-        line(out, &format!("generator: {}", generator.sentence()));
-    }
-}
-
 fn remote(out: &mut String, document: &RunReport) {
     let Some(cluster) = &document.remote else { return };
     line(out, &format!("cluster: {}", cluster.sentence()));
-    cluster.brokers.iter().filter_map(RemoteBroker::sentence).for_each(|sentence| line(out, &sentence));
-}
-
-fn cores(out: &mut String, document: &RunReport) {
-    BrokerShards::lines(&document.broker.shards).iter().for_each(|shards| line(out, shards));
-
-    if let Some(balance) = document.broker.stages.as_ref().and_then(|stages| core_balance(&stages.cores)) {
-        line(out, &format!("per core: {balance}"));
-    }
-    let local = document.broker.nodes.iter().map(|node| (node.id, &node.cores));
-    let remote = document.remote_brokers();
-    let remote = remote.filter_map(|broker| Some((broker.id, &broker.stages.as_ref()?.cores)));
-    for (id, balance) in local.chain(remote).filter_map(|(id, cores)| Some((id, core_balance(cores)?))) {
-        line(out, &format!("broker {id} per core: {balance}"));
-    }
+    let brokers = cluster.brokers.iter().filter_map(RemoteBroker::sentence);
+    brokers.take(LISTED_MAX).for_each(|sentence| line(out, &sentence));
 }
 
 fn table(out: &mut String, latency: &LatencySet) {
@@ -169,22 +137,8 @@ fn slowest_brokers(out: &mut String, document: &RunReport) {
         document.per_broker.iter().filter_map(|b| Some((b, b.produce.response_us?))).collect();
     brokers.sort_by(|(_, a), (_, b)| b.mean.total_cmp(&a.mean));
     for (broker, response) in brokers.into_iter().take(LISTED_MAX) {
-        let rate = units::count(broker.throughput.records_per_s);
-        row(out, &format!("broker {}", broker.id), response, &format!("{rate} records/s"));
-    }
-}
-
-fn tail(out: &mut String, document: &RunReport) {
-    if let [slowest, _, ..] = &document.slowest_partitions[..] {
-        line(out, &format!("slowest partition: {}", slowest.sentence()));
-    }
-    if let Some(lag) = &document.consumer_lag {
-        line(out, &format!("total consumer lag: {}", lag.sentence()));
-    }
-    let mut events = document.events.iter().filter(|event| event.kind != EventKind::Command);
-    events.by_ref().take(LISTED_MAX).for_each(|event| line(out, &event.sentence()));
-    if let more @ 1.. = events.count() as u64 {
-        line(out, &format!("{} in the report", units::counted(more, "more event")));
+        let rate = units::significant(broker.throughput.mb_per_s);
+        row(out, &format!("broker {}", broker.id), response, &format!("{rate} MB/s"));
     }
 }
 
@@ -226,21 +180,18 @@ fn row(out: &mut String, name: &str, figures: Percentiles, meaning: &str) {
 }
 
 fn throughput(out: &mut String, document: &RunReport) {
+    let durability = format!(" · {}", document.durability.displayed());
     let directions = [
-        ("in", Some(document.throughput)),
-        ("out", document.throughput_read),
-        ("catch-up", document.catch_up.filter(|_| document.drain.is_none())),
+        ("in", Some(document.throughput), durability.as_str()),
+        ("out", document.throughput_read, ""),
+        ("catch-up", document.catch_up.filter(|_| document.drain.is_none()), ""),
     ];
-    for (name, rates) in directions {
+
+    for (name, rates, suffix) in directions {
         let Some(rates) = rates else { continue };
-        let _ = writeln!(
-            out,
-            " {name:3} {} records/s · {:.1} MB/s ({:.1} MiB/s) over {:.1} s",
-            units::grouped(rates.records_per_s.round() as u64),
-            rates.mb_per_s,
-            rates.mib_per_s,
-            rates.wall_s,
-        );
+        let records = units::grouped(rates.records_per_s.round() as u64);
+        let (mb, seconds) = (units::significant(rates.mb_per_s), rates.wall_s);
+        line(out, &format!("{name:3} {mb} MB/s · {records} records/s over {seconds:.1} s{suffix}"));
     }
 }
 
@@ -313,7 +264,6 @@ fn check(out: &mut String, document: &RunReport) {
 }
 
 fn verdict(out: &mut String, document: &RunReport) {
-    let verdict = document.verdict.word();
     let qualifier = |(_, label): (_, &str)| match document.partial_reason() {
         Some(reason) if label == "PARTIAL" => {
             format!(" ({label}: {})", reason.replace(char::is_control, " "))
@@ -321,42 +271,33 @@ fn verdict(out: &mut String, document: &RunReport) {
         _ => format!(" ({label})"),
     };
     let qualifiers: String = document.badges().into_iter().skip(1).map(qualifier).collect();
-    let _ = writeln!(
-        out,
-        " {verdict}{qualifiers} · late sends {} · achieved {} of planned rate{} · {}",
-        units::percent(document.validity.late_share),
-        units::percent(document.validity.achieved_share),
-        document.validity.in_flight_note(),
-        document.durability.displayed(),
-    );
-    if let (Some(ceiling), Some(share)) =
-        (document.validity.generator_ceiling_mb_per_s, document.validity.generator_ceiling_share)
-    {
-        let mark = if document.validity.generator_bound {
-            "      GENERATOR-BOUND: the load generator may be limiting the results"
-        } else {
-            ""
-        };
-        let _ = writeln!(
-            out,
-            " {} of the load generator's maximum ({ceiling:.1} MB/s on a null broker){mark}",
-            units::percent(share)
-        );
+    let others = document.validity.others_share.filter(|others| *others >= OTHERS_SHARE_MAX);
+    let interference = match (validity::noise_sentence(document), others) {
+        (Some(noise), _) => format!(": {noise}"),
+        (None, Some(others)) => {
+            format!(" · DISTURBED: other processes used {} of the CPU time", units::percent(others))
+        }
+        (None, None) => String::new(),
+    };
+    line(out, &format!("{}{qualifiers}{interference}", document.verdict_word()));
+
+    if !document.is_noisy() {
+        validity::labelled_reasons(document)
+            .for_each(|(label, reason)| line(out, &format!("{label}: {reason}")));
     }
-    if let (Some(steal), Some(others)) = (document.validity.steal_share, document.validity.others_share) {
-        let mark = if others >= OTHERS_SHARE_MAX { "      DISTURBED: repeat on an idle machine" } else { "" };
-        let _ = writeln!(
-            out,
-            " CPU used by other processes {} · CPU steal {}{mark}",
-            units::percent(others),
-            units::percent(steal)
-        );
-    }
-    document.validity.send_delay.iter().flat_map(SendDelay::lines).for_each(|text| line(out, &text));
     document.slo_lines().for_each(|slo| line(out, &format!("slo {slo}")));
-    for reason in &document.validity.reasons {
-        line(out, &format!("invalid: {reason}"));
-    }
+}
+
+/// Appends the run's ratio to the load generator's maximum, which only `--floors` measures.
+fn generator_ceiling(out: &mut String, validity: &Validity) {
+    let Some((ceiling, share)) = validity.generator_ceiling_mb_per_s.zip(validity.generator_ceiling_share)
+    else {
+        return;
+    };
+
+    let mark = if validity.generator_bound { " · GENERATOR-BOUND" } else { "" };
+    let share = units::percent(share);
+    line(out, &format!("{share} of the load generator's maximum ({ceiling:.1} MB/s on a null broker){mark}"));
 }
 
 /// Appends the run's ratios to the hardware limits. `*` marks the tightest limit.
@@ -381,36 +322,4 @@ fn shares(out: &mut String, document: &RunReport) {
             " floors are unreliable: a result exceeds its measured hardware limit; repeat on an idle machine"
         );
     }
-}
-
-/// Appends the `kafka-producer-perf-test` line. As in that tool, `MB` means 2^20 bytes. Latency is measured from the
-/// scheduled send.
-fn perf_test_line(out: &mut String, run: &Run) {
-    let produced = &run.document.throughput;
-    let _ = write!(
-        out,
-        " {} records sent, {:.1} records/sec ({:.2} MB/sec)",
-        produced.records, produced.records_per_s, produced.mib_per_s
-    );
-    let carried: Option<&Histogram<u64>> = run.latency.produce_response.as_ref().filter(|h| !h.is_empty());
-    if let Some(histogram) = carried {
-        let _ = write!(
-            out,
-            ", {:.2} ms avg latency, {:.2} ms max latency",
-            histogram.mean() / 1e6,
-            histogram.max() as f64 / 1e6
-        );
-        for (quantile, one_in, name) in
-            [(0.5, 2, "50th"), (0.95, 20, "95th"), (0.99, 100, "99th"), (0.999, 1_000, "99.9th")]
-        {
-            if super::quantile::has_enough_samples(histogram.len(), one_in) {
-                let _ = write!(
-                    out,
-                    ", {:.2} ms {name}",
-                    super::quantile::value_ns(histogram, quantile) as f64 / 1e6
-                );
-            }
-        }
-    }
-    out.push_str(".\n");
 }

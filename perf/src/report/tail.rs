@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::data::Interval;
 use super::json::{Percentiles, Produce, Rates};
-use super::units;
 
 /// The clients' measurements for the partitions that one broker led.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -38,13 +37,6 @@ pub struct SlowPartition {
     pub mean_us: f64,
     /// The longest response time.
     pub max_us: f64,
-}
-
-impl SlowPartition {
-    pub(super) fn sentence(&self) -> String {
-        let [mean, max] = [self.mean_us, self.max_us].map(|us| units::with_unit(us, "us"));
-        format!("{}-{} on broker {} · mean {mean} · max {max}", self.topic, self.partition, self.broker)
-    }
 }
 
 /// Records that were acknowledged but not yet read, summed over partitions and averaged over groups.
@@ -83,14 +75,6 @@ impl ConsumerLag {
         }
         let max_records = points.iter().map(|point| point.records).fold(0, u64::max);
         ConsumerLag { start_records, end_records: per_group(backlog), max_records, points }
-    }
-
-    pub(super) fn sentence(&self) -> String {
-        let [max, end] = [self.max_records, self.end_records].map(units::grouped);
-        format!(
-            "{} at the start · {end} at the end · highest sample {max}",
-            units::counted(self.start_records, "record")
-        )
     }
 }
 

@@ -16,7 +16,7 @@ const LABEL_MAX: usize = 12;
 const COMMAND: &str = "ringlog bench ";
 
 /// Verdict words and their styles. A word that contains another must come first.
-const VERDICTS: [(&str, VerdictStyle); 13] = [
+const VERDICTS: [(&str, VerdictStyle); 14] = [
     ("DATA CHECK FAILED", VerdictStyle::Bad),
     ("INVALID", VerdictStyle::Bad),
     ("VALID", VerdictStyle::Good),
@@ -25,6 +25,7 @@ const VERDICTS: [(&str, VerdictStyle); 13] = [
     ("FASTER", VerdictStyle::Good),
     ("slower", VerdictStyle::Bad),
     ("faster", VerdictStyle::Good),
+    ("NOISY", VerdictStyle::Doubtful),
     ("DISTURBED", VerdictStyle::Doubtful),
     ("GENERATOR-BOUND", VerdictStyle::Doubtful),
     ("NOT ASSESSED", VerdictStyle::Doubtful),

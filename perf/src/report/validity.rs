@@ -1,16 +1,14 @@
-//! The criteria for a valid run, and the advice printed for an invalid one.
+//! The criteria for a valid run, and the advice for a noisy or invalid one.
 
+use super::cause::InvalidCause;
 use super::data::{CheckVerdict, Verdict};
 use super::json::{RunReport, Validity};
 pub use super::suggestion::command;
 use super::{suggestion, units};
+use crate::judge::{LATE_REACH, LoadShape};
 
 /// Up to this fraction of late sends, a run is valid regardless of its error bounds.
 const LATE_SHARE_MAX: f64 = 0.01;
-
-/// Late sends can explain a rate shortfall of up to this multiple of their share of all sends. It exceeds 1, because
-/// a stalled generator also leaves responses unread.
-const LATE_REACH: f64 = 1.1;
 
 /// Steal time is averaged over this many of the run's CPUs, those that lost the most. A request needs a generator
 /// thread and a broker thread, and idle CPUs elsewhere do not make up for a stall of either.
@@ -53,11 +51,6 @@ impl Validity {
         self.suspects_generator(is_saturated) && self.send_delay.as_ref().is_none_or(|delay| delay.material)
     }
 
-    /// The longest send delay, or infinity if it was not measured.
-    pub fn send_delay_us_max(&self) -> f64 {
-        self.send_delay.as_ref().map_or(f64::INFINITY, |delay| delay.max_us)
-    }
-
     /// Returns whether sends were late often enough to matter. They were not if the generator was unsaturated and the
     /// cluster missed the rate by more than the late sends explain.
     pub fn suspects_generator(&self, is_saturated: bool) -> bool {
@@ -91,7 +84,7 @@ pub fn is_steal_excessive(steal_share: f64) -> bool {
     steal_share > STEAL_SHARE_MAX
 }
 
-/// Describes high CPU steal time and late sends. Each accounts for one of the reasons of an invalid run.
+/// Describes high CPU steal time and late sends.
 pub(super) fn disturbances(document: &RunReport) -> Vec<String> {
     let steal = document.validity.steal_share.filter(|share| is_steal_excessive(*share));
     let steal = steal.map(|share| format!("CPU steal time was {}", units::percent(share)));
@@ -100,16 +93,36 @@ pub(super) fn disturbances(document: &RunReport) -> Vec<String> {
     steal.into_iter().chain(late).collect()
 }
 
-/// Returns whether the run is invalid only because of CPU steal time, late sends or both. Its latencies are then
-/// upper bounds.
-pub fn is_only_disturbed(document: &RunReport) -> bool {
-    document.verdict == Verdict::Invalid && document.validity.reasons.len() == disturbances(document).len()
+/// Says what made a run noisy, and what follows for its deciding figures. Returns `None` for any other run.
+pub(super) fn noise_sentence(document: &RunReport) -> Option<String> {
+    if !document.is_noisy() {
+        return None;
+    }
+
+    let (validity, causes) = (&document.validity, document.invalid_causes());
+    let steal = validity.steal_share.filter(|_| causes.contains(&InvalidCause::Steal));
+    let steal = steal.map(|share| format!("CPU steal time was {}", units::percent(share)));
+    let late = causes.contains(&InvalidCause::LateSends);
+    let late = late.then(|| format!("{} of sends were late", units::percent(validity.late_share)));
+
+    let effect = match document.facts().load {
+        LoadShape::ClosedLoop | LoadShape::ReadOnly => "throughput is a lower bound",
+        LoadShape::FixedRate | LoadShape::ShareOfMax => "latencies are upper bounds",
+    };
+    let causes: Vec<String> = steal.into_iter().chain(late).collect();
+    Some(format!("{}, so {effect}", causes.join(" and ")))
+}
+
+/// Returns each of `validity.reasons` with its label, `noisy` or `invalid`.
+pub(super) fn labelled_reasons(document: &RunReport) -> impl Iterator<Item = (&'static str, &String)> {
+    let label = |cause: InvalidCause| if cause.is_noise() { "noisy" } else { "invalid" };
+    document.invalid_causes().into_iter().map(label).zip(&document.validity.reasons)
 }
 
 /// Returns whether CPU steal time is the only reason that the run is invalid. Late sends are attributed to it unless
 /// the generator was saturated.
 pub fn is_only_steal(document: &RunReport) -> bool {
-    is_only_disturbed(document)
+    document.is_noisy()
         && document.validity.stalled_share().is_some()
         && !(generator_was_late(document) && document.generator.bottleneck)
 }
@@ -123,7 +136,7 @@ pub struct InvalidRunAdvice {
     pub next: Vec<(String, String)>,
 }
 
-/// Returns advice for an invalid run. Returns `None` for a valid run or a failed data check.
+/// Returns advice for a noisy or invalid run. Returns `None` for a valid run or a failed data check.
 pub fn rest(document: &RunReport) -> Option<InvalidRunAdvice> {
     if document.verdict != Verdict::Invalid {
         return None;
@@ -161,9 +174,7 @@ fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)>
             command(document, "", &[]),
         )];
     }
-    let was_rejected_with =
-        |error: wire::ErrorCode| validity.reasons.iter().any(|reason| reason.contains(error.name()));
-    if was_rejected_with(wire::ErrorCode::MessageTooLarge) {
+    if document.invalid_causes().contains(&InvalidCause::BatchTooLarge) {
         let why = "send smaller batches, or raise the limit with --topic-config max.message.bytes=BYTES";
         let smaller = [("record-size", "1KiB".to_string()), ("batch-size", "16KiB".to_string())];
         return vec![(why.to_string(), command(document, "", &smaller))];
@@ -211,23 +222,9 @@ fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)>
     next
 }
 
-impl InvalidRunAdvice {
-    /// Formats the advice for a terminal.
-    pub fn text(&self) -> String {
-        let mut out = String::new();
-        if !self.holds.is_empty() {
-            out.push_str(" Usable results:\n");
-            self.holds.iter().for_each(|holds| out.push_str(&format!("   - {holds}\n")));
-        }
-        out.push_str(&next_text(&self.next));
-        out
-    }
-}
-
-/// Formats suggested next steps for a terminal.
-pub fn next_text(next: &[(String, String)]) -> String {
-    let lines = next.iter().map(|(why, command)| format!("   - {why}:\n       {command}\n"));
-    std::iter::once(" What to do next:\n".to_string()).chain(lines).collect()
+/// Formats one suggested command and its reason for a terminal.
+pub fn next_text((why, command): &(String, String)) -> String {
+    format!(" next: {why}:\n   {command}\n")
 }
 
 #[cfg(test)]
@@ -267,9 +264,9 @@ mod tests {
         let mut document = run(0.05, 1.0);
         document.validity.reasons.push("a second reason".to_string());
         assert!(!is_only_steal(&document));
-        assert!(!is_only_disturbed(&document));
+        assert!(!document.is_noisy());
         document.validity.late_share = 0.04;
-        assert!(is_only_disturbed(&document));
+        assert!(document.is_noisy());
         assert!(is_only_steal(&document));
         document.generator.bottleneck = true;
         assert!(!is_only_steal(&document));

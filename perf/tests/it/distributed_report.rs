@@ -13,10 +13,9 @@ fn outputs(run: &Run) -> [String; 2] {
 #[test]
 fn each_caveat_appears_only_when_it_applies() {
     type Change = fn(&mut RunReport);
-    let cases: [(&str, Change); 7] = [
+    let cases: [(&str, Change); 6] = [
         ("was the bottleneck", |report| report.generator.bottleneck = true),
         ("clock error between workers is unknown", |report| report.generator.clock_error_us = None),
-        ("2 workers (1 lost)", |report| report.generator.workers[1].lost = true),
         ("low disk space", |report| report.partial_reasons.push("low disk space".into())),
         ("7 redelivered", |report| report.check.found.redelivered = 7),
         ("check incomplete", |report| report.check.verdict = CheckVerdict::NotChecked),
@@ -42,12 +41,21 @@ fn each_caveat_appears_only_when_it_applies() {
 }
 
 #[test]
-fn summary_and_page_show_the_slowest_brokers_and_partitions() {
+fn the_page_counts_lost_workers() {
+    let mut run = sample_distributed::run(7);
+    assert!(!page::page(&run).contains("(1 lost)"));
+
+    run.document.generator.workers[1].lost = true;
+    assert!(page::page(&run).contains("2 workers (1 lost)"));
+}
+
+#[test]
+fn the_summary_shows_the_slowest_brokers_and_leaves_other_diagnostics_to_the_page() {
     let [summary, page] = outputs(&sample_distributed::run(7));
     for expected in
         ["load-7-1", "consumer lag", "2 partitions moved from broker 2", "2 new member assignments"]
     {
-        assert!(summary.contains(expected) && page.contains(expected), "{expected}");
+        assert!(!summary.contains(expected) && page.contains(expected), "{expected}");
     }
     let first_broker = summary.lines().find(|line| line.starts_with(" broker ")).expect("a row");
     assert!(first_broker.starts_with(" broker 2 "), "the slowest comes first: {summary}");

@@ -12,7 +12,10 @@ use base64::Engine;
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::Deserializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
-use perf::report::data::{BrokerFacts, Interval, LatencySet, Origin, Setting, Verdict, latency_histogram};
+use perf::report::cause::InvalidCause;
+use perf::report::data::{
+    Arrivals, BrokerFacts, Interval, LatencySet, Origin, Setting, Verdict, latency_histogram,
+};
 use perf::report::iops::IopsShortage;
 use perf::report::json::{Check, RunReport};
 use perf::report::{Run, page, sample, sample_distributed, summary};
@@ -98,8 +101,7 @@ fn page_values_match_report_json() {
     ] {
         assert!(keys.contains(key), "{key} is not on the page");
     }
-    for key in ["throughput.mb_per_s", "throughput.records_per_s", "throughput_read.mib_per_s", "check.lost"]
-    {
+    for key in ["throughput.mb_per_s", "throughput.records_per_s", "throughput_read.mb_per_s", "check.lost"] {
         assert!(keys.contains(key), "{key} is not on the page");
     }
 }
@@ -371,6 +373,54 @@ fn page_shows_the_verdict_and_its_reasons() {
     assert!(page.contains("DATA CHECK FAILED") && page.contains("value=\"3\">3</data> were lost"));
 }
 
+/// Returns a run of one broker whose verdict is `invalid` for these causes.
+fn run_with_causes(causes: &[InvalidCause]) -> Run {
+    let mut run = SAMPLE.clone();
+    let report = &mut run.document;
+    (report.cluster, report.failover, report.slo) = (None, None, Vec::new());
+    (report.validity.steal_share, report.validity.late_share) = (Some(0.045), 0.03);
+    causes.iter().for_each(|cause| report.validity.add(*cause, format!("because of {cause:?}")));
+    run.with_derived_fields()
+}
+
+#[test]
+fn a_noisy_run_is_labelled_in_one_line_and_never_called_invalid() {
+    let run = run_with_causes(&[InvalidCause::LateSends, InvalidCause::Steal]);
+    let (_dir, document, page) = written(&run);
+    assert_eq!((&document["verdict"], run.document.judgement().exit_code), (&Value::from("invalid"), 6));
+
+    let text = summary::summary(&run);
+    let sentence = "CPU steal time was 4.5 % and 3.0 % of sends were late, so latencies are upper bounds";
+    assert!(text.contains(&format!("\n NOISY: {sentence}\n")), "{text}");
+    assert_eq!(text.lines().count(), summary::summary(&run_with_causes(&[])).lines().count(), "{text}");
+    assert!(page.contains(">NOISY<") && page.contains(sentence) && page.contains("run without disk I/O"));
+    assert!([text, page].iter().all(|shown| !shown.to_lowercase().contains("invalid")));
+}
+
+#[test]
+fn an_invalid_run_labels_each_reason_and_suggests_one_command() {
+    let run = run_with_causes(&[InvalidCause::Steal, InvalidCause::FailedRequests]);
+    let (text, page) = (summary::summary(&run), page::page(&run));
+
+    for expected in [" INVALID", " noisy: because of Steal", " invalid: because of Failed", "ringlog bench"] {
+        assert_eq!(text.matches(expected).count(), 1, "{expected}: {text}");
+    }
+    assert!(page.contains(">INVALID<") && page.contains("<strong>Noisy</strong>: because of Steal"));
+}
+
+#[test]
+fn a_closed_loop_leads_with_throughput_unless_its_requests_never_queue() {
+    for (depth, has_latency) in [(1, true), (5, false)] {
+        let mut run = SAMPLE.clone();
+        run.document.load.arrivals = Arrivals::Closed { depth };
+        let page = page::page(&run);
+        let (first_screen, _) = page.split_once("<div class=\"why").expect("the caveats");
+
+        assert_eq!(first_screen.contains("with a produce p99"), has_latency);
+        assert_eq!(first_screen.contains("Throughput over time"), !has_latency);
+    }
+}
+
 #[test]
 fn a_page_with_many_caveats_leads_with_the_result_and_states_each_once() {
     let mut run = SAMPLE.clone();
@@ -403,7 +453,6 @@ fn percentiles_with_too_few_samples_are_omitted_from_all_outputs() {
     let row = text.lines().find(|line| line.starts_with(" response")).expect("the row");
     let cells: Vec<&str> = row.split_whitespace().take(7).collect();
     assert_eq!(cells, ["response", "0.500", "0.500", "-", "-", "-", "0.500"]);
-    assert!(!text.contains("99th"), "the line for comparison refuses too");
 }
 
 #[test]

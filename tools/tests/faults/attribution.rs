@@ -63,7 +63,7 @@ impl Bench {
         }
     }
 
-    /// Waits for a latency peak of at least one second and ends the run. Asserts that the JSON, text and HTML reports
+    /// Waits for a latency peak of at least one second and ends the run. Asserts that the JSON and HTML reports
     /// attribute such a peak to `cause`.
     #[track_caller]
     fn assert_cause(&mut self, cause: &str, broker: Option<i64>, evidence: &str) {
@@ -79,7 +79,7 @@ impl Bench {
         });
         let text = found.and_then(|interval| interval["evidence"].as_str());
         let text = text.unwrap_or_else(|| panic!("{intervals:#?}\n{output}"));
-        assert!(text.contains(evidence) && output.contains(text), "{text}\n{output}");
+        assert!(text.contains(evidence), "{text}\n{output}");
         assert!(self.read("run/index.html").contains(evidence));
     }
 }

@@ -39,7 +39,7 @@ fn ten_identical_runs_store_a_noise_floor_and_clean_up_their_data() {
     assert!(matches!(output.status.code(), Some(0 | 6)), "{said}");
     assert_eq!(std::fs::read_dir(dir.path().join("data")).expect("perf/data").count(), 0, "the data is gone");
     if !output.status.success() {
-        assert!(said.contains("No noise floor") && said.contains("What to do next"), "{said}");
+        assert!(said.contains("No noise floor") && said.contains(" next: "), "{said}");
     } else {
         assert!(dir.path().join("runs/10/report.json").is_file(), "{said}");
         let kept = std::fs::read_dir(dir.path().join("noise")).expect("the store").next();

@@ -11,6 +11,7 @@ use crate::report::json::Percentiles;
 use crate::report::percentile::Percentile;
 use crate::report::quantile::STANDARD_PERCENTILES;
 use crate::report::units;
+use crate::report::validity::RATE_TOLERANCE;
 
 /// One tested rate.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -25,7 +26,7 @@ pub struct CurvePoint {
     pub achieved_share: f64,
     /// Fraction of sends that were late, from 0 to 1.
     pub late_share: f64,
-    /// Whether the run is invalid. If the rate passed nevertheless, its latencies are upper bounds.
+    /// Whether the run is noisy or invalid. If the rate passed nevertheless, its latencies are upper bounds.
     #[serde(default)]
     pub invalid: bool,
     /// Whether the rate is sustainable.
@@ -97,10 +98,12 @@ impl CurvePoint {
     /// Why the rate did not pass, or the caveat with which it passed.
     pub fn explanation(&self) -> Option<String> {
         if self.held {
-            let invalid =
-                self.invalid.then(|| "the run is INVALID, so its latencies are upper bounds".to_string());
+            // Only noise or a backlog from the warm-up can make a run that passes less than valid.
+            let has_caught_up = self.achieved_share > 1.0 + RATE_TOLERANCE;
+            let cause = if has_caught_up { "exceeded its rate" } else { "was noisy" };
+            let bounded = self.invalid.then(|| format!("the run {cause}, so its latencies are upper bounds"));
             let backlog = self.backlog_growth().map(BacklogGrowth::brief);
-            return backlog.into_iter().chain(invalid).reduce(|a, b| format!("{a}; {b}"));
+            return backlog.into_iter().chain(bounded).reduce(|a, b| format!("{a}; {b}"));
         }
         let general = self.stopped_by.map_or("interrupted", LimitingFactor::words);
         Some(self.reason.as_deref().unwrap_or(general).to_string())

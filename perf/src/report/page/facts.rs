@@ -239,8 +239,8 @@ pub(super) fn method(document: &RunReport) -> String {
              group must read every acknowledged record exactly once, in order and unchanged, including \
              warm-up records. Reading an offset again after a rebalance is a redelivery, not a duplicate. \
              A share group must accept every record, in any order.".to_string()),
-        ("Validity", "A run is valid only if late sends could not change the result, the planned rate was reached, CPU steal \
-             time was low and no request failed. Otherwise it is marked INVALID and the exit code is 6.".to_string()),
+        ("Validity", "A run is valid if it reached the planned rate and no request failed. It is noisy if late sends or CPU \
+             steal time may have worsened its figures: latencies are then upper bounds, and throughput is a lower bound.".to_string()),
     ];
     explained("How each number was computed", &entries)
 }

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use super::facts::{self, shortened, term};
 use super::html::{escaped, figure};
 use super::{drain, shell};
+use crate::judge::{LoadShape, Reason};
 use crate::report::assessment::Severity;
 use crate::report::data::{CheckVerdict, OTHERS_SHARE_MAX};
 use crate::report::drain::BacklogDrain;
@@ -59,18 +60,24 @@ pub(super) fn result(document: &RunReport) -> String {
         }
         _ => ("produced", &document.throughput, "produce", &document.produce.response_us),
     };
-    let tail = figures.as_ref().map(|figures| {
+    let tail = figures.as_ref().filter(|_| !measures_throughput(document)).map(|figures| {
         let (name, us) = figures.p99.map_or(("maximum", figures.max), |us| ("p99", us));
         format!(" with a {operation} {name} of {}", latency(us))
     });
 
     format!(
-        "{} records/s ({} MB/s) {verb}{}, {}",
-        units::grouped(rates.records_per_s.round() as u64),
+        "{} MB/s ({} records/s) {verb}{}, {}",
         units::significant(rates.mb_per_s),
+        units::grouped(rates.records_per_s.round() as u64),
         tail.unwrap_or_default(),
         document.limited_by(),
     )
+}
+
+/// Returns whether the run is a closed loop whose latency reflects only its own queue of requests.
+pub(super) fn measures_throughput(document: &RunReport) -> bool {
+    let facts = document.facts();
+    facts.load == LoadShape::ClosedLoop && facts.has(Reason::OwnRate)
 }
 
 fn origin(document: &RunReport) -> String {
@@ -94,7 +101,15 @@ fn caveats(document: &RunReport) -> Vec<String> {
 
     let mut items = vec![check_sentence(document)];
     items.extend(document.partial_reason().map(|reason| labelled("The results are partial", &reason)));
-    items.extend(validity.reasons.iter().take(REASONS_SHOWN_MAX).map(|reason| labelled("Invalid", reason)));
+    let noise = validity::noise_sentence(document);
+    if let Some(noise) = &noise {
+        items.push(labelled("Noisy", noise));
+    } else {
+        let reasons = validity::labelled_reasons(document).take(REASONS_SHOWN_MAX);
+        items.extend(
+            reasons.map(|(label, reason)| labelled(&(label[..1].to_uppercase() + &label[1..]), reason)),
+        );
+    }
     items.extend(document.slo_lines().take(REASONS_SHOWN_MAX).map(|line| format!("SLO {}", text(&line))));
 
     if let Some(warning) = document.generator.bottleneck_warning() {
@@ -105,7 +120,7 @@ fn caveats(document: &RunReport) -> Vec<String> {
             figure("validity.generator_ceiling_share", share, &units::percent(share))
         ));
     }
-    if validity.others_share.is_some_and(|others| others >= OTHERS_SHARE_MAX) {
+    if noise.is_none() && validity.others_share.is_some_and(|others| others >= OTHERS_SHARE_MAX) {
         items.push(labelled("Disturbed", "other processes competed for the CPUs"));
     }
     items.extend(document.caveats().iter().map(|caveat| labelled("Note", caveat)));
@@ -127,7 +142,7 @@ fn caveat_list(items: &[String]) -> String {
     format!("<ul>{shown}</ul>{more}")
 }
 
-/// Renders the folded measurements behind the verdict, with advice for an invalid run.
+/// Renders the folded measurements behind the verdict, with advice for a noisy or invalid run.
 pub(super) fn validity_details(document: &RunReport) -> String {
     let validity = &document.validity;
     let mut items = vec![plan_sentence(document)];
@@ -137,6 +152,10 @@ pub(super) fn validity_details(document: &RunReport) -> String {
             figure("validity.others_share", others, &share(others)),
             figure("validity.steal_share", steal, &share(steal)),
         ));
+    }
+    if document.is_noisy() {
+        let reasons = validity.reasons.iter().take(REASONS_SHOWN_MAX);
+        items.extend(reasons.map(|reason| escaped(&shortened(reason, REASON_SHOWN_MAX))));
     }
     let other_counts = document.check.other_counts();
     if !other_counts.is_empty() {
@@ -311,7 +330,7 @@ fn rate_tile(out: &mut String, name: &str, key: &str, rates: Option<&Rates>) {
     };
     let _ = writeln!(
         out,
-        "<div class=\"tile\"><dt>{}</dt><dd>{} <small>MB/s</small></dd><p>{} records/s · {} MiB/s</p></div>",
+        "<div class=\"tile\"><dt>{}</dt><dd>{} <small>MB/s</small></dd><p>{} records/s</p></div>",
         term("Throughput", name),
         figure(&format!("{key}.mb_per_s"), rates.mb_per_s, &units::significant(rates.mb_per_s)),
         figure(
@@ -319,7 +338,6 @@ fn rate_tile(out: &mut String, name: &str, key: &str, rates: Option<&Rates>) {
             rates.records_per_s,
             &units::grouped(rates.records_per_s.round() as u64)
         ),
-        figure(&format!("{key}.mib_per_s"), rates.mib_per_s, &units::significant(rates.mib_per_s)),
     );
 }
 

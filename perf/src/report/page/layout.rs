@@ -161,8 +161,12 @@ mod tests {
 
     #[test]
     fn an_optional_part_is_not_stated_for_all_variants() {
-        let loads = ["ratio 2", "60 ms added · ratio 3"].map(|end| format!("a · b · c · d · e · f · {end}"));
-        assert_eq!(common_load(&loads), "a · b · c · d · e · f · ratio 2 / 3 · 60 ms added (some variants)");
+        let loads =
+            ["ratio 2", "60 ms added · ratio 3"].map(|end| format!("a · b · c · d · e · f · g · h · {end}"));
+        assert_eq!(
+            common_load(&loads),
+            "a · b · c · d · e · f · g · h · ratio 2 / 3 · 60 ms added (some variants)"
+        );
     }
 
     #[test]

@@ -122,9 +122,12 @@ pub(super) fn page(run: &Run) -> String {
         format!("<figure>{}</figure>\n", percentile_curve(&series))
     };
 
-    // A drain's charts take the place of the percentile curve, which moves to its table.
+    // Where a rate is the result, its chart takes the place of the percentile curve, which moves to its table.
     let (chart, folded_chart) = match document.drain.zip(document.catch_up) {
         Some((drain, rates)) if rates.wall_s > 0.0 => (drain::charts(&drain, &rates, &intervals), chart),
+        _ if header::measures_throughput(document) && intervals.len() > 1 => {
+            (format!("<figure>{}</figure>\n", timeline::throughput(&intervals, &[])), chart)
+        }
         _ => (chart, String::new()),
     };
 

@@ -9,7 +9,7 @@ use super::facts::shortened;
 use super::html::escaped;
 use super::stacked::labelled;
 use crate::report::json::RunReport;
-use crate::report::units;
+use crate::report::{identity, units};
 
 /// The default size limit of a page.
 pub const PAGE_BYTES_MAX: usize = 2_000_000;
@@ -44,9 +44,9 @@ pub(super) fn folded(title: &str, body_html: &str) -> String {
 }
 
 /// The number of parts with which every [`load_line`] starts.
-pub(super) const LOAD_PARTS_MIN: usize = 6;
+pub(super) const LOAD_PARTS_MIN: usize = 8;
 
-/// Describes the load and durability of a run in plain text.
+/// Describes the load, brokers and durability of a run in plain text.
 pub(super) fn load_line(report: &RunReport) -> String {
     let load = &report.load;
     let groups = |kind| format!("{} of ", units::counted(load.groups.into(), kind));
@@ -63,9 +63,11 @@ pub(super) fn load_line(report: &RunReport) -> String {
             units::bytes(load.batch_bytes),
             if load.compression == "none" { "uncompressed" } else { &load.compression },
         ),
+        load.linger(),
         load.layout(),
         units::counted(load.producers.into(), "producer"),
         format!("{groups}{}", units::counted(load.consumers.into(), "consumer")),
+        brokers(report),
         format!("{}{}", report.durability.displayed(), load.extras()),
     ];
 
@@ -77,9 +79,20 @@ pub(super) fn load_line(report: &RunReport) -> String {
     }
     parts.extend((load.rtt_ms > 0.0).then(|| format!("{} ms added to each round trip", load.rtt_ms)));
     parts.extend(report.compression_ratio.map(|ratio| format!("compression ratio {ratio:.2}")));
+    parts.extend(report.broker.cold_jvm.then(|| "JVM not warm".to_owned()));
     let has_kill = report.failover.as_ref().is_some_and(|failover| failover.killed.is_some());
     parts.extend(has_kill.then(|| "one broker killed".to_owned()));
     parts.join(" · ")
+}
+
+/// States the number of brokers and of their CPUs, as far as they are known.
+fn brokers(report: &RunReport) -> String {
+    let remote = report.remote.as_ref().map(|cluster| cluster.brokers.len());
+    let count = remote.or(report.cluster.as_ref().map(|cluster| cluster.brokers as usize)).unwrap_or(1);
+
+    // A remote Ringlog broker reports one core for each CPU that it uses.
+    let reported = || report.remote_brokers().map(|broker| Some(broker.stages.as_ref()?.cores.len())).sum();
+    identity::size(count, report.broker.cpu_count().or_else(reported))
 }
 
 /// Makes a page reload itself until its file is replaced with the final page. `controls.js` does the reloading.
@@ -89,6 +102,15 @@ pub fn while_running(html: &str) -> String {
         "<body>\n<p id=\"running\">Unfinished: this page updates while the benchmark runs.</p>",
         1,
     )
+}
+
+/// Puts `notice` at the top of a page whose results are incomplete, unless the page already has one.
+pub fn with_notice(html: &str, notice: &str) -> String {
+    const START: &str = "<body>\n<p id=\"incomplete\">";
+    if notice.is_empty() || html.contains(START) {
+        return html.to_owned();
+    }
+    html.replacen("<body>", &format!("{START}{}</p>", escaped(&shortened(notice, 1_000))), 1)
 }
 
 /// Wraps `sections` in an HTML document. Its content security policy forbids all network requests.
@@ -142,6 +164,21 @@ mod tests {
 
         report.failover.as_mut().unwrap().killed = None;
         assert!(!load_line(&report).contains("killed"));
+    }
+
+    #[test]
+    fn the_load_line_states_linger_and_the_known_brokers_and_cpus() {
+        let mut report = crate::report::sample::run(7).document;
+        (report.load.linger_ms, report.broker.cpus_available) = (0.25, Some(6));
+        report.cluster.as_mut().unwrap().brokers = 3;
+        let line = load_line(&report);
+        assert!(
+            line.contains(" · linger 0.25 ms · ") && line.contains(" · 3 brokers on 6 CPUs · "),
+            "{line}"
+        );
+
+        (report.cluster, report.broker) = (None, crate::report::data::BrokerFacts::foreign("b:9092"));
+        assert!(load_line(&report).contains(" · 1 broker, CPUs unknown · "));
     }
 
     #[test]

@@ -140,8 +140,8 @@ fn method(document: &TrendDocument) -> String {
             become the baseline.")),
         ("Verdict", "The latest run of each series determines the verdict; informational metrics do not count. One run is weak \
             evidence, so confirm a regression with ringlog bench compare.".to_string()),
-        ("Hollow points", "These runs are invalid, partial or unchecked, or failed their data check. Invalid ones are assessed, \
-            because a regression can itself make a run miss its rate.".to_string()),
+        ("Hollow points", "These runs have a caveat, such as noise or a failed data check. A run that missed its rate is \
+            assessed, because a regression can be the cause.".to_string()),
     ];
     facts::explained("How regressions are marked", &entries)
 }
