@@ -160,7 +160,7 @@ fn a_sweep_plots_numbers_in_order_and_names_as_given() {
         let plotted: Vec<_> =
             chart.split("<title>p50 at x ").skip(1).map(|rest| rest.split(':').next().unwrap()).collect();
         assert_eq!(plotted, expected);
-        assert!(html.contains("records/s against x") && html.contains("Latency by percentile"));
+        assert!(html.contains("MB/s against x") && html.contains("Latency by percentile"));
         assert!(!html.contains("<lz4>") && !chart.contains("NaN"));
     }
 }

@@ -64,6 +64,7 @@ impl<'a> RateSeries<'a> {
                 x: point.records_per_s,
                 label: format!("{} records/s", rate_text(point.records_per_s)),
                 value: value(point)?,
+                range: None,
                 status: point.status(),
                 note: Some(point.status().word()),
                 link: Some(address(here, &self.dir.join(&point.run).join("index.html"))),

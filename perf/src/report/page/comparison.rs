@@ -41,11 +41,15 @@ const METHOD: [(&str, &str); 3] = [
 pub(super) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: &Path) -> String {
     let sources = [(a, &document.a), (b, &document.b)]
         .map(|(set, side)| Source::from(RunSet { label: side.label.clone(), ..set.clone() }));
-    let mut page = variants::page(&sources, here, &document.command_line);
+    let deciding: Vec<String> = document.primary().map(|row| row.metric.clone()).collect();
+    let mut page = variants::page(&sources, &deciding, here, &document.command_line);
 
     let pairs =
         units::counted(document.pairs as u64, if document.interleaved { "interleaved pair" } else { "pair" });
-    page.result = format!("B against A in {pairs}: {}.", text::verdict(document));
+    let verdict = format!("B against A in {pairs}: {}.", text::verdict(document));
+    // A percentile of all samples is no median of pairs, and could seem to contradict the verdict.
+    let has_rate = document.primary().any(|row| row.unit == "MB/s");
+    page.result = if has_rate { format!("{} {verdict}", page.result) } else { verdict };
     page.badge = Some(badge(document.finding));
     page.caveats.clone_from(&document.warnings);
 

@@ -36,10 +36,12 @@ pub(super) struct Ratio {
     pub(super) noise: Option<f64>,
     /// Whether this is a primary metric, which is emphasized.
     pub(super) primary: bool,
+    /// The factor that holds despite noise. It replaces the interval.
+    pub(super) bound: Option<String>,
 }
 
-/// Draws `rows`, followed by the names in `without_factor`. Returns an empty string if `rows` is empty.
-pub(super) fn forest(rows: &[Ratio], without_factor: &[&str], says: RatioKind) -> String {
+/// Draws `rows`, followed by the names and texts in `without_factor`. Returns an empty string if `rows` is empty.
+pub(super) fn forest(rows: &[Ratio], without_factor: &[(&str, String)], says: RatioKind) -> String {
     let name = says.head();
     if rows.is_empty() {
         return String::new();
@@ -72,11 +74,11 @@ pub(super) fn forest(rows: &[Ratio], without_factor: &[&str], says: RatioKind) -
     for (index, row) in rows.iter().enumerate() {
         draw(&mut out, row, says, across, TOP + ROW * (index as f64 + 0.5));
     }
-    for (index, label) in without_factor.iter().enumerate() {
+    for (index, (label, instead)) in without_factor.iter().enumerate() {
         let y = place(TOP + ROW * ((rows.len() + index) as f64 + 0.5));
         let _ = write!(
             out,
-            r#"<text class="label end" x="{}" y="{y}" dy=".34em">{}</text><text class="tick" x="{}" y="{y}" dy=".34em">no factor</text>"#,
+            r#"<text class="label end" x="{}" y="{y}" dy=".34em">{}</text><text class="tick" x="{}" y="{y}" dy=".34em">{instead}</text>"#,
             LEFT - 14.0,
             escaped(label),
             RIGHT + 18.0
@@ -126,7 +128,9 @@ fn draw(out: &mut String, row: &Ratio, says: RatioKind, across: Scale, y: f64) {
     } else {
         frame::hollow(out, class, middle, y);
     }
-    let interval = if comparison.is_enough() {
+    let interval = if let Some(bound) = &row.bound {
+        bound.clone()
+    } else if comparison.is_enough() {
         format!("{} … {}", says.words(comparison.low), says.words(comparison.high))
     } else if says.shows_range(comparison) {
         format!("range {} … {}", says.words(comparison.low), says.words(comparison.high))
@@ -193,6 +197,7 @@ mod tests {
             pairs: vec![ratio; pairs],
             noise: Some(0.01),
             primary: true,
+            bound: None,
         }
     }
 

@@ -39,7 +39,16 @@ impl<'a> HorizontalAxis<'a> {
     pub(super) fn point(&self, label: &str, value: f64) -> ChartPoint {
         let x = self.values.iter().find(|known| known.1 == label).map_or(0.0, |known| known.0);
         let label = elided(&format!("{} {label}", self.title), NAME_MAX);
-        ChartPoint { x, label, value, status: RateStatus::Passed, note: None, link: None, is_highest: false }
+        ChartPoint {
+            x,
+            label,
+            value,
+            range: None,
+            status: RateStatus::Passed,
+            note: None,
+            link: None,
+            is_highest: false,
+        }
     }
 }
 
@@ -48,6 +57,8 @@ pub(super) struct ChartPoint {
     /// `x` in words.
     pub(super) label: String,
     pub(super) value: f64,
+    /// The lowest and highest value of single runs.
+    pub(super) range: Option<(f64, f64)>,
     /// Selects the marker: a dot, a cross or a ring.
     pub(super) status: RateStatus,
     pub(super) note: Option<&'static str>,
@@ -155,6 +166,14 @@ impl LineChart<'_> {
                 let _ = write!(out, r#"<text class="name own" x="{x}" y="{y}" dy=".34em">{name}</text>"#);
             }
             for (point, &at) in line.points.iter().zip(&places) {
+                if let Some((low, high)) = point.range {
+                    let [low, high] = [low, high].map(|end| place(upward.at(self.on_axis(end))));
+                    let _ = write!(
+                        out,
+                        r#"<path class="range own" d="M{} {low}m-4 0h8m-4 0V{high}m-4 0h8"/>"#,
+                        place(at.0)
+                    );
+                }
                 self.marker(&mut out, line, point, at, band, zoom);
             }
             out += "</g>";
@@ -169,8 +188,10 @@ impl LineChart<'_> {
         /// line.
         const LIMIT_HEADROOM: f64 = 2.0;
         let limits = self.limits.iter().flat_map(|(limit, _)| [*limit, limit * LIMIT_HEADROOM]);
-        let (low, high) =
-            extent(self.points().map(|point| point.value).chain(limits).map(|value| self.on_axis(value)));
+        let ends = self.points().filter_map(|point| point.range).flat_map(<[f64; 2]>::from);
+        let (low, high) = extent(
+            self.points().map(|point| point.value).chain(ends).chain(limits).map(|value| self.on_axis(value)),
+        );
         let is_latency = self.is_latency();
         let logarithmic = is_latency || is_wide(low, high);
         let (scale, ticks) = axis((low, high), logarithmic, 4, band.upwards());

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `run` | The page for a single run |
 //! | `layout`, `variants`, `budget` | The one page of all comparisons, and its parts that come from runs |
+//! | `series`, `bars` | One metric of every variant, and its bar chart |
 //! | `comparison`, `overlay`, `capacity`, `versus`, `versus_row` | Its adapters for pairs, overlays and sweeps, rates, and `bench versus` |
 //! | `overlay_chart`, `rate_histograms`, `rate_table`, `listing` | Its histograms and tables |
 //! | `trend`, `trend_chart`, `index` | The pages for `report trend` and `report index` |
@@ -25,6 +26,7 @@
 
 mod attribution;
 mod axis;
+mod bars;
 mod breakdown;
 mod broker_events;
 mod budget;
@@ -61,6 +63,7 @@ mod rate_table;
 mod ratios;
 mod remote;
 mod run;
+mod series;
 mod shell;
 mod spread;
 mod stacked;
@@ -86,9 +89,9 @@ pub use capacity::{curve_in, page as capacity};
 pub(super) use comparison::badge as comparison_badge;
 pub(crate) use index::INDEX_SIGNATURE;
 pub use index::page as index;
-pub use overlay::{page as overlay, sweep};
+pub use overlay::{page as overlay, sweep, sweep_by};
 pub(crate) use run::starting;
-pub use shell::{PAGE_BYTES_MAX, while_running};
+pub use shell::{PAGE_BYTES_MAX, while_running, with_notice};
 pub use trend::page as trend;
 
 /// Renders the HTML page of a run.

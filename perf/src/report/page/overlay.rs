@@ -23,20 +23,30 @@ pub fn page(document: &OverlayDocument, sources: &[Source], here: &Path) -> Stri
 /// Renders the page of a sweep. Each set's label is its value of `parameter`. Links are relative to the directory
 /// `here`.
 pub fn sweep(parameter: &str, sets: &[RunSet], here: &Path) -> String {
+    sweep_by(&[], parameter, sets, here)
+}
+
+/// Like [`sweep`], but leads with the first of `metrics`.
+pub fn sweep_by(metrics: &[String], parameter: &str, sets: &[RunSet], here: &Path) -> String {
     let mut sources: Vec<Source> = sets.iter().cloned().map(Source::from).collect();
     for source in &mut sources {
         source.facts.name = format!("{parameter}={}", source.facts.name);
     }
     let command = sets.first().map(|set| set.runs[0].document.command_line.clone()).unwrap_or_default();
     // The setups of a sweep differ on purpose.
-    let document = OverlayDocument { warnings: Vec::new(), ..OverlayDocument::new(&sources, command) };
+    let document = OverlayDocument {
+        warnings: Vec::new(),
+        metrics: metrics.to_vec(),
+        ..OverlayDocument::new(&sources, command)
+    };
 
     let mut page = parts(&document, &sources, here);
     page.title = format!("Throughput and latency by {parameter}");
     let places: Vec<_> = sets.iter().map(|set| ("", set.label.as_deref().unwrap_or_default())).collect();
-    variants::plot_sweep(&mut page, parameter, &sources, &places);
+    variants::plot_sweep(&mut page, (parameter, metrics), &sources, &places);
 
-    let violating = sets.iter().zip(&places).filter(|(set, _)| set.violates_slo());
+    let violating =
+        sets.iter().zip(&places).filter(|(set, _)| set.slos_verdict() == crate::judge::LimitVerdict::Unmet);
     let values: Vec<&str> = violating.map(|(_, (_, value))| *value).collect();
     if !values.is_empty() {
         page.badge = page.badge.or(Some(comparison::badge(Finding::Failed)));
@@ -46,7 +56,7 @@ pub fn sweep(parameter: &str, sets: &[RunSet], here: &Path) -> String {
 }
 
 fn parts<'a>(document: &'a OverlayDocument, sources: &[Source], here: &Path) -> ComparisonPage<'a> {
-    let mut page = variants::page(sources, here, &document.command_line);
+    let mut page = variants::page(sources, &document.metrics, here, &document.command_line);
     let badges = [
         (document.data_check_failed(), ("bad", "DATA CHECK FAILED")),
         (document.regressed(), ("bad", "REGRESSION")),

@@ -61,15 +61,22 @@ pub(super) fn drawing(lines: &[Line], says: RatioKind) -> String {
             pairs: row.ratios(says),
             noise: row.noise_floor,
             primary: row.primary,
+            bound: row.bound(says).filter(|_| row.finding != Finding::NoChange),
         })
     };
 
     // Between brokers, each row is a scenario, and omitting one could hide a loss.
     let undrawn = lines.iter().filter(|line| says == RatioKind::TimesBetter && drawn(line).is_none());
-    let without_factor: Vec<&str> = undrawn.map(|line| line.name.as_str()).collect();
+    let without_factor: Vec<(&str, String)> =
+        undrawn.map(|line| (line.name.as_str(), withheld(line, says))).collect();
 
     let svg = forest(&lines.iter().filter_map(drawn).collect::<Vec<_>>(), &without_factor, says);
     if svg.is_empty() { svg } else { format!("<figure class=\"broad\">{svg}</figure>\n") }
+}
+
+/// What stands in place of a ratio that must not be quoted.
+fn withheld(line: &Line, says: RatioKind) -> String {
+    line.compared.as_ref().ok().and_then(|row| row.bound(says)).unwrap_or_else(|| "no factor".to_string())
 }
 
 /// Renders the table of ratios.
@@ -117,7 +124,12 @@ fn row(line: &Line, says: RatioKind) -> String {
         let _ = write!(out, "<td class=\"num\">{value}{below}</td>");
     }
     if let Some(why) = &line.no_ratio {
-        let _ = writeln!(out, "<td colspan=\"3\" class=\"none\">no factor: {}</td>{more}</tr>", escaped(why));
+        let _ = writeln!(
+            out,
+            "<td colspan=\"3\" class=\"none\">{}: {}</td>{more}</tr>",
+            withheld(line, says),
+            escaped(why)
+        );
         return out;
     }
     let median = if seen.pairs == 0 { "–".to_string() } else { ratio("median_ratio", seen.median_ratio) };
@@ -133,7 +145,10 @@ fn row(line: &Line, says: RatioKind) -> String {
     } else {
         "–".to_string()
     };
-    let _ = write!(out, "<td class=\"num\">{median}</td><td class=\"num\">{interval}</td>");
+    // The words of a gain or a loss already have the bound.
+    let bound = row.bound(says).filter(|_| row.finding == Finding::TooFewPairs);
+    let bound = bound.map(|bound| format!("<small>{bound}</small>")).unwrap_or_default();
+    let _ = write!(out, "<td class=\"num\">{median}{bound}</td><td class=\"num\">{interval}</td>");
     if says == RatioKind::Change {
         let noise = row.noise_floor.map_or_else(
             || "not known".to_string(),

@@ -6,14 +6,17 @@ use super::html::address;
 use super::layout::{ComparisonPage, common_load, distinct, paragraph};
 use super::line_chart::{ChartLine, ChartPoint, HorizontalAxis, LineChart};
 use super::overlay_chart::{self, elided, name_cell};
+use super::series::{MetricSeries, reports};
 use super::table::{self, number, text, titled};
-use super::{facts, overlay_timeline, shell};
+use super::{bars, facts, overlay_timeline, shell};
 use crate::compare::overlay::{charts, short_names};
 use crate::compare::overlay_text::{FACT_HEADINGS, fact_cells};
 use crate::compare::source::{LatencySummary, Operation, Source};
 use crate::compare::stats;
+use crate::judge::Reason;
 use crate::report::curve::{RateStatus, rate_text};
 use crate::report::drain::{BacklogDrain, BacklogSource};
+use crate::report::facts::deciding;
 use crate::report::json::RunReport;
 use crate::report::units;
 
@@ -21,6 +24,7 @@ use crate::report::units;
 const PERCENTILES: [usize; 3] = [0, 2, 3];
 const EVIDENCE_ROWS_MAX: usize = 3;
 const RUN_LINKS_MAX: usize = 60;
+pub(super) const DRAIN_RATE: &str = "catch_up";
 
 const METHOD: [(&str, &str); 3] = [
     (
@@ -37,28 +41,33 @@ const METHOD: [(&str, &str); 3] = [
     ),
 ];
 
-/// The page of `sources`, which the caller adapts. Links are relative to the directory `here`.
-pub(super) fn page<'a>(sources: &[Source], here: &Path, command: &'a str) -> ComparisonPage<'a> {
-    let mut curves = charts(sources);
-    let (chart, mut histograms) = curves
-        .pop_first()
-        .map(|(operation, main)| {
-            (
-                overlay_chart::percentiles(sources, operation, &main),
-                overlay_chart::distributions(sources, &main),
-            )
-        })
-        .unwrap_or_default();
+/// The page of `sources`, which the caller adapts. The first of `metrics` chooses its sentence and chart. Links are
+/// relative to the directory `here`.
+pub(super) fn page<'a>(
+    sources: &[Source],
+    metrics: &[String],
+    here: &Path,
+    command: &'a str,
+) -> ComparisonPage<'a> {
+    let (headline, mut curves) = (headline(sources, metrics), charts(sources));
+    let main = headline.latency.and_then(|(operation, _)| curves.remove_entry(&operation));
+    let (chart, mut histograms) = match main {
+        Some((operation, main)) => (
+            overlay_chart::percentiles(sources, operation, &main),
+            overlay_chart::distributions(sources, &main),
+        ),
+        None => (bars::figure(&headline, &short_names(sources)), String::new()),
+    };
     histograms
         .extend(curves.iter().map(|(operation, curves)| overlay_chart::section(sources, *operation, curves)));
 
     ComparisonPage {
         title: match short_names(sources)[..] {
             [a, b] => format!("{} and {}", elided(a, 32), elided(b, 32)),
-            _ => format!("Latency of {}", units::counted(sources.len() as u64, "result")),
+            _ => format!("Comparison of {}", units::counted(sources.len() as u64, "result")),
         },
         load: common_load(&sources.iter().filter_map(load).collect::<Vec<_>>()),
-        result: result(sources),
+        result: result(sources, metrics),
         chart,
         table: if all_drain(sources) { drain_table(sources) } else { summary_table(sources) },
         badge: None,
@@ -71,10 +80,6 @@ pub(super) fn page<'a>(sources: &[Source], here: &Path, command: &'a str) -> Com
         method: METHOD.to_vec(),
         command,
     }
-}
-
-fn reports(source: &Source) -> impl Iterator<Item = &RunReport> {
-    source.runs.iter().flat_map(|set| &set.runs).map(|run| &run.document)
 }
 
 fn load(source: &Source) -> Option<String> {
@@ -98,43 +103,91 @@ fn main_latency(sources: &[Source]) -> (Operation, Vec<LatencySummary>) {
     (operation, summaries)
 }
 
-/// The few words that qualify a source's figures.
-fn marks(source: &Source) -> impl Iterator<Item = &'static str> {
-    source.facts.saturated.then_some("saturated").into_iter().chain(source.facts.caveat)
+/// The metric that the page leads with: the first of `metrics`, or the one that the load chooses.
+fn headline(sources: &[Source], metrics: &[String]) -> MetricSeries {
+    // Imported results have only latencies.
+    let names = match metrics {
+        _ if sources.iter().any(|source| source.runs.is_none()) => Vec::new(),
+        [] => deciding(sources.iter().flat_map(reports)),
+        chosen => chosen.to_vec(),
+    };
+    let has_latency = |series: &MetricSeries, source: &Source| {
+        series.latency.is_some_and(|(operation, _)| source.latency.contains_key(&operation))
+    };
+    let is_complete = |series: &MetricSeries| {
+        sources
+            .iter()
+            .zip(&series.values)
+            .all(|(source, value)| value.is_some() || !has_latency(series, source))
+    };
+    let first = names.iter().find_map(|name| MetricSeries::named(sources, name).filter(is_complete));
+
+    first.unwrap_or_else(|| {
+        let (operation, summaries) = main_latency(sources);
+        let lacks_p99 = summaries.iter().any(|summary| summary.p50.is_some() && summary.p99.is_none());
+        column_series(sources, operation, if lacks_p99 { 0 } else { 2 })
+    })
 }
 
-/// States the range of the p99, or of the median if a variant has too few samples, and of the throughput.
-fn result(sources: &[Source]) -> String {
-    if all_drain(sources) {
-        return drain_result(sources);
-    }
+/// The percentile in a column of [`LatencySummary`].
+fn column_series(sources: &[Source], operation: Operation, column: usize) -> MetricSeries {
+    let percentile = LatencySummary::COLUMNS[column].0.parse().expect("the column is a percentile");
+    MetricSeries::percentile(sources, operation, percentile)
+}
 
-    let ((operation, summaries), names) = (main_latency(sources), short_names(sources));
-    let column =
-        if summaries.iter().any(|summary| summary.p50.is_some() && summary.p99.is_none()) { 0 } else { 2 };
-    let mut values: Vec<(usize, f64)> = summaries
-        .iter()
-        .enumerate()
-        .filter_map(|(index, summary)| Some((index, summary.values()[column]?)))
-        .collect();
-    values.sort_by(|a, b| a.1.total_cmp(&b.1));
+/// The few words that qualify a source's value in `series`. Saturation qualifies only a latency.
+fn marks(source: &Source, series: &MetricSeries) -> Vec<&'static str> {
+    let has = |reason| reports(source).any(|report| report.facts().has(reason));
+    let marks = [
+        (source.facts.saturated && series.unit == "us").then_some("saturated"),
+        has(Reason::GeneratorLimited).then_some("generator saturated"),
+        has(Reason::ColdJvm).then_some("cold JVM"),
+        source.facts.caveat,
+    ];
+    marks.into_iter().flatten().collect()
+}
 
-    let shown = |(index, us): (usize, f64)| {
-        let mark: String = marks(&sources[index]).flat_map(|mark| [", ", mark]).collect();
-        format!("{} ({}{mark})", units::with_unit(us, "us"), elided(names[index], 60))
+/// States the metric that the page leads with. A drain's rate comes with what it did to the producers.
+pub(super) fn result(sources: &[Source], metrics: &[String]) -> String {
+    let is_about_drain =
+        all_drain(sources) && (metrics.is_empty() || metrics.iter().any(|name| name == DRAIN_RATE));
+    let Some(rate) = is_about_drain.then(|| MetricSeries::named(sources, DRAIN_RATE)).flatten() else {
+        let headline = headline(sources, metrics);
+        return statement(sources, &headline, |source| marks(source, &headline));
     };
-    let range = match values[..] {
+
+    let unfinished = |source: &Source| drain_time(source).is_none().then_some("unfinished");
+    let drained = statement(sources, &rate, |source| {
+        marks(source, &rate).into_iter().chain(unfinished(source)).collect()
+    });
+    let Some(during) = MetricSeries::named(sources, "during_drain_p99") else { return drained };
+
+    let during = MetricSeries { title: "Meanwhile, produce p99".to_string(), ..during };
+    let saturated = |source: &Source| Vec::from_iter(source.facts.saturated.then_some("saturated"));
+    format!("{drained} {}", statement(sources, &during, saturated))
+}
+
+/// States each value of `series` with its source, the best first, or the best and the worst of many.
+fn statement(
+    sources: &[Source],
+    series: &MetricSeries,
+    marks: impl Fn(&Source) -> Vec<&'static str>,
+) -> String {
+    let names = short_names(sources);
+    let shown = |(index, value): (usize, f64)| {
+        let marks: String = marks(&sources[index]).into_iter().flat_map(|mark| [", ", mark]).collect();
+        format!("{} ({}{marks})", series.shown(value), elided(names[index], 60))
+    };
+
+    let values = match series.ranked()[..] {
         [] => return "There are too few samples for a result.".to_string(),
         [only] => format!("is {}", shown(only)),
+        [best, worst] => format!("is {} and {}", shown(best), shown(worst)),
         // `versus` has three variants, and a range would omit Ringlog whenever it lies between Kafka's two.
-        [low, middle, high] => format!("is {}, {} and {}", shown(low), shown(middle), shown(high)),
-        [low, .., high] => format!("ranges from {} to {}", shown(low), shown(high)),
+        [best, middle, worst] => format!("is {}, {} and {}", shown(best), shown(middle), shown(worst)),
+        [best, .., worst] => format!("ranges from {} to {}", shown(best), shown(worst)),
     };
-
-    let rates = || sources.iter().filter_map(rate);
-    let ends = distinct(rates().reduce(f64::min).into_iter().chain(rates().reduce(f64::max)).map(rate_text));
-    let at = if ends.is_empty() { String::new() } else { format!(", at {} records/s", ends.join(" to ")) };
-    format!("{} {} {range}{at}.", operation.title(), LatencySummary::COLUMNS[column].1)
+    format!("{} {values}.", series.title)
 }
 
 fn all_drain(sources: &[Source]) -> bool {
@@ -149,24 +202,6 @@ fn drain_rate(source: &Source) -> f64 {
 fn drain_time(source: &Source) -> Option<f64> {
     let times: Option<Vec<f64>> = reports(source).map(|report| report.drain?.time_s).collect();
     stats::median(times?)
-}
-
-/// States the drain rates, or their range if there are more than the three variants of `versus`.
-fn drain_result(sources: &[Source]) -> String {
-    let mut named: Vec<_> = sources.iter().zip(short_names(sources)).collect();
-    named.sort_by(|a, b| drain_rate(a.0).total_cmp(&drain_rate(b.0)));
-
-    let shown = named.into_iter().map(|(source, name)| {
-        let unfinished = drain_time(source).is_none().then_some("unfinished");
-        let mark: String = marks(source).chain(unfinished).flat_map(|mark| [", ", mark]).collect();
-        format!("{} ({}{mark})", units::with_unit(drain_rate(source), "MB/s"), elided(name, 60))
-    });
-
-    match &shown.collect::<Vec<_>>()[..] {
-        [low, _, _, .., high] => format!("The drain rate ranges from {low} to {high}."),
-        [low, middle, high] => format!("The drain rate is {low}, {middle} and {high}."),
-        few => format!("The drain rate is {}.", few.join(" and ")),
-    }
 }
 
 /// Shows the medians of each variant's drains.
@@ -217,7 +252,13 @@ pub(super) fn limit_cell<'a>(reports: impl Iterator<Item = &'a RunReport>, rows:
 
 fn summary_table(sources: &[Source]) -> String {
     let ((_, summaries), names) = (main_latency(sources), short_names(sources));
+    let throughput = MetricSeries::throughput(sources);
     let rows = sources.iter().enumerate().map(|(index, source)| {
+        let mb_per_s = throughput.values[index].map(|found| {
+            let range = found.range.map(|ends| <[f64; 2]>::from(ends).map(units::significant).join(" … "));
+            units::significant(found.value)
+                + &range.map(|range| format!("<small>{range}</small>")).unwrap_or_default()
+        });
         let end_to_end = source.latency.get(&Operation::EndToEnd).and_then(|samples| samples.summary().p99);
         let latencies =
             PERCENTILES.map(|column| summaries[index].values()[column]).into_iter().chain([end_to_end]);
@@ -225,12 +266,13 @@ fn summary_table(sources: &[Source]) -> String {
         [
             name_cell(index, names[index]),
             limit_cell(reports(source), sources.len()),
+            number(mb_per_s),
             number(rate(source).map(rate_text)),
             latencies,
         ]
         .concat()
     });
-    table::table(&["", "limited by"], &["records/s", "p50", "p99", "p99.9", "end-to-end p99"], rows)
+    table::table(&["", "limited by"], &["MB/s", "records/s", "p50", "p99", "p99.9", "end-to-end p99"], rows)
 }
 
 fn setups(sources: &[Source], here: &Path) -> String {
@@ -265,54 +307,91 @@ fn setups(sources: &[Source], here: &Path) -> String {
     )
 }
 
-/// Plots percentiles and throughput against `parameter`, and moves the overlaid histograms below the table. `places`
-/// has the system and the parameter's value of each source.
+/// Plots latency and throughput against `parameter`, with the metric of [`headline`] first. `places` has the system and
+/// the parameter's value of each source.
 pub(super) fn plot_sweep(
     page: &mut ComparisonPage<'_>,
-    parameter: &str,
+    (parameter, metrics): (&str, &[String]),
     sources: &[Source],
     places: &[(&str, &str)],
 ) {
-    let axis = HorizontalAxis::of_values(parameter, &distinct(places.iter().map(|place| place.1)));
     let systems = distinct(places.iter().map(|place| place.0));
     if systems.len() > 1 {
-        page.result = result(&at_one_value(sources, places));
+        page.result = result(&at_one_value(sources, places), metrics);
     }
 
-    let (operation, summaries) = main_latency(sources);
-    let line = |style: usize, system: &str, name: &str, value: &dyn Fn(usize) -> Option<f64>| {
-        let own = places.iter().enumerate().filter(|(_, place)| place.0 == system);
-        let points = own.filter_map(|(index, place)| {
-            let note = marks(&sources[index]).next();
+    let (labels, order) = axis_labels(sources, places);
+    let axis = HorizontalAxis::of_values(parameter, &order);
+    let line = |style: usize, system: &str, name: &str, series: &MetricSeries| {
+        let own = (0..places.len()).filter(|index| places[*index].0 == system);
+        let points = own.filter_map(|index| {
+            let (found, note) = (series.values[index]?, marks(&sources[index], series).first().copied());
             let status = if note.is_some() { RateStatus::NotAssessed } else { RateStatus::Passed };
-            Some(ChartPoint { status, note, ..axis.point(place.1, value(index)?) })
+            Some(ChartPoint { status, note, range: found.range, ..axis.point(labels[index], found.value) })
         });
         ChartLine::new(style, format!("{system} {name}").trim(), points.collect())
     };
 
-    let (mut latency, mut throughput) = (Vec::new(), Vec::new());
+    let headline = headline(sources, metrics);
+    let leads_with_latency = headline.latency.is_some();
+    let operation = headline.latency.map_or_else(|| main_latency(sources).0, |(operation, _)| operation);
+    let mut percentiles = Vec::from(PERCENTILES.map(|column| column_series(sources, operation, column)));
+    let other = if leads_with_latency {
+        if percentiles.iter().all(|series| series.latency != headline.latency) {
+            percentiles[2] = headline;
+        }
+        let drain_rate = MetricSeries::named(sources, DRAIN_RATE).filter(|_| all_drain(sources));
+        drain_rate.unwrap_or_else(|| MetricSeries::throughput(sources))
+    } else {
+        headline
+    };
+
+    let (mut latency_lines, mut other_lines) = (Vec::new(), Vec::new());
     for (colour, &system) in systems.iter().enumerate() {
-        for (rank, column) in PERCENTILES.into_iter().enumerate() {
+        for (rank, series) in percentiles.iter().enumerate() {
             // With several systems, the colour shows the system and the dash pattern shows the percentile.
             let style = if systems.len() == 1 { rank } else { colour + rank * overlay_chart::COLOURS };
-            latency.push(line(style, system, LatencySummary::COLUMNS[column].1, &|index| {
-                summaries[index].values()[column]
-            }));
+            let name = series.latency.map(|(_, percentile)| percentile.to_string()).unwrap_or_default();
+            latency_lines.push(line(style, system, &name, series));
         }
-        throughput.push(line(colour, system, if system.is_empty() { "throughput" } else { "" }, &|index| {
-            rate(&sources[index])
-        }));
+        other_lines.push(line(colour, system, if system.is_empty() { "median" } else { "" }, &other));
     }
 
-    let plots = [(operation.title(), "us", 240.0, latency), ("records/s", "records/s", 180.0, throughput)]
-        .map(|(title, unit, height, lines)| {
-            LineChart { title, unit, axis: &axis, lines, limits: Vec::new() }.figure(height, "")
-        });
-    page.table += &std::mem::replace(&mut page.chart, plots.concat());
+    let other_title = other.axis_title();
+    let mut charts = [(operation.title(), "us", latency_lines), (&other_title, &other.unit, other_lines)];
+    if !leads_with_latency {
+        charts.reverse();
+    }
+    let plots = charts.into_iter().zip([240.0, 180.0]).map(|((title, unit, lines), height)| {
+        LineChart { title, unit, axis: &axis, lines, limits: Vec::new() }.figure(height, "")
+    });
+    let overview = std::mem::replace(&mut page.chart, plots.collect());
+    if leads_with_latency {
+        page.table += &overview;
+    }
     page.method.push((
-        "Hollow points",
-        "A hollow point has a saturated run or one with a caveat. Point at it for the reason.",
+        "Points",
+        "A vertical line spans the values of single runs. A hollow point has a caveat; point at it for the reason.",
     ));
+}
+
+/// Returns each source's label on the axis, and the labels in order. A rate of 0 is the highest, because it has no limit.
+fn axis_labels<'a>(sources: &[Source], places: &[(&str, &'a str)]) -> (Vec<&'a str>, Vec<&'a str>) {
+    const UNLIMITED: &str = "0 (maximum)";
+    let is_paced =
+        |source: &Source| reports(source).any(|report| report.load.arrivals.records_per_s().is_some());
+    let has_rates = sources.iter().any(is_paced);
+    let label = |(source, place): (&Source, &(&str, &'a str))| {
+        if has_rates && place.1 == "0" && !is_paced(source) { UNLIMITED } else { place.1 }
+    };
+    let labels: Vec<&str> = sources.iter().zip(places).map(label).collect();
+
+    let mut order = distinct(labels.iter().copied());
+    if order.contains(&UNLIMITED) {
+        let rate = |label: &str| (label == UNLIMITED, label.parse::<u64>().ok());
+        order.sort_by_key(|label| rate(label));
+    }
+    (labels, order)
 }
 
 /// The sources at the last value that the most systems have run. A range over all values would compare one system at
@@ -332,7 +411,7 @@ fn at_one_value(sources: &[Source], places: &[(&str, &str)]) -> Vec<Source> {
 mod tests {
     use super::*;
     use crate::compare::runs::{self, RunSet};
-    use crate::report::data::SloResult;
+    use crate::report::data::{Arrivals, SloResult};
     use crate::report::sample;
     use crate::report::sample_sweep::SampleSystem;
 
@@ -347,12 +426,65 @@ mod tests {
         let sources = places.map(|(name, value)| {
             Source::from(RunSet { label: Some(format!("{name}, x={value}")), ..set.clone() })
         });
-        let mut sweep = page(&sources, dir.path(), "");
-        plot_sweep(&mut sweep, "x", &sources, &places);
+        let mut sweep = page(&sources, &[], dir.path(), "");
+        plot_sweep(&mut sweep, ("x", &[]), &sources, &places);
         assert!(sweep.result.contains("a, x=2") && sweep.result.contains("b, x=2"), "{}", sweep.result);
 
-        let of_three = result(&sources[..3]);
+        let of_three = result(&sources[..3], &[]);
         assert_eq!(of_three.matches(", x=").count(), 3, "{of_three}");
+    }
+
+    /// One set of two runs for each rate, at which a rate of 0 is a closed loop that reaches 900 records/s.
+    fn sets_at(dir: &Path, rates: &[f64]) -> Vec<RunSet> {
+        let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
+        let set = |&rate: &f64| {
+            let folder = dir.join(rate.to_string());
+            for (name, share) in [("01", 1.0), ("02", 0.9)] {
+                let mut run = system.run(share * if rate == 0.0 { 900.0 } else { rate });
+                if rate == 0.0 {
+                    run.document.load.arrivals = Arrivals::Closed { depth: 5 };
+                }
+                run.write(&folder.join(name)).unwrap();
+            }
+            RunSet { label: Some(rate.to_string()), ..runs::read(&folder).unwrap() }
+        };
+        rates.iter().map(set).collect()
+    }
+
+    #[test]
+    fn the_load_or_the_chosen_metric_selects_the_sentence_and_the_chart() {
+        let dir = tempfile::tempdir().unwrap();
+        let sources: Vec<Source> =
+            sets_at(dir.path(), &[100.0, 500.0, 0.0]).into_iter().map(Source::from).collect();
+
+        for (sources, metric, sentence, chart) in [
+            (&sources[..2], None, "Produce response time p99 is ", "<b>Produce response time.</b>"),
+            (&sources[1..], None, "Throughput is 0.876 MB/s (0", "Throughput in MB/s"),
+            (
+                &sources[1..],
+                Some("end_to_end_p95"),
+                "End-to-end latency p95 is ",
+                "<b>End-to-end latency.</b>",
+            ),
+            (&sources[..2], Some("cpu_per_gb"), "Broker CPU per GB is ", "Broker CPU per GB in s/GB"),
+        ] {
+            let page = page(sources, &Vec::from_iter(metric.map(String::from)), dir.path(), "");
+            assert!(page.result.starts_with(sentence), "{}", page.result);
+            assert!(page.chart.contains(chart), "{chart}");
+        }
+    }
+
+    #[test]
+    fn a_sweep_plots_an_unlimited_rate_last_with_the_range_of_its_runs() {
+        let dir = tempfile::tempdir().unwrap();
+        let html = super::super::sweep("rate", &sets_at(dir.path(), &[0.0, 500.0, 100.0]), dir.path());
+
+        let chart = html.split("</svg>").next().unwrap();
+        let points = chart.split("<title>median at rate ").skip(1);
+        let plotted: Vec<_> = points.map(|rest| rest.split(':').next().unwrap()).collect();
+        assert_eq!(plotted, ["100", "500", "0 (maximum)"]);
+        assert!(chart.contains("Throughput in MB/s"));
+        assert_eq!(chart.matches("range own").count(), 3);
     }
 
     #[test]
@@ -367,8 +499,9 @@ mod tests {
             Source::from(set)
         });
 
-        let page = page(&sources, dir.path(), "");
-        assert_eq!(page.result, "The drain rate is 537 MB/s (a) and 537 MB/s (b, unfinished).");
+        let page = page(&sources, &[], dir.path(), "");
+        let expected = "Drain rate is 537 MB/s (a) and 537 MB/s (b, unfinished). Meanwhile, produce p99 is ";
+        assert!(page.result.starts_with(expected), "{}", page.result);
         assert_eq!(page.table.matches("2.00 s").count(), 1, "{}", page.table);
     }
 
@@ -386,7 +519,7 @@ mod tests {
         let slo = crate::report::sample_distributed::run(7).document.slo.remove(0);
         sets[1].runs[0].document.slo = vec![SloResult { held: false, ..slo }];
         let html = super::super::sweep("rate", &sets, dir.path());
-        for expected in ["SLO NOT MET", "not met with rate=5000. ", "(rate=5000, saturated, invalid)"] {
+        for expected in ["SLO NOT MET", "not met with rate=5000. ", "MB/s (rate=5000, invalid)"] {
             assert!(html.contains(expected), "{expected}");
         }
     }
