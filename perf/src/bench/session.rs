@@ -223,7 +223,9 @@ impl BenchSession {
         };
         self.brokers = target.addresses(&self.args);
         self.broker = target.facts(&self.brokers.join(","));
-        self.warm_up_brokers(&target, settled).context("the brokers' warm-up did not finish")?;
+        let is_cold =
+            self.warm_up_brokers(&target, settled).context("the brokers' warm-up did not finish")?;
+        self.broker.cold_jvm = is_cold || self.args.broker_cold_jvm;
         self.target = Some(target);
         Ok(())
     }
@@ -237,7 +239,8 @@ impl BenchSession {
         }
     }
 
-    fn warm_up_brokers(&self, target: &Target, measured: &ResolvedLoad) -> anyhow::Result<()> {
+    /// Returns whether the brokers are JVMs that are still cold afterwards.
+    fn warm_up_brokers(&self, target: &Target, measured: &ResolvedLoad) -> anyhow::Result<bool> {
         let (name, mut number) = (&self.broker.name, 0);
         let steps = warm_up::in_steps(name, self.broker_warm_up(), warm_up::TOLERANCE, |duration| {
             number += 1;
@@ -255,10 +258,12 @@ impl BenchSession {
             Ok(Rates::of(0, measured.counts.bytes_in, measured.wall).mb_per_s)
         })?;
 
-        if !steps.is_warm && !self.args.starts_ringlog() {
+        let mut commands = self.launcher.iter().map(|launcher| &launcher.definition.start.command);
+        let is_cold = commands.any(|command| warm_up::is_cold_jvm(command, &steps.mb_per_s, steps.is_warm));
+        if is_cold {
             terminal::note(&format!("note    {name} may still be warming up; use a longer --broker-warmup"));
         }
-        Ok(())
+        Ok(is_cold)
     }
 
     /// Describes the run on standard error.

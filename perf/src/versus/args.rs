@@ -5,15 +5,17 @@ use std::path::PathBuf;
 use client::address::broker_address;
 use client::security::secrets::redacted;
 
+use super::clients::{self, TypedClientSettings};
 use crate::bench::quantity::{DurationArg, SettingArg};
 use crate::bench::{Variation, shell_quoted};
 use crate::ssh::{HostArgs, MonitoredHost};
+use crate::topology::CpuTopology;
 use crate::{default_dirs, topology};
 
 const LOCAL: &str = "Brokers on this machine";
 const EXISTING: &str = "Existing clusters";
 
-/// The workload for brokers on other hosts. The rows of `versus.toml` are sized for one CPU.
+/// The workload for brokers on other hosts. The rows of `versus.toml` are sized for one machine.
 const CLUSTER_WORKLOAD: &str = "typical";
 
 /// Arguments of `ringlog bench versus`.
@@ -79,6 +81,12 @@ pub struct VersusArgs {
     /// Load options of `ringlog bench` for every run, such as `-- --partitions 50 --threads auto`
     #[arg(last = true, value_name = "LOAD OPTIONS")]
     pub load_flags: Vec<String>,
+    /// Use the producer and consumer properties in --command-config and -X for both systems
+    #[arg(long)]
+    pub apply_properties: bool,
+    /// `--command-config` and `-X`.
+    #[command(flatten)]
+    pub clients: TypedClientSettings,
     /// The hosts of the brokers and of the load generator.
     #[command(flatten)]
     pub ssh: HostArgs,
@@ -104,9 +112,9 @@ pub struct VersusArgs {
     /// bench`]
     #[arg(long, value_name = "DIR", default_value_os_t = default_dirs::data(), hide_default_value = true, help_heading = LOCAL)]
     pub data: PathBuf,
-    /// CPUs for the brokers under test
-    #[arg(long, value_name = "LIST", default_value = "0", conflicts_with = "broker_hosts", help_heading = LOCAL)]
-    pub broker_cores: String,
+    /// CPUs for the brokers under test [default: half of this machine's; the load generator gets the others]
+    #[arg(long, value_name = "LIST", conflicts_with = "broker_hosts", help_heading = LOCAL)]
+    pub broker_cores: Option<String>,
     /// CPU for the load generator [default: the first CPU outside the broker's physical cores]
     #[arg(long, value_name = "CPU", conflicts_with = "hosts", help_heading = LOCAL)]
     pub load_core: Option<usize>,
@@ -154,9 +162,25 @@ impl VersusArgs {
         self.suite.is_none() && self.workloads().is_empty()
     }
 
+    /// Returns the CPUs of local brokers. The two systems take turns on them.
+    pub(super) fn broker_cores(&self) -> String {
+        self.broker_cores.clone().unwrap_or_else(|| {
+            // Unlike the affinity mask, this respects a container's CPU quota.
+            let count = std::thread::available_parallelism().map_or(1, usize::from);
+            let cpus = half_of(load::cpus::usable_cpus(), count, &CpuTopology::read(), self.load_core);
+            texts(cpus).join(",")
+        })
+    }
+
+    /// Returns whether local brokers have several CPUs, and the load generator may use all others.
+    pub(super) fn leaves_cpus_to_generator(&self) -> bool {
+        let is_pinned = !self.load_free && !self.load_sleeps;
+        self.has_local_brokers() && is_pinned && topology::parse_cpus(&self.broker_cores()).len() > 1
+    }
+
     /// Returns the load generator's CPU, or `None` if the comparison does not choose one.
     pub(super) fn generator_core(&self) -> Option<usize> {
-        let separate = || topology::separate_cpu(&topology::parse_cpus(&self.broker_cores)).unwrap_or(1);
+        let separate = || topology::separate_cpu(&topology::parse_cpus(&self.broker_cores())).unwrap_or(1);
         self.load_core.or_else(|| (self.has_local_brokers() && !self.load_free).then(separate))
     }
 
@@ -183,7 +207,7 @@ impl VersusArgs {
             ("--their-brokers", texts(&self.their_brokers)),
             ("--their-config", path(&self.their_config)),
             ("--their-hosts", texts(&self.their_hosts)),
-            ("--broker-cores", texts(self.has_local_brokers().then_some(&self.broker_cores))),
+            ("--broker-cores", texts(self.has_local_brokers().then(|| self.broker_cores()))),
             ("--load-core", texts(self.generator_core())),
         ];
         let switches = [
@@ -192,10 +216,12 @@ impl VersusArgs {
             ("--unpinned", self.unpinned),
             ("--load-free", self.load_free),
             ("--load-sleeps", self.load_sleeps),
+            ("--apply-properties", self.apply_properties),
             ("--", !self.load_flags.is_empty()),
         ];
         let mut words = texts(["ringlog", "bench", "versus", &self.peer]);
         words.extend(self.ssh.flags());
+        words.extend(clients::flags(&self.clients.0));
         for (flag, values) in options {
             words.extend(values.into_iter().flat_map(|value| [flag.to_string(), value]));
         }
@@ -213,6 +239,23 @@ impl VersusArgs {
     }
 }
 
+/// Picks half of `count` CPUs from `usable`, core by core, and avoids the core of the load generator's CPU.
+fn half_of(
+    mut usable: Vec<usize>,
+    count: usize,
+    topology: &CpuTopology,
+    generator: Option<usize>,
+) -> Vec<usize> {
+    let generator_core = generator.map(|cpu| topology.core(cpu));
+    usable.sort_by_key(|&cpu| {
+        (Some(topology.core(cpu)) == generator_core, Some(cpu) == generator, topology.core(cpu))
+    });
+    usable.truncate((count / 2).max(1));
+
+    usable.sort_unstable();
+    usable
+}
+
 pub(super) fn texts(values: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
     values.into_iter().map(|value| value.to_string()).collect()
 }
@@ -220,6 +263,18 @@ pub(super) fn texts(values: impl IntoIterator<Item = impl ToString>) -> Vec<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn brokers_get_half_of_the_cpus_in_whole_cores_unless_the_user_chooses() {
+        let topology = CpuTopology((0..8).map(|cpu| (cpu, cpu % 4)).collect());
+        let half = |cpus, count, generator| half_of((0..cpus).collect(), count, &topology, generator);
+        assert_eq!(half(8, 8, None), [0, 1, 4, 5]);
+        assert_eq!(half(8, 8, Some(5)), [0, 2, 4, 6]);
+        assert_eq!(half(8, 4, None), [0, 4], "a quota of four CPUs");
+        assert_eq!([half(1, 1, None), half(2, 2, None), half(2, 2, Some(0))], [[0], [0], [1]]);
+
+        assert_eq!(VersusArgs::parse("kafka --broker-cores 2-3").broker_cores(), "2-3");
+    }
 
     #[test]
     fn a_row_of_the_default_workload_needs_no_workload_option() {

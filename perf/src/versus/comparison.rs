@@ -95,8 +95,15 @@ impl ComparisonPlan {
         if self.args.has_local_brokers() && !self.args.is_all_local() {
             notes.insert(format!(
                 "one side runs on CPU {} of this machine and the other on its own hardware; see --broker-hosts",
-                self.args.broker_cores
+                self.args.broker_cores()
             ));
+        }
+        let has_shared = super::clients::connection(&self.args, None).is_ok_and(|shared| shared.is_given());
+        if has_shared && self.args.starts_brokers() {
+            notes.insert(
+                "connection settings in --command-config and -X apply only to --our-brokers and --their-brokers"
+                    .to_owned(),
+            );
         }
         if self.args.broker_warmup.is_some() && !self.args.starts_brokers() {
             notes
@@ -269,7 +276,7 @@ mod tests {
             ("--broker-hosts a --hosts d,e --workload fetch-hot", "run on one host"),
             ("--rate fast", "records per second"),
             ("--row depth1-flushed -- --promise relaxed", "use --workload"),
-            ("--vary cores=1,2", "--broker-cores"),
+            ("--vary cores=1,2 --broker-cores 0", "--broker-cores"),
             ("--vary partitions=1,many", "many"),
             ("--vary partitions=1,2 -- --partitions 3", "both set partitions"),
             ("--vary partitions=1,2 -- --topic-profile partitions=3", "a key of --topic-profile"),

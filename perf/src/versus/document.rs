@@ -8,11 +8,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use super::conditions::RunConditions;
-use crate::compare::metric_comparison::MetricComparison;
+use crate::bench::experiment::warm_up::{WINDOW_STEPS, is_cold_jvm};
+use crate::compare::metric_comparison::{MetricComparison, RatioKind};
 use crate::compare::stats::{BetterDirection, Comparison, Finding};
 use crate::deploy::disk_idle::DiskIdleWait;
 pub use crate::deploy::health::HostHealth;
 use crate::deploy::health::warnings_of;
+use crate::judge::{Reason, RunFacts};
 use crate::report::data::{MachineFingerprint, WarmUpFacts};
 use crate::report::units;
 
@@ -145,8 +147,7 @@ pub struct BrokerDocument {
 impl BrokerDocument {
     /// Returns whether the broker is a JVM that may still be compiling its hot code.
     pub(super) fn is_warming_up(&self) -> bool {
-        let is_jvm = self.command.iter().any(|word| word.ends_with("java"));
-        is_jvm && (!self.warm_agreed || self.warm_runs_mb_per_s.is_empty())
+        is_cold_jvm(&self.command, &self.warm_runs_mb_per_s, self.warm_agreed)
     }
 
     /// Returns a sentence if a JVM's warm-up did not show that its throughput was stable.
@@ -164,7 +165,7 @@ impl BrokerDocument {
     pub(crate) fn stability(&self) -> &'static str {
         if self.warm_agreed {
             "stable"
-        } else if self.warm_runs_mb_per_s.len() < 2 * crate::bench::experiment::warm_up::WINDOW_STEPS {
+        } else if self.warm_runs_mb_per_s.len() < 2 * WINDOW_STEPS {
             "measured too briefly to judge stability"
         } else {
             "not yet stable"
@@ -229,6 +230,9 @@ pub struct RowDocument {
     /// The parameter of `--vary`, and its value in this row.
     #[serde(default)]
     pub varied: Option<(String, String)>,
+    /// The brokers, their CPUs and the producers' linger, in words.
+    #[serde(default)]
+    pub setup: String,
     /// The command line that reproduces this row.
     pub command: String,
     /// Ringlog's side of the row.
@@ -258,6 +262,9 @@ pub struct RowDocument {
     pub results: Vec<ResultDocument>,
     /// The row's goals.
     pub goals: Vec<GoalDocument>,
+    /// Whether pages and tables show the goals. Those of the built-in suite are for Ringlog's developers.
+    #[serde(default)]
+    pub shows_goals: bool,
 }
 
 /// The results of one slot, which is one run on one broker.
@@ -299,6 +306,11 @@ impl SlotDocument {
     #[must_use]
     pub fn failed_check(&self) -> bool {
         self.verdict == "data_check_failed"
+    }
+
+    /// Returns the facts that verdicts depend on.
+    pub(super) fn facts(&self) -> RunFacts {
+        self.conditions.facts(self.verdict == "invalid", self.failed_check())
     }
 }
 
@@ -371,6 +383,12 @@ pub struct ResultDocument {
     /// Why `times_better` must not be quoted. Tables and pages then omit it.
     #[serde(default)]
     pub no_factor: Option<String>,
+    /// The reason that `no_factor` describes.
+    #[serde(default)]
+    pub no_factor_reason: Option<Reason>,
+    /// The factor by which the better side is at least better, if noise or the load generator qualifies `times_better`.
+    #[serde(default)]
+    pub at_least: Option<f64>,
     /// The range and marks of Ringlog's runs.
     #[serde(default)]
     pub ours_runs: RunsSummary,
@@ -380,6 +398,11 @@ pub struct ResultDocument {
 }
 
 impl ResultDocument {
+    /// States the factor that holds despite noise or a saturated load generator, such as `at least 3 times better`.
+    pub fn bound(&self) -> Option<String> {
+        Some(RatioKind::TimesBetter.bound(self.at_least?, self.times_better.median_ratio))
+    }
+
     /// Returns each side's median and the summary of its runs, with Ringlog's first.
     pub fn sides(&self) -> [(Option<f64>, &RunsSummary); 2] {
         [(self.ours, &self.ours_runs), (self.theirs, &self.theirs_runs)]
@@ -424,6 +447,11 @@ pub enum GoalVerdict {
 }
 
 impl RowDocument {
+    /// Returns the goals that pages and tables show.
+    pub fn shown_goals(&self) -> &[GoalDocument] {
+        if self.shows_goals { &self.goals } else { &[] }
+    }
+
     /// Returns a side's run with the median value of the headline metric, or the lower of the two middle runs.
     pub fn median_run(&self, side: Side) -> Option<&SlotDocument> {
         let figure = &self.results.first()?.figure;
@@ -457,6 +485,8 @@ impl RowDocument {
                 noise_floor: None,
                 smallest_seen: None,
                 finding: Finding::TooFewPairs,
+                no_verdict: None,
+                at_least: result.at_least,
                 runs: runs.collect(),
             };
             compared.judged(BetterDirection::Higher)

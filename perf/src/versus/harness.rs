@@ -42,6 +42,7 @@ struct ActiveSystem {
     /// `None` for an existing cluster.
     cluster: Option<RunningCluster>,
     is_pinned: bool,
+    is_cold_jvm: bool,
     /// For each load, the report of its last run on this cluster, if that run's warm-up converged.
     warm_references: BTreeMap<String, PathBuf>,
 }
@@ -212,10 +213,12 @@ impl<'a> Harness<'a> {
             warm_s: 0.0,
             warm_agreed: true,
         };
-        let active = ActiveSystem { cluster, is_pinned, warm_references: BTreeMap::new() };
+        let mut active =
+            ActiveSystem { cluster, is_pinned, is_cold_jvm: false, warm_references: BTreeMap::new() };
         if key.kind == Kind::Load {
             self.warm_up(&active, &loads, &mut document)
                 .with_context(|| format!("cannot warm up {}", system.title()))?;
+            active.is_cold_jvm = document.is_warming_up();
             self.brokers.extend(is_pinned.then_some((key.system, document)));
         }
         Ok(active)
@@ -293,7 +296,7 @@ impl<'a> Harness<'a> {
     /// Returns the CPUs of the brokers, or `None` if they have their hosts to themselves.
     fn broker_cores(&self, measured: &BrokerLoad, is_pinned: bool) -> Option<String> {
         let args = &self.plan.args;
-        let local = || if is_pinned { args.broker_cores.clone() } else { load::cpus::all_cpus() };
+        let local = || if is_pinned { args.broker_cores() } else { load::cpus::all_cpus() };
         measured.cluster.cores.clone().filter(|_| is_pinned).or_else(|| args.has_local_brokers().then(local))
     }
 
@@ -314,6 +317,7 @@ impl<'a> Harness<'a> {
         if load.cluster.system == Side::Ours && load.document.flushed {
             all.push("--broker-flushes".to_string());
         }
+        all.extend(active.is_cold_jvm.then(|| "--broker-cold-jvm".to_string()));
         let core = args.generator_core().filter(|_| active.is_pinned);
         if args.load_free || args.load_sleeps || !active.is_pinned {
             all.push("--unpinned".to_string());
@@ -352,7 +356,7 @@ impl<'a> Harness<'a> {
             monitored = cluster.monitored_hosts();
         } else if let Some(existing) = &self.plan.systems[&load.cluster.system].existing {
             all.push(format!("--brokers={}", existing.addresses.join(",")));
-            all.extend(existing.config.iter().map(|file| format!("--command-config={}", file.display())));
+            all.extend(super::clients::flags(&existing.security));
             monitored.clone_from(&existing.hosts);
         }
         let worker_binary = self.deployment.as_ref().and_then(Deployment::worker_binary);

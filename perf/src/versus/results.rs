@@ -14,7 +14,7 @@ use super::loads::ResolvedRow;
 use super::outcome::{FAILED, RunOutcome};
 use super::resume::RecordedInputs;
 use super::schedule::{ScheduledRun, UNPINNED};
-use super::{figures, goals, table};
+use super::{figures, goals, table, workload_rows};
 use crate::bench::experiment;
 use crate::exit::UsageError;
 use crate::report::data::MachineFingerprint;
@@ -113,11 +113,6 @@ impl<'a> ComparisonResults<'a> {
         outcome: &RunOutcome,
         ceilings: &BTreeMap<String, f64>,
     ) {
-        let is_cold =
-            |broker: &BrokerDocument| broker.side == run.load.cluster.system && broker.is_warming_up();
-        let warming_up =
-            run.load.cluster.kind == super::suite::Kind::Load && self.report.brokers.iter().any(is_cold);
-
         let suite = &self.plan.suite;
         let cluster = &run.load.cluster;
         let host_warning = self.plan.systems[&cluster.system].existing.is_none()
@@ -129,7 +124,6 @@ impl<'a> ComparisonResults<'a> {
                 let mut slot = outcome.document(suite, run, (&resolved.row, side), row.ceiling_mb_per_s);
                 slot.conditions.host_warning = host_warning;
                 if run.is_pinned() {
-                    slot.conditions.warming_up = warming_up;
                     row.slots.push(slot);
                 } else {
                     row.unpinned.push(slot);
@@ -155,10 +149,14 @@ impl<'a> ComparisonResults<'a> {
         let row = &mut rows[index];
         change(row);
         row.command = plan.args.command_line(Some(spec.derived_from.as_deref().unwrap_or(&spec.name)));
+        row.setup = workload_rows::setup(resolved, &plan.args);
+        row.shows_goals = plan.args.lab.is_some() || plan.args.suite.is_some() || plan.args.full;
         row.seconds = row.slots.iter().map(|slot| slot.time.seconds()).sum();
         row.results = match row.not_measured {
             Some(_) => Vec::new(),
-            None => figures::results(&plan.suite, &spec.figures, &row.slots),
+            None => {
+                figures::results(&plan.suite, &workload_rows::shown_figures(spec, &row.slots), &row.slots)
+            }
         };
         let has_goals = spec.beside.is_some() || plan.args.peer == plan.suite.rule.goals_against;
         let judge =
@@ -198,7 +196,7 @@ fn empty_report(plan: &ComparisonPlan, machine: MachineFingerprint) -> VersusRep
         started_unix_ms: now_unix_ms(),
         machine,
         hosts: Vec::new(),
-        broker_cores: if args.has_local_brokers() { args.broker_cores.clone() } else { String::new() },
+        broker_cores: if args.has_local_brokers() { args.broker_cores() } else { String::new() },
         load_core: args.generator_core(),
         rule: RuleDocument {
             window_s: rule.window.0.as_secs_f64(),
@@ -217,6 +215,7 @@ fn empty_row(ResolvedRow { row, ours, theirs }: &ResolvedRow) -> RowDocument {
         title: row.title.clone(),
         about: row.about.clone(),
         varied: row.varied.clone().map(|(_, name, value)| (name, value)),
+        setup: String::new(),
         command: String::new(),
         ours: ours.document.clone(),
         theirs: theirs.as_ref().ok().map(|load| load.document.clone()),
@@ -229,6 +228,7 @@ fn empty_row(ResolvedRow { row, ours, theirs }: &ResolvedRow) -> RowDocument {
         unpinned: Vec::new(),
         results: Vec::new(),
         goals: Vec::new(),
+        shows_goals: false,
     }
 }
 
@@ -246,6 +246,23 @@ mod tests {
         let other = MachineFingerprint { hardware_id: "elsewhere".to_string(), ..earlier.machine.clone() };
         let error = ComparisonResults::open(&plan, out.path(), other).unwrap_err().to_string();
         assert!(error.contains("elsewhere") && error.contains(&earlier.machine.hardware_id), "{error}");
+    }
+
+    #[test]
+    fn the_built_in_goals_are_stored_but_shown_only_to_the_lab() {
+        for (line, is_shown) in [("kafka", false), ("kafka --lab perf", true)] {
+            let (out, plan) = (tempfile::tempdir().unwrap(), ComparisonPlan::parse(line).unwrap());
+            let mut results = ComparisonResults::open(&plan, out.path(), sample::document().machine).unwrap();
+            results.update(&plan.rows[0], |_| {});
+            results.save(false).unwrap();
+
+            assert!(!results.report.rows[0].goals.is_empty());
+            for file in ["index.html", "table.md"] {
+                let text = std::fs::read_to_string(out.path().join(file)).unwrap();
+                let mentions = [" goal ", " goals", ">goal<"].iter().any(|word| text.contains(word));
+                assert_eq!(mentions, is_shown, "{line}: {file}");
+            }
+        }
     }
 
     #[test]

@@ -48,7 +48,7 @@ impl RecordedInputs {
             ("--broker-hosts", texts(&args.ssh.broker_hosts).join(",")),
             ("--hosts", args.ssh.hosts.join(",")),
             ("--remote-dir", args.ssh.options().remote_dir),
-            ("--broker-cores", args.broker_cores.clone()),
+            ("--broker-cores", args.broker_cores()),
             ("--load-core", texts(generator.0).concat()),
             ("load generator mode", if generator.1 { "sleeping" } else { "spinning" }.to_string()),
             ("--broker-warmup", texts(theirs.definition.warm.at_least.or(args.broker_warmup)).concat()),

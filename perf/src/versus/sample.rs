@@ -70,6 +70,8 @@ fn made_of(
         ours: side("Ringlog 0.1.0", "flushed", true, "written and flushed before the acknowledgement"),
         theirs: Some(side("Sample 1.0", "page-cache", false, "acknowledged from memory, written later")),
         varied: None,
+        setup: "3 brokers on 8 CPUs · linger 5ms".to_string(),
+        shows_goals: true,
         not_measured: None,
         started_unix_ms,
         seconds: 640.0,
@@ -130,13 +132,15 @@ fn made_of(
 }
 
 fn compared(slots: &[SlotDocument]) -> [ResultDocument; 2] {
-    [("p99", "µs", BetterDirection::Lower), ("throughput", "MB/s", BetterDirection::Higher)].map(
-        |(name, unit, better)| {
-            let (label, unit) = (name.to_string(), unit.to_string());
-            let figure = MetricSpec { label, unit, better, path: String::new(), over: None, scale: 1.0 };
-            figures::result(name, &figure, slots)
-        },
-    )
+    let metrics = [
+        ("p99", "µs", BetterDirection::Lower, "produce.response_us.p99"),
+        ("throughput", "MB/s", BetterDirection::Higher, "throughput.mb_per_s"),
+    ];
+    metrics.map(|(name, unit, better, path)| {
+        let (label, unit) = (name.to_string(), unit.to_string());
+        let figure = MetricSpec { label, unit, better, path: path.to_string(), over: None, scale: 1.0 };
+        figures::result(name, &figure, slots)
+    })
 }
 
 /// Returns the first three pairs of `row`, as if the load had been too high for both brokers.

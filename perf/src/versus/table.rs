@@ -11,21 +11,27 @@ pub(super) fn markdown(document: &VersusReport) -> String {
     // Add the unpinned column only if some row has unpinned runs.
     let unpinned = document.rows.iter().any(|row| !row.unpinned.is_empty());
     let (head, rule) = if unpinned { (" unpinned, one run each |", "---|") } else { ("", "") };
+    let has_goals = document.rows.iter().any(|row| !row.shown_goals().is_empty());
+    let goal_cell = |text: &str| if has_goals { format!(" {text} |") } else { String::new() };
+    let (goal_head, goal_rule) = (goal_cell("goal"), goal_cell("---").replace(' ', ""));
     let mut text = format!(
-        "| row | metric | {} | {} | times better |{head} goal | `ringlog bench versus …` \
-         |\n|---|---|---|---|---|{rule}---|---|\n",
+        "| row | metric | {} | {} | times better |{head}{goal_head} `ringlog bench versus …` \
+         |\n|---|---|---|---|---|{rule}{goal_rule}---|\n",
         in_markdown(names.first().unwrap_or(&"Ringlog")),
         in_markdown(names.get(1).unwrap_or(&"baseline"))
     );
     for row in &document.rows {
         let command = row.command.strip_prefix("ringlog bench versus ").unwrap_or(&row.command);
         let (title, command) = (in_markdown(&row.title), code_span(command));
-        let verdicts: Vec<&str> = row.goals.iter().map(|goal| goal.word()).collect();
+        let verdicts: Vec<&str> = row.shown_goals().iter().map(|goal| goal.word()).collect();
         let goal = if verdicts.is_empty() { "-".to_string() } else { verdicts.join(", ") };
         if row.results.is_empty() {
             let why = in_markdown(row.not_measured.as_deref().unwrap_or("no runs"));
             let none = if unpinned { " - |" } else { "" };
-            text.push_str(&format!("| {title} | {why} | - | - | - |{none} {goal} | {command} |\n"));
+            text.push_str(&format!(
+                "| {title} | {why} | - | - | - |{none}{} {command} |\n",
+                goal_cell(&goal)
+            ));
         }
         for (index, result) in row.results.iter().enumerate() {
             let first = index == 0;
@@ -36,14 +42,14 @@ pub(super) fn markdown(document: &VersusReport) -> String {
             };
             let free = if unpinned { format!(" {} |", both_unpinned(row, result)) } else { String::new() };
             text.push_str(&format!(
-                "| {} | {}{} | {} | {} | {} |{free} {} | {} |\n",
+                "| {} | {}{} | {} | {} | {} |{free}{} {} |\n",
                 if first { title.as_str() } else { "" },
                 in_markdown(&result.label),
                 if is_duration(result) { String::new() } else { format!(", {}", in_markdown(&result.unit)) },
                 cell(Side::Ours, result.ours, &result.ours_runs),
                 cell(Side::Theirs, result.theirs, &result.theirs_runs),
                 factor(result, "**"),
-                if first { goal.as_str() } else { "" },
+                goal_cell(if first { &goal } else { "" }),
                 if first { command.as_str() } else { "" },
             ));
         }
@@ -127,6 +133,14 @@ fn with_mode(value: String, row: &RowDocument, side: Side, show: bool) -> String
 /// Formats the factor by which Ringlog is better, between two `emphasis` markers, and its range or interval. A range
 /// names its number of pairs, because an interrupted comparison has fewer than its command asks for.
 fn factor(result: &ResultDocument, emphasis: &str) -> String {
+    if let Some(bound) = result.bound() {
+        let why = result.no_factor.as_deref().unwrap_or("runs were noisy");
+        return format!(
+            "{emphasis}{bound}{emphasis} in {}; {why}",
+            units::counted(result.times_better.pairs as u64, "pair")
+        );
+    }
+
     let seen = &result.times_better;
     let [median, low, high] = [seen.median_ratio, seen.low, seen.high].map(|v| number(Some(v)));
     match (&result.no_factor, seen.pairs) {
@@ -153,11 +167,14 @@ fn number(value: Option<f64>) -> String {
 /// Prints a finished row to standard output.
 pub(super) fn print(row: &RowDocument) {
     println!("row     {}: {}", row.name, row.title);
+    if !row.setup.is_empty() {
+        println!("        {}", row.setup);
+    }
     if let Some(reason) = &row.not_measured {
         println!("        not measured: {reason}");
     }
     terminal::print(&results(row));
-    for goal in &row.goals {
+    for goal in row.shown_goals() {
         println!("        goal {}: {} ({})", goal.word(), goal.text, goal.found);
     }
     if !row.slots.is_empty() {
@@ -172,7 +189,7 @@ fn results(row: &RowDocument) -> String {
     let mut lines = Vec::new();
     for (result, compared) in row.results.iter().zip(row.compared()) {
         let (seen, factor) = (&result.times_better, factor(result, ""));
-        lines.push(if result.no_factor.is_some() || seen.pairs == 0 {
+        lines.push(if result.no_factor.is_some() || result.at_least.is_some() || seen.pairs == 0 {
             format!("{}: {factor}", result.label)
         } else if seen.is_enough() {
             format!("{}: times better {factor} with 95 % confidence, {}", result.label, compared.words())
@@ -237,6 +254,21 @@ mod tests {
         let mut row = crate::versus::sample::document().rows.remove(0);
         (row.results[0].unit, row.results[0].ours) = ("of 1".to_string(), Some(0.987));
         assert!(results(&row).contains("98.7 %"));
+    }
+
+    #[test]
+    fn a_bound_replaces_the_factor_in_the_terminal_the_table_and_the_page() {
+        for withheld in [None, Some("the load generator was the bottleneck".to_string())] {
+            let mut document = crate::versus::sample::document();
+            document.rows.truncate(1);
+            let result = &mut document.rows[0].results[1];
+            (result.at_least, result.no_factor) = (Some(1.5), withheld);
+
+            let page = crate::report::page::versus(&document, tempfile::tempdir().unwrap().path());
+            for text in [results(&document.rows[0]), markdown(&document), page] {
+                assert!(text.contains("at least 1.50 times"), "{text}");
+            }
+        }
     }
 
     #[test]

@@ -5,20 +5,27 @@ use std::path::Path;
 use anyhow::ensure;
 use load::plan::{Mode, Pace, Plan};
 
-use super::args::texts;
+use super::args::{VersusArgs, texts};
+use super::document::{Side, SlotDocument};
+use super::loads::{BrokerLoad, ResolvedRow};
+use super::outcome::FAILED;
 use super::suite::{Row, Suite};
 use crate::bench::experiment::Parameter;
+use crate::bench::quantity::DurationArg;
 use crate::deploy::BrokerDefinition;
+use crate::judge::deciding_metrics;
+use crate::report::units;
+use crate::topology::parse_cpus;
 
 const DRAIN_FIGURES: [&str; 9] = [
     "drain",
+    "p99-during",
     "drain-time",
     "drained",
     "drain-disk",
     "p50-before",
     "p50-during",
     "p99-before",
-    "p99-during",
     "held",
 ];
 
@@ -93,11 +100,84 @@ pub(super) fn figures(plan: &Plan) -> Vec<String> {
     let mut figures = match plan.pace {
         _ if !plan.mode.produces() => return texts(["read", "cpu-read"]),
         _ if plan.drains_backlog() => return texts(DRAIN_FIGURES),
-        Pace::Open { .. } => vec!["p99", "p50", "p999", "held"],
+        Pace::Open { .. } => vec!["p99", "p50", "p999", "held", "throughput", "read"],
         _ if plan.mode == Mode::Both => vec!["throughput", "read", "p50", "p99"],
         _ => vec!["throughput", "p50", "p99"],
     };
     figures.extend((plan.mode == Mode::Both).then_some("end-to-end"));
     figures.push("cpu");
     texts(figures)
+}
+
+/// Returns the figures that a row shows after these runs. A workload's row leads with the figure that decides between
+/// them, whereas a suite lists its own.
+pub(super) fn shown_figures(row: &Row, slots: &[SlotDocument]) -> Vec<String> {
+    let facts: Vec<_> = slots.iter().filter(|slot| slot.verdict != FAILED).map(SlotDocument::facts).collect();
+    let mut figures = row.figures.clone();
+    let has_choice = row.is_user_workload && figures.iter().any(|name| name == "throughput");
+    if !has_choice || facts.is_empty() {
+        return figures;
+    }
+
+    let headline = match deciding_metrics(&facts)[0] {
+        "throughput" => "throughput",
+        "throughput_read" => "read",
+        // At a rate that every run reached, throughput reflects only the schedule.
+        _ => return figures.into_iter().filter(|name| name != "throughput" && name != "read").collect(),
+    };
+    let has_value = |name: &str| slots.iter().any(|slot| slot.values.get(name).is_some_and(Option::is_some));
+    figures.retain(|name| name != "read" || has_value(name));
+    figures.sort_by_key(|name| name != headline);
+    figures
+}
+
+/// Describes a row's brokers, their CPUs and the producers' linger.
+pub(super) fn setup(row: &ResolvedRow, args: &VersusArgs) -> String {
+    let brokers = |load: &BrokerLoad| {
+        let existing =
+            if load.cluster.system == Side::Ours { &args.our_brokers } else { &args.their_brokers };
+        let cpus = |list: &str| units::counted(parse_cpus(list).len() as u64, "CPU");
+        let place = match &load.cluster.cores {
+            _ if !existing.is_empty() => "of an existing cluster".to_string(),
+            cores if args.has_local_brokers() => {
+                format!("on {}", cpus(&cores.clone().unwrap_or_else(|| args.broker_cores())))
+            }
+            Some(cores) => format!("on {} each", cpus(cores)),
+            None => "with a whole host each".to_string(),
+        };
+        format!("{} {place}", units::counted(load.cluster.nodes as u64, "broker"))
+    };
+
+    let ours = brokers(&row.ours);
+    let theirs = row.theirs.as_ref().ok().map(brokers).filter(|theirs| *theirs != ours);
+    let sides =
+        theirs.map_or_else(|| format!("each system has {ours}"), |theirs| format!("{ours} against {theirs}"));
+
+    let plan = &row.ours.plan;
+    if plan.mode.produces() { format!("{sides} · linger {}", DurationArg(plan.linger)) } else { sides }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::comparison::ComparisonPlan;
+    use super::super::fixture::slot;
+    use super::*;
+
+    #[test]
+    fn a_workload_leads_with_throughput_once_a_side_misses_the_rate() {
+        let plan = ComparisonPlan::parse("kafka --workload typical").unwrap();
+        let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 2.0)];
+        let held = shown_figures(&plan.rows[0].row, &slots);
+        assert!(held[0] == "p99" && !held.contains(&"throughput".to_string()), "{held:?}");
+
+        slots[1].conditions.missed_rate = true;
+        assert_eq!(shown_figures(&plan.rows[0].row, &slots)[..2], ["throughput", "p99"]);
+    }
+
+    #[test]
+    fn the_setup_names_brokers_cpus_and_linger() {
+        let plan = ComparisonPlan::parse("kafka --broker-cores 2-5 -- --linger 7ms").unwrap();
+        assert_eq!(setup(&plan.rows[0], &plan.args), "each system has 1 broker on 4 CPUs · linger 7ms");
+        assert!(plan.rows[0].ours.flags.join(" ").contains("--threads auto"));
+    }
 }

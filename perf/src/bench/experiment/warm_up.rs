@@ -54,6 +54,11 @@ pub(crate) fn in_steps(
     Ok(BrokerWarmUp { spent, mb_per_s, is_warm })
 }
 
+/// Returns whether `command` starts a JVM whose warm-up steps did not show a stable throughput.
+pub(crate) fn is_cold_jvm(command: &[String], mb_per_s: &[f64], is_warm: bool) -> bool {
+    command.iter().any(|word| word.ends_with("java")) && (!is_warm || mb_per_s.is_empty())
+}
+
 /// Returns whether the last window of steps was at most `tolerance` faster than the window before it. Fewer steps
 /// prove nothing, because a cold JVM's throughput also pauses. A warm-up of two minutes has enough.
 fn has_stopped_rising(mb_per_s: &[f64], tolerance: f64) -> bool {

@@ -10,10 +10,12 @@ use super::ratios::{self, Line, TableHeadings};
 use super::table::{self, text, titled};
 use super::versus_row::{self, LINES_SHOWN_MAX, chip};
 use super::{PAGE_BYTES_MAX, overlay_chart, variants};
+use crate::compare::metric;
 use crate::compare::metric_comparison::RatioKind;
 use crate::compare::overlay::charts;
 use crate::compare::runs::{self, RunSet};
 use crate::compare::source::Source;
+use crate::compare::stats::Finding;
 use crate::report::shards::BrokerShards;
 use crate::report::{calendar, run, units};
 use crate::versus::document::{GoalVerdict, HostDocument, RowDocument, Side, SideDocument, VersusReport};
@@ -32,8 +34,8 @@ const METHOD: [(&str, &str); 5] = [
         "×2 means that Ringlog has twice the throughput or half the latency. Each pair of runs gives one ratio. The table shows the median and a 95 % bootstrap interval, or the range of fewer than five pairs.",
     ),
     (
-        "In doubt",
-        "At least half of the runs that could have caused the verdict had high CPU steal time or late sends. A goal is also in doubt if it was reached with a growing backlog or lagging replicas.",
+        "At least",
+        "Noise and a saturated load generator can only make a broker look worse. This factor holds even if they affected only the losing side.",
     ),
     ("Durability", "Results without flushing measure writes to memory."),
     (
@@ -41,6 +43,11 @@ const METHOD: [(&str, &str); 5] = [
         "In an unpinned run, the broker shares all CPUs with the load generator. It does not affect any verdict.",
     ),
 ];
+
+const IN_DOUBT: (&str, &str) = (
+    "In doubt",
+    "At least half of the runs that could have caused the verdict were noisy, or the goal was reached with a growing backlog or lagging replicas.",
+);
 
 /// The runs of one side of a row. Rows that share their runs share a variant.
 struct VersusVariant<'a> {
@@ -60,20 +67,24 @@ pub(super) fn page(document: &VersusReport, dir: &Path) -> String {
     let (found, sources) = read_variants(rows, dir, several_loads, &mut unread);
     let (goals, rule) = (goal_badge(document), rule(document));
 
-    let mut page = variants::page(&sources, dir, &document.command_line);
+    let metrics = Vec::from_iter(headline_metric(rows));
+    let mut page = variants::page(&sources, &metrics, dir, &document.command_line);
     page.title = document.names().join(" and ");
     page.badge = goals.as_ref().map(|(class, words)| (*class, words.as_str()));
     page.caveats = caveats(document, &unread);
     page.method.extend(METHOD.into_iter().chain([("Warm-up", rule.as_str())]));
+    page.method.extend(rows.iter().any(|row| !row.shown_goals().is_empty()).then_some(IN_DOUBT));
 
     let (ratio_chart, ratio_table) = overview(rows);
     if let Some(parameter) = parameter {
         let places: Vec<_> = found.iter().map(|variant| (variant.system.as_str(), variant.value)).collect();
-        variants::plot_sweep(&mut page, parameter, &sources, &places);
+        variants::plot_sweep(&mut page, (parameter, &metrics), &sources, &places);
     } else if several_loads && !ratio_chart.is_empty() {
         // Only ratios can be compared across unrelated loads.
         page.chart = ratio_chart;
         page.result = factor_range(rows);
+    } else if !several_loads {
+        page.result.extend(rows.iter().filter_map(factor_sentence));
     }
     let slots = rows.iter().flat_map(|row| &row.slots);
     page.table += &ratio_table;
@@ -97,6 +108,40 @@ pub(super) fn page(document: &VersusReport, dir: &Path) -> String {
         page.details.push((row.title.as_str(), body));
     }
     page.html()
+}
+
+/// The metric that all rows lead with, by its name in `--metric`.
+fn headline_metric(rows: &[RowDocument]) -> Option<String> {
+    let figures = distinct(rows.iter().filter_map(|row| Some(row.results.first()?.figure.as_str())));
+    let name = match figures[..] {
+        ["read"] => "throughput_read",
+        ["drain"] => variants::DRAIN_RATE,
+        ["end-to-end"] => "end_to_end_p99",
+        [figure] => figure,
+        _ => return None,
+    };
+    metric::lookup(name).map(|(name, _)| name)
+}
+
+/// States the factor of a row's main metric, after a space.
+fn factor_sentence(row: &RowDocument) -> Option<String> {
+    let (result, compared) = (row.results.first()?, row.compared().into_iter().next()?);
+    let (label, seen) = (&result.label, &result.times_better);
+    let pairs =
+        if seen.pairs == 1 { "1 pair".to_string() } else { format!("the median of {} pairs", seen.pairs) };
+
+    let words = match (result.bound(), &result.no_factor) {
+        (None, Some(why)) => format!("{label} has no factor, because {why}"),
+        _ if seen.pairs == 0 => return None,
+        _ if compared.finding == Finding::NoChange => format!("no difference in {label} was found"),
+        (Some(bound), _) => format!("Ringlog's {label} is {bound} in {pairs}"),
+        (None, None) => {
+            let factor = units::significant(seen.median_ratio.max(seen.median_ratio.recip()));
+            let direction = if seen.median_ratio < 1.0 { "worse" } else { "better" };
+            format!("Ringlog's {label} is {factor} times {direction} in {pairs}")
+        }
+    };
+    Some(format!(" Against {}, {words}.", system(row, Side::Theirs, row.theirs.as_ref()?)))
 }
 
 fn sides(row: &RowDocument) -> impl Iterator<Item = (Side, &SideDocument)> {
@@ -155,7 +200,7 @@ fn goal_badge(document: &VersusReport) -> Option<(&'static str, String)> {
         return Some(("bad", "DATA CHECK FAILED".to_string()));
     }
 
-    let goals = || document.rows.iter().flat_map(|row| &row.goals);
+    let goals = || document.rows.iter().flat_map(RowDocument::shown_goals);
     let count = |verdict| goals().filter(|goal| goal.verdict == verdict && !goal.in_doubt).count();
     let (reached, all) = (count(GoalVerdict::Reached), goals().count());
     let class = match count(GoalVerdict::Missed) {
@@ -212,11 +257,11 @@ fn caveats(document: &VersusReport, unread: &[&str]) -> Vec<String> {
 
 /// The chart and the table of each row's main metric.
 fn overview(rows: &[RowDocument]) -> (String, String) {
-    let has_goals = rows.iter().any(|row| !row.goals.is_empty());
+    let has_goals = rows.iter().any(|row| !row.shown_goals().is_empty());
     let lines = rows.iter().enumerate().map(|(index, row)| {
         let main = row.results.first();
         let why = || shortened(row.not_measured.as_deref().unwrap_or("no runs"), 400);
-        let goals: String = row.goals.iter().take(LINES_SHOWN_MAX).map(chip).collect();
+        let goals: String = row.shown_goals().iter().take(LINES_SHOWN_MAX).map(chip).collect();
         Line {
             at: format!("rows.{index}.results.0"),
             name: shortened(&row.name, 30),

@@ -56,7 +56,7 @@ pub(super) fn section(row: &RowDocument, index: usize) -> String {
             )
         );
     }
-    for goal in row.goals.iter().take(LINES_SHOWN_MAX) {
+    for goal in row.shown_goals().iter().take(LINES_SHOWN_MAX) {
         let _ = writeln!(
             out,
             "<p class=\"aim\">{}<strong>{}</strong> – {}</p>",
@@ -149,7 +149,7 @@ pub(super) fn run_charts(row: &RowDocument) -> String {
         })
     });
     let svg = windows(&warm_ups.collect::<Vec<_>>());
-    chart.figure(260.0, "○ invalid run")
+    chart.figure(260.0, "○ noisy or invalid run")
         + &if svg.is_empty() { svg } else { format!("<figure>{svg}</figure>\n") }
 }
 
