@@ -1,9 +1,9 @@
 //! Reads a broker's journal backlog from its metrics, and estimates when it reaches its limit.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::admin;
-use crate::report::backlog::JournalBacklog;
+use crate::report::backlog::{JournalBacklog, RECENT_PARTS};
 use crate::report::json::RunReport;
 use crate::report::units;
 
@@ -12,6 +12,10 @@ use crate::report::units;
 const FREE_SPACE_FACTOR: f64 = 4.0;
 const FILES_MAX: f64 = 16_384.0;
 const DEFAULT_FILE_BYTES: i64 = 64 << 20;
+
+/// Local brokers are read about this often during a measurement, and never more often than [`READING_PERIOD_MIN`].
+const READINGS: u32 = 30;
+const READING_PERIOD_MIN: Duration = Duration::from_secs(2);
 
 /// The broker settings that limit the backlog; `None` for a default.
 #[derive(Debug, Clone, Copy, Default)]
@@ -45,6 +49,8 @@ pub(super) struct BacklogReading {
     bytes_by_core: Vec<f64>,
     free_bytes_by_dir: Vec<f64>,
     limit_hits: f64,
+    /// The time and size of each later reading that exceeded all readings before it.
+    later_peaks: Vec<(Instant, f64)>,
 }
 
 impl BacklogReading {
@@ -58,6 +64,7 @@ impl BacklogReading {
             bytes_by_core: values("ringlog_backlog_bytes"),
             free_bytes_by_dir: values("ringlog_log_dir_free_bytes"),
             limit_hits: values("ringlog_backlog_limit_hits_total").iter().sum(),
+            later_peaks: Vec::new(),
         };
         (!reading.bytes_by_core.is_empty()).then_some(reading)
     }
@@ -66,10 +73,27 @@ impl BacklogReading {
         self.bytes_by_core.iter().sum()
     }
 
+    /// Remembers a later reading of the same broker if it is the highest so far.
+    pub(super) fn record_peak(&mut self, later: &Self) {
+        if later.bytes() > self.peak_until(later.at) {
+            self.later_peaks.push((later.at, later.bytes()));
+        }
+    }
+
+    fn peak_until(&self, end: Instant) -> f64 {
+        self.later_peaks.iter().rfind(|(at, _)| *at <= end).map_or(self.bytes(), |(_, bytes)| *bytes)
+    }
+
     /// The change since an earlier reading of the same broker.
     pub(super) fn since(&self, start: &Self, settings: BacklogSettings) -> JournalBacklog {
         let elapsed_s = (self.at - start.at).as_secs_f64();
+
+        // Peaks are compared, because retention makes a steady backlog rise and fall.
+        let earlier_peak = start.peak_until(self.at - (self.at - start.at) / RECENT_PARTS);
+        let peak = start.peak_until(self.at).max(self.bytes());
+
         JournalBacklog {
+            recent_growth_bytes: Some((peak - earlier_peak) as u64),
             start_bytes: start.bytes() as u64,
             end_bytes: self.bytes() as u64,
             limit_reached: self.limit_hits > start.limit_hits,
@@ -105,6 +129,46 @@ impl BacklogReading {
             }
         });
         Some(periods.fold(free / total_growth, f64::min).max(0.0))
+    }
+}
+
+/// Follows the backlogs of the local brokers through a measurement. A reading is `None` if its broker did not respond.
+#[derive(Debug)]
+pub(super) struct LocalBacklogs {
+    at_start: Vec<Option<BacklogReading>>,
+    period: Duration,
+    read_at: Instant,
+}
+
+impl LocalBacklogs {
+    pub(super) fn start(at_start: Vec<Option<BacklogReading>>, length: Duration) -> Self {
+        Self { at_start, period: (length / READINGS).max(READING_PERIOD_MIN), read_at: Instant::now() }
+    }
+
+    /// Calls `read` if a reading is due.
+    pub(super) fn tick(&mut self, read: impl FnOnce() -> Vec<Option<BacklogReading>>) {
+        if self.read_at.elapsed() < self.period {
+            return;
+        }
+
+        for (start, now) in self.at_start.iter_mut().zip(read()) {
+            if let Some((start, now)) = start.as_mut().zip(now) {
+                start.record_peak(&now);
+            }
+        }
+        self.read_at = Instant::now();
+    }
+
+    pub(super) fn finish(
+        self,
+        at_end: Vec<Option<BacklogReading>>,
+        settings: BacklogSettings,
+    ) -> Vec<Option<JournalBacklog>> {
+        at_end
+            .into_iter()
+            .zip(self.at_start)
+            .map(|(end, start)| Some(end?.since(&start?, settings)))
+            .collect()
     }
 }
 
@@ -175,13 +239,39 @@ mod tests {
     }
 
     #[test]
+    fn a_backlog_that_levels_off_below_its_limit_is_not_growing() {
+        for (gigabytes, hits, is_growing) in [
+            ([1, 2, 3, 4, 5, 6], 0, true),
+            ([0, 0, 0, 0, 0, 4], 0, true),
+            ([2, 4, 4, 4, 4, 4], 0, false),
+            ([2, 5, 3, 5, 3, 5], 0, false),
+            ([2, 4, 4, 4, 4, 4], 1, true),
+        ] {
+            let mut start = reading(0, 0);
+            let mut now = start.clone();
+            for size in gigabytes {
+                now = BacklogReading {
+                    at: now.at + Duration::from_secs(30),
+                    ..reading(size * 500_000_000, hits)
+                };
+                start.record_peak(&now);
+            }
+
+            let mut report = crate::report::sample::run(7).document;
+            report.throughput.bytes = 45_000_000_000;
+            report.broker.backlog = Some(now.since(&start, BacklogSettings::default()));
+            assert_eq!(report.backlog_growth().is_some(), is_growing, "{gigabytes:?}, {hits}");
+        }
+    }
+
+    #[test]
     fn the_busiest_core_determines_when_the_limit_is_reached() {
         let start = reading(0, 0);
         let end = BacklogReading {
-            at: start.at + std::time::Duration::from_secs(10),
+            at: start.at + Duration::from_secs(10),
             bytes_by_core: vec![100.0, 0.0],
             free_bytes_by_dir: vec![1_550.0],
-            limit_hits: 0.0,
+            ..start.clone()
         };
         for (limit, seconds) in [("", 100), ("1000", 40), ("100", 0), ("-1", 155)] {
             let settings = BacklogSettings::parse([(BacklogSettings::LIMIT, limit)].into_iter());
@@ -193,14 +283,23 @@ mod tests {
     fn backlog_is_summed_over_cores_and_brokers_and_ignores_earlier_limit_hits() {
         let settings = BacklogSettings::default();
         let below = reading(30, 7).since(&reading(10, 7), settings);
-        assert_eq!(
-            below,
-            JournalBacklog { start_bytes: 20, end_bytes: 60, limit_reached: false, limit_in_s: None }
-        );
+        let expected = JournalBacklog {
+            start_bytes: 20,
+            end_bytes: 60,
+            recent_growth_bytes: Some(40),
+            ..Default::default()
+        };
+        assert_eq!(below, expected);
+
         let total = JournalBacklog::total([below, reading(5, 1).since(&reading(0, 0), settings)].into_iter());
         assert_eq!(
             total,
-            Some(JournalBacklog { start_bytes: 20, end_bytes: 70, limit_reached: true, limit_in_s: None })
+            Some(JournalBacklog {
+                end_bytes: 70,
+                limit_reached: true,
+                recent_growth_bytes: Some(50),
+                ..expected
+            })
         );
         assert!(BacklogReading::parse("ringlog_pool_bytes{core=\"0\"} 1\n").is_none());
     }

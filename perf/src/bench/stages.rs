@@ -22,6 +22,11 @@ pub(super) struct BrokerMetricsSnapshot {
     order: Vec<String>,
     /// The total seconds and the number of samples of each stage of Produce requests, summed over all cores.
     produce_totals: BTreeMap<String, (f64, f64)>,
+    /// The time that Produce requests were held back, summed over all cores.
+    held_s: Option<f64>,
+    /// How often an append waited for journal capacity.
+    journal_waits: f64,
+    throttled_requests: Option<f64>,
     /// Total size of all cores' buffer pools, in bytes.
     pub(super) pool_bytes: u64,
 }
@@ -88,6 +93,9 @@ impl BrokerMetricsSnapshot {
                 "ringlog_log_bytes_in_total" => {
                     self.cores.entry(core).or_default().appended_bytes = Some(value as u64)
                 }
+                "ringlog_produce_held_seconds_total" => *self.held_s.get_or_insert(0.0) += value,
+                "ringlog_throttled_total" => *self.throttled_requests.get_or_insert(0.0) += value,
+                "ringlog_produce_waits_total" => self.journal_waits += value,
                 "ringlog_pool_bytes" => self.pool_bytes += value as u64,
                 // The metrics page lists the stages in the order in which a request passes through them.
                 "ringlog_request_seconds_count" => {
@@ -108,13 +116,30 @@ impl BrokerMetricsSnapshot {
         }
     }
 
-    /// The mean time that Produce requests have waited for journal commits since `start`. It needs no histograms.
+    /// The seconds that Produce requests have spent in a stage since `start`, and their number, if there were any.
+    fn stage_since(&self, start: &BrokerMetricsSnapshot, stage: &str) -> Option<(f64, f64)> {
+        let (seconds, count) = *self.produce_totals.get(stage)?;
+        let (seconds_before, count_before) = start.produce_totals.get(stage).copied().unwrap_or_default();
+        (count > count_before).then_some((seconds - seconds_before, count - count_before))
+    }
+
+    /// The mean time that Produce requests have spent in a stage since `start`. It needs no histograms.
+    pub(super) fn stage_us(&self, start: &BrokerMetricsSnapshot, stage: &str) -> Option<f64> {
+        self.stage_since(start, stage).map(|(seconds, count)| seconds / count * 1e6)
+    }
+
+    fn held_us(&self, start: &BrokerMetricsSnapshot) -> Option<f64> {
+        let (_, requests) = self.stage_since(start, "total")?;
+        let held_us = (self.held_s? - start.held_s?) / requests * 1e6;
+
+        // A full journal also holds requests back. Only the `append` stage, which includes the held time, shows that.
+        let append_us = self.stage_us(start, "append").filter(|_| self.journal_waits > start.journal_waits);
+        Some(held_us.max(append_us.unwrap_or(0.0)))
+    }
+
+    /// The mean time that Produce requests have waited for journal commits since `start`.
     pub(super) fn commit_wait_us(&self, start: &BrokerMetricsSnapshot) -> Option<f64> {
-        let mean_us = |stage: &str| {
-            let (seconds, count) = *self.produce_totals.get(stage)?;
-            let (seconds_before, count_before) = start.produce_totals.get(stage).copied().unwrap_or_default();
-            (count > count_before).then(|| (seconds - seconds_before) / (count - count_before) * 1e6)
-        };
+        let mean_us = |stage: &str| self.stage_us(start, stage);
         let total_us = mean_us("total")?;
         Some(COMMIT_STAGES.into_iter().filter_map(mean_us).sum::<f64>().min(total_us))
     }
@@ -148,6 +173,9 @@ impl BrokerMetricsSnapshot {
             acks_per_flush: None,
             cores,
             marks: Vec::new(),
+            held_us: self.held_us(start),
+            throttled_requests: (self.throttled_requests.zip(start.throttled_requests))
+                .map(|(now, before)| (now - before) as u64),
         };
         for (name, after) in &self.histograms {
             let mut within = after.clone();
@@ -185,6 +213,36 @@ mod tests {
         look.histograms.insert("produce.flush".to_string(), histogram);
         look.take_metrics(metrics);
         look
+    }
+
+    #[test]
+    fn held_time_is_summed_over_cores_and_divided_by_the_requests() {
+        let snapshot = |held_s: u64, requests: u64| {
+            let core = |id| {
+                format!(
+                    "ringlog_produce_held_seconds_total{{core=\"{id}\"}} {held_s}\n\
+                     ringlog_request_seconds_count{{core=\"{id}\",api=\"produce\",stage=\"total\"}} {requests}\n"
+                )
+            };
+            looked(&[], &[0, 1].map(core).concat())
+        };
+
+        assert_eq!(snapshot(3, 9).held_us(&snapshot(1, 1)), Some(250_000.0));
+        assert_eq!(snapshot(3, 1).held_us(&snapshot(1, 1)), None);
+    }
+
+    #[test]
+    fn appends_count_as_held_time_only_if_the_journal_was_full() {
+        let start = looked(&[], "ringlog_produce_held_seconds_total 0\n");
+        for (waits, held_us) in [(0, 0.0), (3, 500_000.0)] {
+            let page = format!(
+                "ringlog_produce_held_seconds_total 0\nringlog_produce_waits_total {waits}\n\
+                 ringlog_request_seconds_count{{api=\"produce\",stage=\"total\"}} 4\n\
+                 ringlog_request_seconds_count{{api=\"produce\",stage=\"append\"}} 4\n\
+                 ringlog_request_seconds_sum{{api=\"produce\",stage=\"append\"}} 2\n"
+            );
+            assert_eq!(looked(&[], &page).held_us(&start), Some(held_us));
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::backlog::{BacklogReading, BacklogSettings};
+use super::backlog::{BacklogSettings, LocalBacklogs};
 use super::broker_events::BrokerEventSampler;
 use super::cpu_stats::{CpuInterference, CpuSnapshot, RunnableSnapshot};
 use super::disk_stats::{DiskSampler, MonitoredDisk};
@@ -42,7 +42,7 @@ struct WindowSamplers {
     disk: Option<DiskSampler>,
     metrics_at_start: Option<BrokerMetricsSnapshot>,
     cluster_at_start: Vec<Option<(u32, BrokerMetricsSnapshot)>>,
-    backlogs_at_start: Vec<Option<BacklogReading>>,
+    backlogs: LocalBacklogs,
     events: Option<BrokerEventSampler>,
     host_at_start: Option<CpuSnapshot>,
     runnable_at_start: Option<RunnableSnapshot>,
@@ -65,7 +65,7 @@ impl LocalObserver {
             disk: MonitoredDisk::below(data, pids.clone()).and_then(|device| device.watch(length)),
             metrics_at_start: target.metrics(),
             cluster_at_start: target.cluster_metrics(),
-            backlogs_at_start: target.backlogs(),
+            backlogs: LocalBacklogs::start(target.backlogs(), length),
             events: target.sample_events(),
             host_at_start: CpuSnapshot::now().map(|host| host.on_cpus_in_use(&pids)),
             runnable_at_start: RunnableSnapshot::of(&pids),
@@ -80,6 +80,7 @@ impl LocalObserver {
         if let Some(samplers) = &mut self.samplers {
             samplers.disk.iter_mut().for_each(DiskSampler::tick);
             samplers.events.iter_mut().for_each(BrokerEventSampler::tick);
+            samplers.backlogs.tick(|| target.backlogs());
         }
         self.rss_bytes_max = target.usage().map(|usage| usage.rss_bytes).max(self.rss_bytes_max);
     }
@@ -103,8 +104,7 @@ impl LocalObserver {
         let Some(samplers) = self.samplers.take() else { return };
         // Read the journal backlogs first, because a broker starts to copy its backlog to segments as soon as it is
         // idle.
-        let backlogs = target.backlogs().into_iter().zip(samplers.backlogs_at_start);
-        let backlogs: Vec<_> = backlogs.map(|(end, start)| Some(end?.since(&start?, settings))).collect();
+        let backlogs = samplers.backlogs.finish(target.backlogs(), settings);
         self.unread_backlogs = backlogs.iter().filter(|backlog| backlog.is_none()).count();
         self.backlog = JournalBacklog::total(backlogs.into_iter().flatten());
         self.stages = samplers.metrics_at_start.and_then(|start| target.metrics()?.since(&start).ok());
@@ -116,9 +116,12 @@ impl LocalObserver {
         let nodes = readings.filter_map(|(id, (start, end))| {
             // The counters of a restarted broker do not cover the measurement.
             let ((_, start), (_, end)) = start.zip(end).filter(|(start, end)| start.0 == end.0)?;
+            let BrokerStages { cores, held_us, .. } = end.since(&start).ok()?;
             Some(NodeCores {
                 id,
-                cores: end.since(&start).ok()?.cores,
+                cores,
+                held_us,
+                acknowledge_us: end.stage_us(&start, "acknowledge"),
                 commit_wait_us: end.commit_wait_us(&start),
             })
         });

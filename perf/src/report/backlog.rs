@@ -9,6 +9,9 @@ use super::units;
 const JITTER_SHARE: f64 = 0.02;
 const JITTER_BYTES: f64 = 4e6;
 
+/// A backlog counts as growing only if it still grew in the last of this many equal parts of the measurement.
+pub(crate) const RECENT_PARTS: u32 = 3;
+
 /// The status label of a result that depends on a growing backlog.
 pub(crate) const GROWING_BACKLOG: &str = "GROWING BACKLOG";
 /// The words by which such a result is recognized in the warnings of a saved comparison.
@@ -46,7 +49,7 @@ impl BacklogGrowth {
 }
 
 /// The acknowledged bytes that are in journal files but not yet in segments, at the start and end of the measurement.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalBacklog {
     /// The backlog at the start of the measurement.
     pub start_bytes: u64,
@@ -57,6 +60,9 @@ pub struct JournalBacklog {
     /// An upper estimate of the seconds until the first broker reaches the limit, if the growth continues.
     #[serde(default)]
     pub limit_in_s: Option<u64>,
+    /// How far the backlog rose above its earlier peak in the last third of the measurement.
+    #[serde(default)]
+    pub recent_growth_bytes: Option<u64>,
 }
 
 impl JournalBacklog {
@@ -67,14 +73,26 @@ impl JournalBacklog {
             end_bytes: a.end_bytes.saturating_add(b.end_bytes),
             limit_reached: a.limit_reached || b.limit_reached,
             limit_in_s: a.limit_in_s.into_iter().chain(b.limit_in_s).min(),
+            recent_growth_bytes: a
+                .recent_growth_bytes
+                .zip(b.recent_growth_bytes)
+                .map(|(a, b)| a.saturating_add(b)),
         })
     }
 
-    /// The growth during a measurement that acknowledged `bytes` in `wall_s`; `None` if it is negligible.
+    /// The growth during a measurement that acknowledged `bytes` in `wall_s`; `None` if it is negligible or has ended.
     pub(super) fn growth(self, bytes: u64, wall_s: f64) -> Option<BacklogGrowth> {
         let growth = self.end_bytes.saturating_sub(self.start_bytes) as f64;
+        let jitter = JITTER_BYTES.max(JITTER_SHARE * bytes as f64);
+
+        // A backlog also stops growing at its limit, but the earlier throughput does not hold there.
+        let is_steady = !self.limit_reached
+            && self
+                .recent_growth_bytes
+                .is_some_and(|recent| recent as f64 <= jitter / f64::from(RECENT_PARTS));
+
         let limit_in_s = if self.limit_reached { Some(0) } else { self.limit_in_s };
-        (wall_s > 0.0 && growth > JITTER_BYTES.max(JITTER_SHARE * bytes as f64))
+        (wall_s > 0.0 && growth > jitter && !is_steady)
             .then_some(BacklogGrowth { mb_per_s: growth / 1e6 / wall_s, limit_in_s })
     }
 

@@ -4,20 +4,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::attribution::CLIENT_QUOTA;
 use super::curve::ConsumerProgress;
-use super::data::DurabilityMode;
-use super::json::{Produce, RunReport};
-use super::remote::RemoteBroker;
+use super::json::RunReport;
 use super::saturation::{BUSY_SHARE, QUEUE_US_MIN};
-use super::stages::{BrokerStages, COMMIT_STAGES, NodeCores};
+use super::slowest_leader::{EXPLAINED_SHARE, SlowestLeader, time};
 use super::{units, validity};
-
-/// A part limits the producers only if it accounts for this share of a request's time.
-const EXPLAINED_SHARE: f64 = 0.5;
-
-/// Shorter times between a client and a broker can be scheduling delays on either host.
-const TRANSIT_US_MIN: f64 = 5_000.0;
 
 /// The part of the system that limited a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +18,8 @@ pub enum LimitingPart {
     BrokerCpu,
     /// A broker's disk.
     Disk,
+    /// The followers of a broker's partitions, or the links to them.
+    Replication,
     /// The link between the producers and a broker.
     Network,
     /// The requests that the producers may have in flight.
@@ -47,6 +40,7 @@ impl fmt::Display for LimitingPart {
         f.pad(match self {
             Self::BrokerCpu => "broker CPU",
             Self::Disk => "disk",
+            Self::Replication => "replication",
             Self::Network => "network",
             Self::ClientWindow => "client window",
             Self::Generator => "generator",
@@ -75,7 +69,9 @@ impl fmt::Display for LimitedBy {
 impl RunReport {
     /// Finds the limit from the report's measurements, so it also works for reports that did not store it.
     pub fn limited_by(&self) -> LimitedBy {
-        use LimitingPart::{BrokerCpu, ClientWindow, Consumers, Disk, Generator, Network, Nothing, Unknown};
+        use LimitingPart::{
+            BrokerCpu, ClientWindow, Consumers, Disk, Generator, Network, Nothing, Replication, Unknown,
+        };
 
         let queue = self.producer_queue();
         let is_closed_loop = self.load.arrivals.records_per_s().is_none();
@@ -96,9 +92,16 @@ impl RunReport {
             (Consumers, self.consumer_limit()),
             // On a busy host, the threads of a lightly loaded broker also wait for a CPU.
             (BrokerCpu, self.contended_cpus().filter(|_| producers_waited || self.late_sends().is_some())),
+            (Replication, waited_for.and_then(|leader| leader.replication_limit(self))),
+            (ClientWindow, waited_for.and_then(|leader| leader.closed_loop_limit(self))),
             // Late sends are the weakest evidence, because any busy host causes them.
             (Unknown, self.failover_with_late_sends()),
             (Generator, self.late_sends()),
+            // A broker that was stopped leaves the ISR at any rate.
+            (
+                Replication,
+                self.lagging_replicas().filter(|_| self.failover.is_none() && self.faults.is_none()),
+            ),
             (Unknown, queue.or_else(|| self.shortfall_from_kill()).or_else(|| self.deferred_work())),
         ];
         let found = findings.into_iter().find_map(|(part, evidence)| Some((part, evidence?)));
@@ -152,8 +155,7 @@ impl RunReport {
         let busy = self.busy_disk();
         let shortage =
             self.broker.iops_shortage.map(|disk| format!("the disk's limit is {} IOPS", disk.limit));
-        let is_flushed = matches!(self.durability.mode, DurabilityMode::Flushed { .. });
-        let timed = slowest.filter(|_| is_flushed).and_then(|leader| Some((leader, leader.disk_us()?)));
+        let timed = slowest.and_then(|leader| Some((leader, leader.disk_us(self)?)));
         let Some((leader, disk_us)) = timed else {
             return busy.filter(|_| producers_waited || self.backlog_growth().is_some());
         };
@@ -168,11 +170,14 @@ impl RunReport {
             && disk_us < QUEUE_US_MIN
             && !self.busy_polls()
             && self.broker.runnable_share.is_some_and(|share| share >= EXPLAINED_SHARE);
-        let is_slow = producers_waited && disk_us >= EXPLAINED_SHARE * leader.service_us && !may_be_cpu;
+        let is_cause_of_hold = leader.follower_us(self).is_none_or(|follower_us| follower_us <= disk_us);
+        let is_slow = producers_waited && leader.explains_wait(disk_us, is_cause_of_hold) && !may_be_cpu;
 
         (is_exhausted || is_slow).then(|| {
             let device = device.map(|device| format!("; {device}")).unwrap_or_default();
-            format!("{}, with {} waiting for journal commits{device}", leader.requests(), time(disk_us))
+            let window = leader.full_window(self).filter(|_| !is_exhausted);
+            let window = window.map(|window| format!("; {window}")).unwrap_or_default();
+            format!("{}{device}{window}", leader.waits(disk_us, "journal commits"))
         })
     }
 
@@ -194,112 +199,19 @@ impl RunReport {
     }
 }
 
-/// The Produce requests to the broker with the highest mean response time.
-struct SlowestLeader<'a> {
-    name: String,
-    /// The mean time from sending a request to its response.
-    service_us: f64,
-    /// The mean number of requests in flight in an open loop, by Little's law.
-    in_flight: f64,
-    remote: Option<&'a RemoteBroker>,
-    stages: Option<&'a BrokerStages>,
-    /// Set for a broker of a local cluster, which has no `stages`.
-    node: Option<&'a NodeCores>,
-}
-
-impl<'a> SlowestLeader<'a> {
-    fn of(report: &'a RunReport) -> Option<Self> {
-        let mean = |produce: &Produce| produce.response_us.map_or(0.0, |us| us.mean);
-        let load = report.per_broker.iter().max_by(|a, b| mean(&a.produce).total_cmp(&mean(&b.produce)))?;
-        let (response, service) = (load.produce.response_us?, load.produce.service_us?);
-        let requests_per_s = load.throughput.records_per_s * service.count as f64 / response.count as f64;
-
-        let remote = report.remote_brokers().find(|broker| broker.id == load.id);
-        let local = report.broker.stages.as_ref().filter(|_| report.per_broker.len() == 1);
-        Some(Self {
-            name: format!("broker {}", load.id),
-            service_us: service.mean,
-            in_flight: requests_per_s * service.mean / 1e6,
-            remote,
-            stages: remote.and_then(|broker| broker.stages.as_ref()).or(local),
-            node: report.broker.nodes.iter().find(|node| node.id == load.id),
-        })
-    }
-
-    fn requests(&self) -> String {
-        format!("requests to {} took {}", self.name, time(self.service_us))
-    }
-
-    fn stage_us(&self, stage: &str) -> Option<f64> {
-        Some(self.stages?.produce(stage)?.mean)
-    }
-
-    fn disk_us(&self) -> Option<f64> {
-        let Some(total_us) = self.stage_us("total") else { return self.node?.commit_wait_us };
-        let sum: f64 = COMMIT_STAGES.into_iter().filter_map(|stage| self.stage_us(stage)).sum();
-        Some(sum.min(total_us))
-    }
-
-    fn idle_round_trip_us(&self, report: &RunReport) -> f64 {
-        report.load.rtt_ms * 1e3 + self.remote.and_then(|broker| broker.round_trip_us).unwrap_or(0.0)
-    }
-
-    /// The window is full behind any limit. It is the limit itself only if requests are about as fast as without load.
-    fn window_limit(&self, report: &RunReport) -> Option<String> {
-        let depth: u32 = report.setting("load.depth")?.parse().ok()?;
-        // With few partitions, a producer may write to only one broker.
-        let connections = (f64::from(report.load.producers) / report.per_broker.len() as f64).ceil();
-        let is_full = report.load.arrivals.records_per_s().is_none()
-            || self.in_flight >= EXPLAINED_SHARE * f64::from(depth) * connections;
-
-        let idle_us = self.idle_round_trip_us(report);
-        let link_us = idle_us.min(self.service_us - self.stage_us("total").unwrap_or(0.0));
-        (is_full && link_us >= EXPLAINED_SHARE * self.service_us).then(|| {
-            format!(
-                "{} with {depth} allowed in flight per connection, and an idle round trip takes {}; raise \
-                 --producers, --batch-size or --depth",
-                self.requests(),
-                time(idle_us)
-            )
-        })
-    }
-
-    /// Detects a queue on the link: the time between the client's and the broker's timestamps grew under load.
-    fn network_limit(&self, report: &RunReport) -> Option<String> {
-        let broker = self.remote.filter(|broker| broker.round_trip_us.is_some())?;
-        // Requests also wait in the socket of a broker that is busy, paused or enforcing a quota.
-        let peak = report.attribution.as_ref()?.intervals.first()?;
-        let read_promptly = (broker.busy_polls || broker.busiest_core()? < EXPLAINED_SHARE)
-            && peak.broker.is_none()
-            && !peak.evidence.contains(CLIENT_QUOTA);
-
-        let (transit_us, idle_us) =
-            (self.service_us - self.stage_us("total")?, self.idle_round_trip_us(report));
-        let has_queue = transit_us - idle_us >= TRANSIT_US_MIN.max(EXPLAINED_SHARE * self.service_us);
-        (read_promptly && has_queue).then(|| {
-            format!(
-                "{}, with {} in transit; an idle round trip takes {}",
-                self.requests(),
-                time(transit_us),
-                time(idle_us)
-            )
-        })
-    }
-}
-
-fn time(us: f64) -> String {
-    units::with_unit(us, "us")
-}
-
 #[cfg(test)]
 mod tests {
     use super::LimitingPart::{
-        BrokerCpu, ClientWindow, Consumers, Disk, Generator, Network, Nothing, Unknown,
+        BrokerCpu, ClientWindow, Consumers, Disk, Generator, Network, Nothing, Replication, Unknown,
     };
     use super::*;
-    use crate::report::data::{Acks, Origin, Setting};
+    use crate::report::data::{Acks, Arrivals, DurabilityMode, Origin, Setting};
+    use crate::report::remote::RemoteBroker;
+    use crate::report::replicas::ReplicaHealth;
     use crate::report::sample_distributed;
     use crate::report::sample_sweep::SampleSystem;
+    use crate::report::slowest_leader::WIDEN;
+    use crate::report::stages::{BrokerStages, NodeCores};
 
     /// A run in which requests to broker 2 take 100 ms, and nothing shows why.
     fn slow_run(achieved_share: f64) -> RunReport {
@@ -319,10 +231,39 @@ mod tests {
         &mut report.remote.as_mut().unwrap().brokers[1]
     }
 
+    fn stages(report: &mut RunReport) -> &mut BrokerStages {
+        broker(report).stages.as_mut().unwrap()
+    }
+
+    /// Makes one stage, and thus the whole request in the broker, take `us`.
+    fn set_stage(report: &mut RunReport, name: &str, us: f64) {
+        let times = stages(report).time_us.iter_mut();
+        for time in times.filter(|time| time.stage == name || time.stage == "total") {
+            (time.figures.mean, time.figures.p99) = (us, Some(us));
+        }
+    }
+
     fn slow_writes(report: &mut RunReport) {
-        let stages = broker(report).stages.as_mut().unwrap().time_us.iter_mut();
-        for stage in stages.filter(|time| time.stage == "journal" || time.stage == "total") {
-            (stage.figures.mean, stage.figures.p99) = (9e4, Some(9e4));
+        set_stage(report, "journal", 9e4);
+    }
+
+    #[test]
+    fn a_closed_loop_names_its_window_only_if_the_broker_had_capacity() {
+        for (stage, service_us, held_us, part, names_window) in [
+            ("parse", 4e3, Some(0.0), ClientWindow, true),
+            ("parse", 4e3, None, Unknown, false),
+            ("parse", 4e4, Some(0.0), Unknown, false),
+            ("journal", 4e3, Some(0.0), Disk, true),
+            ("journal", 4e3, Some(500.0), Disk, false),
+        ] {
+            let mut report = slow_run(1.0);
+            report.load.arrivals = Arrivals::Closed { depth: 5 };
+            report.per_broker[1].produce.service_us.as_mut().unwrap().mean = service_us;
+            set_stage(&mut report, stage, 3e3);
+            stages(&mut report).held_us = held_us;
+
+            let found = report.limited_by();
+            assert_eq!((found.part, found.evidence.contains(WIDEN)), (part, names_window), "{found}");
         }
     }
 
@@ -333,8 +274,8 @@ mod tests {
         let long_link: Change = |report| broker(report).round_trip_us = Some(9e4);
         let short_link: Change = |report| broker(report).round_trip_us = Some(200.0);
         let kafka: Change = |report| broker(report).stages = None;
-        let quota: Change =
-            |report| report.attribution.as_mut().unwrap().intervals[0].evidence = CLIENT_QUOTA.into();
+        let quota: Change = |report| stages(report).throttled_requests = Some(1);
+        let unmeasured: Change = |report| stages(report).held_us = None;
         let check = |share: f64, changes: &[Change], part: LimitingPart, evidence: &str| {
             let mut report = slow_run(share);
             changes.iter().for_each(|change| change(&mut report));
@@ -364,6 +305,27 @@ mod tests {
         check(0.5, &[short_link, busy_disk], Network, "broker 2");
         check(0.5, &[short_link, kafka], Unknown, "");
         check(0.5, &[short_link, quota], Unknown, "");
+        check(0.5, &[short_link, unmeasured], Unknown, "");
+
+        let held: Change = |report| stages(report).held_us = Some(18e3);
+        let replicated: Change = |report| report.replicas = Some(ReplicaHealth::of(4, Vec::new(), 1e3));
+        let slow_followers: Change = |report| set_stage(report, "acknowledge", 9e4);
+        check(0.5, &[short_link, held], Disk, "held back");
+        check(0.5, &[held, replicated], Disk, "held back");
+        check(
+            0.5,
+            &[held, replicated, |report| set_stage(report, "acknowledge", 2e4)],
+            Replication,
+            "held back",
+        );
+        check(0.5, &[short_link, slow_followers, replicated], Replication, "followers");
+        check(0.5, &[slow_followers], Unknown, "");
+
+        let lagging: Change = |report| report.replicas.as_mut().unwrap().fell_behind = Some("lag".into());
+        let no_faults: Change = |report| (report.failover, report.faults) = (None, None);
+        let failover: Change = |report| report.failover = crate::report::sample::run(7).document.failover;
+        check(1.0, &[replicated, lagging, no_faults], Replication, "lag");
+        check(1.0, &[replicated, lagging, failover], Unknown, "lag");
     }
 
     #[test]
@@ -371,7 +333,8 @@ mod tests {
         for (wait_us, part) in [(9e4, Disk), (1e3, Unknown)] {
             let mut report = slow_run(0.5);
             broker(&mut report).stages = None;
-            report.broker.nodes = vec![NodeCores { id: 2, cores: Vec::new(), commit_wait_us: Some(wait_us) }];
+            report.broker.nodes =
+                vec![NodeCores { id: 2, commit_wait_us: Some(wait_us), ..NodeCores::default() }];
             assert_eq!(report.limited_by().part, part);
         }
     }
@@ -384,7 +347,8 @@ mod tests {
             let mut report = slow_run(0.5);
             broker(&mut report).stages = None;
             report.per_broker[1].produce.service_us.as_mut().unwrap().mean = 4e3;
-            report.broker.nodes = vec![NodeCores { id: 2, cores: Vec::new(), commit_wait_us: Some(3e3) }];
+            report.broker.nodes =
+                vec![NodeCores { id: 2, commit_wait_us: Some(3e3), ..NodeCores::default() }];
             report.broker.runnable_share = Some(runnable);
             report.hosts[1].mean.disk_busy_share = Some(disk_busy);
 

@@ -55,6 +55,7 @@ pub mod sample_sweep;
 mod saturation;
 pub mod send_delay;
 pub mod shards;
+mod slowest_leader;
 pub mod stages;
 pub mod suggestion;
 pub mod summary;

@@ -78,6 +78,8 @@ fn stages() -> BrokerStages {
     };
     BrokerStages {
         window_s: 30.0,
+        held_us: Some(0.0),
+        throttled_requests: Some(0),
         time_us: vec![
             time("produce", "parse", 2.1),
             time("produce", "append", 3.4),
@@ -207,13 +209,8 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             io_backend: Some("io_uring".to_string()),
             ready_ms: Some(38.2),
             stages: Some(stages()),
-            nodes: vec![NodeCores { id: 2, cores: stages().cores, commit_wait_us: None }],
-            backlog: Some(JournalBacklog {
-                start_bytes: 0,
-                end_bytes: 0,
-                limit_reached: false,
-                limit_in_s: None,
-            }),
+            nodes: vec![NodeCores { id: 2, cores: stages().cores, ..NodeCores::default() }],
+            backlog: Some(JournalBacklog::default()),
             shards: vec![BrokerShards {
                 broker: 1,
                 count: 1,

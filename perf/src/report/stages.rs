@@ -27,6 +27,12 @@ pub struct BrokerStages {
     /// The broker's events in chronological order. Seconds without events have no entry.
     #[serde(default)]
     pub marks: Vec<BrokerEvent>,
+    /// The mean time that a Produce request was held back for the disk or for replication.
+    #[serde(default)]
+    pub held_us: Option<f64>,
+    /// The requests that a client quota throttled.
+    #[serde(default)]
+    pub throttled_requests: Option<u64>,
 }
 
 impl BrokerStages {
@@ -112,7 +118,7 @@ pub struct CoreBusy {
 }
 
 /// The cores of one broker of a local cluster.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NodeCores {
     /// The broker's node ID.
     pub id: i32,
@@ -120,6 +126,12 @@ pub struct NodeCores {
     pub cores: Vec<CoreBusy>,
     /// The mean time that the broker's Produce requests waited for journal commits.
     pub commit_wait_us: Option<f64>,
+    /// The mean time from the commit to the response, which includes the wait for followers.
+    #[serde(default)]
+    pub acknowledge_us: Option<f64>,
+    /// As in [`BrokerStages`].
+    #[serde(default)]
+    pub held_us: Option<f64>,
 }
 
 /// Describes how evenly a broker's cores were loaded. Returns `None` unless it has several.

@@ -11,7 +11,7 @@
 use super::activity::{BrokerActivity, StageSeconds};
 use super::history::{BrokerHistory, MetricsGap};
 use super::window::EvidenceWindow;
-use crate::report::attribution::{AttributedInterval, CLIENT_QUOTA, LatencyCause, LatencyPeak};
+use crate::report::attribution::{AttributedInterval, LatencyCause, LatencyPeak};
 use crate::report::events::{EventKind, TimelineEvent};
 use crate::report::units;
 
@@ -271,7 +271,7 @@ impl Diagnosis<'_> {
             format!("--linger and --rtt add up to {}", time(self.load.client_delay_s))
         } else if let Some((id, _)) = self.during_wait().find(|(_, activity)| activity.exceeded_client_quota)
         {
-            format!("broker {id} {CLIENT_QUOTA}")
+            format!("broker {id} enforced a client quota")
         } else if self.waited_to_be_sent() {
             "the record spent most of its time in the producer".to_string()
         } else {

@@ -36,7 +36,7 @@ struct Reading {
     host: Option<HostSnapshot>,
 }
 
-/// Keeps one broker's figures up to date. It holds only the first reading, so memory does not grow with the run.
+/// Keeps one broker's figures up to date. It holds only the first reading.
 pub(super) struct BrokerSampler {
     broker: RemoteBroker,
     identity: BrokerIdentity,
@@ -121,7 +121,7 @@ impl BrokerSampler {
                 .then_some("no disk figures: the data directory is not on a block device"),
         ];
         broker.note = gaps.into_iter().flatten().map(str::to_string).reduce(|a, b| format!("{a}; {b}"));
-        let Some(start) = &self.baseline else {
+        let Some(start) = &mut self.baseline else {
             broker.version = Some(now.version.clone());
             broker.io_backend.clone_from(&now.io_backend);
             broker.shards.clone_from(&now.shards);
@@ -129,6 +129,11 @@ impl BrokerSampler {
             self.baseline = Some(now);
             return Ok(());
         };
+        if let Some((start, now)) = start.backlog.as_mut().zip(now.backlog.as_ref()) {
+            start.record_peak(now);
+        }
+
+        let start = &*start;
         let change = |of: fn(&Reading) -> Option<f64>| Some(of(&now)? - of(start)?);
         let restarted = change(|r| r.started_s).is_some_and(|s| s > START_TIME_TOLERANCE_S);
         ensure!(!restarted, "the broker restarted");
