@@ -1,7 +1,7 @@
-//! The short help of `ringlog bench`, and its advice for options that belong to other commands and tools.
+//! The help of `ringlog bench`, and its advice for options that belong to other commands and tools.
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Arg, Command, Error};
+use clap::{Arg, ArgAction, Command, Error};
 
 /// The options that `-h` shows, with their summaries. A subcommand also shows the options that only it has.
 const COMMON_OPTIONS: [(&str, &str); 11] = [
@@ -30,7 +30,15 @@ const COMMON_COMMANDS: [(&str, &str); 6] = [
 
 /// The layout of `bench -h`, which must fit a terminal of 80 by 24 characters.
 const TEMPLATE: &str = "{usage-heading} ringlog bench [COMMAND] [OPTIONS]\n\n{all-args}\n\
-                        `ringlog bench --help` lists all commands and options, with their defaults.";
+                        `ringlog bench --help` lists all commands and more options, with defaults.";
+
+/// The options that `bench --help` only names. `ringlog help bench` and the command reference describe them.
+const RARE_OPTIONS: &str = "warmup-tolerance warmup-window warmup-max warmup-like rate-of-max batch-records \
+    request-size buffer-memory request-timeout delivery-timeout commit-interval group-per-topic processing-time \
+    max-poll-records release-fraction start-at catch-up-after catch-up-once key-spread random-share payload-pool \
+    relaxed fetch-max-bytes max-partition-fetch-bytes fetch-min-bytes fetch-max-wait fetch-sessions preload-remote \
+    seed driver broker-pid broker-name broker-flushes floors share-of-limit report-interval keep-data min-free \
+    load-core broker-port remote-binary ssh-timeout broker-warmup worker run-id start-time clock-error";
 
 const NUM_RECORDS: &str = "--num-records is not supported; end the run with --duration TIME, or with \
                            --bytes SIZE --warmup 0s\n";
@@ -49,6 +57,14 @@ pub(super) fn improve(error: Error, root: Command, words: &[String]) -> Error {
         let root = root.mut_args(summarize).mut_subcommand("bench", shorten);
         return root.try_get_matches_from(words).err().unwrap_or(error);
     }
+
+    let bench = root.find_subcommand("bench");
+    let names_subcommand =
+        words.iter().any(|word| bench.is_some_and(|bench| bench.find_subcommand(word).is_some()));
+    if error.kind() == ErrorKind::DisplayHelp && has("--help") && !names_subcommand {
+        return root.mut_subcommand("bench", condense).try_get_matches_from(words).err().unwrap_or(error);
+    }
+
     let rejected = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
     let rejected = rejected.map(ToString::to_string).unwrap_or_default();
     let follows_profile = words.windows(2).any(|pair| pair[0] == "--profile" && pair[1] == rejected);
@@ -58,6 +74,22 @@ pub(super) fn improve(error: Error, root: Command, words: &[String]) -> Error {
         word if follows_profile && !word.starts_with('-') => Error::raw(error.kind(), PROFILE),
         _ => error,
     }
+}
+
+/// Gives `--help` clap's compact layout, and reduces the rare options to their names.
+fn condense(bench: Command) -> Command {
+    let rare = || RARE_OPTIONS.split(' ');
+    let flags: Vec<String> = rare().map(|name| format!("--{name}")).collect();
+    let help = Arg::new("help").short('h').long("help").action(ArgAction::HelpShort).hide(true);
+
+    bench
+        .mut_args(|arg| if rare().any(|name| arg.get_long() == Some(name)) { arg.hide(true) } else { arg })
+        .disable_help_flag(true)
+        .arg(help)
+        .after_help(format!(
+            "`ringlog help bench` describes every value, and these options:\n{}",
+            flags.join(" ")
+        ))
 }
 
 fn shorten(bench: Command) -> Command {
@@ -111,14 +143,27 @@ mod tests {
     }
 
     #[test]
-    fn short_help_fits_one_screen_and_long_help_keeps_everything() {
+    fn short_help_fits_one_screen() {
         let short = response("ringlog bench -h");
         assert!(short.lines().count() <= 24, "{short}");
         assert!(COMMON_OPTIONS.iter().all(|(name, _)| short.contains(&format!("--{name} "))), "{short}");
         let search = response("ringlog bench search -h");
         assert!(search.contains("--limit") && !search.contains("--linger"), "{search}");
-        let long = response("ringlog bench --help");
-        assert!(long.contains("--linger") && long.contains("self-check"), "{long}");
+    }
+
+    #[test]
+    fn long_help_names_every_option_in_250_lines() {
+        let (long, full) = (response("ringlog bench --help"), response("ringlog help bench"));
+        assert!(long.lines().count() <= 250, "{} lines: {long}", long.lines().count());
+        assert!(long.contains("--linger <TIME>") && long.contains("self-check"), "{long}");
+
+        let root = crate::cli::Cli::command();
+        let options = root.find_subcommand("bench").unwrap().get_arguments().filter(|arg| !arg.is_hide_set());
+        for name in options.filter_map(Arg::get_long).chain(RARE_OPTIONS.split(' ')) {
+            let names = |help: &str| help.split_whitespace().any(|word| word == format!("--{name}"));
+            assert!(names(&long) && names(&full), "{name}");
+        }
+        assert!(full.contains("--clock-error <TIME>") && !long.contains("--clock-error <TIME>"));
     }
 
     #[test]
