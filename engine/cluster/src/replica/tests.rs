@@ -281,14 +281,20 @@ fn a_slow_follower_leaves_the_isr_if_two_replicas_remain() {
     leader.set_isr(&[LEADER, NodeId(2)], 1, at(60));
     leader.finish_proposal(true);
     assert_eq!(leader.tick(at(100), |_| LAG_MAX, slow(3)), None, "a slow follower does not join");
-    assert_eq!(
-        leader.tick(at(150), |_| LAG_MAX, slow(2)),
-        Some(vec![LEADER, NodeId(3)]),
-        "broker 3 replaces slow broker 2"
-    );
+
+    // Broker 3 replaces slow broker 2, which stays until the controller has accepted broker 3.
+    let all = vec![LEADER, NodeId(2), NodeId(3)];
+    assert_eq!(leader.tick(at(120), |_| LAG_MAX, slow(2)), Some(all.clone()));
+    leader.set_isr(&all, 1, at(130));
+    leader.finish_proposal(true);
+    assert_eq!(leader.tick(at(150), |_| LAG_MAX, slow(2)), Some(vec![LEADER, NodeId(3)]));
     leader.set_isr(&[LEADER, NodeId(3)], 1, at(160));
     leader.finish_proposal(true);
-    assert_eq!(leader.tick(at(200), |_| LAG_MAX, |_| true), None, "the ISR keeps two replicas");
+    assert_eq!(
+        leader.tick(at(200), |_| LAG_MAX, |_| true),
+        Some(all),
+        "without a fit follower, none is kept out"
+    );
 }
 
 #[test]
