@@ -8,7 +8,7 @@
 //! | 3 | A precondition is not met: disk, limits, kernel or port |
 //! | 4 | Connection failure, authentication failure or timeout |
 //! | 5 | The data check failed |
-//! | 6 | The run is invalid (late sends or a missed rate), or a comparison has too few pairs |
+//! | 6 | No verdict: the run is invalid or noisy, its bounds leave a limit open, or there are too few pairs |
 //! | 10 | A comparison found a regression |
 //! | 99 | A service level objective was violated |
 //! | 130 | Interrupted |
@@ -21,6 +21,7 @@ use load::LoadError;
 use crate::bench::{child, disk};
 use crate::compare::CompareError;
 use crate::compare::noise::NoiseError;
+use crate::judge::LimitVerdict;
 
 /// The command failed.
 pub const FAILED: u8 = 1;
@@ -136,6 +137,16 @@ pub fn code(error: &anyhow::Error) -> u8 {
         }
     }
     FAILED
+}
+
+/// Returns the exit code for the verdict on a command's SLOs.
+#[must_use]
+pub fn of_limit(verdict: LimitVerdict) -> u8 {
+    match verdict {
+        LimitVerdict::Met => 0,
+        LimitVerdict::Open => INVALID,
+        LimitVerdict::Unmet => SLO,
+    }
 }
 
 /// Returns the exit code for an error that ended a load.

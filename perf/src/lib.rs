@@ -4,6 +4,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | [`mod@bench`] | `ringlog bench`: starts a broker, runs a load, verifies the data and writes a report |
+//! | [`judge`] | The rules that turn a run's facts into figures and verdicts |
 //! | [`compare`] | Statistical comparison of two sets of runs |
 //! | [`versus`] | Interleaved comparison of Ringlog with another broker |
 //! | [`deploy`] | Temporary clusters of any broker, on this machine or on SSH hosts |
@@ -46,6 +47,7 @@ pub mod default_dirs;
 pub mod deploy;
 pub mod exit;
 pub mod floors;
+pub mod judge;
 mod process;
 pub mod quantity;
 pub mod report;

@@ -6,7 +6,9 @@ use load::plan::Plan;
 use super::resolve::{ResolvedLoad, load_settings};
 use super::slo::{self, Slo};
 use super::{BenchArgs, cluster, describe, outcome, tail};
+use crate::judge::LimitVerdict;
 use crate::report::Run;
+use crate::report::cause::InvalidCause;
 use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint, SCHEMA_VERSION, Verdict};
 use crate::report::identity;
 use crate::report::json::{RunReport, Validity};
@@ -118,13 +120,18 @@ pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
 pub(super) fn judged(run: Run, outcome: &Outcome, slos: &[Slo]) -> Run {
     let mut run = run.with_derived_fields();
     run.document.slo = slo::judge(slos, &run, outcome);
-    let is_doubtful = run.document.validity.suspects_generator(run.document.generator.bottleneck)
-        && slo::send_delay_explains_violations(slos, &run, outcome);
+
+    // A delay that is too small to invalidate the run still does so if it alone leaves the SLOs open.
+    let facts = run.document.facts();
+    let is_doubtful = facts.noise.late_share > 0.0
+        && facts.noise.stalled_share == 0.0
+        && !run.document.partial
+        && run.document.slos_verdict() == LimitVerdict::Open;
     let validity = &mut run.document.validity;
     if let Some(delay) = validity.send_delay.as_mut().filter(|delay| is_doubtful && !delay.material) {
         delay.material = true;
         let reason = "the generator was far enough behind schedule to explain the violated SLO";
-        validity.reasons.push(reason.to_string());
+        validity.add(InvalidCause::LateSends, reason);
         return run.with_derived_fields();
     }
     run

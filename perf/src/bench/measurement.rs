@@ -25,6 +25,7 @@ use super::resolve::ResolvedLoad;
 use super::target::Target;
 use super::watch::LocalObserver;
 use super::{BenchArgs, assemble, outcome};
+use crate::report::cause::{EarlyEnd, InvalidCause};
 use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint};
 use crate::report::json::RunReport;
 use crate::report::{Run, identity};
@@ -248,6 +249,7 @@ impl<'a> RunObserver<'a> {
         self.replicas.iter_mut().for_each(|replicas| replicas.annotate(&mut run.document, &run.intervals));
         self.stages.annotate(&mut run.document, &self.load.settled.plan, &run.intervals);
         run.document.partial_reasons = vec!["still running, or killed".to_string()];
+        run.document.validity.early_end = Some(EarlyEnd::Incomplete);
         let run = assemble::judged(run, &outcome, &self.load.settled.slos);
         let Measurement { role, dir, .. } = self.load;
         self.load.warn_if_unwritten(run.write_interim(dir).and_then(|()| role.save(&run, &outcome, dir)));
@@ -263,11 +265,11 @@ impl<'a> RunObserver<'a> {
         let mut run = self.report(outcome);
         self.replicas.iter_mut().for_each(|replicas| replicas.annotate(&mut run.document, &run.intervals));
         run.document.monitoring_notes = self.monitoring_notes(&run.document);
-        run.document.validity.reasons.extend(failed_commands);
+        failed_commands.into_iter().for_each(|reason| run.document.validity.add(InvalidCause::Other, reason));
         self.stages.annotate(&mut run.document, &self.load.settled.plan, &run.intervals);
         if self.load.settled.kill_one && self.killer.done.flatten().is_none() && !outcome.interrupted {
             let reason = "no broker was killed: the run ended too early, or no partition leader was found";
-            run.document.validity.reasons.push(reason.to_string());
+            run.document.validity.add(InvalidCause::Other, reason);
         }
         assemble::judged(run, outcome, &self.load.settled.slos)
     }

@@ -10,7 +10,7 @@
 //! | `builtin` | Workloads and broker definitions embedded in the binary |
 //! | `omb` | OpenMessaging Benchmark workload and driver files |
 //! | `properties`, `client_config` | Producer and consumer properties, and `--apply-properties` |
-//! | `input_notes` | Notes about times without a unit, empty workloads and ignored variables |
+//! | `input_notes` | Notes about input that is valid, but probably not what was meant |
 //! | `resolve` | Merges flags, workload file and defaults into a plan |
 //! | `disk` | Checks free space before and during a run |
 //! | `disk_stats` | Samples the kernel's disk counters |
@@ -32,7 +32,7 @@
 //! | `measurement` | Runs one load, observes it and writes interim reports |
 //! | `assemble` | Builds final, interim and merged reports |
 //! | `distributed`, `ssh_worker`, `merge` | Load from several hosts, and `report merge` |
-//! | `first_run` | The summary of `ringlog` without arguments |
+//! | `first_run` | The exit code of `ringlog` without arguments |
 //! | `stages` | Per-stage latency from the broker's admin endpoint |
 //! | `attribution` | Causes of the worst intervals, and container limits, from the same endpoint |
 //! | `backlog` | The journal backlog from the same endpoint |
@@ -63,7 +63,7 @@ mod broker_events;
 mod broker_hosts;
 pub(crate) mod builtin;
 pub mod child;
-mod client_config;
+pub(crate) mod client_config;
 mod cluster;
 mod cpu_claims;
 mod cpu_stats;
@@ -193,7 +193,7 @@ impl Bench {
 /// If the benchmark cannot start or its report cannot be written.
 pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
     crate::process::follow_parent()?;
-    input_notes::print_for_command_line();
+    input_notes::print_for_command_line(bench, known);
     match &bench.question {
         None if workload::asks_for_search(&bench.args)? => {
             let refusal = "--at applies to a single run, but this workload searches for a rate; add --rate";
@@ -269,6 +269,9 @@ pub struct BenchArgs {
     /// State in the report that --brokers flush before acknowledging; this is not verified
     #[arg(long, requires = "brokers")]
     pub broker_flushes: bool,
+    /// State in the report that --brokers are JVMs that are not warm; `versus` passes this to its runs
+    #[arg(long, requires = "brokers", hide = true)]
+    pub broker_cold_jvm: bool,
     /// Use an in-memory null broker, to measure the load generator's own limit
     #[arg(long, conflicts_with = "brokers")]
     pub null: bool,

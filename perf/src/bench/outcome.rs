@@ -8,6 +8,7 @@ use load::plan::Plan;
 use load::warm::WarmWindow;
 
 use super::in_flight;
+use crate::report::cause::{EarlyEnd, InvalidCause};
 use crate::report::cluster::{Failover, KilledBroker};
 use crate::report::data;
 use crate::report::data::CheckVerdict;
@@ -36,12 +37,14 @@ pub(super) fn fill(report: &mut RunReport, outcome: &Outcome, plan: &Plan) {
     report.share_groups = outcome.share_groups;
     report.fetch_sessions = plan.fetch_sessions.then_some(outcome.fetch_sessions);
     report.compression_ratio = outcome.compression_ratio;
-    report.partial_reasons.extend(missing_workers(outcome));
-    if report.partial_reasons.is_empty() {
-        let failed = outcome.failure.as_ref().map(|_| "stopped by an error");
-        report
-            .partial_reasons
-            .extend(failed.or(outcome.interrupted.then_some("interrupted")).map(str::to_string));
+
+    let early_end = missing_workers(outcome)
+        .map(|reason| (EarlyEnd::Incomplete, reason))
+        .or_else(|| outcome.failure.as_ref().map(|_| (EarlyEnd::Error, "stopped by an error".to_string())))
+        .or_else(|| outcome.interrupted.then(|| (EarlyEnd::Interrupted, "interrupted".to_string())));
+    if let Some((end, reason)) = early_end {
+        report.validity.early_end = Some(end);
+        report.partial_reasons.push(reason);
     }
 }
 
@@ -210,7 +213,10 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
             !validity.kept_up() && validity.shortfall_is_within(lost_share_max(outcome, &delay));
         SendDelay { material: delay.material || explains_rate, ..delay }
     });
-    let mut reasons = Vec::from_iter(missing_workers(outcome));
+
+    if let Some(reason) = missing_workers(outcome) {
+        validity.add(InvalidCause::Other, reason);
+    }
     let was_late = open && validity.blames_generator(is_saturated(outcome));
     if was_late {
         let why = if was_mostly_idle(outcome.threads.iter().map(|thread| thread.busy_share)) {
@@ -218,10 +224,13 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
         } else {
             "the generator could not keep up"
         };
-        reasons.push(format!(
-            "{:.1} % of sends were more than 1 ms behind schedule, enough to change the result: {why}",
-            late_share * 100.0
-        ));
+        validity.add(
+            InvalidCause::LateSends,
+            format!(
+                "{:.1} % of sends were more than 1 ms behind schedule, enough to change the result: {why}",
+                late_share * 100.0
+            ),
+        );
     }
     if !validity.kept_up() && !outcome.interrupted && outcome.missing_workers.is_empty() {
         let why = if validity.missed_rate_by_failures() {
@@ -235,7 +244,10 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
         } else {
             "a backlog from the warm-up was cleared during the measurement"
         };
-        reasons.push(format!("{:.1} % of the planned rate was acknowledged: {why}", achieved_share * 100.0));
+        validity.add(
+            InvalidCause::MissedRate,
+            format!("{:.1} % of the planned rate was acknowledged: {why}", achieved_share * 100.0),
+        );
     }
     let idle = if plan.mode.produces() { counts.records_in == 0 } else { counts.records_out == 0 };
     // Do not blame a stall if rejections or a failure, which are reported below, explain the missing records.
@@ -247,36 +259,42 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, steal: Option<StealTime<'
         } else {
             "no records were acknowledged or read during the measurement"
         };
-        reasons.push(reason.to_string());
+        validity.add(InvalidCause::Other, reason);
     }
     if let Some(StealTime { share, host }) = steal.filter(|steal| is_steal_excessive(steal.share)) {
         let host = host.map(|host| format!("on broker host {host}, ")).unwrap_or_default();
-        reasons.push(format!(
+        validity.add(InvalidCause::Steal, format!(
             "{host}{:.1} % of CPU time was taken by the hypervisor (steal), for other virtual machines or for \
              this machine's virtual disk",
             share * 100.0
         ));
     }
     for (code, count) in &outcome.errors {
-        let error = wire::ErrorCode::from_code(*code).name();
-        reasons.push(format!("{count} records were rejected with {error}"));
+        let code = wire::ErrorCode::from_code(*code);
+        let cause = if code == wire::ErrorCode::MessageTooLarge {
+            InvalidCause::BatchTooLarge
+        } else {
+            InvalidCause::FailedRequests
+        };
+        validity.add(cause, format!("{count} records were rejected with {}", code.name()));
     }
     let unchecked = outcome.findings.unchecked;
     if unchecked > 0 && outcome.all_slices && !outcome.interrupted && outcome.failure.is_none() {
-        reasons.push(format!("{unchecked} records could not be verified: the consumers did not finish"));
+        validity.add(
+            InvalidCause::Other,
+            format!("{unchecked} records could not be verified: the consumers did not finish"),
+        );
     }
     if outcome.unanswered > 0 {
-        reasons.push(format!("{} records received no response", outcome.unanswered));
+        validity.add(
+            InvalidCause::FailedRequests,
+            format!("{} records received no response", outcome.unanswered),
+        );
     }
     if let Some(failure) = &outcome.failure {
-        reasons.push(failure.to_string());
+        validity.add(InvalidCause::Other, failure.to_string());
     }
-    Validity {
-        steal_share: steal.map(|steal| steal.share),
-        rejected_records: Some(rejected),
-        reasons,
-        ..validity
-    }
+    Validity { steal_share: steal.map(|steal| steal.share), rejected_records: Some(rejected), ..validity }
 }
 
 #[cfg(test)]

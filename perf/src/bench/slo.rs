@@ -11,9 +11,9 @@ use load::Outcome;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::quantity::{Bytes, DurationArg, Fraction};
 use super::workload::nearest;
 use crate::compare::metric::{self, METRICS};
+use crate::judge::{Figure, Limit, LimitVerdict, MetricUnit};
 use crate::report::Run;
 use crate::report::data::{CheckVerdict, SloResult};
 use crate::report::faults::Faults;
@@ -43,80 +43,20 @@ const HISTOGRAMS: [(&str, HistogramOf); 10] = [
 /// that the data is intact.
 const FAULT_COUNTS: [&str; 4] = ["check.lost", "check.duplicate", "check.reordered", "check.corrupt"];
 
-/// The comparison between a metric and its limit.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum LimitOperator {
-    Below,
-    AtMost,
-    Above,
-    AtLeast,
-}
-
-/// Longer operators come first, because `<` is a prefix of `<=`.
-const ORDERS: [(&str, LimitOperator); 4] = [
-    ("<=", LimitOperator::AtMost),
-    (">=", LimitOperator::AtLeast),
-    ("<", LimitOperator::Below),
-    (">", LimitOperator::Above),
-];
-
 /// One limit.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Slo {
     key: String,
-    order: LimitOperator,
-    /// The limit, in the metric's unit.
-    limit: f64,
+    limit: Limit,
     /// The limit as the user wrote it.
     text: String,
-}
-
-/// A metric's unit, derived from its path.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Unit {
-    Microseconds,
-    Milliseconds,
-    Seconds,
-    Bytes,
-    Share,
-    Number,
-}
-
-impl Unit {
-    fn of(key: &str) -> Unit {
-        let says = |end: &str| key.split('.').any(|part| part.ends_with(end) && !part.ends_with("_per_s"));
-        match () {
-            () if key.ends_with(".count") => Unit::Number,
-            () if says("_us") => Unit::Microseconds,
-            () if says("_ms") => Unit::Milliseconds,
-            () if says("_s") || says("_seconds") => Unit::Seconds,
-            () if says("bytes") || says("bytes_max") => Unit::Bytes,
-            () if says("share") => Unit::Share,
-            () => Unit::Number,
-        }
-    }
-
-    fn read(self, text: &str) -> Result<f64, String> {
-        let seconds = || text.parse::<DurationArg>().map(|span| span.0.as_secs_f64());
-        match self {
-            Unit::Microseconds => seconds().map(|s| s * 1e6),
-            Unit::Milliseconds => seconds().map(|s| s * 1e3),
-            Unit::Seconds => seconds(),
-            Unit::Bytes => text.parse::<Bytes>().map(|bytes| bytes.0 as f64),
-            Unit::Share => text.parse::<Fraction>().map(|share| share.0),
-            Unit::Number => text.replace('_', "").parse().map_err(|_| format!("{text:?} is not a number")),
-        }
-    }
 }
 
 impl Slo {
     /// Parses a limit such as `< 3ms` on the metric `key`.
     fn new(key: &str, limit: &str) -> Result<Slo, String> {
         let (key, text) = (resolve(key.trim())?, limit.trim());
-        let found = ORDERS.iter().find_map(|(sign, order)| Some((*order, text.strip_prefix(sign)?)));
-        let (order, value) = found.ok_or_else(|| format!("{text:?} is not a limit; write \"< 3ms\""))?;
-        let limit = Unit::of(&key).read(value.trim())?;
-        Ok(Slo { key, order, limit, text: text.to_string() })
+        Ok(Slo { limit: Limit::parse(&key, text)?, key, text: text.to_string() })
     }
 
     /// Returns the metric's path in `report.json`, or its name if it is a ratio of two values there.
@@ -128,7 +68,11 @@ impl Slo {
     fn value(&self, document: &Value, run: &Run, outcome: &Outcome) -> Option<f64> {
         if let Some((histogram_of, percentile)) = histogram_percentile(&self.key) {
             let value = percentile.value(histogram_of(run, outcome)?)? as f64;
-            return Some(if Unit::of(&self.key) == Unit::Microseconds { value / 1e3 } else { value });
+            return Some(if MetricUnit::of(&self.key) == MetricUnit::Microseconds {
+                value / 1e3
+            } else {
+                value
+            });
         }
         if run.document.check.verdict == CheckVerdict::NotChecked && FAULT_COUNTS.contains(&self.key()) {
             return None;
@@ -153,53 +97,42 @@ impl Slo {
         // Ignore failed records if there are fewer than a tenth as many as samples above the percentile, because they
         // barely change it.
         times_records
-            && Unit::of(&self.key) == Unit::Microseconds
+            && MetricUnit::of(&self.key) == MetricUnit::Microseconds
             && failed as f64 > outcome.measured.counts.records_in as f64 * tail_share / 10.0
     }
 
-    /// Returns whether `value` is a time that exceeds the limit, but might not without the generator's send delay.
-    fn is_within_error(&self, value: f64, run: &Run, outcome: &Outcome) -> bool {
-        let Some(delays) = &outcome.send_delay else { return false };
-        let unit_ns = match Unit::of(&self.key) {
-            Unit::Microseconds => 1e3,
-            Unit::Milliseconds => 1e6,
-            Unit::Seconds => 1e9,
-            _ => return false,
-        };
-        let bound_ns = histogram_percentile(&self.key).and_then(|(histogram_of, percentile)| {
-            Some(lower_bound_ns(histogram_of(run, outcome)?, delays, percentile.quantile()) as f64)
-        });
-        let low_ns = bound_ns.unwrap_or(value * unit_ns - delays.max() as f64);
-        (low_ns / unit_ns..=value).contains(&self.limit)
+    /// Returns the figure with its bounds. The send delay of each record narrows those of any percentile.
+    fn figure(&self, value: Option<f64>, run: &Run, outcome: &Outcome) -> Figure {
+        let mut measurement = run.document.measurement(&self.key, value, 1.0, Some(&run.latency));
+        if let (Some(known), Some(delays), Some((histogram_of, percentile))) =
+            (&mut measurement.distribution, &outcome.send_delay, histogram_percentile(&self.key))
+        {
+            let low_ns = histogram_of(run, outcome)
+                .map(|samples| lower_bound_ns(samples, delays, percentile.quantile()));
+            known.without_delay_us = low_ns.map(|ns| ns as f64 / 1e3);
+        }
+        Figure::of(&run.document.facts(), &measurement)
     }
 
     fn judge(&self, document: &Value, run: &Run, outcome: &Outcome) -> SloResult {
         let faults = run.document.faults.as_ref().filter(|_| self.key == "faults.recovery_s");
         let unrecovered_s = faults.and_then(Faults::unrecovered_s);
         let value = self.value(document, run, outcome).or(unrecovered_s);
-        let holds = |value: f64| match self.order {
-            LimitOperator::Below => value < self.limit,
-            LimitOperator::AtMost => value <= self.limit,
-            LimitOperator::Above => value > self.limit,
-            LimitOperator::AtLeast => value >= self.limit,
-        };
-        let is_lower_bound = |value| unrecovered_s.is_some() || self.is_lower_bound(value, outcome);
-        // A value that is only a lower bound can prove that an upper limit is violated, but not that it is met.
-        let is_ceiling = matches!(self.order, LimitOperator::Below | LimitOperator::AtMost);
-        let value = value.filter(|value| !(is_ceiling && holds(*value) && is_lower_bound(*value)));
-        let (key, limit) = (self.key.clone(), self.text.clone());
-        SloResult { key, limit, value, held: !run.document.partial && value.is_some_and(holds) }
-    }
-}
 
-/// Returns whether a judged run violates an SLO, and the generator's send delay could explain every violation.
-pub(super) fn send_delay_explains_violations(slos: &[Slo], run: &Run, outcome: &Outcome) -> bool {
-    let mut violated = slos
-        .iter()
-        .zip(&run.document.slo)
-        .filter_map(|(slo, result)| Some((slo, result.value.filter(|_| !result.held)?)))
-        .peekable();
-    violated.peek().is_some() && violated.all(|(slo, value)| slo.is_within_error(value, run, outcome))
+        // A value that is only a lower bound can prove that an upper limit is violated, but not that it is met.
+        let is_lower_bound = |value| unrecovered_s.is_some() || self.is_lower_bound(value, outcome);
+        let value = value
+            .filter(|value| !(self.limit.is_ceiling() && self.limit.holds(*value) && is_lower_bound(*value)));
+
+        let verdict = self.limit.judge(&self.figure(value, run, outcome));
+        SloResult {
+            key: self.key.clone(),
+            limit: self.text.clone(),
+            value,
+            held: !run.document.partial && verdict == LimitVerdict::Met,
+            open: Some(verdict == LimitVerdict::Open),
+        }
+    }
 }
 
 /// Evaluates each SLO against a run.
@@ -232,7 +165,7 @@ fn resolve(name: &str) -> Result<String, String> {
 /// Returns whether `name` is a metric that is reported in microseconds or milliseconds.
 pub(super) fn is_latency(name: &str) -> bool {
     let key = metric::lookup(name).map_or_else(|| name.to_string(), |(_, spec)| spec.path);
-    matches!(Unit::of(&key), Unit::Microseconds | Unit::Milliseconds)
+    matches!(MetricUnit::of(&key), MetricUnit::Microseconds | MetricUnit::Milliseconds)
         && (histogram_percentile(&key).is_some() || is_figure(&key))
 }
 

@@ -180,12 +180,6 @@ pub(super) fn including(chosen: &[String]) -> Vec<(String, MetricSpec)> {
     all
 }
 
-/// The metrics that determine a verdict by default, for runs that produce or that only read.
-pub fn default_primary(produces: bool) -> Vec<String> {
-    let names = if produces { ["throughput", "produce_p99"] } else { ["throughput_read", "fetch_p99"] };
-    names.map(str::to_string).to_vec()
-}
-
 /// Converts a run's report to the JSON in which [`METRICS`] are looked up.
 pub fn report(document: &RunReport) -> Value {
     let mut report = serde_json::to_value(document).expect("the document serializes to JSON");

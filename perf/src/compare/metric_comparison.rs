@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::metric::MetricSpec;
 use super::stats::{self, BetterDirection, Comparison, Finding, PAIRS_MIN};
+use crate::judge::{Figure, Reason, compare_figures};
 use crate::report::units;
 
 /// The comparison of one metric between two sides. It is an element of `metrics` in `comparison.json`, and a row in
@@ -33,6 +34,12 @@ pub struct MetricComparison {
     pub smallest_seen: Option<f64>,
     /// The verdict for this metric.
     pub finding: Finding,
+    /// Why the measured difference is no verdict on the broker.
+    #[serde(default)]
+    pub no_verdict: Option<Reason>,
+    /// The factor by which the better side is at least better, if noise or the load generator qualifies the ratio.
+    #[serde(default)]
+    pub at_least: Option<f64>,
     /// The metric's values for each pair of runs.
     pub runs: Vec<(f64, f64)>,
 }
@@ -61,6 +68,12 @@ impl RatioKind {
         self == Self::TimesBetter && comparison.pairs > 1 && !comparison.is_enough()
     }
 
+    /// Formats the factor `at_least`, in the direction of the measured `ratio`.
+    pub fn bound(self, at_least: f64, ratio: f64) -> String {
+        let directions = if self == Self::Change { ["lower", "higher"] } else { ["worse", "better"] };
+        format!("at least {} times {}", units::significant(at_least), directions[usize::from(ratio > 1.0)])
+    }
+
     /// Formats a ratio for display.
     pub fn words(self, ratio: f64) -> String {
         match self {
@@ -74,27 +87,32 @@ impl MetricComparison {
     /// Computes the change in a metric from the first side to the second. Returns `None` if no pair has the metric.
     pub fn change(
         name: &str,
-        figure: &MetricSpec,
-        runs: Vec<(f64, f64)>,
+        spec: &MetricSpec,
+        figures: &[(Figure, Figure)],
         noise_floor: Option<f64>,
     ) -> Option<MetricComparison> {
+        let runs: Vec<(f64, f64)> = figures.iter().filter_map(|(a, b)| a.value.zip(b.value)).collect();
         let a = stats::median(runs.iter().map(|(a, _)| *a))?;
         let b = stats::median(runs.iter().map(|(_, b)| *b))?;
-        let found = MetricComparison {
+
+        let floor = noise_floor.unwrap_or(0.0);
+        let found = compare_figures(figures, spec.better, floor);
+        Some(MetricComparison {
             metric: name.to_string(),
-            label: figure.label.clone(),
-            unit: figure.unit.clone(),
-            better: figure.better,
+            label: spec.label.clone(),
+            unit: spec.unit.clone(),
+            better: spec.better,
             primary: false,
             a: Some(a),
             b: Some(b),
-            comparison: stats::pairs(&runs),
+            comparison: found.ratio,
             noise_floor,
-            smallest_seen: None,
-            finding: Finding::TooFewPairs,
+            smallest_seen: found.ratio.is_enough().then(|| found.ratio.smallest_seen(floor)),
+            finding: found.finding(),
+            no_verdict: found.no_verdict,
+            at_least: found.at_least,
             runs,
-        };
-        Some(found.judged(figure.better))
+        })
     }
 
     /// Fills in the finding and the detection limit. `better` is the direction in which the ratio improves.
@@ -109,6 +127,11 @@ impl MetricComparison {
         let first_above = says == RatioKind::TimesBetter && self.better == BetterDirection::Higher;
         let ratio = |(a, b): &(f64, f64)| if first_above { a / b } else { b / a };
         self.runs.iter().map(ratio).filter(|ratio| ratio.is_finite() && *ratio > 0.0).collect()
+    }
+
+    /// States the factor that holds at the bounds of the figures, if noise or the load generator qualifies the ratio.
+    pub fn bound(&self, says: RatioKind) -> Option<String> {
+        Some(says.bound(self.at_least?, self.comparison.median_ratio))
     }
 
     /// Formats a value of this metric with its unit.
@@ -130,9 +153,21 @@ impl MetricComparison {
             "×" | "of 1" => ("better", "worse"),
             _ => ("faster", "slower"),
         };
+        let bounded = |word: &str| match self.at_least {
+            Some(factor) => format!("{word} (at least {} times)", units::significant(factor)),
+            None => word.to_string(),
+        };
+
         match self.finding {
-            Finding::Faster => good.to_string(),
-            Finding::Slower | Finding::Failed => bad.to_string(),
+            _ if self.no_verdict == Some(Reason::GeneratorLimited) => {
+                "no verdict: the load generator was the bottleneck".to_string()
+            }
+            Finding::NoChange if self.no_verdict.is_some() => {
+                "no change found (noise can explain the gain)".to_string()
+            }
+            _ if self.no_verdict.is_some() => "no verdict: noise can explain the loss".to_string(),
+            Finding::Faster => bounded(good),
+            Finding::Slower | Finding::Failed => bounded(bad),
             Finding::NoChange if self.medians_contradict_pairs() => {
                 "no change found (the runs vary: medians and pairs disagree)".to_string()
             }

@@ -53,13 +53,12 @@ use runs::RunSet;
 use source::Source;
 use verdict::{ComparisonDocument, VerdictOptions};
 
-use crate::report::judgement::RunProblem;
+use crate::report::facts::deciding;
 
 /// Options for a comparison.
 #[derive(Debug, Clone, Default)]
 pub struct CompareOptions {
-    /// The metrics that decide the verdict. If empty, `throughput` and `produce_p99` are used, or their fetch
-    /// counterparts for read-only runs.
+    /// The metrics that decide the verdict. If empty, the load [chooses them](crate::judge::deciding_metrics).
     pub metrics: Vec<String>,
     /// Whether to compare runs even if they are not comparable.
     pub force: bool,
@@ -115,7 +114,7 @@ pub fn answer(
     let file = noise::read_all(stores, &first.machine.hardware_id)?;
     let noise = noise::chosen(file.as_ref(), first);
     let primary = if question.metrics.is_empty() {
-        default_metrics(a, b)
+        deciding(all.iter().map(|run| &run.document))
     } else {
         metric::canonical(&question.metrics)
     };
@@ -142,6 +141,7 @@ pub fn compare_sources(
     }
     check_metrics(&options.metrics)?;
     let mut document = OverlayDocument::new(sources, options.command_line.clone());
+    document.metrics = metric::canonical(&options.metrics);
     for (source, entry) in sources.iter().zip(&mut document.sources).skip(1) {
         let Some((baseline, candidate)) = testable(&sources[0]).zip(testable(source)) else { continue };
         match answer(baseline, candidate, stores, options.clone()) {
@@ -188,28 +188,4 @@ pub fn keep_noise(side: &RunSet, store: &Path, disturbed: bool) -> anyhow::Resul
     let path = noise::keep(store, &side.runs[0].document.machine.hardware_id, entry)?;
     text.push_str(&format!("saved to {}\n", path.display()));
     Ok(text)
-}
-
-fn default_metrics(a: &RunSet, b: &RunSet) -> Vec<String> {
-    let produces = a.runs.iter().any(|run| run.latency.produce_response.is_some());
-    let mut metrics = metric::default_primary(produces);
-    // At a fixed rate that both sides reach, throughput reflects the schedule and not the broker.
-    let mut complete = a.runs.iter().chain(&b.runs).map(|run| &run.document).filter(|report| !report.partial);
-    if complete.all(|report| {
-        let is_fixed =
-            report.load.arrivals.records_per_s().is_some() && report.load.max_records_per_s.is_none();
-        is_fixed && report.validity.kept_up()
-    }) {
-        metrics.retain(|name| name != "throughput");
-    }
-
-    if a.runs.iter().chain(&b.runs).all(|run| run.document.drain.is_some()) {
-        metrics.push("catch_up".to_string());
-    }
-
-    // Faster producers are no gain if consumers that already lag read even less.
-    if produces && [a, b].iter().all(|side| side.usual(RunProblem::ConsumersBehind).is_some()) {
-        metrics.push("throughput_read".to_string());
-    }
-    metrics
 }

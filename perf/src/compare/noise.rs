@@ -27,7 +27,6 @@ use super::runs::RunSet;
 use super::stats::{self, PAIRS_MIN};
 use crate::report::data::{Arrivals, DurabilityMode, Verdict};
 use crate::report::json::RunReport;
-use crate::report::validity;
 
 /// Schema version of the noise file.
 pub const NOISE_SCHEMA_VERSION: u32 = 1;
@@ -249,7 +248,7 @@ pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
 /// Returns whether a run is usable for a noise floor. If `disturbed` is set, a run whose only problem is CPU steal
 /// time or late sends is usable too.
 pub fn counts(document: &RunReport, disturbed: bool) -> bool {
-    document.verdict == Verdict::Valid || (disturbed && validity::is_only_disturbed(document))
+    document.verdict == Verdict::Valid || (disturbed && document.is_noisy())
 }
 
 /// Computes noise floors from identical runs, by pairing consecutive ones. See [`counts`] for `disturbed`.

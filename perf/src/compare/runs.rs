@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::exit;
+use crate::judge::LimitVerdict;
 use crate::report::data::{Interval, LatencySet};
+use crate::report::json::RunReport;
 use crate::report::judgement::RunProblem;
 use crate::report::run::{self, ReadRunError};
 use crate::report::{Run, units};
@@ -49,10 +50,10 @@ impl RunSet {
         (2 * count >= self.runs.len()).then_some(evidence)
     }
 
-    /// Whether at least half of the runs violated an SLO that late sends do not excuse.
-    pub fn violates_slo(&self) -> bool {
-        let count = self.runs.iter().filter(|run| run.document.judgement().exit_code == exit::SLO).count();
-        2 * count >= self.runs.len()
+    /// The verdict on the SLOs of these runs.
+    pub fn slos_verdict(&self) -> LimitVerdict {
+        let limited = self.runs.iter().map(|run| &run.document).filter(|report| !report.slo.is_empty());
+        LimitVerdict::of_runs(limited.map(RunReport::slos_verdict))
     }
 }
 

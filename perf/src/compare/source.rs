@@ -215,9 +215,8 @@ pub(super) fn caveat(reports: &[&RunReport]) -> Option<&'static str> {
     Some(match problems.map(|(problem, _)| problem).min()? {
         RunProblem::DataCheckFailed => "data check failed",
         RunProblem::Partial => "partial",
-        RunProblem::Invalid | RunProblem::MissedRate | RunProblem::ExceededRate | RunProblem::Disturbed => {
-            "invalid"
-        }
+        RunProblem::Invalid | RunProblem::MissedRate | RunProblem::ExceededRate => "invalid",
+        RunProblem::Disturbed => "noisy",
         RunProblem::ReplicasBehind => "replicas behind",
         RunProblem::ConsumersBehind => "consumers behind",
         RunProblem::SloViolated | RunProblem::SloNotAssessed => "SLO not met",

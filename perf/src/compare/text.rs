@@ -138,7 +138,7 @@ pub fn verdict(document: &ComparisonDocument) -> String {
                 row.label,
                 units::change(comparison.low),
                 units::change(comparison.high),
-                row.words().to_uppercase()
+                headed(&row.words())
             ),
             _ => format!("{} {change}: {}", row.label, row.words()),
         });
@@ -153,6 +153,12 @@ pub fn verdict(document: &ComparisonDocument) -> String {
     }
     parts.extend(document.saturation_mark().map(str::to_string));
     parts.join(" · ")
+}
+
+/// Capitalizes the first word of a finding.
+fn headed(words: &str) -> String {
+    let (first, rest) = words.split_at(words.find(' ').unwrap_or(words.len()));
+    first.to_uppercase() + rest
 }
 
 /// Appends each side's percentiles over all its runs, with the sample counts.

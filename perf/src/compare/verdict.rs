@@ -11,6 +11,7 @@ use super::noise::Noise;
 use super::runs::{self, RunSet};
 use super::stats::{Finding, PAIRS_MIN};
 use crate::exit;
+use crate::judge::{Figure, LimitVerdict, RunFacts};
 use crate::report::Run;
 use crate::report::json::Percentiles;
 use crate::report::judgement::RunProblem;
@@ -67,17 +68,18 @@ pub struct CandidateFailure {
 
 impl CandidateFailure {
     fn of(a: &RunSet, b: &RunSet, pairs: usize) -> Option<Self> {
-        let slo = [RunProblem::SloViolated, RunProblem::SloNotAssessed].map(|problem| {
-            let reason = b.usual(problem)?;
-            Some(if b.violates_slo() {
-                Self { exit_code: exit::SLO, reason }
-            } else {
-                Self {
-                    exit_code: exit::INVALID,
-                    reason: format!("{reason}, but late sends may have caused that"),
-                }
-            })
-        });
+        let mut problems = b.problems();
+        let evidence = problems
+            .remove(&RunProblem::SloViolated)
+            .or_else(|| problems.remove(&RunProblem::SloNotAssessed));
+        let slo = match (b.slos_verdict(), evidence) {
+            (LimitVerdict::Met, _) | (_, None) => None,
+            (LimitVerdict::Unmet, Some((_, reason))) => Some(Self { exit_code: exit::SLO, reason }),
+            (LimitVerdict::Open, Some((_, reason))) => {
+                let reason = format!("{reason}, but noise or the load generator may have caused that");
+                Some(Self { exit_code: exit::INVALID, reason })
+            }
+        };
 
         let is_closed_loop = b.runs[0].document.load.arrivals.records_per_s().is_none();
         let lag = [RunProblem::ConsumersBehind, RunProblem::ReplicasBehind].map(|problem| {
@@ -98,7 +100,8 @@ impl CandidateFailure {
         let invalid = b.usual(RunProblem::Invalid).filter(|_| b.runs.iter().any(is_unproven));
         let invalid = invalid.map(|reason| Self { exit_code: exit::INVALID, reason });
 
-        slo.into_iter()
+        [slo]
+            .into_iter()
             .chain(lag)
             .chain([invalid])
             .flatten()
@@ -196,14 +199,24 @@ fn excludes_partial_runs(a: &RunSet, b: &RunSet) -> bool {
 }
 
 fn compare_metrics(pairs: &[(&Run, &Run)], noise: &Noise, primary: &[String]) -> Vec<MetricComparison> {
-    let reports: Vec<_> =
-        pairs.iter().map(|(a, b)| [*a, *b].map(|run| (run, metric::report(&run.document)))).collect();
+    let reports: Vec<_> = pairs
+        .iter()
+        .map(|(a, b)| [*a, *b].map(|run| (run, metric::report(&run.document), run.document.facts())))
+        .collect();
+
     let rows = metric::including(primary).into_iter().filter_map(|(name, spec)| {
         let latency = LatencyMetric::parse(&name);
-        let value = |(run, json): &(&Run, Value)| spec.of(json).or_else(|| latency?.value(&run.latency));
-        let values = reports.iter().filter_map(|[a, b]| value(a).zip(value(b))).collect();
+        let figure = |(run, json, facts): &(&Run, Value, RunFacts)| {
+            let value = spec.of(json).or_else(|| latency?.value(&run.latency))?;
+            Some(Figure::of(
+                facts,
+                &run.document.measurement(&spec.path, Some(value), spec.scale, Some(&run.latency)),
+            ))
+        };
+        let figures: Vec<_> = reports.iter().filter_map(|[a, b]| figure(a).zip(figure(b))).collect();
+
         let floor = noise.floors.get(latency.and_then(LatencyMetric::noise_metric).unwrap_or(&name));
-        let compared = MetricComparison::change(&name, &spec, values, floor.copied())?;
+        let compared = MetricComparison::change(&name, &spec, &figures, floor.copied())?;
         Some(MetricComparison { primary: primary.contains(&name), ..compared })
     });
     rows.collect()

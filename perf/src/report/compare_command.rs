@@ -209,10 +209,10 @@ fn show_overlay(args: &CompareArgs, sources: &[Source], document: &OverlayDocume
     if document.data_check_failed() && !args.force {
         return Ok(exit::DATA_CHECK);
     }
-    if document.sources.iter().any(|entry| entry.finding == Some(compare::stats::Finding::Failed)) {
-        return Ok(exit::SLO);
-    }
-    Ok(if document.regressed() { exit::REGRESSION } else { 0 })
+
+    let slos = sources.iter().skip(1).filter_map(|source| Some(source.runs.as_ref()?.slos_verdict())).max();
+    let code = slos.map_or(0, exit::of_limit);
+    Ok(if document.regressed() && code != exit::SLO { exit::REGRESSION } else { code })
 }
 
 fn read_sources(args: &CompareArgs) -> anyhow::Result<Vec<Source>> {

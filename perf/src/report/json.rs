@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::attribution::Attribution;
 use super::backlog::{BacklogGrowth, JournalBacklog};
+use super::cause::{EarlyEnd, InvalidCause};
 use super::cluster::{Cluster, Failover};
 use super::container::BrokerContainer;
 use super::data::{
@@ -513,6 +514,12 @@ pub struct Validity {
     pub others_share: Option<f64>,
     /// The reasons why the run is invalid, one sentence each. Empty for a valid run.
     pub reasons: Vec<String>,
+    /// The cause of each reason. Reports of earlier releases lack them, so read [`RunReport::invalid_causes`].
+    #[serde(default)]
+    pub causes: Vec<InvalidCause>,
+    /// Why the run is partial. Read [`RunReport::early_end`], for the same reason.
+    #[serde(default)]
+    pub early_end: Option<EarlyEnd>,
 }
 
 /// The results of one interval.

@@ -2,11 +2,13 @@
 //!
 //! It is computed from the report alone, so a saved run is judged like one that has just finished.
 
+use super::cause::{EarlyEnd, InvalidCause};
 use super::curve::{ConsumerProgress, rate_text};
-use super::data::{CheckVerdict, SloResult, Verdict};
+use super::data::{CheckVerdict, SloResult};
 use super::json::RunReport;
 use super::{units, validity};
 use crate::exit;
+use crate::judge::LimitVerdict;
 
 /// A kind of problem with a run. The most serious comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,7 +78,8 @@ impl RunReport {
         let rate = (!self.validity.kept_up())
             .then(|| format!("producers reached {} of the rate", units::percent(share)));
         let disturbances = validity::disturbances(self);
-        let is_invalid = reasons.len() > disturbances.len() + usize::from(rate.is_some());
+        let is_invalid =
+            self.invalid_causes().iter().any(|cause| !cause.is_noise() && *cause != InvalidCause::MissedRate);
         let disturbed = (!disturbances.is_empty())
             .then(|| format!("{}, so latencies are upper bounds", disturbances.join(" and ")));
         let unmet = || self.slo.iter().filter(|slo| !slo.held && !self.partial);
@@ -89,7 +92,7 @@ impl RunReport {
             (RunProblem::Invalid, is_invalid.then(|| format!("the run is invalid: {}", reasons.join("; ")))),
             (RunProblem::MissedRate, rate.clone().filter(|_| share < 1.0)),
             (RunProblem::ReplicasBehind, self.lagging_replicas()),
-            (RunProblem::ConsumersBehind, lagging_consumers(self)),
+            (RunProblem::ConsumersBehind, self.lagging_consumers()),
             (RunProblem::SloViolated, unmet().find_map(violation)),
             (
                 RunProblem::SloNotAssessed,
@@ -113,22 +116,27 @@ impl RunReport {
         let problems = found.into_iter().filter_map(|(kind, text)| Some((kind, text?))).collect();
         Judgement { problems, exit_code: exit_code(self) }
     }
+
+    /// How the consumers fell behind, if they did.
+    pub(super) fn lagging_consumers(&self) -> Option<String> {
+        let consumers = ConsumerProgress::of(self).filter(|consumers| !consumers.kept_up)?;
+        let (consumed, produced) =
+            (rate_text(consumers.records_per_s), rate_text(self.throughput.records_per_s));
+        Some(format!("consumers fell behind, at {consumed} of {produced} records/s"))
+    }
 }
 
 fn exit_code(report: &RunReport) -> u8 {
-    let meets_slos = report.slo.iter().all(|slo| slo.held);
-    let was_late = report.verdict == Verdict::Invalid && validity::generator_was_late(report);
-
-    match report.partial_reason().as_deref() {
+    match (report.early_end(), report.slos_verdict()) {
         _ if report.check.verdict == CheckVerdict::Failed => exit::DATA_CHECK,
-        Some("interrupted") => exit::INTERRUPTED,
-        Some("stopped by an error") => exit::FAILED,
-        Some(_) => exit::INVALID,
-        // Late sends may have caused the violation.
-        None if !meets_slos && !was_late => exit::SLO,
-        // A disturbance can only worsen the results, so limits that hold despite it are met.
-        None if meets_slos && !report.slo.is_empty() && validity::is_only_disturbed(report) => 0,
-        None => report.verdict.exit_code(),
+        (Some(EarlyEnd::Interrupted), _) => exit::INTERRUPTED,
+        (Some(EarlyEnd::Error), _) => exit::FAILED,
+        (Some(EarlyEnd::Incomplete), _) => exit::INVALID,
+        // Limits that hold at both bounds are met despite the noise.
+        (None, LimitVerdict::Met) if report.slo.is_empty() || !report.is_noisy() => {
+            report.verdict.exit_code()
+        }
+        (None, verdict) => exit::of_limit(verdict),
     }
 }
 
@@ -140,13 +148,6 @@ fn data_errors(report: &RunReport) -> Option<String> {
             found.lost, found.duplicate, found.reordered, found.corrupt
         )
     })
-}
-
-fn lagging_consumers(report: &RunReport) -> Option<String> {
-    let consumed =
-        rate_text(ConsumerProgress::of(report).filter(|consumers| !consumers.kept_up)?.records_per_s);
-    let produced = rate_text(report.throughput.records_per_s);
-    Some(format!("consumers fell behind, at {consumed} of {produced} records/s"))
 }
 
 fn violation(slo: &SloResult) -> Option<String> {

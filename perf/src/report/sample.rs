@@ -203,6 +203,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             runnable_share: None,
             host_warnings: Vec::new(),
             tuning: None,
+            cold_jvm: false,
             rss_bytes_max: Some(71 << 20),
             pool_bytes: Some(64 << 20),
             buffers: BufferMode::Unregistered,
@@ -243,6 +244,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             limit: "< 50ms".to_string(),
             value: Some(4_600.0),
             held: true,
+            open: Some(false),
         }],
         check: Check {
             verdict: CheckVerdict::Passed,

@@ -1,16 +1,17 @@
 //! The conditions of a run that a reader must know before quoting its figures.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use crate::judge::{Distribution, LimitVerdict, LoadShape, Noise, Reason, RunFacts};
 use crate::report::backlog::BacklogGrowth;
-use crate::report::data::{Arrivals, BrokerFacts};
+use crate::report::data::BrokerFacts;
 use crate::report::hosts::HostUsage;
 use crate::report::json::{IntervalDocument, RunReport};
-use crate::report::judgement::RunProblem;
 use crate::report::limited_by::LimitingPart;
 use crate::report::replicas::ReplicaHealth;
 use crate::report::shards::BrokerShards;
-use crate::report::validity;
 
 /// A closed loop is not steady if its first and last third differ by more than this share of the larger.
 const DRIFT_MAX: f64 = 0.2;
@@ -53,6 +54,14 @@ pub struct RunConditions {
     pub consumers_behind: bool,
     /// Whether the run did not meet an SLO, so that a plain run would exit with 99.
     pub slo_unmet: bool,
+    /// Whether the run's bounds leave an SLO open, so that a plain run would exit with 6.
+    pub slo_open: bool,
+    /// The late sends and steal time that bound the run's figures.
+    pub noise: Noise,
+    /// In a noisy run, the latencies below each of its percentiles, by the percentile's path in the report.
+    pub distributions: BTreeMap<String, Distribution>,
+    /// Whether the run ended early because it had written its limit of bytes.
+    pub ended_early: bool,
     /// Whether a closed loop's throughput changed by more than 20 % between its first and last third.
     pub not_steady: bool,
     /// Whether retention deleted records before the consumers read them.
@@ -76,13 +85,13 @@ impl RunConditions {
     pub fn of(report: &RunReport) -> Self {
         let closed_loop = report.load.arrivals.records_per_s().is_none();
         let without_timeline = |host: &HostUsage| HostUsage { timeline: Vec::new(), ..host.clone() };
-        let (limit, judgement) = (report.limited_by(), report.judgement());
+        let (limit, facts) = (report.limited_by(), report.facts());
+        let slos = if report.partial { LimitVerdict::Met } else { report.slos_verdict() };
         let mut brokers = report.remote.iter().flat_map(|remote| &remote.brokers);
 
         Self {
             closed_loop,
-            own_rate: report.load.max_records_per_s.is_some()
-                || matches!(report.load.arrivals, Arrivals::Closed { depth: 2.. }),
+            own_rate: facts.has(Reason::OwnRate),
             saturation: report.saturation(),
             limited_by: Some(format!("{}: {}", limit.part, limit.evidence)),
             disk_limited: limit.part == LimitingPart::Disk,
@@ -91,22 +100,59 @@ impl RunConditions {
             shards: report.broker.shards.clone(),
             shard_advice: report.shard_advice(),
             host_warning: false,
-            clock_error_us: report.generator.clock_error_us.filter(|_| report.generator.workers.len() > 1),
-            missed_rate: !closed_loop
-                && (judgement.has(RunProblem::MissedRate) || judgement.has(RunProblem::ExceededRate)),
-            generator_saturated: report.generator.bottleneck,
+            clock_error_us: facts.clock_error_us,
+            missed_rate: facts.has(Reason::MissedRate),
+            generator_saturated: facts.has(Reason::GeneratorLimited),
             backlog: report.backlog_growth(),
             replicas_behind: report.replicas.as_ref().and_then(ReplicaHealth::caveat),
-            consumers_behind: judgement.has(RunProblem::ConsumersBehind),
-            slo_unmet: judgement.exit_code == crate::exit::SLO,
+            consumers_behind: facts.has(Reason::ConsumersBehind),
+            slo_unmet: slos == LimitVerdict::Unmet,
+            slo_open: slos == LimitVerdict::Open,
+            noise: facts.noise,
+            distributions: BTreeMap::new(),
+            ended_early: false,
             not_steady: closed_loop && has_drifted(&report.intervals),
             records_expired: report.check.found.expired > 0,
             check_incomplete: report.check.is_incomplete(),
-            only_disturbed: validity::is_only_disturbed(report),
-            warming_up: false,
+            only_disturbed: report.is_noisy(),
+            warming_up: facts.has(Reason::ColdJvm),
             monitoring_notes: report.monitoring_notes.clone(),
             workload_approximations: report.workload_approximations.clone(),
             hosts: report.hosts.iter().map(without_timeline).collect(),
+        }
+    }
+
+    /// The verdict on the run's SLOs.
+    pub(super) fn slos_verdict(&self) -> LimitVerdict {
+        match (self.slo_unmet, self.slo_open) {
+            (true, _) => LimitVerdict::Unmet,
+            (false, true) => LimitVerdict::Open,
+            (false, false) => LimitVerdict::Met,
+        }
+    }
+
+    /// Restores the facts of the run that these conditions were extracted from.
+    pub(super) fn facts(&self, is_invalid: bool, failed_check: bool) -> RunFacts {
+        let conditions = [
+            (Reason::DataCheckFailed, failed_check),
+            (Reason::Saturated, self.saturation.is_some()),
+            (Reason::OwnRate, self.own_rate),
+            (Reason::MissedRate, self.missed_rate),
+            (Reason::ReplicasBehind, self.replicas_behind.is_some()),
+            (Reason::ConsumersBehind, self.consumers_behind),
+            (Reason::Invalid, is_invalid && !self.only_disturbed),
+            (Reason::ColdJvm, self.warming_up),
+            (Reason::GeneratorLimited, self.generator_saturated),
+        ];
+        RunFacts {
+            load: if self.closed_loop { LoadShape::ClosedLoop } else { LoadShape::FixedRate },
+            conditions: conditions
+                .into_iter()
+                .filter_map(|(reason, applies)| applies.then_some(reason))
+                .collect(),
+            noise: self.noise,
+            clock_error_us: self.clock_error_us,
+            ..RunFacts::default()
         }
     }
 }

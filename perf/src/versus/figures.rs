@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::document::{ResultDocument, RunConditions, RunsSummary, Side, SlotDocument, pairs};
+use super::document::{ResultDocument, RunsSummary, Side, SlotDocument, pairs};
 use super::marks;
 use super::outcome::FAILED;
 use super::suite::Suite;
 use crate::compare::metric::MetricSpec;
 use crate::compare::stats::{self, BetterDirection};
+use crate::judge::{Figure, FigureKind, Measurement, Reason, compare_figures};
 
 /// Extracts the named metrics from one report.
 pub(super) fn values(lab: &Suite, figures: &[String], report: &Value) -> BTreeMap<String, Option<f64>> {
@@ -42,36 +43,21 @@ pub(super) fn results(lab: &Suite, figures: &[String], slots: &[SlotDocument]) -
     figures.iter().filter_map(|name| Some(result(name, lab.figure.get(name)?, slots))).collect()
 }
 
-/// Returns why the pair of `slot` must not contribute to any factor.
-fn flaw(slot: &SlotDocument) -> Option<&'static str> {
-    let invalid = (slot.verdict == "invalid").then_some("too many runs were invalid");
-    invalid.or(slot.conditions.warming_up.then_some("a JVM was still warming up"))
-}
+/// Judges one metric of one run.
+fn figure_of(slot: &SlotDocument, name: &str, spec: &MetricSpec) -> Figure {
+    // Exceeding the planned rate only makes up for an earlier delay, so it is no better than reaching it.
+    let limit = if spec.path == "validity.achieved_share" { 1.0 } else { f64::INFINITY };
+    let value = slot.values.get(name).copied().flatten().map(|value| value.min(limit));
 
-/// Returns the flaw if at least half of the pairs have one. The remaining pairs would not be representative.
-pub(super) fn distrust(slots: &[SlotDocument]) -> Option<&'static str> {
-    let flaws: Vec<_> = pairs(slots).filter_map(|(ours, theirs)| flaw(ours).or(flaw(theirs))).collect();
-    flaws.first().copied().filter(|_| 2 * flaws.len() >= pairs(slots).count())
+    let distribution = slot.conditions.distributions.get(&spec.path).cloned();
+    Figure::of(&slot.facts(), &Measurement { distribution, ..Measurement::at(&spec.path, value, spec.scale) })
 }
 
 /// Compares one metric over all pairs.
 pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) -> ResultDocument {
     let of = |slot: &SlotDocument| slot.values.get(name).copied().flatten();
     let side = |side| stats::median(slots.iter().filter(|slot| slot.side == side).filter_map(of));
-    // Exceeding the planned rate only makes up for an earlier delay, so it is no better than reaching it.
-    let limit = if figure.path == "validity.achieved_share" { 1.0 } else { f64::INFINITY };
-    let score = |slot: &SlotDocument| of(slot).map_or(f64::NAN, |value| value.min(limit));
-    let distrust = distrust(slots);
-    // A withheld factor keeps all its pairs, because nobody quotes it.
-    let score =
-        |slot: &SlotDocument| if distrust.is_some() || flaw(slot).is_none() { score(slot) } else { f64::NAN };
-    let pairs: Vec<(f64, f64)> = pairs(slots)
-        .map(|(ours, theirs)| {
-            let (ours, theirs) = (score(ours), score(theirs));
-            if figure.better == BetterDirection::Higher { (theirs, ours) } else { (ours, theirs) }
-        })
-        .collect();
-    let is_latency = matches!(figure.unit.as_str(), "µs" | "us") || figure.path.contains("_us.");
+    let is_latency = FigureKind::of(&figure.path).is_latency();
     let summary = |side| {
         let runs: Vec<_> = slots.iter().filter(|slot| slot.side == side).collect();
         let mut values: Vec<f64> = runs.iter().filter_map(|slot| of(slot)).collect();
@@ -79,37 +65,22 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
         let range = if let [low, .., high] = values[..] { Some((low, high)) } else { None };
         RunsSummary { range, marks: marks::of(&runs, is_latency) }
     };
-    let is_percentile = figure.path.contains("_us.p") && !figure.path.ends_with(".ratio");
+
+    // The order makes a ratio above 1 mean that Ringlog is better.
+    let figures: Vec<(Figure, Figure)> = pairs(slots)
+        .map(|(ours, theirs)| {
+            let (ours, theirs) = (figure_of(ours, name, figure), figure_of(theirs, name, figure));
+            if figure.better == BetterDirection::Higher { (theirs, ours) } else { (ours, theirs) }
+        })
+        .collect();
+    let compared = compare_figures(&figures, BetterDirection::Higher, 0.0);
+
     let lacks_samples = |side| {
         let mut runs = slots.iter().filter(|slot| slot.side == side && slot.verdict != FAILED).peekable();
-        runs.peek().is_some() && runs.all(|slot| of(slot).is_none())
+        is_latency && runs.peek().is_some() && runs.all(|slot| of(slot).is_none())
     };
-    let any = |applies: fn(&RunConditions) -> bool| slots.iter().any(|slot| applies(&slot.conditions));
-    // Like latency, CPU time per byte is comparable only if both sides did the same work.
-    let needs_same_work = is_latency || figure.path == "broker.cpu_seconds";
-    let is_within_clock_error = |slot: &SlotDocument| {
-        of(slot)
-            .zip(slot.conditions.clock_error_us)
-            .is_some_and(|(value, error_us)| value <= error_us * figure.scale)
-    };
-
-    let reasons = [
-        (slots.iter().any(SlotDocument::failed_check), "a data check failed"),
-        (
-            is_percentile && (lacks_samples(Side::Ours) || lacks_samples(Side::Theirs)),
-            "the runs have too few samples",
-        ),
-        (is_latency && any(|run| run.saturation.is_some()), "a run was saturated"),
-        (is_latency && any(|run| run.own_rate), "each side ran at its own rate"),
-        (needs_same_work && any(|run| run.missed_rate), "a run missed the planned rate"),
-        (needs_same_work && any(|run| run.replicas_behind.is_some()), "replicas fell behind"),
-        (needs_same_work && any(|run| run.consumers_behind), "consumers fell behind"),
-        (
-            figure.path.starts_with("end_to_end_us.") && slots.iter().any(is_within_clock_error),
-            "the latency is within the clock error",
-        ),
-    ];
-    let no_factor = reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason)).or(distrust);
+    let too_few = (lacks_samples(Side::Ours) || lacks_samples(Side::Theirs)).then_some(Reason::TooFewSamples);
+    let no_factor = compared.no_factor.into_iter().chain(too_few).min();
 
     ResultDocument {
         figure: name.to_string(),
@@ -118,8 +89,10 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
         better: figure.better,
         ours: side(Side::Ours),
         theirs: side(Side::Theirs),
-        times_better: stats::pairs(&pairs),
-        no_factor: no_factor.map(str::to_string),
+        times_better: compared.ratio,
+        no_factor: no_factor.map(|reason| marks::no_factor(reason).to_string()),
+        no_factor_reason: no_factor,
+        at_least: compared.at_least,
         ours_runs: summary(Side::Ours),
         theirs_runs: summary(Side::Theirs),
     }
@@ -127,6 +100,7 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
 
 #[cfg(test)]
 mod tests {
+    use super::super::document::RunConditions;
     use super::super::fixture::{lab, slot};
     use super::*;
     use crate::report::backlog::BacklogGrowth;
@@ -166,14 +140,14 @@ mod tests {
 
     #[test]
     fn a_missed_rate_withholds_the_latency_factor_even_if_steal_time_explains_it() {
-        for (achieved_share, has_factor) in [(1.0, true), (0.9, false)] {
+        for (achieved_share, reason) in [(1.0, Reason::Noise), (0.9, Reason::MissedRate)] {
             let system = SampleSystem { produce_max: 1_000.0, consume_max: 1e6, idle_us: 500.0 };
             let mut report = system.run(500.0).document;
             (report.validity.achieved_share, report.validity.steal_share) = (achieved_share, Some(0.1));
             assert_eq!(report.saturation(), None);
             let mut slots = [slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 60.0)];
             slots[1].conditions = RunConditions::of(&report);
-            assert_eq!(result("p99", &lab().figure["p99"], &slots).no_factor.is_none(), has_factor);
+            assert_eq!(result("p99", &lab().figure["p99"], &slots).no_factor_reason, Some(reason));
         }
     }
 
@@ -188,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_runs_and_cold_jvms_never_contribute_to_a_factor() {
+    fn invalid_runs_and_cold_jvms_withhold_a_factor_once_they_can_move_the_median() {
         let flaws: [fn(&mut SlotDocument); 2] =
             [|slot| slot.verdict = "invalid".to_string(), |slot| slot.conditions.warming_up = true];
         for spoil in flaws {
@@ -197,7 +171,7 @@ mod tests {
                 .collect();
             spoil(&mut slots[1]);
             let found = result("share", &lab().figure["share"], &slots);
-            assert_eq!((found.times_better.pairs, found.no_factor), (2, None));
+            assert_eq!(found.no_factor, None);
 
             spoil(&mut slots[2]);
             assert!(result("share", &lab().figure["share"], &slots).no_factor.is_some());

@@ -18,6 +18,7 @@ use super::document::{GoalDocument, GoalVerdict, ResultDocument, RowDocument, Si
 use super::outcome::FAILED;
 use super::suite::{Goal, Suite};
 use crate::compare::stats;
+use crate::judge::Reason;
 use crate::report::json::RunReport;
 use crate::report::judgement::RunProblem;
 
@@ -66,8 +67,7 @@ pub(super) fn judge(
     };
     // A goal on a closed loop is about the latency at saturation.
     let is_closed_loop = slots.iter().any(|slot| slot.conditions.closed_loop);
-    let needs_factor =
-        goal.better_by.is_some() && (!is_closed_loop || super::figures::distrust(slots).is_some());
+    let needs_factor = goal.better_by.is_some() && (!is_closed_loop || slots.iter().any(is_flawed));
     if let Some(reason) = result.no_factor.as_ref().filter(|_| needs_factor) {
         return say(GoalVerdict::NotMeasured, format!("no factor, because {reason}"));
     }
@@ -104,6 +104,11 @@ pub(super) fn judge(
         (true, true) => say(GoalVerdict::Reached, found.join("; ")),
         (true, false) => say(GoalVerdict::Missed, found.join("; ")),
     }
+}
+
+fn is_flawed(slot: &SlotDocument) -> bool {
+    let facts = slot.facts();
+    facts.has(Reason::Invalid) || facts.has(Reason::ColdJvm)
 }
 
 fn is_in_doubt(lab: &Suite, goal: &Goal, verdict: GoalVerdict, slots: &[SlotDocument]) -> bool {

@@ -2,11 +2,15 @@
 
 use std::path::PathBuf;
 
+use load::random::Random;
+
 use super::document::{RunConditions, Side};
 use super::{figures, fixture};
 use crate::compare::runs::RunSet;
 use crate::compare::{self, CompareOptions};
 use crate::exit;
+use crate::report::cause::InvalidCause;
+use crate::report::curve::RateStatus;
 use crate::report::data::SloResult;
 use crate::report::json::RunReport;
 use crate::report::sample_sweep::SampleSystem;
@@ -25,17 +29,21 @@ fn invalid(rate: f64, reason: &str, change: impl FnOnce(&mut RunReport)) -> Run 
     })
 }
 
-/// The exit code and warnings of a comparison with a healthy baseline whose producers are slower.
-fn compared(candidate: &Run) -> (u8, String) {
-    let baseline = SampleSystem { produce_max: 2_000.0, consume_max: 1e6, idle_us: 5_000.0 }.run(500.0);
-    let [a, b] = [&baseline, candidate].map(|run| RunSet {
+fn repeated(run: &Run) -> RunSet {
+    RunSet {
         path: PathBuf::new(),
         label: None,
         runs: vec![run.clone(); 5],
         dirs: Vec::new(),
         latency: run.latency.clone(),
         intervals: Vec::new(),
-    });
+    }
+}
+
+/// The exit code and warnings of a comparison with a healthy baseline whose producers are slower.
+fn compared(candidate: &Run) -> (u8, String) {
+    let baseline = SampleSystem { produce_max: 2_000.0, consume_max: 1e6, idle_us: 5_000.0 }.run(500.0);
+    let [a, b] = [&baseline, candidate].map(repeated);
 
     match compare::answer(&a, &b, &[], CompareOptions { deliberate: true, ..CompareOptions::default() }) {
         Ok(document) => {
@@ -66,8 +74,9 @@ fn versus_code(report: &RunReport, side: Side) -> u8 {
 
 #[test]
 fn every_command_judges_the_same_bad_runs() {
-    let slo =
-        |value, held| vec![SloResult { key: "fetch_us.p99".into(), limit: "< 3ms".into(), value, held }];
+    let slo = |value, held| {
+        vec![SloResult { key: "fetch_us.p99".into(), limit: "< 3ms".into(), value, held, open: None }]
+    };
     let late = |slo| invalid(500.0, "late", |report| (report.validity.late_share, report.slo) = (0.5, slo));
     let lost = run(500.0, |report| report.check.found.lost = 1);
     let stopped =
@@ -109,4 +118,40 @@ fn every_command_judges_the_same_bad_runs() {
         let gives_reason = judgement.stops_experiment().map(|(_, reason)| reason.contains(words));
         assert_eq!(gives_reason, matches!(expected.0, 1 | 5).then_some(true), "{words}");
     }
+}
+
+#[test]
+fn every_command_gives_generated_runs_the_same_verdict_on_an_slo() {
+    let mut codes = Vec::new();
+    for seed in 0..40 {
+        let mut random = Random::new(seed);
+        let run = run(500.0, |report| {
+            if random.below(2) == 0 {
+                report.validity.steal_share = Some(0.03 + random.below(20) as f64 / 100.0);
+                report.validity.add(InvalidCause::Steal, "steal");
+            }
+            if random.below(2) == 0 {
+                report.validity.late_share = 0.02 + random.below(30) as f64 / 100.0;
+                let delay = report.validity.send_delay.get_or_insert_default();
+                (delay.material, delay.max_us) = (true, 10_f64.powi(3 + random.below(5) as i32));
+                report.validity.add(InvalidCause::LateSends, "late");
+            }
+
+            let value = 10_f64.powi(3 + random.below(6) as i32);
+            let (key, limit) = ("fetch_us.max".into(), "< 3ms".into());
+            report.slo = vec![SloResult { key, limit, value: Some(value), held: value < 3e3, open: None }];
+        });
+
+        let code = run.document.judgement().exit_code;
+        let in_a_curve = match curve::assess(&run, "01", 500.0, None, false).status() {
+            RateStatus::Passed => 0,
+            RateStatus::NotAssessed => exit::INVALID,
+            RateStatus::Failed => exit::SLO,
+        };
+        let in_a_sweep = exit::of_limit(repeated(&run).slos_verdict());
+        let others = [compared(&run).0, in_a_sweep, in_a_curve, versus_code(&run.document, Side::Ours)];
+        assert_eq!(others, [code; 4], "seed {seed}");
+        codes.push(code);
+    }
+    assert!([0, exit::INVALID, exit::SLO].iter().all(|code| codes.contains(code)), "{codes:?}");
 }

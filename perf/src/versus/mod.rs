@@ -6,7 +6,7 @@
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `args` | The command line |
+//! | `args`, `clients` | The command line, and its client properties |
 //! | `suite`, `workload_rows` | Rules, metrics and rows, from a file or for `--workload` |
 //! | `system` | The two systems: temporary or existing clusters |
 //! | `loads`, `flags` | Resolves a row into each side's load and broker settings |
@@ -33,6 +33,7 @@
 //! - Goals are defined in the suite, never in code.
 
 mod args;
+mod clients;
 mod comparison;
 mod conditions;
 pub mod document;

@@ -78,6 +78,13 @@ impl RunOutcome {
                     judgement.problems.into_iter().filter(|(kind, _)| *kind != RunProblem::Unchecked);
                 notes.extend(problems.map(|(_, evidence)| evidence));
                 slot.conditions = RunConditions::of(&parsed);
+
+                let paths = row.figures.iter().filter_map(|name| Some(&suite.figure.get(name)?.path));
+                let distributions =
+                    paths.filter_map(|path| Some((path.clone(), parsed.distribution(path, None)?)));
+                if !slot.conditions.noise.is_none() {
+                    slot.conditions.distributions = distributions.collect();
+                }
             }
             Err(error) => slot.conditions.monitoring_notes.push(format!("cannot assess the report: {error}")),
         }
@@ -94,6 +101,7 @@ impl RunOutcome {
             && self.bytes_max < u64::MAX
             && seconds < COMPLETE_SHARE * plan.duration.as_secs_f64()
         {
+            slot.conditions.ended_early = true;
             notes.push(format!(
                 "{ENDED_EARLY}, after {seconds:.1} s; it could write {}",
                 units::bytes(self.bytes_max)

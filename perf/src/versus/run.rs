@@ -16,9 +16,10 @@ use super::outcome::FAILED;
 use super::results::{ComparisonResults, now_unix_ms};
 use super::schedule::{self, ScheduledRun};
 use super::suite::Kind;
-use super::{flags, table};
+use super::{flags, table, workload_rows};
 use crate::bench::{Bench, BrokerSettingChecks, builtin, experiment, generator_ceiling};
 use crate::exit;
+use crate::judge::LimitVerdict;
 use crate::report::{calendar, folder, machine, units};
 use crate::ssh::shell::quoted;
 use crate::stop::check_interrupt;
@@ -50,7 +51,8 @@ pub fn run(args: &VersusArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> 
         eprintln!("note    to resume, repeat the command with --out {}", quoted(&out.to_string_lossy()));
     }
     // An interruption makes other steps fail too, but it is the cause.
-    measured.or_else(|error| check_interrupt(&stop).and(Err(error)))?;
+    let measured = measured.or_else(|error| check_interrupt(&stop).and(Err(error)));
+    measured.inspect_err(|error| experiment::mark_unfinished(&out, error))?;
     Ok(exit_code(&results.report))
 }
 
@@ -62,6 +64,9 @@ fn announce(plan: &ComparisonPlan, earlier: &VersusReport, runs: &[ScheduledRun<
     let (theirs, pairs) = (plan.systems[&Side::Theirs].title(), plan.args.pairs);
     eprintln!("versus  {theirs} · {pairs} × each row · into {}", out.display());
     eprintln!("rows    {}", texts(plan.rows.iter().map(|resolved| &resolved.row.name)).join(", "));
+    let setups: BTreeSet<String> =
+        plan.rows.iter().map(|row| workload_rows::setup(row, &plan.args)).collect();
+    eprintln!("setup   {}", texts(setups).join("; "));
     plan.notes().iter().for_each(|note| eprintln!("note    {note}"));
     let slots = earlier.rows.iter().flat_map(|row| row.slots.iter().chain(&row.unpinned));
     let kept = slots.map(|slot| &slot.folder).collect::<BTreeSet<_>>().len();
@@ -149,7 +154,7 @@ fn generator_ceilings(
         {
             continue;
         }
-        let mut line = texts(["bench", "--brokers=127.0.0.1:0", "--broker-cores", &plan.args.broker_cores]);
+        let mut line = texts(["bench", "--brokers=127.0.0.1:0", "--broker-cores", &plan.args.broker_cores()]);
         line.push(format!("--workload={}", load.workload.display()));
         line.push(
             plan.args.generator_core().map_or("--unpinned".to_string(), |cpu| format!("--load-core={cpu}")),
@@ -177,14 +182,18 @@ pub(super) fn exit_code(report: &VersusReport) -> u8 {
         return exit::FAILED;
     }
 
-    // As in `compare`, an SLO fails if at least half of the runs do not meet it.
-    let mut code = 0;
+    let mut worst = LimitVerdict::Met;
     for row in &report.rows {
-        let ours = || row.slots.iter().filter(|slot| slot.side == Side::Ours);
-        if 2 * ours().filter(|slot| slot.conditions.slo_unmet).count() >= ours().count().max(1) {
-            eprintln!("ringlog: Ringlog violated an SLO in row {}", row.name);
-            code = exit::SLO;
+        let ours = row.slots.iter().filter(|slot| slot.side == Side::Ours);
+        let verdict = LimitVerdict::of_runs(ours.map(|slot| slot.conditions.slos_verdict()));
+        match verdict {
+            LimitVerdict::Met => {}
+            LimitVerdict::Open => {
+                eprintln!("ringlog: row {} has no verdict on an SLO, which lies within its bounds", row.name)
+            }
+            LimitVerdict::Unmet => eprintln!("ringlog: Ringlog violated an SLO in row {}", row.name),
         }
+        worst = worst.max(verdict);
     }
-    code
+    exit::of_limit(worst)
 }

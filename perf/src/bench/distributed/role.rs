@@ -16,6 +16,7 @@ use super::results::{self, WorkerFile, WorkerSummary};
 use crate::bench::BenchArgs;
 use crate::bench::resolve::ResolvedLoad;
 use crate::exit::UsageError;
+use crate::report::cause::EarlyEnd;
 use crate::report::data::Origin;
 use crate::report::generator::WorkerFacts;
 use crate::report::identity::build;
@@ -117,6 +118,7 @@ impl Role {
                 report
                     .partial_reasons
                     .push(format!("only worker {index}/{count}; see `ringlog report merge`"));
+                report.validity.early_end = Some(EarlyEnd::Incomplete);
             }
             Role::Coordinator { count, workers } => {
                 results::annotate(report, &workers.lock().unwrap_or_else(PoisonError::into_inner), *count);

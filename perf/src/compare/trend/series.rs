@@ -11,12 +11,14 @@ use super::history::RunHistory;
 use crate::compare::comparability;
 use crate::compare::metric::{self, MetricSpec};
 use crate::compare::source::caveat;
+use crate::judge::{Figure, Reason};
 use crate::report::data::Verdict;
+use crate::report::facts::deciding;
 use crate::report::identity;
 use crate::report::json::RunReport;
 
 /// Metrics that are plotted in addition to the default primary metrics, but do not affect the verdict.
-const INFORMATIONAL: [&str; 2] = ["produce_p50", "end_to_end_p99"];
+const INFORMATIONAL: [&str; 5] = ["throughput", "produce_p50", "produce_p99", "end_to_end_p99", "fetch_p99"];
 
 /// A series counts as superseded once another series of the same workload has this many newer runs. A single newer
 /// run may just be the next step of the same job.
@@ -121,8 +123,8 @@ pub struct TrendMetric {
 pub struct TrendPoint {
     /// The measured value.
     pub value: f64,
-    /// The comparison with the baseline. `None` without a baseline, and for runs that are partial or failed their
-    /// data check.
+    /// The comparison with the baseline. `None` without a baseline, and for runs that are partial, failed their
+    /// data check or were limited by the load generator.
     pub assessment: Option<Assessment>,
 }
 
@@ -201,8 +203,7 @@ fn series(
     options: &TrendOptions,
 ) -> TrendSeries {
     let reports: Vec<_> = runs.iter().map(|(dir, report)| (dir, metric::report(report))).collect();
-    let defaults =
-        metric::default_primary(runs.iter().any(|(_, report)| report.produce.response_us.is_some()));
+    let defaults = deciding(runs.iter().map(|(_, report)| report));
     let chosen = if options.metrics.is_empty() { defaults } else { metric::canonical(&options.metrics) };
     let mut metrics = Vec::new();
     for (name, spec) in metric::including(&chosen) {
@@ -257,7 +258,10 @@ fn points<'a>(
     let mut detector = ChangeDetector::new(spec.better, threshold);
     let point = |(report, value): (&RunReport, Option<f64>)| {
         let value = value?;
-        let excluded = report.partial || report.verdict == Verdict::DataCheckFailed;
+        let figure =
+            Figure::of(&report.facts(), &report.measurement(&spec.path, Some(value), spec.scale, None));
+        let excluded =
+            report.partial || figure.has(Reason::DataCheckFailed) || figure.has(Reason::GeneratorLimited);
         Some(TrendPoint { value, assessment: if excluded { None } else { detector.observe(value) } })
     };
     values.map(point).collect()

@@ -4,9 +4,10 @@
 use load::histogram_math;
 
 use super::consumers::ConsumerProgress;
-use super::document::{CurveLimit, latency_limits, limited_percentiles};
-use super::point::{CurvePoint, LimitingFactor, PointLatency};
-use crate::report::data::{Interval, latency_histogram};
+use super::document::{CurveLimit, limited_percentiles};
+use super::point::{CurvePoint, LimitingFactor};
+use crate::judge::{Figure, Limit, LimitVerdict, Measurement, Noise, Reason, RunFacts};
+use crate::report::data::{Interval, SloResult, latency_histogram};
 use crate::report::judgement::RunProblem;
 use crate::report::percentile::Percentile;
 use crate::report::replicas::ReplicaHealth;
@@ -84,7 +85,7 @@ fn objection(
         .or_else(|| found(RunProblem::Invalid, Incomplete))
 }
 
-/// Attributes an objection to the load generator or to steal time, if either can explain it.
+/// Attributes an objection to the load generator or to steal time, if the bounds that they leave can explain it.
 fn attributed(
     run: &Run,
     consumers: Option<ConsumerProgress>,
@@ -92,59 +93,63 @@ fn attributed(
     (factor, text): Objection,
 ) -> Objection {
     use LimitingFactor::{Consumers, Generator, Host, Latency, Rate, Slo};
-    let report = &run.document;
-    let (late, steal) = (report.validity.late_share, report.validity.steal_share.unwrap_or(0.0));
+    let (report, mut facts) = (&run.document, run.document.facts());
 
-    // The run's own verdict already says whether its send delay can explain a violated SLO.
-    let delay_explains = (factor != Slo || validity::generator_was_late(report))
-        && !exceeded_without(run, limit, late, 0.0)
-        && !exceeded_without(run, limit, 0.0, report.validity.send_delay_us_max());
-    let blames_lateness = report.validity.suspects_generator(report.generator.bottleneck)
-        && (factor == Rate || report.generator.bottleneck || delay_explains);
-    let blames_steal = report.validity.stalled_share().is_some_and(|stalled| match factor {
-        Rate => report.validity.shortfall_is_within(stalled + late),
-        Consumers => consumers.is_some_and(|consumers| {
-            consumers.records_per_s / report.throughput.records_per_s + stalled
-                >= 1.0 - validity::RATE_TOLERANCE
-        }),
-        // Blame steal time only if it can explain the excess latency. A stall delays only the records in flight
-        // during it, and by no more than the total stall time.
-        _ => {
-            !exceeded_without(run, limit, stalled + late, 0.0)
-                && !exceeded_without(run, limit, late, stalled * report.throughput.wall_s * 1e6)
+    let kept_up = |share| {
+        (
+            Limit::AtLeast(1.0 - validity::RATE_TOLERANCE),
+            Measurement::at("validity.achieved_share", Some(share), 1.0),
+        )
+    };
+    let missed: Vec<(Limit, Measurement)> = match factor {
+        Rate => vec![kept_up(report.validity.achieved_share)],
+        Consumers => {
+            // Late sends do not make consumers fall behind.
+            facts.noise.late_share = 0.0;
+            Vec::from_iter(
+                consumers.map(|consumers| kept_up(consumers.records_per_s / report.throughput.records_per_s)),
+            )
         }
-    });
+        Latency | Slo => latency_and_slos(run, limit),
+        _ => return (factor, text),
+    };
+    let is_explained = |facts: &RunFacts| {
+        missed
+            .iter()
+            .all(|(limit, measurement)| limit.judge(&Figure::of(facts, measurement)) != LimitVerdict::Unmet)
+    };
+    let without_steal = RunFacts { noise: Noise { stalled_share: 0.0, ..facts.noise }, ..facts.clone() };
 
-    match factor {
-        Rate | Consumers if report.generator.bottleneck => {
-            (Generator, format!("{text}, but the load generator was saturated"))
-        }
-        // Late sends do not make consumers fall behind.
-        Rate | Latency | Slo if blames_lateness => (
-            Generator,
-            format!("{text}, but the load generator was late for {} of sends", units::percent(late)),
-        ),
-        Rate | Consumers | Latency | Slo if blames_steal => {
-            (Host, format!("{text}, but CPU steal time was {}", units::percent(steal)))
-        }
-        _ => (factor, text),
+    if facts.has(Reason::GeneratorLimited) && is_explained(&without_steal) {
+        (Generator, format!("{text}, but the load generator was saturated"))
+    } else if facts.noise.late_share > 0.0 && is_explained(&without_steal) {
+        let late = units::percent(facts.noise.late_share);
+        (Generator, format!("{text}, but the load generator was late for {late} of sends"))
+    } else if facts.noise.stalled_share > 0.0 && is_explained(&facts) {
+        let steal = units::percent(report.validity.steal_share.unwrap_or(0.0));
+        (Host, format!("{text}, but CPU steal time was {steal}"))
+    } else {
+        (factor, text)
     }
 }
 
-/// Whether a latency limit is exceeded by more than `margin_us` even without the `slowest_share` of the samples.
-fn exceeded_without(run: &Run, limit: Option<&CurveLimit>, slowest_share: f64, margin_us: f64) -> bool {
-    let exceeded = |(latency, percentile, us): (PointLatency, Percentile, f64)| {
-        let samples = match latency {
-            PointLatency::Response => &run.latency.produce_response,
-            PointLatency::EndToEnd => &run.latency.end_to_end,
-        };
-        let quantile = percentile.quantile() - slowest_share;
-        quantile > 0.0
-            && samples.as_ref().is_some_and(|samples| {
-                histogram_math::value_at_quantile(samples, quantile) as f64 / 1e3 > us + margin_us
-            })
-    };
-    latency_limits(limit, &run.document.slo).into_iter().any(exceeded)
+/// The latency limit of a search and the measured SLOs, each with its measurement.
+fn latency_and_slos(run: &Run, limit: Option<&CurveLimit>) -> Vec<(Limit, Measurement)> {
+    let measure = |path: &str, value| run.document.measurement(path, Some(value), 1.0, Some(&run.latency));
+    let of_search = limit.and_then(|limit| {
+        let us = limit.percentile.parse::<Percentile>().ok()?.us(run.latency.produce_response.as_ref()?)?;
+        Some((Limit::AtMost(limit.us), measure(&format!("produce.response_us.{}", limit.percentile), us)))
+    });
+    let of_slo =
+        |slo: &SloResult| Some((Limit::parse(&slo.key, &slo.limit).ok()?, measure(&slo.key, slo.value?)));
+
+    // The run itself knew each record's send delay, so an SLO that it found open needs no second look.
+    let certain = run
+        .document
+        .slo
+        .iter()
+        .filter(|slo| slo.open != Some(true) || run.document.validity.stalled_share().is_some());
+    of_search.into_iter().chain(certain.filter_map(of_slo)).collect()
 }
 
 /// Checks the latency limit over the whole run and over each half. Checking the halves catches latency that grows

@@ -222,11 +222,15 @@ impl CurveDocument {
     /// Returns the exit code of a sweep that ended without an error. A curve without latency limits succeeds even if
     /// no rate was sustainable.
     pub fn exit_code(&self) -> u8 {
+        let is_open = |point: &CurvePoint| {
+            matches!(point.stopped_by, Some(LimitingFactor::Generator | LimitingFactor::Host))
+        };
         match self.status() {
             _ if self.data_check_failed() => exit::DATA_CHECK,
             _ if self.partial => exit::INTERRUPTED,
             _ if self.limits().is_empty() => 0,
             RateStatus::Passed => 0,
+            RateStatus::NotAssessed if self.points.iter().any(is_open) => exit::INVALID,
             RateStatus::Failed | RateStatus::NotAssessed => exit::SLO,
         }
     }
@@ -319,10 +323,7 @@ impl CurveDocument {
     }
 }
 
-pub(super) fn latency_limits(
-    limit: Option<&CurveLimit>,
-    slos: &[SloResult],
-) -> Vec<(PointLatency, Percentile, f64)> {
+fn latency_limits(limit: Option<&CurveLimit>, slos: &[SloResult]) -> Vec<(PointLatency, Percentile, f64)> {
     let of_slo = |slo: &SloResult| {
         let (latency, percentile) = match slo.key.split_once("_us.")? {
             ("produce.response", percentile) => (PointLatency::Response, percentile),

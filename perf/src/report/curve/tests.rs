@@ -20,7 +20,7 @@ fn limit(text: &str) -> CurveLimit {
 }
 
 fn missed_slo(value: Option<f64>) -> SloResult {
-    SloResult { key: "end_to_end_us.p90".into(), limit: "< 1ms".into(), value, held: false }
+    SloResult { key: "end_to_end_us.p90".into(), limit: "< 1ms".into(), value, held: false, open: None }
 }
 
 #[test]
@@ -129,12 +129,13 @@ fn a_few_late_sends_do_not_explain_a_high_median_latency() {
 }
 
 #[test]
-fn late_sends_excuse_a_violated_slo_only_if_they_invalidate_the_run() {
-    for (material, expected) in [(false, Slo), (true, Generator)] {
+fn late_sends_excuse_a_violated_slo_only_if_their_delay_reaches_the_limit() {
+    for (delay_us, expected) in [(2e3, Slo), (1e6, Generator)] {
         let found = factor(500.0, |report| {
             report.validity.late_share = 0.02;
-            report.validity.send_delay.get_or_insert_default().material = material;
-            report.slo = vec![SloResult { key: "fetch_us.p99".into(), ..missed_slo(Some(9e5)) }];
+            let delay = report.validity.send_delay.get_or_insert_default();
+            (delay.material, delay.max_us) = (true, delay_us);
+            report.slo = vec![SloResult { key: "fetch_us.max".into(), ..missed_slo(Some(9e5)) }];
         });
         assert_eq!(found, Some(expected));
     }
@@ -186,7 +187,8 @@ fn steal_time_is_blamed_only_if_it_is_large_enough_to_explain_the_failure() {
         steal(&mut run.document);
         run.latency.end_to_end.as_mut().unwrap().record_n(slow_ms * 1_000_000, slow_records).unwrap();
         let (key, limit) = ("end_to_end_us.p99".into(), "< 100ms".into());
-        run.document.slo = vec![SloResult { key, limit, value: Some(slow_ms as f64 * 1e3), held: false }];
+        run.document.slo =
+            vec![SloResult { key, limit, value: Some(slow_ms as f64 * 1e3), held: false, open: None }];
         assert_eq!(assess(&run, "01", 500.0, None, false).stopped_by, Some(expected));
     }
 }
@@ -227,7 +229,7 @@ fn the_sweep_result_and_exit_code_are_derived_from_the_tested_rates() {
         ([None, Some(Consumers)], 100.0, 0, "200 records/s failed: a growing consumer backlog"),
         ([Some(Rate), None], 200.0, 0, "a rate below the highest sustainable rate failed"),
         ([Some(Slo), Some(Slo)], 0.0, 99, "No tested rate meets"),
-        ([Some(Host), Some(Generator)], 0.0, 99, "ended early"),
+        ([Some(Host), Some(Generator)], 0.0, 6, "ended early"),
         ([None, Some(Data)], 100.0, 5, "a data check failed"),
     ] {
         let mut document = CurveDocument::new(&report, Some(limit("p99=1s")));
