@@ -255,11 +255,12 @@ mod tests {
             ("parse", 4e4, Some(0.0), Unknown, false),
             ("journal", 4e3, Some(0.0), Disk, true),
             ("journal", 4e3, Some(500.0), Disk, false),
+            ("journal", 9e4, Some(0.0), Disk, false),
         ] {
             let mut report = slow_run(1.0);
             report.load.arrivals = Arrivals::Closed { depth: 5 };
             report.per_broker[1].produce.service_us.as_mut().unwrap().mean = service_us;
-            set_stage(&mut report, stage, 3e3);
+            set_stage(&mut report, stage, 0.75 * service_us);
             stages(&mut report).held_us = held_us;
 
             let found = report.limited_by();

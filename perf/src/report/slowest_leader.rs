@@ -115,7 +115,7 @@ impl<'a> SlowestLeader<'a> {
     /// Describes the window of a closed loop, which is always full, if the broker would have accepted more.
     pub(super) fn full_window(&self, report: &RunReport) -> Option<String> {
         let depth = self.depth.filter(|_| report.load.arrivals.records_per_s().is_none())?;
-        self.accepted_promptly().then(|| {
+        (self.accepted_promptly() && self.service_us < QUEUE_US_MIN).then(|| {
             format!(
                 "the window of {depth} in flight per connection was full and the broker had capacity; {WIDEN}"
             )
@@ -128,8 +128,7 @@ impl<'a> SlowestLeader<'a> {
             .stage_us("total")
             .or_else(|| Some(self.node?.commit_wait_us? + self.node?.acknowledge_us?))?;
         let transit_us = self.service_us - broker_us - self.idle_round_trip_us(report);
-        let has_no_queue =
-            self.service_us < QUEUE_US_MIN && transit_us < TRANSIT_US_MIN && report.deferred_work().is_none();
+        let has_no_queue = transit_us < TRANSIT_US_MIN && report.deferred_work().is_none();
 
         let window = self.full_window(report).filter(|_| has_no_queue)?;
         Some(format!("{}; {window}", self.requests()))
