@@ -301,7 +301,8 @@ fn an_idle_partition_is_followed_through_moves_between_cores() {
             for _ in 0..moves {
                 let (key, from) = locate(node, 0);
                 let to = CoreId((from.0 + 1) % 3);
-                node.cores[0].mover.move_partition(key, to);
+                // A request that another core forwards is pending nowhere while it is in the mailbox.
+                node.cores[usize::from(from.0)].mover.move_partition(key, to);
                 while node.cores.iter().any(|core| !core.mover.pending_moves().is_empty()) {
                     world.sleep(Duration::from_millis(1)).await;
                 }

@@ -124,9 +124,12 @@ fn replication_is_retried_when_one_followers_responses_are_lost() {
             let _ = send("over bad ways");
         });
         cluster.universe.net().heal();
-        (0..8).for_each(|_| {
-            let _ = send("over good ways");
-        });
+        for _ in 0..8 {
+            // A replaced leader refuses at once, so the producer backs off while its metadata is stale.
+            if send("over good ways") < PARTITIONS as usize {
+                cluster.universe.pass(Duration::from_millis(500));
+            }
+        }
         assert_eq!(send("at last"), PARTITIONS as usize, "seed {seed}");
     }
 }

@@ -176,13 +176,16 @@ pub(super) fn no_disk_is_slow_if_all_stall_together() {
 
 #[test]
 pub(super) fn disk_that_works_through_large_batches_is_not_slow() {
-    run(|cluster| {
-        cluster.create(HEAVY.topic, PARTITIONS)?;
-        cluster.limit_all(Limit::DiskBandwidth(3 << 20));
-        cluster.limit(2, Limit::DiskBandwidth(2 << 20));
-        cluster.produce(LoadShape { request_bytes: 1_000_000, ..HEAVY });
-        nothing_moves(cluster)
-    });
+    // Only some interleavings give the slowest disk the whole queue.
+    for seed in 1..=4 {
+        super::run_seed(seed, |cluster| {
+            cluster.create(HEAVY.topic, PARTITIONS)?;
+            cluster.limit_all(Limit::DiskBandwidth(3 << 20));
+            cluster.limit(2, Limit::DiskBandwidth(2 << 20));
+            cluster.produce(LoadShape { request_bytes: 1_000_000, ..HEAVY });
+            nothing_moves(cluster)
+        });
+    }
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub(super) fn light_producer_does_not_wait_for_the_admission_of_large_requests()
         cluster.pass(4 * SECOND)?;
         light.restart_measurement();
         cluster.pass(8 * SECOND)?;
-        ensure(light.latency(99) < 4 * SECOND, "the light producer was held")
+        ensure(light.latency(99) < 3 * SECOND, "the light producer was held")
     });
 }
 
