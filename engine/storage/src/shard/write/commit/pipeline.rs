@@ -102,6 +102,8 @@ impl<D: Disk> Committer<D> {
         if planted(Bug::AcknowledgeUnwritten) && !frame.needs_flush {
             let chunks = flight.chunks.clone();
             self.journal.acknowledge(&flight.times(sealed, sealed, false), flight);
+            // A write that was submitted survives a kill, so the bug shows only if the write comes later.
+            self.env.disk.sleep(std::time::Duration::from_millis(1)).await;
             return drop(write_chunks_cached(&self.env.disk, &file, location.position, &chunks).await);
         }
         let persisted = match lane {
