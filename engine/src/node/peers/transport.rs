@@ -51,7 +51,7 @@ const FRAME_COST_MIN: usize = 8 * 1024;
 pub(crate) enum DisconnectReason {
     #[error(transparent)]
     Link(#[from] LinkError),
-    #[error("no data received for {IDLE_TIMEOUT:?}")]
+    #[error("no data received for at least {IDLE_TIMEOUT:?}")]
     TimedOut,
     #[error("protocol error: {0}")]
     Malformed(#[from] MalformedFrame),
