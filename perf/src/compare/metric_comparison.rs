@@ -115,13 +115,6 @@ impl MetricComparison {
         })
     }
 
-    /// Fills in the finding and the detection limit. `better` is the direction in which the ratio improves.
-    pub fn judged(self, better: BetterDirection) -> MetricComparison {
-        let floor = self.noise_floor.unwrap_or(0.0);
-        let smallest_seen = self.comparison.is_enough().then(|| self.comparison.smallest_seen(floor));
-        MetricComparison { finding: self.comparison.finding(better, floor), smallest_seen, ..self }
-    }
-
     /// Returns the ratio of each pair.
     pub fn ratios(&self, says: RatioKind) -> Vec<f64> {
         let first_above = says == RatioKind::TimesBetter && self.better == BetterDirection::Higher;
@@ -162,10 +155,13 @@ impl MetricComparison {
             _ if self.no_verdict == Some(Reason::GeneratorLimited) => {
                 "no verdict: the load generator was the bottleneck".to_string()
             }
-            Finding::NoChange if self.no_verdict.is_some() => {
-                "no change found (noise can explain the gain)".to_string()
+            _ if self.no_verdict == Some(Reason::ColdJvm) => {
+                "no verdict: a JVM was still warming up".to_string()
             }
-            _ if self.no_verdict.is_some() => "no verdict: noise can explain the loss".to_string(),
+            Finding::NoChange if self.no_verdict.is_some() => {
+                "no change found (noise leaves a gain open)".to_string()
+            }
+            _ if self.no_verdict.is_some() => "no verdict: noise leaves a loss open".to_string(),
             Finding::Faster => bounded(good),
             Finding::Slower | Finding::Failed => bounded(bad),
             Finding::NoChange if self.medians_contradict_pairs() => {

@@ -73,7 +73,11 @@ impl CandidateFailure {
             .remove(&RunProblem::SloViolated)
             .or_else(|| problems.remove(&RunProblem::SloNotAssessed));
         let slo = match (b.slos_verdict(), evidence) {
-            (LimitVerdict::Met, _) | (_, None) => None,
+            (LimitVerdict::Met, _) => None,
+            (_, None) => Some(Self {
+                exit_code: exit::INVALID,
+                reason: "too many runs are partial to assess the SLOs".to_string(),
+            }),
             (LimitVerdict::Unmet, Some((_, reason))) => Some(Self { exit_code: exit::SLO, reason }),
             (LimitVerdict::Open, Some((_, reason))) => {
                 let reason = format!("{reason}, but noise or the load generator may have caused that");

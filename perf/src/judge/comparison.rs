@@ -13,6 +13,8 @@ pub struct FigureComparison {
     pub ratio: Comparison,
     /// What the measured values show.
     pub measured: Finding,
+    /// What the better bounds of both sides show, which noise on one side cannot hide.
+    pub without_noise: Finding,
     /// Why the measured finding is no verdict on the broker.
     pub no_verdict: Option<Reason>,
     /// Why the ratio must not be quoted. The direction of the difference may still be certain.
@@ -22,12 +24,14 @@ pub struct FigureComparison {
 }
 
 impl FigureComparison {
-    /// Returns the verdict on the second side. A gain that noise can explain is no change, but such a loss never passes.
+    /// Returns the verdict on the second side. If noise leaves it open, a possible gain is no change, but a possible loss
+    /// never passes.
     pub fn finding(&self) -> Finding {
-        match (self.no_verdict, self.measured) {
-            (None, measured) => measured,
-            (Some(Reason::Noise), Finding::Faster) => Finding::NoChange,
-            (Some(_), _) => Finding::TooFewPairs,
+        let may_be_slower = self.measured == Finding::Slower || self.without_noise == Finding::Slower;
+        match self.no_verdict {
+            None => self.measured,
+            Some(Reason::Noise) if !may_be_slower => Finding::NoChange,
+            Some(_) => Finding::TooFewPairs,
         }
     }
 }
@@ -50,19 +54,25 @@ pub fn compare_figures(
         .map(|worst| worst.median_ratio.max(worst.median_ratio.recip()))
         .filter(|factor| *factor > 1.0);
 
+    let best = |figure: &Figure| figure.best().clamp(0.0, f64::MAX);
+    let without_noise = worst_case.map_or(measured, |_| {
+        let bounds: Vec<_> = pairs.iter().map(|(first, second)| (best(first), best(second))).collect();
+        stats::pairs(&bounds).finding(better, noise_floor)
+    });
+    let is_change = |finding| matches!(finding, Finding::Faster | Finding::Slower);
+    let is_explained =
+        is_change(measured) && worst_case.is_some_and(|worst| worst.finding(better, noise_floor) != measured);
+    let is_hidden = is_change(without_noise) && without_noise != measured;
+
     let reasons = usual_reasons(pairs);
-    let is_explained = matches!(measured, Finding::Faster | Finding::Slower)
-        && worst_case.is_some_and(|worst| worst.finding(better, noise_floor) != measured);
-    let no_verdict = if reasons.contains(&Reason::GeneratorLimited) {
-        Some(Reason::GeneratorLimited)
-    } else {
-        is_explained.then_some(Reason::Noise)
-    };
+    let unfair =
+        [Reason::ColdJvm, Reason::GeneratorLimited].into_iter().find(|reason| reasons.contains(reason));
+    let no_verdict = unfair.or((is_explained || is_hidden).then_some(Reason::Noise));
 
     let no_factor = reasons.into_iter().find(|reason| *reason != Reason::Noise || at_least.is_none());
     // Conditions before these make the two values incomparable, whatever their bounds.
     let at_least = at_least.filter(|_| no_factor.is_none_or(|reason| reason >= Reason::GeneratorLimited));
-    FigureComparison { ratio, measured, no_verdict, no_factor, at_least }
+    FigureComparison { ratio, measured, without_noise, no_verdict, no_factor, at_least }
 }
 
 /// Compares the bounds that bring the two sides closest, or returns `None` if all values are exact.

@@ -170,6 +170,11 @@ impl Figure {
         figure
     }
 
+    /// The bound on the figure's better side, or its value if it is exact.
+    pub fn best(&self) -> f64 {
+        if self.value == Some(self.low) { self.high } else { self.low }
+    }
+
     /// Whether this reason qualifies the figure.
     pub fn has(&self, reason: Reason) -> bool {
         self.reasons.contains(&reason)

@@ -130,6 +130,28 @@ fn a_clearly_worse_candidate_never_passes_however_much_noise_is_added() {
 }
 
 #[test]
+fn noise_that_worsens_the_baseline_does_not_let_a_worse_candidate_pass() {
+    for (seed, mut random, path, better) in cases() {
+        let is_latency = better == BetterDirection::Lower;
+        let mut pairs = pairs(path, if is_latency { 3.0 } else { 1.0 / 3.0 }, &mut random);
+
+        // The baseline measures about as bad as the candidate, or far worse.
+        let slowdown = [3.0, 9.0][random.below(2) as usize];
+        for [Sample(facts, measurement), _] in &mut pairs {
+            let value = measurement.value.unwrap();
+            if is_latency {
+                measurement.value = Some(value * slowdown);
+                (facts.noise.late_share, facts.noise.delay_max_us) = (0.2, Some(value * (slowdown - 1.0)));
+            } else {
+                (measurement.value, facts.noise.stalled_share) =
+                    (Some(value / slowdown), 1.0 - 1.0 / slowdown);
+            }
+        }
+        assert!(!passes(&compare(&pairs, better)), "seed {seed}");
+    }
+}
+
+#[test]
 fn more_noise_can_only_leave_a_limit_open() {
     let mut opened = 0;
     for (seed, mut random, path, better) in cases() {

@@ -383,6 +383,12 @@ pub struct ResultDocument {
     /// Why `times_better` must not be quoted. Tables and pages then omit it.
     #[serde(default)]
     pub no_factor: Option<String>,
+    /// The verdict on Ringlog. Earlier releases did not store it.
+    #[serde(default)]
+    pub finding: Option<Finding>,
+    /// Why the measured difference is no verdict.
+    #[serde(default)]
+    pub no_verdict: Option<Reason>,
     /// The reason that `no_factor` describes.
     #[serde(default)]
     pub no_factor_reason: Option<Reason>,
@@ -473,7 +479,7 @@ impl RowDocument {
         let one = |result: &ResultDocument| {
             let of = |slot: &SlotDocument| slot.values.get(&result.figure).copied().flatten();
             let runs = pairs(&self.slots).filter_map(|(ours, theirs)| Some((of(ours)?, of(theirs)?)));
-            let compared = MetricComparison {
+            MetricComparison {
                 metric: result.figure.clone(),
                 label: result.label.clone(),
                 unit: result.unit.clone(),
@@ -483,13 +489,17 @@ impl RowDocument {
                 b: result.theirs,
                 comparison: result.times_better,
                 noise_floor: None,
-                smallest_seen: None,
-                finding: Finding::TooFewPairs,
-                no_verdict: None,
+                smallest_seen: result
+                    .times_better
+                    .is_enough()
+                    .then(|| result.times_better.smallest_seen(0.0)),
+                finding: result
+                    .finding
+                    .unwrap_or_else(|| result.times_better.finding(BetterDirection::Higher, 0.0)),
+                no_verdict: result.no_verdict,
                 at_least: result.at_least,
                 runs: runs.collect(),
-            };
-            compared.judged(BetterDirection::Higher)
+            }
         };
         self.results.iter().map(one).collect()
     }

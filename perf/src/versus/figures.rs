@@ -91,6 +91,8 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
         theirs: side(Side::Theirs),
         times_better: compared.ratio,
         no_factor: no_factor.map(|reason| marks::no_factor(reason).to_string()),
+        finding: Some(compared.finding()),
+        no_verdict: compared.no_verdict,
         no_factor_reason: no_factor,
         at_least: compared.at_least,
         ours_runs: summary(Side::Ours),

@@ -176,8 +176,14 @@ impl TrendDocument {
         let newest =
             self.series.iter().max_by_key(|series| series.runs.last().map(|run| run.started_unix_ms));
         let metrics = self.series.iter().flat_map(|series| &series.metrics);
-        newest.is_some_and(|series| series.status == TrendStatus::NoVerdict)
-            && metrics.flat_map(|metric| &metric.points).flatten().any(|point| point.assessment.is_some())
+        let has_baseline =
+            metrics.flat_map(|metric| &metric.points).flatten().any(|point| point.assessment.is_some());
+
+        // Runs that the generator limits never form a baseline.
+        newest.is_some_and(|series| {
+            series.status == TrendStatus::NoVerdict
+                && (has_baseline || series.latest.facts().has(Reason::GeneratorLimited))
+        })
     }
 }
 
@@ -262,7 +268,13 @@ fn points<'a>(
             Figure::of(&report.facts(), &report.measurement(&spec.path, Some(value), spec.scale, None));
         let excluded =
             report.partial || figure.has(Reason::DataCheckFailed) || figure.has(Reason::GeneratorLimited);
-        Some(TrendPoint { value, assessment: if excluded { None } else { detector.observe(value) } })
+        let assessment = if excluded { None } else { detector.observe(value) };
+
+        // A regression is open if the figure's bounds reach the expected range.
+        let is_open = |found: &Assessment| {
+            found.change == TrendChange::Regression && figure.low <= found.high && figure.high >= found.low
+        };
+        Some(TrendPoint { value, assessment: assessment.filter(|found| !is_open(found)) })
     };
     values.map(point).collect()
 }
