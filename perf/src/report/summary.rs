@@ -34,7 +34,8 @@ pub fn summary(run: &Run) -> String {
     let remote_notes = document.remote.iter().flat_map(RemoteCluster::all_notes);
     remote_notes.chain(document.caveats()).for_each(|note| line(&mut out, &format!("note: {note}")));
 
-    let advice = validity::rest(document).filter(|_| !document.is_noisy());
+    // No command removes steal time, which most virtual machines have.
+    let advice = validity::rest(document).filter(|_| !validity::is_only_steal(document));
     out.extend(advice.and_then(|advice| advice.next.first().map(validity::next_text)));
     out
 }

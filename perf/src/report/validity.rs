@@ -184,12 +184,12 @@ fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)>
     let half = ("rate", format!("{:.0}", (rate / 2.0).max(1.0)));
     let produces = document.throughput.records > 0;
     if late && !taken && was_mostly_idle(document.generator.threads.iter().map(|thread| thread.busy_share)) {
-        let why = "stop other programs on this host, or use one with free CPUs, and repeat the run";
-        next.push((why.to_string(), command(document, "", &[])));
-        if produces {
-            let why = "if no CPU can be freed, halve the load so that it needs less CPU time";
-            next.push((why.to_string(), command(document, "", &[half])));
-        }
+        next.push(if produces {
+            let why = "stop other programs on this host, or halve the load";
+            (why.to_string(), command(document, "", &[half]))
+        } else {
+            ("stop other programs on this host, and repeat the run".to_string(), command(document, "", &[]))
+        });
     } else if produces && (taken || late) {
         let why = if taken {
             "halve the load to reduce CPU steal time"
