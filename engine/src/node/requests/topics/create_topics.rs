@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
-use base::NodeId;
 use base::io::Runtime;
+use base::{NodeId, TopicId};
 use cluster::controller::{
     ControllerContext, ControllerError as ItemRefused, CreateTopic, CreatedTopic, create_topics,
 };
@@ -84,7 +84,10 @@ async fn create_requested<R: Runtime>(
         create_topics(context, &topics, false, || ids.pop().expect("one ID per topic"))
     };
     if validate_only {
-        validate_in_steps(core, timeout, requested, cost, decide).await
+        let mut outcomes = validate_in_steps(core, timeout, requested, cost, decide).await;
+        // As in Kafka, a topic that was not created has no ID.
+        outcomes.iter_mut().flatten().for_each(|topic| topic.id = TopicId(Uuid::nil()));
+        outcomes
     } else {
         decide_in_steps(core, timeout, requested, cost, decide).await
     }
