@@ -110,7 +110,6 @@ impl<R: Runtime> Core<R> {
         }
         self.replicas.update_partition_counts(&old, &new);
         self.context.set_catalog(new);
-        self.replicas.forward_queued_rejections();
         self.replicas.forget_roll_holds();
         self.reconcile_coordinators();
         self.share.reconcile();

@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use base::record::{BatchBuilder, BatchHeader, Codec};
-use base::{ProducerEpoch, ProducerId};
+use base::{CoreId, ProducerEpoch, ProducerId};
 use sim::node::Connection;
 use wire::{ApiKey, ErrorCode, List, Message, Reader, Records, produce};
 
-use crate::cluster::{Cluster, SETTLED, id};
+use crate::cluster::{BROKERS, Cluster, SETTLED, id};
 use crate::core_balance::{
     TOPIC, cores, delay_follower, disconnect, owner, start_move, until_adopted, with_remote_controller,
     without_rebalancing,
@@ -236,19 +236,64 @@ fn new_producer_cannot_skip_a_batch_that_a_removed_replica_rejected() {
     });
 }
 
+/// Rejects more new producers than the partition can remember.
+fn reject_many_producers(cluster: &Cluster, machine: usize) {
+    let (shard, key) = replica(cluster, machine, TOPIC);
+    for producer in 100..1100 {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.set_producer(ProducerId(producer), ProducerEpoch(0), 0);
+        builder.push(sim_machine::world::WALL_AT_START, None, None, &[]);
+        shard.appender().record_rejected_batch(key, BatchHeader::peek(&builder.finish()).expect("a batch"));
+    }
+}
+
 #[test]
 fn new_producer_cannot_skip_a_batch_that_was_rejected_before_many_others() {
-    check_forgotten_rejection(|cluster| {
-        let (shard, key) = replica(cluster, 1, TOPIC);
-        for producer in 100..1100 {
-            let mut builder = BatchBuilder::new(Codec::None);
-            builder.set_producer(ProducerId(producer), ProducerEpoch(0), 0);
-            builder.push(sim_machine::world::WALL_AT_START, None, None, &[]);
-            shard
-                .appender()
-                .record_rejected_batch(key, BatchHeader::peek(&builder.finish()).expect("a batch"));
-        }
-    });
+    check_forgotten_rejection(|cluster| reject_many_producers(cluster, 1));
+}
+
+/// The connection's core is busy, so it forwards the later batches before it sees that the first was rejected. The
+/// partition has no memory of the rejection by then, just as if it had not been open yet.
+#[test]
+fn new_producer_cannot_skip_a_forwarded_batch_whose_rejection_is_still_in_flight() {
+    let (partition_core, connection_core) = (CoreId(0), CoreId(1));
+    let settings = [("server.rebalance_cores", "false"), ("ringlog.disk.floor.bytes", "1000000000")];
+    let cluster = Cluster::with_cores(2, BROKERS, vec![2; BROKERS], &settings);
+    create(&cluster, TOPIC, &[0], &[]);
+    assert_eq!(cluster.produce(TOPIC, "first"), Some(0));
+    if owner(&cluster, 0) != partition_core {
+        start_move(&cluster, Duration::ZERO);
+    }
+    cluster.universe.pass(SETTLED);
+
+    let machine = cluster.universe.machine(0);
+    machine.limit_cpu(Some(1 << 30));
+    machine.capacity(Some(machine.used() + (64 << 20)));
+    let mut pipeline = Pipeline::open(&cluster, 0, connection_core.0.into());
+    cluster.universe.pass(SETTLED);
+
+    machine.stall_core(partition_core, cluster.universe.now() + SECOND / 20);
+    pipeline.send(0..1, SECOND / 100);
+    machine.stall_core(connection_core, cluster.universe.now() + 3 * SECOND);
+    pipeline.send(1..RECORDS, Duration::ZERO);
+    cluster.universe.pass(SECOND / 10);
+
+    reject_many_producers(&cluster, 0);
+    machine.capacity(None);
+    let codes = pipeline.responses();
+    assert!(codes.iter().all(|code| code.is_retriable()), "{codes:?}");
+    assert_unique_after_retry(&cluster, 0, &codes);
+}
+
+/// A producer whose state has expired continues with any sequence number, and may keep several batches in flight.
+#[test]
+fn unknown_producer_starts_in_the_middle_of_its_sequence_without_an_error() {
+    for core in 0..2 {
+        let cluster = without_rebalancing(2, &[0, 1, 2]);
+        let mut pipeline = Pipeline::open(&cluster, 0, core);
+        pipeline.send(70..75, Duration::ZERO);
+        assert_eq!(pipeline.responses(), [ErrorCode::None; 5]);
+    }
 }
 
 /// The partition's core rejects the retry of record 0, which is uncommitted and has left the deduplication window. It

@@ -10,6 +10,7 @@ use base::{BudgetAccount, SharedBudget, Signal};
 use wire::Writer;
 
 use super::backlogged::BackloggedConnections;
+use super::forwarded_batches::ForwardedBatches;
 use super::memory_share::MemoryGrant;
 use super::part::ReplyPart;
 use super::receive_budget::ReceiveBudget;
@@ -57,6 +58,7 @@ pub struct Buffers<P> {
     pub(super) backlogged: BackloggedConnections,
     /// The number of rejected batches that all connections remember.
     pub(super) rejections: Rc<Cell<usize>>,
+    pub(super) forwarded: Rc<ForwardedBatches>,
     replies: RefCell<Vec<Writer>>,
     parts: RefCell<Vec<Vec<ReplyPart<P>>>>,
 }
@@ -88,6 +90,7 @@ impl<P> Buffers<P> {
             unsent_decreased: Signal::new(),
             backlogged: BackloggedConnections::default(),
             rejections: Rc::default(),
+            forwarded: Rc::default(),
             replies: RefCell::new(Vec::with_capacity(POOLED_WRITERS_MAX)),
             parts: RefCell::default(),
         }

@@ -17,6 +17,7 @@
 //! | `transfer_rate` | tells fast clients from slow ones |
 //! | `socket` | the trait through which responses reach the socket |
 //! | `sequence_gaps` | the error for a batch that follows a rejected one |
+//! | `forwarded_batches` | the idempotent batches that other cores may still reject |
 //! | `backlogged` | the connections to close if unsent responses exhaust their memory |
 //! | `leases` | the budget for the log buffers that unsent responses hold |
 //! | `timeouts` | when a stalled or idle connection is closed |
@@ -27,6 +28,7 @@ pub(crate) mod buffers;
 pub(crate) mod client;
 pub(crate) mod copy_budget;
 pub(crate) mod copy_grant;
+pub(crate) mod forwarded_batches;
 pub(crate) mod inbox;
 pub(crate) mod leases;
 pub(crate) mod memory_share;

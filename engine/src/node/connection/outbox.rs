@@ -18,9 +18,10 @@ use wire::ErrorCode;
 
 use super::buffers::Buffers;
 use super::copy_grant::UNCHARGED_BYTES;
+use super::forwarded_batches::ForwardedBatch;
 use super::memory_share::Contention;
 use super::reply::Reply;
-use super::sequence_gaps::{BatchSequence, SequenceGaps};
+use super::sequence_gaps::{BatchSequence, Predecessor, Rejected, SequenceGaps};
 use super::shared_reply::{QueuedReply, ReplySlice, SharedReplies};
 use super::socket::OutboxSocket;
 use super::transfer_rate::TransferRate;
@@ -216,9 +217,29 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         }
     }
 
+    /// Returns what became of the producer's batch before an arriving one. `route` identifies the partition.
+    #[inline]
+    pub(crate) fn predecessor_of(&self, route: u64, batch: Option<BatchSequence>) -> Predecessor {
+        match (self.sequence_gaps.on_arrival(route, batch), batch) {
+            (Some(code), _) => Predecessor::Rejected(code),
+            (None, Some(batch)) if self.buffers.forwarded.has_predecessor(batch) => Predecessor::Forwarded,
+            (None, _) => Predecessor::Settled,
+        }
+    }
+
+    /// Records that a produced batch goes to another core, until the result is dropped.
+    pub(crate) fn track_forwarded(&self, batch: BatchSequence) -> ForwardedBatch {
+        self.buffers.forwarded.track(batch)
+    }
+
     /// Records that a produced batch was rejected with `code`, and returns the error for the response.
-    pub(crate) fn reject_batch(&self, batch: Option<BatchSequence>, code: ErrorCode) -> ErrorCode {
-        let code = self.sequence_gaps.reject(batch, code);
+    pub(crate) fn reject_batch(
+        &self,
+        batch: Option<BatchSequence>,
+        code: ErrorCode,
+        when: Rejected,
+    ) -> ErrorCode {
+        let code = self.sequence_gaps.reject(batch, code, when);
         if self.sequence_gaps.has_overflowed() {
             self.close(CloseReason::Rejections);
         }

@@ -51,6 +51,48 @@ impl BatchSequence {
             next: first.wrapping_add(header.record_count()) & i32::MAX,
         })
     }
+
+    pub(super) fn start(self) -> SequencePosition {
+        SequencePosition(self.stream, self.first)
+    }
+
+    /// The start of the producer's next batch.
+    pub(super) fn end(self) -> SequencePosition {
+        SequencePosition(self.stream, self.next)
+    }
+}
+
+/// A sequence number of one producer epoch in one partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct SequencePosition(u64, i32);
+
+/// What a connection knows about the producer's batch before an arriving one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Predecessor {
+    /// There is none, or it does not affect this batch.
+    Settled,
+    /// Another core may still reject it.
+    Forwarded,
+    /// It failed with this error and awaits its retry.
+    Rejected(ErrorCode),
+}
+
+impl Predecessor {
+    pub(crate) fn error(self) -> Option<ErrorCode> {
+        match self {
+            Predecessor::Rejected(code) => Some(code),
+            Predecessor::Settled | Predecessor::Forwarded => None,
+        }
+    }
+}
+
+/// When a batch was rejected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rejected {
+    /// Before the connection read the producer's next batch.
+    OnArrival,
+    /// By another core, or after its append.
+    Later,
 }
 
 /// A batch that must fail once.
@@ -62,9 +104,18 @@ enum Gap {
     Unknown { route: u64 },
 }
 
+/// Why a batch must fail.
+#[derive(Clone, Copy)]
+struct Cause {
+    code: ErrorCode,
+    /// The batch before it was rejected on arrival. The gap is then meant for a batch that arrives later, and the late
+    /// result of an earlier attempt must not use it up.
+    awaits_arrival: bool,
+}
+
 /// The sequence gaps that one connection's responses have caused.
 pub(crate) struct SequenceGaps {
-    gaps: RefCell<FxHashMap<Gap, ErrorCode>>,
+    gaps: RefCell<FxHashMap<Gap, Cause>>,
     /// The number of gaps of all connections on this core.
     core_total: Rc<Cell<usize>>,
     has_overflowed: Cell<bool>,
@@ -99,32 +150,37 @@ impl SequenceGaps {
         self.take(Gap::Next { stream, first }).or(unknown)
     }
 
-    /// Returns the error of the batch before one that another core has appended, if that core has rejected it meanwhile.
-    pub(crate) fn on_remote_append(&self, batch: Option<BatchSequence>) -> Option<ErrorCode> {
+    /// Returns the error of the batch before one whose result has come, if that batch was rejected meanwhile.
+    pub(crate) fn on_result(&self, batch: Option<BatchSequence>) -> Option<ErrorCode> {
         let BatchSequence { stream, first, .. } = batch?;
-        self.take(Gap::Next { stream, first })
+        let gap = Gap::Next { stream, first };
+        let cause = if self.is_empty() { None } else { self.gaps.borrow().get(&gap).copied() }?;
+        if cause.awaits_arrival { Some(cause.code) } else { self.take(gap) }
     }
 
     /// Records that a batch was rejected with `code`, and returns the error for the response.
-    pub(super) fn reject(&self, batch: Option<BatchSequence>, code: ErrorCode) -> ErrorCode {
-        let Some(BatchSequence { stream, first, next }) = batch else { return code };
+    pub(super) fn reject(&self, batch: Option<BatchSequence>, code: ErrorCode, when: Rejected) -> ErrorCode {
+        let Some(BatchSequence { stream, next, .. }) = batch else { return code };
 
-        let cause = self.take(Gap::Next { stream, first });
+        let cause = self.on_result(batch);
         let code = cause.filter(|_| code == ErrorCode::OutOfOrderSequenceNumber).unwrap_or(code);
 
         if code.is_retriable() {
             let passed_on = if code == ErrorCode::CorruptMessage { BEHIND_CORRUPT_BATCH } else { code };
-            self.insert(Gap::Next { stream, first: next }, passed_on);
+            self.insert(
+                Gap::Next { stream, first: next },
+                Cause { code: passed_on, awaits_arrival: when == Rejected::OnArrival },
+            );
         }
         code
     }
 
     /// Records that the batch for a partition was corrupt.
     pub(crate) fn note_corrupt(&self, route: u64) {
-        self.insert(Gap::Unknown { route }, BEHIND_CORRUPT_BATCH);
+        self.insert(Gap::Unknown { route }, Cause { code: BEHIND_CORRUPT_BATCH, awaits_arrival: true });
     }
 
-    fn insert(&self, gap: Gap, cause: ErrorCode) {
+    fn insert(&self, gap: Gap, cause: Cause) {
         let mut gaps = self.gaps.borrow_mut();
         if gaps.len() >= OWN_REJECTIONS_MIN && self.core_total.get() >= CORE_REJECTIONS_MAX {
             self.has_overflowed.set(true);
@@ -136,7 +192,7 @@ impl SequenceGaps {
     fn take(&self, gap: Gap) -> Option<ErrorCode> {
         // `remove` hashes its key even if the map is empty.
         let taken = if self.is_empty() { None } else { self.gaps.borrow_mut().remove(&gap) };
-        taken.inspect(|_| self.core_total.update(|total| total - 1))
+        taken.inspect(|_| self.core_total.update(|total| total - 1)).map(|cause| cause.code)
     }
 }
 
@@ -158,14 +214,26 @@ mod tests {
     }
 
     #[test]
+    fn a_late_result_does_not_let_the_second_retry_overtake_the_first() {
+        let gaps = SequenceGaps::new(Rc::default());
+        gaps.reject(batch(0, 0), REJECTED, Rejected::Later);
+
+        assert_eq!(gaps.on_arrival(0, batch(0, 0)), None);
+        gaps.reject(batch(0, 0), REJECTED, Rejected::OnArrival);
+        gaps.reject(batch(0, 1), REJECTED, Rejected::Later);
+
+        assert_eq!(gaps.on_arrival(0, batch(0, 1)), Some(REJECTED));
+    }
+
+    #[test]
     fn a_connection_with_too_many_rejections_overflows_and_forgets_none() {
         let total = Rc::new(Cell::new(0));
         let [greedy, modest] = [(); 2].map(|()| SequenceGaps::new(total.clone()));
         for stream in 0..=CORE_REJECTIONS_MAX {
             assert!(!greedy.has_overflowed());
-            greedy.reject(batch(stream, 0), REJECTED);
+            greedy.reject(batch(stream, 0), REJECTED, Rejected::OnArrival);
         }
-        modest.reject(batch(0, 0), REJECTED);
+        modest.reject(batch(0, 0), REJECTED, Rejected::OnArrival);
 
         assert!(greedy.has_overflowed() && !modest.has_overflowed());
         assert!(greedy.on_arrival(0, batch(CORE_REJECTIONS_MAX, 1)).is_some());

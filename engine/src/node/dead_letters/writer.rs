@@ -25,6 +25,7 @@ use crate::node::catalog::Catalog;
 use crate::node::context::CoreContext;
 use crate::node::errors;
 use crate::node::limits::ROLLBACK_WINDOW;
+use crate::node::mailbox::message::BatchChecks;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::client::QuorumClient;
@@ -356,7 +357,7 @@ impl<R: Runtime> DeadLetterWriter<R> {
             if self.replicas.is_under_min_isr(key) {
                 return ErrorCode::NotEnoughReplicas;
             }
-            match self.replicas.append_produced(self.context.now(), key, &batch, None) {
+            match self.replicas.append_produced(self.context.now(), key, &batch, BatchChecks::default()) {
                 Ok(appended) => break appended,
                 Err(AppendError::Backpressure) => self.shard.wait_for_capacity().await,
                 Err(AppendError::Producer(ProducerError::Old { .. })) => return ErrorCode::None,

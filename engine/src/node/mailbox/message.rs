@@ -46,8 +46,17 @@ pub struct CrossCoreAppend {
     pub key: PartitionKey,
     /// One complete, validated record batch.
     pub batch: Bytes,
+    /// What the partition's core must still check.
+    pub checks: BatchChecks,
+}
+
+/// The facts that a connection's core adds to a produced batch, for the checks on the partition's core.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BatchChecks {
     /// For a transactional batch, the proof that the partition was added to the producer's transaction.
     pub verification: Option<Verification>,
+    /// The result of the producer's previous batch was still unknown when this batch arrived.
+    pub follows_forwarded_batch: bool,
 }
 
 /// The batches of one request for one core.
@@ -340,7 +349,7 @@ mod tests {
         let (mailbox, other) = (Mailbox::new(CoreId(0), 2, Rc::default()), CoreId(1));
         let batch = Bytes::from(vec![0; CROSS_CORE_BYTES_MAX]);
         let (acks, key) = (Acks::Leader, PartitionKey::default());
-        let append = CrossCoreAppend { op: 0, part: 0, acks, key, batch, verification: None };
+        let append = CrossCoreAppend { op: 0, part: 0, acks, key, batch, checks: BatchChecks::default() };
         mailbox.send(other, CoreMessage::Append(SmallVec::from_buf([append])));
         let mut space = pin!(mailbox.until_space(other));
         let mut poll = || space.as_mut().poll(&mut Context::from_waker(Waker::noop()));

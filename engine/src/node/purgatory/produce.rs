@@ -13,7 +13,7 @@ use crate::node::admission::permit::ProducePermit;
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
-use crate::node::connection::sequence_gaps::BatchSequence;
+use crate::node::connection::sequence_gaps::{BatchSequence, Rejected};
 
 /// The condition for acknowledging a produce request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -177,7 +177,7 @@ pub(crate) trait WaitingProduce {
 impl<R: Runtime> WaitingProduce for UnackedProduce<R> {
     fn record_lost_leader(&self, batch: Option<BatchSequence>) {
         if let ProduceCompletion::Reply(outbox, ..) | ProduceCompletion::Part(outbox, ..) = &self.completion {
-            outbox.reject_batch(batch, AckError::NotLeader.code());
+            outbox.reject_batch(batch, AckError::NotLeader.code(), Rejected::Later);
         }
     }
 }

@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::record::BatchHeader;
-use base::{CoreId, Instant, LeaderEpoch, Now, PartitionKey, Verification};
+use base::{CoreId, Instant, LeaderEpoch, Now, PartitionKey};
 use storage::shard::{AppendError, Appended, PREFETCH_PARTITIONS};
 
 use super::state::ReplicaManager;
-use crate::node::mailbox::message::{CrossCoreAppend, CrossCoreAppends, CrossCoreResult};
+use crate::node::mailbox::message::{BatchChecks, CrossCoreAppend, CrossCoreAppends, CrossCoreResult};
 use crate::node::purgatory::produce::{AckError, AckErrors, Acks, ProduceAppends, ProduceCompletion};
 
 /// How often a move checks for blocked appends. Polling keeps a signal off the append path.
 const BLOCKED_POLL: Duration = Duration::from_millis(1);
 
 impl<R: Runtime> ReplicaManager<R> {
-    /// Appends a producer's batch. The first batch of a transaction in a partition requires a `verification`.
+    /// Appends a producer's batch. The first batch of a transaction in a partition requires a verification.
     ///
     /// # Errors
     /// As [`Shard::append`](storage::shard::Shard::append).
@@ -25,7 +25,7 @@ impl<R: Runtime> ReplicaManager<R> {
         now: Now,
         key: PartitionKey,
         batch: &[u8],
-        verification: Option<Verification>,
+        BatchChecks { verification, follows_forwarded_batch }: BatchChecks,
     ) -> Result<Appended, AppendError> {
         if self.followers_lack_space(key, now.mono) {
             return Err(self.shard.appender().reject_for_lack_of_space(key, batch));
@@ -35,6 +35,14 @@ impl<R: Runtime> ReplicaManager<R> {
         if self.context.node.successors.has_any() && self.has_stepped_down(key, LeaderEpoch(i32::MAX)) {
             BatchHeader::peek(batch)
                 .inspect(|header| self.shard.appender().record_rejected_batch(key, header));
+            return Err(AppendError::NotLeader);
+        }
+
+        // The partition would know the producer if it had appended the previous batch.
+        let marked = BatchHeader::peek(batch).filter(|_| follows_forwarded_batch);
+        if let Some(header) = marked.filter(|header| self.shard.appender().accepts_any_sequence(key, header))
+        {
+            self.shard.appender().record_rejected_batch(key, header);
             return Err(AppendError::NotLeader);
         }
 
@@ -106,7 +114,6 @@ impl<R: Runtime> ReplicaManager<R> {
 
             let is_blocked = !blocked.queue.borrow().is_empty();
             if is_blocked || self.append_from_core(now, from, &append).is_err() {
-                self.forward_rejection(&append);
                 blocked.queue.borrow_mut().push_back(append);
                 blocked.added.notify();
             }
@@ -136,40 +143,14 @@ impl<R: Runtime> ReplicaManager<R> {
         Some(node.core_of(state)).filter(|owner| *owner != self.context.id)
     }
 
-    /// Applies [`Self::forward_rejection`] to the queued appends, after a metadata change.
-    pub(in crate::node) fn forward_queued_rejections(&self) {
-        for blocked in &self.blocked_appends {
-            blocked.queue.borrow().iter().for_each(|append| self.forward_rejection(append));
-        }
-    }
-
-    /// If the partition has moved to another core, notifies that core that this batch was rejected and will be
-    /// retried. Otherwise that core would accept a new producer's next batch ahead of the retry.
-    fn forward_rejection(&self, append: &CrossCoreAppend) {
-        let key = append.key;
-        if let Some(&header) = BatchHeader::peek(&append.batch).filter(|header| header.producer_id() >= 0)
-            && let Some(owner) = self.new_owner(key)
-        {
-            let context = self.context.clone();
-            self.context.runtime.spawn(async move {
-                context
-                    .call_shard(owner, move |shard| async move {
-                        shard.appender().record_rejected_batch(key, &header)
-                    })
-                    .await;
-            });
-        }
-    }
-
     /// Fails only under backpressure. Any other error is returned to core `from`.
     fn append_from_core(&self, now: Now, from: CoreId, append: &CrossCoreAppend) -> Result<(), AppendError> {
-        let CrossCoreAppend { op, part, acks, key, verification, .. } = *append;
+        let CrossCoreAppend { op, part, acks, key, checks, .. } = *append;
         let mut bytes = append.batch.len();
-        let appended = match self.append_produced(now, key, &append.batch, verification) {
+        let appended = match self.append_produced(now, key, &append.batch, checks) {
             Ok(appended) => appended,
             Err(AppendError::Backpressure) => return Err(AppendError::Backpressure),
             Err(error) => {
-                self.forward_rejection(append);
                 let result = CrossCoreResult { op, part, result: Err(error), errors: AckErrors::new() };
                 self.context.mailbox.return_result(from, result, bytes);
                 return Ok(());

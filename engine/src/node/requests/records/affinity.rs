@@ -40,8 +40,8 @@ impl ConnectionAffinity {
         ConnectionAffinity { slot, migrated_at, streak, is_pinned: false }
     }
 
-    /// Keeps the connection from migrating to another core. This is needed after a request that gets no response, and
-    /// for a connection that may own share sessions.
+    /// Keeps the connection from migrating to another core. This is needed after a request that gets no response,
+    /// after an idempotent batch, whose rejection only this core remembers, and for a connection that may own share sessions.
     pub(crate) fn pin(&mut self) {
         self.is_pinned = true;
     }

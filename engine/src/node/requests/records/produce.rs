@@ -25,7 +25,7 @@ use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
-use crate::node::connection::sequence_gaps::BatchSequence;
+use crate::node::connection::sequence_gaps::{BatchSequence, Rejected};
 use crate::node::core::Core;
 use crate::node::measure::stages::Stage;
 use crate::node::purgatory::produce::{Acks, ProduceAppends, ProduceCompletion};
@@ -38,6 +38,8 @@ struct ProduceOutcomes<'a> {
     local: ProduceAppends,
     remote: RemoteAppends<'a>,
     rejected: u64,
+    /// Whether any batch is idempotent.
+    has_sequences: bool,
     hints: LeaderHints,
 }
 
@@ -75,9 +77,6 @@ pub(crate) async fn serve<R: Runtime>(
     core.clocks.record(Stage::ProduceParse, out.arrived(), now.mono);
 
     let slot = (acks != 0).then(|| out.reserve());
-    if slot.is_none() {
-        session.affinity.pin();
-    }
     let mut writer = out.buffers().writer();
     let frame = writer.begin_frame();
     ResponseHeader { correlation_id: header.correlation_id }.encode(ApiKey::Produce, version, &mut writer);
@@ -104,6 +103,9 @@ pub(crate) async fn serve<R: Runtime>(
     results.finish(&wire::produce::ResponseEnd { throttle_time_ms, node_endpoints });
     writer.end_frame(frame);
 
+    if slot.is_none() || outcomes.has_sequences {
+        session.affinity.pin();
+    }
     outcomes.respond(&context, out, slot, writer, outstanding)
 }
 
@@ -113,6 +115,7 @@ impl<'a> ProduceOutcomes<'a> {
             local: ProduceAppends::new(acks),
             remote: RemoteAppends::default(),
             rejected: 0,
+            has_sequences: false,
             hints: LeaderHints::default(),
         }
     }
@@ -144,16 +147,18 @@ impl<'a> ProduceOutcomes<'a> {
             let (index, batch) = (partition.index, partition.records.as_bytes().unwrap_or_default());
             let route = FxBuildHasher.hash_one((topic_hash, index));
             let sequence = BatchSequence::of(route, batch);
+            self.has_sequences |= sequence.is_some();
 
-            let gap_error = out.sequence_gaps.on_arrival(route, sequence);
-            let result = match context.append(topic, index, batch, gap_error).await {
+            let predecessor = out.predecessor_of(route, sequence);
+            let result = match context.append(topic, index, batch, predecessor).await {
                 BatchOutcome::Local { key, appended, append_time } => {
                     self.local.add(key, &appended, results.position(), sequence);
                     accepted(index, &appended, append_time)
                 }
                 BatchOutcome::Remote { batch, append_time } => {
+                    let forwarded = sequence.map(|sequence| out.track_forwarded(sequence));
                     self.remote
-                        .add(batch, RemotePart { position: results.position(), append_time, sequence });
+                        .add(batch, RemotePart { position: results.position(), append_time, forwarded });
                     PartitionResponse { index, ..PartitionResponse::default() }
                 }
                 BatchOutcome::Rejected { code, error } => {
@@ -161,7 +166,8 @@ impl<'a> ProduceOutcomes<'a> {
                     if code == ErrorCode::CorruptMessage {
                         out.sequence_gaps.note_corrupt(route);
                     }
-                    let mut result = error_response(index, out.reject_batch(sequence, code), error.as_ref());
+                    let code = out.reject_batch(sequence, code, Rejected::OnArrival);
+                    let mut result = error_response(index, code, error.as_ref());
                     if let Some((entry, _)) = topic.known.filter(|_| context.version >= VERSION_WITH_HINTS) {
                         self.hints.add(context.core.node.view(session.listener), &entry.topic, &mut result);
                     }

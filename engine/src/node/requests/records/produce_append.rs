@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::record::{BatchError, BatchHeader, Limits};
-use base::{CoreId, Now, PartitionKey, Verification};
+use base::{CoreId, Now, PartitionKey};
 use storage::shard::{AppendError, Appended};
 use wire::ErrorCode;
 use wire::produce::TopicData;
@@ -12,9 +12,10 @@ use wire::produce::TopicData;
 use super::produce_check::{ValidatedBatch, validate_inline, validate_offloaded};
 use super::produce_remote::RemoteBatch;
 use crate::node::catalog::TopicEntry;
+use crate::node::connection::sequence_gaps::Predecessor;
 use crate::node::core::Core;
 use crate::node::errors;
-use crate::node::mailbox::message::{CoreMessage, core_task};
+use crate::node::mailbox::message::{BatchChecks, CoreMessage, core_task};
 use crate::node::partition_route::PartitionRoute;
 use crate::node::transactions::admission::Admissions;
 
@@ -86,15 +87,13 @@ impl<R: Runtime> ProduceContext<'_, R> {
         ProduceTopic { known, error: denied.or(invalid_acks).or(internal) }
     }
 
-    /// `gap_error` is the error of the producer's previous batch, if that batch has not been retried yet.
-    ///
     /// The futures of rare paths are boxed, so that they do not enlarge every connection's future.
     pub(super) async fn append<'b>(
         &self,
         topic: &ProduceTopic<'_>,
         index: i32,
         batch: &'b [u8],
-        gap_error: Option<ErrorCode>,
+        predecessor: Predecessor,
     ) -> BatchOutcome<'b> {
         if let Some(code) = topic.error {
             return BatchOutcome::rejected(code);
@@ -106,7 +105,7 @@ impl<R: Runtime> ProduceContext<'_, R> {
         };
         let (key, owner) = (PartitionKey { topic: entry.topic.id, index }, route.core);
 
-        if let Some(code) = self.retriable_error(key, route).or(gap_error) {
+        if let Some(code) = self.retriable_error(key, route).or(predecessor.error()) {
             Box::pin(self.record_rejection(owner, key, batch)).await;
             return BatchOutcome::rejected(code);
         }
@@ -120,7 +119,7 @@ impl<R: Runtime> ProduceContext<'_, R> {
             }
         };
         match validated {
-            Ok(validated) => self.append_validated(now, owner, key, validated).await,
+            Ok(validated) => self.append_validated(now, owner, key, validated, predecessor).await,
             Err(error) => {
                 BatchOutcome::Rejected { code: errors::from_batch_error(&error), error: Some(error) }
             }
@@ -163,6 +162,7 @@ impl<R: Runtime> ProduceContext<'_, R> {
         owner: CoreId,
         key: PartitionKey,
         ValidatedBatch { batch, append_time }: ValidatedBatch<'b>,
+        predecessor: Predecessor,
     ) -> BatchOutcome<'b> {
         let verification = match self.admissions.get(key, &batch) {
             Some(Ok(verification)) => *verification,
@@ -172,6 +172,8 @@ impl<R: Runtime> ProduceContext<'_, R> {
             }
             None => None,
         };
+        let checks =
+            BatchChecks { verification, follows_forwarded_batch: predecessor == Predecessor::Forwarded };
         self.core.counters.produce_batches.add(1);
         self.core.counters.produce_bytes.add(batch.len() as u64);
 
@@ -182,13 +184,10 @@ impl<R: Runtime> ProduceContext<'_, R> {
 
         if owner != self.core.id {
             self.core.context.mailbox.until_space(owner).await;
-            return BatchOutcome::Remote {
-                batch: RemoteBatch { owner, key, batch, verification },
-                append_time,
-            };
+            return BatchOutcome::Remote { batch: RemoteBatch { owner, key, batch, checks }, append_time };
         }
 
-        match self.append_local(now, key, &batch, verification).await {
+        match self.append_local(now, key, &batch, checks).await {
             Ok(appended) => BatchOutcome::Local { key, appended, append_time },
             Err(error) => {
                 if let Some(owner) = self.core.replicas.new_owner(key) {
@@ -223,10 +222,10 @@ impl<R: Runtime> ProduceContext<'_, R> {
         now: Now,
         key: PartitionKey,
         batch: &[u8],
-        verification: Option<Verification>,
+        checks: BatchChecks,
     ) -> Result<Appended, AppendError> {
         loop {
-            match self.core.replicas.append_produced(now, key, batch, verification) {
+            match self.core.replicas.append_produced(now, key, batch, checks) {
                 Err(AppendError::Backpressure) => {
                     self.core.counters.produce_waits.add(1);
                     self.core.shard.wait_for_capacity().await;

@@ -11,20 +11,21 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{CoreId, Instant, LeaderEpoch, Offset, PartitionKey, Verification};
+use base::{CoreId, Instant, LeaderEpoch, Offset, PartitionKey};
 use bytes::Bytes;
 use smallvec::SmallVec;
 use storage::shard::{AppendError, Appended};
 use wire::{ErrorCode, Writer};
 
 use crate::node::admission::permit::ProducePermit;
+use crate::node::connection::forwarded_batches::ForwardedBatch;
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
-use crate::node::connection::sequence_gaps::BatchSequence;
+use crate::node::connection::sequence_gaps::{BatchSequence, Rejected};
 use crate::node::core::Core;
 use crate::node::errors;
-use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
+use crate::node::mailbox::message::{BatchChecks, CoreMessage, CrossCoreAppend};
 use crate::node::measure::counters::{CloseReason, Counters};
 use crate::node::measure::stages::{ResponseTiming, Stage};
 use crate::node::purgatory::produce::{
@@ -36,13 +37,19 @@ use crate::node::purgatory::produce::{
 const LOCAL_PART: u32 = u32::MAX;
 
 /// A placeholder in the response for a result from another core.
-#[derive(Clone, Copy, Debug)]
 pub(crate) struct RemotePart {
     /// The byte position of the partition's result in the encoded response.
     pub(crate) position: usize,
     /// The log append time in milliseconds, or -1 if the topic uses `CreateTime`.
     pub(crate) append_time: i64,
-    pub(crate) sequence: Option<BatchSequence>,
+    /// `None` unless the batch is idempotent.
+    pub(crate) forwarded: Option<ForwardedBatch>,
+}
+
+impl RemotePart {
+    fn sequence(&self) -> Option<BatchSequence> {
+        self.forwarded.as_ref().map(|batch| batch.sequence)
+    }
 }
 
 /// A validated batch whose partition is on another core.
@@ -50,7 +57,7 @@ pub(crate) struct RemoteBatch<'a> {
     pub(crate) owner: CoreId,
     pub(crate) key: PartitionKey,
     pub(crate) batch: Cow<'a, [u8]>,
-    pub(crate) verification: Option<Verification>,
+    pub(crate) checks: BatchChecks,
 }
 
 /// Batches of one request that belong to other cores.
@@ -141,7 +148,7 @@ fn send_to_owner<R: Runtime>(core: &Core<R>, op: usize, acks: Acks, batches: &mu
             Cow::Borrowed(batch) => copies.split_to(batch.len()),
             Cow::Owned(batch) => Bytes::from(batch),
         };
-        CrossCoreAppend { op, part: *part, acks, key: remote.key, batch, verification: remote.verification }
+        CrossCoreAppend { op, part: *part, acks, key: remote.key, batch, checks: remote.checks }
     });
     core.context.mailbox.send(owner, CoreMessage::Append(appends.collect()));
 }
@@ -170,13 +177,13 @@ impl<R: Runtime> AppendSink for PendingProduce<R> {
             // connection instead of sending that response.
             self.out.close(CloseReason::Offline);
         } else if part != LOCAL_PART {
-            self.fill(self.parts[part as usize], &result);
+            self.fill(&self.parts[part as usize], &result);
             self.counters.produce_errors.add(u64::from(result.is_err()));
         }
         for (position, failure) in failures {
             let remote = self.parts.get(part as usize);
             if *failure == AckError::NotLeader {
-                self.out.reject_batch(remote.and_then(|part| part.sequence), failure.code());
+                self.out.reject_batch(remote.and_then(RemotePart::sequence), failure.code(), Rejected::Later);
             }
 
             // Another core does not know where its result goes in the response, so use the position that was stored
@@ -202,17 +209,22 @@ impl<R: Runtime> PendingProduce<R> {
         self.head.borrow_mut()[at..at + bytes.len()].copy_from_slice(bytes);
     }
 
-    fn fill(&self, part: RemotePart, result: &Result<Appended, AppendError>) {
+    fn fill(&self, part: &RemotePart, result: &Result<Appended, AppendError>) {
         let (code, base, time, start) = match result {
             Ok(a) => {
                 // The batch is stored, but the producer must retry it together with a rejected one before it.
-                let cause = self.out.sequence_gaps.on_remote_append(part.sequence);
-                let code = cause.map_or(ErrorCode::None, |cause| self.out.reject_batch(part.sequence, cause));
+                let cause = self.out.sequence_gaps.on_result(part.sequence());
+                let code = cause.map_or(ErrorCode::None, |cause| {
+                    self.out.reject_batch(part.sequence(), cause, Rejected::Later)
+                });
                 (code, a.base_offset.0, log_append_time(a, part.append_time), a.log_start.0)
             }
-            Err(error) => {
-                (self.out.reject_batch(part.sequence, errors::from_append_error(error)), -1, -1, -1)
-            }
+            Err(error) => (
+                self.out.reject_batch(part.sequence(), errors::from_append_error(error), Rejected::Later),
+                -1,
+                -1,
+                -1,
+            ),
         };
         let mut at = part.position + size_of::<i32>();
         let mut put = |bytes: &[u8]| {

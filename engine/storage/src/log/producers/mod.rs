@@ -49,6 +49,5 @@ pub use entries::PRODUCER_BYTES;
 pub use entry::{BATCHES_KEPT, BatchMetadata, NO_COORDINATOR_EPOCH, ProducerEntry};
 pub use error::ProducerError;
 pub use refused::RefusedBatches;
-pub(crate) use refused::is_later;
 pub(crate) use snapshot::SNAPSHOT_BYTES_MAX;
 pub use table::{OPEN_MAX, ProducerTable, SequenceVerdict};

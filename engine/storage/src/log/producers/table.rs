@@ -102,7 +102,7 @@ impl ProducerTable {
         }
         let entry = self.entries.get(producer);
         let entry = entry.as_deref();
-        let accepts_any_sequence = entry.is_none_or(|entry| entry.is_forgotten && entry.epoch == epoch);
+        let accepts_any_sequence = is_sequence_unknown(entry, epoch);
         if accepts_any_sequence && self.refused.blocks(producer, epoch, first) {
             return Err(ProducerError::OutOfOrder { producer, epoch, last: -1, got: first });
         }
@@ -139,6 +139,12 @@ impl ProducerTable {
             return Err(ProducerError::NotInTransaction { producer });
         }
         Ok(SequenceVerdict::Append)
+    }
+
+    /// Returns whether the last sequence number of the batch's producer is unknown.
+    #[must_use]
+    pub fn accepts_any_sequence(&self, header: &BatchHeader) -> bool {
+        is_sequence_unknown(self.entries.get(header.producer_id()).as_deref(), header.producer_epoch())
     }
 
     /// Records that a client's batch was rejected and will be retried.
@@ -290,6 +296,10 @@ impl ProducerTable {
         self.entries.restore(producer, entry);
         self.limit_stored_size();
     }
+}
+
+fn is_sequence_unknown(entry: Option<&ProducerEntry>, epoch: i16) -> bool {
+    entry.is_none_or(|entry| entry.is_forgotten && entry.epoch == epoch)
 }
 
 #[cfg(test)]

@@ -86,20 +86,11 @@ impl<D: Disk> Appender<D> {
         }
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();
-        let produced = BatchHeader::peek(batch).filter(|_| matches!(origin, AppendOrigin::Local(..)));
         let Some(slot) = table.slot(key) else {
-            if let Some(header) = produced {
-                state.early_rejections.insert(now.mono, key, header);
-            }
             let has_moved = table.has_moved(key);
             return Err(if has_moved { AppendError::Moved } else { AppendError::UnknownPartition });
         };
 
-        if let Some(rejected) = produced.and_then(|next| state.early_rejections.take(now.mono, key, next))
-            && let Some(partition) = table.partition(slot)
-        {
-            partition.on_rejected(&rejected);
-        }
         let appended =
             match is_large(batch, &*self.env.disk) && !self.try_evict_large_batch(&mut state, &mut table) {
                 true => Err(self.disk_backpressure()),
@@ -120,16 +111,23 @@ impl<D: Disk> Appender<D> {
     }
 
     /// Records that a batch was rejected with a retriable error, so that the producer's later batches cannot overtake
-    /// the retry.
+    /// the retry. Does nothing if the partition is not open; the producer's connection keeps the order then.
     pub fn record_rejected_batch(&self, key: PartitionKey, header: &BatchHeader) {
         let mut table = self.table.borrow_mut();
         if let Some(slot) = table.slot(key)
             && let Some(partition) = table.partition(slot)
         {
             partition.on_rejected(header);
-        } else {
-            self.state.borrow_mut().early_rejections.insert(self.clock.now().mono, key, header);
         }
+    }
+
+    /// Returns whether the partition is open and cannot tell which sequence number the batch's producer sends next.
+    #[must_use]
+    pub fn accepts_any_sequence(&self, key: PartitionKey, header: &BatchHeader) -> bool {
+        self.table
+            .borrow()
+            .by_key(key)
+            .is_some_and(|partition| partition.producers().accepts_any_sequence(header))
     }
 
     /// Rejects a producer's batch as if this disk were full, and returns the error for the producer.

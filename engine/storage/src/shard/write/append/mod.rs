@@ -6,12 +6,10 @@
 //! | `batch` | The entry points of the append path |
 //! | `frame` | The steps that check a batch and add it to the open journal frame |
 //! | `outcome` | The results of an append |
-//! | `early_rejections` | Idempotent batches that were rejected before their partition existed on this core |
 //! | `precedence` | Whether replication or a producer gets scarce memory first |
 //! | `transactions` | The partition side of transactions: verification, markers and open transactions (KIP-98) |
 
 pub(in crate::shard) mod batch;
-mod early_rejections;
 mod frame;
 pub(in crate::shard) mod outcome;
 mod precedence;

@@ -6,7 +6,6 @@ use std::rc::Rc;
 use base::Instant;
 use base::io::Disk;
 
-use super::early_rejections::EarlyRejections;
 use super::precedence::MemoryPrecedence;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
@@ -46,7 +45,6 @@ pub(super) struct AppendState {
     /// The most recent batch that was too large for the buffer pool.
     pub(super) large: Option<LargeBatch>,
     pub(super) precedence: MemoryPrecedence,
-    pub(super) early_rejections: EarlyRejections,
 }
 
 impl<D: Disk> Appender<D> {
@@ -87,10 +85,6 @@ impl<D: Disk> Appender<D> {
 
 impl AppendState {
     fn new() -> Self {
-        AppendState {
-            large: None,
-            precedence: MemoryPrecedence::default(),
-            early_rejections: EarlyRejections::default(),
-        }
+        AppendState { large: None, precedence: MemoryPrecedence::default() }
     }
 }
