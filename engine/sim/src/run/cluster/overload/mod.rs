@@ -16,6 +16,9 @@
 //! - No produce request fails, and every load makes progress.
 //! - The requests that brokers have read but not acknowledged are bounded by a few seconds of capacity.
 //! - Offset commits, transactions and topic creations complete, and a group member keeps its session.
+//!
+//! A CPU limit is shared by a broker's cores, so a broker with twice the cores of another is sick for its partitions. It
+//! may be marked as slow. It then hands over its roles, and producers may get `NOT_LEADER_OR_FOLLOWER`.
 
 mod episode;
 mod limit;

@@ -1,13 +1,14 @@
 //! Checks that overload does nothing to a healthy cluster but slow its producers down.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::Instant;
+use base::{Instant, NodeId};
 use cluster::controller::is_in_maintenance;
 use metadata::Image;
+use wire::ErrorCode;
 
 use super::load::Load;
 use crate::run::cluster::brokers::{Brokers, id};
@@ -28,6 +29,12 @@ pub(super) struct Monitor {
     pub(super) capacity: Cell<Option<u64>>,
     /// The times that each kind of light request took.
     pub(super) request_times: RefCell<BTreeMap<String, Vec<Duration>>>,
+    /// The brokers whose cores have at most half the speed of another broker's. They may be marked as slow.
+    pub(super) slower_brokers: RefCell<Vec<NodeId>>,
+    /// Those of `slower_brokers` that were marked as slow. They give up their leaderships and leave the ISRs.
+    handing_over: RefCell<BTreeSet<NodeId>>,
+    /// The last broker that was the active controller.
+    controller: Cell<Option<NodeId>>,
     expects_election: Cell<bool>,
     /// The first violation of each invariant. A run continues after one, because the later ones show its consequences.
     violations: RefCell<BTreeMap<&'static str, (Instant, String)>>,
@@ -70,23 +77,39 @@ impl Monitor {
     }
 
     fn check_brokers(&self, brokers: &Brokers) {
-        for broker in 0..brokers.count {
-            let (Some(core), node) = (brokers.first_core(broker), id(broker)) else { continue };
+        let cores =
+            || (0..brokers.count).filter_map(|broker| Some((brokers.first_core(broker)?, id(broker))));
+        for (_, node) in cores().filter(|(core, node)| core.replicas.is_slow(*node, core.monotonic())) {
+            if self.slower_brokers.borrow().contains(&node) {
+                self.handing_over.borrow_mut().insert(node);
+                self.expects_election.update(|expects| expects || self.controller.get() == Some(node));
+            } else {
+                self.report(brokers, "disk", format!("broker {} is marked as slow", node.0));
+            }
+        }
+
+        for (core, node) in cores() {
+            if core.metadata.leads_quorum() {
+                self.controller.set(Some(node));
+            }
             let is_headless =
                 core.metadata.quorum_members().is_some_and(|(controller, _)| controller.is_none());
             if is_headless && !self.expects_election.get() {
                 self.report(brokers, "controller", format!("broker {} has no active controller", node.0));
             }
-            if core.replicas.is_slow(node, core.monotonic()) {
-                self.report(brokers, "disk", format!("broker {} is marked as slow", node.0));
-            }
         }
+    }
+
+    fn hands_over(&self, node: NodeId) -> bool {
+        self.handing_over.borrow().contains(&node)
     }
 
     fn check_loads(&self, brokers: &Brokers) {
         for load in self.loads.borrow().iter() {
             let topic = load.shape.topic;
-            if let Some(error) = load.errors.borrow().keys().next() {
+            let moved = format!("{:?}", ErrorCode::NotLeaderOrFollower);
+            let is_expected = |error: &&String| !self.handing_over.borrow().is_empty() && **error == moved;
+            if let Some(error) = load.errors.borrow().keys().find(|error| !is_expected(error)) {
                 self.report(brokers, "produce", format!("a produce request to {topic} failed: {error}"));
             }
             if load.longest_pause() > PROGRESS_WITHIN {
@@ -130,14 +153,19 @@ impl Monitor {
             for (key, state) in topic.keyed() {
                 let Some(old) = before.partition(key) else { continue };
                 let name = format!("{}-{}", topic.name, key.index);
-                if state.leader != old.leader && state.leader != state.replicas.first().copied() {
+                let is_handover = old.leader.is_some_and(|node| self.hands_over(node));
+                if state.leader != old.leader
+                    && state.leader != state.replicas.first().copied()
+                    && !is_handover
+                {
                     self.report(
                         brokers,
                         "leader",
                         format!("the leader of {name} changed to {:?}", state.leader),
                     );
                 }
-                if !may_lag && old.isr.iter().any(|node| !state.isr.contains(node)) {
+                if !may_lag && old.isr.iter().any(|node| !state.isr.contains(node) && !self.hands_over(*node))
+                {
                     self.report(brokers, "ISR", format!("the ISR of {name} shrank to {:?}", state.isr));
                 }
             }

@@ -129,6 +129,14 @@ impl<'r, 'a> Scenario<'r, 'a> {
     pub fn limit_all(&mut self, limit: Limit) {
         (0..self.brokers).for_each(|broker| self.limit(broker, limit));
         self.monitor.capacity.set(Some(limit.capacity(self.brokers)));
+
+        // A broker's cores share its CPU limit, and one core alone serves a partition.
+        if matches!(limit, Limit::Cpu(_)) {
+            let cores = |broker| (0..).map_while(|index| self.run.brokers.core(broker, index)).count();
+            let fewest = (0..self.brokers).map(cores).min().unwrap_or_default();
+            let slower = (0..self.brokers).filter(|broker| cores(*broker) >= 2 * fewest);
+            self.monitor.slower_brokers.replace(slower.map(id).collect());
+        }
     }
 
     /// Limits one broker, also across restarts.
