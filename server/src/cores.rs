@@ -10,7 +10,7 @@
 //! | `auto:all`, `auto:0,2-3` | the same CPUs, but a slow disk lowers the number of shards, as with `auto` |
 //!
 //! `auto` leaves one CPU for the kernel's I/O threads and for local clients. On two CPUs shared with a load generator,
-//! one shard is faster than two (`docs/internals/architecture.md`).
+//! one shard is faster than two.
 
 use std::num::NonZero;
 

@@ -58,7 +58,7 @@ pub struct CompareArgs {
     /// Runs of each side or value; a verdict needs at least 5
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=500), help_heading = "Comparison")]
     pub pairs: u32,
-    /// Metric that determines the verdict; may be repeated [default: throughput and produce_p99]
+    /// Metric that determines the verdict; may be repeated [default: chosen by the load]
     #[arg(long, value_name = "NAME", value_delimiter = ',', help_heading = "Comparison")]
     pub metric: Vec<String>,
     /// Write an extra copy of the HTML report to this file

@@ -31,7 +31,7 @@ A change is reported if its 95 % confidence interval excludes zero and it exceed
 More inputs, imported files or --overlay give an overlay, which never exits with 3 or 6.
 Results of `bench curve` and `bench search` give a capacity comparison, which never exits with 3, 6 or 10.
 
-Exit codes: 0 no regression · 3 runs not comparable · 5 a data check failed · 6 too few pairs · 10 regression";
+Exit codes: 0 no regression · 3 runs not comparable · 5 a data check failed · 6 too few pairs · 10 regression · 99 SLO violated";
 
 pub(super) const TREND_HELP: &str = "\
 Comparable runs form a series. From its fourth run on, a run is marked if it lies outside the range expected from earlier runs.
@@ -45,7 +45,7 @@ pub(super) struct CompareArgs {
     a: PathBuf,
     /// Inputs to compare with the baseline
     b: Vec<PathBuf>,
-    /// Metric that determines the verdict; may be repeated [default: throughput and produce_p99]
+    /// Metric that determines the verdict; may be repeated [default: chosen by the load]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     metric: Vec<String>,
     /// Compare even if machines, loads or durability modes differ, or a data check failed
@@ -68,7 +68,7 @@ pub(super) struct CompareArgs {
 pub(super) struct TrendArgs {
     /// Directory of runs; it is searched four levels deep
     dir: PathBuf,
-    /// Metric that determines the verdict; may be repeated [default: throughput and produce_p99]
+    /// Metric that determines the verdict; may be repeated [default: chosen by the load]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     metric: Vec<String>,
     /// Smallest change that is marked

@@ -1,4 +1,4 @@
-//! `versus.json`: the results and inputs of `bench versus`. `docs/reference/report-schema.md` describes each key.
+//! `versus.json`: the results and inputs of `bench versus`. `docs/reference/report-schema.md` describes its main keys.
 
 use std::collections::BTreeMap;
 use std::path::Path;
