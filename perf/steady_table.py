@@ -1,4 +1,4 @@
-"""Formats rows of versus.json as the table of docs/performance.md, with both of Kafka's durability modes on one line."""
+"""Formats rows of versus.json as the table of perf/steady-state, with both of Kafka's durability modes on one line."""
 
 import re
 from collections.abc import Iterator
