@@ -52,9 +52,10 @@ fn from_producer_error(error: &ProducerError) -> ErrorCode {
         ProducerError::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
         ProducerError::TooManyProducers { .. } => ErrorCode::KafkaStorageError,
         ProducerError::TooManyOpen { .. } => ErrorCode::PolicyViolation,
-        ProducerError::NotInTransaction { .. } | ProducerError::Unverified { .. } => {
-            ErrorCode::InvalidTxnState
-        }
+        ProducerError::NotInTransaction { .. } => ErrorCode::InvalidTxnState,
+        // The batch may belong to a valid transaction that a new coordinator has begun. The retry is verified again,
+        // and the coordinator rejects it if its transaction has ended. All producers retry this code.
+        ProducerError::Unverified { .. } => ErrorCode::NotEnoughReplicas,
     }
 }
 
@@ -186,7 +187,6 @@ pub(crate) fn from_group_error(error: GroupError) -> ErrorCode {
         GroupError::NotCoordinator => ErrorCode::NotCoordinator,
         GroupError::UnknownServerError => ErrorCode::UnknownServerError,
         GroupError::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
-        GroupError::InvalidTxnState => ErrorCode::InvalidTxnState,
     }
 }
 

@@ -58,8 +58,6 @@ pub enum GroupError {
     UnknownServerError,
     /// The producer was fenced by a newer epoch.
     InvalidProducerEpoch,
-    /// The transaction has already ended.
-    InvalidTxnState,
 }
 
 /// The response to a [`GroupRequest`](super::GroupRequest).

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base::record::{BatchBuilder, Codec};
 use base::{ProducerEpoch, ProducerId};
+use coordinator::txn::ProducerIdAndEpoch;
 use sim_machine::world::TaskHandle;
 use wire::{
     ErrorCode, List, Message, Reader, Records, add_partitions_to_txn, find_coordinator, init_producer_id,
@@ -11,6 +12,8 @@ use wire::{
 };
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
+use crate::share_client::call;
+use crate::txn_client::{create, marker_errors, markers};
 
 const TOPIC: &str = "orders";
 const TRANSACTIONAL_ID: &str = "payments";
@@ -131,4 +134,41 @@ fn an_isolated_coordinator_does_not_reject_a_partition_that_its_successor_added(
 
     let leader = cluster.leaders(new, TOPIC).0[partition] as usize - 1;
     assert_eq!(produce(leader), ErrorCode::None);
+}
+
+/// A new coordinator's marker can reach a partition before its leader learns of that coordinator. The leader then
+/// verifies the producer's next transaction with the old coordinator, whose confirmation proves nothing.
+#[test]
+fn a_batch_verified_by_a_replaced_coordinator_can_be_retried() {
+    let mut cluster = Cluster::bootstrap_with_settings(
+        1,
+        (BROKERS, BROKERS),
+        &[("transaction.state.log.num.partitions", "1")],
+    );
+    coordinator(&cluster, 0);
+    cluster.universe.pass(SETTLED);
+    let old = coordinator(&cluster, 0).expect("a coordinator");
+    let leader = (old + 1) % BROKERS;
+    create(&cluster, TOPIC, &[leader, (old + 2) % BROKERS, old], &[]);
+
+    let producer = init_producer(&cluster, old);
+    assert_eq!(add_partition(&cluster, old, producer, 0), ErrorCode::None);
+    let produce = |cluster: &Cluster| {
+        let response = start_produce(cluster, leader, producer, 0);
+        cluster.universe.run_until(leader, async move { response.join().await })
+    };
+
+    // This request stands in for the marker of the next coordinator.
+    let old_epoch = {
+        let catalog = cluster.nodes[old].as_ref().expect("it runs").cores[0].catalog();
+        catalog.image().topic("__transaction_state").expect("it exists").partitions[0].leader_epoch
+    };
+    let mut abort = markers(ProducerIdAndEpoch { id: producer.0.0, epoch: producer.1.0 }, false, &[TOPIC]);
+    abort.markers[0].coordinator_epoch = old_epoch.0 + 1;
+    assert_eq!(marker_errors(&call(&cluster, leader, 1, &abort)), [ErrorCode::None]);
+    assert_eq!(produce(&cluster), ErrorCode::NotEnoughReplicas);
+
+    cluster.kill(old);
+    cluster.universe.pass(WHOLE);
+    assert_eq!(produce(&cluster), ErrorCode::None);
 }

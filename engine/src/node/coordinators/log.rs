@@ -159,7 +159,7 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
                     ProducerError::InvalidEpoch { .. } | ProducerError::CoordinatorFenced { .. },
                 )) => return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::Fenced)),
                 Err(AppendError::Producer(ProducerError::Unverified { .. })) => {
-                    return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TransactionEnded));
+                    return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::StaleVerification));
                 }
                 Err(AppendError::Producer(ProducerError::TooManyOpen { .. })) => {
                     return Err(CoordinatorAppendFailure::Refused(

@@ -46,8 +46,8 @@ pub(crate) enum CoordinatorWriteError {
     TooLarge,
     /// The partition has seen a newer producer epoch or transaction coordinator epoch.
     Fenced,
-    /// The write's transaction has already ended.
-    TransactionEnded,
+    /// The partition has a marker that is newer than the write's verification, so its transaction may have ended.
+    StaleVerification,
     /// The write would open a transaction, but too many are already open.
     TooManyTransactions,
 }

@@ -95,7 +95,8 @@ impl CoordinatorMachine for Coordinator {
             CoordinatorWriteError::NotCoordinator => GroupError::NotCoordinator,
             CoordinatorWriteError::TooLarge => GroupError::UnknownServerError,
             CoordinatorWriteError::Fenced => GroupError::InvalidProducerEpoch,
-            CoordinatorWriteError::TransactionEnded => GroupError::InvalidTxnState,
+            // Only the transaction coordinator knows whether the commit is valid, and the retry asks it again.
+            CoordinatorWriteError::StaleVerification => GroupError::CoordinatorNotAvailable,
             CoordinatorWriteError::TooManyTransactions => GroupError::CoordinatorNotAvailable,
         });
         Coordinator::appended(self, now, id, result, out);

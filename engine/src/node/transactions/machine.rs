@@ -74,7 +74,7 @@ impl CoordinatorMachine for TxnCoordinator {
             CoordinatorWriteError::NotCoordinator => TransactionError::NotCoordinator,
             CoordinatorWriteError::TooLarge
             | CoordinatorWriteError::Fenced
-            | CoordinatorWriteError::TransactionEnded
+            | CoordinatorWriteError::StaleVerification
             | CoordinatorWriteError::TooManyTransactions => TransactionError::UnknownServerError,
         });
         TxnCoordinator::on_appended(self, now, id, result, out);

@@ -74,8 +74,9 @@ pub enum ProducerError {
         /// The producer ID.
         producer: i64,
     },
-    /// INVALID_TXN_STATE (48): the transaction ended after it was verified with the coordinator.
-    #[error("producer {producer}: the transaction has ended")]
+    /// NOT_ENOUGH_REPLICAS (19), which clients retry: a marker arrived after the verification began, or came from a
+    /// newer coordinator than the one that verified the transaction.
+    #[error("producer {producer}: the transaction may have ended and must be verified again")]
     Unverified {
         /// The producer ID.
         producer: i64,

@@ -63,7 +63,7 @@ impl<D: Disk> Appender<D> {
     /// Like [`Appender::append`], for a transactional batch that the coordinator has verified.
     ///
     /// # Errors
-    /// See [`AppendError`]. [`AppendError::Producer`] holds `Unverified` (INVALID_TXN_STATE) if the transaction has
+    /// See [`AppendError`]. [`AppendError::Producer`] holds `Unverified` if the transaction may have
     /// ended since verification began.
     pub fn append_verified(
         &self,
