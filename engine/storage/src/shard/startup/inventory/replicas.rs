@@ -36,6 +36,8 @@ pub(crate) struct IncompleteReplica {
     pub(crate) blocks_recovery: bool,
     /// The core whose journal holds the replica's deferred ranges, if it has any.
     pub(crate) backlog_core: Option<CoreId>,
+    /// Whether recovery must discard the replica's state, because compaction may have replaced the files it describes.
+    pub(crate) has_outdated_state: bool,
 }
 
 pub(crate) type IncompleteReplicas = BTreeMap<PartitionKey, IncompleteReplica>;
@@ -47,6 +49,8 @@ pub(super) struct ReplicaCheck<'a, D> {
     shards: &'a BTreeMap<CoreId, ShardCheck>,
     checkpointed: FxHashMap<PartitionKey, (CoreId, &'a PartitionState)>,
     has_corrupt_checkpoints: bool,
+    /// The cores that had a checkpoint, but have no valid one left.
+    without_checkpoint: BTreeSet<CoreId>,
     /// Compactions that were committed, and whose file renames recovery will complete.
     swaps: Vec<Swap>,
     journaled: JournaledChanges,
@@ -74,8 +78,24 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
         }
         swaps.retain(|swap| swap.segment.is_some());
         let has_corrupt_checkpoints = checkpoints.values().any(|newest| newest.loss.is_some());
-        let journaled = JournaledChanges::default();
-        Ok(ReplicaCheck { disk, shards, checkpointed, has_corrupt_checkpoints, swaps, journaled })
+
+        let has_lost_files = |core: &CoreId| shards.get(core).is_some_and(|shard| !shard.lost.is_empty());
+        let without_checkpoint = checkpoints
+            .iter()
+            .filter(|(_, newest)| newest.checkpoint.is_none())
+            .filter(|(core, newest)| newest.loss.is_some() || has_lost_files(core))
+            .map(|(core, _)| *core)
+            .collect();
+
+        Ok(ReplicaCheck {
+            disk,
+            shards,
+            checkpointed,
+            has_corrupt_checkpoints,
+            without_checkpoint,
+            swaps,
+            journaled: JournaledChanges::default(),
+        })
     }
 
     /// Returns the `hosted` replicas whose files lack records, and the partitions that have state entries in a
@@ -127,9 +147,19 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
             .max_by_key(|(_, state)| state.generation)
     }
 
+    /// Whether a partition's state may predate a compaction. Only checkpoints record the new segments, so a state
+    /// entry that outlives both checkpoints may describe files that have been replaced. Their lengths need not show it.
+    fn has_outdated_state(&self, key: PartitionKey) -> bool {
+        self.state(key).is_some_and(|(core, state)| state.gaps && self.without_checkpoint.contains(&core))
+    }
+
     async fn compare(&self, keys: &[PartitionKey]) -> DiskResult<IncompleteReplicas> {
         let (mut found, mut expected, mut unlisted) = (Vec::new(), Vec::new(), BTreeSet::new());
         for &key in keys {
+            if self.has_outdated_state(key) {
+                unlisted.insert(key);
+            }
+
             match self.state(key) {
                 // An empty, quarantined state is the result of a lost checkpoint and describes no files, so treat it
                 // like a missing state.
@@ -158,11 +188,13 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
     }
 
     fn describe(&self, key: PartitionKey) -> IncompleteReplica {
-        let Some((core, state)) = self.state(key) else {
+        let has_outdated_state = self.has_outdated_state(key);
+        let Some((core, state)) = self.state(key).filter(|_| !has_outdated_state) else {
             // If a checkpoint is corrupt, recovery can proceed, because it quarantines the replica itself and keeps
             // the old files.
             return IncompleteReplica {
                 blocks_recovery: !self.has_corrupt_checkpoints,
+                has_outdated_state,
                 ..Default::default()
             };
         };
@@ -170,6 +202,7 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
             discrepancies: Vec::new(),
             blocks_recovery: !state.quarantined && self.journaled.extends(state),
             backlog_core: (!state.deferred.is_empty()).then_some(core),
+            has_outdated_state,
         }
     }
 

@@ -14,6 +14,7 @@ use super::strays::STRAY_SHARD;
 use crate::journal::JournalEntry;
 use crate::log::names::SegmentFile;
 use crate::partition::assignment::HostedPartition;
+use crate::partition::stored::PartitionState;
 use crate::shard::startup::inventory::check::DirectoryCheck;
 use crate::shard::startup::inventory::discrepancy::{DISCREPANCY_REMEDY, Discrepancy, DiscrepancyKind};
 use crate::shard::startup::inventory::replicas::IncompleteReplicas;
@@ -94,15 +95,34 @@ impl<D: Disk> Recovery<D> {
     /// any batch is replayed.
     pub(super) fn mark_incomplete(&mut self, incomplete: &IncompleteReplicas) {
         for (&key, replica) in incomplete {
-            if replica.blocks_recovery {
+            if replica.has_outdated_state {
+                self.discard_state(key);
+            }
+            if replica.blocks_recovery || replica.has_outdated_state {
                 self.quarantine(key);
             }
+
             let Some(owner) = self.owner.get(&key) else { continue };
             let mut table = self.shards[owner].inner.table.borrow_mut();
             if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
                 partition.health_mut().on_files_missing();
             }
         }
+    }
+
+    /// Empties a replica's state and leaves its files in place. Once it is quarantined, every later start also finds
+    /// the files unlisted, until the replica has been rebuilt.
+    fn discard_state(&self, key: PartitionKey) {
+        let Some(owner) = self.owner.get(&key) else { return };
+        let mut table = self.shards[owner].inner.table.borrow_mut();
+        let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) else { return };
+
+        let empty = PartitionState {
+            generation: partition.generation(),
+            quarantined: partition.health().is_quarantined(),
+            ..PartitionState::new(key, partition.leader_epoch())
+        };
+        partition.replay_state(empty);
     }
 
     /// Checks that the segment file of a journaled extent exists, because no checkpoint lists that extent yet. The
