@@ -37,6 +37,8 @@ pub(super) struct Brokers {
     /// The newest metadata in the cluster when a broker last stopped. It is saved because the stopped broker may have
     /// had the only copy.
     remembered: RefCell<Option<Image>>,
+    /// Core 0 of the broker that is shutting down cleanly. It still commits and acknowledges the requests in flight.
+    stopping: RefCell<Option<Rc<Core<SimRuntime>>>>,
     /// The number of brokers in this run, including any that joins later.
     pub(super) count: usize,
     /// The clients' machine.
@@ -72,6 +74,7 @@ impl Brokers {
         Brokers {
             nodes: RefCell::default(),
             remembered: RefCell::default(),
+            stopping: RefCell::default(),
             count,
             world,
             failure: RefCell::default(),
@@ -103,6 +106,17 @@ impl Brokers {
     pub(super) fn take(&self, broker: usize) -> Option<SimNode> {
         self.remembered.replace(self.newest());
         self.nodes.borrow_mut()[broker].take()
+    }
+
+    /// Includes the metadata of a broker that no longer serves in [`Self::newest`], until [`Self::end_shutdown`].
+    pub(super) fn begin_shutdown(&self, node: &SimNode) {
+        self.stopping.replace(Some(node.cores[0].clone()));
+    }
+
+    /// Saves the last metadata of the broker that has shut down.
+    pub(super) fn end_shutdown(&self) {
+        self.remembered.replace(self.newest());
+        self.stopping.replace(None);
     }
 
     pub(super) fn serves(&self, broker: usize) -> bool {
@@ -200,8 +214,11 @@ impl Brokers {
 
     /// Returns the latest metadata image that any broker has or had.
     pub(super) fn newest(&self) -> Option<Image> {
+        let stopping = self.stopping.borrow().as_ref().map(|core| core.catalog().image().clone());
+
         (0..BROKERS)
             .filter_map(|broker| self.image(broker))
+            .chain(stopping)
             .chain(self.remembered.borrow().clone())
             .max_by_key(Image::position)
     }

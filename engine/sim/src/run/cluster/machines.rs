@@ -296,12 +296,16 @@ impl<'a> Machines<'a> {
         let was_full = machine.is_filled
             || machine.full_until.is_some_and(|at| self.universe.now() < at + RETRIED_WITHIN);
         self.brokers.story.borrow_mut().closes += 1;
+
+        self.brokers.begin_shutdown(&node);
         let (result, backlogs_left) = self.universe.run_until(broker, async move {
             node.cores[0].controlled_shutdown().await;
             let result = node.stop().await;
             node.hang_up();
             (result, node.cores.iter().filter(|core| has_left_backlog(&core.shard)).count())
         });
+        self.brokers.end_shutdown();
+
         self.brokers.story.borrow_mut().backlogs_left += backlogs_left as u64;
         match result {
             Ok(()) => machine.unclean = machine.missing_disk.is_some(),
@@ -490,4 +494,42 @@ fn free_bytes_of(disk: &World) -> u64 {
     let mut capacity = None;
     disk.faults(|faults| capacity = faults.capacity);
     capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(disk.used()))
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::create_topics;
+
+    use super::*;
+    use crate::run::cluster::admin::create;
+    use crate::run::cluster::run::Run;
+
+    #[test]
+    fn the_newest_metadata_includes_changes_committed_during_a_clean_shutdown() {
+        let plan = Plan { first: 1, founders: 1, ..Plan::of(18_000_469) };
+        let universe = Universe::new(plan.seed, BROKERS + 1);
+        let mut run = Run::new(&plan, &universe, false);
+        run.machines.start_after(0, 0);
+        run.until("the broker did not start", |run| run.check_serving(0..1)).unwrap();
+        run.machines.pass(Duration::from_secs(2));
+
+        // A slow disk keeps the request in flight until the shutdown has begun.
+        run.machines.delay_writes(0, Duration::from_millis(100));
+        let brokers = run.brokers.clone();
+        run.brokers.world.spawn(async move {
+            let mut connection = brokers.connect(0, &mut Random::new(0)).expect("the broker serves");
+            let topic = create_topics::Topic {
+                name: "late",
+                num_partitions: 1,
+                replication_factor: 1,
+                ..Default::default()
+            };
+            let _ = create(&brokers, &mut connection, vec![topic]).await;
+        });
+        run.machines.pass(Duration::from_millis(20));
+        assert!(run.brokers.newest().is_some_and(|image| image.topic("late").is_none()));
+
+        run.machines.stop(0, Shutdown::Clean);
+        assert!(run.brokers.newest().is_some_and(|image| image.topic("late").is_some()));
+    }
 }
