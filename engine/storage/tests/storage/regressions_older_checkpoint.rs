@@ -1,15 +1,21 @@
-//! Regression tests for recovery when a core's newer checkpoint or a journal frame is unreadable.
+//! Regression tests for recovery when a core's checkpoints or a journal frame are unreadable.
 
 use std::time::Duration;
 
 use ::storage::partition::HostedPartition;
-use ::storage::shard::{AppendError, KnownCorruption, RecoveryError, RecoveryReport, Shard, ShardSettings};
-use base::Offset;
+use ::storage::shard::{
+    AppendError, KnownCorruption, LossPolicy, RecoveryError, RecoveryReport, Shard, ShardSettings,
+    StrayFilter, prepare_recovery,
+};
 use base::io::BLOCK;
-use metadata::config::{Cleanup, TopicSettings};
+use base::record::{BatchBuilder, Codec};
+use base::{LeaderEpoch, Offset, PartitionKey};
+use metadata::config::{CleanerSettings, Cleanup, TopicSettings};
 use sim_machine::faults::{CrashPoint, StepSide};
 use sim_machine::script::{journals, key, keyed as batch, produce};
 use sim_machine::{PageCorruption, SimDisk, World, script as storage};
+
+use crate::compaction::until_compacted;
 
 const MIB: usize = 1 << 20;
 
@@ -162,6 +168,64 @@ fn segment_is_compacted_only_after_both_checkpoints_list_it_as_closed() {
         }
     }
     assert!(stopped > 20 && went_on > stopped / 2, "{stopped} rounds were cut, {went_on} starts went on");
+}
+
+/// Prepares recovery as a broker does if its peers have confirmed their copies. Returns the replicas that must be
+/// rebuilt, and the number of state entries that a replay of all journals applied.
+fn replicas_to_rebuild(world: &World, hosted: &[HostedPartition]) -> (Vec<PartitionKey>, u64) {
+    let (inner, hosted) = (world.clone(), hosted.to_vec());
+    world.run_until(async move {
+        let (disk, strays, policy) = (inner.disk(8 * MIB), StrayFilter::default(), LossPolicy::Replicate);
+        let prepare =
+            prepare_recovery(&disk, &hosted, &strays, 1, |_| true, |_| true, true, policy, inner.now());
+        let (cores, report) = Box::pin(prepare).await.expect("recovery");
+
+        let incomplete: Vec<_> = cores[0].incomplete_replicas().collect();
+        (incomplete, report.map_or(0, |report| report.states))
+    })
+}
+
+/// Regression test: a replica was truncated and later compacted, and then both checkpoints were lost. Recovery
+/// continued from the truncation's state entry, which described a segment that compaction had replaced.
+#[test]
+fn compacted_replica_is_rebuilt_if_its_state_entry_outlives_both_checkpoints() {
+    let world = World::new(1);
+    let mut hosted = hosted(Cleanup::Compact, 20_000);
+    let (inner, partitions) = (world.clone(), hosted.clone());
+    world.run_until(async move {
+        // One journal file holds every frame, so the state entry is never overwritten.
+        let (shard, _) = storage::open(&inner, 8 * MIB, &partitions, journals(MIB as u64)).await;
+        for _ in 0..2 {
+            append(&inner, &shard, 0, 6_000).await;
+        }
+        shard.truncate(key(0), Offset(1), LeaderEpoch(1)).await.expect("truncated");
+
+        // This record replaces the one at offset 0 in the compacted file, so the file's length reveals nothing.
+        let mut survivor = BatchBuilder::new(Codec::None);
+        survivor.push(1_000, Some(b"other"), Some(&[7; 6_000]), &[]);
+        produce(&inner, &shard, key(0), &survivor.finish()).await;
+        for _ in 0..8 {
+            append(&inner, &shard, 0, 6_000).await;
+        }
+        assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
+
+        let backoff = Duration::from_millis(1);
+        shard.cleaner().set_cleaner(CleanerSettings { enabled: true, backoff, ..CleanerSettings::default() });
+        inner.run_cleaner(&shard);
+        inner.run_clock(&shard, Duration::from_millis(5));
+        until_compacted(&inner, &shard).await;
+    });
+
+    world.crash();
+    for slot in 0..2 {
+        assert!(world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Zeros));
+    }
+    hosted[0].leader_epoch = LeaderEpoch(1);
+    assert_eq!(replicas_to_rebuild(&world, &hosted), (vec![key(0)], 1));
+
+    // The new checkpoints must not have stored the outdated state.
+    world.crash();
+    assert_eq!(replicas_to_rebuild(&world, &hosted).0, [key(0)]);
 }
 
 /// Regression test: a corrupt journal frame held a partition's last batch. No later frame revealed the gap, so the

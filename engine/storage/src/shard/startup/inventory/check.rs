@@ -7,7 +7,7 @@ use base::{CoreId, PartitionKey};
 
 use super::discrepancy::Discrepancy;
 use super::format::{ShardInventory, inventory_dir, inventory_file, listed_shards};
-use super::replicas::{IncompleteReplicas, ReplicaCheck};
+use super::replicas::{IncompleteReplicas, ReplaceableReplicas, ReplicaCheck};
 use super::shards::{ShardCheck, version_of};
 use crate::shard::startup::recovery::coverage::CheckpointCoverage;
 use crate::shard::startup::recovery::error::{LossPolicy, RecoveryError};
@@ -64,9 +64,10 @@ impl DirectoryCheck {
         disk: &D,
         checkpoints: &BTreeMap<CoreId, NewestCheckpoint>,
         hosted: &[PartitionKey],
+        replaceable: &ReplaceableReplicas,
         policy: LossPolicy,
     ) -> Result<(IncompleteReplicas, BTreeSet<PartitionKey>), RecoveryError> {
-        ReplicaCheck::new(disk, checkpoints, &self.shards).await?.run(hosted, policy).await
+        ReplicaCheck::new(disk, checkpoints, &self.shards, replaceable).await?.run(hosted, policy).await
     }
 
     /// Returns whether recovery would drop records of a replica that restoring the files would bring back.
@@ -102,7 +103,8 @@ pub async fn check_directory<D: Disk>(
     let (policy, hosted) = (LossPolicy::Replicate, Vec::from_iter(hosted.iter().copied()));
     let mut checkpoints = read_checkpoints(disk, policy).await?;
     let check = DirectoryCheck::run(disk, &mut checkpoints).await?;
-    let (replicas, _) = check.incomplete_replicas(disk, &checkpoints, &hosted, policy).await?;
+    let (replicas, _) =
+        check.incomplete_replicas(disk, &checkpoints, &hosted, &BTreeMap::new(), policy).await?;
     let mut all: Vec<_> = check.lost_files().map(|(_, lost)| lost.clone()).collect();
     all.extend(replicas.into_values().flat_map(|replica| replica.discrepancies));
     all.sort_by(|a, b| a.file.cmp(&b.file));

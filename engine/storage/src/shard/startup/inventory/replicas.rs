@@ -42,6 +42,9 @@ pub(crate) struct IncompleteReplica {
 
 pub(crate) type IncompleteReplicas = BTreeMap<PartitionKey, IncompleteReplica>;
 
+/// The replicas that another broker could rebuild, and their cores.
+pub(crate) type ReplaceableReplicas = BTreeMap<PartitionKey, CoreId>;
+
 /// The checkpoints, journal summaries and compaction swaps against which the replicas of one log directory are
 /// checked.
 pub(super) struct ReplicaCheck<'a, D> {
@@ -51,6 +54,7 @@ pub(super) struct ReplicaCheck<'a, D> {
     has_corrupt_checkpoints: bool,
     /// The cores that had a checkpoint, but have no valid one left.
     without_checkpoint: BTreeSet<CoreId>,
+    replaceable: &'a ReplaceableReplicas,
     /// Compactions that were committed, and whose file renames recovery will complete.
     swaps: Vec<Swap>,
     journaled: JournaledChanges,
@@ -61,6 +65,7 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
         disk: &'a D,
         checkpoints: &'a BTreeMap<CoreId, NewestCheckpoint>,
         shards: &'a BTreeMap<CoreId, ShardCheck>,
+        replaceable: &'a ReplaceableReplicas,
     ) -> DiskResult<Self> {
         let (mut checkpointed, mut swaps) = (FxHashMap::default(), Vec::new());
         for (&core, newest) in checkpoints {
@@ -93,6 +98,7 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
             checkpointed,
             has_corrupt_checkpoints,
             without_checkpoint,
+            replaceable,
             swaps,
             journaled: JournaledChanges::default(),
         })
@@ -147,10 +153,13 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
             .max_by_key(|(_, state)| state.generation)
     }
 
-    /// Whether a partition's state may predate a compaction. Only checkpoints record the new segments, so a state
-    /// entry that outlives both checkpoints may describe files that have been replaced. Their lengths need not show it.
+    /// Whether what recovery knows of a replica may predate a compaction. Only its core's checkpoints record the new
+    /// segments. Without them, the journal or a former core may describe files that have been replaced, and their
+    /// lengths need not show it. An only copy keeps its state, because it stays offline and salvage needs that state.
     fn has_outdated_state(&self, key: PartitionKey) -> bool {
-        self.state(key).is_some_and(|(core, state)| state.gaps && self.without_checkpoint.contains(&core))
+        let is_lost = |core: &CoreId| self.without_checkpoint.contains(core);
+        let Some(core) = self.replaceable.get(&key) else { return false };
+        is_lost(core) || self.state(key).is_some_and(|(stored_by, _)| is_lost(&stored_by))
     }
 
     async fn compare(&self, keys: &[PartitionKey]) -> DiskResult<IncompleteReplicas> {

@@ -1,6 +1,6 @@
 //! Classifies the replicas of a log directory with missing files, so that brokers can compare them before recovery.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::io::{Disk, DiskResult, FileName};
 use base::{PartitionKey, TopicId};
@@ -34,8 +34,9 @@ pub async fn survey_replicas<D: Disk>(
 ) -> Result<ReplicaSurvey, RecoveryError> {
     let mut checkpoints = read_checkpoints(disk, LossPolicy::Replicate).await?;
     let check = DirectoryCheck::run(disk, &mut checkpoints).await?;
-    let (incomplete, _) =
-        check.incomplete_replicas(disk, &checkpoints, hosted, LossPolicy::Replicate).await?;
+    let (incomplete, _) = check
+        .incomplete_replicas(disk, &checkpoints, hosted, &BTreeMap::new(), LossPolicy::Replicate)
+        .await?;
     let states =
         checkpoints.values().flat_map(|newest| &newest.checkpoint).flat_map(|stored| &stored.partitions);
     let quarantined: BTreeSet<_> = states.filter(|state| state.quarantined).map(|state| state.key).collect();

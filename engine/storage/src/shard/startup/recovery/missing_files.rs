@@ -43,7 +43,11 @@ pub(super) async fn check_files<D: Disk>(
     {
         return Err(RecoveryError::Incomplete(lost.clone()));
     }
-    let (incomplete, with_states) = check.incomplete_replicas(disk, checkpoints, &keys, policy).await?;
+
+    let replaceable = hosted.iter().filter(|partition| !is_only_copy(partition.key));
+    let replaceable = replaceable.map(|partition| (partition.key, partition.core)).collect();
+    let (incomplete, with_states) =
+        check.incomplete_replicas(disk, checkpoints, &keys, &replaceable, policy).await?;
     let affected = hosted.iter().filter_map(|partition| Some((partition, incomplete.get(&partition.key)?)));
     for (partition, replica) in affected.clone() {
         let needs_journal = replica.blocks_recovery || replica.backlog_core.is_some();
