@@ -13,23 +13,15 @@ COLORS = {"ours": "#0072b2", "theirs": "#d55e00"}
 PERCENTILE_TICKS = {2: "p50", 10: "p90", 100: "p99", 1000: "p99.9"}
 
 
-def _label(axes: Any, x: float, milliseconds: float, side: str) -> None:
-    axes.annotate(number(milliseconds), (x, milliseconds), xytext=(-4, 7), textcoords="offset points", ha="right", color=COLORS[side])
-
-
-def _p99(results: Results, rate: float, side: str) -> float:
-    return results.curve(side)[rate].median
-
-
 def _draw_curve(axes: Any, results: Results) -> None:
-    half = results.rates.half["flushed"]
     for side, name in SIDES.items():
-        rates = list(results.curve(side))
-        axes.plot(rates, [_p99(results, rate, side) for rate in rates], "o-", color=COLORS[side], label=name)
-        _label(axes, half, _p99(results, half, side), side)
+        curve = results.curve(side)
+        axes.plot(list(curve), [runs.median for runs in curve.values()], "o-", color=COLORS[side], label=name)
+        for rate, runs in curve.items():
+            axes.vlines(rate, min(runs.values), max(runs.values), color=COLORS[side], alpha=0.4)
 
     axes.set(title="End-to-end p99 by offered rate", xlabel="Offered MB/s", ylabel="Milliseconds", yscale="log", xlim=(0, None))
-    axes.legend(frameon=False, loc="upper left")
+    axes.legend(frameon=False, loc="upper right")
 
 
 def _draw_histograms(axes: Any, results: Results) -> None:
@@ -38,8 +30,12 @@ def _draw_histograms(axes: Any, results: Results) -> None:
     for side in SIDES:
         values = results.paced.end_to_end(f"{results.rates.load(half)}-flushed", side, [1 - 1 / position for position in positions])
         axes.plot(positions, values, color=COLORS[side])
-        axes.plot(100, _p99(results, half, side), "o", color=COLORS[side])
-        _label(axes, 100, _p99(results, half, side), side)
+
+        p99 = results.curve(side)[half].median
+        axes.plot(100, p99, "o", color=COLORS[side])
+        is_lowest = p99 == min(results.curve(other)[half].median for other in SIDES)
+        offset, alignment = ((8, -10), "left") if is_lowest else ((-4, 7), "right")
+        axes.annotate(number(p99), (100, p99), xytext=offset, textcoords="offset points", ha=alignment, color=COLORS[side])
 
     axes.set(title=f"End-to-end latency at {half:g} MB/s", xlabel="Percentile", xscale="log", yscale="log")
     axes.set_xticks(list(PERCENTILE_TICKS), list(PERCENTILE_TICKS.values()))
@@ -59,5 +55,5 @@ def draw(results: Results, path: Path) -> None:
         axes.margins(y=0.15)
         axes.grid(color="#e5e5e5")
         axes.spines[["top", "right"]].set_visible(False)
-    figure.suptitle("Both brokers flush before they acknowledge; lower is better", fontsize=11, color="#555555")
+    figure.suptitle("Both brokers flush before they acknowledge; lower is better; bars show the range of the runs", fontsize=11, color="#555555")
     figure.savefig(path, metadata={"Date": None, "Creator": None})

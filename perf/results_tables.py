@@ -16,9 +16,13 @@ def number(value: float) -> str:
     return f"{value:,.{3 if value < 0.9995 else 2 if value < 9.995 else 1 if value < 99.95 else 0}f}"
 
 
-def _with_range(runs: Runs) -> str:
-    text = f"{number(runs.median)} ({number(min(runs.values))}–{number(max(runs.values))})"
+def _range(runs: Runs, form: str = "{}") -> str:
+    text = form.format(f"{number(min(runs.values))}–{number(max(runs.values))}")
     return f"{text} *{', '.join(runs.marks)}*" if runs.marks else text
+
+
+def _with_range(runs: Runs) -> str:
+    return _range(runs, f"{number(runs.median)} ({{}})")
 
 
 def _figures(results: Results) -> Iterator[tuple[str, list[Runs]]]:
@@ -75,7 +79,7 @@ def markdown(results: Results, conditions: list[str]) -> str:
         _table(results, lambda runs: number(runs.median)),
         [f"Half of the slower broker's capacity is {half}."],
         ["## Ranges"],
-        _table(results, _with_range),
+        _table(results, _range),
         ["## Latency by rate, both flushed"],
         list(_curve(results)),
         ["## Overload"],
