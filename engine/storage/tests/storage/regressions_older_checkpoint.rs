@@ -185,10 +185,9 @@ fn replicas_to_rebuild(world: &World, hosted: &[HostedPartition]) -> (Vec<Partit
     })
 }
 
-/// Regression test: a replica was truncated and later compacted, and then both checkpoints were lost. Recovery
-/// continued from the truncation's state entry, which described a segment that compaction had replaced.
-#[test]
-fn compacted_replica_is_rebuilt_if_its_state_entry_outlives_both_checkpoints() {
+/// Truncates and later compacts a replica, and then destroys both checkpoints. The truncation's state entry remains, and
+/// describes a segment that compaction has replaced.
+fn with_outdated_state_entry() -> (World, Vec<HostedPartition>) {
     let world = World::new(1);
     let mut hosted = hosted(Cleanup::Compact, 20_000);
     let (inner, partitions) = (world.clone(), hosted.clone());
@@ -221,6 +220,26 @@ fn compacted_replica_is_rebuilt_if_its_state_entry_outlives_both_checkpoints() {
         assert!(world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Zeros));
     }
     hosted[0].leader_epoch = LeaderEpoch(1);
+    (world, hosted)
+}
+
+#[test]
+fn only_copy_is_left_for_salvage_if_its_state_entry_outlives_both_checkpoints() {
+    let (world, hosted) = with_outdated_state_entry();
+    let inner = world.clone();
+    let error = world.run_until(async move {
+        let (disk, strays, policy) = (inner.disk(8 * MIB), StrayFilter::default(), LossPolicy::Preserve);
+        let prepare =
+            prepare_recovery(&disk, &hosted, &strays, 1, |_| false, |_| false, true, policy, inner.now());
+        Box::pin(prepare).await.err()
+    });
+
+    assert!(matches!(error, Some(RecoveryError::Incomplete(_))), "{error:?}");
+}
+
+#[test]
+fn compacted_replica_is_rebuilt_if_its_state_entry_outlives_both_checkpoints() {
+    let (world, hosted) = with_outdated_state_entry();
     assert_eq!(replicas_to_rebuild(&world, &hosted), (vec![key(0)], 1));
 
     // The new checkpoints must not have stored the outdated state.

@@ -7,7 +7,7 @@ use base::{CoreId, PartitionKey};
 
 use super::discrepancy::Discrepancy;
 use super::format::{ShardInventory, inventory_dir, inventory_file, listed_shards};
-use super::replicas::{IncompleteReplicas, ReplaceableReplicas, ReplicaCheck};
+use super::replicas::{GuardedReplicas, IncompleteReplicas, ReplicaCheck};
 use super::shards::{ShardCheck, version_of};
 use crate::shard::startup::recovery::coverage::CheckpointCoverage;
 use crate::shard::startup::recovery::error::{LossPolicy, RecoveryError};
@@ -64,10 +64,10 @@ impl DirectoryCheck {
         disk: &D,
         checkpoints: &BTreeMap<CoreId, NewestCheckpoint>,
         hosted: &[PartitionKey],
-        replaceable: &ReplaceableReplicas,
+        guarded: &GuardedReplicas,
         policy: LossPolicy,
     ) -> Result<(IncompleteReplicas, BTreeSet<PartitionKey>), RecoveryError> {
-        ReplicaCheck::new(disk, checkpoints, &self.shards, replaceable).await?.run(hosted, policy).await
+        ReplicaCheck::new(disk, checkpoints, &self.shards, guarded).await?.run(hosted, policy).await
     }
 
     /// Returns whether recovery would drop records of a replica that restoring the files would bring back.

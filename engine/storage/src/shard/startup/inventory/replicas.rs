@@ -42,8 +42,8 @@ pub(crate) struct IncompleteReplica {
 
 pub(crate) type IncompleteReplicas = BTreeMap<PartitionKey, IncompleteReplica>;
 
-/// The replicas that another broker could rebuild, and their cores.
-pub(crate) type ReplaceableReplicas = BTreeMap<PartitionKey, CoreId>;
+/// The replicas that must not be replayed if their cores have lost both checkpoints, and those cores.
+pub(crate) type GuardedReplicas = BTreeMap<PartitionKey, CoreId>;
 
 /// The checkpoints, journal summaries and compaction swaps against which the replicas of one log directory are
 /// checked.
@@ -54,7 +54,7 @@ pub(super) struct ReplicaCheck<'a, D> {
     has_corrupt_checkpoints: bool,
     /// The cores that had a checkpoint, but have no valid one left.
     without_checkpoint: BTreeSet<CoreId>,
-    replaceable: &'a ReplaceableReplicas,
+    guarded: &'a GuardedReplicas,
     /// Compactions that were committed, and whose file renames recovery will complete.
     swaps: Vec<Swap>,
     journaled: JournaledChanges,
@@ -65,7 +65,7 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
         disk: &'a D,
         checkpoints: &'a BTreeMap<CoreId, NewestCheckpoint>,
         shards: &'a BTreeMap<CoreId, ShardCheck>,
-        replaceable: &'a ReplaceableReplicas,
+        guarded: &'a GuardedReplicas,
     ) -> DiskResult<Self> {
         let (mut checkpointed, mut swaps) = (FxHashMap::default(), Vec::new());
         for (&core, newest) in checkpoints {
@@ -98,7 +98,7 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
             checkpointed,
             has_corrupt_checkpoints,
             without_checkpoint,
-            replaceable,
+            guarded,
             swaps,
             journaled: JournaledChanges::default(),
         })
@@ -155,11 +155,14 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
 
     /// Whether what recovery knows of a replica may predate a compaction. Only its core's checkpoints record the new
     /// segments. Without them, the journal or a former core may describe files that have been replaced, and their
-    /// lengths need not show it. An only copy keeps its state, because it stays offline and salvage needs that state.
+    /// lengths need not show it.
     fn has_outdated_state(&self, key: PartitionKey) -> bool {
         let is_lost = |core: &CoreId| self.without_checkpoint.contains(core);
-        let Some(core) = self.replaceable.get(&key) else { return false };
-        is_lost(core) || self.state(key).is_some_and(|(stored_by, _)| is_lost(&stored_by))
+        let Some(core) = self.guarded.get(&key) else { return false };
+        match self.state(key) {
+            Some((stored_by, _)) => is_lost(core) || is_lost(&stored_by),
+            None => is_lost(core) && self.journaled.creates(key),
+        }
     }
 
     async fn compare(&self, keys: &[PartitionKey]) -> DiskResult<IncompleteReplicas> {

@@ -44,13 +44,15 @@ pub(super) async fn check_files<D: Disk>(
         return Err(RecoveryError::Incomplete(lost.clone()));
     }
 
-    let replaceable = hosted.iter().filter(|partition| !is_only_copy(partition.key));
-    let replaceable = replaceable.map(|partition| (partition.key, partition.core)).collect();
+    // An only copy cannot be rebuilt, so it is replayed unless that could overwrite compacted segments.
+    let guarded = hosted.iter().filter(|it| !is_only_copy(it.key) || it.settings.cleanup.compacts());
+    let guarded = guarded.map(|partition| (partition.key, partition.core)).collect();
     let (incomplete, with_states) =
-        check.incomplete_replicas(disk, checkpoints, &keys, &replaceable, policy).await?;
+        check.incomplete_replicas(disk, checkpoints, &keys, &guarded, policy).await?;
     let affected = hosted.iter().filter_map(|partition| Some((partition, incomplete.get(&partition.key)?)));
     for (partition, replica) in affected.clone() {
-        let needs_journal = replica.blocks_recovery || replica.backlog_core.is_some();
+        let needs_journal =
+            replica.blocks_recovery || replica.has_outdated_state || replica.backlog_core.is_some();
         // Moving the replica to another core would copy its deferred ranges to the segments, and write zeros in place
         // of the missing records.
         let needs_backfill = replica.backlog_core.is_some_and(|core| core != partition.core);
