@@ -208,9 +208,11 @@ fn slo_violation_exits_with_99_and_appears_in_the_report() {
     let output = bench(&workload);
     assert_eq!(output.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&output.stderr).contains("did you mean rate-plan?"));
+
+    // Steal time would leave a latency limit open, but it cannot explain a count.
     std::fs::write(
         &workload,
-        "mode = 'produce'\ndepth = 1\n[slo]\n'produce.response_us.max' = '< 1us'\n'check.lost' = '<= 0'\n",
+        "mode = 'produce'\ndepth = 1\n[slo]\n'check.sent' = '< 1'\n'check.lost' = '<= 0'\n",
     )
     .expect("a workload");
     let output = bench(&workload);
