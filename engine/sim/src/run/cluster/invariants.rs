@@ -1,6 +1,7 @@
 //! The replication invariants that must hold at all times, and those that must hold once the cluster has stabilized.
 
-use base::{LeaderEpoch, NodeId};
+use base::{LeaderEpoch, NodeId, PartitionKey};
+use metadata::PartitionState;
 
 use super::brokers::{BROKERS, Brokers, id};
 use super::ledger::Partition;
@@ -89,8 +90,15 @@ pub(super) fn check_stabilized(
         // unclean elections.
         return if partition.may_lose { told("nobody who is left leads it".to_owned()) } else { Ok(()) };
     }
+
     let mut wanted: Vec<NodeId> =
         state.replicas.iter().copied().filter(|node| Some(*node) != absent).collect();
+    if absent.is_some_and(|node| state.replicas.contains(&node)) && lacks_intact_copy(brokers, key, &state) {
+        // Followers must wait at the corrupt range. Skipping it would let a reassignment delete the absent broker's
+        // copy. They must still catch up once that broker is back.
+        wanted.retain(|node| state.isr.contains(node));
+    }
+
     let mut in_sync = state.isr.clone();
     wanted.sort_unstable();
     in_sync.sort_unstable();
@@ -115,6 +123,20 @@ pub(super) fn check_stabilized(
         }
     }
     Ok(())
+}
+
+/// Whether the run has corrupted a range of the leader's log that no running follower has replicated yet.
+fn lacks_intact_copy(brokers: &Brokers, key: PartitionKey, state: &PartitionState) -> bool {
+    let Some(leader) = brokers.tampered.get().filter(|broker| state.leader == Some(id(*broker))) else {
+        return false;
+    };
+    let Some(shard) = brokers.shard(leader, state) else { return false };
+
+    let followers = (0..BROKERS).filter(|broker| *broker != leader && state.replicas.contains(&id(*broker)));
+    let replicated = followers.filter_map(|broker| Some(brokers.ends(broker, key, state)?.log_end)).max();
+
+    let ranges = shard.scrubber().corrupt_ranges(key);
+    ranges.iter().any(|range| range.cause.is_lasting() && replicated.is_some_and(|end| end < range.end))
 }
 
 /// Whether a partition has a leader and enough in-sync replicas for `acks=all`.
