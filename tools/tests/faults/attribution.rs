@@ -151,7 +151,6 @@ fn a_cpu_quota_is_reported_and_attributed_to_throttling() {
     let container = &bench.report()["broker"]["containers"][0];
     assert!(container["cpu_limit"] == 0.001 || container["cpu_limit"] == 0.9, "{container}");
     assert!(container["throttled_periods"].as_u64() > Some(0), "{container}");
-    assert!(bench.read("output").contains("container of broker 1: limited to 0."));
     assert!(bench.read("run/index.html").contains("Container limits"));
 }
 

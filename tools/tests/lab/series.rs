@@ -75,11 +75,19 @@ fn search_and_curve_write_one_document_and_a_directory_per_rate() {
         }
         (output, curve, points)
     };
-    // On a machine that is busy with other tests, every rate may violate the latency limit, which gives exit code 99.
+    // On a machine that is busy with other tests, every rate may violate the latency limit (exit code 99), or the
+    // generator or steal time may leave it open (6).
     let (output, curve, points) =
         run(&["search", "--limit", "p50=1s", "--tolerance", "30%", "--steps", "3", "--repeats", "1"]);
-    let code = if points.iter().any(|point| point["held"] == true) { 0 } else { 99 };
-    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    let has_passed = points.iter().any(|point| point["held"] == true);
+    let is_open =
+        points.iter().any(|point| point["stopped_by"] == "generator" || point["stopped_by"] == "host");
+    let codes: &[i32] = match (has_passed, is_open) {
+        (true, _) => &[0],
+        (false, true) => &[6, 99],
+        (false, false) => &[99],
+    };
+    assert!(output.status.code().is_some_and(|code| codes.contains(&code)), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stdout).ends_with("search/index.html\n"), "{output:?}");
     assert!((1..=3).contains(&points.len()) && curve["kind"] == "search");
     assert!(curve["max_records_per_s"].as_f64().is_some_and(|n| n > 1_000.0), "{curve}");
