@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use ::storage::partition::HostedPartition;
 use ::storage::shard::{
-    AppendError, KnownCorruption, LossPolicy, RecoveryError, RecoveryReport, Shard, ShardSettings,
-    StrayFilter, prepare_recovery,
+    AppendError, DiscrepancyKind, KnownCorruption, LossPolicy, RecoveryError, RecoveryReport, Shard,
+    ShardSettings, StrayFilter, prepare_recovery,
 };
 use base::io::BLOCK;
 use base::record::{BatchBuilder, Codec};
@@ -185,19 +185,20 @@ fn replicas_to_rebuild(world: &World, hosted: &[HostedPartition]) -> (Vec<Partit
     })
 }
 
-/// Truncates and later compacts a replica, and then destroys both checkpoints. The truncation's state entry remains, and
-/// describes a segment that compaction has replaced.
-fn with_outdated_state_entry() -> (World, Vec<HostedPartition>) {
+/// Writes offsets 0 to 9 in segments of three, compacts them if `compacts` is set, and destroys both checkpoints. With
+/// `has_state_entry`, the journal also holds the state entry of a truncation, which describes the first segment.
+fn without_checkpoints(has_state_entry: bool, compacts: bool) -> (World, Vec<HostedPartition>) {
     let world = World::new(1);
     let mut hosted = hosted(Cleanup::Compact, 20_000);
     let (inner, partitions) = (world.clone(), hosted.clone());
     world.run_until(async move {
         // One journal file holds every frame, so the state entry is never overwritten.
         let (shard, _) = storage::open(&inner, 8 * MIB, &partitions, journals(MIB as u64)).await;
-        for _ in 0..2 {
+        append(&inner, &shard, 0, 6_000).await;
+        if has_state_entry {
             append(&inner, &shard, 0, 6_000).await;
+            shard.truncate(key(0), Offset(1), LeaderEpoch(1)).await.expect("truncated");
         }
-        shard.truncate(key(0), Offset(1), LeaderEpoch(1)).await.expect("truncated");
 
         // This record replaces the one at offset 0 in the compacted file, so the file's length reveals nothing.
         let mut survivor = BatchBuilder::new(Codec::None);
@@ -207,6 +208,9 @@ fn with_outdated_state_entry() -> (World, Vec<HostedPartition>) {
             append(&inner, &shard, 0, 6_000).await;
         }
         assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
+        if !compacts {
+            return;
+        }
 
         let backoff = Duration::from_millis(1);
         shard.cleaner().set_cleaner(CleanerSettings { enabled: true, backoff, ..CleanerSettings::default() });
@@ -223,23 +227,46 @@ fn with_outdated_state_entry() -> (World, Vec<HostedPartition>) {
     (world, hosted)
 }
 
-#[test]
-fn only_copy_is_left_for_salvage_if_its_state_entry_outlives_both_checkpoints() {
-    let (world, hosted) = with_outdated_state_entry();
-    let inner = world.clone();
-    let error = world.run_until(async move {
+/// Prepares recovery as a cluster member does if it has the only copies, and returns the reason for a refusal.
+fn refusal_of_only_copy(world: &World, hosted: &[HostedPartition]) -> Option<RecoveryError> {
+    let (inner, hosted) = (world.clone(), hosted.to_vec());
+    world.run_until(async move {
         let (disk, strays, policy) = (inner.disk(8 * MIB), StrayFilter::default(), LossPolicy::Preserve);
         let prepare =
             prepare_recovery(&disk, &hosted, &strays, 1, |_| false, |_| false, true, policy, inner.now());
         Box::pin(prepare).await.err()
-    });
+    })
+}
 
-    assert!(matches!(error, Some(RecoveryError::Incomplete(_))), "{error:?}");
+/// With `Cleanup::Delete`, compaction was disabled again after it had run.
+#[test]
+fn only_copy_that_was_compacted_is_left_for_salvage_without_checkpoints() {
+    for has_state_entry in [true, false] {
+        for cleanup in [Cleanup::Compact, Cleanup::Delete] {
+            let (world, mut hosted) = without_checkpoints(has_state_entry, true);
+            hosted[0].settings.cleanup = cleanup;
+            let before = world.files(|_| true);
+
+            let error = refusal_of_only_copy(&world, &hosted);
+            assert!(
+                matches!(&error, Some(RecoveryError::Incomplete(it)) if it.kind == DiscrepancyKind::MaybeCompacted),
+                "state entry: {has_state_entry}, {error:?}"
+            );
+            assert!(world.files(|_| true) == before, "the refused start changed files");
+        }
+    }
+}
+
+#[test]
+fn only_copy_that_was_never_compacted_is_replayed_without_checkpoints() {
+    let (world, mut hosted) = without_checkpoints(false, false);
+    hosted[0].settings.cleanup = Cleanup::Delete;
+    assert_eq!(refusal_of_only_copy(&world, &hosted), None);
 }
 
 #[test]
 fn compacted_replica_is_rebuilt_if_its_state_entry_outlives_both_checkpoints() {
-    let (world, hosted) = with_outdated_state_entry();
+    let (world, hosted) = without_checkpoints(true, true);
     assert_eq!(replicas_to_rebuild(&world, &hosted), (vec![key(0)], 1));
 
     // The new checkpoints must not have stored the outdated state.

@@ -39,6 +39,9 @@ pub enum DiscrepancyKind {
     /// The segment file exists, but no checkpoint or journal describes it.
     #[error("holds records, but the checkpoint in cores/ that lists it is missing")]
     Unlisted,
+    /// Only the journal or a former core describes the segment file, and neither records compactions.
+    #[error("may have been rewritten by compaction, but both checkpoints of its core are corrupt or missing")]
+    MaybeCompacted,
 }
 
 impl DiscrepancyKind {

@@ -23,6 +23,8 @@ struct JournaledLog {
     has_first_batch: bool,
     /// The end offset of each segment that received batches, by base offset.
     segment_ends: BTreeMap<Offset, Offset>,
+    /// The length of each of those segments.
+    segment_bytes: BTreeMap<Offset, u64>,
 }
 
 /// A summary of the journals that have been read so far.
@@ -74,6 +76,9 @@ impl JournaledChanges {
             EntryKind::Batch | EntryKind::Extent => {
                 log.has_first_batch |= place.base_offset == Offset::ZERO;
                 log.segment_ends.insert(place.segment, place.last_offset.plus(1));
+
+                let bytes = entry.header().and_then(|header| header.total_bytes()).unwrap_or(0);
+                log.segment_bytes.insert(place.segment, place.position.saturating_add(bytes as u64));
             }
             EntryKind::State
                 if self
@@ -105,6 +110,26 @@ impl JournaledChanges {
         let log = self.logs.get(&(state.key, state.generation));
         log.and_then(|log| log.segment_ends.values().next_back())
             .is_some_and(|end| *end > state.segments.end())
+    }
+
+    /// Returns the partition, base offset and length of each segment that a replay would write and then close. The
+    /// replay continues from `state`, or from an empty log.
+    pub(super) fn closed_segments(
+        &self,
+        key: PartitionKey,
+        state: Option<&PartitionState>,
+    ) -> Vec<(PartitionKey, Offset, u64)> {
+        let generation = state.map_or(1, |state| state.generation);
+        let Some(log) = self.logs.get(&(key, generation)) else { return Vec::new() };
+
+        let mut lengths = log.segment_bytes.clone();
+        if let Some(active) = state.map(|state| state.segments.active()).filter(|active| active.bytes > 0) {
+            lengths.entry(active.base).or_insert(u64::from(active.bytes));
+        }
+
+        let closed = lengths.iter().zip(lengths.keys().skip(1));
+        let retained = closed.filter(|(_, end)| **end > log.log_start);
+        retained.map(|((base, bytes), _)| (key, *base, *bytes)).collect()
     }
 
     /// Whether the journal holds the log of a new partition from its beginning.

@@ -42,8 +42,14 @@ pub(crate) struct IncompleteReplica {
 
 pub(crate) type IncompleteReplicas = BTreeMap<PartitionKey, IncompleteReplica>;
 
-/// The replicas that must not be replayed if their cores have lost both checkpoints, and those cores.
-pub(crate) type GuardedReplicas = BTreeMap<PartitionKey, CoreId>;
+/// Decides whether a replica may be replayed if its core has lost both checkpoints.
+pub(crate) struct ReplayGuard {
+    pub(crate) core: CoreId,
+    /// Whether the replica is replayed unless its state or its files show signs of an earlier compaction.
+    pub(crate) replays_if_uncompacted: bool,
+}
+
+pub(crate) type GuardedReplicas = BTreeMap<PartitionKey, ReplayGuard>;
 
 /// The checkpoints, journal summaries and compaction swaps against which the replicas of one log directory are
 /// checked.
@@ -153,25 +159,40 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
             .max_by_key(|(_, state)| state.generation)
     }
 
-    /// Whether what recovery knows of a replica may predate a compaction. Only its core's checkpoints record the new
-    /// segments. Without them, the journal or a former core may describe files that have been replaced, and their
-    /// lengths need not show it.
-    fn has_outdated_state(&self, key: PartitionKey) -> bool {
-        let is_lost = |core: &CoreId| self.without_checkpoint.contains(core);
-        let Some(core) = self.guarded.get(&key) else { return false };
-        match self.state(key) {
-            Some((stored_by, _)) => is_lost(core) || is_lost(&stored_by),
-            None => is_lost(core) && self.journaled.creates(key),
+    /// Returns the replicas whose known state may predate a compaction. Only a core's checkpoints record the new
+    /// segments. Without them, the journal or a former core may describe files that have been replaced.
+    async fn outdated_replicas(&self, keys: &[PartitionKey]) -> DiskResult<BTreeSet<PartitionKey>> {
+        let is_lost = |core: CoreId| self.without_checkpoint.contains(&core);
+        let (mut outdated, mut closed) = (BTreeSet::new(), Vec::new());
+        for &key in keys {
+            let Some(guard) = self.guarded.get(&key) else { continue };
+            let (lacks_checkpoint, state) = match self.state(key) {
+                Some((stored_by, state)) => (is_lost(guard.core) || is_lost(stored_by), Some(state)),
+                None => (is_lost(guard.core) && self.journaled.creates(key), None),
+            };
+            if !lacks_checkpoint {
+                continue;
+            }
+
+            if guard.replays_if_uncompacted && state.is_none_or(|state| !state.gaps) {
+                closed.extend(self.journaled.closed_segments(key, state));
+            } else {
+                outdated.insert(key);
+            }
         }
+
+        // Compaction may have been enabled and disabled again since the state was stored. It then shortened or removed
+        // a closed segment. A segment that was not written before a crash looks the same, and salvage handles both.
+        for part in closed.chunks(FILES_PER_LOOKUP) {
+            outdated.extend(self.lost_segments(part).await?.into_iter().map(|(key, _)| key));
+        }
+        Ok(outdated)
     }
 
     async fn compare(&self, keys: &[PartitionKey]) -> DiskResult<IncompleteReplicas> {
-        let (mut found, mut expected, mut unlisted) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let outdated = self.outdated_replicas(keys).await?;
+        let (mut found, mut expected, mut unlisted) = (Vec::new(), Vec::new(), outdated.clone());
         for &key in keys {
-            if self.has_outdated_state(key) {
-                unlisted.insert(key);
-            }
-
             match self.state(key) {
                 // An empty, quarantined state is the result of a lost checkpoint and describes no files, so treat it
                 // like a missing state.
@@ -192,15 +213,23 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
             }
         }
         found.extend(self.unlisted_segments(&unlisted).await?);
+
         let mut incomplete = IncompleteReplicas::new();
         for (key, discrepancy) in found {
-            incomplete.entry(key).or_insert_with(|| self.describe(key)).discrepancies.push(discrepancy);
+            let replica =
+                incomplete.entry(key).or_insert_with(|| self.describe(key, outdated.contains(&key)));
+            if replica.has_outdated_state && discrepancy.kind == DiscrepancyKind::Unlisted {
+                // Report this cause first, because it also explains files that seem to be missing or too short.
+                let cause = Discrepancy { kind: DiscrepancyKind::MaybeCompacted, ..discrepancy };
+                replica.discrepancies.insert(0, cause);
+            } else {
+                replica.discrepancies.push(discrepancy);
+            }
         }
         Ok(incomplete)
     }
 
-    fn describe(&self, key: PartitionKey) -> IncompleteReplica {
-        let has_outdated_state = self.has_outdated_state(key);
+    fn describe(&self, key: PartitionKey, has_outdated_state: bool) -> IncompleteReplica {
         let Some((core, state)) = self.state(key).filter(|_| !has_outdated_state) else {
             // If a checkpoint is corrupt, recovery can proceed, because it quarantines the replica itself and keeps
             // the old files.

@@ -17,7 +17,7 @@ use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
 use crate::shard::startup::inventory::check::DirectoryCheck;
 use crate::shard::startup::inventory::discrepancy::{DISCREPANCY_REMEDY, Discrepancy, DiscrepancyKind};
-use crate::shard::startup::inventory::replicas::IncompleteReplicas;
+use crate::shard::startup::inventory::replicas::{IncompleteReplicas, ReplayGuard};
 use crate::shard::write::checkpoint::newest::NewestCheckpoint;
 
 /// The maximum number of incomplete replicas to log. A lost directory can affect thousands, and `ringlog log verify`
@@ -45,8 +45,11 @@ pub(super) async fn check_files<D: Disk>(
     }
 
     // An only copy cannot be rebuilt, so it is replayed unless that could overwrite compacted segments.
-    let guarded = hosted.iter().filter(|it| !is_only_copy(it.key) || it.settings.cleanup.compacts());
-    let guarded = guarded.map(|partition| (partition.key, partition.core)).collect();
+    let guard = |partition: &HostedPartition| ReplayGuard {
+        core: partition.core,
+        replays_if_uncompacted: is_only_copy(partition.key) && !partition.settings.cleanup.compacts(),
+    };
+    let guarded = hosted.iter().map(|partition| (partition.key, guard(partition))).collect();
     let (incomplete, with_states) =
         check.incomplete_replicas(disk, checkpoints, &keys, &guarded, policy).await?;
     let affected = hosted.iter().filter_map(|partition| Some((partition, incomplete.get(&partition.key)?)));
