@@ -1,11 +1,12 @@
 //! Regression tests for recovery when a core's checkpoints or a journal frame are unreadable.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ::storage::partition::HostedPartition;
 use ::storage::shard::{
-    AppendError, DiscrepancyKind, KnownCorruption, LossPolicy, RecoveryError, RecoveryReport, Shard,
-    ShardSettings, StrayFilter, prepare_recovery,
+    AppendError, DiscrepancyKind, KnownCorruption, LossPolicy, RecoveryError, RecoveryReport, SalvageReplica,
+    Shard, ShardSettings, StrayFilter, prepare_recovery, salvage_directory,
 };
 use base::io::BLOCK;
 use base::record::{BatchBuilder, Codec};
@@ -255,6 +256,52 @@ fn only_copy_that_was_compacted_is_left_for_salvage_without_checkpoints() {
             assert!(world.files(|_| true) == before, "the refused start changed files");
         }
     }
+}
+
+/// Salvages partition 0 as an only copy, and checks that a broker then serves exactly `offsets` and accepts appends.
+fn assert_salvaged(world: &World, mut hosted: Vec<HostedPartition>, offsets: Vec<i64>) {
+    hosted[0].settings.retention_ms = None;
+    let inner = world.clone();
+    world.run_until(async move {
+        let is_compacted = hosted[0].settings.cleanup.compacts();
+        let replicas =
+            BTreeMap::from([(key(0), SalvageReplica { is_compacted, ..SalvageReplica::default() })]);
+        let disk = inner.disk(8 * MIB);
+        let salvaged = Box::pin(salvage_directory(&disk, &replicas, inner.now())).await;
+        let salvaged = salvaged.expect("a working disk").expect("salvage is needed");
+        assert!(salvaged.iter().all(|partition| partition.lost.is_empty()), "{salvaged:?}");
+
+        let (shard, _) = storage::open(&inner, 8 * MIB, &hosted, journals(MIB as u64)).await;
+        let batches = storage::read_all(&shard, key(0)).await;
+        let with_records = batches.iter().filter(|(_, bytes)| bytes.len() > 6_000);
+        assert_eq!(with_records.map(|(offset, _)| offset.0).collect::<Vec<_>>(), offsets);
+        assert_eq!(produce(&inner, &shard, key(0), &batch(100)).await, Offset(10));
+    });
+}
+
+/// Regression test: salvage trusted the outdated state entry, and restored records that compaction had removed.
+#[test]
+fn salvage_without_checkpoints_keeps_exactly_the_compacted_log() {
+    for has_state_entry in [true, false] {
+        for cleanup in [Cleanup::Compact, Cleanup::Delete] {
+            let (world, mut hosted) = without_checkpoints(has_state_entry, true);
+            hosted[0].settings.cleanup = cleanup;
+            assert!(refusal_of_only_copy(&world, &hosted).is_some());
+            assert_salvaged(&world, hosted, vec![1, 8, 9]);
+        }
+    }
+}
+
+/// Regression test: salvage ignored the journaled batches of a compacted topic's closed segments, so the records of
+/// an unwritten segment were lost.
+#[test]
+fn salvage_without_checkpoints_restores_an_unwritten_segment_of_a_compacted_topic() {
+    let (world, hosted) = without_checkpoints(false, false);
+    let files = world.file_names(|name| name.ends_with("00000000000000000003.log"));
+    assert_eq!(files.len(), 1);
+    world.remove_file(&files[0]);
+
+    assert_salvaged(&world, hosted, (0..10).collect());
 }
 
 #[test]

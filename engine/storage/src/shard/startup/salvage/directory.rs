@@ -96,9 +96,24 @@ pub async fn salvage_directory<D: Disk>(
         }
         let SalvageReplica { has_other_copy, is_compacted, uploaded_end } =
             hosted.get(&key).copied().unwrap_or_default();
-        let evidence = evidence.partitions.remove(&key).unwrap_or_default();
-        let input =
-            SalvageInput { key, evidence, is_journal_incomplete, is_compacted, has_other_copy, uploaded_end };
+        let partition = evidence.partitions.remove(&key).unwrap_or_default();
+
+        // A recovery without checkpoints stores an empty, quarantined state.
+        let is_state_discarded = partition
+            .state
+            .as_ref()
+            .is_some_and(|state| state.quarantined && state.segments.end() == Offset::ZERO);
+        let input = SalvageInput {
+            key,
+            evidence: partition,
+            is_journal_incomplete,
+            may_predate_compaction: is_journal_incomplete
+                && (evidence.lacks_checkpoint || is_state_discarded),
+            compacted_end: Offset::ZERO,
+            is_compacted,
+            has_other_copy,
+            uploaded_end,
+        };
         let (state, report) = salvage_partition(disk, &set_aside, input, now).await?;
         states.push(state);
         reports.extend(report);

@@ -88,6 +88,8 @@ pub(super) struct Evidence {
     pub(super) cores: Vec<CoreId>,
     /// Whether corruption has destroyed both checkpoints of a shard, or journal frames that no checkpoint covers.
     pub(super) has_corrupt_shard: bool,
+    /// Whether a shard has no valid checkpoint.
+    pub(super) lacks_checkpoint: bool,
     /// The highest checkpoint generation found. New checkpoints must exceed it, and also `sequence` and
     /// `incarnation`, to supersede the old files.
     pub(super) checkpoint_generation: u64,
@@ -113,6 +115,7 @@ impl Evidence {
         let (mut states, mut coverage) = (FxHashMap::<_, (CoreId, PartitionState)>::default(), Vec::new());
         for &core in &cores {
             let found = newest(disk, core, LossPolicy::Replicate).await?;
+            evidence.lacks_checkpoint |= found.checkpoint.is_none();
             let checkpoint = found.checkpoint.unwrap_or_default();
             let covered = CheckpointCoverage::of(&checkpoint, found.may_be_older);
             evidence.has_corrupt_shard |=

@@ -9,9 +9,11 @@
 //! | `partition` | rebuilds one partition's state |
 //! | `output` | writes one segment and its indexes |
 //! | `source` | finds the valid batches of one segment |
+//! | `compacted` | finds the segments that compaction has rewritten, if no checkpoint lists them |
 //! | `evidence` | collects what the remaining checkpoints and journals say about each partition |
 //! | `files` | unaligned reads, and moves to `set-aside/` |
 
+mod compacted;
 pub(in crate::shard) mod directory;
 mod evidence;
 mod files;

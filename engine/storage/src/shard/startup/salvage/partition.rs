@@ -7,6 +7,7 @@ use base::io::{Disk, DiskResult, FileName};
 use base::record::{BatchHeader, EndMarker, HEADER_BYTES, gap_batch};
 use base::{LeaderEpoch, Now, Offset, PartitionKey};
 
+use super::compacted::compacted_end;
 use super::evidence::PartitionEvidence;
 use super::files::SalvageEntries;
 use super::output::SegmentOutput;
@@ -40,6 +41,10 @@ pub(super) struct SalvageInput {
     pub(super) key: PartitionKey,
     pub(super) evidence: PartitionEvidence,
     pub(super) is_journal_incomplete: bool,
+    /// Whether `evidence` may describe segments that compaction has replaced, because the checkpoints are lost.
+    pub(super) may_predate_compaction: bool,
+    /// The segment files that start below this offset are complete, whatever `evidence` says about them.
+    pub(super) compacted_end: Offset,
     pub(super) is_compacted: bool,
     pub(super) has_other_copy: bool,
     pub(super) uploaded_end: Option<Offset>,
@@ -91,10 +96,12 @@ pub(super) async fn salvage_partition<D: Disk>(
     let mut log =
         LogBuilder { disk, set_aside, input: &input, dir: dir.clone(), now, state: empty.clone(), report };
     log.state.segments.skip_to(start, now);
+
+    // Without a stored partition state, only existing files mark segment boundaries, because the journal may name
+    // segments that compaction has since merged. The exception is a journal from which `survey` has dropped those.
+    let are_bases_current = evidence.state.is_some() || (input.may_predate_compaction && input.is_compacted);
     for &base in bases.range(start..) {
-        // Without a stored partition state, only existing files mark segment boundaries, because the journal may name
-        // segments that compaction has since merged.
-        let is_boundary = |next: &Offset| evidence.state.is_some() || files.contains_key(next);
+        let is_boundary = |next: &Offset| are_bases_current || files.contains_key(next);
         log.add_segment(base, bases.range(base.plus(1)..).copied().find(is_boundary)).await?;
     }
     let (state, mut report) = log.finish().await?;
@@ -142,6 +149,22 @@ async fn survey<D: Disk>(
         }
     }
     input.is_compacted |= evidence.state.as_ref().is_some_and(|state| state.gaps);
+
+    if input.may_predate_compaction {
+        // Forget what the journal says about replaced segments. It would bring back deleted keys, and split merged
+        // files at their former boundaries.
+        let end = compacted_end(disk, &dir, evidence, &files).await?;
+        evidence.batches.retain(|_, batch| batch.place.segment >= end);
+        evidence.state.take_if(|state| state.segments.active().base < end);
+        input.compacted_end = end;
+        input.is_compacted |= end > Offset::ZERO;
+
+        // Keep all later batches, because closed segments may not have been written yet.
+        if evidence.state.is_none() {
+            return Ok(files);
+        }
+    }
+
     if input.is_compacted {
         // Ignore journaled batches of closed segments, because the journal may still have records that compaction
         // removed.
@@ -201,10 +224,10 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
         }
         // Compaction may have removed the last offsets of a complete segment, so do not count those offsets as lost.
         let complete_end = match evidence.state {
-            Some(_) => {
+            Some(_) if base >= self.input.compacted_end => {
                 listed.filter(|(bytes, _)| *bytes == output.index.end()).map(|(_, end)| end.min(limit))
             }
-            None => next,
+            _ => next,
         };
         if let Some(end) = complete_end.filter(|_| self.input.is_compacted && output.is_unchanged()) {
             self.report.offsets.end = self.end().max(end);
