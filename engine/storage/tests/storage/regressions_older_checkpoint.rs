@@ -186,6 +186,17 @@ fn replicas_to_rebuild(world: &World, hosted: &[HostedPartition]) -> (Vec<Partit
     })
 }
 
+/// The records that the first compaction keeps in [`without_checkpoints`].
+fn compacted_offsets(has_state_entry: bool) -> Vec<i64> {
+    if has_state_entry { vec![1, 6, 7, 8, 9] } else { vec![1, 8, 9] }
+}
+
+/// The offsets of the large records in partition 0.
+async fn stored_offsets(shard: &Shard<SimDisk>) -> Vec<i64> {
+    let batches = storage::read_all(shard, key(0)).await;
+    batches.iter().filter(|(_, bytes)| bytes.len() > 6_000).map(|(offset, _)| offset.0).collect()
+}
+
 /// Writes offsets 0 to 9 in segments of three, compacts them if `compacts` is set, and destroys both checkpoints. With
 /// `has_state_entry`, the journal also holds the state entry of a truncation, which describes the first segment.
 fn without_checkpoints(has_state_entry: bool, compacts: bool) -> (World, Vec<HostedPartition>) {
@@ -218,6 +229,7 @@ fn without_checkpoints(has_state_entry: bool, compacts: bool) -> (World, Vec<Hos
         inner.run_cleaner(&shard);
         inner.run_clock(&shard, Duration::from_millis(5));
         until_compacted(&inner, &shard).await;
+        assert_eq!(stored_offsets(&shard).await, compacted_offsets(has_state_entry));
     });
 
     world.crash();
@@ -272,9 +284,7 @@ fn assert_salvaged(world: &World, mut hosted: Vec<HostedPartition>, offsets: Vec
         assert!(salvaged.iter().all(|partition| partition.lost.is_empty()), "{salvaged:?}");
 
         let (shard, _) = storage::open(&inner, 8 * MIB, &hosted, journals(MIB as u64)).await;
-        let batches = storage::read_all(&shard, key(0)).await;
-        let with_records = batches.iter().filter(|(_, bytes)| bytes.len() > 6_000);
-        assert_eq!(with_records.map(|(offset, _)| offset.0).collect::<Vec<_>>(), offsets);
+        assert_eq!(stored_offsets(&shard).await, offsets);
         assert_eq!(produce(&inner, &shard, key(0), &batch(100)).await, Offset(10));
     });
 }
@@ -287,7 +297,7 @@ fn salvage_without_checkpoints_keeps_exactly_the_compacted_log() {
             let (world, mut hosted) = without_checkpoints(has_state_entry, true);
             hosted[0].settings.cleanup = cleanup;
             assert!(refusal_of_only_copy(&world, &hosted).is_some());
-            assert_salvaged(&world, hosted, vec![1, 8, 9]);
+            assert_salvaged(&world, hosted, compacted_offsets(has_state_entry));
         }
     }
 }
