@@ -22,6 +22,8 @@ class Limit:
     disk_mb_per_s: int = 0
     disk_iops: int = 0
     settings: tuple[str, ...] = ()
+    # The measured time of a run. It must span several request latencies, or it may end before the first acknowledgement.
+    seconds: int = 8
 
 
 SMALL_BATCHES = "--producers 12 --record-size 512 --batch-size 1KiB --request-size 64KiB"
@@ -29,7 +31,10 @@ LARGE_BATCHES = "--producers 8 --record-size 4KiB --batch-size 64KiB --request-s
 HUGE_BATCHES = "--producers 4 --depth 1 --record-size 1MiB --batch-size 8MiB --request-size 9MiB --linger 1s"
 LIMITS = {
     "cpu": Limit(1000, SMALL_BATCHES, shares_one_cpu=True),
-    "batches": Limit(6, HUGE_BATCHES, shares_one_cpu=True, cpu_hogs=64, buffer_mib=16, settings=(f"message.max.bytes={9 * MIB}",)),
+    # A request takes about ten seconds.
+    "batches": Limit(
+        6, HUGE_BATCHES, shares_one_cpu=True, cpu_hogs=64, buffer_mib=16, settings=(f"message.max.bytes={9 * MIB}",), seconds=24
+    ),
     "links": Limit(18, LARGE_BATCHES, link_mbit_per_s=40),
     "disk": Limit(18, LARGE_BATCHES, disk_mb_per_s=10, settings=SMALL_JOURNAL),
     "iops": Limit(18, "--producers 8 --record-size 4KiB --batch-size 16KiB", disk_iops=150, settings=SMALL_JOURNAL),

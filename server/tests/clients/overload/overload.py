@@ -112,7 +112,7 @@ class Scenario:
         return HeavyLoad(self.cluster, self.options.built, directory, row.producer, capacity, row.multiple, seconds)
 
     def overload(self, row: Row) -> None:
-        cluster, load = self.cluster, self.heavy_load(row, "load", self.options.seconds)
+        cluster, load = self.cluster, self.heavy_load(row, "load", self.options.seconds or self.cluster.limit.seconds)
         cluster.prepare_run()
         probes, events = Probes(cluster), Events(cluster)
         records_before, metrics_before, began = cluster.stored_records(), cluster.metrics(), time.monotonic()
@@ -201,13 +201,13 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--limits", nargs="+", choices=LIMITS, default=list(LIMITS), help="default: all")
     parser.add_argument("--multiples", nargs="+", type=float, default=[1, 2, 10], metavar="N", help="of the capacity (default: 1 2 10)")
     parser.add_argument("--producers", nargs="+", choices=PRODUCERS, help="default: all for links, otherwise bench")
-    parser.add_argument("--seconds", type=int, default=8, help="of each run, without its warm-up and drain (default: 8)")
+    parser.add_argument("--seconds", type=int, help="of each run, without its warm-up and drain (default: 8, and 24 for batches)")
     parser.add_argument("--no-failover", action="store_true", help="kill no broker")
     parser.add_argument("--keep", action="store_true", help="keep the data, and also the logs of limits that passed")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a broker setting; may be repeated")
 
     options = parser.parse_args()
-    if min(options.seconds, *options.multiples) <= 0:
+    if min(options.multiples) <= 0 or (options.seconds is not None and options.seconds <= 0):
         parser.error("--seconds and --multiples must be positive")
     return options
 
