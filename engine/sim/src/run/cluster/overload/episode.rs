@@ -95,6 +95,7 @@ impl Run<'_> {
             LoadShape { topic: "heavy-acks-1", acks: 1, pace: Pace::Open(2 * capacity), ..acks_all };
         let shapes = &[acks_all, acks_one][..1 + usize::from(plan.has_acks_one)];
         shapes.iter().try_for_each(|shape| scenario.create(shape.topic, partitions))?;
+        shapes.iter().try_for_each(|shape| scenario.run.until_topic_is_known(shape.topic))?;
 
         scenario.run.brokers.trace(|| format!("{plan:?}"));
         scenario.states_disk_limits = plan.states_disk_limits;
@@ -111,6 +112,16 @@ impl Run<'_> {
 
         scenario.run.brokers.story.borrow_mut().overloads += 1;
         scenario.end_checks().map_err(|error| format!("{error} ({:?}; {scenario})", plan.limit))
+    }
+
+    /// Loads are routed by the newest metadata, which a broker that needs a snapshot gets late.
+    fn until_topic_is_known(&mut self, topic: &str) -> CheckResult {
+        self.until("a new topic did not reach every broker", |run| {
+            let lacks_topic =
+                |broker: &usize| run.brokers.image(*broker).is_some_and(|image| image.topic(topic).is_none());
+            let lagging = (0..BROKERS).find(lacks_topic);
+            lagging.map_or(Ok(()), |broker| Err(format!("machine {broker} does not know {topic}")))
+        })
     }
 
     /// Stops the loads, if there are any, and lifts their limits.

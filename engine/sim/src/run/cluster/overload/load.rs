@@ -9,6 +9,7 @@ use std::time::Duration;
 use base::Instant;
 use base::io::Runtime;
 use base::record::{BatchBuilder, Codec};
+use engine::node::CloseReason;
 use sim_machine::{Random, SimRuntime};
 use wire::{ApiKey, ErrorCode, List, Message, Reader, Records, produce};
 
@@ -52,6 +53,11 @@ pub struct LoadShape {
     pub spans_partitions: bool,
     /// When the requests are sent.
     pub pace: Pace,
+}
+
+/// The error that a load counts when the broker closes a connection.
+pub(super) fn closed_error(reason: CloseReason) -> String {
+    format!("connection closed: {reason:?}")
 }
 
 /// Running producers and their results.
@@ -225,7 +231,7 @@ impl Load {
             if let Some(body) =
                 runtime.run_with_timeout(next_send.since(self.now()).max(TICK_MIN), response).await
             {
-                let body = body.map_err(|reason| format!("connection closed: {reason:?}"))?;
+                let body = body.map_err(closed_error)?;
                 self.record(&body, in_flight.pop_front().ok_or("a response without a request")?)?;
             }
         }

@@ -17,8 +17,10 @@
 //! - The requests that brokers have read but not acknowledged are bounded by a few seconds of capacity.
 //! - Offset commits, transactions and topic creations complete, and a group member keeps its session.
 //!
-//! A CPU limit is shared by a broker's cores, so a broker with twice the cores of another is sick for its partitions. It
-//! may be marked as slow. It then hands over its roles, and producers may get `NOT_LEADER_OR_FOLLOWER`.
+//! A CPU limit is shared by a broker's cores, so a broker with twice the cores of another is sick for its partitions. A
+//! disk limit applies to each disk, so the same holds for a broker with half the disks of another. Such a broker may be
+//! marked as slow. It then hands over its roles, and producers may get `NOT_LEADER_OR_FOLLOWER`, or lose their
+//! connection if they use `acks=1`.
 
 mod episode;
 mod limit;

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use base::{Instant, NodeId};
 use cluster::controller::is_in_maintenance;
+use engine::node::CloseReason;
 use metadata::Image;
 use wire::ErrorCode;
 
-use super::load::Load;
+use super::load::{Load, LoadShape, closed_error};
 use crate::run::cluster::brokers::{Brokers, id};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -29,7 +30,7 @@ pub(super) struct Monitor {
     pub(super) capacity: Cell<Option<u64>>,
     /// The times that each kind of light request took.
     pub(super) request_times: RefCell<BTreeMap<String, Vec<Duration>>>,
-    /// The brokers whose cores have at most half the speed of another broker's. They may be marked as slow.
+    /// The brokers whose cores or disks have at most half the speed of another broker's. They may be marked as slow.
     pub(super) slower_brokers: RefCell<Vec<NodeId>>,
     /// Those of `slower_brokers` that were marked as slow. They give up their leaderships and leave the ISRs.
     handing_over: RefCell<BTreeSet<NodeId>>,
@@ -105,10 +106,14 @@ impl Monitor {
     }
 
     fn check_loads(&self, brokers: &Brokers) {
+        // A replaced leader closes a connection whose `acks=1` requests still wait for its disk.
+        let moved = format!("{:?}", ErrorCode::NotLeaderOrFollower);
+        let released = closed_error(CloseReason::Offline);
+
         for load in self.loads.borrow().iter() {
-            let topic = load.shape.topic;
-            let moved = format!("{:?}", ErrorCode::NotLeaderOrFollower);
-            let is_expected = |error: &&String| !self.handing_over.borrow().is_empty() && **error == moved;
+            let LoadShape { topic, acks, .. } = load.shape;
+            let is_handover = |error: &String| *error == moved || acks == 1 && *error == released;
+            let is_expected = |error: &&String| !self.handing_over.borrow().is_empty() && is_handover(error);
             if let Some(error) = load.errors.borrow().keys().find(|error| !is_expected(error)) {
                 self.report(brokers, "produce", format!("a produce request to {topic} failed: {error}"));
             }

@@ -130,12 +130,24 @@ impl<'r, 'a> Scenario<'r, 'a> {
         (0..self.brokers).for_each(|broker| self.limit(broker, limit));
         self.monitor.capacity.set(Some(limit.capacity(self.brokers)));
 
-        // A broker's cores share its CPU limit, and one core alone serves a partition.
-        if matches!(limit, Limit::Cpu(_)) {
-            let cores = |broker| (0..).map_while(|index| self.run.brokers.core(broker, index)).count();
-            let fewest = (0..self.brokers).map(cores).min().unwrap_or_default();
-            let slower = (0..self.brokers).filter(|broker| cores(*broker) >= 2 * fewest);
-            self.monitor.slower_brokers.replace(slower.map(id).collect());
+        let has_half_the_speed = |broker: &usize| {
+            (0..self.brokers).any(|other| self.speed(other, limit) >= 2.0 * self.speed(*broker, limit))
+        };
+        let slower: Vec<_> = (0..self.brokers).filter(has_half_the_speed).map(id).collect();
+        self.run.brokers.trace(|| format!("brokers with at most half the speed of another: {slower:?}"));
+        self.monitor.slower_brokers.replace(slower);
+    }
+
+    /// A broker's speed as a multiple of `limit`.
+    fn speed(&self, broker: usize, limit: Limit) -> f64 {
+        match limit {
+            Limit::Link(_) => 1.0,
+            // A broker's cores share its CPU limit, and one core alone serves a partition.
+            Limit::Cpu(_) => {
+                1.0 / (0..).map_while(|index| self.run.brokers.core(broker, index)).count() as f64
+            }
+            // Each disk has the whole limit.
+            Limit::DiskBandwidth(_) | Limit::Iops(_) => self.run.machines.disks(broker).len() as f64,
         }
     }
 
