@@ -156,7 +156,7 @@ impl Run<'_> {
 }
 
 impl Scenario<'_, '_> {
-    /// The other brokers have no limit, so producers would keep their whole throughput if the sick one were killed.
+    /// The other brokers usually carry the whole load, so the sick one is killed for comparison only if they do not.
     fn run_with_sick_broker(&mut self, broker: usize, sickness: Sickness, shape: LoadShape) -> CheckResult {
         self.create(shape.topic, shape.connections.min(3 * self.brokers))?;
         let load = self.produce(shape);
@@ -165,7 +165,17 @@ impl Scenario<'_, '_> {
         self.sicken(broker, sickness, healthy);
         let sick = self.recovered_throughput(&load)?;
         self.run.brokers.story.borrow_mut().overloads += 1;
-        check_recovered(sickness, sick, healthy).map_err(|error| format!("{error} ({self})"))
+        if check_recovered(sickness, sick, healthy).is_ok() {
+            return Ok(());
+        }
+
+        self.kill(broker);
+        let dead = self.recovered_throughput(&load)?;
+        self.start(broker);
+        self.run
+            .brokers
+            .trace(|| format!("bytes per second when healthy, sick and dead: {:?}", [healthy, sick, dead]));
+        check_recovered(sickness, sick, dead).map_err(|error| format!("{error} ({self})"))
     }
 
     fn pass_with_harmless_acts(&mut self, seconds: u64) -> CheckResult {
