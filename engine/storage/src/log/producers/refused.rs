@@ -1,9 +1,11 @@
 //! Remembers the rejected batches of unknown producers, so that their later batches cannot overtake the retries.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+
+use super::capacity::PRODUCERS_MAX;
 
 /// The maximum number of producers to remember. Beyond it, the least recently rejected producer is forgotten, because
-/// it is the least likely to have more batches in flight.
+/// its connection has recorded the rejection too.
 const REFUSED_MAX: usize = 256;
 
 /// The earliest rejected batch of a producer.
@@ -20,7 +22,8 @@ pub struct RefusedBatches {
     /// One rejected batch per producer. The most recently rejected producer is last.
     batches: VecDeque<RefusedBatch>,
     /// The producers that had a rejected or truncated batch when the log was replaced. See `replaced_log`.
-    interrupted: VecDeque<i64>,
+    /// One truncation can affect every producer, and a connection does not record a batch that timed out before it.
+    interrupted: BTreeSet<i64>,
 }
 
 impl RefusedBatches {
@@ -54,16 +57,15 @@ impl RefusedBatches {
     }
 
     pub(super) fn interrupt(&mut self, producer: i64) {
-        if !self.take_interruption(producer) && self.interrupted.len() >= REFUSED_MAX {
-            self.interrupted.pop_front();
+        self.interrupted.insert(producer);
+        if self.interrupted.len() > PRODUCERS_MAX {
+            self.interrupted.pop_first();
         }
-        self.interrupted.push_back(producer);
     }
 
     /// Returns whether a producer is marked as interrupted, and removes the mark.
     pub(crate) fn take_interruption(&mut self, producer: i64) -> bool {
-        let position = self.interrupted.iter().position(|&known| known == producer);
-        position.and_then(|position| self.interrupted.remove(position)).is_some()
+        self.interrupted.remove(&producer)
     }
 
     pub(super) fn remove(&mut self, producer: i64) {

@@ -533,4 +533,20 @@ mod tests {
         assert_eq!(table.expire(WallMs(1_000 + 500), 500), 1);
         assert_eq!(offer(&mut table, batch(0, 77, 1, 1)), Ok(SequenceVerdict::Append));
     }
+
+    #[test]
+    fn truncation_interrupts_every_producer_that_loses_a_batch() {
+        let header = |producer, sequence| Batch { producer, ..batch(0, sequence, 1, producer) }.header();
+        let (mut old, mut table) = (ProducerTable::new(), ProducerTable::new());
+        (0..1_000).for_each(|producer| old.apply(&header(producer, 0)));
+
+        table.succeed(&old, Offset(0), false);
+
+        for producer in 0..1_000 {
+            assert!(table.check(&header(producer, 1)).is_err(), "producer {producer} skips a batch");
+            table.refuse(&header(producer, 1));
+            assert!(table.refused.take_interruption(producer), "the error is retriable");
+            assert_eq!(table.check(&header(producer, 0)), Ok(SequenceVerdict::Append));
+        }
+    }
 }
