@@ -37,9 +37,6 @@ const HEADROOM: f64 = 2.0;
 /// The factor if the other follower has never been saturated. Just below its limit, it can still respond 20 times sooner.
 const UNPROVEN_SLOWER_FACTOR: f64 = 25.0;
 
-/// For this long after a brief queue, a follower's highest rate counts as its capacity.
-const BRIEF_QUEUE_TTL: Duration = Duration::from_mins(10);
-
 /// A follower gains by itself if it copies this multiple of what is produced.
 const GAIN_MIN: f64 = 1.15;
 
@@ -121,8 +118,8 @@ struct Performance {
     saturated_periods: u32,
     /// The highest rate since the follower was last saturated for long.
     peak: f64,
-    /// Until this time, `peak` counts as the follower's capacity.
-    capacity_known_until: Instant,
+    /// The follower has been saturated for long, so `peak` is its capacity. A brief queue can have other causes.
+    is_capacity_known: bool,
 }
 
 impl Performance {
@@ -145,15 +142,13 @@ impl Performance {
 
     /// Learns the capacity. A queue shows it only if it is not far shorter than the `longest`, because even a fast follower
     /// needs some time for a large batch.
-    fn update_capacity(&mut self, longest: f64, now: Instant) {
+    fn update_capacity(&mut self, longest: f64) {
         let is_saturated = self.queued_periods > 0 && self.ack_time * SLOWER_FACTOR / HEADROOM > longest;
         self.saturated_periods = if is_saturated { self.saturated_periods + 1 } else { 0 };
 
         self.peak = self.peak.max(self.drained);
         if self.saturated_periods >= LASTING_PERIODS {
-            (self.peak, self.capacity_known_until) = (self.drained, Instant(u64::MAX));
-        } else if is_saturated {
-            self.capacity_known_until = self.capacity_known_until.max(now.after(BRIEF_QUEUE_TTL));
+            (self.peak, self.is_capacity_known) = (self.drained, true);
         }
     }
 
@@ -189,9 +184,10 @@ impl Follower {
         // Catch-up saturates a follower of any speed, so a queue alone does not mark it.
         let is_suspect = !own.is_catching_up || self.verdict.is_far_slower;
         let has_headroom = |other: &Performance| {
-            let is_unproven = now >= other.capacity_known_until;
             other.peak > own.drained * HEADROOM
-                || is_suspect && is_unproven && other.ack_time * UNPROVEN_SLOWER_FACTOR <= own.ack_time
+                || is_suspect
+                    && !other.is_capacity_known
+                    && other.ack_time * UNPROVEN_SLOWER_FACTOR <= own.ack_time
                 || planted(Bug::IgnoreFollowerCapacity)
         };
         let is_slower = faster().any(has_headroom);
@@ -285,7 +281,7 @@ impl FollowerHealth {
             self.followers.values().map(|follower| follower.performance).filter(|own| own.queued_periods > 0);
         let longest = queued.map(|own| own.ack_time).fold(0.0, f64::max);
         for follower in self.followers.values_mut() {
-            follower.performance.update_capacity(longest, now);
+            follower.performance.update_capacity(longest);
         }
 
         let all: Vec<_> = self.followers.values().map(|follower| follower.performance).collect();
@@ -371,6 +367,18 @@ mod tests {
             _ => carrying(5_000_000, 1),
         };
         assert_eq!(marked_at(&judge(1, LAG_MAX, |second| [stalled(second), carrying(5_000_000, 1)])), None);
+    }
+
+    #[test]
+    fn a_brief_queue_at_the_other_follower_does_not_protect_a_far_slower_one() {
+        let samples = |second| match second {
+            0..10 => [carrying(5_000_000, 2); 2],
+            10..12 => [carrying(5_000_000, 200); 2],
+            _ => [carrying(3_000_000, 900), carrying(3_000_000, 2)],
+        };
+
+        let marked = marked_at(&judge(1, LAG_MAX, samples));
+        assert!(marked.is_some_and(|second| (17..=19).contains(&second)), "{marked:?}");
     }
 
     #[test]
