@@ -322,6 +322,8 @@ bugs! {
     IgnoreFollowerCapacity,
     /// A far slower follower counts as recovered although it still is.
     ForgetFarSlowerFollower,
+    /// A relapse does not lengthen the time until a disk or follower counts as recovered.
+    IgnoreRelapse,
     /// An unfit follower leaves the ISR however few replicas remain.
     DropSecondReplica,
     /// A follower that keeps responding gets no more time than a silent one.

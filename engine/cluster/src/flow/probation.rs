@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::Instant;
+use base::{Bug, Instant, planted};
 
 /// How long the symptoms must stay away.
 const PERIOD_MIN: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ impl Probation {
     pub fn observe(&mut self, now: Instant, begins: bool, persists: bool) -> bool {
         let healthy_for = self.last_symptom.map_or(Duration::MAX, |at| now.since(at));
         if begins && !self.is_sick {
-            let is_relapse = healthy_for < self.period * 10;
+            let is_relapse = healthy_for < self.period * 10 && !planted(Bug::IgnoreRelapse);
             self.period = if is_relapse { (self.period * 2).min(PERIOD_MAX) } else { PERIOD_MIN };
             (self.is_sick, self.last_symptom) = (true, Some(now));
         } else if self.is_sick && persists {

@@ -7,23 +7,26 @@ use base::NodeId;
 /// Why a broker slows producers down. The numbers are part of the inter-broker protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SlowdownCause {
+    /// It reports a failed disk.
+    FailedDisk = 0,
     /// It reports a full disk.
-    FullDisk = 0,
+    FullDisk = 1,
     /// It reports a slow disk.
-    SlowDisk = 1,
+    SlowDisk = 2,
     /// A leader has found it far slower than another follower.
-    FarSlower = 2,
+    FarSlower = 3,
     /// A leader's requests to it keep queueing.
-    Saturated = 3,
+    Saturated = 4,
     /// A leader paces producers until it has caught up.
-    CatchingUp = 4,
+    CatchingUp = 5,
     /// It holds producers back, although none of its followers is to blame.
-    Overloaded = 5,
+    Overloaded = 6,
 }
 
 impl SlowdownCause {
     /// Every variant, indexed by its number.
-    pub const ALL: [SlowdownCause; 6] = [
+    pub const ALL: [SlowdownCause; 7] = [
+        SlowdownCause::FailedDisk,
         SlowdownCause::FullDisk,
         SlowdownCause::SlowDisk,
         SlowdownCause::FarSlower,
@@ -45,6 +48,9 @@ pub struct Slowdown {
 impl fmt::Display for Slowdown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let description = match self.cause {
+            SlowdownCause::FailedDisk => {
+                "has a failed or hung disk, and is fenced: check its log and the disk"
+            }
             SlowdownCause::FullDisk => {
                 "has a full disk, and leaves the ISRs that can do without it: free space on it"
             }

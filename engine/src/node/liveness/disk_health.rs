@@ -263,7 +263,8 @@ impl<R: Runtime> BrokerLiveness<R> {
     }
 
     /// Records that a broker reported a failed disk.
-    pub(in crate::node) fn record_failed_disk(&self, node: NodeId, incarnation: Uuid) {
+    pub(in crate::node) fn record_failed_disk(self: &Rc<Self>, node: NodeId, incarnation: Uuid) {
+        self.record_slowdown(Slowdown { broker: node, cause: SlowdownCause::FailedDisk });
         self.failed_disks.borrow_mut().insert(node, (self.context.monotonic(), incarnation));
     }
 

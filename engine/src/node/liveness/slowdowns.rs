@@ -72,12 +72,13 @@ impl<R: Runtime> BrokerLiveness<R> {
         found
     }
 
-    /// Records a report from any broker, and logs it if it is new.
+    /// Records a report from any broker, and logs it if it is new. A failed disk also looks slow, so it hides other causes.
     pub(in crate::node) fn record_slowdown(self: &Rc<Self>, slowdown: Slowdown) {
         let now = self.context.monotonic();
         let before = self.slowdowns.reported.borrow_mut().insert(slowdown, now.after(REPORT_TTL));
         let is_new = before.is_none_or(|until| until <= now);
-        if is_new && self.context.node.has_peers(self.context.catalog().image()) {
+        let is_hidden = slowdown.cause != SlowdownCause::FailedDisk && self.has_failed_disk(slowdown.broker);
+        if is_new && !is_hidden && self.context.node.has_peers(self.context.catalog().image()) {
             tracing::warn!(broker = slowdown.broker.0, "{slowdown}");
         }
 

@@ -33,6 +33,8 @@ rules! {
         followers::slightly_slower_follower_stays_in_the_isr,
     forget_far_slower_follower: ForgetFarSlowerFollower =>
         followers::far_slower_follower_stays_out_until_it_recovers,
+    ignore_relapse: IgnoreRelapse =>
+        sick_broker::disk_that_keeps_stalling_stays_out_of_the_isr,
     drop_second_replica: DropSecondReplica =>
         sick_broker::sick_follower_stays_as_the_second_replica,
     expel_responding_follower: ExpelRespondingFollower =>

@@ -1,6 +1,9 @@
 //! A sick broker must cost no more than a dead one.
 
+use std::time::Duration;
+
 use base::NodeId;
+use cluster::flow::{Slowdown, SlowdownCause};
 use sim::run::cluster::overload::{Limit, LoadShape, Pace, Scenario, Sickness, check_recovered};
 
 use super::{HEAVY, MIB, Outcome, PARTITIONS, SECOND, ensure, run, run_seed};
@@ -107,6 +110,43 @@ pub(super) fn full_follower_leaves_the_isrs_of_idle_topics_at_once_but_not_those
         cluster
             .wait_for("__consumer_offsets", SECOND / 10, &|state| state.isr.len() == state.replicas.len())?;
         Ok(())
+    });
+}
+
+#[test]
+fn failed_disk_is_not_shown_as_slow() {
+    run(|cluster| {
+        cluster.create(HEAVY.topic, PARTITIONS)?;
+        cluster.produce(LoadShape { pace: Pace::Open(MIB / 8), ..HEAVY });
+        cluster.pass(SECOND)?;
+
+        cluster.universe().machine(2).log_dir(0).fail_disk();
+        cluster.pass(3 * SECOND)?;
+
+        let shown = cluster.slowdowns(0);
+        let failed = Slowdown { broker: NodeId(id(2)), cause: SlowdownCause::FailedDisk };
+        ensure(shown == [failed], &format!("broker 1 shows {shown:?}"))
+    });
+}
+
+/// The disk is healthy for longer than the first recovery period between its stalls.
+#[test]
+pub(super) fn disk_that_keeps_stalling_stays_out_of_the_isr() {
+    run(|cluster| {
+        cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; 2])?;
+        cluster.produce(LoadShape { pace: Pace::Open(MIB / 8), ..HEAVY });
+
+        let mut has_rejoined = Vec::new();
+        for _ in 0..4 {
+            cluster.universe().machine(2).faults(|faults| faults.writes_late = 3 * SECOND);
+            cluster.pass(3 * SECOND)?;
+            cluster.universe().machine(2).faults(|faults| faults.writes_late = Duration::ZERO);
+            cluster.wait_for(HEAVY.topic, SECOND, &|state| state.isr.len() == 2)?;
+
+            let rejoined = cluster.wait_for(HEAVY.topic, 12 * SECOND, &|state| state.isr.len() == BROKERS);
+            has_rejoined.push(rejoined.is_ok());
+        }
+        ensure(matches!(has_rejoined[..], [true, _, false, false]), &format!("rejoined: {has_rejoined:?}"))
     });
 }
 

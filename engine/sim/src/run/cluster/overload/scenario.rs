@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::CoreId;
+use cluster::flow::Slowdown;
 use metadata::{Image, PartitionState};
 use sim_machine::{Random, Universe};
 use wire::{ApiKey, Message, Reader};
@@ -239,6 +240,12 @@ impl<'r, 'a> Scenario<'r, 'a> {
     pub fn has_slow_broker(&self) -> bool {
         let mut cores = (0..BROKERS).filter_map(|broker| self.run.brokers.first_core(broker));
         cores.any(|core| core.replicas.is_slow(core.node.id, core.monotonic()))
+    }
+
+    /// The slowdowns that a broker would show to the operator.
+    #[must_use]
+    pub fn slowdowns(&self, broker: usize) -> Vec<Slowdown> {
+        self.run.brokers.first_core(broker).map(|core| core.slowdowns()).unwrap_or_default()
     }
 
     /// The IDs of the data connections from all cores of one broker to a core of another.
