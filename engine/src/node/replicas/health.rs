@@ -82,7 +82,7 @@ impl<R: Runtime> ReplicaManager<R> {
         let is_responding = |peer| {
             let streams = self.streams.borrow();
             let stream = streams.get(&(peer, StreamKind::of(leader)));
-            stream.is_some_and(|stream| now.since(stream.last_response.get()) < lag_max)
+            stream.is_some_and(|stream| !stream.is_silent(lag_max, now))
                 && !planted(Bug::ExpelRespondingFollower)
                 || planted(Bug::WaitForSilentFollower)
         };

@@ -132,7 +132,7 @@ impl<R: Runtime> ReplicaManager<R> {
         if has_entries {
             self.count_request(request.entries(), request.batch_bytes());
             if self.send_on_stream((peer, connection), stream, request.finish()).await {
-                stream.window.borrow_mut().record_sent(request_id, traffic, bytes, self.context.monotonic());
+                stream.record_sent(request_id, traffic, bytes, self.context.monotonic());
             }
         }
 
@@ -270,8 +270,7 @@ impl<R: Runtime> ReplicaManager<R> {
         let Some((stream, (traffic, bytes))) = StreamKind::ALL.into_iter().find_map(acknowledge) else {
             return;
         };
-        stream.last_progress.set(now);
-        stream.last_response.set(now);
+        stream.record_response(now);
         stream.drained.update(|drained| drained + bytes);
 
         let mut results = response.partitions.iter().map(|entry| entry.result);

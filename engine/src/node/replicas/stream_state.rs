@@ -66,7 +66,9 @@ pub(super) struct ReplicationStream {
     pub(super) connections: Cell<(u64, u64)>,
     /// The last time at which a response arrived or no request was in flight.
     pub(super) last_progress: Cell<Instant>,
-    pub(super) last_response: Cell<Instant>,
+    last_response: Cell<Instant>,
+    /// Since when the follower has owed a response. Giving its requests up does not clear this.
+    awaited_since: Cell<Option<Instant>>,
     /// Whether a request of each [`Traffic`] has been begun but not sent. It may wait for the disk.
     building: [Cell<bool>; 2],
     /// The partitions of the catch-up request that is being built. An in-sync request must not overtake it with their
@@ -131,6 +133,28 @@ impl ReplicationStream {
         }
     }
 
+    pub(super) fn record_sent(&self, request_id: u64, traffic: Traffic, bytes: usize, now: Instant) {
+        self.window.borrow_mut().record_sent(request_id, traffic, bytes, now);
+        self.awaited_since.update(|since| since.or(Some(now)));
+    }
+
+    /// Call this after the window has released the acknowledged request.
+    pub(super) fn record_response(&self, now: Instant) {
+        self.last_progress.set(now);
+        self.last_response.set(now);
+        self.awaited_since.set(self.window.borrow().oldest_sent().map(|_| now));
+    }
+
+    /// Whether the follower has been silent for `limit`. The time that the leader takes to read a request from its own
+    /// disk does not count.
+    pub(super) fn is_silent(&self, limit: Duration, now: Instant) -> bool {
+        let waits_for_leader = self.is_building(Traffic::InSync) && self.connections.get().0 != 0;
+        match self.awaited_since.get() {
+            Some(since) => now.since(since) >= limit,
+            None => !waits_for_leader && now.since(self.last_response.get()) >= limit,
+        }
+    }
+
     /// Whether any partition has a request to send.
     pub(super) fn has_work(&self) -> bool {
         self.has_queued(Traffic::InSync) || self.has_queued(Traffic::CatchUp)
@@ -181,5 +205,43 @@ impl ReplicationStream {
     pub(super) fn check(&self) {
         self.window.borrow().check();
         self.queues.iter().for_each(|queue| queue.borrow().check());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(5);
+
+    fn at(seconds: u64) -> Instant {
+        Instant(1).after(Duration::from_secs(seconds))
+    }
+
+    #[test]
+    fn a_follower_is_not_silent_while_its_leader_reads_the_next_request() {
+        let stream = ReplicationStream::default();
+        stream.connections.set((1, 1));
+        stream.record_response(at(0));
+
+        let request_id = stream.begin_request(Traffic::InSync);
+        assert!(!stream.is_silent(LIMIT, at(7)));
+
+        stream.record_sent(request_id, Traffic::InSync, 100, at(7));
+        stream.end_request(Traffic::InSync);
+        assert!(!stream.is_silent(LIMIT, at(11)));
+
+        stream.begin_request(Traffic::InSync);
+        assert!(stream.is_silent(LIMIT, at(12)), "another request does not excuse the missing response");
+    }
+
+    #[test]
+    fn a_follower_without_a_connection_is_silent() {
+        let stream = ReplicationStream::default();
+        stream.record_response(at(0));
+        stream.begin_request(Traffic::InSync);
+
+        assert!(!stream.is_silent(LIMIT, at(4)));
+        assert!(stream.is_silent(LIMIT, at(5)));
     }
 }
