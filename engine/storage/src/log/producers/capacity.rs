@@ -8,7 +8,7 @@ use super::entry::{ProducerEntry, STORED_ENTRY_BYTES_MAX};
 use super::table::ProducerTable;
 
 /// The number of producers from which a leader refuses new ones.
-pub(super) const PRODUCERS_MAX: usize = 350_000;
+const PRODUCERS_MAX: usize = 350_000;
 
 /// The stored size above which a replica drops its oldest producers, and the size that it keeps. It keeps more producers
 /// than a leader admits, so the leader had to expire the dropped ones before it admitted the others.

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::capacity::PRODUCERS_MAX;
-
 /// The maximum number of producers to remember. Beyond it, the least recently rejected producer is forgotten, because
 /// its connection has recorded the rejection too.
 const REFUSED_MAX: usize = 256;
+
+/// The maximum number of interrupted producers. A leader admits no more producers to a partition.
+const INTERRUPTED_MAX: usize = 350_000;
 
 /// The earliest rejected batch of a producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,7 +59,7 @@ impl RefusedBatches {
 
     pub(super) fn interrupt(&mut self, producer: i64) {
         self.interrupted.insert(producer);
-        if self.interrupted.len() > PRODUCERS_MAX {
+        if self.interrupted.len() > INTERRUPTED_MAX {
             self.interrupted.pop_first();
         }
     }
