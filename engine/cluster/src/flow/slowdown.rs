@@ -7,26 +7,25 @@ use base::NodeId;
 /// Why a broker slows producers down. The numbers are part of the inter-broker protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SlowdownCause {
-    /// It reports a failed disk.
-    FailedDisk = 0,
+    /// It reports a failed disk. That report is a message of its own, so this number is never sent.
+    FailedDisk = -1,
     /// It reports a full disk.
-    FullDisk = 1,
+    FullDisk = 0,
     /// It reports a slow disk.
-    SlowDisk = 2,
+    SlowDisk = 1,
     /// A leader has found it far slower than another follower.
-    FarSlower = 3,
+    FarSlower = 2,
     /// A leader's requests to it keep queueing.
-    Saturated = 4,
+    Saturated = 3,
     /// A leader paces producers until it has caught up.
-    CatchingUp = 5,
+    CatchingUp = 4,
     /// It holds producers back, although none of its followers is to blame.
-    Overloaded = 6,
+    Overloaded = 5,
 }
 
 impl SlowdownCause {
-    /// Every variant, indexed by its number.
-    pub const ALL: [SlowdownCause; 7] = [
-        SlowdownCause::FailedDisk,
+    /// Every variant that is sent, indexed by its number.
+    pub const ALL: [SlowdownCause; 6] = [
         SlowdownCause::FullDisk,
         SlowdownCause::SlowDisk,
         SlowdownCause::FarSlower,
@@ -48,9 +47,7 @@ pub struct Slowdown {
 impl fmt::Display for Slowdown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let description = match self.cause {
-            SlowdownCause::FailedDisk => {
-                "has a failed or hung disk, and is fenced: check its log and the disk"
-            }
+            SlowdownCause::FailedDisk => "has a failed or hung disk: check its log and the disk",
             SlowdownCause::FullDisk => {
                 "has a full disk, and leaves the ISRs that can do without it: free space on it"
             }
