@@ -82,7 +82,8 @@ impl<R: Runtime> ReplicaManager<R> {
         let is_responding = |peer| {
             let streams = self.streams.borrow();
             let stream = streams.get(&(peer, StreamKind::of(leader)));
-            stream.is_some_and(|stream| !stream.is_silent(lag_max, now))
+            let is_connected = self.peers.connection(peer) != 0;
+            stream.is_some_and(|stream| !stream.is_silent(lag_max, is_connected, now))
                 && !planted(Bug::ExpelRespondingFollower)
                 || planted(Bug::WaitForSilentFollower)
         };

@@ -131,8 +131,9 @@ impl<R: Runtime> ReplicaManager<R> {
         let (has_entries, bytes) = (request.entries() > 0, request.bytes());
         if has_entries {
             self.count_request(request.entries(), request.batch_bytes());
+            stream.await_response(self.context.monotonic());
             if self.send_on_stream((peer, connection), stream, request.finish()).await {
-                stream.record_sent(request_id, traffic, bytes, self.context.monotonic());
+                stream.window.borrow_mut().record_sent(request_id, traffic, bytes, self.context.monotonic());
             }
         }
 

@@ -133,8 +133,8 @@ impl ReplicationStream {
         }
     }
 
-    pub(super) fn record_sent(&self, request_id: u64, traffic: Traffic, bytes: usize, now: Instant) {
-        self.window.borrow_mut().record_sent(request_id, traffic, bytes, now);
+    /// Call this before a request is sent, because a follower that reads nothing also blocks the send queue.
+    pub(super) fn await_response(&self, now: Instant) {
         self.awaited_since.update(|since| since.or(Some(now)));
     }
 
@@ -147,8 +147,8 @@ impl ReplicationStream {
 
     /// Whether the follower has been silent for `limit`. The time that the leader takes to read a request from its own
     /// disk does not count.
-    pub(super) fn is_silent(&self, limit: Duration, now: Instant) -> bool {
-        let waits_for_leader = self.is_building(Traffic::InSync) && self.connections.get().0 != 0;
+    pub(super) fn is_silent(&self, limit: Duration, is_connected: bool, now: Instant) -> bool {
+        let waits_for_leader = self.is_building(Traffic::InSync) && is_connected;
         match self.awaited_since.get() {
             Some(since) => now.since(since) >= limit,
             None => !waits_for_leader && now.since(self.last_response.get()) >= limit,
@@ -221,18 +221,20 @@ mod tests {
     #[test]
     fn a_follower_is_not_silent_while_its_leader_reads_the_next_request() {
         let stream = ReplicationStream::default();
-        stream.connections.set((1, 1));
         stream.record_response(at(0));
 
-        let request_id = stream.begin_request(Traffic::InSync);
-        assert!(!stream.is_silent(LIMIT, at(7)));
+        stream.begin_request(Traffic::InSync);
+        assert!(!stream.is_silent(LIMIT, true, at(7)));
 
-        stream.record_sent(request_id, Traffic::InSync, 100, at(7));
+        stream.await_response(at(7));
         stream.end_request(Traffic::InSync);
-        assert!(!stream.is_silent(LIMIT, at(11)));
+        assert!(!stream.is_silent(LIMIT, true, at(11)));
 
         stream.begin_request(Traffic::InSync);
-        assert!(stream.is_silent(LIMIT, at(12)), "another request does not excuse the missing response");
+        assert!(
+            stream.is_silent(LIMIT, true, at(12)),
+            "another request does not excuse the missing response"
+        );
     }
 
     #[test]
@@ -241,7 +243,7 @@ mod tests {
         stream.record_response(at(0));
         stream.begin_request(Traffic::InSync);
 
-        assert!(!stream.is_silent(LIMIT, at(4)));
-        assert!(stream.is_silent(LIMIT, at(5)));
+        assert!(!stream.is_silent(LIMIT, false, at(4)));
+        assert!(stream.is_silent(LIMIT, false, at(5)));
     }
 }
