@@ -314,6 +314,72 @@ fn salvage_without_checkpoints_restores_an_unwritten_segment_of_a_compacted_topi
     assert_salvaged(&world, hosted, (0..10).collect());
 }
 
+/// Writes offsets 0 to 9 in segments of three, and kills the broker before disk step `step` of a compaction that
+/// removes only offset 0. Returns `None` if the compaction has fewer steps.
+fn killed_during_compaction(hosted: &[HostedPartition], step: u64) -> Option<World> {
+    let world = World::new(1);
+    let (inner, partitions) = (world.clone(), hosted.to_vec());
+    world.run_until(async move {
+        let (shard, _) = storage::open(&inner, 8 * MIB, &partitions, journals(MIB as u64)).await;
+        for record_key in [1_u8, 1, 2, 3, 4, 5, 6, 7, 8, 9] {
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.push(1_000, Some(&[record_key]), Some(&[7; 6_000]), &[]);
+            produce(&inner, &shard, key(0), &builder.finish()).await;
+        }
+        shard.close(inner.now()).await.expect("closed");
+    });
+    world.kill();
+
+    let (inner, partitions) = (world.clone(), hosted.to_vec());
+    let finished = world.run_until_crash_point(async move {
+        let (shard, _) = storage::open(&inner, 8 * MIB, &partitions, journals(MIB as u64)).await;
+        inner
+            .set_crash_point(Some(CrashPoint { step: inner.persist_steps() + step, side: StepSide::Before }));
+
+        let backoff = Duration::from_millis(1);
+        shard.cleaner().set_cleaner(CleanerSettings { enabled: true, backoff, ..CleanerSettings::default() });
+        inner.run_cleaner(&shard);
+        inner.run_clock(&shard, Duration::from_millis(5));
+        until_compacted(&inner, &shard).await;
+    });
+    world.set_crash_point(None);
+    world.kill();
+    finished.is_none().then_some(world)
+}
+
+/// Regression test: without checkpoints, neither recovery nor salvage finished a committed swap. Salvage then set aside
+/// both the old and the compacted segment, because both had temporary names.
+#[test]
+fn salvage_without_checkpoints_finishes_an_interrupted_swap() {
+    let hosted = hosted(Cleanup::Compact, 20_000);
+    for starts_before_salvage in [false, true] {
+        let mut was_between_renames = false;
+        for world in (1..).map_while(|step| killed_during_compaction(&hosted, step)) {
+            if !world.has_file(|name| name.ends_with(".log.deleted")) {
+                continue;
+            }
+            was_between_renames |= !world.has_file(|name| name.ends_with("00000000000000000000.log"));
+
+            // Remove the journal, which would otherwise still have the segment's records.
+            for name in world.file_names(|name| name.starts_with("cores/0/journal-")) {
+                world.remove_file(&name);
+            }
+            world.crash();
+            for slot in 0..2 {
+                assert!(world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Zeros));
+            }
+
+            // This start deletes the `swap` file.
+            if starts_before_salvage {
+                assert_eq!(replicas_to_rebuild(&world, &hosted).0, [key(0)]);
+                world.crash();
+            }
+            assert_salvaged(&world, hosted.clone(), (1..10).collect());
+        }
+        assert!(was_between_renames, "no crash left the first segment only under temporary names");
+    }
+}
+
 #[test]
 fn only_copy_that_was_never_compacted_is_replayed_without_checkpoints() {
     let (world, mut hosted) = without_checkpoints(false, false);

@@ -21,7 +21,7 @@ use rustc_hash::FxHashMap;
 use super::state::Cleaner;
 use crate::log::CorruptRanges;
 use crate::log::cleaner::{SWAP_BYTES_MAX, Swap};
-use crate::log::names::{DELETED_SUFFIX, SegmentFile};
+use crate::log::names::{CLEANED_SUFFIX, DELETED_SUFFIX, SegmentFile};
 use crate::partition::assignment::HostedPartition;
 use crate::partition::revision::SwapState;
 use crate::partition::stored::PartitionState;
@@ -144,8 +144,11 @@ pub(crate) async fn recover_swaps<D: Disk>(
             }
         };
         files.finished.push(name);
-        // The topic was deleted, so there is nothing to finish.
-        let Some((_, state)) = states.get_mut(&swap.key) else { continue };
+
+        let Some((_, state)) = states.get_mut(&swap.key) else {
+            finish_without_state(disk, &swap).await?;
+            continue;
+        };
         let Some(segment) = swap.segment.as_ref().filter(|_| !planted(Bug::UndoSwap)) else {
             remove_cleaned(disk, &swap).await?;
             continue;
@@ -164,6 +167,21 @@ pub(crate) async fn recover_swaps<D: Disk>(
         remove_deleted(disk, &swap).await?;
     }
     Ok(files)
+}
+
+/// Finishes the renames of a committed swap whose partition is in no checkpoint. If the checkpoints are lost, salvage
+/// rebuilds the partition from its `.log` files, so no record may remain only under a temporary name. The `.deleted`
+/// files are kept for salvage to set aside.
+async fn finish_without_state<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
+    let entries = disk.list(&FileName::partition_dir(swap.key)).await?;
+    let is_temporary = |name: &str| name.ends_with(CLEANED_SUFFIX) || name.ends_with(DELETED_SUFFIX);
+
+    // Without temporary files, the swap has finished or its replica was deleted. Any segments may then belong to a new
+    // replica of the same partition.
+    if swap.segment.is_some() && entries.iter().any(|entry| is_temporary(entry.name.base())) {
+        rename_files(disk, swap).await?;
+    }
+    Ok(())
 }
 
 /// Quarantines a partition whose directory has `.deleted` files from an interrupted segment swap. Once the swap has

@@ -10,7 +10,7 @@ use super::discrepancy::{Discrepancy, DiscrepancyKind};
 use super::journaled::JournaledChanges;
 use super::shards::ShardCheck;
 use crate::log::cleaner::{SWAP_BYTES_MAX, Swap};
-use crate::log::names::{PARTITION_METADATA, SegmentFile};
+use crate::log::names::{DELETED_SUFFIX, PARTITION_METADATA, SegmentFile};
 use crate::log::segments::Segment;
 use crate::partition::stored::PartitionState;
 use crate::shard::maintenance::cleaner::swap::swap_file;
@@ -174,7 +174,8 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
                 continue;
             }
 
-            if guard.replays_if_uncompacted && state.is_none_or(|state| !state.gaps) {
+            let is_swapping = self.swaps.iter().any(|swap| swap.key == key);
+            if guard.replays_if_uncompacted && !is_swapping && state.is_none_or(|state| !state.gaps) {
                 closed.extend(self.journaled.closed_segments(key, state));
             } else {
                 outdated.insert(key);
@@ -296,8 +297,9 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
                     continue;
                 }
                 let first = entries.into_iter().find(|entry| {
-                    entry.len > 0
-                        && matches!(SegmentFile::parse(entry.name.base()), Some((_, SegmentFile::Log)))
+                    // During a compaction swap, the only segment with data may have a temporary name.
+                    let name = entry.name.base().trim_end_matches(DELETED_SUFFIX);
+                    entry.len > 0 && matches!(SegmentFile::parse(name), Some((_, SegmentFile::Log)))
                 });
                 found.extend(
                     first.map(|entry| {
