@@ -174,7 +174,9 @@ impl FileHeader {
     pub fn is_newer(block: &[u8]) -> bool {
         block.starts_with(&FILE_MAGIC[..FILE_VERSION_AT])
             && ![FILE_MAGIC, FILE_MAGIC_STATES].iter().any(|magic| block.starts_with(magic))
-            && block[FILE_VERSION_AT..].iter().take(2).all(u8::is_ascii_digit)
+            && block
+                .get(FILE_VERSION_AT..FILE_MAGIC.len())
+                .is_some_and(|version| version.iter().all(u8::is_ascii_digit))
     }
 
     /// Returns whether the header's checksum matches when its version is replaced by a known one. If so, the version

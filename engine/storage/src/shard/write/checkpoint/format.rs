@@ -327,7 +327,7 @@ pub(crate) fn claimed_bytes(bytes: &[u8]) -> Option<u64> {
 
 /// Whether `bytes` starts with a checkpoint magic of an unknown version.
 pub(crate) fn is_newer(bytes: &[u8]) -> bool {
-    bytes.starts_with(&MAGIC[..VERSION_AT]) && !is_supported_version(bytes)
+    bytes.len() >= MAGIC.len() && bytes.starts_with(&MAGIC[..VERSION_AT]) && !is_supported_version(bytes)
 }
 
 /// Whether an unknown version in the magic is due to corruption and not to a later release. That is the case if the
@@ -380,6 +380,22 @@ impl Checkpoint {
 mod tests {
     use super::*;
     use crate::log::index::AbortedTxn;
+
+    #[test]
+    fn a_file_that_ends_within_its_magic_is_not_from_a_newer_release() {
+        let (mut checkpoint, journal) = (MAGIC, crate::journal::layout::lane_guard());
+        checkpoint[VERSION_AT..].fill(b'9');
+
+        for length in 0..=MAGIC.len() {
+            let is_whole = length == MAGIC.len();
+            assert_eq!(is_newer(&checkpoint[..length]), is_whole, "{length}");
+            assert_eq!(
+                crate::journal::layout::FileHeader::is_newer(&journal[..length]),
+                is_whole,
+                "{length}"
+            );
+        }
+    }
 
     #[test]
     fn header_states_the_length() {
