@@ -159,3 +159,21 @@ fn clean_shutdown_completes_partitions_that_were_rolled_or_are_being_rolled() {
         });
     }
 }
+
+#[test]
+fn shard_closes_after_a_trimmed_replica_was_replaced_by_an_empty_one() {
+    World::new(2).run(|world| async move {
+        let shard = open(&world).await;
+        fill_partitions(&world, &shard).await;
+        take_free_space(&world, &shard).await;
+        world.sleep(Duration::from_secs(2)).await;
+        assert!(shard.stats().segments_trimmed > 0);
+
+        world.faults(|faults| faults.capacity = None);
+        for replica in hosted(PARTITIONS, &TopicSettings::default()) {
+            shard.delete(replica.key).await.expect("deleted");
+            shard.create(replica);
+        }
+        shard.close(world.now()).await.expect("closed");
+    });
+}

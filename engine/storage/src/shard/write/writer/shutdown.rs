@@ -63,7 +63,18 @@ impl<D: Disk> SegmentWriter<D> {
                 continue;
             }
 
-            let temporary = name.parent().expect("the file is in a partition's directory").join(temporary);
+            let dir = name.parent().expect("the file is in a partition's directory");
+            if self
+                .table
+                .borrow_mut()
+                .partition(slot)
+                .is_some_and(|partition| partition.segment().size() == 0)
+            {
+                // A replica gets its directory only with its first batch.
+                self.env.disk.add_dir(&dir).await?;
+            }
+
+            let temporary = dir.join(temporary);
             self.files.write_small(&temporary, &bytes).await?;
             renames.push((temporary, name));
         }
