@@ -165,7 +165,9 @@ impl ShareGroup {
         let log =
             read_leader(brokers, &shared.partition, self.subscription.settings.isolation, random).await?;
         let model = shared.model.borrow();
-        for record in &log.records {
+        for record in
+            log.records.iter().filter(|record| !may_have_expired(brokers, &shared.partition, record))
+        {
             let may_be_compacted = self.may_be_compacted(brokers, &shared.partition, record)?;
             model.check_finished(record, dead_letters, may_be_compacted)?;
         }
@@ -257,4 +259,13 @@ impl ShareGroup {
     fn split(&self) -> Random {
         self.random.borrow_mut().split()
     }
+}
+
+/// Whether a former leader's retention may have deleted a record that the current leader keeps, because its clock is
+/// behind. Any other leader deletes the record too, before the check gives up.
+fn may_have_expired(brokers: &Brokers, partition: &Partition, record: &ConsumedRecord) -> bool {
+    let leader = brokers.partition(partition).and_then(|(_, state)| state.leader);
+    partition.topic == EXPIRING
+        && record.leader_epoch < brokers.leader_epoch(partition)
+        && leader.is_some_and(|leader| brokers.is_clock_behind(leader.0 as usize - 1))
 }
