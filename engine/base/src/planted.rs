@@ -376,6 +376,16 @@ bugs! {
     PersistEachRaftMessage,
     /// A replaced leader keeps its partitions until it has persisted the change.
     LeadUntilPersisted,
+    /// Leadership moves off a degraded broker whose followers lack acknowledged records.
+    HandOverUnreplicatedAcks,
+    /// A slow leader keeps acknowledging `acks=1` requests without its followers.
+    AcknowledgeAloneDuringHandover,
+    /// The time that a leader takes to read batches from its disk counts as its follower's silence.
+    BlameFollowerForLeaderReads,
+    /// A leader judges a follower by its own share, although the follower carries more for another leader.
+    IgnoreOtherLeaders,
+    /// Producers are not paced for a follower as fast as the in-sync one, if they send much more without it.
+    AbandonEqualFollower,
 }
 
 #[cfg(all(feature = "planted", debug_assertions))]

@@ -39,7 +39,7 @@ struct Found {
 
 /// The bugs that short seed searches miss. Each has a scripted test in `clusters/planted_bugs.rs`,
 /// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs` or `scenarios/universe.rs`.
-const SCRIPTED: [Bug; 46] = [
+const SCRIPTED: [Bug; 51] = [
     Bug::RollWithoutFlush,
     Bug::RenameUnflushedSnapshot,
     Bug::QueueLiveName,
@@ -82,6 +82,11 @@ const SCRIPTED: [Bug; 46] = [
     Bug::SilenceBlockedVoter,
     Bug::PersistEachRaftMessage,
     Bug::LeadUntilPersisted,
+    Bug::HandOverUnreplicatedAcks,
+    Bug::AcknowledgeAloneDuringHandover,
+    Bug::BlameFollowerForLeaderReads,
+    Bug::IgnoreOtherLeaders,
+    Bug::AbandonEqualFollower,
     Bug::DropStarvedCore,
     Bug::ReplaceStarvedController,
     Bug::QueueMetadataBehindRecords,

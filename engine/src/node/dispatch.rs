@@ -138,6 +138,8 @@ impl<R: Runtime> Core<R> {
             | RpcMessage::DiskProblem { .. }
             | RpcMessage::DiskLatency { .. }
             | RpcMessage::Slowdown(_)
+            | RpcMessage::UnreplicatedAcks
+            | RpcMessage::SaturatedRate { .. }
             | RpcMessage::DiskFull
             | RpcMessage::DirectoryFull(_)
             | RpcMessage::Progress(_)
@@ -243,6 +245,10 @@ impl<R: Runtime> Core<R> {
             RpcMessage::DiskProblem { is_slow: true } => self.liveness().record_slow_disk(from),
             RpcMessage::DiskLatency { millis } => self.liveness().record_disk_latency(from, millis),
             RpcMessage::Slowdown(slowdown) => self.liveness().record_slowdown(slowdown),
+            RpcMessage::UnreplicatedAcks => self.liveness().record_unreplicated_acks(from),
+            RpcMessage::SaturatedRate { broker, bytes_per_second } => {
+                self.liveness().record_saturated_rate(from, broker, bytes_per_second)
+            }
             RpcMessage::DiskFull => self.liveness().record_full_disk(from, METADATA_DIRECTORY),
             RpcMessage::DirectoryFull(directory) => self.liveness().record_full_disk(from, directory),
             RpcMessage::Progress(report) => self.quorum().handle_progress(from, report),

@@ -87,6 +87,8 @@ pub struct Node {
     pub strays_at_start: OnceLock<BTreeSet<(PartitionKey, CoreId)>>,
     /// The windows that hold back producers. They change at run time.
     pub(super) admission: SharedAdmission,
+    /// For each core, whether in-sync followers lack records that it has acknowledged with `acks=1`.
+    pub(super) has_unreplicated_acks: Vec<AtomicBool>,
     /// The open share sessions.
     pub share_sessions: ShareSessions,
     /// The memory budget of all group coordinators.

@@ -3,6 +3,9 @@
 //! `docs/tuning.md` states the policy. Backpressure gives the slower of two followers the whole queue,
 //! even if it is only slightly slower. A longer acknowledgement time therefore counts only if the other follower could
 //! carry much more.
+//!
+//! A leader sees only its own share of a follower, which other leaders can squeeze. Leaders therefore exchange the rates
+//! of saturated followers, and judge each by its highest.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,8 +50,9 @@ const PACED_SHARE: f64 = 2.0 / 3.0;
 /// Pacing hides the demand, so it lapses for one period after this many.
 const PACED_PERIODS_MAX: u32 = 8;
 
-/// A follower that copies fewer bytes per second counts as stalled. Producers do not wait for it.
-const CATCH_UP_RATE_MIN: f64 = 64.0 * 1024.0;
+/// A follower that copies fewer bytes per second counts as stalled. Producers do not wait for it. The last lagging
+/// partition gets only a third of one stream, which is little in a cluster that carries a megabyte per second.
+const CATCH_UP_RATE_MIN: f64 = 16.0 * 1024.0;
 
 /// How long a follower may lag if it keeps responding. A limit below the default applies to every follower.
 #[must_use]
@@ -82,6 +86,8 @@ pub struct FollowerVerdict {
     pub is_queueing: bool,
     /// They have been for several periods, while another follower acknowledges a similar load much sooner.
     pub is_slowest: bool,
+    /// The bytes per second that the follower carries for this leader, if its requests queue.
+    pub saturated_rate: Option<f64>,
     /// The follower could not stay in sync unless producers gave up much of their throughput.
     pub is_outgrown: bool,
     /// The bytes per second to which producers must slow down so that the follower catches up.
@@ -108,6 +114,8 @@ struct Performance {
     produced: f64,
     /// The drain rate over several periods. A fast follower gets its batches long before a slow one.
     load: f64,
+    /// The highest drain rate that another leader reports.
+    elsewhere: f64,
     /// The mean time until an acknowledgement, in seconds and without the round trip.
     ack_time: f64,
     round_trip: Duration,
@@ -152,13 +160,21 @@ impl Performance {
         }
     }
 
+    fn is_in_sync(&self) -> bool {
+        self.produced * HEADROOM <= self.load
+    }
+
     /// Whether this follower acknowledges a similar load much sooner than `slow`.
     fn responds_sooner_than(&self, slow: &Performance) -> bool {
-        let is_in_sync = self.produced * HEADROOM <= self.load;
         slow.queued_periods > 0
             && self.ack_time * SLOWER_FACTOR <= slow.ack_time
-            && self.load * HEADROOM >= slow.load
-            && is_in_sync
+            && self.load * HEADROOM >= slow.load.max(slow.elsewhere)
+            && self.is_in_sync()
+    }
+
+    /// Whether this follower has carried much more than the saturated follower `slow` carries for any leader.
+    fn outperforms(&self, slow: &Performance) -> bool {
+        self.peak > slow.drained.max(slow.elsewhere) * HEADROOM
     }
 }
 
@@ -168,6 +184,8 @@ struct Follower {
     performance: Performance,
     /// The periods in a row in which the follower was far slower than another.
     slower_periods: f64,
+    /// The [rates](FollowerVerdict::saturated_rate) that other leaders report, and when each report expires.
+    reported_rates: BTreeMap<NodeId, (f64, Instant)>,
     probation: Probation,
     on_probation_since: Option<Instant>,
     paced_periods: u32,
@@ -184,7 +202,7 @@ impl Follower {
         // Catch-up saturates a follower of any speed, so a queue alone does not mark it.
         let is_suspect = !own.is_catching_up || self.verdict.is_far_slower;
         let has_headroom = |other: &Performance| {
-            other.peak > own.drained * HEADROOM
+            other.outperforms(&own)
                 || is_suspect
                     && !other.is_capacity_known
                     && other.ack_time * UNPROVEN_SLOWER_FACTOR <= own.ack_time
@@ -206,22 +224,37 @@ impl Follower {
         self.verdict.is_far_slower = is_on_probation && (is_due || self.verdict.is_far_slower);
         self.verdict.is_queueing = own.queued_periods > 0 && !own.is_catching_up;
         self.verdict.is_slowest = own.queued_periods >= LASTING_PERIODS && faster().next().is_some();
+        self.verdict.saturated_rate = (own.queued_periods > 0).then_some(own.drained);
     }
 
-    fn set_pace(&mut self) {
+    /// Whether an in-sync follower cannot carry much more than this one. Fewer replicas then carry more load only because
+    /// they are fewer, so the demand says nothing about this follower.
+    fn has_equal(&self, others: &[Performance]) -> bool {
+        let is_equal = |other: &Performance| {
+            other.is_capacity_known
+                && !other.is_catching_up
+                && other.is_in_sync()
+                && !other.outperforms(&self.performance)
+        };
+        self.performance.is_catching_up && others.iter().any(is_equal) && !planted(Bug::AbandonEqualFollower)
+    }
+
+    fn set_pace(&mut self, others: &[Performance]) {
+        let has_equal = self.has_equal(others);
         let Performance { drained, copied, produced, is_catching_up, queued_periods, .. } = self.performance;
         let was_paced = self.verdict.pace.is_some();
         if !was_paced || self.verdict.is_outgrown {
             self.demand = drained - copied + produced;
         }
-        self.verdict.is_outgrown = queued_periods > 0 && drained < self.demand * PACED_SHARE;
+        self.verdict.is_outgrown = queued_periods > 0 && drained < self.demand * PACED_SHARE && !has_equal;
 
         let is_needed = self.paced_periods > 0 || copied < produced * GAIN_MIN;
         let is_paced = is_catching_up && is_needed && copied >= CATCH_UP_RATE_MIN;
         self.paced_periods = if is_paced { self.paced_periods + 1 } else { 0 };
 
-        let lapses =
-            self.paced_periods % (PACED_PERIODS_MAX + 1) == PACED_PERIODS_MAX && !planted(Bug::FreezeDemand);
+        let lapses = self.paced_periods % (PACED_PERIODS_MAX + 1) == PACED_PERIODS_MAX
+            && !has_equal
+            && !planted(Bug::FreezeDemand);
         self.verdict.pace = (is_paced && !lapses && !planted(Bug::NeverPace)).then_some(copied * PACED_SHARE);
     }
 }
@@ -267,6 +300,13 @@ impl FollowerHealth {
         self.followers.entry(node).or_default().performance.round_trip = time;
     }
 
+    /// Records the [rate](FollowerVerdict::saturated_rate) that another leader gets from a follower.
+    pub fn record_rate(&mut self, node: NodeId, leader: NodeId, rate: f64, until: Instant) {
+        if let Some(follower) = self.followers.get_mut(&node) {
+            follower.reported_rates.insert(leader, (rate, until));
+        }
+    }
+
     /// The current verdict on each follower broker.
     pub fn verdicts(&self) -> impl Iterator<Item = (NodeId, FollowerVerdict)> {
         self.followers.iter().map(|(node, follower)| (*node, follower.verdict))
@@ -275,6 +315,10 @@ impl FollowerHealth {
     fn judge(&mut self, elapsed: Duration, lag_max: Duration, now: Instant) {
         for follower in self.followers.values_mut() {
             follower.performance.update(&std::mem::take(&mut follower.period), elapsed);
+
+            follower.reported_rates.retain(|_, (_, until)| now < *until && !planted(Bug::IgnoreOtherLeaders));
+            follower.performance.elsewhere =
+                follower.reported_rates.values().map(|(rate, _)| *rate).fold(0.0, f64::max);
         }
 
         let queued =
@@ -286,7 +330,7 @@ impl FollowerHealth {
 
         let all: Vec<_> = self.followers.values().map(|follower| follower.performance).collect();
         for follower in self.followers.values_mut() {
-            follower.set_pace();
+            follower.set_pace(&all);
             follower.compare(&all, lag_max, now);
         }
     }

@@ -67,6 +67,8 @@ pub struct LeaderState {
     durable_end: Offset,
     /// Records below this offset may be sent to followers, even if the leader is still flushing them.
     sendable_end: Offset,
+    /// The end of the last batch that is acknowledged without waiting for the followers.
+    leader_acks_end: Offset,
     pub(super) high_watermark: Offset,
     pub(super) followers: SmallVec<[Follower; 2]>,
     /// An ISR proposal is in flight.
@@ -116,6 +118,7 @@ impl LeaderState {
             is_reporting: false,
             durable_end: durable,
             sendable_end: durable,
+            leader_acks_end: Offset::ZERO,
             high_watermark,
             followers: followers.map(|peer| Follower::new(peer, epoch_start, (now, durable))).collect(),
             is_proposing: false,
@@ -253,6 +256,20 @@ impl LeaderState {
         assert!(end <= sendable_end, "durable records up to {end} must be sendable");
         (self.durable_end, self.sendable_end) =
             (self.durable_end.max(end), self.sendable_end.max(sendable_end));
+    }
+
+    /// Records that the batch which ends at `end` is acknowledged as soon as it is durable on the leader.
+    #[inline]
+    pub fn record_leader_ack(&mut self, end: Offset) {
+        self.leader_acks_end = self.leader_acks_end.max(end);
+    }
+
+    /// Whether the election of an in-sync follower could lose acknowledged records.
+    #[must_use]
+    pub fn has_unreplicated_acks(&self) -> bool {
+        let acknowledged = self.leader_acks_end.min(self.durable_end);
+        acknowledged > self.high_watermark
+            && self.follower_ends().any(|(node, end)| end < acknowledged && self.is_in_sync(node))
     }
 
     /// Records the leader's log start offset.

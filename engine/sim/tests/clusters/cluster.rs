@@ -407,7 +407,7 @@ impl Cluster {
 
     /// Like `produce`, but sends to the given broker, which may be a stale leader.
     fn produce_at(&self, leader: usize, name: &'static str, partition: i32, text: &str) -> Option<i64> {
-        let (error, offset) = self.send_at(leader, name, partition, text, 1_000)?;
+        let (error, offset) = self.send_at(leader, name, partition, text, (-1, 1_000))?;
         (error == ErrorCode::None).then_some(offset)
     }
 
@@ -420,16 +420,16 @@ impl Cluster {
         text: &str,
         timeout_ms: i32,
     ) -> Option<(ErrorCode, i64)> {
-        self.send_at(self.leader_of(name, partition as usize)?, name, partition, text, timeout_ms)
+        self.send_at(self.leader_of(name, partition as usize)?, name, partition, text, (-1, timeout_ms))
     }
 
-    fn send_at(
+    pub(crate) fn send_at(
         &self,
         leader: usize,
         name: &'static str,
         partition: i32,
         text: &str,
-        timeout_ms: i32,
+        (acks, timeout_ms): (i16, i32),
     ) -> Option<(ErrorCode, i64)> {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.push(1_700_000_000_000, None, Some(text.as_bytes()), &[]);
@@ -445,7 +445,7 @@ impl Cluster {
                     ..Default::default()
                 }];
                 let request = produce::Request {
-                    acks: -1,
+                    acks,
                     timeout_ms,
                     topic_data: List::of(&topics),
                     ..Default::default()

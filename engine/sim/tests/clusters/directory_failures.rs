@@ -122,3 +122,22 @@ fn only_partitions_on_a_slow_disk_lose_their_leadership() {
     cluster.universe.pass(SETTLED);
     assert_eq!(TOPICS.map(|topic| cluster.leader(topic)), [Some(0), Some(1)]);
 }
+
+#[test]
+fn a_slow_disk_keeps_its_leaderships_until_the_followers_have_its_acks_1_records() {
+    let (cluster, disk) = start(4, &[0, 1, 2]);
+    let send = |text: &str| cluster.send_at(0, AFFECTED, 0, text, (1, 30_000)).map(|(error, _)| error);
+
+    // The followers need about ten seconds for these records.
+    cluster.universe.net().limit_bandwidth(0, 200_000);
+    let large = "x".repeat(50_000);
+    (0..20).for_each(|_| assert_eq!(send(&large), Some(ErrorCode::None)));
+
+    disk.faults(|faults| faults.flushes_late = Duration::from_millis(2_500));
+    assert_eq!(send("reveals the latency"), Some(ErrorCode::None));
+    send("waits for the followers");
+    cluster.universe.pass(SETTLED);
+
+    assert!(cluster.leader(AFFECTED).is_some_and(|leader| leader != 0));
+    assert!(cluster.consume(AFFECTED).len() >= 22);
+}

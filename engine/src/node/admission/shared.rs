@@ -66,6 +66,10 @@ impl SharedAdmission {
         lock(&self.health).set_round_trip(node, time);
     }
 
+    pub(in crate::node) fn record_rate(&self, node: NodeId, leader: NodeId, rate: f64, until: Instant) {
+        lock(&self.health).record_rate(node, leader, rate, until);
+    }
+
     /// What the samples of all cores show about each follower broker.
     pub(in crate::node) fn verdicts(&self) -> Vec<(NodeId, FollowerVerdict)> {
         lock(&self.health).verdicts().collect()

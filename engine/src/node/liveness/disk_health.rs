@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use base::io::{Runtime, join_all_boxed};
 use base::{Bug, CoreId, Instant, NodeId, PartitionKey, planted};
-use cluster::controller::{handover_records, metadata_version, unwritable_leader_records};
+use cluster::controller::{metadata_version, unwritable_leader_records};
 use cluster::flow::{Probation, Slowdown, SlowdownCause};
 use cluster::peer::ProtocolVersions;
 use metadata::config::LivenessSettings;
@@ -180,6 +180,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                 self.report_full_disk();
             }
             self.report_slowdowns();
+            self.report_unreplicated_acks(latency);
 
             let was_slow = detector.probation.is_sick();
             let is_slow = detector.observe(self.context.monotonic(), latency);
@@ -351,33 +352,6 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Whether a broker recently reported a slow or full disk, or is far slower than other followers.
     pub(super) fn is_degraded(&self, node: NodeId) -> bool {
         self.is_slow(node) || self.has_full_disk(node)
-    }
-
-    /// Moves leadership off a degraded broker. Runs on the active controller.
-    pub(super) async fn move_leadership_off(
-        self: &Rc<Self>,
-        node: NodeId,
-        may_lead: impl Fn(NodeId) -> bool,
-    ) {
-        if handover_records(self.context.catalog().image(), node, &may_lead).is_empty() {
-            return;
-        }
-        let problem =
-            match self.slowdowns().iter().find(|slowdown| slowdown.broker == node).map(|found| found.cause) {
-                Some(SlowdownCause::FarSlower) => "that is far slower than the others",
-                Some(SlowdownCause::FullDisk) => "with a full disk",
-                _ => "with a slow disk",
-            };
-        tracing::warn!(broker = node.0, "moving leadership off a broker {problem}");
-        let result = self
-            .quorum
-            .commit_change(ChangeCause::DegradedDisk(node), |catalog| {
-                (handover_records(catalog.image(), node, &may_lead), ())
-            })
-            .await;
-        if let Err(error) = result {
-            tracing::warn!(broker = node.0, "failed to move leadership off a broker {problem}: {error}");
-        }
     }
 }
 

@@ -8,7 +8,7 @@ use cluster::controller::{DirectoryReport, directory_records};
 use metadata::{BrokerDirectory, DirectoryHealth, Image, MetadataRecord};
 use uuid::Uuid;
 
-use super::disk_health::SlowDiskDetector;
+use super::disk_health::{DirectoryProbe, SlowDiskDetector};
 use super::state::BrokerLiveness;
 use crate::node::moves::abandoned_intent::remove_abandoned_intent;
 use crate::node::quorum::change_log::ChangeCause;
@@ -17,7 +17,7 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Returns the next metadata records for this broker's log directories. They must be committed before this broker
     /// process registers.
     pub(super) fn startup_directory_records(&self, image: &Image) -> Vec<MetadataRecord> {
-        self.next_directory_records(image, &self.context.node.log_dirs.registration(), false)
+        self.next_directory_records(image, &self.context.node.log_dirs.registration(), &[], false)
     }
 
     /// Publishes changes in the health of this broker's log directories. Runs on core 0 once the broker has
@@ -32,23 +32,28 @@ impl<R: Runtime> BrokerLiveness<R> {
         let mut detectors = vec![self.slow_disk_detector(); directories.len()];
         while node.uses_several_directories(self.context.catalog().image()) {
             self.until_next_disk_check().await;
+            let mut draining = Vec::new();
             for (index, directory) in directories.iter_mut().enumerate().filter(|(_, dir)| dir.cores > 0) {
-                let health = self.check_directory(index, directory.id, &mut detectors[index]).await;
+                let probe = self.probe_directory(index).await;
+                let health = self.judge_directory(index, directory.id, &probe, &mut detectors[index]);
                 if std::mem::replace(&mut directory.health, health) != health && index > 0 {
                     log_health(directory);
                 }
+                if self.is_draining(node.log_dirs.cores(index), probe.latency) {
+                    draining.push(directory.id);
+                }
             }
-            self.publish_directories(&directories).await;
+            self.publish_directories(&directories, &draining).await;
         }
     }
 
-    async fn check_directory(
+    fn judge_directory(
         &self,
         index: usize,
         id: Uuid,
+        probe: &DirectoryProbe,
         detector: &mut SlowDiskDetector,
     ) -> DirectoryHealth {
-        let probe = self.probe_directory(index).await;
         if probe.is_full && index > 0 {
             self.report_full_directory(id);
         }
@@ -62,7 +67,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    async fn publish_directories(&self, directories: &[BrokerDirectory]) {
+    async fn publish_directories(&self, directories: &[BrokerDirectory], draining: &[Uuid]) {
         let node = &self.context.node;
         let next = |image: &Image| {
             let is_current =
@@ -70,7 +75,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             if !is_current || self.is_shutting_down.get() || self.context.is_stopping() {
                 return Vec::new();
             }
-            self.next_directory_records(image, directories, true)
+            self.next_directory_records(image, directories, draining, true)
         };
         loop {
             let image = self.context.catalog().image().clone();
@@ -93,6 +98,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         &self,
         image: &Image,
         directories: &[BrokerDirectory],
+        draining: &[Uuid],
         is_registered: bool,
     ) -> Vec<MetadataRecord> {
         let node = &self.context.node;
@@ -103,6 +109,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             is_registered,
             is_available: &|other| self.is_broker_available(other),
             is_degraded: &|other| self.is_degraded(other),
+            draining,
         };
         directory_records(image, report)
     }

@@ -13,9 +13,11 @@
 //! | `disk_health` | reporting a failed, slow or full disk |
 //! | `overload` | distinguishing overload from a slow disk |
 //! | `slowdowns` | sharing what slows producers down |
+//! | `handover` | moving leadership off a degraded broker |
 //! | `log_dirs` | publishing the health of each log directory |
 
 pub(crate) mod disk_health;
+mod handover;
 mod log_dirs;
 mod maintenance;
 pub(crate) mod membership_fault;

@@ -47,13 +47,34 @@ impl<R: Runtime> BrokerLiveness<R> {
             if slowdown.cause == SlowdownCause::FarSlower && !self.is_slow(slowdown.broker) {
                 self.mark_slow(slowdown.broker);
             }
+            self.broadcast_report(&RpcMessage::Slowdown(slowdown));
+        }
 
-            let has_message =
-                |other: &NodeId| self.peers.protocol_to((*other, CoreId(0))) >= ProtocolVersions::SLOWDOWNS;
-            for other in self.peers.connected().into_iter().filter(has_message) {
-                // Ignore a send error, because the report is repeated with the next check.
-                let _ = self.peers.send(other, RpcMessage::Slowdown(slowdown).encode());
+        for (broker, verdict) in self.context.node.admission.verdicts() {
+            if let Some(rate) = verdict.saturated_rate {
+                self.broadcast_report(&RpcMessage::SaturatedRate { broker, bytes_per_second: rate as u64 });
             }
+        }
+    }
+
+    /// Records the rate at which another leader has saturated a follower.
+    pub(in crate::node) fn record_saturated_rate(
+        &self,
+        leader: NodeId,
+        broker: NodeId,
+        bytes_per_second: u64,
+    ) {
+        let until = self.context.monotonic().after(REPORT_TTL);
+        self.context.node.admission.record_rate(broker, leader, bytes_per_second as f64, until);
+    }
+
+    /// Sends a periodic report to the brokers that understand [`ProtocolVersions::SLOWDOWNS`].
+    pub(super) fn broadcast_report(&self, report: &RpcMessage) {
+        let understands =
+            |other: &NodeId| self.peers.protocol_to((*other, CoreId(0))) >= ProtocolVersions::SLOWDOWNS;
+        for other in self.peers.connected().into_iter().filter(understands) {
+            // Ignore a send error, because the report is repeated with the next check.
+            let _ = self.peers.send(other, report.encode());
         }
     }
 

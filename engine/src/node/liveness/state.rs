@@ -36,6 +36,8 @@ pub(in crate::node) struct BrokerLiveness<R: Runtime> {
     pub(super) failed_disks: RefCell<BTreeMap<NodeId, (Instant, Uuid)>>,
     pub(super) overload: RefCell<OverloadEvidence>,
     pub(super) slowdowns: Slowdowns,
+    /// The brokers whose followers lack records that were acknowledged with `acks=1`, and when each report expires.
+    pub(super) unreplicated_acks: RefCell<BTreeMap<NodeId, Instant>>,
     /// Whether this broker is in controlled shutdown and wants to be fenced.
     pub(super) is_shutting_down: Cell<bool>,
     /// The error of the latest failed registration.
@@ -59,6 +61,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             failed_disks: RefCell::default(),
             overload: RefCell::default(),
             slowdowns: Slowdowns::default(),
+            unreplicated_acks: RefCell::default(),
             is_shutting_down: Cell::default(),
             registration_error: RefCell::default(),
         })

@@ -149,6 +149,11 @@ impl RpcMessage {
                 out.extend_from_slice(&broker.0.to_be_bytes());
                 out.push(*cause as u8);
             }
+            RpcMessage::UnreplicatedAcks => put(65, &[]),
+            RpcMessage::SaturatedRate { broker, bytes_per_second } => {
+                put(66, &[*bytes_per_second]);
+                out.extend_from_slice(&broker.0.to_be_bytes());
+            }
             RpcMessage::DiskFull => put(32, &[]),
             RpcMessage::DirectoryFull(directory) => {
                 put(33, &[]);
@@ -295,6 +300,11 @@ impl RpcMessage {
                 let (broker, cause) = (NodeId(r.i32()?), r.u8()?);
                 let cause = *SlowdownCause::ALL.get(usize::from(cause)).ok_or(Malformed::Range)?;
                 r.end().map(|()| RpcMessage::Slowdown(Slowdown { broker, cause }))
+            }
+            65 => r.end().map(|()| RpcMessage::UnreplicatedAcks),
+            66 => {
+                let (bytes_per_second, broker) = (r.u64()?, NodeId(r.i32()?));
+                r.end().map(|()| RpcMessage::SaturatedRate { broker, bytes_per_second })
             }
             32 => r.end().map(|()| RpcMessage::DiskFull),
             33 => {

@@ -38,6 +38,8 @@
 //! | 62 | `DiskLatency` | u64 milliseconds; from protocol version 12 |
 //! | 63 | `HighWatermarks` | see [`HighWatermarkList`]; between any cores, from protocol version 12 |
 //! | 64 | `Slowdown` | i32 broker, u8 [cause](cluster::flow::SlowdownCause); from protocol version 13 |
+//! | 65 | `UnreplicatedAcks` | none; from protocol version 13 |
+//! | 66 | `SaturatedRate` | u64 bytes per second, i32 broker; from protocol version 13 |
 //!
 //! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
 //!
@@ -105,6 +107,10 @@ pub enum RpcMessage {
     DiskLatency { millis: u64 },
     /// Reports a broker that slows the sender's producers down.
     Slowdown(Slowdown),
+    /// The sender's in-sync followers lack records that it has acknowledged with `acks=1`.
+    UnreplicatedAcks,
+    /// Reports a follower of the sender that is saturated, and the rate that the sender gets from it.
+    SaturatedRate { broker: NodeId, bytes_per_second: u64 },
     /// The sender refuses producers for lack of disk space.
     DiskFull,
     /// Like `DiskFull`, for another log directory than the metadata directory.

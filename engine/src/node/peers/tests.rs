@@ -23,7 +23,7 @@ use super::lag_query::{FirstUnread, LagQuery, LagResult};
 use super::quorum_description::{FetchTimes, QuorumContact, QuorumDescription};
 use super::rpc_message::{ProposalResult, RpcMessage, VerifyTxnRequest, VerifyTxnResponse};
 
-fn share_messages(key: PartitionKey) -> [RpcMessage; 9] {
+fn share_messages(key: PartitionKey) -> [RpcMessage; 11] {
     let (snapshot, leader_epoch) = (ShareSnapshot::starting_at(Offset(300)), LeaderEpoch(4));
     let stored = |leader_epoch| Ok(Some(StoredShareState { snapshot: snapshot.clone(), leader_epoch }));
     let mut results = vec![Ok(None), stored(None), stored(Some(leader_epoch))];
@@ -38,6 +38,8 @@ fn share_messages(key: PartitionKey) -> [RpcMessage; 9] {
         RpcMessage::AppendDeadLetters { request_id: 2, key, batch: batch.finish().into() },
         RpcMessage::DiskLatency { millis: 700 },
         RpcMessage::Slowdown(Slowdown { broker: NodeId(3), cause: SlowdownCause::Saturated }),
+        RpcMessage::UnreplicatedAcks,
+        RpcMessage::SaturatedRate { broker: NodeId(3), bytes_per_second: 900_000 },
         RpcMessage::HighWatermarks(HighWatermarkList::default()),
         RpcMessage::DirectoryFull(Uuid::from_u128(7)),
         RpcMessage::AppendDeadLettersResponse { request_id: 2, code: ErrorCode::NotEnoughReplicas },

@@ -157,6 +157,7 @@ impl<R: Runtime> ReplicaManager<R> {
             }
         };
 
+        self.record_produced(key, appended.end, acks);
         if self.shard.buffer().must_wait_for_rolls(key) {
             self.report_roll_hold(from, key);
         }

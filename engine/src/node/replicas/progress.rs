@@ -138,6 +138,8 @@ impl<R: Runtime> ReplicaManager<R> {
                 self.poll_tail_expiry(now, &mut next_tail_check);
                 self.refresh_reports(now);
                 self.check_due_partitions(now).await;
+            } else {
+                self.publish_unreplicated_acks(false);
             }
             self.watch_streams(now);
         }
@@ -145,11 +147,13 @@ impl<R: Runtime> ReplicaManager<R> {
 
     async fn check_due_partitions(self: &Rc<Self>, now: Instant) {
         let (mut proposals, mut short_logs) = (Vec::new(), Vec::new());
+        let mut has_unreplicated_acks = false;
         for keys in self.take_due_partitions(now).chunks(PARTITIONS_PER_YIELD) {
             let work = self.context.begin_work();
             for &key in keys {
                 let is_hosted = self.update_leader(key, |leader, _| {
                     proposals.extend(self.check_followers(key, leader, now));
+                    has_unreplicated_acks |= leader.has_unreplicated_acks();
                     short_logs
                         .extend(leader.take_missing_records().map(|missing| (key, leader.epoch(), missing)));
                 });
@@ -163,6 +167,7 @@ impl<R: Runtime> ReplicaManager<R> {
             self.context.end_work(work).await;
         }
 
+        self.publish_unreplicated_acks(has_unreplicated_acks);
         if !short_logs.is_empty() {
             self.context.runtime.spawn(self.clone().resolve_short_logs(short_logs));
         }

@@ -148,7 +148,8 @@ impl ReplicationStream {
     /// Whether the follower has been silent for `limit`. The time that the leader takes to read a request from its own
     /// disk does not count.
     pub(super) fn is_silent(&self, limit: Duration, is_connected: bool, now: Instant) -> bool {
-        let waits_for_leader = self.is_building(Traffic::InSync) && is_connected;
+        let waits_for_leader =
+            self.is_building(Traffic::InSync) && is_connected && !planted(Bug::BlameFollowerForLeaderReads);
         match self.awaited_since.get() {
             Some(since) => now.since(since) >= limit,
             None => !waits_for_leader && now.since(self.last_response.get()) >= limit,

@@ -128,6 +128,7 @@ pub(super) async fn boot<D: Disk>(
         incomplete_at_start: Default::default(),
         strays_at_start: Default::default(),
         admission: Default::default(),
+        has_unreplicated_acks: (0..setup.cores).map(|_| false.into()).collect(),
         share_sessions: Default::default(),
         group_budget: state_budget(setup.sizes.group_bytes_max),
         transaction_budget: state_budget(setup.sizes.transaction_bytes_max),
@@ -270,6 +271,7 @@ async fn register_directories<D: Disk>(node: &Node, voter: &mut Voter<D>) -> Res
         is_registered: true,
         is_available: &|_| false,
         is_degraded: &|_| false,
+        draining: &[],
     };
     loop {
         let records = directory_records(voter.image(), report);

@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::NodeId;
-use sim::run::cluster::overload::{Limit, Load, LoadShape, Pace, Scenario};
+use sim::run::cluster::overload::{Limit, Load, LoadShape, Pace, Scenario, script};
 
-use super::{CPU, DISK, HEAVY, LINK, MIB, Outcome, SECOND, ensure, run};
+use super::{CPU, DISK, HEAVY, IOPS, LINK, MIB, Outcome, SECOND, ensure, run, run_seed, times};
 use crate::cluster::{BROKERS, id};
 
 /// Creates the topic with the active controller as its only leader, and returns one of the followers.
@@ -202,6 +202,8 @@ pub(super) fn far_slower_follower_stays_out_until_it_recovers() {
         let load = cluster.produce(LoadShape { pace: Pace::Open(MIB / 2), ..HEAVY });
         cluster.wait_for(HEAVY.topic, 15 * SECOND, &|state| state.isr.len() == 2)?;
 
+        // The requests that were in flight have waited for the follower.
+        cluster.pass(SECOND)?;
         load.restart_measurement();
         cluster.pass(25 * SECOND)?;
         cluster.wait_for(HEAVY.topic, Duration::ZERO, &|state| state.isr.len() == 2)?;
@@ -229,6 +231,66 @@ pub(super) fn slightly_slower_follower_stays_in_the_isr() {
         cluster.pass(20 * SECOND)?;
         cluster.end_checks()
     });
+}
+
+/// All disks are equal. Broker 0 saturates two followers, and broker 1 shares only one of them with it.
+#[test]
+pub(super) fn follower_stays_if_another_leader_takes_most_of_its_capacity() {
+    script(1, 5, 2, &mut |cluster| {
+        cluster.create_on(HEAVY.topic, vec![vec![0, 2, 3]; 4])?;
+        cluster.create_on("other", vec![vec![1, 2, 4]; 2])?;
+        cluster.limit_all(DISK);
+        cluster.produce(LoadShape { topic: "other", pace: Pace::Open(MIB / 2), ..HEAVY });
+        cluster.produce(LoadShape { pace: Pace::Open(8 * MIB), ..HEAVY });
+
+        cluster.begin_checks();
+        cluster.pass(20 * SECOND)?;
+        cluster.end_checks()
+    });
+}
+
+/// With `acks=1`, in-sync followers can fall so far behind that their batches are no longer in memory.
+#[test]
+pub(super) fn followers_stay_while_their_leader_reads_from_a_slow_disk() {
+    run(|cluster| {
+        let leader = (create_with_one_leader(cluster, 1)? + 1) % BROKERS;
+        cluster.limit(leader, Limit::Link(4 * MIB));
+        let burst = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(16 * MIB), ..HEAVY });
+        cluster.pass(2 * SECOND)?;
+        burst.stop();
+
+        cluster.universe().machine(leader).faults(|faults| faults.reads_late = 8 * SECOND);
+        let shrank = cluster.wait_for(HEAVY.topic, 15 * SECOND, &|state| state.isr.len() < BROKERS);
+        ensure(shrank.is_err(), "a follower left the ISR")
+    });
+}
+
+/// All brokers are equal and saturated. Two replicas carry more than three, so the third gains only if producers are paced.
+fn paused_follower_rejoins(limit: Limit) {
+    for shape in [HEAVY, times(3, limit)] {
+        run_seed(0, |cluster| {
+            cluster.create(HEAVY.topic, 12)?;
+            cluster.limit_all(limit);
+            cluster.produce(LoadShape { connections: 12, ..shape });
+            cluster.pass(6 * SECOND)?;
+
+            cluster.universe().freeze(2, 12 * SECOND);
+            cluster.pass(12 * SECOND)?;
+            let time = cluster.wait_for(HEAVY.topic, 180 * SECOND, &|state| state.isr.len() == BROKERS)?;
+            println!("the follower rejoined after {time:?}");
+            Ok(())
+        });
+    }
+}
+
+#[test]
+pub(super) fn paused_follower_rejoins_while_all_links_are_saturated() {
+    paused_follower_rejoins(LINK);
+}
+
+#[test]
+fn paused_follower_rejoins_while_all_disks_or_cpus_are_saturated() {
+    [DISK, IOPS, CPU].into_iter().for_each(paused_follower_rejoins);
 }
 
 #[test]

@@ -31,6 +31,8 @@ rules! {
         sick_broker::narrow_link_costs_no_more_than_a_kill,
     ignore_follower_capacity: IgnoreFollowerCapacity =>
         followers::slightly_slower_follower_stays_in_the_isr,
+    ignore_other_leaders: IgnoreOtherLeaders =>
+        followers::follower_stays_if_another_leader_takes_most_of_its_capacity,
     forget_far_slower_follower: ForgetFarSlowerFollower =>
         followers::far_slower_follower_stays_out_until_it_recovers,
     ignore_relapse: IgnoreRelapse =>
@@ -41,12 +43,16 @@ rules! {
         acks_1_overload_of_many_streams_leaves_the_isrs_of_other_topics_whole,
     wait_for_silent_follower: WaitForSilentFollower =>
         followers::silent_follower_leaves_after_its_lag_time_and_no_sooner,
+    blame_follower_for_leader_reads: BlameFollowerForLeaderReads =>
+        followers::followers_stay_while_their_leader_reads_from_a_slow_disk,
     never_pace: NeverPace =>
         followers::restarted_follower_rejoins_while_a_closed_loop_saturates_the_links,
     pace_for_outgrown_follower: PaceForOutgrownFollower =>
         followers::producers_are_not_paced_for_a_follower_that_could_not_stay_in_sync,
     abandon_only_follower: AbandonOnlyFollower =>
         followers::only_follower_rejoins_although_its_leader_alone_is_much_faster,
+    abandon_equal_follower: AbandonEqualFollower =>
+        followers::paused_follower_rejoins_while_all_links_are_saturated,
     freeze_demand: FreezeDemand =>
         followers::pacing_ends_when_the_load_outgrows_the_follower,
     admit_everything: AdmitEverything =>
@@ -83,6 +89,10 @@ rules! {
         cpus::starved_core_keeps_its_connections,
     replace_starved_controller: ReplaceStarvedController =>
         cpus::starved_controller_of_an_overloaded_cluster_is_kept,
+    hand_over_unreplicated_acks: HandOverUnreplicatedAcks =>
+        sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
+    acknowledge_alone_during_handover: AcknowledgeAloneDuringHandover =>
+        sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
     lead_until_persisted: LeadUntilPersisted =>
         sick_broker::replaced_leader_names_its_successors_while_its_disk_hangs,
 }

@@ -75,6 +75,29 @@ fn replaced_leader_releases_producers_with_acks_1() {
 }
 
 #[test]
+pub(super) fn leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records() {
+    for (seed, spans_partitions) in [(0, false), (1, true), (2, false)] {
+        run_seed(seed, |cluster| {
+            cluster.create(HEAVY.topic, PARTITIONS)?;
+            let load =
+                cluster.produce(LoadShape { acks: 1, spans_partitions, pace: Pace::Open(MIB), ..HEAVY });
+            cluster.pass(2 * SECOND)?;
+
+            let controller = cluster.controller().ok_or("there is no active controller")?;
+            let sick = (controller + seed as usize) % BROKERS;
+            cluster.limit(sick, Limit::Link(MIB * 2 / 5));
+            let time = cluster
+                .wait_for(HEAVY.topic, 25 * SECOND, &|state| state.leader != Some(NodeId(id(sick))))?;
+            println!("the leader was replaced after {time:?}");
+
+            cluster.pass(SECOND)?;
+            ensure(cluster.measure(&load)? >= MIB * 9 / 10, "producers still wait for the replaced leader")?;
+            ensure(!load.has_lost_records(), "acknowledged records were lost")
+        });
+    }
+}
+
+#[test]
 pub(super) fn replaced_leader_names_its_successors_while_its_disk_hangs() {
     run(|cluster| {
         cluster.create(HEAVY.topic, PARTITIONS)?;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::record::BatchError;
-use base::{PartitionKey, TimeEstimate, TopicId};
+use base::{Instant, PartitionKey, TimeEstimate, TopicId};
 use metadata::Operation;
 use metadata::security::Quota;
 use rustc_hash::FxBuildHasher;
@@ -83,7 +83,7 @@ pub(crate) async fn serve<R: Runtime>(
     let mut results = ResponseWriter::new(version, request.topic_data.len(), &mut writer);
 
     let catalog = core.catalog();
-    let mut outcomes = ProduceOutcomes::new(Acks::from_request(acks, request.timeout_ms, now.mono));
+    let mut outcomes = ProduceOutcomes::new(awaited_acks(core, &catalog, version, &request, now.mono));
     for data in &request.topic_data {
         let entry = find_topic(&catalog, version, &data);
         let name = entry.map_or(data.name, |entry| &entry.topic.name);
@@ -153,6 +153,7 @@ impl<'a> ProduceOutcomes<'a> {
             let result = match context.append(topic, index, batch, predecessor).await {
                 BatchOutcome::Local { key, appended, append_time } => {
                     self.local.add(key, &appended, results.position(), sequence);
+                    context.core.replicas.record_produced(key, appended.end, self.local.acks());
                     accepted(index, &appended, append_time)
                 }
                 BatchOutcome::Remote { batch, append_time } => {
@@ -234,6 +235,25 @@ async fn verify_transaction<R: Runtime>(
 
 fn find_topic<'a>(catalog: &'a Catalog, version: i16, topic: &TopicData<'_>) -> Option<&'a Rc<TopicEntry>> {
     if version >= 13 { catalog.topic_by_id(TopicId(topic.topic_id)) } else { catalog.topic(topic.name) }
+}
+
+/// A leader that is about to be replaced treats every request as `acks=all`.
+fn awaited_acks<R: Runtime>(
+    core: &Core<R>,
+    catalog: &Catalog,
+    version: i16,
+    request: &Request<'_>,
+    now: Instant,
+) -> Acks {
+    let topics =
+        request.topic_data.iter().filter_map(|topic| Some((&**find_topic(catalog, version, &topic)?, topic)));
+    let partitions = topics.flat_map(|(entry, topic)| {
+        let indexes = topic.partition_data.iter().filter_map(|data| usize::try_from(data.index).ok());
+        indexes.filter_map(move |index| Some((entry, entry.topic.partitions.get(index)?)))
+    });
+
+    let is_raised = request.acks != -1 && core.replicas.expects_handover(partitions, now);
+    Acks::from_request(if is_raised { -1 } else { request.acks }, request.timeout_ms, now)
 }
 
 /// A standalone broker has no ISR or quorum to protect, so its requests wait only for memory.

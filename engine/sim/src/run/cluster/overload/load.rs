@@ -73,6 +73,9 @@ pub struct Load {
     pub(super) errors: RefCell<BTreeMap<String, u64>>,
     /// For each connection, the requests that the broker has read and not yet responded to.
     accepted: Vec<Cell<usize>>,
+    /// The highest acknowledged offset of each partition.
+    last_offsets: RefCell<BTreeMap<i32, i64>>,
+    has_lost_records: Cell<bool>,
 }
 
 impl Load {
@@ -88,6 +91,8 @@ impl Load {
             longest_pause: Cell::default(),
             errors: RefCell::default(),
             accepted: vec![Cell::new(0); shape.connections],
+            last_offsets: RefCell::default(),
+            has_lost_records: Cell::new(false),
         });
 
         for number in 0..shape.connections {
@@ -129,6 +134,12 @@ impl Load {
     #[must_use]
     pub fn longest_pause(&self) -> Duration {
         self.longest_pause.get().max(self.now().since(self.last_acknowledged.get()))
+    }
+
+    /// Whether a new leader has given acknowledged offsets to other records.
+    #[must_use]
+    pub fn has_lost_records(&self) -> bool {
+        self.has_lost_records.get()
     }
 
     /// The bytes that brokers have read and not acknowledged, beyond one request per connection.
@@ -204,6 +215,7 @@ impl Load {
         };
         let mut next_send = self.now().after(interval * random.index(100) as u32 / 100);
         let mut in_flight = VecDeque::new();
+        let earlier_offsets = self.last_offsets.borrow().clone();
 
         while !self.is_stopped.get() {
             let mut due = 0;
@@ -232,13 +244,15 @@ impl Load {
                 runtime.run_with_timeout(next_send.since(self.now()).max(TICK_MIN), response).await
             {
                 let body = body.map_err(closed_error)?;
-                self.record(&body, in_flight.pop_front().ok_or("a response without a request")?)?;
+                let sent = in_flight.pop_front().ok_or("a response without a request")?;
+                self.record(&body, sent, &earlier_offsets)?;
             }
         }
         Ok(())
     }
 
-    fn record(&self, body: &[u8], sent: Instant) -> Result<(), String> {
+    /// `earlier_offsets` were acknowledged before the connection sent anything.
+    fn record(&self, body: &[u8], sent: Instant, earlier_offsets: &BTreeMap<i32, i64>) -> Result<(), String> {
         let response =
             produce::Response::decode(VERSION, &mut Reader::new(body)).map_err(|e| e.to_string())?;
         let topic = response.responses.iter().next().ok_or("a response without its topic")?;
@@ -246,6 +260,16 @@ impl Load {
             topic.partition_responses.iter().find(|result| result.error_code != ErrorCode::None)
         {
             return Err(format!("{:?}", failed.error_code));
+        }
+
+        for result in &topic.partition_responses {
+            let is_reused =
+                earlier_offsets.get(&result.index).is_some_and(|last| result.base_offset <= *last);
+            self.has_lost_records.update(|has_lost| has_lost || is_reused);
+
+            let mut last_offsets = self.last_offsets.borrow_mut();
+            let last = last_offsets.entry(result.index).or_default();
+            *last = result.base_offset.max(*last);
         }
 
         self.record_acknowledged(sent);

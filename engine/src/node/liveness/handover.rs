@@ -1,0 +1,80 @@
+//! Moves leadership off a degraded broker, once its followers have the records that it acknowledged with `acks=1`.
+//!
+//! Every broker reports such records all the time, because a report that began only with the fault could reach the
+//! active controller too late.
+
+use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use base::io::Runtime;
+use base::{Bug, CoreId, NodeId, planted};
+use cluster::controller::handover_records;
+use cluster::flow::SlowdownCause;
+
+use super::disk_health::REPORT_TTL;
+use super::state::BrokerLiveness;
+use crate::node::peers::rpc_message::RpcMessage;
+use crate::node::quorum::change_log::ChangeCause;
+
+impl<R: Runtime> BrokerLiveness<R> {
+    /// Whether in-sync followers still lack records that these cores have acknowledged. A disk that hangs for the replica
+    /// lag time counts as a crash, because it may never return the records.
+    pub(super) fn is_draining(
+        &self,
+        mut cores: impl Iterator<Item = CoreId>,
+        disk_latency: Duration,
+    ) -> bool {
+        let node = &self.context.node;
+        disk_latency < node.settings.liveness.replica_lag_max
+            && cores.any(|core| node.has_unreplicated_acks[usize::from(core.0)].load(Relaxed))
+            && !planted(Bug::HandOverUnreplicatedAcks)
+    }
+
+    /// Call this with each check of the metadata directory.
+    pub(super) fn report_unreplicated_acks(&self, disk_latency: Duration) {
+        if self.is_draining((0..self.context.node.cores).map(CoreId), disk_latency) {
+            self.record_unreplicated_acks(self.context.node.id);
+            self.broadcast_report(&RpcMessage::UnreplicatedAcks);
+        }
+    }
+
+    pub(in crate::node) fn record_unreplicated_acks(&self, node: NodeId) {
+        self.unreplicated_acks.borrow_mut().insert(node, self.context.monotonic().after(REPORT_TTL));
+    }
+
+    fn has_unreplicated_acks(&self, node: NodeId) -> bool {
+        self.unreplicated_acks.borrow().get(&node).is_some_and(|until| self.context.monotonic() < *until)
+    }
+
+    /// Moves leadership off a degraded broker. Runs on the active controller.
+    pub(super) async fn move_leadership_off(
+        self: &Rc<Self>,
+        node: NodeId,
+        may_lead: impl Fn(NodeId) -> bool,
+    ) {
+        if self.has_unreplicated_acks(node)
+            || handover_records(self.context.catalog().image(), node, &may_lead).is_empty()
+        {
+            return;
+        }
+
+        let problem =
+            match self.slowdowns().iter().find(|slowdown| slowdown.broker == node).map(|found| found.cause) {
+                Some(SlowdownCause::FarSlower) => "that is far slower than the others",
+                Some(SlowdownCause::FullDisk) => "with a full disk",
+                _ => "with a slow disk",
+            };
+        tracing::warn!(broker = node.0, "moving leadership off a broker {problem}");
+
+        let result = self
+            .quorum
+            .commit_change(ChangeCause::DegradedDisk(node), |catalog| {
+                (handover_records(catalog.image(), node, &may_lead), ())
+            })
+            .await;
+        if let Err(error) = result {
+            tracing::warn!(broker = node.0, "failed to move leadership off a broker {problem}: {error}");
+        }
+    }
+}
