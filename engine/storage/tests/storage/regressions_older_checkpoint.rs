@@ -427,3 +427,28 @@ fn offsets_are_not_reused_if_a_partitions_last_frame_is_corrupt() {
         world.crash();
     }
 }
+
+/// Regression test: the swap of a removed replica stayed on the disk, and recovery applied it to the replica that returned.
+#[test]
+fn replica_that_is_removed_during_a_swap_leaves_no_swap_file() {
+    World::new(1).run(|world| async move {
+        let hosted = hosted(Cleanup::Compact, 20_000);
+        let (shard, _) = storage::open(&world, 8 * MIB, &hosted, journals(MIB as u64)).await;
+        for _ in 0..10 {
+            append(&world, &shard, 0, 6_000).await;
+        }
+
+        let backoff = Duration::from_millis(1);
+        shard.cleaner().set_cleaner(CleanerSettings { enabled: true, backoff, ..CleanerSettings::default() });
+        world.run_cleaner(&shard);
+        world.run_clock(&shard, Duration::from_millis(5));
+        while !world.has_file(|name| name.ends_with(".log.deleted")) {
+            assert_eq!(shard.stats().compactions, 0, "the swap was missed");
+            world.sleep(Duration::from_micros(50)).await;
+        }
+
+        let replica = shard.host().withdraw(key(0));
+        assert_eq!(shard.host().remove_withdrawn(&[replica]).await, Ok(true));
+        assert!(!world.has_file(|name| name.ends_with("/swap")));
+    });
+}

@@ -112,6 +112,7 @@ impl<D: Disk> Cleaner<D> {
         };
         let _cleaning = CleaningGuard::begin(self, lock);
         let result = self.run_compaction_round(target, throttle).await;
+        self.discard_committed_swap().await;
 
         self.env.stats().compaction_map_bytes = 0;
         if let Some(partition) = self.table.borrow_mut().partition(target.slot) {

@@ -133,6 +133,7 @@ impl<D: Disk> Cleaner<D> {
         }
         self.advance_cleaned_offset(target.slot, round.end());
         self.remove_swap_file().await?;
+        self.has_committed_swap.set(false);
         let tally = survivors.tally();
         self.env.stats().compactions += 1;
         self.env.stats().compaction_records_dropped += tally.records_dropped;

@@ -38,6 +38,8 @@ pub struct Cleaner<D: Disk> {
     pub(super) settings: Cell<CleanerSettings>,
     /// A partition is being compacted.
     pub(super) cleaning: Cell<bool>,
+    /// The `swap` file may hold a committed swap.
+    pub(super) has_committed_swap: Cell<bool>,
 }
 
 impl<D: Disk> Cleaner<D> {
@@ -73,6 +75,7 @@ impl<D: Disk> Cleaner<D> {
             backfiller: Rc::clone(backfiller),
             settings: Cell::default(),
             cleaning: Cell::new(false),
+            has_committed_swap: Cell::new(false),
         })
     }
 

@@ -106,6 +106,7 @@ pub(crate) struct SwapFiles {
 pub(crate) async fn recover_swaps<D: Disk>(
     disk: &D,
     cores: impl Iterator<Item = CoreId>,
+    lacks_checkpoint: impl Fn(CoreId) -> bool,
     states: &mut FxHashMap<PartitionKey, (CoreId, PartitionState)>,
     policy: LossPolicy,
     hosted: &[HostedPartition],
@@ -146,7 +147,10 @@ pub(crate) async fn recover_swaps<D: Disk>(
         files.finished.push(name);
 
         let Some((_, state)) = states.get_mut(&swap.key) else {
-            finish_without_state(disk, &swap).await?;
+            // A checkpoint omits the partition only if its replica has left the core.
+            if lacks_checkpoint(core) {
+                finish_without_state(disk, &swap).await?;
+            }
             continue;
         };
         let Some(segment) = swap.segment.as_ref().filter(|_| !planted(Bug::UndoSwap)) else {
@@ -222,13 +226,28 @@ async fn remove_deleted<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
 impl<D: Disk> Cleaner<D> {
     /// Persists the state of the swap in the core's `swap` file.
     pub(super) async fn store_swap(&self, swap: &Swap) -> DiskResult<()> {
-        self.env.disk.replace(&swap_file(self.env.core), swap.encode()).await
+        let is_committed = swap.segment.is_some();
+        self.has_committed_swap.update(|was_committed| was_committed || is_committed);
+        self.env.disk.replace(&swap_file(self.env.core), swap.encode()).await?;
+        self.has_committed_swap.set(is_committed);
+        Ok(())
     }
 
     /// Durably deletes the core's `swap` file.
     pub(in crate::shard) async fn remove_swap_file(&self) -> DiskResult<()> {
         self.env.disk.remove(&swap_file(self.env.core)).await?;
         self.env.disk.sync_dir(&FileName::core_dir(self.env.core)).await
+    }
+
+    /// Deletes a committed swap that a failed round has left behind. Its replica may be removed and return, and recovery
+    /// would then apply the swap to the new replica's segments. Only a stopping shard leaves the swap to recovery.
+    pub(super) async fn discard_committed_swap(&self) {
+        while self.has_committed_swap.get() && !self.health.is_stopping() && !self.health.is_offline() {
+            match self.remove_swap_file().await {
+                Ok(()) => self.has_committed_swap.set(false),
+                Err(_) => self.env.signals.ticked.wait().await,
+            }
+        }
     }
 
     /// Commits a compacted segment whose files are durable, and replaces the old segments with it (steps 3 to 6).

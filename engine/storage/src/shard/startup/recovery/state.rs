@@ -132,7 +132,9 @@ impl<D: Disk> Recovery<D> {
             }
         }
         let hosted: Vec<HostedPartition> = hosted.collect();
-        let swaps = recover_swaps(disk, old.keys().copied(), &mut states, policy, &hosted).await?;
+        let lacks_checkpoint = |core| losses.contains_key(&core);
+        let swaps =
+            recover_swaps(disk, old.keys().copied(), lacks_checkpoint, &mut states, policy, &hosted).await?;
         let numbering = PerLane::from_fn(|lane| {
             // Continue above the sequence numbers and incarnations of lost journal files, because those files may be
             // restored later.

@@ -113,9 +113,10 @@ impl Evidence {
         let cores: Vec<CoreId> = dirs.filter_map(|dir| dir.name.base().parse().ok()).map(CoreId).collect();
         let mut evidence = Evidence::default();
         let (mut states, mut coverage) = (FxHashMap::<_, (CoreId, PartitionState)>::default(), Vec::new());
+        let mut without_checkpoint = Vec::new();
         for &core in &cores {
             let found = newest(disk, core, LossPolicy::Replicate).await?;
-            evidence.lacks_checkpoint |= found.checkpoint.is_none();
+            without_checkpoint.extend(found.checkpoint.is_none().then_some(core));
             let checkpoint = found.checkpoint.unwrap_or_default();
             let covered = CheckpointCoverage::of(&checkpoint, found.may_be_older);
             evidence.has_corrupt_shard |=
@@ -130,7 +131,11 @@ impl Evidence {
                 }
             }
         }
-        recover_swaps(disk, cores.iter().copied(), &mut states, LossPolicy::Replicate, &[]).await?;
+
+        evidence.lacks_checkpoint = !without_checkpoint.is_empty();
+        let lacks_checkpoint = |core| without_checkpoint.contains(&core);
+        recover_swaps(disk, cores.iter().copied(), lacks_checkpoint, &mut states, LossPolicy::Replicate, &[])
+            .await?;
         for (key, (_, state)) in states {
             evidence.partitions.entry(key).or_default().add_state(state);
         }

@@ -327,7 +327,9 @@ pub(crate) fn claimed_bytes(bytes: &[u8]) -> Option<u64> {
 
 /// Whether `bytes` starts with a checkpoint magic of an unknown version.
 pub(crate) fn is_newer(bytes: &[u8]) -> bool {
-    bytes.len() >= MAGIC.len() && bytes.starts_with(&MAGIC[..VERSION_AT]) && !is_supported_version(bytes)
+    bytes.get(VERSION_AT).is_some_and(u8::is_ascii_digit)
+        && bytes.starts_with(&MAGIC[..VERSION_AT])
+        && !is_supported_version(bytes)
 }
 
 /// Whether an unknown version in the magic is due to corruption and not to a later release. That is the case if the
