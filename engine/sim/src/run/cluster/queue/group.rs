@@ -165,11 +165,10 @@ impl ShareGroup {
         let log =
             read_leader(brokers, &shared.partition, self.subscription.settings.isolation, random).await?;
         let model = shared.model.borrow();
-        for record in
-            log.records.iter().filter(|record| !may_have_expired(brokers, &shared.partition, record))
-        {
-            let may_be_compacted = self.may_be_compacted(brokers, &shared.partition, record)?;
-            model.check_finished(record, dead_letters, may_be_compacted)?;
+        for record in &log.records {
+            let may_be_removed = self.may_be_compacted(brokers, &shared.partition, record)?
+                || may_have_expired(brokers, &shared.partition, record);
+            model.check_finished(record, dead_letters, may_be_removed)?;
         }
         // After an unclean election, a dead letter may refer to an earlier record at the same offset.
         dead_letters

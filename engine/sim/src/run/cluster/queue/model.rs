@@ -185,17 +185,17 @@ impl DeliveryModel {
     }
 
     /// Checks that the broker had a valid reason to stop delivering a record. `dead_letters` holds the source offsets
-    /// found in the dead-letter topic. `may_be_compacted` is whether compaction may have removed the record from the
-    /// log of a former leader, which then finished its offset without a delivery or a dead letter.
+    /// found in the dead-letter topic. `may_be_removed` is whether compaction or retention may have removed the record
+    /// from the log of a former leader, which then finished its offset without a delivery or a dead letter.
     pub(super) fn check_finished(
         &self,
         record: &ConsumedRecord,
         dead_letters: &BTreeSet<i64>,
-        may_be_compacted: bool,
+        may_be_removed: bool,
     ) -> CheckResult {
         let (offset, undelivered) = (record.offset, RecordHistory::default());
         let history = self.records.get(&(offset, record.leader_epoch)).unwrap_or(&undelivered);
-        if may_be_compacted && !history.is_archived(self.settings.delivery_limit) {
+        if may_be_removed && !history.is_archived(self.settings.delivery_limit) {
             return Ok(());
         }
         let lost = self.lost_fetches_ms.iter().filter(|at_ms| **at_ms >= record.timestamp).count();
