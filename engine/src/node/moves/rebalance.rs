@@ -178,11 +178,6 @@ impl<R: Runtime> PartitionMover<R> {
                 if mover.shard.space().space_level() != SpaceLevel::Plenty {
                     return Err(CoreMoveError::NotReady("the disk is low on space"));
                 }
-                if mover.would_stall_coordinator(key) {
-                    return Err(CoreMoveError::NotReady(
-                        "a coordinator would have to reload on an overloaded broker",
-                    ));
-                }
                 mover.transfer_partition(key, to, || !mover.context.is_stopping()).await
             };
             match self.context.call(self, source, transfer).await {
@@ -199,12 +194,6 @@ impl<R: Runtime> PartitionMover<R> {
             self.checkpoint_moves(&Vec::from_iter(sources)).await;
         }
         attempted
-    }
-
-    /// Even an abandoned move makes a coordinator reload its partition, which takes seconds on a saturated disk.
-    fn would_stall_coordinator(&self, key: PartitionKey) -> bool {
-        self.context.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.internal)
-            && self.context.node.admission.is_overloaded(self.context.monotonic())
     }
 
     /// Returns the core of a replica, unless a move would disturb its partition's recovery. The new leader epoch would

@@ -178,6 +178,12 @@ impl<R: Runtime> PartitionMover<R> {
         to: CoreId,
         is_wanted: impl Fn() -> bool,
     ) -> Result<(), CoreMoveError> {
+        if self.would_stall_coordinator(key) {
+            return Err(CoreMoveError::NotReady(
+                "a coordinator would have to reload on an overloaded broker",
+            ));
+        }
+
         let node = &self.context.node;
         let claim = node
             .ownership
@@ -206,6 +212,12 @@ impl<R: Runtime> PartitionMover<R> {
             "moved a partition to another core"
         );
         Ok(())
+    }
+
+    /// Even an abandoned move makes a coordinator reload its partition, which takes seconds on a saturated disk.
+    fn would_stall_coordinator(&self, key: PartitionKey) -> bool {
+        self.context.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.internal)
+            && self.context.node.admission.is_overloaded(self.context.monotonic())
     }
 
     /// Rejects a move that cannot succeed, before it blocks any appends.
