@@ -380,12 +380,16 @@ bugs! {
     HandOverUnreplicatedAcks,
     /// A slow leader keeps acknowledging `acks=1` requests without its followers.
     AcknowledgeAloneDuringHandover,
+    /// A slow leader removes the followers that lag behind its `acks=1` records, so that none can take over.
+    ExpelSuccessors,
     /// The time that a leader takes to read batches from its disk counts as its follower's silence.
     BlameFollowerForLeaderReads,
     /// A leader judges a follower by its own share, although the follower carries more for another leader.
     IgnoreOtherLeaders,
     /// Producers are not paced for a follower as fast as the in-sync one, if they send much more without it.
     AbandonEqualFollower,
+    /// A follower stops counting as slower when the load that it has lost saturates the other follower.
+    ForgiveOutgrownFollower,
 }
 
 #[cfg(all(feature = "planted", debug_assertions))]

@@ -39,7 +39,7 @@ struct Found {
 
 /// The bugs that short seed searches miss. Each has a scripted test in `clusters/planted_bugs.rs`,
 /// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs` or `scenarios/universe.rs`.
-const SCRIPTED: [Bug; 51] = [
+const SCRIPTED: [Bug; 53] = [
     Bug::RollWithoutFlush,
     Bug::RenameUnflushedSnapshot,
     Bug::QueueLiveName,
@@ -87,6 +87,8 @@ const SCRIPTED: [Bug; 51] = [
     Bug::BlameFollowerForLeaderReads,
     Bug::IgnoreOtherLeaders,
     Bug::AbandonEqualFollower,
+    Bug::ForgiveOutgrownFollower,
+    Bug::ExpelSuccessors,
     Bug::DropStarvedCore,
     Bug::ReplaceStarvedController,
     Bug::QueueMetadataBehindRecords,

@@ -138,7 +138,7 @@ impl<R: Runtime> Core<R> {
             | RpcMessage::DiskProblem { .. }
             | RpcMessage::DiskLatency { .. }
             | RpcMessage::Slowdown(_)
-            | RpcMessage::UnreplicatedAcks
+            | RpcMessage::UnreplicatedAcks { .. }
             | RpcMessage::SaturatedRate { .. }
             | RpcMessage::DiskFull
             | RpcMessage::DirectoryFull(_)
@@ -245,9 +245,11 @@ impl<R: Runtime> Core<R> {
             RpcMessage::DiskProblem { is_slow: true } => self.liveness().record_slow_disk(from),
             RpcMessage::DiskLatency { millis } => self.liveness().record_disk_latency(from, millis),
             RpcMessage::Slowdown(slowdown) => self.liveness().record_slowdown(slowdown),
-            RpcMessage::UnreplicatedAcks => self.liveness().record_unreplicated_acks(from),
-            RpcMessage::SaturatedRate { broker, bytes_per_second } => {
-                self.liveness().record_saturated_rate(from, broker, bytes_per_second)
+            RpcMessage::UnreplicatedAcks { has_any } => {
+                self.liveness().record_unreplicated_acks(from, has_any)
+            }
+            RpcMessage::SaturatedRate { broker, rate } => {
+                self.liveness().record_saturated_rate(from, broker, rate)
             }
             RpcMessage::DiskFull => self.liveness().record_full_disk(from, METADATA_DIRECTORY),
             RpcMessage::DirectoryFull(directory) => self.liveness().record_full_disk(from, directory),

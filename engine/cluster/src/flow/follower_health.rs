@@ -77,6 +77,15 @@ pub struct FollowerSample {
     pub silence: Duration,
 }
 
+/// What one leader gets from a follower whose requests queue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SaturatedRate {
+    /// The acknowledged bytes per second.
+    pub bytes_per_second: u64,
+    /// The mean time until an acknowledgement.
+    pub ack_millis: u64,
+}
+
 /// What the latest periods showed about a follower broker.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct FollowerVerdict {
@@ -86,8 +95,8 @@ pub struct FollowerVerdict {
     pub is_queueing: bool,
     /// They have been for several periods, while another follower acknowledges a similar load much sooner.
     pub is_slowest: bool,
-    /// The bytes per second that the follower carries for this leader, if its requests queue.
-    pub saturated_rate: Option<f64>,
+    /// What the follower carries for this leader, if its requests queue.
+    pub saturated_rate: Option<SaturatedRate>,
     /// The follower could not stay in sync unless producers gave up much of their throughput.
     pub is_outgrown: bool,
     /// The bytes per second to which producers must slow down so that the follower catches up.
@@ -141,9 +150,17 @@ impl Performance {
         self.has_responded = period.silence < PERIOD;
         self.is_catching_up = f64::from(period.catching_up.0) > intervals / 2.0;
 
-        // By Little's law, which also covers requests that have no response yet.
+        // By Little's law, which also covers requests that have no response yet. It fails if the period's only request has
+        // just been sent.
         let in_flight = period.in_flight as f64 / intervals;
-        self.ack_time = (in_flight / rate(period.drained.max(1)) - self.round_trip.as_secs_f64()).max(0.0);
+        let has_just_sent = period.drained == 0 && self.has_responded;
+        let wait = if has_just_sent {
+            period.silence.as_secs_f64()
+        } else {
+            in_flight / rate(period.drained.max(1))
+        };
+        self.ack_time = (wait - self.round_trip.as_secs_f64()).max(0.0);
+
         let is_queued = in_flight >= QUEUED_BYTES_MIN && self.ack_time >= QUEUED_TIME_MIN.as_secs_f64();
         self.queued_periods = if is_queued { self.queued_periods + 1 } else { 0 };
     }
@@ -185,7 +202,7 @@ struct Follower {
     /// The periods in a row in which the follower was far slower than another.
     slower_periods: f64,
     /// The [rates](FollowerVerdict::saturated_rate) that other leaders report, and when each report expires.
-    reported_rates: BTreeMap<NodeId, (f64, Instant)>,
+    reported_rates: BTreeMap<NodeId, (SaturatedRate, Instant)>,
     probation: Probation,
     on_probation_since: Option<Instant>,
     paced_periods: u32,
@@ -195,6 +212,16 @@ struct Follower {
 }
 
 impl Follower {
+    /// A queue at the follower delays all leaders alike. If another leader waits far less, the queue is on this link.
+    fn apply_reports(&mut self, now: Instant) {
+        self.reported_rates.retain(|_, (_, until)| now < *until && !planted(Bug::IgnoreOtherLeaders));
+
+        let ack_millis = self.performance.ack_time * 1e3;
+        let rates = self.reported_rates.values().map(|(rate, _)| rate);
+        let alike = rates.filter(|rate| rate.ack_millis as f64 * SLOWER_FACTOR / HEADROOM > ack_millis);
+        self.performance.elsewhere = alike.map(|rate| rate.bytes_per_second).max().unwrap_or(0) as f64;
+    }
+
     fn compare(&mut self, others: &[Performance], lag_max: Duration, now: Instant) {
         let own = self.performance;
         let faster = || others.iter().filter(|other| other.responds_sooner_than(&own));
@@ -208,7 +235,13 @@ impl Follower {
                     && other.ack_time * UNPROVEN_SLOWER_FACTOR <= own.ack_time
                 || planted(Bug::IgnoreFollowerCapacity)
         };
-        let is_slower = faster().any(has_headroom);
+
+        // Once the follower has left some ISRs, their load can saturate the other follower too, which then responds late.
+        let is_left_behind = self.slower_periods > 0.0
+            && self.verdict.is_outgrown
+            && others.iter().any(|other| other.outperforms(&own) && other.is_in_sync())
+            && !planted(Bug::ForgiveOutgrownFollower);
+        let is_slower = faster().any(has_headroom) || is_left_behind;
 
         // Silence counts half, so that a follower stays if it or one of its cores stalls for less than its lag time.
         let weight = if own.has_responded { 1.0 } else { 0.5 };
@@ -224,7 +257,10 @@ impl Follower {
         self.verdict.is_far_slower = is_on_probation && (is_due || self.verdict.is_far_slower);
         self.verdict.is_queueing = own.queued_periods > 0 && !own.is_catching_up;
         self.verdict.is_slowest = own.queued_periods >= LASTING_PERIODS && faster().next().is_some();
-        self.verdict.saturated_rate = (own.queued_periods > 0).then_some(own.drained);
+        self.verdict.saturated_rate = (own.queued_periods > 0).then_some(SaturatedRate {
+            bytes_per_second: own.drained as u64,
+            ack_millis: (own.ack_time * 1e3) as u64,
+        });
     }
 
     /// Whether an in-sync follower cannot carry much more than this one. Fewer replicas then carry more load only because
@@ -234,6 +270,7 @@ impl Follower {
             other.is_capacity_known
                 && !other.is_catching_up
                 && other.is_in_sync()
+                && other.load * HEADROOM >= self.performance.produced
                 && !other.outperforms(&self.performance)
         };
         self.performance.is_catching_up && others.iter().any(is_equal) && !planted(Bug::AbandonEqualFollower)
@@ -301,7 +338,7 @@ impl FollowerHealth {
     }
 
     /// Records the [rate](FollowerVerdict::saturated_rate) that another leader gets from a follower.
-    pub fn record_rate(&mut self, node: NodeId, leader: NodeId, rate: f64, until: Instant) {
+    pub fn record_rate(&mut self, node: NodeId, leader: NodeId, rate: SaturatedRate, until: Instant) {
         if let Some(follower) = self.followers.get_mut(&node) {
             follower.reported_rates.insert(leader, (rate, until));
         }
@@ -315,10 +352,7 @@ impl FollowerHealth {
     fn judge(&mut self, elapsed: Duration, lag_max: Duration, now: Instant) {
         for follower in self.followers.values_mut() {
             follower.performance.update(&std::mem::take(&mut follower.period), elapsed);
-
-            follower.reported_rates.retain(|_, (_, until)| now < *until && !planted(Bug::IgnoreOtherLeaders));
-            follower.performance.elsewhere =
-                follower.reported_rates.values().map(|(rate, _)| *rate).fold(0.0, f64::max);
+            follower.apply_reports(now);
         }
 
         let queued =
@@ -423,6 +457,26 @@ mod tests {
 
         let marked = marked_at(&judge(1, LAG_MAX, samples));
         assert!(marked.is_some_and(|second| (17..=19).contains(&second)), "{marked:?}");
+    }
+
+    #[test]
+    fn another_leader_excuses_a_follower_only_if_it_waits_in_the_same_queue() {
+        for (ack_millis, is_marked) in [(600, false), (200, false), (60, true)] {
+            let mut health = FollowerHealth::default();
+            for interval in 0..20 * 20 {
+                let now = Instant(1).after(SAMPLE_INTERVAL * interval);
+                health.record(NodeId(0), carrying(1_000_000, 600), LAG_MAX, now);
+                health.record(NodeId(1), carrying(1_000_000, 2), LAG_MAX, now);
+
+                let rate = SaturatedRate { bytes_per_second: 100_000_000, ack_millis };
+                health.record_rate(NodeId(0), NodeId(2), rate, now.after(PERIOD));
+            }
+            assert_eq!(
+                health.verdicts().any(|(_, verdict)| verdict.is_far_slower),
+                is_marked,
+                "{ack_millis}"
+            );
+        }
     }
 
     #[test]

@@ -264,6 +264,12 @@ impl LeaderState {
         self.leader_acks_end = self.leader_acks_end.max(end);
     }
 
+    /// The highest offset that [`LeaderState::record_leader_ack`] has received.
+    #[must_use]
+    pub fn leader_acks_end(&self) -> Offset {
+        self.leader_acks_end
+    }
+
     /// Whether the election of an in-sync follower could lose acknowledged records.
     #[must_use]
     pub fn has_unreplicated_acks(&self) -> bool {

@@ -9,7 +9,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use base::{Instant, NodeId};
-use cluster::flow::{FollowerHealth, FollowerVerdict, ProduceWindow};
+use cluster::flow::{FollowerHealth, FollowerVerdict, ProduceWindow, SaturatedRate};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
@@ -66,7 +66,13 @@ impl SharedAdmission {
         lock(&self.health).set_round_trip(node, time);
     }
 
-    pub(in crate::node) fn record_rate(&self, node: NodeId, leader: NodeId, rate: f64, until: Instant) {
+    pub(in crate::node) fn record_rate(
+        &self,
+        node: NodeId,
+        leader: NodeId,
+        rate: SaturatedRate,
+        until: Instant,
+    ) {
         lock(&self.health).record_rate(node, leader, rate, until);
     }
 

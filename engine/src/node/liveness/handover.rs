@@ -10,7 +10,7 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::{Bug, CoreId, NodeId, planted};
 use cluster::controller::handover_records;
-use cluster::flow::SlowdownCause;
+use cluster::flow::{SlowdownCause, responding_lag_max};
 
 use super::disk_health::REPORT_TTL;
 use super::state::BrokerLiveness;
@@ -31,16 +31,22 @@ impl<R: Runtime> BrokerLiveness<R> {
             && !planted(Bug::HandOverUnreplicatedAcks)
     }
 
-    /// Call this with each check of the metadata directory.
+    /// Call this with each check of the metadata directory. Only a degraded broker needs to withdraw its report.
     pub(super) fn report_unreplicated_acks(&self, disk_latency: Duration) {
-        if self.is_draining((0..self.context.node.cores).map(CoreId), disk_latency) {
-            self.record_unreplicated_acks(self.context.node.id);
-            self.broadcast_report(&RpcMessage::UnreplicatedAcks);
+        let node = &self.context.node;
+        let has_any = self.is_draining((0..node.cores).map(CoreId), disk_latency);
+        if has_any || self.is_degraded(node.id) {
+            self.record_unreplicated_acks(node.id, has_any);
+            self.broadcast_report(&RpcMessage::UnreplicatedAcks { has_any });
         }
     }
 
-    pub(in crate::node) fn record_unreplicated_acks(&self, node: NodeId) {
-        self.unreplicated_acks.borrow_mut().insert(node, self.context.monotonic().after(REPORT_TTL));
+    /// A report lasts long, because a broker that is starved of CPU repeats it late.
+    pub(in crate::node) fn record_unreplicated_acks(&self, node: NodeId, has_any: bool) {
+        let lag_max = responding_lag_max(self.context.node.settings.liveness.replica_lag_max);
+        let until =
+            self.context.monotonic().after(if has_any { lag_max.max(REPORT_TTL) } else { Duration::ZERO });
+        self.unreplicated_acks.borrow_mut().insert(node, until);
     }
 
     fn has_unreplicated_acks(&self, node: NodeId) -> bool {

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::{CoreId, NodeId};
-use cluster::flow::{FollowerVerdict, Slowdown, SlowdownCause};
+use cluster::flow::{FollowerVerdict, SaturatedRate, Slowdown, SlowdownCause};
 use cluster::peer::ProtocolVersions;
 use metadata::config::LivenessSettings;
 
@@ -52,20 +52,15 @@ impl<R: Runtime> BrokerLiveness<R> {
 
         for (broker, verdict) in self.context.node.admission.verdicts() {
             if let Some(rate) = verdict.saturated_rate {
-                self.broadcast_report(&RpcMessage::SaturatedRate { broker, bytes_per_second: rate as u64 });
+                self.broadcast_report(&RpcMessage::SaturatedRate { broker, rate });
             }
         }
     }
 
     /// Records the rate at which another leader has saturated a follower.
-    pub(in crate::node) fn record_saturated_rate(
-        &self,
-        leader: NodeId,
-        broker: NodeId,
-        bytes_per_second: u64,
-    ) {
+    pub(in crate::node) fn record_saturated_rate(&self, leader: NodeId, broker: NodeId, rate: SaturatedRate) {
         let until = self.context.monotonic().after(REPORT_TTL);
-        self.context.node.admission.record_rate(broker, leader, bytes_per_second as f64, until);
+        self.context.node.admission.record_rate(broker, leader, rate, until);
     }
 
     /// Sends a periodic report to the brokers that understand [`ProtocolVersions::SLOWDOWNS`].

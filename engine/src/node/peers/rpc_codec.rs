@@ -3,7 +3,7 @@
 use base::io::Address;
 use base::{LeaderEpoch, NodeId};
 use bytes::Bytes;
-use cluster::flow::{Slowdown, SlowdownCause};
+use cluster::flow::{SaturatedRate, Slowdown, SlowdownCause};
 use cluster::quorum::{CommittedMetadata, RaftMessage};
 use cluster::replica::{
     HighWatermarkList, RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest,
@@ -149,9 +149,12 @@ impl RpcMessage {
                 out.extend_from_slice(&broker.0.to_be_bytes());
                 out.push(*cause as u8);
             }
-            RpcMessage::UnreplicatedAcks => put(65, &[]),
-            RpcMessage::SaturatedRate { broker, bytes_per_second } => {
-                put(66, &[*bytes_per_second]);
+            RpcMessage::UnreplicatedAcks { has_any } => {
+                put(65, &[]);
+                out.push((*has_any).into());
+            }
+            RpcMessage::SaturatedRate { broker, rate } => {
+                put(66, &[rate.bytes_per_second, rate.ack_millis]);
                 out.extend_from_slice(&broker.0.to_be_bytes());
             }
             RpcMessage::DiskFull => put(32, &[]),
@@ -301,10 +304,13 @@ impl RpcMessage {
                 let cause = *SlowdownCause::ALL.get(usize::from(cause)).ok_or(Malformed::Range)?;
                 r.end().map(|()| RpcMessage::Slowdown(Slowdown { broker, cause }))
             }
-            65 => r.end().map(|()| RpcMessage::UnreplicatedAcks),
+            65 => {
+                r.u8().and_then(|flag| r.end().map(|()| RpcMessage::UnreplicatedAcks { has_any: flag != 0 }))
+            }
             66 => {
-                let (bytes_per_second, broker) = (r.u64()?, NodeId(r.i32()?));
-                r.end().map(|()| RpcMessage::SaturatedRate { broker, bytes_per_second })
+                let rate = SaturatedRate { bytes_per_second: r.u64()?, ack_millis: r.u64()? };
+                let broker = NodeId(r.i32()?);
+                r.end().map(|()| RpcMessage::SaturatedRate { broker, rate })
             }
             32 => r.end().map(|()| RpcMessage::DiskFull),
             33 => {

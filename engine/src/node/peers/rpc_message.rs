@@ -38,8 +38,8 @@
 //! | 62 | `DiskLatency` | u64 milliseconds; from protocol version 12 |
 //! | 63 | `HighWatermarks` | see [`HighWatermarkList`]; between any cores, from protocol version 12 |
 //! | 64 | `Slowdown` | i32 broker, u8 [cause](cluster::flow::SlowdownCause); from protocol version 13 |
-//! | 65 | `UnreplicatedAcks` | none; from protocol version 13 |
-//! | 66 | `SaturatedRate` | u64 bytes per second, i32 broker; from protocol version 13 |
+//! | 65 | `UnreplicatedAcks` | u8 flag; from protocol version 13 |
+//! | 66 | `SaturatedRate` | u64 bytes per second, u64 milliseconds, i32 broker; from protocol version 13 |
 //!
 //! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
 //!
@@ -49,7 +49,7 @@ use base::io::Address;
 use base::{NodeId, PartitionKey};
 use bytes::Bytes;
 use cluster::controller::EpochAndLogEnd;
-use cluster::flow::Slowdown;
+use cluster::flow::{SaturatedRate, Slowdown};
 use cluster::peer::PeerChannel;
 use cluster::quorum::{CommittedMetadata, RaftMessage};
 use cluster::replica::{
@@ -107,10 +107,10 @@ pub enum RpcMessage {
     DiskLatency { millis: u64 },
     /// Reports a broker that slows the sender's producers down.
     Slowdown(Slowdown),
-    /// The sender's in-sync followers lack records that it has acknowledged with `acks=1`.
-    UnreplicatedAcks,
+    /// Whether the sender's in-sync followers lack records that it has acknowledged with `acks=1`.
+    UnreplicatedAcks { has_any: bool },
     /// Reports a follower of the sender that is saturated, and the rate that the sender gets from it.
-    SaturatedRate { broker: NodeId, bytes_per_second: u64 },
+    SaturatedRate { broker: NodeId, rate: SaturatedRate },
     /// The sender refuses producers for lack of disk space.
     DiskFull,
     /// Like `DiskFull`, for another log directory than the metadata directory.

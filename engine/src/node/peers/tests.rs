@@ -4,7 +4,7 @@ use base::io::Address;
 use base::record::{BatchBuilder, Codec};
 use base::{LeaderEpoch, NodeId, Offset, PartitionKey, TopicId};
 use bytes::Bytes;
-use cluster::flow::{Slowdown, SlowdownCause};
+use cluster::flow::{SaturatedRate, Slowdown, SlowdownCause};
 use cluster::quorum::CommittedMetadata;
 use cluster::replica::{HighWatermarkList, RepairRequest};
 use coordinator::group::ShareStateError::{Fenced, Full, StaleLeaderEpoch, Unavailable, UnknownGroup};
@@ -38,8 +38,11 @@ fn share_messages(key: PartitionKey) -> [RpcMessage; 11] {
         RpcMessage::AppendDeadLetters { request_id: 2, key, batch: batch.finish().into() },
         RpcMessage::DiskLatency { millis: 700 },
         RpcMessage::Slowdown(Slowdown { broker: NodeId(3), cause: SlowdownCause::Saturated }),
-        RpcMessage::UnreplicatedAcks,
-        RpcMessage::SaturatedRate { broker: NodeId(3), bytes_per_second: 900_000 },
+        RpcMessage::UnreplicatedAcks { has_any: true },
+        RpcMessage::SaturatedRate {
+            broker: NodeId(3),
+            rate: SaturatedRate { bytes_per_second: 900_000, ack_millis: 400 },
+        },
         RpcMessage::HighWatermarks(HighWatermarkList::default()),
         RpcMessage::DirectoryFull(Uuid::from_u128(7)),
         RpcMessage::AppendDeadLettersResponse { request_id: 2, code: ErrorCode::NotEnoughReplicas },

@@ -43,7 +43,7 @@ impl<R: Runtime> Purgatory<R> {
                 }
                 delayed
             }
-            Acks::Leader => {
+            Acks::None | Acks::Leader => {
                 let ready = self.queue.borrow_mut().push(waiting.ticket, waiting, self.shard.durable());
                 ready.map(|waiting| (waiting, AckErrors::new()))
             }

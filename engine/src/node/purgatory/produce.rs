@@ -18,7 +18,9 @@ use crate::node::connection::sequence_gaps::{BatchSequence, Rejected};
 /// The condition for acknowledging a produce request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acks {
-    /// `acks=1`: the batches are as durable on the leader as their topic requires. Also used for `acks=0`.
+    /// `acks=0`: like `acks=1`, but only to release the request's capacity.
+    None,
+    /// `acks=1`: the batches are as durable on the leader as their topic requires.
     Leader,
     /// `acks=all`: the batches are below the high watermark.
     All {
@@ -33,9 +35,16 @@ impl Acks {
         let timeout = Duration::from_millis(timeout_ms.max(0).unsigned_abs().into());
         if acks == -1 && !planted(Bug::AcknowledgeAlone) {
             Acks::All { deadline: now.after(timeout) }
+        } else if acks == 0 {
+            Acks::None
         } else {
             Acks::Leader
         }
+    }
+
+    #[inline]
+    pub(crate) fn awaits_followers(self) -> bool {
+        matches!(self, Acks::All { .. })
     }
 }
 
@@ -102,7 +111,7 @@ impl ProduceAppends {
         sequence: Option<BatchSequence>,
     ) {
         self.ticket = Some(self.ticket().max(appended.ticket));
-        if self.acks != Acks::Leader {
+        if self.acks.awaits_followers() {
             let Appended { end, leader_epoch: epoch, .. } = *appended;
             self.appended.push(AppendedPartition { key, end, epoch, position: position as u32, sequence });
         }

@@ -21,6 +21,7 @@ pub(super) struct FollowerStanding {
     /// The followers that have lagged for `lag_max`, but keep responding.
     responding: SmallVec<[NodeId; 2]>,
     lag_max: Duration,
+    responding_lag_max: Duration,
 }
 
 impl FollowerStanding {
@@ -30,7 +31,7 @@ impl FollowerStanding {
 
     /// Removing a follower that keeps responding would only pass the overload to the next one.
     pub(super) fn lag_max(&self, node: NodeId) -> Duration {
-        if self.responding.contains(&node) { responding_lag_max(self.lag_max) } else { self.lag_max }
+        if self.responding.contains(&node) { self.responding_lag_max } else { self.lag_max }
     }
 }
 
@@ -72,6 +73,12 @@ impl<R: Runtime> ReplicaManager<R> {
         );
     }
 
+    /// Whether any broker or log directory may be unfit.
+    #[inline]
+    pub(in crate::node) fn has_health_reports(&self) -> bool {
+        self.reports.has_any.get()
+    }
+
     pub(super) fn follower_standing(
         &self,
         key: PartitionKey,
@@ -91,7 +98,23 @@ impl<R: Runtime> ReplicaManager<R> {
 
         let unfit =
             if self.reports.has_any.get() { self.unfit_followers(key, leader, now) } else { SmallVec::new() };
-        FollowerStanding { unfit, responding: responding.map(|(node, _)| node).collect(), lag_max }
+
+        // A sick leader can only hand over to an in-sync follower.
+        let expects_handover = || {
+            self.context
+                .catalog()
+                .image()
+                .partition(key)
+                .is_some_and(|state| self.expects_handover(state, now))
+        };
+        let is_draining = self.has_health_reports() && expects_handover() && !planted(Bug::ExpelSuccessors);
+        let responding_lag_max = if is_draining { Duration::MAX } else { responding_lag_max(lag_max) };
+        FollowerStanding {
+            unfit,
+            responding: responding.map(|(node, _)| node).collect(),
+            lag_max,
+            responding_lag_max,
+        }
     }
 
     fn unfit_followers(

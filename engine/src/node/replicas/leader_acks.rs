@@ -1,40 +1,30 @@
 //! Protects the records that a leader has acknowledged alone, with `acks=1`, when its broker is sick.
 //!
 //! The leader is replaced only once they are replicated. So that this
-//! wait ends, a slow broker acknowledges further records only once its followers have them.
+//! wait ends, a slow broker acknowledges further records only once its followers have them, and keeps
+//! those followers in the ISR however far they lag.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use base::io::Runtime;
-use base::{Bug, Instant, Offset, PartitionKey, planted};
-use metadata::{DirectoryHealth, Partition};
+use base::{Instant, Offset, PartitionKey};
+use metadata::{DirectoryHealth, METADATA_DIRECTORY, Partition};
 
 use super::state::ReplicaManager;
-use crate::node::catalog::TopicEntry;
 use crate::node::purgatory::produce::Acks;
 
 impl<R: Runtime> ReplicaManager<R> {
-    /// Whether a request for these partitions must wait for the followers, because this broker is about to lose one of
-    /// them. It need not if a small ISR would then fail it.
-    #[inline]
-    pub(in crate::node) fn expects_handover<'a>(
-        &self,
-        partitions: impl Iterator<Item = (&'a TopicEntry, &'a Partition)>,
-        now: Instant,
-    ) -> bool {
-        if !self.reports.has_any.get() || planted(Bug::AcknowledgeAloneDuringHandover) {
-            return false;
-        }
-
-        let (node, catalog) = (self.context.node.id, self.context.catalog());
-        let mut is_degraded = self.is_slow(node, now);
-        for (topic, partition) in partitions.filter(|(_, partition)| partition.leader == Some(node)) {
-            if !topic.has_enough_in_sync(partition) {
-                return false;
-            }
-            is_degraded |= catalog.image().directory_health(node, partition) == DirectoryHealth::Degraded;
-        }
-        is_degraded
+    /// Whether this broker leads a partition that it must give up, and a healthy follower could take over.
+    pub(in crate::node) fn expects_handover(&self, partition: &Partition, now: Instant) -> bool {
+        let (own, catalog) = (self.context.node.id, self.context.catalog());
+        let is_degraded = |node| {
+            self.is_slow(node, now)
+                || self.is_full(node, METADATA_DIRECTORY)
+                || catalog.image().directory_health(node, partition) == DirectoryHealth::Degraded
+        };
+        partition.leader == Some(own)
+            && is_degraded(own)
+            && !partition.isr.iter().all(|node| is_degraded(*node))
     }
 
     /// Call this for each batch that a producer has appended to a partition of this core.

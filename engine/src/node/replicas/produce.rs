@@ -10,7 +10,7 @@ use storage::shard::{AppendError, Appended, PREFETCH_PARTITIONS};
 
 use super::state::ReplicaManager;
 use crate::node::mailbox::message::{BatchChecks, CrossCoreAppend, CrossCoreAppends, CrossCoreResult};
-use crate::node::purgatory::produce::{AckError, AckErrors, Acks, ProduceAppends, ProduceCompletion};
+use crate::node::purgatory::produce::{AckError, AckErrors, ProduceAppends, ProduceCompletion};
 
 /// How often a move checks for blocked appends. Polling keeps a signal off the append path.
 const BLOCKED_POLL: Duration = Duration::from_millis(1);
@@ -164,7 +164,7 @@ impl<R: Runtime> ReplicaManager<R> {
 
         // The credit does not wait for replication. Followers may be down for hours, and appends to this core's other
         // partitions must not wait for them.
-        if acks != Acks::Leader && self.leads_followers(key) {
+        if acks.awaits_followers() && self.leads_followers(key) {
             self.context.mailbox.return_credit(from, std::mem::take(&mut bytes));
         }
 

@@ -132,11 +132,11 @@ impl<R: Runtime> ReplicaManager<R> {
             self.context.runtime.sleep_until_tick(SAMPLE_INTERVAL).await;
             let now = self.context.monotonic();
             self.sample_followers(now);
+            self.refresh_reports(now);
 
             if self.has_followers() {
                 self.purgatory.expire_produces();
                 self.poll_tail_expiry(now, &mut next_tail_check);
-                self.refresh_reports(now);
                 self.check_due_partitions(now).await;
             } else {
                 self.publish_unreplicated_acks(false);

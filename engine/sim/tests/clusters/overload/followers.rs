@@ -18,8 +18,8 @@ fn create_with_one_leader(cluster: &mut Scenario<'_, '_>, partitions: usize) -> 
 }
 
 /// Checks that a follower leaves the ISR after `degrade`, and that the producers then regain their throughput.
-fn follower_leaves(degrade: impl Fn(&mut Scenario<'_, '_>, usize)) {
-    run(|cluster| {
+fn follower_leaves(seed: u64, degrade: impl Fn(&mut Scenario<'_, '_>, usize)) {
+    run_seed(seed, |cluster| {
         let follower = create_with_one_leader(cluster, 2)?;
         cluster.limit(follower, LINK);
         cluster.limit((follower + 2) % BROKERS, LINK);
@@ -45,14 +45,17 @@ fn follower_leaves(degrade: impl Fn(&mut Scenario<'_, '_>, usize)) {
 
 #[test]
 fn stalled_follower_leaves_the_isr() {
-    follower_leaves(|cluster, follower| {
+    follower_leaves(1, |cluster, follower| {
         cluster.universe().machine(follower).faults(|faults| faults.writes_late = 60 * SECOND);
     });
 }
 
+/// With some seeds, one of its streams falls silent first, so that it leaves one ISR before the other.
 #[test]
-fn follower_that_is_twenty_times_slower_leaves_the_isr() {
-    follower_leaves(|cluster, follower| cluster.limit(follower, Limit::Link(50 << 10)));
+pub(super) fn follower_that_is_twenty_times_slower_leaves_the_isr() {
+    for seed in 0..8 {
+        follower_leaves(seed, |cluster, follower| cluster.limit(follower, Limit::Link(50 << 10)));
+    }
 }
 
 #[test]

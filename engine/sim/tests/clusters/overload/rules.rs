@@ -35,6 +35,8 @@ rules! {
         followers::follower_stays_if_another_leader_takes_most_of_its_capacity,
     forget_far_slower_follower: ForgetFarSlowerFollower =>
         followers::far_slower_follower_stays_out_until_it_recovers,
+    forgive_outgrown_follower: ForgiveOutgrownFollower =>
+        followers::follower_that_is_twenty_times_slower_leaves_the_isr,
     ignore_relapse: IgnoreRelapse =>
         sick_broker::disk_that_keeps_stalling_stays_out_of_the_isr,
     drop_second_replica: DropSecondReplica =>
@@ -93,6 +95,8 @@ rules! {
         sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
     acknowledge_alone_during_handover: AcknowledgeAloneDuringHandover =>
         sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
+    expel_successors: ExpelSuccessors =>
+        sick_broker::leader_is_replaced_after_a_drain_that_outlasts_the_lag_limit,
     lead_until_persisted: LeadUntilPersisted =>
         sick_broker::replaced_leader_names_its_successors_while_its_disk_hangs,
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base::NodeId;
 use cluster::flow::{Slowdown, SlowdownCause};
-use sim::run::cluster::overload::{Limit, LoadShape, Pace, Scenario, Sickness, check_recovered};
+use sim::run::cluster::overload::{Limit, LoadShape, Pace, Scenario, Sickness, check_recovered, script};
 
 use super::{HEAVY, MIB, Outcome, PARTITIONS, SECOND, ensure, run, run_seed};
 use crate::cluster::{BROKERS, id};
@@ -74,27 +74,58 @@ fn replaced_leader_releases_producers_with_acks_1() {
     });
 }
 
+/// Narrows a leader's link to `rate` under a load with `acks=1`. It must be replaced within `limit`, and lose nothing.
+fn replace_leader(
+    cluster: &mut Scenario<'_, '_>,
+    (sick, rate): (usize, u64),
+    shape: LoadShape,
+    limit: Duration,
+) -> Outcome {
+    let load = cluster.produce(LoadShape { acks: 1, ..shape });
+    cluster.pass(2 * SECOND)?;
+
+    cluster.limit(sick, Limit::Link(rate));
+    let time = cluster.wait_for(HEAVY.topic, limit, &|state| state.leader != Some(NodeId(id(sick))))?;
+    println!("the leader was replaced after {time:?}");
+
+    cluster.pass(SECOND)?;
+    ensure(cluster.measure(&load)? >= MIB * 9 / 10, "producers still wait for the replaced leader")?;
+    ensure(!load.has_lost_records(), "acknowledged records were lost")
+}
+
 #[test]
 pub(super) fn leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records() {
-    for (seed, spans_partitions) in [(0, false), (1, true), (2, false)] {
+    for (seed, spans_partitions, min_isr) in [(0, false, 1), (1, true, 2), (2, false, 3)] {
         run_seed(seed, |cluster| {
+            cluster.min_isr = min_isr;
             cluster.create(HEAVY.topic, PARTITIONS)?;
-            let load =
-                cluster.produce(LoadShape { acks: 1, spans_partitions, pace: Pace::Open(MIB), ..HEAVY });
-            cluster.pass(2 * SECOND)?;
-
             let controller = cluster.controller().ok_or("there is no active controller")?;
             let sick = (controller + seed as usize) % BROKERS;
-            cluster.limit(sick, Limit::Link(MIB * 2 / 5));
-            let time = cluster
-                .wait_for(HEAVY.topic, 25 * SECOND, &|state| state.leader != Some(NodeId(id(sick))))?;
-            println!("the leader was replaced after {time:?}");
 
-            cluster.pass(SECOND)?;
-            ensure(cluster.measure(&load)? >= MIB * 9 / 10, "producers still wait for the replaced leader")?;
-            ensure(!load.has_lost_records(), "acknowledged records were lost")
+            let shape = LoadShape { spans_partitions, pace: Pace::Open(MIB), ..HEAVY };
+            replace_leader(cluster, (sick, MIB * 2 / 5), shape, 25 * SECOND)
         });
     }
+}
+
+#[test]
+pub(super) fn leader_is_replaced_after_a_drain_that_outlasts_the_lag_limit() {
+    run(|cluster| {
+        cluster
+            .create_on(HEAVY.topic, [vec![vec![0, 1, 2]; 4], vec![vec![1, 2, 0], vec![2, 1, 0]]].concat())?;
+        let shape = LoadShape { pace: Pace::Open(2 * MIB), ..HEAVY };
+        replace_leader(cluster, (0, MIB * 3 / 10), shape, 120 * SECOND)
+    });
+}
+
+/// Most connections are served by a core that leads no partition.
+#[test]
+fn leader_with_many_cores_is_replaced_without_losing_acks_1_records() {
+    script(1, BROKERS, 16, &mut |cluster| {
+        cluster.create(HEAVY.topic, BROKERS)?;
+        let shape = LoadShape { connections: 12, pace: Pace::Open(MIB), ..HEAVY };
+        replace_leader(cluster, (1, MIB * 2 / 5), shape, 25 * SECOND)
+    });
 }
 
 #[test]

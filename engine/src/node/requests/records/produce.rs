@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::record::BatchError;
-use base::{Instant, PartitionKey, TimeEstimate, TopicId};
+use base::{Bug, PartitionKey, TimeEstimate, TopicId, planted};
 use metadata::Operation;
 use metadata::security::Quota;
 use rustc_hash::FxBuildHasher;
@@ -33,6 +33,9 @@ use crate::node::requests::common::call::{ConnectionState, RequestError};
 use crate::node::requests::common::permit::Permit;
 use crate::node::transactions::admission::Admissions;
 
+/// The timeout of an `acks=1` request has no effect otherwise, so a producer may have set it far too low.
+const RAISED_TIMEOUT_MS_MIN: i32 = 30_000;
+
 /// The outcomes of a request's batches.
 struct ProduceOutcomes<'a> {
     local: ProduceAppends,
@@ -52,7 +55,11 @@ pub(crate) async fn serve<R: Runtime>(
 ) -> Result<(), RequestError> {
     let version = header.api_version;
     let bytes = body.remaining();
-    let request = Request::decode(version, &mut body)?;
+    let mut request = Request::decode(version, &mut body)?;
+    if request.acks == 1 && core.replicas.has_health_reports() {
+        raise_acks(core, version, &mut request);
+    }
+
     let permit = Permit::of(core, &session.caller);
     // If the transactional ID is not authorized, every batch in the request is rejected.
     let id_denied =
@@ -83,7 +90,7 @@ pub(crate) async fn serve<R: Runtime>(
     let mut results = ResponseWriter::new(version, request.topic_data.len(), &mut writer);
 
     let catalog = core.catalog();
-    let mut outcomes = ProduceOutcomes::new(awaited_acks(core, &catalog, version, &request, now.mono));
+    let mut outcomes = ProduceOutcomes::new(Acks::from_request(acks, request.timeout_ms, now.mono));
     for data in &request.topic_data {
         let entry = find_topic(&catalog, version, &data);
         let name = entry.map_or(data.name, |entry| &entry.topic.name);
@@ -237,23 +244,22 @@ fn find_topic<'a>(catalog: &'a Catalog, version: i16, topic: &TopicData<'_>) -> 
     if version >= 13 { catalog.topic_by_id(TopicId(topic.topic_id)) } else { catalog.topic(topic.name) }
 }
 
-/// A leader that is about to be replaced treats every request as `acks=all`.
-fn awaited_acks<R: Runtime>(
-    core: &Core<R>,
-    catalog: &Catalog,
-    version: i16,
-    request: &Request<'_>,
-    now: Instant,
-) -> Acks {
-    let topics =
-        request.topic_data.iter().filter_map(|topic| Some((&**find_topic(catalog, version, &topic)?, topic)));
-    let partitions = topics.flat_map(|(entry, topic)| {
-        let indexes = topic.partition_data.iter().filter_map(|data| usize::try_from(data.index).ok());
-        indexes.filter_map(move |index| Some((entry, entry.topic.partitions.get(index)?)))
-    });
+/// Turns `acks=1` into `acks=all` if this broker is about to lose one of the request's partitions.
+#[cold]
+fn raise_acks<R: Runtime>(core: &Core<R>, version: i16, request: &mut Request<'_>) {
+    let (catalog, now) = (core.catalog(), core.monotonic());
+    let expects_handover = |topic: TopicData<'_>| {
+        let partitions =
+            find_topic(&catalog, version, &topic).map_or(&[][..], |entry| &entry.topic.partitions);
+        let mut written =
+            topic.partition_data.iter().filter_map(|data| partitions.get(usize::try_from(data.index).ok()?));
+        written.any(|partition| core.replicas.expects_handover(partition, now))
+    };
 
-    let is_raised = request.acks != -1 && core.replicas.expects_handover(partitions, now);
-    Acks::from_request(if is_raised { -1 } else { request.acks }, request.timeout_ms, now)
+    if request.topic_data.iter().any(expects_handover) && !planted(Bug::AcknowledgeAloneDuringHandover) {
+        request.acks = -1;
+        request.timeout_ms = request.timeout_ms.max(RAISED_TIMEOUT_MS_MIN);
+    }
 }
 
 /// A standalone broker has no ISR or quorum to protect, so its requests wait only for memory.
