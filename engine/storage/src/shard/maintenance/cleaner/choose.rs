@@ -59,6 +59,8 @@ impl<D: Disk> Cleaner<D> {
         let mut idle_since: Option<Instant> = None;
         let mut has_pending_writes = false;
         loop {
+            self.discard_committed_swap().await;
+
             let wait = self.env.signals.ticked.wait();
             if self.health.is_stopping() {
                 return;

@@ -240,12 +240,15 @@ impl<D: Disk> Cleaner<D> {
     }
 
     /// Deletes a committed swap that a failed round has left behind. Its replica may be removed and return, and recovery
-    /// would then apply the swap to the new replica's segments. Only a stopping shard leaves the swap to recovery.
+    /// would then apply the swap to the new replica's segments. Call this again if the shard was offline.
     pub(super) async fn discard_committed_swap(&self) {
         while self.has_committed_swap.get() && !self.health.is_stopping() && !self.health.is_offline() {
-            match self.remove_swap_file().await {
-                Ok(()) => self.has_committed_swap.set(false),
-                Err(_) => self.env.signals.ticked.wait().await,
+            // Recovery needs the swap while a checkpoint lists the old segments.
+            let is_checkpointed = self.checkpointer.checkpoint_both().boxed_local().await == Ok(true);
+            if is_checkpointed && self.remove_swap_file().await.is_ok() {
+                self.has_committed_swap.set(false);
+            } else {
+                self.env.signals.ticked.wait().await;
             }
         }
     }
