@@ -382,6 +382,8 @@ bugs! {
     AcknowledgeAloneDuringHandover,
     /// A slow leader removes the followers that lag behind its `acks=1` records, so that none can take over.
     ExpelSuccessors,
+    /// A slow leader stops preparing its handover when the other leaders have no more load to judge it by.
+    AbandonDrain,
     /// The time that a leader takes to read batches from its disk counts as its follower's silence.
     BlameFollowerForLeaderReads,
     /// A leader judges a follower by its own share, although the follower carries more for another leader.

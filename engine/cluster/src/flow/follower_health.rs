@@ -239,7 +239,9 @@ impl Follower {
         // Once the follower has left some ISRs, their load can saturate the other follower too, which then responds late.
         let is_left_behind = self.slower_periods > 0.0
             && self.verdict.is_outgrown
-            && others.iter().any(|other| other.outperforms(&own) && other.is_in_sync())
+            && others
+                .iter()
+                .any(|other| other.drained > own.drained && other.outperforms(&own) && other.is_in_sync())
             && !planted(Bug::ForgiveOutgrownFollower);
         let is_slower = faster().any(has_headroom) || is_left_behind;
 

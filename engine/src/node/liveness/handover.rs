@@ -49,8 +49,10 @@ impl<R: Runtime> BrokerLiveness<R> {
         self.unreplicated_acks.borrow_mut().insert(node, until);
     }
 
-    fn has_unreplicated_acks(&self, node: NodeId) -> bool {
+    /// Whether a degraded broker must keep its leaderships for now.
+    pub(super) fn delays_handover(&self, node: NodeId) -> bool {
         self.unreplicated_acks.borrow().get(&node).is_some_and(|until| self.context.monotonic() < *until)
+            && self.is_degraded(node)
     }
 
     /// Moves leadership off a degraded broker. Runs on the active controller.
@@ -59,7 +61,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         node: NodeId,
         may_lead: impl Fn(NodeId) -> bool,
     ) {
-        if self.has_unreplicated_acks(node)
+        if self.delays_handover(node)
             || handover_records(self.context.catalog().image(), node, &may_lead).is_empty()
         {
             return;

@@ -290,7 +290,8 @@ impl<R: Runtime> BrokerLiveness<R> {
     async fn restore_preferred_leaders(self: &Rc<Self>, stable: BTreeSet<NodeId>) {
         let next = |image: &Image| preferred_leader_records(image, |node| stable.contains(&node));
         let catalog = self.context.catalog();
-        if !catalog.broker().rebalances_leaders || next(catalog.image()).is_empty() {
+        let would_lose_acks = catalog.image().brokers().any(|(node, _)| self.delays_handover(node));
+        if !catalog.broker().rebalances_leaders || would_lose_acks || next(catalog.image()).is_empty() {
             return;
         }
         if let Err(error) =

@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{CoreId, NodeId};
+use base::{Bug, CoreId, NodeId, planted};
 use cluster::flow::{FollowerVerdict, SaturatedRate, Slowdown, SlowdownCause};
 use cluster::peer::ProtocolVersions;
 use metadata::config::LivenessSettings;
@@ -82,6 +82,17 @@ impl<R: Runtime> BrokerLiveness<R> {
 
         let blame = |(broker, verdict)| Some(Slowdown { broker, cause: cause_of(verdict, is_holding)? });
         let mut found: Vec<_> = node.admission.verdicts().into_iter().filter_map(blame).collect();
+
+        // Producers that wait for this broker stop loading the other leaders, whose verdict then lapses.
+        let own = Slowdown { broker: node.id, cause: SlowdownCause::FarSlower };
+        if self.delays_handover(node.id)
+            && self.slowdowns().contains(&own)
+            && self.is_slow(node.id)
+            && !planted(Bug::AbandonDrain)
+        {
+            found.push(own);
+        }
+
         if is_holding && found.is_empty() {
             found.push(Slowdown { broker: node.id, cause: SlowdownCause::Overloaded });
         }

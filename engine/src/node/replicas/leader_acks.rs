@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use base::io::Runtime;
-use base::{Instant, Offset, PartitionKey};
+use base::{Instant, NodeId, Offset, PartitionKey};
 use metadata::{DirectoryHealth, METADATA_DIRECTORY, Partition};
 
 use super::state::ReplicaManager;
@@ -16,15 +16,34 @@ use crate::node::purgatory::produce::Acks;
 impl<R: Runtime> ReplicaManager<R> {
     /// Whether this broker leads a partition that it must give up, and a healthy follower could take over.
     pub(in crate::node) fn expects_handover(&self, partition: &Partition, now: Instant) -> bool {
-        let (own, catalog) = (self.context.node.id, self.context.catalog());
-        let is_degraded = |node| {
-            self.is_slow(node, now)
-                || self.is_full(node, METADATA_DIRECTORY)
-                || catalog.image().directory_health(node, partition) == DirectoryHealth::Degraded
-        };
+        let own = self.context.node.id;
         partition.leader == Some(own)
-            && is_degraded(own)
-            && !partition.isr.iter().all(|node| is_degraded(*node))
+            && self.is_degraded(own, partition, now)
+            && self.has_healthy_follower(partition, now)
+    }
+
+    /// Whether another broker could lead a partition. Otherwise its records must not delay the handover of the others.
+    pub(super) fn has_successor(&self, key: PartitionKey, now: Instant) -> bool {
+        !self.has_health_reports()
+            || self
+                .context
+                .catalog()
+                .image()
+                .partition(key)
+                .is_some_and(|state| self.has_healthy_follower(state, now))
+    }
+
+    fn has_healthy_follower(&self, partition: &Partition, now: Instant) -> bool {
+        partition
+            .isr
+            .iter()
+            .any(|node| *node != self.context.node.id && !self.is_degraded(*node, partition, now))
+    }
+
+    fn is_degraded(&self, node: NodeId, partition: &Partition, now: Instant) -> bool {
+        self.is_slow(node, now)
+            || self.is_full(node, METADATA_DIRECTORY)
+            || self.context.catalog().image().directory_health(node, partition) == DirectoryHealth::Degraded
     }
 
     /// Call this for each batch that a producer has appended to a partition of this core.

@@ -97,6 +97,8 @@ rules! {
         sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
     expel_successors: ExpelSuccessors =>
         sick_broker::leader_is_replaced_after_a_drain_that_outlasts_the_lag_limit,
+    abandon_drain: AbandonDrain =>
+        sick_broker::leader_is_replaced_although_the_load_on_other_leaders_ends_during_its_drain,
     lead_until_persisted: LeadUntilPersisted =>
         sick_broker::replaced_leader_names_its_successors_while_its_disk_hangs,
 }

@@ -118,6 +118,25 @@ pub(super) fn leader_is_replaced_after_a_drain_that_outlasts_the_lag_limit() {
     });
 }
 
+/// A client stops sending to all brokers once its requests to one have filled its buffer.
+#[test]
+pub(super) fn leader_is_replaced_although_the_load_on_other_leaders_ends_during_its_drain() {
+    run(|cluster| {
+        cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; PARTITIONS])?;
+        cluster.create_on("other", vec![vec![1, 2, 0], vec![2, 1, 0]])?;
+        let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(MIB), ..HEAVY });
+        let other = cluster.produce(LoadShape { topic: "other", pace: Pace::Open(MIB), ..HEAVY });
+
+        cluster.limit(0, Limit::Link(MIB * 3 / 10));
+        cluster.wait_for("other", 15 * SECOND, &|state| state.isr.len() == 2)?;
+        other.stop();
+
+        cluster.wait_for(HEAVY.topic, 120 * SECOND, &|state| state.leader != Some(NodeId(id(0))))?;
+        cluster.pass(SECOND)?;
+        ensure(!load.has_lost_records(), "acknowledged records were lost")
+    });
+}
+
 /// Most connections are served by a core that leads no partition.
 #[test]
 fn leader_with_many_cores_is_replaced_without_losing_acks_1_records() {
