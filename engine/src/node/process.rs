@@ -89,6 +89,8 @@ pub struct Node {
     pub(super) admission: SharedAdmission,
     /// For each core, whether in-sync followers lack records that it has acknowledged with `acks=1`.
     pub(super) has_unreplicated_acks: Vec<AtomicBool>,
+    /// The broker waits for those records, in order to shut down.
+    pub(super) is_draining_to_stop: AtomicBool,
     /// The open share sessions.
     pub share_sessions: ShareSessions,
     /// The memory budget of all group coordinators.

@@ -270,10 +270,11 @@ impl LeaderState {
         self.leader_acks_end
     }
 
-    /// Whether the election of an in-sync follower could lose acknowledged records.
+    /// Whether the election of an in-sync follower could lose records that were acknowledged before the previous tick.
+    /// Later ones are normally in flight. Call this before [`LeaderState::tick`].
     #[must_use]
     pub fn has_unreplicated_acks(&self) -> bool {
-        let acknowledged = self.leader_acks_end.min(self.durable_end);
+        let acknowledged = self.leader_acks_end.min(self.last_tick_end);
         acknowledged > self.high_watermark
             && self.follower_ends().any(|(node, end)| end < acknowledged && self.is_in_sync(node))
     }

@@ -9,6 +9,8 @@ mod cpus;
 mod disks;
 #[path = "overload/followers.rs"]
 mod followers;
+#[path = "overload/handover.rs"]
+mod handover;
 #[cfg(debug_assertions)]
 #[path = "overload/rules.rs"]
 mod rules;

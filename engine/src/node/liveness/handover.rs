@@ -1,4 +1,5 @@
-//! Moves leadership off a degraded broker, once its followers have the records that it acknowledged with `acks=1`.
+//! Moves leadership off a degraded broker. That, maintenance, a shutdown and automatic preferred leader elections first
+//! wait until the followers have the records that the leader acknowledged with `acks=1`.
 //!
 //! Every broker reports such records all the time, because a report that began only with the fault could reach the
 //! active controller too late.
@@ -10,12 +11,15 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::{Bug, CoreId, NodeId, planted};
 use cluster::controller::handover_records;
-use cluster::flow::{SlowdownCause, responding_lag_max};
+use cluster::flow::{SAMPLE_INTERVAL, SlowdownCause, responding_lag_max};
 
 use super::disk_health::REPORT_TTL;
 use super::state::BrokerLiveness;
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::change_log::ChangeCause;
+
+/// With the 90 s in which the shards close, this stays below the packaged service's stop timeout.
+const SHUTDOWN_DRAIN_TIME_MAX: Duration = Duration::from_secs(20);
 
 impl<R: Runtime> BrokerLiveness<R> {
     /// Whether in-sync followers still lack records that these cores have acknowledged. A disk that hangs for the replica
@@ -31,11 +35,11 @@ impl<R: Runtime> BrokerLiveness<R> {
             && !planted(Bug::HandOverUnreplicatedAcks)
     }
 
-    /// Call this with each check of the metadata directory. Only a degraded broker needs to withdraw its report.
+    /// Call this with each check of the metadata directory. A degraded broker repeats the withdrawal of its report.
     pub(super) fn report_unreplicated_acks(&self, disk_latency: Duration) {
         let node = &self.context.node;
         let has_any = self.is_draining((0..node.cores).map(CoreId), disk_latency);
-        if has_any || self.is_degraded(node.id) {
+        if has_any || self.has_unreplicated_acks(node.id) || self.is_degraded(node.id) {
             self.record_unreplicated_acks(node.id, has_any);
             self.broadcast_report(&RpcMessage::UnreplicatedAcks { has_any });
         }
@@ -49,10 +53,35 @@ impl<R: Runtime> BrokerLiveness<R> {
         self.unreplicated_acks.borrow_mut().insert(node, until);
     }
 
-    /// Whether a degraded broker must keep its leaderships for now.
-    pub(super) fn delays_handover(&self, node: NodeId) -> bool {
+    /// Whether a broker must keep its leaderships for now.
+    pub(super) fn has_unreplicated_acks(&self, node: NodeId) -> bool {
         self.unreplicated_acks.borrow().get(&node).is_some_and(|until| self.context.monotonic() < *until)
-            && self.is_degraded(node)
+    }
+
+    /// Lets the followers get the `acks=1` records before this broker shuts down.
+    pub(super) async fn drain_before_shutdown(&self) {
+        let node = &self.context.node;
+        let is_draining = || self.is_draining((0..node.cores).map(CoreId), Duration::ZERO);
+        if !is_draining() {
+            return;
+        }
+
+        tracing::info!("replicating the records that were acknowledged with acks=1 before shutting down");
+        node.is_draining_to_stop.store(true, Relaxed);
+        let deadline = self.context.monotonic().after(SHUTDOWN_DRAIN_TIME_MAX);
+        loop {
+            // Each core starts to wait for the followers at its next tick, and counts the records one tick later.
+            self.context.runtime.sleep(3 * SAMPLE_INTERVAL).await;
+            if !is_draining() {
+                return;
+            }
+            if self.context.monotonic() >= deadline {
+                return tracing::warn!(
+                    "shutting down although followers lack records that were acknowledged with acks=1; they are lost if \
+                     another broker becomes the leader"
+                );
+            }
+        }
     }
 
     /// Moves leadership off a degraded broker. Runs on the active controller.
@@ -61,7 +90,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         node: NodeId,
         may_lead: impl Fn(NodeId) -> bool,
     ) {
-        if self.delays_handover(node)
+        if self.has_unreplicated_acks(node)
             || handover_records(self.context.catalog().image(), node, &may_lead).is_empty()
         {
             return;

@@ -60,7 +60,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                 is_in_maintenance(image, node) && self.can_take_over(image, other)
             })
         };
-        if next(self.context.catalog().image()).is_empty() {
+        if self.has_unreplicated_acks(node) || next(self.context.catalog().image()).is_empty() {
             return;
         }
         let moved =

@@ -24,7 +24,7 @@ use cluster::controller::{
     controller_default_records, fence_records, preferred_leader_records, quarantine_records,
     register_records, returned_replica_records, unchecked_logs_record, withhold_leadership,
 };
-use metadata::{AbsentReplica, Image, read_unflushed};
+use metadata::{AbsentReplica, Image, MetadataRecord, read_unflushed};
 use uuid::Uuid;
 
 use super::disk_health::DISK_CHECK_INTERVAL;
@@ -63,6 +63,8 @@ impl<R: Runtime> BrokerLiveness<R> {
         if !has_others {
             return;
         }
+
+        self.drain_before_shutdown().await;
         self.is_shutting_down.set(true);
         let liveness = self.clone();
         // The shutdown steps may have exclusive use of the Raft voter and cannot be cancelled, so they run in a
@@ -288,10 +290,22 @@ impl<R: Runtime> BrokerLiveness<R> {
 
     /// Returns leadership to the preferred leaders that are in `stable`.
     async fn restore_preferred_leaders(self: &Rc<Self>, stable: BTreeSet<NodeId>) {
-        let next = |image: &Image| preferred_leader_records(image, |node| stable.contains(&node));
+        let next = |image: &Image| {
+            let would_lose_acks = |record: &MetadataRecord| {
+                let MetadataRecord::PartitionChanged { key, .. } = record else { return false };
+                image
+                    .partition(*key)
+                    .and_then(|old| old.leader)
+                    .is_some_and(|old| self.has_unreplicated_acks(old))
+            };
+
+            let mut records = preferred_leader_records(image, |node| stable.contains(&node));
+            records.retain(|record| !would_lose_acks(record));
+            records
+        };
+
         let catalog = self.context.catalog();
-        let would_lose_acks = catalog.image().brokers().any(|(node, _)| self.delays_handover(node));
-        if !catalog.broker().rebalances_leaders || would_lose_acks || next(catalog.image()).is_empty() {
+        if !catalog.broker().rebalances_leaders || next(catalog.image()).is_empty() {
             return;
         }
         if let Err(error) =

@@ -69,11 +69,12 @@ impl<R: Runtime> ReplicaManager<R> {
         self.reports.has_any.set(
             self.reports.slow.borrow().values().any(|until| now < *until)
                 || self.full_directories.borrow().values().any(|until| now < *until)
+                || self.is_departing()
                 || directories.any(|directory| directory.health == DirectoryHealth::Degraded),
         );
     }
 
-    /// Whether any broker or log directory may be unfit.
+    /// Whether any broker or log directory may be unfit, or this broker departs.
     #[inline]
     pub(in crate::node) fn has_health_reports(&self) -> bool {
         self.reports.has_any.get()

@@ -1,13 +1,14 @@
-//! Protects the records that a leader has acknowledged alone, with `acks=1`, when its broker is sick.
+//! Protects the records that a leader has acknowledged alone, with `acks=1`, when its broker is sick or departs.
 //!
 //! The leader is replaced only once they are replicated. So that this
-//! wait ends, a slow broker acknowledges further records only once its followers have them, and keeps
+//! wait ends, the broker acknowledges further records only once its followers have them, and keeps
 //! those followers in the ISR however far they lag.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use base::io::Runtime;
 use base::{Instant, NodeId, Offset, PartitionKey};
+use cluster::controller::is_in_maintenance;
 use metadata::{DirectoryHealth, METADATA_DIRECTORY, Partition};
 
 use super::state::ReplicaManager;
@@ -18,8 +19,14 @@ impl<R: Runtime> ReplicaManager<R> {
     pub(in crate::node) fn expects_handover(&self, partition: &Partition, now: Instant) -> bool {
         let own = self.context.node.id;
         partition.leader == Some(own)
-            && self.is_degraded(own, partition, now)
+            && (self.is_departing() || self.is_degraded(own, partition, now))
             && self.has_healthy_follower(partition, now)
+    }
+
+    /// Whether the operator has asked this broker to give up all its leaderships.
+    pub(super) fn is_departing(&self) -> bool {
+        let node = &self.context.node;
+        node.is_draining_to_stop.load(Relaxed) || is_in_maintenance(self.context.catalog().image(), node.id)
     }
 
     /// Whether another broker could lead a partition. Otherwise its records must not delay the handover of the others.

@@ -152,8 +152,8 @@ impl<R: Runtime> ReplicaManager<R> {
             let work = self.context.begin_work();
             for &key in keys {
                 let is_hosted = self.update_leader(key, |leader, _| {
-                    proposals.extend(self.check_followers(key, leader, now));
                     has_unreplicated_acks |= leader.has_unreplicated_acks() && self.has_successor(key, now);
+                    proposals.extend(self.check_followers(key, leader, now));
                     short_logs
                         .extend(leader.take_missing_records().map(|missing| (key, leader.epoch(), missing)));
                 });

@@ -40,7 +40,7 @@ const ADJUSTMENTS_MAX: usize = 32;
 pub(super) struct HealthReports {
     /// The brokers that have a slow disk, or that a leader has found far slower than other followers.
     pub(super) slow: RefCell<BTreeMap<NodeId, Instant>>,
-    /// Whether any broker or log directory may be unfit. Otherwise no partition needs a look-up.
+    /// Whether any broker or log directory may be unfit, or this broker departs. Otherwise no partition needs a look-up.
     pub(super) has_any: Cell<bool>,
 }
 

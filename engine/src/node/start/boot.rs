@@ -129,6 +129,7 @@ pub(super) async fn boot<D: Disk>(
         strays_at_start: Default::default(),
         admission: Default::default(),
         has_unreplicated_acks: (0..setup.cores).map(|_| false.into()).collect(),
+        is_draining_to_stop: false.into(),
         share_sessions: Default::default(),
         group_budget: state_budget(setup.sizes.group_bytes_max),
         transaction_budget: state_budget(setup.sizes.transaction_bytes_max),

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use base::CoreId;
+use base::NodeId;
 use metadata::config::MAINTENANCE;
 use sim_machine::network::Net;
 use sim_machine::random::Random;
@@ -86,25 +87,31 @@ pub(super) async fn maintain_leader(
     partition: &Partition,
     random: &mut Random,
 ) -> CheckResult {
-    const VERSION: i16 = 1;
     const PAUSE_MS_MAX: u64 = 2_000;
     let Some(leader) = brokers.partition(partition).and_then(|(_, state)| state.leader) else {
         return Ok(());
     };
-    let resource_name = &leader.0.to_string();
     for value in ["true", "false"] {
         brokers.world.sleep(Duration::from_millis(random.within(0..PAUSE_MS_MAX))).await;
-        brokers.trace(|| format!("broker {resource_name}: {MAINTENANCE}={value}"));
-        let configs = vec![alter::AlterableConfig {
-            name: MAINTENANCE,
-            config_operation: alter::OPERATION_SET,
-            value: Some(value),
-        }];
-        let resource = alter::Resource { resource_type: RESOURCE_BROKER, resource_name, configs };
-        let request = alter::Request { resources: vec![resource], validate_only: false };
-        brokers.request(random.index(brokers.count), (VERSION, &request), random).await;
+        set_maintenance(brokers, leader, value, random).await;
     }
     Ok(())
+}
+
+/// Makes one attempt to change a broker's maintenance mode.
+pub(super) async fn set_maintenance(brokers: &Brokers, broker: NodeId, value: &str, random: &mut Random) {
+    const VERSION: i16 = 1;
+    let resource_name = &broker.0.to_string();
+    brokers.trace(|| format!("broker {resource_name}: {MAINTENANCE}={value}"));
+
+    let configs = vec![alter::AlterableConfig {
+        name: MAINTENANCE,
+        config_operation: alter::OPERATION_SET,
+        value: Some(value),
+    }];
+    let resource = alter::Resource { resource_type: RESOURCE_BROKER, resource_name, configs };
+    let request = alter::Request { resources: vec![resource], validate_only: false };
+    brokers.request(random.index(brokers.count), (VERSION, &request), random).await;
 }
 
 /// Blocks the traffic from the leader to the next replica. While that replica is still in the ISR, elects each

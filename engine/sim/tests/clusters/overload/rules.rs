@@ -93,6 +93,12 @@ rules! {
         cpus::starved_controller_of_an_overloaded_cluster_is_kept,
     hand_over_unreplicated_acks: HandOverUnreplicatedAcks =>
         sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
+    shut_down_with_unreplicated_acks: HandOverUnreplicatedAcks =>
+        handover::shutdown_loses_no_acks_1_backlog,
+    begin_maintenance_with_unreplicated_acks: HandOverUnreplicatedAcks =>
+        handover::maintenance_loses_no_acks_1_backlog,
+    elect_preferred_leader_with_unreplicated_acks: HandOverUnreplicatedAcks =>
+        handover::preferred_leader_election_waits_for_an_acks_1_backlog,
     acknowledge_alone_during_handover: AcknowledgeAloneDuringHandover =>
         sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
     expel_successors: ExpelSuccessors =>

@@ -20,6 +20,7 @@ use crate::run::cluster::admin::{assigned, config, create, set_group_configs};
 use crate::run::cluster::brokers::{BROKERS, id};
 use crate::run::cluster::features::{Feature, FeatureOverrides};
 use crate::run::cluster::plan::{Plan, Shutdown};
+use crate::run::cluster::reassigner::set_maintenance;
 use crate::run::cluster::run::{POLL_INTERVAL, Run};
 use crate::run::topic::CheckResult;
 
@@ -258,6 +259,19 @@ impl<'r, 'a> Scenario<'r, 'a> {
     /// Kills a broker.
     pub fn kill(&mut self, broker: usize) {
         self.run.machines.stop(broker, Shutdown::Kill);
+    }
+
+    /// Puts a broker in maintenance mode.
+    pub fn begin_maintenance(&mut self, broker: usize) -> CheckResult {
+        self.run.call(async move |brokers, random| {
+            set_maintenance(brokers, id(broker), "true", random).await;
+            Ok(())
+        })
+    }
+
+    /// Shuts a broker down cleanly.
+    pub fn shut_down(&mut self, broker: usize) {
+        self.run.machines.stop(broker, Shutdown::Clean);
     }
 
     /// Starts a broker that was killed.
