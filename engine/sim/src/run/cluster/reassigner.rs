@@ -3,8 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use base::CoreId;
-use base::NodeId;
+use base::{CoreId, NodeId};
 use metadata::config::MAINTENANCE;
 use sim_machine::network::Net;
 use sim_machine::random::Random;

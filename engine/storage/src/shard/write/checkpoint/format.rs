@@ -385,17 +385,13 @@ mod tests {
 
     #[test]
     fn a_file_that_ends_within_its_magic_is_not_from_a_newer_release() {
-        let (mut checkpoint, journal) = (MAGIC, crate::journal::layout::lane_guard());
+        let (mut checkpoint, journal) = (MAGIC, crate::journal::lane_guard());
         checkpoint[VERSION_AT..].fill(b'9');
 
         for length in 0..=MAGIC.len() {
             let is_whole = length == MAGIC.len();
             assert_eq!(is_newer(&checkpoint[..length]), is_whole, "{length}");
-            assert_eq!(
-                crate::journal::layout::FileHeader::is_newer(&journal[..length]),
-                is_whole,
-                "{length}"
-            );
+            assert_eq!(crate::journal::FileHeader::is_newer(&journal[..length]), is_whole, "{length}");
         }
     }
 
