@@ -305,7 +305,7 @@ pub(super) const DEFS: &[Def] = &[
          most one per 128 MiB of memory. Neither rule removes existing shards, and each directory gets at least one.",
     )
     .fixed(),
-    Def::new("server.stop_ms", WAIT, Some("10000"), "How long a graceful shutdown waits for requests in flight. Completing the segment files afterwards stops after 90 s, unless journal.backlog_bytes is a size.").fixed(),
+    Def::new("server.stop_ms", WAIT, Some("10000"), "How long a graceful shutdown waits for requests in flight. Completing the segment files afterwards stops after 70 s, unless journal.backlog_bytes is a size.").fixed(),
     Def::new(
         "server.tick_ms",
         Kind::Long(1, 1000),

@@ -18,8 +18,9 @@ use crate::partition::hosted::Partition;
 /// The number of partitions that a shutdown finalizes with one flush.
 const FINISH_GROUP: usize = 1024;
 
-/// A shutdown starts no further group after this time. The packaged service is killed after 120 s.
-const FINISH_DEADLINE: Duration = Duration::from_secs(90);
+/// A shutdown starts no further group after this time. The packaged service is killed after 120 s, and the wait for
+/// followers and requests can take 35 s before.
+const FINISH_DEADLINE: Duration = Duration::from_secs(70);
 
 /// How often a long shutdown logs its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
