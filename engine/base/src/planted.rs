@@ -384,6 +384,10 @@ bugs! {
     ExpelSuccessors,
     /// A slow leader stops preparing its handover when the other leaders have no more load to judge it by.
     AbandonDrain,
+    /// A leader keeps adding to the `acks=1` backlog that a preferred leader election waits for.
+    IgnoreDrainRequest,
+    /// A leader shuts down without waiting for in-sync followers that are sick, although one of them takes over.
+    ForgetUnfitSuccessors,
     /// The time that a leader takes to read batches from its disk counts as its follower's silence.
     BlameFollowerForLeaderReads,
     /// A leader judges a follower by its own share, although the follower carries more for another leader.

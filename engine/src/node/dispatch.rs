@@ -139,6 +139,7 @@ impl<R: Runtime> Core<R> {
             | RpcMessage::DiskLatency { .. }
             | RpcMessage::Slowdown(_)
             | RpcMessage::UnreplicatedAcks { .. }
+            | RpcMessage::RequestDrain
             | RpcMessage::SaturatedRate { .. }
             | RpcMessage::DiskFull
             | RpcMessage::DirectoryFull(_)
@@ -248,6 +249,7 @@ impl<R: Runtime> Core<R> {
             RpcMessage::UnreplicatedAcks { has_any } => {
                 self.liveness().record_unreplicated_acks(from, has_any)
             }
+            RpcMessage::RequestDrain => self.liveness().record_drain_request(),
             RpcMessage::SaturatedRate { broker, rate } => {
                 self.liveness().record_saturated_rate(from, broker, rate)
             }

@@ -91,6 +91,8 @@ pub struct Node {
     pub(super) has_unreplicated_acks: Vec<AtomicBool>,
     /// The broker waits for those records, in order to shut down.
     pub(super) is_draining_to_stop: AtomicBool,
+    /// The active controller waits for those records, in order to elect preferred leaders.
+    pub(super) is_drain_requested: AtomicBool,
     /// The open share sessions.
     pub share_sessions: ShareSessions,
     /// The memory budget of all group coordinators.

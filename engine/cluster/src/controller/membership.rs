@@ -15,6 +15,8 @@
 //! Every leader change bumps the leader epoch, so no epoch spans a restart of its leader. Any prefix of the returned
 //! records is valid on its own. Large changes come in batches: commit each batch and call again until none is left.
 
+use std::collections::BTreeSet;
+
 use base::io::Address;
 use base::{Bug, LeaderEpoch, NodeId, PartitionKey, TopicId, planted};
 use metadata::{Broker, BrokerSession, Image, MetadataRecord, PartitionState};
@@ -270,6 +272,24 @@ pub fn handover_records(
 pub fn preferred_leader_records(image: &Image, is_stable: impl Fn(NodeId) -> bool) -> Vec<MetadataRecord> {
     const PARTITIONS_AT_ONCE: usize = 100;
     preferred_leader_changes(image, is_stable).take(PARTITIONS_AT_ONCE).collect()
+}
+
+/// The leader that `record` would take a partition from.
+#[must_use]
+pub fn replaced_leader(image: &Image, record: &MetadataRecord) -> Option<NodeId> {
+    let MetadataRecord::PartitionChanged { key, state } = record else { return None };
+    image.partition(*key)?.leader.filter(|old| state.leader != Some(*old))
+}
+
+/// Removes the records that would take a partition from one of `leaders`.
+#[must_use]
+pub fn keep_leaders(
+    image: &Image,
+    mut records: Vec<MetadataRecord>,
+    leaders: &BTreeSet<NodeId>,
+) -> Vec<MetadataRecord> {
+    records.retain(|record| replaced_leader(image, record).is_none_or(|old| !leaders.contains(&old)));
+    records
 }
 
 /// Returns the changes that make each `selected` broker the leader of the partitions where it is the preferred leader

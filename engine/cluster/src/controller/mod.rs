@@ -99,8 +99,8 @@ pub use lost_quorum::{
 };
 pub use maintenance::is_in_maintenance;
 pub use membership::{
-    BrokerRegistration, completes_fencing, fence_records, handover_records, preferred_leader_records,
-    register_records, unwritable_leader_records,
+    BrokerRegistration, completes_fencing, fence_records, handover_records, keep_leaders,
+    preferred_leader_records, register_records, replaced_leader, unwritable_leader_records,
 };
 use metadata::config::{BrokerSettings, ConfigError};
 use metadata::{Image, MetadataRecord};

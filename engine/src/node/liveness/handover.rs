@@ -4,6 +4,7 @@
 //! Every broker reports such records all the time, because a report that began only with the fault could reach the
 //! active controller too late.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use super::state::BrokerLiveness;
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::change_log::ChangeCause;
 
-/// With the 90 s in which the shards close, this stays below the packaged service's stop timeout.
+/// With the 70 s in which the shards close, this stays below the packaged service's stop timeout.
 const SHUTDOWN_DRAIN_TIME_MAX: Duration = Duration::from_secs(20);
 
 impl<R: Runtime> BrokerLiveness<R> {
@@ -35,11 +36,17 @@ impl<R: Runtime> BrokerLiveness<R> {
             && !planted(Bug::HandOverUnreplicatedAcks)
     }
 
-    /// Call this with each check of the metadata directory. A degraded broker repeats the withdrawal of its report.
+    /// Call this with each check of the metadata directory. A broker that is to give up leaderships repeats the
+    /// withdrawal of its report.
     pub(super) fn report_unreplicated_acks(&self, disk_latency: Duration) {
         let node = &self.context.node;
+        let is_requested =
+            self.drain_requested_until.get().is_some_and(|until| self.context.monotonic() < until);
+        node.is_drain_requested.store(is_requested, Relaxed);
+
         let has_any = self.is_draining((0..node.cores).map(CoreId), disk_latency);
-        if has_any || self.has_unreplicated_acks(node.id) || self.is_degraded(node.id) {
+        let is_awaited = self.is_degraded(node.id) || self.replicas.has_planned_handover();
+        if has_any || is_awaited || self.has_unreplicated_acks(node.id) {
             self.record_unreplicated_acks(node.id, has_any);
             self.broadcast_report(&RpcMessage::UnreplicatedAcks { has_any });
         }
@@ -58,16 +65,47 @@ impl<R: Runtime> BrokerLiveness<R> {
         self.unreplicated_acks.borrow().get(&node).is_some_and(|until| self.context.monotonic() < *until)
     }
 
+    /// The brokers that must keep their leaderships for now.
+    pub(in crate::node) fn undrained_leaders(&self) -> BTreeSet<NodeId> {
+        self.unreplicated_acks
+            .borrow()
+            .keys()
+            .copied()
+            .filter(|node| self.has_unreplicated_acks(*node))
+            .collect()
+    }
+
+    /// Asks a leader to stop adding to its `acks=1` backlog, which a steady load might otherwise never let end.
+    pub(super) fn request_drain(&self, leader: NodeId) {
+        if leader == self.context.node.id {
+            self.record_drain_request();
+        } else {
+            self.send_report(leader, &RpcMessage::RequestDrain);
+        }
+    }
+
+    pub(in crate::node) fn record_drain_request(&self) {
+        if !planted(Bug::IgnoreDrainRequest) {
+            self.drain_requested_until.set(Some(self.context.monotonic().after(REPORT_TTL)));
+        }
+    }
+
     /// Lets the followers get the `acks=1` records before this broker shuts down.
     pub(super) async fn drain_before_shutdown(&self) {
         let node = &self.context.node;
         let is_draining = || self.is_draining((0..node.cores).map(CoreId), Duration::ZERO);
-        if !is_draining() {
+
+        // With health reports, the cores have not counted the partitions whose followers are all sick.
+        if !is_draining() && (!self.replicas.has_health_reports() || planted(Bug::ForgetUnfitSuccessors)) {
             return;
         }
 
-        tracing::info!("replicating the records that were acknowledged with acks=1 before shutting down");
+        tracing::info!("waiting for followers to replicate any records that were acknowledged with acks=1");
         node.is_draining_to_stop.store(true, Relaxed);
+        for has_any in &node.has_unreplicated_acks {
+            has_any.store(true, Relaxed);
+        }
+
         let deadline = self.context.monotonic().after(SHUTDOWN_DRAIN_TIME_MAX);
         loop {
             // Each core starts to wait for the followers at its next tick, and counts the records one tick later.

@@ -21,10 +21,10 @@ use base::io::Runtime;
 use base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
 use cluster::controller::{
     BrokerRegistration, absent_replica_records, checked_logs_record, completes_fencing,
-    controller_default_records, fence_records, preferred_leader_records, quarantine_records,
-    register_records, returned_replica_records, unchecked_logs_record, withhold_leadership,
+    controller_default_records, fence_records, keep_leaders, preferred_leader_records, quarantine_records,
+    register_records, replaced_leader, returned_replica_records, unchecked_logs_record, withhold_leadership,
 };
-use metadata::{AbsentReplica, Image, MetadataRecord, read_unflushed};
+use metadata::{AbsentReplica, Image, read_unflushed};
 use uuid::Uuid;
 
 use super::disk_health::DISK_CHECK_INTERVAL;
@@ -290,24 +290,25 @@ impl<R: Runtime> BrokerLiveness<R> {
 
     /// Returns leadership to the preferred leaders that are in `stable`.
     async fn restore_preferred_leaders(self: &Rc<Self>, stable: BTreeSet<NodeId>) {
-        let next = |image: &Image| {
-            let would_lose_acks = |record: &MetadataRecord| {
-                let MetadataRecord::PartitionChanged { key, .. } = record else { return false };
-                image
-                    .partition(*key)
-                    .and_then(|old| old.leader)
-                    .is_some_and(|old| self.has_unreplicated_acks(old))
-            };
-
-            let mut records = preferred_leader_records(image, |node| stable.contains(&node));
-            records.retain(|record| !would_lose_acks(record));
-            records
-        };
-
         let catalog = self.context.catalog();
-        if !catalog.broker().rebalances_leaders || next(catalog.image()).is_empty() {
+        if !catalog.broker().rebalances_leaders {
             return;
         }
+
+        let due = |image: &Image| preferred_leader_records(image, |node| stable.contains(&node));
+        let replaced: BTreeSet<_> = due(catalog.image())
+            .iter()
+            .filter_map(|record| replaced_leader(catalog.image(), record))
+            .collect();
+        let undrained = self.undrained_leaders();
+        for leader in replaced.intersection(&undrained) {
+            self.request_drain(*leader);
+        }
+        if replaced.is_subset(&undrained) {
+            return;
+        }
+
+        let next = |image: &Image| keep_leaders(image, due(image), &self.undrained_leaders());
         if let Err(error) =
             self.quorum.commit_change(ChangeCause::Preferred, |catalog| (next(catalog.image()), ())).await
         {

@@ -65,9 +65,13 @@ impl<R: Runtime> BrokerLiveness<R> {
 
     /// Sends a periodic report to the brokers that understand [`ProtocolVersions::SLOWDOWNS`].
     pub(super) fn broadcast_report(&self, report: &RpcMessage) {
-        let understands =
-            |other: &NodeId| self.peers.protocol_to((*other, CoreId(0))) >= ProtocolVersions::SLOWDOWNS;
-        for other in self.peers.connected().into_iter().filter(understands) {
+        for other in self.peers.connected() {
+            self.send_report(other, report);
+        }
+    }
+
+    pub(super) fn send_report(&self, other: NodeId, report: &RpcMessage) {
+        if self.peers.protocol_to((other, CoreId(0))) >= ProtocolVersions::SLOWDOWNS {
             // Ignore a send error, because the report is repeated with the next check.
             let _ = self.peers.send(other, report.encode());
         }

@@ -38,6 +38,8 @@ pub(in crate::node) struct BrokerLiveness<R: Runtime> {
     pub(super) slowdowns: Slowdowns,
     /// The brokers whose followers lack records that were acknowledged with `acks=1`, and when each report expires.
     pub(super) unreplicated_acks: RefCell<BTreeMap<NodeId, Instant>>,
+    /// When the active controller's latest request to drain those records expires.
+    pub(super) drain_requested_until: Cell<Option<Instant>>,
     /// Whether this broker is in controlled shutdown and wants to be fenced.
     pub(super) is_shutting_down: Cell<bool>,
     /// The error of the latest failed registration.
@@ -62,6 +64,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             overload: RefCell::default(),
             slowdowns: Slowdowns::default(),
             unreplicated_acks: RefCell::default(),
+            drain_requested_until: Cell::default(),
             is_shutting_down: Cell::default(),
             registration_error: RefCell::default(),
         })

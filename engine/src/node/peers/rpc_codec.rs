@@ -149,6 +149,7 @@ impl RpcMessage {
                 out.extend_from_slice(&broker.0.to_be_bytes());
                 out.push(*cause as u8);
             }
+            RpcMessage::RequestDrain => put(67, &[]),
             RpcMessage::UnreplicatedAcks { has_any } => {
                 put(65, &[]);
                 out.push((*has_any).into());
@@ -307,6 +308,7 @@ impl RpcMessage {
             65 => {
                 r.u8().and_then(|flag| r.end().map(|()| RpcMessage::UnreplicatedAcks { has_any: flag != 0 }))
             }
+            67 => r.end().map(|()| RpcMessage::RequestDrain),
             66 => {
                 let rate = SaturatedRate { bytes_per_second: r.u64()?, ack_millis: r.u64()? };
                 let broker = NodeId(r.i32()?);

@@ -40,6 +40,7 @@
 //! | 64 | `Slowdown` | i32 broker, u8 [cause](cluster::flow::SlowdownCause); from protocol version 13 |
 //! | 65 | `UnreplicatedAcks` | u8 flag; from protocol version 13 |
 //! | 66 | `SaturatedRate` | u64 bytes per second, u64 milliseconds, i32 broker; from protocol version 13 |
+//! | 67 | `RequestDrain` | none; from protocol version 13 |
 //!
 //! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
 //!
@@ -109,6 +110,8 @@ pub enum RpcMessage {
     Slowdown(Slowdown),
     /// Whether the sender's in-sync followers lack records that it has acknowledged with `acks=1`.
     UnreplicatedAcks { has_any: bool },
+    /// The active controller waits for the receiver's `acks=1` records in order to elect preferred leaders.
+    RequestDrain,
     /// Reports a follower of the sender that is saturated, and the rate that the sender gets from it.
     SaturatedRate { broker: NodeId, rate: SaturatedRate },
     /// The sender refuses producers for lack of disk space.

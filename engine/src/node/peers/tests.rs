@@ -23,7 +23,7 @@ use super::lag_query::{FirstUnread, LagQuery, LagResult};
 use super::quorum_description::{FetchTimes, QuorumContact, QuorumDescription};
 use super::rpc_message::{ProposalResult, RpcMessage, VerifyTxnRequest, VerifyTxnResponse};
 
-fn share_messages(key: PartitionKey) -> [RpcMessage; 11] {
+fn share_messages(key: PartitionKey) -> [RpcMessage; 12] {
     let (snapshot, leader_epoch) = (ShareSnapshot::starting_at(Offset(300)), LeaderEpoch(4));
     let stored = |leader_epoch| Ok(Some(StoredShareState { snapshot: snapshot.clone(), leader_epoch }));
     let mut results = vec![Ok(None), stored(None), stored(Some(leader_epoch))];
@@ -39,6 +39,7 @@ fn share_messages(key: PartitionKey) -> [RpcMessage; 11] {
         RpcMessage::DiskLatency { millis: 700 },
         RpcMessage::Slowdown(Slowdown { broker: NodeId(3), cause: SlowdownCause::Saturated }),
         RpcMessage::UnreplicatedAcks { has_any: true },
+        RpcMessage::RequestDrain,
         RpcMessage::SaturatedRate {
             broker: NodeId(3),
             rate: SaturatedRate { bytes_per_second: 900_000, ack_millis: 400 },

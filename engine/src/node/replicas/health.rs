@@ -69,12 +69,12 @@ impl<R: Runtime> ReplicaManager<R> {
         self.reports.has_any.set(
             self.reports.slow.borrow().values().any(|until| now < *until)
                 || self.full_directories.borrow().values().any(|until| now < *until)
-                || self.is_departing()
+                || self.has_planned_handover()
                 || directories.any(|directory| directory.health == DirectoryHealth::Degraded),
         );
     }
 
-    /// Whether any broker or log directory may be unfit, or this broker departs.
+    /// Whether any broker or log directory may be unfit, or this broker is to give up leaderships.
     #[inline]
     pub(in crate::node) fn has_health_reports(&self) -> bool {
         self.reports.has_any.get()
@@ -100,7 +100,7 @@ impl<R: Runtime> ReplicaManager<R> {
         let unfit =
             if self.reports.has_any.get() { self.unfit_followers(key, leader, now) } else { SmallVec::new() };
 
-        // A sick leader can only hand over to an in-sync follower.
+        // A leader can only hand over to an in-sync follower.
         let expects_handover = || {
             self.context
                 .catalog()

@@ -1,8 +1,7 @@
-//! Protects the records that a leader has acknowledged alone, with `acks=1`, when its broker is sick or departs.
+//! Protects the records that a leader has acknowledged alone, with `acks=1`, when its broker is to give up leaderships.
 //!
-//! The leader is replaced only once they are replicated. So that this
-//! wait ends, the broker acknowledges further records only once its followers have them, and keeps
-//! those followers in the ISR however far they lag.
+//! The leader is replaced only once they are replicated. So that this wait ends, the broker acknowledges further records
+//! only once its followers have them, and keeps those followers in the ISR however far they lag.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -15,18 +14,20 @@ use super::state::ReplicaManager;
 use crate::node::purgatory::produce::Acks;
 
 impl<R: Runtime> ReplicaManager<R> {
-    /// Whether this broker leads a partition that it must give up, and a healthy follower could take over.
+    /// Whether this broker leads a partition that it must give up, and a follower could take over.
     pub(in crate::node) fn expects_handover(&self, partition: &Partition, now: Instant) -> bool {
         let own = self.context.node.id;
         partition.leader == Some(own)
-            && (self.is_departing() || self.is_degraded(own, partition, now))
-            && self.has_healthy_follower(partition, now)
+            && (self.has_planned_handover() || self.is_degraded(own, partition, now))
+            && self.has_eligible_follower(partition, now)
     }
 
-    /// Whether the operator has asked this broker to give up all its leaderships.
-    pub(super) fn is_departing(&self) -> bool {
+    /// Whether a shutdown, maintenance mode or a preferred leader election waits for this broker.
+    pub(in crate::node) fn has_planned_handover(&self) -> bool {
         let node = &self.context.node;
-        node.is_draining_to_stop.load(Relaxed) || is_in_maintenance(self.context.catalog().image(), node.id)
+        node.is_draining_to_stop.load(Relaxed)
+            || node.is_drain_requested.load(Relaxed)
+            || is_in_maintenance(self.context.catalog().image(), node.id)
     }
 
     /// Whether another broker could lead a partition. Otherwise its records must not delay the handover of the others.
@@ -37,14 +38,17 @@ impl<R: Runtime> ReplicaManager<R> {
                 .catalog()
                 .image()
                 .partition(key)
-                .is_some_and(|state| self.has_healthy_follower(state, now))
+                .is_some_and(|state| self.has_eligible_follower(state, now))
     }
 
-    fn has_healthy_follower(&self, partition: &Partition, now: Instant) -> bool {
+    /// A sick follower replaces only a leader that stops.
+    fn has_eligible_follower(&self, partition: &Partition, now: Instant) -> bool {
+        let own = &self.context.node;
+        let is_stopping = own.is_draining_to_stop.load(Relaxed);
         partition
             .isr
             .iter()
-            .any(|node| *node != self.context.node.id && !self.is_degraded(*node, partition, now))
+            .any(|node| *node != own.id && (is_stopping || !self.is_degraded(*node, partition, now)))
     }
 
     fn is_degraded(&self, node: NodeId, partition: &Partition, now: Instant) -> bool {

@@ -130,6 +130,7 @@ pub(super) async fn boot<D: Disk>(
         admission: Default::default(),
         has_unreplicated_acks: (0..setup.cores).map(|_| false.into()).collect(),
         is_draining_to_stop: false.into(),
+        is_drain_requested: false.into(),
         share_sessions: Default::default(),
         group_budget: state_budget(setup.sizes.group_bytes_max),
         transaction_budget: state_budget(setup.sizes.transaction_bytes_max),

@@ -99,6 +99,12 @@ rules! {
         handover::maintenance_loses_no_acks_1_backlog,
     elect_preferred_leader_with_unreplicated_acks: HandOverUnreplicatedAcks =>
         handover::preferred_leader_election_waits_for_an_acks_1_backlog,
+    end_maintenance_with_unreplicated_acks: HandOverUnreplicatedAcks =>
+        handover::end_of_maintenance_loses_no_acks_1_backlog,
+    ignore_drain_request: IgnoreDrainRequest =>
+        handover::preferred_leader_returns_under_a_steady_acks_1_backlog,
+    forget_unfit_successors: ForgetUnfitSuccessors =>
+        handover::shutdown_waits_for_a_sick_follower_that_must_take_over,
     acknowledge_alone_during_handover: AcknowledgeAloneDuringHandover =>
         sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
     expel_successors: ExpelSuccessors =>

@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use base::NodeId;
 use base::io::Runtime;
-use cluster::controller::{AlterConfigs, AlterTarget, Alteration, alter_configs};
+use base::{CoreId, NodeId};
+use cluster::controller::{AlterConfigs, AlterTarget, Alteration, Decision, alter_configs, keep_leaders};
 use metadata::Operation;
 use wire::ErrorCode;
 use wire::describe_configs::{
@@ -102,9 +102,14 @@ pub(crate) async fn alter<R: Runtime>(
     }
     refuse_duplicates(&mut changes, "resource", |change| Some(change.target.clone()));
 
+    // Ending maintenance mode elects preferred leaders. The periodic election makes up for those that must wait.
+    let query = |core: Rc<Core<R>>| async move { core.liveness().undrained_leaders() };
+    let undrained = core.clone().call(CoreId(0), query).await;
+
     let cost = |_: &AlterConfigs| topic_cost(0);
     let change = decide_in_steps(core, ChangeTimeout::DEFAULT, changes, cost, move |context, step| {
-        alter_configs(context, step, validate_only)
+        let Decision { records, replies } = alter_configs(context, step, validate_only);
+        Decision { records: keep_leaders(context.image, records, &undrained), replies }
     });
     change.await
 }

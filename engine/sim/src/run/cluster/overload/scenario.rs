@@ -261,10 +261,10 @@ impl<'r, 'a> Scenario<'r, 'a> {
         self.run.machines.stop(broker, Shutdown::Kill);
     }
 
-    /// Puts a broker in maintenance mode.
-    pub fn begin_maintenance(&mut self, broker: usize) -> CheckResult {
+    /// Begins or ends a broker's maintenance mode.
+    pub fn set_maintenance(&mut self, broker: usize, is_on: bool) -> CheckResult {
         self.run.call(async move |brokers, random| {
-            set_maintenance(brokers, id(broker), "true", random).await;
+            set_maintenance(brokers, id(broker), if is_on { "true" } else { "false" }, random).await;
             Ok(())
         })
     }
