@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{Bug, CoreId, NodeId, planted};
-use cluster::controller::handover_records;
+use cluster::controller::{handover_records, is_in_maintenance};
 use cluster::flow::{SAMPLE_INTERVAL, SlowdownCause, responding_lag_max};
 
 use super::disk_health::REPORT_TTL;
@@ -66,13 +66,25 @@ impl<R: Runtime> BrokerLiveness<R> {
     }
 
     /// The brokers that must keep their leaderships for now.
-    pub(in crate::node) fn undrained_leaders(&self) -> BTreeSet<NodeId> {
+    pub(super) fn undrained_leaders(&self) -> BTreeSet<NodeId> {
         self.unreplicated_acks
             .borrow()
             .keys()
             .copied()
             .filter(|node| self.has_unreplicated_acks(*node))
             .collect()
+    }
+
+    /// The leaders that must not be replaced at the end of maintenance mode. That is all of them while a broker in that mode
+    /// is degraded, because no leader counts what a degraded follower lacks.
+    pub(in crate::node) fn leaders_to_keep_after_maintenance(&self) -> BTreeSet<NodeId> {
+        let catalog = self.context.catalog();
+        let brokers = || catalog.image().brokers().map(|(node, _)| node);
+        if brokers().any(|node| self.is_degraded(node) && is_in_maintenance(catalog.image(), node)) {
+            brokers().collect()
+        } else {
+            self.undrained_leaders()
+        }
     }
 
     /// Asks a leader to stop adding to its `acks=1` backlog, which a steady load might otherwise never let end.

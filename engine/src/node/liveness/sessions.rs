@@ -225,12 +225,13 @@ impl<R: Runtime> BrokerLiveness<R> {
         let mut checked_at = self.context.monotonic();
         // For each broker with a slow or full disk, the time when the problem was first noticed.
         let mut slow: BTreeMap<NodeId, Instant> = BTreeMap::new();
+        let mut draining = BTreeSet::new();
         loop {
             self.context.runtime.sleep_until_tick(POLL_INTERVAL).await;
             let stalled = self.context.monotonic().since(checked_at).saturating_sub(2 * POLL_INTERVAL);
             checked_at = self.context.monotonic();
             if self.quorum.leader() != Some(self.context.node.id) {
-                (sessions, slow) = Default::default();
+                (sessions, slow, draining) = Default::default();
                 continue;
             }
             let now = self.context.monotonic();
@@ -244,7 +245,8 @@ impl<R: Runtime> BrokerLiveness<R> {
             if now.since(rebalanced_at) > PREFERRED_ELECTION_INTERVAL {
                 rebalanced_at = now;
                 let stable = sessions.iter().filter(|(_, (since, _))| now.since(*since) > STABLE_AFTER);
-                self.restore_preferred_leaders(stable.map(|((node, _), _)| *node).collect()).await;
+                self.restore_preferred_leaders(stable.map(|((node, _), _)| *node).collect(), &mut draining)
+                    .await;
             }
             slow.retain(|node, _| self.is_degraded(*node));
             for (&(node, _), (since, _)) in
@@ -288,8 +290,13 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    /// Returns leadership to the preferred leaders that are in `stable`.
-    async fn restore_preferred_leaders(self: &Rc<Self>, stable: BTreeSet<NodeId>) {
+    /// Returns leadership to the preferred leaders that are in `stable`. `draining` holds the leaders that had an `acks=1`
+    /// backlog. They keep draining until the last batch of elections, so that no new backlog forms between batches.
+    async fn restore_preferred_leaders(
+        self: &Rc<Self>,
+        stable: BTreeSet<NodeId>,
+        draining: &mut BTreeSet<NodeId>,
+    ) {
         let catalog = self.context.catalog();
         if !catalog.broker().rebalances_leaders {
             return;
@@ -300,8 +307,13 @@ impl<R: Runtime> BrokerLiveness<R> {
             .iter()
             .filter_map(|record| replaced_leader(catalog.image(), record))
             .collect();
+        if replaced.is_empty() {
+            return draining.clear();
+        }
+
         let undrained = self.undrained_leaders();
-        for leader in replaced.intersection(&undrained) {
+        draining.extend(replaced.intersection(&undrained));
+        for leader in draining.iter() {
             self.request_drain(*leader);
         }
         if replaced.is_subset(&undrained) {

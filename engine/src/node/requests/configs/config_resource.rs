@@ -103,13 +103,13 @@ pub(crate) async fn alter<R: Runtime>(
     refuse_duplicates(&mut changes, "resource", |change| Some(change.target.clone()));
 
     // Ending maintenance mode elects preferred leaders. The periodic election makes up for those that must wait.
-    let query = |core: Rc<Core<R>>| async move { core.liveness().undrained_leaders() };
-    let undrained = core.clone().call(CoreId(0), query).await;
+    let query = |core: Rc<Core<R>>| async move { core.liveness().leaders_to_keep_after_maintenance() };
+    let kept = core.clone().call(CoreId(0), query).await;
 
     let cost = |_: &AlterConfigs| topic_cost(0);
     let change = decide_in_steps(core, ChangeTimeout::DEFAULT, changes, cost, move |context, step| {
         let Decision { records, replies } = alter_configs(context, step, validate_only);
-        Decision { records: keep_leaders(context.image, records, &undrained), replies }
+        Decision { records: keep_leaders(context.image, records, &kept), replies }
     });
     change.await
 }
