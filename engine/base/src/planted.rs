@@ -388,6 +388,8 @@ bugs! {
     IgnoreDrainRequest,
     /// A leader shuts down without waiting for in-sync followers that are sick, although one of them takes over.
     ForgetUnfitSuccessors,
+    /// A broker that rejects appends for lack of space reports a full disk only below the free-space floor.
+    HideRejectedAppends,
     /// The time that a leader takes to read batches from its disk counts as its follower's silence.
     BlameFollowerForLeaderReads,
     /// A leader judges a follower by its own share, although the follower carries more for another leader.

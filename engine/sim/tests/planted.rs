@@ -39,7 +39,7 @@ struct Found {
 
 /// The bugs that short seed searches miss. Each has a scripted test in `clusters/planted_bugs.rs`,
 /// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs` or `scenarios/universe.rs`.
-const SCRIPTED: [Bug; 56] = [
+const SCRIPTED: [Bug; 57] = [
     Bug::RollWithoutFlush,
     Bug::RenameUnflushedSnapshot,
     Bug::QueueLiveName,
@@ -90,6 +90,7 @@ const SCRIPTED: [Bug; 56] = [
     Bug::ForgiveOutgrownFollower,
     Bug::ExpelSuccessors,
     Bug::AbandonDrain,
+    Bug::HideRejectedAppends,
     Bug::IgnoreDrainRequest,
     Bug::ForgetUnfitSuccessors,
     Bug::DropStarvedCore,

@@ -24,7 +24,7 @@ use cluster::flow::{Probation, Slowdown, SlowdownCause};
 use cluster::peer::ProtocolVersions;
 use metadata::config::LivenessSettings;
 use metadata::{HEALING_LEVEL, METADATA_DIRECTORY};
-use storage::shard::{Shard, SpaceLevel};
+use storage::shard::Shard;
 use uuid::Uuid;
 
 use super::overload::REPORTED_LATENCY_MIN;
@@ -110,15 +110,15 @@ impl<R: Runtime> BrokerLiveness<R> {
                 (
                     shard.is_offline(),
                     shard.journal().oldest_frame_age(),
-                    shard.space().space_level(),
+                    shard.space().is_rejecting(),
                     shard.blocked_since(asked_at),
                 )
             };
-            let (is_offline, latency, space, blocked) = self.context.call_shard(core, probe).await;
+            let (is_offline, latency, is_full, blocked) = self.context.call_shard(core, probe).await;
             self.record_cpu_delay(asked_at.after(blocked));
 
             worst.is_offline |= is_offline;
-            worst.is_full |= space != SpaceLevel::Plenty;
+            worst.is_full |= is_full;
             worst.latency = worst.latency.max(latency);
         }
 

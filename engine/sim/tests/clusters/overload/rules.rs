@@ -101,6 +101,8 @@ rules! {
         handover::preferred_leader_election_waits_for_an_acks_1_backlog,
     end_maintenance_with_unreplicated_acks: HandOverUnreplicatedAcks =>
         handover::end_of_maintenance_loses_no_acks_1_backlog,
+    hide_rejected_appends: HideRejectedAppends =>
+        sick_broker::follower_without_space_for_large_batches_leaves_at_once,
     ignore_drain_request: IgnoreDrainRequest =>
         handover::preferred_leader_returns_under_a_steady_acks_1_backlog,
     forget_unfit_successors: ForgetUnfitSuccessors =>

@@ -186,6 +186,27 @@ pub(super) fn full_follower_leaves_the_isrs_of_idle_topics_at_once_but_not_those
     });
 }
 
+/// The free space stays above the floor, but a shard's share of it is smaller than a batch.
+#[test]
+pub(super) fn follower_without_space_for_large_batches_leaves_at_once() {
+    run(|cluster| {
+        cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]])?;
+        let load = cluster.produce(LoadShape {
+            connections: 1,
+            request_bytes: 900 << 10,
+            pace: Pace::Open(2 * MIB),
+            ..HEAVY
+        });
+        cluster.pass(2 * SECOND)?;
+
+        cluster.sicken(2, Sickness::FullDisk, 0);
+        load.restart_measurement();
+        cluster.wait_for(HEAVY.topic, 20 * SECOND, &|state| state.isr.len() == 2)?;
+        cluster.pass(15 * SECOND)?;
+        ensure(load.longest_pause() < 3 * SECOND, "the producer has waited for the follower's lag time")
+    });
+}
+
 #[test]
 fn failed_disk_is_not_shown_as_slow() {
     run(|cluster| {

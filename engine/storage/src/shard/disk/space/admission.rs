@@ -26,8 +26,8 @@
 
 use std::time::Duration;
 
-use base::Instant;
 use base::io::DiskSpace;
+use base::{Bug, Instant, planted};
 
 /// Free space reserved for metadata, checkpoints and log start offsets. It is capped at half the floor.
 pub const CRITICAL_FREE_BYTES: u64 = 16 << 20;
@@ -132,8 +132,10 @@ pub(crate) struct SpaceTracker {
     admitted: u64,
     /// Whether a produce request was rejected since the last check.
     rejected_produce: bool,
-    /// Low space is reported until this time.
-    report_low_until: Option<Instant>,
+    /// The last check that followed a rejected produce request.
+    rejected_at: Option<Instant>,
+    /// The time from that check to the latest one.
+    since_rejection: Duration,
     /// The size of the ballast file, if known.
     ballast: Option<u64>,
     /// Produce requests are rejected at least until this time.
@@ -149,7 +151,8 @@ impl SpaceTracker {
             level: SpaceLevel::Plenty,
             admitted: 0,
             rejected_produce: false,
-            report_low_until: None,
+            rejected_at: None,
+            since_rejection: Duration::MAX,
             ballast: None,
             reject_until: None,
         }
@@ -168,7 +171,14 @@ impl SpaceTracker {
     /// Returns the space level to show in logs and metrics. It stays low for a while after a produce request was
     /// rejected.
     pub(crate) fn reported_level(&self) -> SpaceLevel {
-        if self.report_low_until.is_some() { self.level.max(SpaceLevel::Low) } else { self.level }
+        if self.since_rejection < REPORT_LOW_FOR { self.level.max(SpaceLevel::Low) } else { self.level }
+    }
+
+    /// Whether producers' records are being rejected. That can last at any level, because a large batch or the journal file
+    /// that it needs may exceed this shard's share of the free space.
+    pub(crate) fn is_rejecting(&self) -> bool {
+        self.level != SpaceLevel::Plenty
+            || self.since_rejection < NO_SPACE_BACKOFF && !planted(Bug::HideRejectedAppends)
     }
 
     /// Whether free space is so low that this shard rejects produce requests, or that another shard might. The space
@@ -250,10 +260,10 @@ impl SpaceTracker {
         let may_resume = self.reject_until.is_none_or(|until| now >= until);
         let refused = std::mem::take(&mut self.rejected_produce);
         if refused {
-            self.report_low_until = Some(now.after(REPORT_LOW_FOR));
-        } else if self.report_low_until.is_some_and(|until| now >= until) {
-            self.report_low_until = None;
+            self.rejected_at = Some(now);
         }
+        self.since_rejection = self.rejected_at.map_or(Duration::MAX, |at| now.since(at));
+
         let near = refused || self.level != SpaceLevel::Plenty;
         let enough = self.floor() + if near { self.margin() } else { 0 };
         self.level = if left < self.critical_floor() {
@@ -533,6 +543,9 @@ mod tests {
         space.record_rejection(AppendPurpose::Produce);
         assert_eq!(read(&mut space, 250, 200 * MIB), SpaceLevel::Plenty);
         assert_eq!(space.reported_level(), SpaceLevel::Low);
+        assert!(space.is_rejecting());
+        read(&mut space, 2_250, 200 * MIB);
+        assert!(!space.is_rejecting());
         read(&mut space, 10_249, 200 * MIB);
         assert_eq!(space.reported_level(), SpaceLevel::Low);
         read(&mut space, 10_250, 200 * MIB);

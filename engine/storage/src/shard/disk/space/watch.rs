@@ -48,6 +48,12 @@ impl<D: Disk> SpaceMonitor<D> {
         self.state.borrow().space.level()
     }
 
+    /// Whether producers' records are being rejected for lack of space.
+    #[must_use]
+    pub fn is_rejecting(&self) -> bool {
+        self.state.borrow().space.is_rejecting()
+    }
+
     /// Whether space is low enough that deleted files must be released promptly.
     #[must_use]
     pub fn is_low_on_space(&self) -> bool {
