@@ -132,10 +132,10 @@ pub(crate) struct SpaceTracker {
     admitted: u64,
     /// Whether a produce request was rejected since the last check.
     rejected_produce: bool,
-    /// The last check that followed a rejected produce request.
-    rejected_at: Option<Instant>,
-    /// The time from that check to the latest one.
-    since_rejection: Duration,
+    /// Low space is reported until this time.
+    report_low_until: Option<Instant>,
+    /// The most space that a rejected batch needed, for as long as low space is reported.
+    rejected_bytes: u64,
     /// The size of the ballast file, if known.
     ballast: Option<u64>,
     /// Produce requests are rejected at least until this time.
@@ -151,8 +151,8 @@ impl SpaceTracker {
             level: SpaceLevel::Plenty,
             admitted: 0,
             rejected_produce: false,
-            rejected_at: None,
-            since_rejection: Duration::MAX,
+            report_low_until: None,
+            rejected_bytes: 0,
             ballast: None,
             reject_until: None,
         }
@@ -171,20 +171,20 @@ impl SpaceTracker {
     /// Returns the space level to show in logs and metrics. It stays low for a while after a produce request was
     /// rejected.
     pub(crate) fn reported_level(&self) -> SpaceLevel {
-        if self.since_rejection < REPORT_LOW_FOR { self.level.max(SpaceLevel::Low) } else { self.level }
+        if self.report_low_until.is_some() { self.level.max(SpaceLevel::Low) } else { self.level }
     }
 
     /// Whether producers' records are being rejected. That can last at any level, because a large batch or the journal file
-    /// that it needs may exceed this shard's share of the free space.
+    /// that it needs may exceed this shard's share of the free space. A burst that fits after the next check does not count.
     pub(crate) fn is_rejecting(&self) -> bool {
         self.level != SpaceLevel::Plenty
-            || self.since_rejection < NO_SPACE_BACKOFF && !planted(Bug::HideRejectedAppends)
+            || self.rejected_bytes > self.share_above_floor() && !planted(Bug::HideRejectedAppends)
     }
 
     /// Whether free space is so low that this shard rejects produce requests, or that another shard might. The space
     /// of deleted files must then be freed promptly, and no file is kept for reuse.
     pub(crate) fn is_tight(&self) -> bool {
-        self.level != SpaceLevel::Plenty || self.free() < self.floor() + self.floor() / 2
+        self.is_rejecting() || self.free() < self.floor() + self.floor() / 2
     }
 
     /// The most space that this shard's active segment files may hold beyond their records. It falls to 0 as space
@@ -260,9 +260,10 @@ impl SpaceTracker {
         let may_resume = self.reject_until.is_none_or(|until| now >= until);
         let refused = std::mem::take(&mut self.rejected_produce);
         if refused {
-            self.rejected_at = Some(now);
+            self.report_low_until = Some(now.after(REPORT_LOW_FOR));
+        } else if self.report_low_until.is_some_and(|until| now >= until) {
+            (self.report_low_until, self.rejected_bytes) = (None, 0);
         }
-        self.since_rejection = self.rejected_at.map_or(Duration::MAX, |at| now.since(at));
 
         let near = refused || self.level != SpaceLevel::Plenty;
         let enough = self.floor() + if near { self.margin() } else { 0 };
@@ -320,6 +321,14 @@ impl SpaceTracker {
     /// Records that an append was rejected for lack of space.
     pub(crate) fn record_rejection(&mut self, purpose: AppendPurpose) {
         self.rejected_produce |= purpose.is_produced();
+    }
+
+    /// Records the rejection of a batch that needed `bytes`, including any new journal file.
+    pub(crate) fn record_rejected_batch(&mut self, purpose: AppendPurpose, bytes: u64) {
+        self.record_rejection(purpose);
+        if purpose.is_produced() {
+            self.rejected_bytes = self.rejected_bytes.max(bytes);
+        }
     }
 
     /// Counts `bytes` of accepted writes against the free space until the next check.
@@ -536,6 +545,26 @@ mod tests {
     }
 
     #[test]
+    fn shard_is_rejecting_only_while_a_rejected_batch_exceeds_its_share() {
+        let mut space = space(80 * MIB, 0, 4);
+        read(&mut space, 0, 200 * MIB);
+        space.record_rejected_batch(AppendPurpose::Produce, MIB);
+        read(&mut space, 250, 200 * MIB);
+        assert!(!space.is_rejecting(), "a burst was rejected");
+
+        space.record_rejected_batch(AppendPurpose::Produce, 31 * MIB);
+        assert_eq!(read(&mut space, 500, 200 * MIB), SpaceLevel::Plenty);
+        assert!(space.is_rejecting() && space.is_tight());
+        read(&mut space, 750, 204 * MIB);
+        assert!(!space.is_rejecting(), "space was freed");
+
+        read(&mut space, 10_499, 200 * MIB);
+        assert!(space.is_rejecting());
+        read(&mut space, 10_500, 200 * MIB);
+        assert!(!space.is_rejecting(), "no such batch has arrived again");
+    }
+
+    #[test]
     fn produce_rejection_between_space_checks_is_reported_as_low_space() {
         let mut space = space(80 * MIB, 0, 1);
         read(&mut space, 0, 200 * MIB);
@@ -543,9 +572,6 @@ mod tests {
         space.record_rejection(AppendPurpose::Produce);
         assert_eq!(read(&mut space, 250, 200 * MIB), SpaceLevel::Plenty);
         assert_eq!(space.reported_level(), SpaceLevel::Low);
-        assert!(space.is_rejecting());
-        read(&mut space, 2_250, 200 * MIB);
-        assert!(!space.is_rejecting());
         read(&mut space, 10_249, 200 * MIB);
         assert_eq!(space.reported_level(), SpaceLevel::Low);
         read(&mut space, 10_250, 200 * MIB);

@@ -81,9 +81,9 @@ impl<D: Disk> SpaceMonitor<D> {
         self.state.borrow().space.has_space_for_journal(purpose, bytes, file_bytes)
     }
 
-    /// Records that an append was rejected for lack of space.
-    pub(in crate::shard) fn record_rejection(&self, purpose: AppendPurpose) {
-        self.state.borrow_mut().space.record_rejection(purpose);
+    /// Records the rejection of a batch that needed `bytes`, including any new journal file.
+    pub(in crate::shard) fn record_rejected_batch(&self, purpose: AppendPurpose, bytes: u64) {
+        self.state.borrow_mut().space.record_rejected_batch(purpose, bytes);
     }
 
     /// Records bytes that will be written to disk and that no free-space check has included yet.

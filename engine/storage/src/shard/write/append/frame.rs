@@ -231,6 +231,7 @@ impl<D: Disk> Appender<D> {
             return Err(AppendError::Backpressure);
         }
         if !self.space.admits(purpose, bytes as u64) {
+            self.space.record_rejected_batch(purpose, bytes as u64);
             self.env.stats().appends_no_space += 1;
             return Err(AppendError::NoSpace);
         }
@@ -272,7 +273,7 @@ impl<D: Disk> Appender<D> {
             return Err(AppendError::Backpressure);
         }
 
-        self.space.record_rejection(purpose);
+        self.space.record_rejected_batch(purpose, bytes as u64 + growth.unwrap_or(0));
         self.env.stats().appends_no_space += 1;
         Err(AppendError::NoSpace)
     }
