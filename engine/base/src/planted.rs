@@ -390,6 +390,8 @@ bugs! {
     ForgetUnfitSuccessors,
     /// A broker that rejects appends for lack of space reports a full disk only below the free-space floor.
     HideRejectedAppends,
+    /// A broker counts as far slower because it leads most of an `acks=1` load, which saturates its link.
+    BlameBusiestLeader,
     /// The time that a leader takes to read batches from its disk counts as its follower's silence.
     BlameFollowerForLeaderReads,
     /// A leader judges a follower by its own share, although the follower carries more for another leader.

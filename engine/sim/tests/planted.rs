@@ -38,8 +38,9 @@ struct Found {
 }
 
 /// The bugs that short seed searches miss. Each has a scripted test in `clusters/planted_bugs.rs`,
-/// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs` or `scenarios/universe.rs`.
-const SCRIPTED: [Bug; 57] = [
+/// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs`, `scenarios/universe.rs` or, in the crate `cluster`,
+/// `flow/follower_health.rs`.
+const SCRIPTED: [Bug; 58] = [
     Bug::RollWithoutFlush,
     Bug::RenameUnflushedSnapshot,
     Bug::QueueLiveName,
@@ -90,6 +91,7 @@ const SCRIPTED: [Bug; 57] = [
     Bug::ForgiveOutgrownFollower,
     Bug::ExpelSuccessors,
     Bug::AbandonDrain,
+    Bug::BlameBusiestLeader,
     Bug::HideRejectedAppends,
     Bug::IgnoreDrainRequest,
     Bug::ForgetUnfitSuccessors,

@@ -203,6 +203,8 @@ struct Follower {
     slower_periods: f64,
     /// The [rates](FollowerVerdict::saturated_rate) that other leaders report, and when each report expires.
     reported_rates: BTreeMap<NodeId, (SaturatedRate, Instant)>,
+    /// The bytes per second that this broker sends to each of its own followers, while those lag behind `acks=1` records.
+    sent_rates: BTreeMap<NodeId, (u64, Instant)>,
     probation: Probation,
     on_probation_since: Option<Instant>,
     paced_periods: u32,
@@ -222,7 +224,18 @@ impl Follower {
         self.performance.elsewhere = alike.map(|rate| rate.bytes_per_second).max().unwrap_or(0) as f64;
     }
 
+    /// Whether this broker replicates more than the leader that judges it. Nothing limits `acks=1` records, so they fill its
+    /// link and delay its responses. Moving them would only saturate the other brokers.
+    fn is_busier_leader(&mut self, followers: &[Performance], now: Instant) -> bool {
+        self.sent_rates.retain(|_, (_, until)| now < *until);
+
+        let sent: u64 = self.sent_rates.values().map(|(rate, _)| rate).sum();
+        let own: f64 = followers.iter().map(|follower| (follower.drained - follower.copied).max(0.0)).sum();
+        sent as f64 > own && !planted(Bug::BlameBusiestLeader)
+    }
+
     fn compare(&mut self, others: &[Performance], lag_max: Duration, now: Instant) {
+        let is_excused = self.is_busier_leader(others, now) && !self.verdict.is_far_slower;
         let own = self.performance;
         let faster = || others.iter().filter(|other| other.responds_sooner_than(&own));
 
@@ -243,7 +256,7 @@ impl Follower {
                 .iter()
                 .any(|other| other.drained > own.drained && other.outperforms(&own) && other.is_in_sync())
             && !planted(Bug::ForgiveOutgrownFollower);
-        let is_slower = faster().any(has_headroom) || is_left_behind;
+        let is_slower = (faster().any(has_headroom) || is_left_behind) && !is_excused;
 
         // Silence counts half, so that a follower stays if it or one of its cores stalls for less than its lag time.
         let weight = if own.has_responded { 1.0 } else { 0.5 };
@@ -343,6 +356,13 @@ impl FollowerHealth {
     pub fn record_rate(&mut self, node: NodeId, leader: NodeId, rate: SaturatedRate, until: Instant) {
         if let Some(follower) = self.followers.get_mut(&node) {
             follower.reported_rates.insert(leader, (rate, until));
+        }
+    }
+
+    /// Records the rate at which a broker with an `acks=1` backlog sends to one of its own followers.
+    pub fn record_sent_rate(&mut self, leader: NodeId, node: NodeId, rate: SaturatedRate, until: Instant) {
+        if let Some(follower) = self.followers.get_mut(&leader) {
+            follower.sent_rates.insert(node, (rate.bytes_per_second, until));
         }
     }
 
@@ -479,6 +499,38 @@ mod tests {
                 "{ack_millis}"
             );
         }
+    }
+
+    /// Judges a lagging follower that sends `bytes_per_second` to each of its own two followers.
+    fn is_marked_while_sending(bytes_per_second: u64) -> bool {
+        let mut health = FollowerHealth::default();
+        for interval in 0..20 * 20 {
+            let now = Instant(1).after(SAMPLE_INTERVAL * interval);
+            health.record(NodeId(0), carrying(1_000_000, 600), LAG_MAX, now);
+            health.record(NodeId(1), carrying(1_000_000, 2), LAG_MAX, now);
+
+            for follower in [NodeId(1), NodeId(2)] {
+                let rate = SaturatedRate { bytes_per_second, ack_millis: 600 };
+                health.record_sent_rate(NodeId(0), follower, rate, now.after(PERIOD));
+            }
+        }
+        health.verdicts().any(|(_, verdict)| verdict.is_far_slower)
+    }
+
+    #[test]
+    fn a_leader_with_an_acks_1_backlog_is_excused_only_if_it_sends_more_than_its_judge() {
+        let rates = [2_000_000, 1_200_000, 800_000, 100_000];
+        assert_eq!(rates.map(is_marked_while_sending), [false, false, true, true]);
+    }
+
+    /// The fault needs a link that drops packets, which the simulator lacks.
+    #[cfg(debug_assertions)]
+    #[test]
+    fn the_busiest_leader_is_marked_without_that_rule() {
+        base::plant(Some(Bug::BlameBusiestLeader));
+        let is_marked = is_marked_while_sending(2_000_000);
+        base::plant(None);
+        assert!(is_marked);
     }
 
     #[test]

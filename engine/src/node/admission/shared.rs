@@ -76,6 +76,17 @@ impl SharedAdmission {
         lock(&self.health).record_rate(node, leader, rate, until);
     }
 
+    /// See [`FollowerHealth::record_sent_rate`].
+    pub(in crate::node) fn record_sent_rate(
+        &self,
+        leader: NodeId,
+        node: NodeId,
+        rate: SaturatedRate,
+        until: Instant,
+    ) {
+        lock(&self.health).record_sent_rate(leader, node, rate, until);
+    }
+
     /// What the samples of all cores show about each follower broker.
     pub(in crate::node) fn verdicts(&self) -> Vec<(NodeId, FollowerVerdict)> {
         lock(&self.health).verdicts().collect()

@@ -61,6 +61,9 @@ impl<R: Runtime> BrokerLiveness<R> {
     pub(in crate::node) fn record_saturated_rate(&self, leader: NodeId, broker: NodeId, rate: SaturatedRate) {
         let until = self.context.monotonic().after(REPORT_TTL);
         self.context.node.admission.record_rate(broker, leader, rate, until);
+        if self.has_unreplicated_acks(leader) {
+            self.context.node.admission.record_sent_rate(leader, broker, rate, until);
+        }
     }
 
     /// Sends a periodic report to the brokers that understand [`ProtocolVersions::SLOWDOWNS`].
