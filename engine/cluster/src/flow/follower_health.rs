@@ -40,6 +40,10 @@ const HEADROOM: f64 = 2.0;
 /// The factor if the other follower has never been saturated. Just below its limit, it can still respond 20 times sooner.
 const UNPROVEN_SLOWER_FACTOR: f64 = 25.0;
 
+/// A broker is the busier leader if it sends this multiple. Backpressure holds every leader to the rate of a narrow link,
+/// whereas twice the leaderships on an equal link give up to twice the rate.
+const BUSIER_FACTOR: f64 = 1.5;
+
 /// A follower gains by itself if it copies this multiple of what is produced.
 const GAIN_MIN: f64 = 1.15;
 
@@ -224,14 +228,14 @@ impl Follower {
         self.performance.elsewhere = alike.map(|rate| rate.bytes_per_second).max().unwrap_or(0) as f64;
     }
 
-    /// Whether this broker replicates more than the leader that judges it. Nothing limits `acks=1` records, so they fill its
+    /// Whether this broker replicates much more than the leader that judges it. Nothing limits `acks=1` records, so they fill its
     /// link and delay its responses. Moving them would only saturate the other brokers.
     fn is_busier_leader(&mut self, followers: &[Performance], now: Instant) -> bool {
         self.sent_rates.retain(|_, (_, until)| now < *until);
 
         let sent: u64 = self.sent_rates.values().map(|(rate, _)| rate).sum();
         let own: f64 = followers.iter().map(|follower| (follower.drained - follower.copied).max(0.0)).sum();
-        sent as f64 > own && !planted(Bug::BlameBusiestLeader)
+        sent as f64 > own * BUSIER_FACTOR && !planted(Bug::BlameBusiestLeader)
     }
 
     fn compare(&mut self, others: &[Performance], lag_max: Duration, now: Instant) {
@@ -518,8 +522,8 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_with_an_acks_1_backlog_is_excused_only_if_it_sends_more_than_its_judge() {
-        let rates = [2_000_000, 1_200_000, 800_000, 100_000];
+    fn a_leader_with_an_acks_1_backlog_is_excused_only_if_it_sends_much_more_than_its_judge() {
+        let rates = [4_000_000, 1_700_000, 1_200_000, 100_000];
         assert_eq!(rates.map(is_marked_while_sending), [false, false, true, true]);
     }
 
