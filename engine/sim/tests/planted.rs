@@ -38,8 +38,7 @@ struct Found {
 }
 
 /// The bugs that short seed searches miss. Each has a scripted test in `clusters/planted_bugs.rs`,
-/// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs`, `scenarios/universe.rs` or, in the crate `cluster`,
-/// `flow/follower_health.rs`.
+/// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs` or `scenarios/universe.rs`.
 const SCRIPTED: [Bug; 58] = [
     Bug::RollWithoutFlush,
     Bug::RenameUnflushedSnapshot,

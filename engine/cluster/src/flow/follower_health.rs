@@ -527,16 +527,6 @@ mod tests {
         assert_eq!(rates.map(is_marked_while_sending), [false, false, true, true]);
     }
 
-    /// The fault needs a link that drops packets, which the simulator lacks.
-    #[cfg(debug_assertions)]
-    #[test]
-    fn the_busiest_leader_is_marked_without_that_rule() {
-        base::plant(Some(Bug::BlameBusiestLeader));
-        let is_marked = is_marked_while_sending(2_000_000);
-        base::plant(None);
-        assert!(is_marked);
-    }
-
     #[test]
     fn a_nearly_saturated_follower_is_no_standard() {
         let nearly_saturated = |_| [carrying(5_000_000, 520), carrying(5_000_000, 25)];
@@ -562,15 +552,20 @@ mod tests {
 
     #[test]
     fn producers_are_paced_only_for_a_follower_that_progresses_without_gaining() {
-        let pace = |rate, produced| {
-            let verdict = judge(1, LAG_MAX, |_| [catching_up(rate, produced), carrying(produced, 300)])[6];
+        let pace_beside = |other, rate, produced| {
+            let verdict = judge(1, LAG_MAX, |_| [catching_up(rate, produced), other])[6];
             verdict.pace.filter(|_| !verdict.is_outgrown).map(|pace| (pace / 1e6).round())
         };
+        let pace = |rate, produced| pace_beside(carrying(produced, 2), rate, produced);
 
         assert_eq!(pace(6_000_000, 5_000_000), None);
         assert_eq!(pace(6_000_000, 6_000_000), Some(4.0));
         assert_eq!(pace(6_000_000, 8_000_000), Some(4.0));
         assert_eq!(pace(6_000_000, 10_000_000), None);
         assert_eq!(pace(0, 100_000), None);
+
+        // Beside a saturated follower, half of its capacity suffices.
+        assert_eq!(pace_beside(carrying(10_000_000, 300), 6_000_000, 10_000_000), Some(4.0));
+        assert_eq!(pace_beside(carrying(13_000_000, 300), 6_000_000, 13_000_000), None);
     }
 }

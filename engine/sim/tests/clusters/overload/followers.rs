@@ -3,7 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::NodeId;
+use ::cluster::flow::{FollowerHealth, FollowerSample, SAMPLE_INTERVAL, SaturatedRate};
+use base::{Instant, NodeId};
 use sim::run::cluster::overload::{Limit, Load, LoadShape, Pace, Scenario, script};
 
 use super::{CPU, DISK, HEAVY, IOPS, LINK, MIB, Outcome, SECOND, ensure, run, run_seed, times};
@@ -314,4 +315,25 @@ pub(super) fn silent_follower_leaves_after_its_lag_time_and_no_sooner() {
         let time = cluster.wait_for("other", 6 * SECOND, &|state| state.isr.len() == 2)?;
         ensure(time >= SECOND * 49 / 10, &format!("the follower left after {time:?}"))
     });
+}
+
+/// Gives the judge its samples directly, because the delay needs a link that drops packets, which the simulator lacks.
+#[test]
+pub(super) fn busiest_acks_1_leader_is_not_far_slower() {
+    let [busy, judge, other] = [0, 1, 2].map(NodeId);
+    let megabyte_after =
+        |ack_ms: usize| FollowerSample { in_flight: 1_000 * ack_ms, drained: 50_000, ..Default::default() };
+    let sent = SaturatedRate { bytes_per_second: 2_000_000, ack_millis: 600 };
+
+    let mut health = FollowerHealth::default();
+    for interval in 0..400 {
+        let now = Instant(1).after(SAMPLE_INTERVAL * interval);
+        health.record(busy, megabyte_after(600), 5 * SECOND, now);
+        health.record(other, megabyte_after(2), 5 * SECOND, now);
+        for follower in [judge, other] {
+            health.record_sent_rate(busy, follower, sent, now.after(SECOND));
+        }
+    }
+
+    assert!(health.verdicts().all(|(_, verdict)| !verdict.is_far_slower));
 }

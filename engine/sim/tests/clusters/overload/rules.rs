@@ -33,6 +33,8 @@ rules! {
         followers::slightly_slower_follower_stays_in_the_isr,
     ignore_other_leaders: IgnoreOtherLeaders =>
         followers::follower_stays_if_another_leader_takes_most_of_its_capacity,
+    blame_busiest_leader: BlameBusiestLeader =>
+        followers::busiest_acks_1_leader_is_not_far_slower,
     forget_far_slower_follower: ForgetFarSlowerFollower =>
         followers::far_slower_follower_stays_out_until_it_recovers,
     forgive_outgrown_follower: ForgiveOutgrownFollower =>
