@@ -116,7 +116,7 @@ impl<R: Runtime> MetadataQuorum<R> {
                 Err(node) => return Err(ControlError::UnsupportedByBroker(node)),
             }
 
-            let class = ProposalClass::of_local(cause, &records);
+            let class = ProposalClass::of_local(cause, catalog.image(), &records);
             let is_change = !records.is_empty();
             if !is_change && guarantee == ChangeGuarantee::Committed {
                 // No change seems necessary, but this broker's metadata may be stale. Send an empty proposal, so that

@@ -214,7 +214,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         // unreachable must not register again, or evict its followers from the ISR.
         let is_reachable = self.peers.control_connection(from) > 0;
         let proposed = if is_reachable && self.is_confirmed() {
-            self.propose_locally(from, base, &records, ProposalClass::of(&records)).await
+            let class = ProposalClass::of(self.context.catalog().image(), &records);
+            self.propose_locally(from, base, &records, class).await
         } else {
             Err(ProposalError::NoLeader)
         };

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use base::{Instant, NodeId};
-use metadata::MetadataRecord;
+use metadata::{Image, MetadataRecord};
 
 use super::change_log::ChangeCause;
 
@@ -19,8 +19,8 @@ const TURN_MAX: Duration = Duration::from_secs(2);
 /// After this many conflicts, urgent proposals wait for a broker too.
 const CONFLICTS_MAX: u32 = 2;
 
-/// Decides whose turns a proposal waits for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// Decides whose turns a proposal waits for. The most urgent class comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum ProposalClass {
     /// A failover, or a proposal without records. It never waits.
     Immediate,
@@ -34,13 +34,13 @@ pub(super) enum ProposalClass {
 
 impl ProposalClass {
     /// Like [`Self::of`], for a change whose cause is known. The tasks that fence brokers and elect leaders never wait.
-    pub(super) fn of_local(cause: ChangeCause, records: &[MetadataRecord]) -> ProposalClass {
+    pub(super) fn of_local(cause: ChangeCause, image: &Image, records: &[MetadataRecord]) -> ProposalClass {
         match cause {
             ChangeCause::Fenced(_)
             | ChangeCause::DegradedDisk(_)
             | ChangeCause::Preferred
             | ChangeCause::Leaderless => ProposalClass::Immediate,
-            _ => ProposalClass::of(records),
+            _ => ProposalClass::of(image, records),
         }
     }
 
@@ -53,23 +53,29 @@ impl ProposalClass {
         }
     }
 
-    pub(super) fn of(records: &[MetadataRecord]) -> ProposalClass {
-        let is_urgent = |record: &MetadataRecord| {
-            matches!(record, MetadataRecord::PartitionChanged { .. } | MetadataRecord::BrokerSession { .. })
-        };
-        let is_fencing = |record: &MetadataRecord| match record {
-            MetadataRecord::BrokerSession { session, .. } => session.is_fenced,
-            _ => false,
-        };
+    /// The class of the most urgent record.
+    pub(super) fn of(image: &Image, records: &[MetadataRecord]) -> ProposalClass {
+        let classes = records.iter().map(|record| ProposalClass::of_record(image, record));
+        classes.min().unwrap_or(ProposalClass::Immediate)
+    }
 
-        if records.is_empty() || records.iter().any(is_fencing) {
-            ProposalClass::Immediate
-        } else if records.iter().any(is_urgent) {
-            ProposalClass::Urgent
-        } else if records.iter().all(|record| matches!(record, MetadataRecord::Remote(_))) {
-            ProposalClass::Background
-        } else {
-            ProposalClass::Ordinary
+    fn of_record(image: &Image, record: &MetadataRecord) -> ProposalClass {
+        match record {
+            MetadataRecord::BrokerSession { session, .. } if session.is_fenced => ProposalClass::Immediate,
+            MetadataRecord::BrokerSession { .. } => ProposalClass::Urgent,
+            // Deletions can follow each other without pause. As urgent changes, they would take all of their broker's turns.
+            MetadataRecord::PartitionChanged { key, state } => {
+                let is_deletion = image.partition(*key).is_some_and(|old| {
+                    old.log_start < state.log_start && (old.leader, &old.isr) == (state.leader, &state.isr)
+                });
+                match (is_deletion, image.remote().generation(key.topic)) {
+                    (false, _) => ProposalClass::Urgent,
+                    (true, None) => ProposalClass::Ordinary,
+                    (true, Some(_)) => ProposalClass::Background,
+                }
+            }
+            MetadataRecord::Remote(_) => ProposalClass::Background,
+            _ => ProposalClass::Ordinary,
         }
     }
 }
@@ -164,8 +170,31 @@ impl TurnQueue {
 
 #[cfg(test)]
 mod tests {
+    use base::{CoreId, Offset, PartitionKey, TopicId};
+    use metadata::{PartitionState, RemoteRecord, TopicGeneration};
+    use uuid::Uuid;
+
     use super::ProposalClass::{Background, Immediate, Ordinary, Urgent};
     use super::*;
+
+    #[test]
+    fn deletion_of_records_is_not_urgent() {
+        let key = PartitionKey { topic: TopicId(Uuid::from_u128(7)), index: 0 };
+        let created = PartitionState::new(vec![NodeId(1), NodeId(2)], CoreId(0));
+        let mut image = Image::default();
+        image.apply(&MetadataRecord::TopicCreated { id: key.topic, name: "orders".to_owned() }).unwrap();
+        image.apply(&MetadataRecord::PartitionCreated { key, state: created.clone() }).unwrap();
+
+        let deleted = PartitionState { log_start: Offset(5), ..created };
+        let shrunk = PartitionState { isr: vec![NodeId(1)], ..deleted.clone() };
+        let changes = [deleted, shrunk].map(|state| MetadataRecord::PartitionChanged { key, state });
+        let classes = |image: &Image| [0, 1, 2].map(|count| ProposalClass::of(image, &changes[..count]));
+        assert_eq!(classes(&image), [Immediate, Ordinary, Urgent]);
+
+        let generation = TopicGeneration { topic: key.topic, generation: 1 };
+        image.apply(&MetadataRecord::Remote(RemoteRecord::TopicEnabled(generation))).unwrap();
+        assert_eq!(classes(&image), [Immediate, Background, Urgent]);
+    }
 
     #[test]
     fn turn_ends_with_an_accepted_proposal_or_after_its_time() {
