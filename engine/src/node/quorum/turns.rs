@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use base::{Instant, NodeId};
-use metadata::{Image, MetadataRecord};
+use metadata::{Image, MetadataRecord, PartitionState};
 
 use super::change_log::ChangeCause;
 
@@ -63,21 +63,21 @@ impl ProposalClass {
         match record {
             MetadataRecord::BrokerSession { session, .. } if session.is_fenced => ProposalClass::Immediate,
             MetadataRecord::BrokerSession { .. } => ProposalClass::Urgent,
-            // Deletions can follow each other without pause. As urgent changes, they would take all of their broker's turns.
-            MetadataRecord::PartitionChanged { key, state } => {
-                let is_deletion = image.partition(*key).is_some_and(|old| {
-                    old.log_start < state.log_start && (old.leader, &old.isr) == (state.leader, &state.isr)
-                });
-                match (is_deletion, image.remote().generation(key.topic)) {
-                    (false, _) => ProposalClass::Urgent,
-                    (true, None) => ProposalClass::Ordinary,
-                    (true, Some(_)) => ProposalClass::Background,
-                }
-            }
+            // Deletions can follow each other without pause. As urgent changes, they would take all of their broker's
+            // turns. They are not background changes either, because a client may be waiting for them.
+            MetadataRecord::PartitionChanged { key, state } => match image.partition(*key) {
+                Some(old) if is_deletion(old, state) => ProposalClass::Ordinary,
+                _ => ProposalClass::Urgent,
+            },
             MetadataRecord::Remote(_) => ProposalClass::Background,
             _ => ProposalClass::Ordinary,
         }
     }
+}
+
+fn is_deletion(old: &PartitionState, new: &PartitionState) -> bool {
+    old.log_start < new.log_start
+        && (old.leader, old.leader_epoch, &old.isr) == (new.leader, new.leader_epoch, &new.isr)
 }
 
 /// The brokers that wait to have a proposal accepted.
@@ -170,8 +170,7 @@ impl TurnQueue {
 
 #[cfg(test)]
 mod tests {
-    use base::{CoreId, Offset, PartitionKey, TopicId};
-    use metadata::{PartitionState, RemoteRecord, TopicGeneration};
+    use base::{CoreId, LeaderEpoch, Offset, PartitionKey, TopicId};
     use uuid::Uuid;
 
     use super::ProposalClass::{Background, Immediate, Ordinary, Urgent};
@@ -187,13 +186,12 @@ mod tests {
 
         let deleted = PartitionState { log_start: Offset(5), ..created };
         let shrunk = PartitionState { isr: vec![NodeId(1)], ..deleted.clone() };
-        let changes = [deleted, shrunk].map(|state| MetadataRecord::PartitionChanged { key, state });
-        let classes = |image: &Image| [0, 1, 2].map(|count| ProposalClass::of(image, &changes[..count]));
-        assert_eq!(classes(&image), [Immediate, Ordinary, Urgent]);
+        let truncated = PartitionState { leader_epoch: LeaderEpoch(9), ..deleted.clone() };
+        let changes =
+            [deleted, shrunk, truncated].map(|state| MetadataRecord::PartitionChanged { key, state });
 
-        let generation = TopicGeneration { topic: key.topic, generation: 1 };
-        image.apply(&MetadataRecord::Remote(RemoteRecord::TopicEnabled(generation))).unwrap();
-        assert_eq!(classes(&image), [Immediate, Background, Urgent]);
+        let classes = [0..0, 0..1, 0..2, 2..3].map(|range| ProposalClass::of(&image, &changes[range]));
+        assert_eq!(classes, [Immediate, Ordinary, Urgent, Urgent]);
     }
 
     #[test]
