@@ -14,10 +14,12 @@
 use std::cell::{Cell, RefCell};
 use std::ops::Deref;
 
+use base::Offset;
 use base::io::{Chunk, IO_BYTES_MAX, Runtime, Slice};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use smallvec::SmallVec;
+use storage::log::index::AbortedTxn;
 use storage::shard::{FetchError, Isolation, MemoryRead};
 
 use super::state::FetchPlanner;
@@ -237,6 +239,10 @@ impl<R: Runtime> FetchPlanner<R> {
                 continue;
             }
             let from = std::mem::replace(&mut next, fetched.next);
+            if has_lost_abort_marker(&aborted, &fetched.aborted, from) {
+                break;
+            }
+
             // Skip aborted transactions that began before this read, because the previous read has already listed
             // them.
             aborted.extend(fetched.aborted.into_iter().filter(|more| is_first || more.first >= from));
@@ -299,5 +305,38 @@ impl<R: Runtime> FetchPlanner<R> {
         }
         self.context.counters.record_bytes_copied.add(bytes.len() as u64);
         bytes.into()
+    }
+}
+
+/// Whether compaction removed the marker of a transaction that a response lists, before the read at `from` reached it.
+///
+/// The response must then end at `from`. A consumer discards a producer's records until it sees the abort marker, so it
+/// would skip that producer's later, committed transactions.
+fn has_lost_abort_marker(listed: &[AbortedTxn], read: &[AbortedTxn], from: Offset) -> bool {
+    let spanning = |all: &[AbortedTxn]| all.iter().filter(|txn| txn.first < from && from <= txn.last).count();
+    spanning(read) < spanning(listed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn response_ends_before_a_read_that_lacks_an_awaited_abort_marker() {
+        let aborted = |producer, first, last| AbortedTxn {
+            producer,
+            first: Offset(first),
+            last: Offset(last),
+            last_stable: Offset::ZERO,
+        };
+        let [ended, at_start, later, new] =
+            [aborted(1, 2, 9), aborted(2, 4, 10), aborted(3, 9, 30), aborted(1, 10, 12)];
+        let is_lost =
+            |read: &[AbortedTxn]| has_lost_abort_marker(&[ended, at_start, later], read, Offset(10));
+
+        assert!(!is_lost(&[at_start, later]));
+        assert!(!is_lost(&[at_start, new, later]));
+        assert!(is_lost(&[new, later]));
+        assert!(is_lost(&[at_start]));
     }
 }
