@@ -285,6 +285,20 @@ fn fenced_member_rejoins_with_its_id_and_regains_its_partitions() {
     assert_eq!(crew[0].epoch, 3, "nobody else has to move");
 }
 
+/// A former coordinator's log may end with an uncommitted removal of the member. Committing the join rules that out.
+#[test]
+fn repeated_join_writes_a_record() {
+    let mut world = world(&[("orders", 2)]);
+    let join = TestMember::new("one", &["orders"]).asks();
+    let first = world.beat_as(join.clone()).expect("the first join succeeds");
+    let records = world.log.len();
+
+    // Every join starts from an empty assignment in epoch 0, so this one computes the state that is already stored.
+    let second = world.beat_as(join).expect("the repeated join succeeds");
+    assert_eq!((second.epoch, second.assignment), (first.epoch, Some(keys("orders", 0..2))));
+    assert!(world.log.len() > records, "the repeated join appended no record");
+}
+
 #[test]
 fn unknown_members_and_groups_are_rejected() {
     let mut world = world(&[("orders", 2)]);

@@ -130,6 +130,18 @@ fn assignments_follow_members_and_partitions_and_idle_heartbeats_write_nothing()
     assert_eq!(sleep_until_tick(&mut world, "a", 4).unwrap().assignment, Some(keys("jobs", 0..3)));
 }
 
+/// A former coordinator's log may end with an uncommitted removal of the member. Committing the join rules that out.
+#[test]
+fn repeated_join_writes_a_record() {
+    let mut world = new_world();
+    let first = sleep_until_tick(&mut world, "a", 0).unwrap();
+    let records = world.log.len();
+
+    let second = sleep_until_tick(&mut world, "a", 0).unwrap();
+    assert_eq!((second.epoch, second.assignment), (first.epoch, Some(keys("jobs", 0..2))));
+    assert!(world.log.len() > records, "the repeated join appended no record");
+}
+
 #[test]
 fn a_full_group_accepts_only_its_own_members() {
     let mut settings = settings();

@@ -110,6 +110,12 @@ impl ConsumerGroup {
         update(&mut member, ask);
         let draft = Draft { group: self, place, was: known, replaces, member, holding, step };
         let (mut step, holding) = draft.compute_step(ask.owned.as_ref())?;
+
+        // A join always writes a record. See `Step::changes`.
+        if ask.epoch == JOINS && self.holdings.get(&ask.member) == Some(&holding) {
+            step.changes.push(Change::Holding { member: ask.member.clone(), holding: holding.clone() });
+        }
+
         let is_full =
             ask.rebalance.is_some() && (ask.names.is_some() || ask.regex.is_some()) && ask.owned.is_some();
         let tells = ask.epoch == JOINS || is_full || is_late || before != holding.assigned;

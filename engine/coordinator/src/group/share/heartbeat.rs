@@ -77,6 +77,9 @@ impl ShareGroup {
         if epoch != current.epoch {
             let next = ShareAssignment { epoch, previous_epoch: current.epoch, partitions };
             step.changes.push(Change::Current(id.clone(), Some(next)));
+        } else if request.epoch == JOIN_EPOCH {
+            // A join always writes a record. See `Step::changes`.
+            step.changes.push(Change::Current(id.clone(), Some(current.clone())));
         }
         Ok(step)
     }

@@ -333,7 +333,8 @@ impl<'a> HeartbeatDraft<'a> {
         if old.is_none_or(|old| old.target != member.target) {
             step.changes.push(Change::Target(id.clone(), Some(member.target)));
         }
-        if old.is_none_or(|old| old.current != member.current) {
+        // A join always writes a record. See `Step::changes`.
+        if request.epoch == JOIN_EPOCH || old.is_none_or(|old| old.current != member.current) {
             step.changes.push(Change::Current(id.clone(), Some(member.current)));
         }
         if old.is_none_or(|old| old.progress != member.progress) {

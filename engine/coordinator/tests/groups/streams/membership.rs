@@ -71,6 +71,19 @@ fn timeouts_remove_members_and_an_empty_groups_assignment_epoch_equals_its_group
     assert_eq!((&*group.group_state, group.assignment_epoch), ("Empty", group.group_epoch));
 }
 
+/// A former coordinator's log may end with an uncommitted removal of the member. Committing the join rules that out.
+#[test]
+fn repeated_join_writes_a_record() {
+    let mut world = start(with_standbys(0));
+    let [mut first, mut second] = ["a", "a"].map(StreamThread::new);
+    first.heartbeat(&mut world);
+    let records = world.log.len();
+
+    second.heartbeat(&mut world);
+    assert_eq!((second.epoch, &second.active), (first.epoch, &first.active));
+    assert!(world.log.len() > records, "the repeated join appended no record");
+}
+
 #[test]
 fn a_static_member_restarts_without_a_rebalance_in_a_full_group() {
     let mut settings = with_standbys(1);
