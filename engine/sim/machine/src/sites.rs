@@ -33,7 +33,7 @@ pub fn site_named(name: &str) -> Option<Site> {
 
 thread_local! {
     static IS_SUSPENDED: Cell<bool> = const { Cell::new(false) };
-    static DISABLED: Cell<Option<Site>> = const { Cell::new(None) };
+    static DISABLED: RefCell<[bool; SITES]> = const { RefCell::new([false; SITES]) };
 }
 
 /// Keeps all sites of the current run from firing, or lets them fire again.
@@ -43,7 +43,7 @@ pub fn suspend(is_suspended: bool) {
 
 /// Keeps one site from firing for the rest of the current run.
 pub fn disable(site: Site) {
-    DISABLED.set(Some(site));
+    DISABLED.with_borrow_mut(|disabled| disabled[site as usize] = true);
 }
 
 const SITES: usize = Site::ALL.len();
@@ -113,7 +113,7 @@ impl Sites {
     /// how often each site took its rare code path.
     pub fn run<T>(self, world: impl FnOnce() -> T) -> (T, SiteCounts) {
         suspend(false);
-        DISABLED.set(None);
+        DISABLED.set([false; SITES]);
         let fired = Rc::new(RefCell::new(SiteCounts::default()));
         let _deciding = BuggifyGuard::begin(self, fired.clone());
         let result = world();
@@ -131,7 +131,8 @@ impl BuggifyGuard {
         base::decide(Some(Box::new(move |site| {
             let number = site as usize;
             let (stream, ppm) = &mut sites.rates[number];
-            let fires = stream.chance(*ppm) && !IS_SUSPENDED.get() && DISABLED.get() != Some(site);
+            let is_disabled = DISABLED.with_borrow(|disabled| disabled[number]);
+            let fires = stream.chance(*ppm) && !IS_SUSPENDED.get() && !is_disabled;
             fired.borrow_mut().0[number] += u64::from(fires);
             fires
         })));

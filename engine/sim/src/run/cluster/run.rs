@@ -469,13 +469,25 @@ impl<'a> Run<'a> {
                 return Err(format!("{failure}: {reason}"));
             }
 
-            // On a small disk, a held backfill is a fault that must end, because only backfill frees journal files.
-            if self.plan.small_disks.is_some() && self.universe.now() + REST / 2 >= deadline {
-                sites::disable(Site::HoldBackfill);
+            if self.universe.now() + REST / 2 >= deadline {
+                self.end_forced_disk_faults();
             }
             self.pass(POLL_INTERVAL)?;
         }
         Ok(())
+    }
+
+    /// Disables the buggify sites that act as a lasting fault on this run's disks.
+    fn end_forced_disk_faults(&self) {
+        // Only backfill frees journal files.
+        if self.plan.small_disks.is_some() {
+            sites::disable(Site::HoldBackfill);
+        }
+
+        // Even idle shards take forced checkpoints several times per second, which can use up the IOPS limit.
+        if self.plan.has(Feature::IopsLimits) {
+            sites::disable(Site::CheckpointAtOnce);
+        }
     }
 
     pub(super) fn until_metadata_is_replicated(&mut self) -> CheckResult {
