@@ -5,9 +5,12 @@ use std::time::Duration;
 use base::Offset;
 use base::record::{BatchBuilder, Codec};
 use coordinator::txn::ProducerIdAndEpoch;
-use wire::{ErrorCode, alter_partition_reassignments as reassign, delete_records};
+use sim::node::Connection;
+use wire::{ErrorCode, List, alter_partition_reassignments as reassign, delete_records, fetch};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
+use crate::share_client::decode;
+use crate::tiering::fixture::{Fetched, Isolation, read_until_error, set_configs};
 use crate::txn_client::{
     NO_VERIFICATION, contents, create, marker_errors, markers, replica, send, transactional,
 };
@@ -107,6 +110,71 @@ fn committed_records_outlive_the_marker_of_an_earlier_abort() {
     delete_and_abort(&cluster);
     assert_eq!(tombstones_and_aborts(&cluster, 0), (0, 0));
     check_replicas(&mut cluster, &["committed", "filler"]);
+}
+
+/// Sends one `read_committed` Fetch for the whole log. Returns its result, and how many aborted transactions it lists.
+async fn fetch_from_start(mut connection: Connection) -> (Fetched, usize) {
+    let partitions = [fetch::Partition { partition_max_bytes: 1 << 20, ..Default::default() }];
+    let topics = [fetch::Topic { topic: TOPIC, partitions: List::of(&partitions), ..Default::default() }];
+    let topics = List::of(&topics);
+    let request = fetch::Request { max_bytes: 1 << 20, isolation_level: 1, topics, ..Default::default() };
+    let body = connection.call(12, &request).await.expect("a response");
+
+    let response: fetch::Response = decode(12, &body);
+    let topic = response.responses.iter().next().expect("the topic");
+    let partition = topic.partitions.iter().next().expect("the partition");
+    let listed = partition.aborted_transactions.iter().flatten().count();
+    (Fetched::parse(&partition, 0), listed)
+}
+
+#[test]
+fn a_fetch_skips_no_committed_record_when_compaction_removes_an_abort_marker_between_its_reads() {
+    const READ_TIME: Duration = Duration::from_millis(100);
+    const SEGMENTS: u32 = 24;
+    let (aborted, marker) = (1, 2 + i64::from(SEGMENTS));
+    let committed = marker + 1;
+
+    // Put many segments between the aborted record and its marker, and compact none of them yet.
+    let mut cluster = start_on(&[0]);
+    assert_eq!(set_configs(&cluster, TOPIC, &[("min.compaction.lag.ms", "3600000")]), ErrorCode::None);
+    for _ in 0..SEGMENTS {
+        cluster.universe.pass(Duration::from_millis(110));
+        write(&cluster, &["filler"], Some(b"value"));
+    }
+    end(&cluster, 0, false);
+    begin(&cluster, 1, "committed");
+    end(&cluster, 1, true);
+
+    // Restart the broker, so that the fetch must read from disk.
+    let node = cluster.nodes[0].take().expect("it runs");
+    cluster.universe.run_until(0, async move { node.stop().await.expect("a clean shutdown") });
+    cluster.universe.crash(0);
+    cluster.start_all();
+    cluster.universe.pass(WHOLE);
+
+    // One round drops the transaction index entry and a later round removes the marker, so the fetch must span both.
+    // Delay one of its reads before it reaches the marker. A read's latency is fixed when the read starts.
+    let machine = cluster.universe.machine(0);
+    machine.faults(|faults| faults.reads_late = READ_TIME);
+    let fetching = machine.start(fetch_from_start(cluster.connect(0)));
+    cluster.universe.pass(READ_TIME * SEGMENTS / 2);
+    machine.faults(|faults| faults.reads_late = Duration::from_secs(15));
+    cluster.universe.pass(READ_TIME * 2);
+    machine.faults(|faults| faults.reads_late = Duration::ZERO);
+
+    assert_eq!(set_configs(&cluster, TOPIC, &[("min.compaction.lag.ms", "0")]), ErrorCode::None);
+    compact(&cluster);
+    assert!(!fetching.is_ready(), "the fetch ended before compaction did");
+    assert_eq!(tombstones_and_aborts(&cluster, 0), (0, 0));
+
+    let (first, listed) = cluster.universe.run_until(0, async move { fetching.join().await });
+    let (rest, error) = read_until_error(&cluster, 0, TOPIC, first.next, Isolation::Committed);
+    assert_eq!((first.error, listed, error), (ErrorCode::None, 1, ErrorCode::None));
+
+    let offsets: Vec<i64> = first.records.iter().chain(&rest).map(|(offset, _)| *offset).collect();
+    assert!(offsets.contains(&committed), "the consumer skipped the committed record: {offsets:?}");
+    assert!(!offsets.contains(&aborted), "the consumer received the aborted record");
+    assert!(first.next <= marker, "the fetch read the abort marker before compaction removed it");
 }
 
 #[test]

@@ -232,7 +232,7 @@ pub(crate) struct Fetched {
 
 impl Fetched {
     /// Skips aborted transactions as Kafka's consumer does, with nothing remembered from earlier responses.
-    fn parse(data: &fetch::PartitionData<'_>, from: i64) -> Fetched {
+    pub(crate) fn parse(data: &fetch::PartitionData<'_>, from: i64) -> Fetched {
         let mut aborted = data.aborted_transactions.clone().unwrap_or_default();
         let (mut records, mut next, mut aborting) = (Vec::new(), from, BTreeSet::new());
         let mut rest = data.records.as_bytes().unwrap_or_default();
