@@ -71,8 +71,9 @@ pub(crate) fn out_of_memory() -> GroupRejection {
 pub(crate) struct Step<C> {
     /// The changes, in the order in which they are applied.
     ///
-    /// A join writes a record even if it changes nothing. A previous coordinator's log may end with an uncommitted
-    /// removal of the member, which takes effect if that broker is elected again. Committing the join rules that out.
+    /// A heartbeat that joins writes a record even if it changes nothing. A previous coordinator's log may end with an
+    /// uncommitted removal of the member, which takes effect if that broker is elected again. Committing the join rules
+    /// that out.
     pub(crate) changes: Vec<C>,
     /// Set if this update compared the group's subscribed topics with the cluster metadata.
     pub(crate) metadata_check: Option<MetadataCheck>,
