@@ -484,9 +484,13 @@ impl<'a> Run<'a> {
             sites::disable(Site::HoldBackfill);
         }
 
-        // Even idle shards take forced checkpoints several times per second, which can use up the IOPS limit.
         if self.plan.has(Feature::IopsLimits) {
+            // Even idle shards take forced checkpoints several times per second, which can use up the IOPS limit.
             sites::disable(Site::CheckpointAtOnce);
+
+            // A read without hints scans its segment from the start. While a follower copies a large segment, these
+            // scans take most of the bandwidth of the leader's disk.
+            sites::disable(Site::NoHint);
         }
     }
 
