@@ -392,6 +392,8 @@ bugs! {
     HideRejectedAppends,
     /// A broker counts as far slower because it leads most of an `acks=1` load, which saturates its link.
     BlameBusiestLeader,
+    /// A slow follower counts as fast again while it promptly rejects batches.
+    ForgiveRejectingFollower,
     /// The time that a leader takes to read batches from its disk counts as its follower's silence.
     BlameFollowerForLeaderReads,
     /// A leader judges a follower by its own share, although the follower carries more for another leader.

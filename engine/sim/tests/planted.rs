@@ -39,7 +39,7 @@ struct Found {
 
 /// The bugs that short seed searches miss. Each has a scripted test in `clusters/planted_bugs.rs`,
 /// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs` or `scenarios/universe.rs`.
-const SCRIPTED: [Bug; 58] = [
+const SCRIPTED: [Bug; 59] = [
     Bug::RollWithoutFlush,
     Bug::RenameUnflushedSnapshot,
     Bug::QueueLiveName,
@@ -91,6 +91,7 @@ const SCRIPTED: [Bug; 58] = [
     Bug::ExpelSuccessors,
     Bug::AbandonDrain,
     Bug::BlameBusiestLeader,
+    Bug::ForgiveRejectingFollower,
     Bug::HideRejectedAppends,
     Bug::IgnoreDrainRequest,
     Bug::ForgetUnfitSuccessors,

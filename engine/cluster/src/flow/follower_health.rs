@@ -69,8 +69,10 @@ pub fn responding_lag_max(lag_max: Duration) -> Duration {
 pub struct FollowerSample {
     /// The bytes of unacknowledged requests.
     pub in_flight: usize,
-    /// The bytes of all requests that the follower has responded to since the previous sample.
+    /// The bytes of all requests that the follower has accepted since the previous sample, at least in part.
     pub drained: usize,
+    /// The bytes of the other requests that it has responded to.
+    pub rejected: usize,
     /// The bytes of catch-up requests that the follower has accepted since the previous sample.
     pub copied: usize,
     /// The `acks=all` bytes since the previous sample, for partitions whose ISR lacks the follower.
@@ -112,6 +114,7 @@ pub struct FollowerVerdict {
 struct Period {
     in_flight: usize,
     drained: usize,
+    rejected: usize,
     copied: usize,
     produced: usize,
     silence: Duration,
@@ -133,6 +136,8 @@ struct Performance {
     ack_time: f64,
     round_trip: Duration,
     has_responded: bool,
+    /// The follower rejected most of the batches that it was sent.
+    is_rejecting: bool,
     is_catching_up: bool,
     /// The number of consecutive periods in which requests queued.
     queued_periods: u32,
@@ -152,17 +157,16 @@ impl Performance {
         self.produced = self.produced.midpoint(rate(period.produced));
         self.load += (rate(period.drained) - self.load) / f64::from(LASTING_PERIODS);
         self.has_responded = period.silence < PERIOD;
+        self.is_rejecting = period.rejected as f64 > QUEUED_BYTES_MIN.max(period.drained as f64);
         self.is_catching_up = f64::from(period.catching_up.0) > intervals / 2.0;
 
         // By Little's law, which also covers requests that have no response yet. It fails if the period's only request has
         // just been sent.
         let in_flight = period.in_flight as f64 / intervals;
-        let has_just_sent = period.drained == 0 && self.has_responded;
-        let wait = if has_just_sent {
-            period.silence.as_secs_f64()
-        } else {
-            in_flight / rate(period.drained.max(1))
-        };
+        let completed = period.drained + period.rejected;
+        let has_just_sent = completed == 0 && self.has_responded;
+        let wait =
+            if has_just_sent { period.silence.as_secs_f64() } else { in_flight / rate(completed.max(1)) };
         self.ack_time = (wait - self.round_trip.as_secs_f64()).max(0.0);
 
         let is_queued = in_flight >= QUEUED_BYTES_MIN && self.ack_time >= QUEUED_TIME_MIN.as_secs_f64();
@@ -191,6 +195,11 @@ impl Performance {
             && self.ack_time * SLOWER_FACTOR <= slow.ack_time
             && self.load * HEADROOM >= slow.load.max(slow.elsewhere)
             && self.is_in_sync()
+    }
+
+    /// Whether this follower accepts a load that is similar to that of `slow`.
+    fn accepts_load_of(&self, slow: &Performance) -> bool {
+        !self.is_rejecting && self.has_responded && self.is_in_sync() && self.load * HEADROOM >= slow.load
     }
 
     /// Whether this follower has carried much more than the saturated follower `slow` carries for any leader.
@@ -260,7 +269,15 @@ impl Follower {
                 .iter()
                 .any(|other| other.drained > own.drained && other.outperforms(&own) && other.is_in_sync())
             && !planted(Bug::ForgiveOutgrownFollower);
-        let is_slower = (faster().any(has_headroom) || is_left_behind) && !is_excused;
+
+        // A prompt rejection empties the queue, although producers still wait, so it does not end a suspicion.
+        let is_evading = self.slower_periods > 0.0
+            && own.is_rejecting
+            && !own.is_catching_up
+            && !self.verdict.is_far_slower
+            && others.iter().any(|other| other.accepts_load_of(&own))
+            && !planted(Bug::ForgiveRejectingFollower);
+        let is_slower = (faster().any(has_headroom) || is_left_behind || is_evading) && !is_excused;
 
         // Silence counts half, so that a follower stays if it or one of its cores stalls for less than its lag time.
         let weight = if own.has_responded { 1.0 } else { 0.5 };
@@ -340,6 +357,7 @@ impl FollowerHealth {
         let Follower { period, verdict, .. } = self.followers.entry(node).or_default();
         period.in_flight += sample.in_flight;
         period.drained += sample.drained;
+        period.rejected += sample.rejected;
         period.copied += sample.copied;
         period.produced += sample.produced;
         period.silence = period.silence.max(sample.silence);

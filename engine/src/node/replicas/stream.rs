@@ -272,11 +272,12 @@ impl<R: Runtime> ReplicaManager<R> {
             return;
         };
         stream.record_response(now);
-        stream.drained.update(|drained| drained + bytes);
 
         let mut results = response.partitions.iter().map(|entry| entry.result);
-        if traffic == Traffic::CatchUp && results.any(|result| matches!(result, ReplicateResult::Appended(_)))
-        {
+        let is_accepted = results.any(|result| matches!(result, ReplicateResult::Appended(_)));
+        let counter = if is_accepted { &stream.drained } else { &stream.rejected };
+        counter.update(|total| total + bytes);
+        if is_accepted && traffic == Traffic::CatchUp {
             stream.copied.update(|copied| copied + bytes);
         }
 

@@ -78,8 +78,9 @@ pub(super) struct ReplicationStream {
     pub(super) throttled_at: Cell<Option<Instant>>,
     /// The bytes of catch-up requests that the follower has accepted since the last sample.
     pub(super) copied: Cell<usize>,
-    /// The bytes of all requests that were acknowledged since the last sample.
+    /// The bytes of all requests that the follower has accepted since the last sample, and of those that it has rejected.
     pub(super) drained: Cell<usize>,
+    pub(super) rejected: Cell<usize>,
 }
 
 impl ReplicationStream {
@@ -192,6 +193,7 @@ impl ReplicationStream {
     pub(super) fn add_to_sample(&self, sample: &mut FollowerSample, now: Instant) {
         sample.in_flight += self.window.borrow().in_flight();
         sample.drained += self.drained.take();
+        sample.rejected += self.rejected.take();
         sample.copied += self.copied.take();
         if let Some(sent) = self.window.borrow().oldest_sent() {
             sample.silence = sample.silence.max(now.since(sent.max(self.last_response.get())));

@@ -337,3 +337,29 @@ pub(super) fn busiest_acks_1_leader_is_not_far_slower() {
 
     assert!(health.verdicts().all(|(_, verdict)| !verdict.is_far_slower));
 }
+
+/// A slow disk prolongs the pause of a replica whose segment is rolled, and a paused replica rejects batches at once.
+#[test]
+pub(super) fn slow_follower_cannot_avoid_the_verdict_by_rejecting_batches() {
+    let fast = FollowerSample { in_flight: 2_000, drained: 50_000, ..Default::default() };
+    let slow = FollowerSample { in_flight: 600_000, ..fast };
+    let rejecting =
+        FollowerSample { in_flight: 20_000, drained: 50, rejected: 150_000, ..Default::default() };
+
+    // The follower's first samples last for two seconds, and its later ones for six.
+    let is_marked = |first, later, later_of_other| {
+        let mut health = FollowerHealth::default();
+        for interval in 0..160 {
+            let now = Instant(1).after(SAMPLE_INTERVAL * interval);
+            let (own, other) = if interval < 40 { (first, fast) } else { (later, later_of_other) };
+            health.record(NodeId(1), own, 5 * SECOND, now);
+            health.record(NodeId(2), other, 5 * SECOND, now);
+        }
+        health.verdicts().any(|(_, verdict)| verdict.is_far_slower)
+    };
+
+    assert!(is_marked(slow, rejecting, fast));
+    assert!(!is_marked(slow, fast, fast));
+    assert!(!is_marked(fast, rejecting, fast));
+    assert!(!is_marked(slow, rejecting, rejecting));
+}

@@ -39,6 +39,8 @@ rules! {
         followers::far_slower_follower_stays_out_until_it_recovers,
     forgive_outgrown_follower: ForgiveOutgrownFollower =>
         followers::follower_that_is_twenty_times_slower_leaves_the_isr,
+    forgive_rejecting_follower: ForgiveRejectingFollower =>
+        followers::slow_follower_cannot_avoid_the_verdict_by_rejecting_batches,
     ignore_relapse: IgnoreRelapse =>
         sick_broker::disk_that_keeps_stalling_stays_out_of_the_isr,
     drop_second_replica: DropSecondReplica =>
