@@ -20,7 +20,7 @@
 //! A CPU limit is shared by a broker's cores, so a broker with twice the cores of another is sick for its partitions. A
 //! disk limit applies to each disk, so the same holds for a broker with half the disks of another. Such a broker may be
 //! marked as slow. It then hands over its roles, and producers may get `NOT_LEADER_OR_FOLLOWER`, or lose their
-//! connection if they use `acks=1`.
+//! connection if they use `acks=1`. Several such brokers keep their roles, but may leave ISRs.
 
 mod episode;
 mod limit;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base::{Instant, NodeId};
 use cluster::controller::is_in_maintenance;
+use cluster::flow::SlowdownCause;
 use engine::node::CloseReason;
 use metadata::Image;
 use wire::ErrorCode;
@@ -34,6 +35,9 @@ pub(super) struct Monitor {
     pub(super) slower_brokers: RefCell<Vec<NodeId>>,
     /// Those of `slower_brokers` that were marked as slow. They give up their leaderships and leave the ISRs.
     handing_over: RefCell<BTreeSet<NodeId>>,
+    /// Those of `slower_brokers` that a leader found far slower. They leave its ISRs even if none is marked as slow, which
+    /// happens if there are several.
+    far_slower: RefCell<BTreeSet<NodeId>>,
     /// The last broker that was the active controller.
     controller: Cell<Option<NodeId>>,
     expects_election: Cell<bool>,
@@ -89,6 +93,13 @@ impl Monitor {
             }
         }
 
+        for slowdown in cores().flat_map(|(core, _)| core.slowdowns()) {
+            let is_slower = self.slower_brokers.borrow().contains(&slowdown.broker);
+            if is_slower && slowdown.cause == SlowdownCause::FarSlower {
+                self.far_slower.borrow_mut().insert(slowdown.broker);
+            }
+        }
+
         for (core, node) in cores() {
             if core.metadata.leads_quorum() {
                 self.controller.set(Some(node));
@@ -103,6 +114,10 @@ impl Monitor {
 
     fn hands_over(&self, node: NodeId) -> bool {
         self.handing_over.borrow().contains(&node)
+    }
+
+    fn may_leave_isrs(&self, node: NodeId) -> bool {
+        self.hands_over(node) || self.far_slower.borrow().contains(&node)
     }
 
     fn check_loads(&self, brokers: &Brokers) {
@@ -169,8 +184,8 @@ impl Monitor {
                         format!("the leader of {name} changed to {:?}", state.leader),
                     );
                 }
-                if !may_lag && old.isr.iter().any(|node| !state.isr.contains(node) && !self.hands_over(*node))
-                {
+                let mut removed = old.isr.iter().filter(|node| !state.isr.contains(node));
+                if !may_lag && removed.any(|node| !self.may_leave_isrs(*node)) {
                     self.report(brokers, "ISR", format!("the ISR of {name} shrank to {:?}", state.isr));
                 }
             }
