@@ -37,7 +37,8 @@ const QUEUED_BYTES_MIN: f64 = 16.0 * 1024.0;
 const SLOWER_FACTOR: f64 = 10.0;
 const HEADROOM: f64 = 2.0;
 
-/// The factor if the other follower has never been saturated. Just below its limit, it can still respond 20 times sooner.
+/// The factor if the other follower is busy, but has never been saturated. Just below its limit, it can still respond 20
+/// times sooner.
 const UNPROVEN_SLOWER_FACTOR: f64 = 25.0;
 
 /// A broker is the busier leader if it sends this multiple. Backpressure holds every leader to the rate of a narrow link,
@@ -118,8 +119,25 @@ struct Period {
     copied: usize,
     produced: usize,
     silence: Duration,
-    /// The number of sample intervals in which any core had catch-up waiting, and the latest of them.
-    catching_up: (u32, Option<u64>),
+    /// The intervals in which the follower was catching up, and those in which requests were in flight.
+    catching_up: Intervals,
+    busy: Intervals,
+}
+
+/// Counts sample intervals, each once however many cores report it.
+#[derive(Clone, Copy, Debug, Default)]
+struct Intervals {
+    count: u32,
+    last: Option<u64>,
+}
+
+impl Intervals {
+    fn include(&mut self, now: Instant) {
+        let interval = Some(now.0 / SAMPLE_INTERVAL.as_nanos() as u64);
+        if self.last < interval {
+            *self = Intervals { count: self.count + 1, last: interval };
+        }
+    }
 }
 
 /// How a follower did in the latest period. Rates are in bytes per second, and smoothed because batches can be large.
@@ -136,6 +154,8 @@ struct Performance {
     ack_time: f64,
     round_trip: Duration,
     has_responded: bool,
+    /// The share of the time in which requests were in flight.
+    busy_share: f64,
     /// The follower rejected most of the batches that it was sent.
     is_rejecting: bool,
     is_catching_up: bool,
@@ -158,7 +178,8 @@ impl Performance {
         self.load += (rate(period.drained) - self.load) / f64::from(LASTING_PERIODS);
         self.has_responded = period.silence < PERIOD;
         self.is_rejecting = period.rejected as f64 > QUEUED_BYTES_MIN.max(period.drained as f64);
-        self.is_catching_up = f64::from(period.catching_up.0) > intervals / 2.0;
+        self.is_catching_up = f64::from(period.catching_up.count) > intervals / 2.0;
+        self.busy_share = f64::from(period.busy.count) / intervals;
 
         // By Little's law, which also covers requests that have no response yet. It fails if the period's only request has
         // just been sent.
@@ -254,11 +275,17 @@ impl Follower {
 
         // Catch-up saturates a follower of any speed, so a queue alone does not mark it.
         let is_suspect = !own.is_catching_up || self.verdict.is_far_slower;
+
+        // A slow disk releases producers in bursts, which take a fast follower some time too. Its idle time then shows
+        // its headroom, provided that it would suffice for all leaders that wait for the slow follower.
+        let leaders = (self.reported_rates.len() + 1) as f64;
+        let seems_faster = |other: &Performance| {
+            other.ack_time * UNPROVEN_SLOWER_FACTOR <= own.ack_time
+                || other.busy_share * leaders * HEADROOM <= 1.0
+        };
         let has_headroom = |other: &Performance| {
             other.outperforms(&own)
-                || is_suspect
-                    && !other.is_capacity_known
-                    && other.ack_time * UNPROVEN_SLOWER_FACTOR <= own.ack_time
+                || is_suspect && !other.is_capacity_known && seems_faster(other)
                 || planted(Bug::IgnoreFollowerCapacity)
         };
 
@@ -362,9 +389,11 @@ impl FollowerHealth {
         period.produced += sample.produced;
         period.silence = period.silence.max(sample.silence);
 
-        let interval = Some(now.0 / SAMPLE_INTERVAL.as_nanos() as u64);
-        if sample.is_catching_up && period.catching_up.1 < interval {
-            period.catching_up = (period.catching_up.0 + 1, interval);
+        if sample.is_catching_up {
+            period.catching_up.include(now);
+        }
+        if sample.in_flight > 0 {
+            period.busy.include(now);
         }
         *verdict
     }
@@ -549,6 +578,28 @@ mod tests {
     fn a_nearly_saturated_follower_is_no_standard() {
         let nearly_saturated = |_| [carrying(5_000_000, 520), carrying(5_000_000, 25)];
         assert_eq!(marked_at(&judge(1, LAG_MAX, nearly_saturated)), None);
+    }
+
+    #[test]
+    fn a_follower_that_is_idle_between_bursts_has_headroom() {
+        // The fast follower gets 1.5 MB per second, and acknowledges them in 50 ms on average.
+        let is_marked = |busy_intervals: u32| {
+            let mut health = FollowerHealth::default();
+            for interval in 0..20 * 20 {
+                let now = Instant(1).after(SAMPLE_INTERVAL * interval);
+                let bytes =
+                    if interval % 20 < busy_intervals { 1_500_000 / busy_intervals as usize } else { 0 };
+                let fast = FollowerSample { in_flight: bytes, drained: bytes, ..FollowerSample::default() };
+                health.record(NodeId(0), carrying(1_500_000, 1_000), LAG_MAX, now);
+                health.record(NodeId(1), fast, LAG_MAX, now);
+
+                let rate = SaturatedRate { bytes_per_second: 1_500_000, ack_millis: 1_000 };
+                health.record_rate(NodeId(0), NodeId(2), rate, now.after(PERIOD));
+            }
+            health.verdicts().any(|(_, verdict)| verdict.is_far_slower)
+        };
+
+        assert_eq!([1, 4, 8, 20].map(is_marked), [true, true, false, false]);
     }
 
     #[test]
