@@ -394,6 +394,8 @@ bugs! {
     BlameBusiestLeader,
     /// A slow follower counts as fast again while it promptly rejects batches.
     ForgiveRejectingFollower,
+    /// A follower's idle time does not show that it could carry more than a slow one.
+    IgnoreIdleFollower,
     /// The time that a leader takes to read batches from its disk counts as its follower's silence.
     BlameFollowerForLeaderReads,
     /// A leader judges a follower by its own share, although the follower carries more for another leader.

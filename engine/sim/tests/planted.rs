@@ -39,7 +39,7 @@ struct Found {
 
 /// The bugs that short seed searches miss. Each has a scripted test in `clusters/planted_bugs.rs`,
 /// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs` or `scenarios/universe.rs`.
-const SCRIPTED: [Bug; 59] = [
+const SCRIPTED: [Bug; 60] = [
     Bug::RollWithoutFlush,
     Bug::RenameUnflushedSnapshot,
     Bug::QueueLiveName,
@@ -92,6 +92,7 @@ const SCRIPTED: [Bug; 59] = [
     Bug::AbandonDrain,
     Bug::BlameBusiestLeader,
     Bug::ForgiveRejectingFollower,
+    Bug::IgnoreIdleFollower,
     Bug::HideRejectedAppends,
     Bug::IgnoreDrainRequest,
     Bug::ForgetUnfitSuccessors,

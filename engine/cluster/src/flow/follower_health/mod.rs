@@ -281,7 +281,7 @@ impl Follower {
         let leaders = (self.reported_rates.len() + 1) as f64;
         let seems_faster = |other: &Performance| {
             other.ack_time * UNPROVEN_SLOWER_FACTOR <= own.ack_time
-                || other.busy_share * leaders * HEADROOM <= 1.0
+                || other.busy_share * leaders * HEADROOM <= 1.0 && !planted(Bug::IgnoreIdleFollower)
         };
         let has_headroom = |other: &Performance| {
             other.outperforms(&own)

@@ -7,7 +7,7 @@ use ::cluster::flow::{FollowerHealth, FollowerSample, SAMPLE_INTERVAL, Saturated
 use base::{Instant, NodeId};
 use sim::run::cluster::overload::{Limit, Load, LoadShape, Pace, Scenario, script};
 
-use super::{CPU, DISK, HEAVY, IOPS, LINK, MIB, Outcome, SECOND, ensure, run, run_seed, times};
+use super::{CPU, DISK, HEAVY, IOPS, LINK, MIB, Outcome, PARTITIONS, SECOND, ensure, run, run_seed, times};
 use crate::cluster::{BROKERS, id};
 
 /// Creates the topic with the active controller as its only leader, and returns one of the followers.
@@ -235,6 +235,57 @@ pub(super) fn slightly_slower_follower_stays_in_the_isr() {
         cluster.pass(20 * SECOND)?;
         cluster.end_checks()
     });
+}
+
+/// Saturates the disk of a follower, whereas those of the other brokers carry `rate` and have never been saturated.
+fn saturate_one_disk(cluster: &mut Scenario<'_, '_>, rate: u64) -> Result<Rc<Load>, String> {
+    cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; PARTITIONS])?;
+    cluster.limit_all(Limit::DiskBandwidth(rate));
+    cluster.limit(2, DISK);
+    Ok(cluster.produce(HEAVY))
+}
+
+#[test]
+fn slightly_slower_follower_stays_although_the_capacity_of_the_other_is_unknown() {
+    run(|cluster| {
+        saturate_one_disk(cluster, 5 * MIB)?;
+
+        cluster.begin_checks();
+        cluster.pass(30 * SECOND)?;
+        cluster.end_checks()
+    });
+}
+
+#[test]
+fn follower_with_half_the_capacity_rejoins_once_it_can_carry_the_load() {
+    run(|cluster| {
+        let load = saturate_one_disk(cluster, 8 * MIB)?;
+        cluster.wait_for(HEAVY.topic, 30 * SECOND, &|state| state.isr.len() == 2)?;
+        cluster.pass(3 * SECOND)?;
+
+        load.stop();
+        cluster.produce(LoadShape { pace: Pace::Open(MIB / 2), ..HEAVY });
+        cluster.wait_for(HEAVY.topic, 30 * SECOND, &|state| state.isr.len() == BROKERS).map(drop)
+    });
+}
+
+/// Large requests take the healthy follower some time too, and the load is too low to show its capacity.
+#[test]
+pub(super) fn follower_with_a_ten_times_slower_disk_leaves_while_the_other_is_mostly_idle() {
+    for seed in 0..2 {
+        run_seed(seed, |cluster| {
+            cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; PARTITIONS])?;
+            cluster.limit_all(Limit::DiskBandwidth(30_000 << 10));
+            for broker in 0..BROKERS {
+                cluster.universe().machine(broker).faults(|faults| faults.writes_late = SECOND / 50);
+            }
+            cluster.produce(LoadShape { request_bytes: 512 << 10, pace: Pace::Open(4_500 << 10), ..HEAVY });
+            cluster.pass(3 * SECOND)?;
+
+            cluster.limit(2, Limit::DiskBandwidth(3_000 << 10));
+            cluster.wait_for(HEAVY.topic, 10 * SECOND, &|state| !state.isr.contains(&NodeId(id(2)))).map(drop)
+        });
+    }
 }
 
 /// All disks are equal. Broker 0 saturates two followers, and broker 1 shares only one of them with it.

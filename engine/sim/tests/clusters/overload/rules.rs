@@ -31,6 +31,8 @@ rules! {
         sick_broker::narrow_link_costs_no_more_than_a_kill,
     ignore_follower_capacity: IgnoreFollowerCapacity =>
         followers::slightly_slower_follower_stays_in_the_isr,
+    ignore_idle_follower: IgnoreIdleFollower =>
+        followers::follower_with_a_ten_times_slower_disk_leaves_while_the_other_is_mostly_idle,
     ignore_other_leaders: IgnoreOtherLeaders =>
         followers::follower_stays_if_another_leader_takes_most_of_its_capacity,
     blame_busiest_leader: BlameBusiestLeader =>
