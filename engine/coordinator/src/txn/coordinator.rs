@@ -32,7 +32,7 @@ const WAITING_PER_ID_MAX: usize = 256;
 /// How long a request may stay queued before it fails with CONCURRENT_TRANSACTIONS.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The delay before the coordinator tries again to complete a transaction after a failed append.
+/// The delay before the coordinator tries again to abort or complete a transaction after a failed append.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Maximum number of transactional ids removed in one expiration pass.
@@ -394,6 +394,11 @@ impl TxnCoordinator {
                 || Ok(entry.durable.as_ref().map(next_producer).expect("requests never remove an id"));
             let outcome: TxnResponse = result.and_then(|()| response.unwrap_or_else(default_response));
             out.push(TxnEffect::Respond(token, outcome));
+        }
+
+        // A full disk rejects an append at once, so an abort without a delay would keep the core busy.
+        if result.is_err() && entry.timeout_at.is_some_and(|at| at <= now.mono) {
+            entry.timeout_at = Some(now.mono.after(RETRY_BACKOFF));
         }
         if result.is_err() && entry.durable.as_ref().is_some_and(|txn| txn.state.is_completing()) {
             entry.retry_at = Some(now.mono.after(RETRY_BACKOFF));

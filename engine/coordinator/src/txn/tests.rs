@@ -265,6 +265,19 @@ fn transaction_is_aborted_after_its_timeout() {
 }
 
 #[test]
+fn rejected_abort_is_retried_after_a_delay() {
+    let (mut harness, _) = loaded_at(TxnState::Ongoing, 3);
+    harness.hold_appends = true;
+
+    let delays = [TIMEOUT_MS as u64, 0, 999, 1].map(|ms| {
+        harness.advance_time(Duration::from_millis(ms));
+        harness.complete_append(Err(TransactionError::NotCoordinator));
+        harness.coordinator.next_deadline().map(|at| at.since(harness.now().mono).as_millis())
+    });
+    assert_eq!(delays, [1_000, 1_000, 1, 1_000].map(Some));
+}
+
+#[test]
 fn queued_request_times_out_while_markers_are_pending() {
     let mut harness = Harness::new();
     let producer = harness.init(None).unwrap();
