@@ -10,7 +10,7 @@ use base::{Instant, Token};
 
 use super::classic::{Group, release};
 use super::context::{AfterAppend, GroupContext};
-use super::limits::{MEMBER_BYTES_MAX, NEW_MEMBER_JOIN};
+use super::limits::{MEMBER_BYTES_MAX, NEW_MEMBER_JOIN, RETRY};
 use super::member::Member;
 use super::records;
 use super::request::JoinGroupRequest;
@@ -237,7 +237,8 @@ impl Group {
         let joined = |m: &Member| m.joining.is_some();
         if !self.members.is_empty() && !self.members.values().any(joined) {
             // Only static members remain, and none has rejoined. Wait until they do or their sessions expire.
-            self.wait_for_joins(self.rebalance_timeout(), desk);
+            // A client may set a timeout of zero, with which the timer would fire again before any time has passed.
+            self.wait_for_joins(self.rebalance_timeout().max(RETRY), desk);
             return;
         }
         self.generation = self.generation.checked_add(1).unwrap_or(1);

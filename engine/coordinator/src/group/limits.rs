@@ -82,7 +82,7 @@ pub(super) const REGEXES_PER_GROUP_MAX: usize = 64;
 /// The minimum interval between a group's checks for changed topic metadata.
 pub(super) const METADATA_REFRESH: Duration = Duration::from_secs(1);
 
-/// The delay before retrying a timeout that fired while the group had an update in flight.
+/// The delay before retrying a timeout that could not take effect, such as while the group had an update in flight.
 pub(super) const RETRY: Duration = Duration::from_millis(100);
 
 /// The maximum number of members that one group update removes.

@@ -65,6 +65,29 @@ fn rejoined_static_member_does_not_expire_while_awaiting_a_rebalance() {
 }
 
 #[test]
+fn static_member_with_a_tiny_rebalance_timeout_does_not_keep_the_coordinator_busy() {
+    for rebalance in [1, 0].map(Duration::from_millis) {
+        let mut world = World::new(settings());
+        let ask = JoinGroupRequest { rebalance, ..join("", Some("till-1"), "a", 0) };
+        let id = world.ask(GroupRequest::Join(ask));
+        let joined = world.joined(id);
+
+        // The failed assignment starts a rebalance, which the member does not join.
+        world.hold();
+        world.sync(&joined, &[]);
+        world.let_go(Err(GroupError::NotCoordinator));
+        world.pass(Duration::from_secs(1));
+        assert_eq!(world.state(), Some(State::PreparingRebalance));
+
+        let wait = world.coordinator.next_deadline().map(|next| next.since(at(world.now).mono));
+        assert!(wait > Some(rebalance), "the next timer is due in {wait:?}");
+
+        world.pass(SESSION);
+        assert_eq!(world.state(), Some(State::Empty));
+    }
+}
+
+#[test]
 fn repeated_rejoins_do_not_leak_timers() {
     let mut world = almost_full();
     let mut ask = join("", None, "a", 0);
