@@ -70,6 +70,8 @@ pub(super) struct Producer {
     /// The base sequence numbers, relative to `first_sequence`, of the batches that the leader may have accepted
     /// under the current producer ID.
     taken: RefCell<BTreeSet<i32>>,
+    /// Those of the other batches that were sent. The acknowledgement of a later batch shows that they were accepted.
+    sent: RefCell<BTreeSet<i32>>,
 }
 
 /// The outcome of sending a batch.
@@ -108,6 +110,7 @@ impl Producer {
             epoch,
             begins_anew,
             taken,
+            sent: RefCell::default(),
         }
     }
 
@@ -159,7 +162,7 @@ impl Producer {
             let done = self.send(brokers, unanswered.iter().take(most), goes_on, random).await?;
             if self.begins_anew.take() {
                 (id, sequence, is_known) = (None, 0, false);
-                self.taken.take();
+                self.forget_sequences();
                 self.raises_epoch.set(false);
                 unanswered.clear();
                 aside.clear();
@@ -209,7 +212,7 @@ impl Producer {
 
     /// Rebuilds `batches` as the first ones of a new epoch, and returns the next sequence number.
     fn renumber(&self, batches: &mut VecDeque<Vec<u8>>, id: ProducerId, epoch: ProducerEpoch) -> i32 {
-        self.taken.take();
+        self.forget_sequences();
         let mut sequence = 0;
         for batch in batches {
             let header = BatchHeader::peek(batch).expect("the producer built the batch");
@@ -225,6 +228,11 @@ impl Producer {
             *batch = renumbered;
         }
         sequence
+    }
+
+    fn forget_sequences(&self) {
+        self.taken.take();
+        self.sent.take();
     }
 
     async fn rest(&self, brokers: &Brokers, random: &mut Random) {
@@ -257,9 +265,8 @@ impl Producer {
             // If the producer's sequence numbers did not start at 0, the leader detects duplicates only among the
             // last five batches, as Kafka does. Record the batch before its response arrives, because it counts as
             // one of the five even if the response is lost.
-            if self.first_sequence != 0 {
-                self.taken.borrow_mut().insert(self.relative_sequence(batch));
-            }
+            let sequences = if self.first_sequence != 0 { &self.taken } else { &self.sent };
+            sequences.borrow_mut().insert(self.relative_sequence(batch));
             asked.push((batch, connection.correlation()));
         }
         let (mut done, mut is_refused) = (Vec::new(), goes_on);
@@ -321,7 +328,7 @@ impl Producer {
         let told = topic.partition_responses.iter().next().ok_or("an answer without its partition")?;
         let sequence = self.relative_sequence(batch);
         if told.error_code == ErrorCode::None {
-            self.taken.borrow_mut().insert(sequence);
+            self.taken.borrow_mut().extend(self.sent.borrow_mut().extract_if(..=sequence, |_| true));
         }
         let is_old = || self.taken.borrow().range(sequence.saturating_add(1)..).count() >= IN_FLIGHT_MAX;
         match told.error_code {
