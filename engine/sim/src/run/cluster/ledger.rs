@@ -269,16 +269,29 @@ impl Ledger {
                 return Err(format!("acknowledged at {first}, {sent:?}, there is {:?}", places.get(first)));
             }
         }
-        let is_there = |content: &u64| log.iter().any(|batch| batch.content == *content);
-        let keeps_all = start == 0 && self.losses.is_empty();
-        if let Some(gone) = self.kept.iter().find(|content| keeps_all && !is_there(content)) {
-            return Err(format!("{:?} is not there, as its producer was told", self.sent[gone]));
-        }
+        self.check_kept(start, log)?;
         for ((first, epoch), batch) in self.seen.iter().filter(|(_, batch)| batch.next > start) {
             if places.get(first) != Some(batch) && !self.may_be_gone(*first, *epoch, *epoch) {
                 return Err(format!("a consumer saw {batch:?}, there is {:?}", places.get(first)));
             }
         }
         Ok(())
+    }
+
+    /// Checks that the log has the batches whose offsets are unknown. Deletion cannot have removed one if an earlier
+    /// batch of its producer remains.
+    fn check_kept(&self, start: i64, log: &[Batch]) -> CheckResult {
+        let origins = || log.iter().filter_map(|batch| self.sent.get(&batch.content));
+        let has_predecessor = |kept: BatchOrigin| {
+            origins().any(|other| other.producer == kept.producer && other.number < kept.number)
+        };
+        let is_due =
+            |content: &u64| self.losses.is_empty() && (start == 0 || has_predecessor(self.sent[content]));
+        let is_there = |content: &u64| log.iter().any(|batch| batch.content == *content);
+
+        match self.kept.iter().find(|content| is_due(content) && !is_there(content)) {
+            Some(gone) => Err(format!("{:?} is not there, as its producer was told", self.sent[gone])),
+            None => Ok(()),
+        }
     }
 }

@@ -70,7 +70,7 @@ pub(super) struct Producer {
     /// The base sequence numbers, relative to `first_sequence`, of the batches that the leader may have accepted
     /// under the current producer ID.
     taken: RefCell<BTreeSet<i32>>,
-    /// Those of the other batches that were sent. The acknowledgement of a later batch shows that they were accepted.
+    /// The relative base sequence numbers of sent batches, until a later acknowledgement shows that they were accepted.
     sent: RefCell<BTreeSet<i32>>,
 }
 
@@ -346,9 +346,9 @@ impl Producer {
             ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().is_acknowledged(batch) => {
                 Ok(SendResult::Never)
             }
-            // The batch was never acknowledged, but five later batches prove that it is in the log. The leader no
-            // longer recognizes the retry if it has lost the producer's history, for example by truncating five of
-            // the producer's batches.
+            // The batch was never acknowledged, but a later one was, so it is in the log. After five later batches,
+            // the leader no longer recognizes the retry if it has lost the producer's history, for example by truncating
+            // five of the producer's batches.
             ErrorCode::OutOfOrderSequenceNumber if is_old() => Ok(SendResult::There),
             error => Err(format!("producer {} is refused: {error:?}", self.number)),
         }
