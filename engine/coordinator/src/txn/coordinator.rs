@@ -396,7 +396,7 @@ impl TxnCoordinator {
             out.push(TxnEffect::Respond(token, outcome));
         }
 
-        // A full disk rejects an append at once, so an abort without a delay would keep the core busy.
+        // A full disk rejects an append at once, so retrying the abort without a delay would keep the core busy.
         if result.is_err() && entry.timeout_at.is_some_and(|at| at <= now.mono) {
             entry.timeout_at = Some(now.mono.after(RETRY_BACKOFF));
         }
