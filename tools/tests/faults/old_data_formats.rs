@@ -127,6 +127,18 @@ fn start_cluster(data: &Path, extra_settings: &[String]) -> [Process; 3] {
     })
 }
 
+/// Returns false if the record's lock was lost first, so that the record will be delivered again. That happens when the
+/// partition moves to an added shard, because a move starts a new leader epoch.
+fn reject_one_job(broker: &Process) -> bool {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.args(["consume", "-t", "jobs", "-g", "workers", "--share", "--reject", "-n", "1"]);
+    let done = command.args(["-b", &broker.addr.to_string()]).output().expect("the binary runs");
+
+    let errors = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success() || errors.contains("no longer locked"), "{errors}");
+    done.status.success()
+}
+
 fn is_healthy(broker: &Process) -> bool {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     command.args(["cluster", "status", "-b", &broker.addr.to_string()]);
@@ -221,7 +233,7 @@ fn check_tiered_cluster_with_dead_letters(data: &Path, case: &str) {
     // The stored producer state must neither repeat an old dead letter nor drop a new one as a duplicate.
     let is_first_start = std::fs::File::create_new(data.join("started")).is_ok();
     let expected = if is_first_start { "3\n4\n5\n" } else { "3\n4\n5\n6\n" };
-    ringlog(broker, &["consume", "-t", "jobs", "-g", "workers", "--share", "--reject", "-n", "1"]);
+    until("a job is rejected", || reject_one_job(broker));
     let dead_letters = || ringlog(broker, &["consume", "-t", "dlq.jobs", "-e"]);
     until("the dead letter is written", || dead_letters().len() >= expected.len());
     assert_eq!(dead_letters(), expected, "{case}");
