@@ -32,6 +32,8 @@ SETTINGS = (
     f"server.shards={SHARDS}",
     f"admin.listen=0.0.0.0:{ADMIN_PORT}",
     "min.insync.replicas=2",
+    # A client of the previous cluster can still ask for its topics at the same addresses.
+    "auto.create.topics.enable=false",
     "transaction.state.log.num.partitions=4",
     f"memory.limit_bytes={MEMORY_LIMIT_BYTES}",
     # A large cache would hide the growth of queues in the peak memory.
