@@ -51,8 +51,8 @@ const FRAME_COST_MIN: usize = 8 * 1024;
 pub(crate) enum DisconnectReason {
     #[error(transparent)]
     Link(#[from] LinkError),
-    #[error("no data received for at least {IDLE_TIMEOUT:?}")]
-    TimedOut,
+    #[error("no data received for {0:.1?}")]
+    TimedOut(Duration),
     #[error("protocol error: {0}")]
     Malformed(#[from] MalformedFrame),
     #[error("replaced by a newer connection")]
@@ -177,9 +177,16 @@ impl<R: Runtime> PeerRpc<R> {
 
         let receive_loop = async {
             let mut received_bytes = 0;
+            // Other connections only report when they check for silence, which a busy core does late.
+            let is_control = incoming.peer.channel() == PeerChannel::Control;
+            let broker = is_control.then(|| self.context.node.last_heard.of(incoming.peer.node));
+
             loop {
                 let frame = link.receive(PART_HEADER_BYTES + PART_BYTES_MAX).await?;
                 incoming.last_received.set(self.context.monotonic());
+                if let Some(broker) = &broker {
+                    broker.exchange(incoming.last_received.get());
+                }
                 received_bytes += frame.len().max(FRAME_COST_MIN);
 
                 match PeerFrame::decode(&frame)? {
@@ -260,7 +267,7 @@ impl<R: Runtime> PeerRpc<R> {
         Ok(())
     }
 
-    /// Fails once no byte has arrived for [`IDLE_TIMEOUT`]. A core whose broker is heard on other connections gets
+    /// Fails once no byte has arrived from the whole broker for [`IDLE_TIMEOUT`], or on this connection for
     /// [`PAUSE_MAX`]. Calls `on_slow_frame` while bytes arrive without completing a frame.
     async fn watch_for_silence(
         &self,
@@ -283,9 +290,8 @@ impl<R: Runtime> PeerRpc<R> {
                 continue;
             }
 
-            // The connections of a dead broker fall silent within one heartbeat of each other.
-            let is_alive = heard.since(last) > PARTIAL_FRAME_AFTER && now.since(heard) < IDLE_TIMEOUT;
-            let limit = if is_alive && !planted(Bug::DropStarvedCore) { PAUSE_MAX } else { IDLE_TIMEOUT };
+            let heard_after = if planted(Bug::DropStarvedCore) { Duration::ZERO } else { heard.since(last) };
+            let limit = (IDLE_TIMEOUT + heard_after).min(PAUSE_MAX);
 
             let arrived = link.arrived_bytes();
             match checked.filter(|(_, then)| *then == last) {
@@ -293,7 +299,7 @@ impl<R: Runtime> PeerRpc<R> {
                     last_received.set(now);
                     on_slow_frame();
                 }
-                Some(_) if silence >= limit => return Err(DisconnectReason::TimedOut),
+                Some(_) if silence >= limit => return Err(DisconnectReason::TimedOut(silence)),
                 // The first check never fails. If it is late, this core had no CPU, and frames may be waiting.
                 _ => {}
             }
