@@ -28,7 +28,7 @@ pub const HEARTBEAT_INTERVAL: Duration = TICK.saturating_mul(HEARTBEAT_TICKS as 
 /// The minimum election timeout, in ticks. The actual timeout is up to twice as long, depending on voter and term.
 const ELECTION_TICKS: usize = 10;
 
-/// The maximum election timeout. After this long without a leader, every voter has requested votes.
+/// The maximum election timeout. A voter whose timer has run for this long without a leader has requested votes.
 pub const ELECTION_TIMEOUT_MAX: Duration = TICK.saturating_mul(2 * ELECTION_TICKS as u32);
 
 /// The approximate size limit of one append message. A larger entry is sent on its own.
@@ -286,6 +286,18 @@ impl RaftMachine {
         for _ in 0..ticks.min(HEARTBEAT_TICKS as u128) {
             self.tick_once();
         }
+    }
+
+    /// Like [`Self::tick`], but the election timer stands still. A follower starts no election, and a leader does not resign.
+    pub fn tick_heartbeats(&mut self, now: Instant) {
+        // The same timer abandons a leadership transfer, which blocks all proposals.
+        if self.raw.raft.lead_transferee.is_some() {
+            return self.tick(now);
+        }
+
+        let elapsed = std::mem::take(&mut self.raw.raft.election_elapsed);
+        self.tick(now);
+        self.raw.raft.election_elapsed = elapsed;
     }
 
     fn tick_once(&mut self) {

@@ -76,6 +76,35 @@ fn an_unwritten_entry_is_replaced_in_a_later_term() {
 }
 
 #[test]
+fn a_leader_whose_election_timer_stands_still_sends_heartbeats_and_abandons_a_transfer() {
+    let mut leader = machine(1, &THREE);
+    tick_until_messages(&mut leader);
+    let grant = |election| RaftMessageBody::Vote { election, is_granted: true };
+    let receive = |leader: &mut RaftMachine, body| {
+        leader.step(RaftMessage { from: VoterId(2), to: VoterId(1), term: 1, body }).unwrap();
+        process_ready(leader);
+    };
+    receive(&mut leader, grant(ElectionKind::PreVote));
+    receive(&mut leader, grant(ElectionKind::Regular));
+
+    let pass = |leader: &mut RaftMachine, ticks: std::ops::Range<u64>| {
+        let sent = ticks.flat_map(|tick| {
+            leader.tick_heartbeats(Instant(tick * 50_000_000));
+            process_ready(leader).0
+        });
+        sent.filter(|message| matches!(message.body, RaftMessageBody::Heartbeat { .. })).count()
+    };
+    assert_eq!(pass(&mut leader, 100..200), 100, "every second tick, to two voters");
+    assert!(leader.is_leader());
+
+    receive(&mut leader, RaftMessageBody::HeartbeatResponse);
+    leader.transfer_leadership_to(VoterId(3));
+    assert_eq!(leader.propose(&change("a")), None);
+    pass(&mut leader, 200..220);
+    assert!(leader.propose(&change("a")).is_some(), "the transfer still blocks proposals");
+}
+
+#[test]
 fn a_vote_is_persisted_before_it_is_sent() {
     let mut voter = machine(2, &THREE);
     let (from, to, last) = (VoterId(1), VoterId(2), position(0, 0));

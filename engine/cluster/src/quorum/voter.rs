@@ -242,6 +242,12 @@ impl<D: Disk> Voter<D> {
         self.finish_voter_change();
     }
 
+    /// Like [`Voter::tick`], but the election timer stands still.
+    pub fn tick_heartbeats(&mut self, now: Instant) {
+        self.machine.tick_heartbeats(now);
+        self.finish_voter_change();
+    }
+
     /// Processes a message from another voter.
     ///
     /// # Errors

@@ -112,6 +112,32 @@ fn a_paused_broker_is_not_fenced_until_the_raised_timeouts_expire() {
 }
 
 #[test]
+fn an_isolated_controller_gets_no_other_broker_fenced_when_it_returns() {
+    for (seed, seconds) in [(1, 4), (2, 4), (3, 6), (4, 9), (5, 14)] {
+        let cluster = with_orders(seed, &[]);
+        let (isolated, leaders) = (controller(&cluster), cluster.led("orders"));
+
+        for (is_blocked, time) in [(true, Duration::from_secs(seconds)), (false, WHOLE)] {
+            for other in (0..BROKERS).filter(|other| *other != isolated) {
+                cluster.universe.net().block(isolated, other, is_blocked);
+                cluster.universe.net().block(other, isolated, is_blocked);
+            }
+            cluster.universe.pass(time);
+        }
+
+        let image = cluster.nodes[0].as_ref().expect("it runs").cores[0].catalog().image().clone();
+        let partitions = &image.topic("orders").expect("it was created").partitions;
+        for (state, leader) in partitions.iter().zip(leaders) {
+            assert_eq!(
+                state.leader_epoch.0 > 0,
+                leader == isolated,
+                "seed {seed}, machine {leader}: {state:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_raised_replica_lag_limit_keeps_a_slow_follower_in_the_isr() {
     let cluster = with_orders(5, &[("replica.lag.time.max.ms", "20000")]);
     let before = epochs(&cluster, 0);

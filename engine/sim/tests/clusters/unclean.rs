@@ -27,7 +27,12 @@ const OTHER: usize = 2;
 impl Cluster {
     fn start_with_two_replicas(seed: u64) -> Cluster {
         let cluster = Cluster::start(seed);
-        let replicas = [HAS_ALL, HAS_SOME].map(id).to_vec();
+        cluster.create_orders_on(&[HAS_ALL, HAS_SOME]);
+        cluster
+    }
+
+    fn create_orders_on(&self, machines: &[usize]) {
+        let replicas = machines.iter().copied().map(id).collect();
         let topic = Topic {
             name: "orders",
             num_partitions: -1,
@@ -35,8 +40,7 @@ impl Cluster {
             assignments: vec![ReplicaAssignment { partition_index: 0, broker_ids: replicas }],
             configs: vec![TopicConfig { name: "min.insync.replicas", value: Some("1") }],
         };
-        assert_eq!(cluster.create_as(OTHER, topic), ErrorCode::None);
-        cluster
+        assert_eq!(self.create_as(OTHER, topic), ErrorCode::None);
     }
 
     /// Produces three records to both replicas, then kills one replica and produces four more.
@@ -278,4 +282,44 @@ fn an_unclean_election_waits_for_the_timeout_of_its_request() {
         cluster.universe.freeze(OTHER, pause);
         assert_eq!(cluster.elect_within(HAS_SOME, timeout_ms), expected);
     }
+}
+
+#[test]
+fn isolated_controller_does_not_get_its_own_shorter_log_elected_when_it_returns() {
+    const VOTERS: usize = 5;
+    const HAS_MOST: usize = 3;
+
+    let mut cluster = Cluster::bootstrap_with_settings(1, (VOTERS, VOTERS), &[]);
+    cluster.create_orders_on(&[HAS_ALL, HAS_SOME, HAS_MOST]);
+    cluster.let_one_replica_fall_behind();
+    cluster.kill(HAS_MOST);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.produce("orders", "only copy"), Some(7));
+    cluster.lose(HAS_ALL);
+
+    for attempt in 0.. {
+        cluster.start_all();
+        cluster.universe.pass(LOST);
+        let leads = |machine: &usize| {
+            cluster.nodes[*machine].as_ref().is_some_and(|node| node.cores[0].metadata.leads_quorum())
+        };
+        let controller = (0..VOTERS).find(leads).expect("an active controller");
+        if controller == HAS_SOME {
+            break;
+        }
+        assert!(attempt < 20, "the broker with the shortest log never became the controller");
+        cluster.kill(controller);
+        cluster.universe.pass(SETTLED);
+    }
+
+    // The controller begins the election, and gets no response about the longer log.
+    cluster.allow(2, "orders");
+    for (is_blocked, time) in [(true, SETTLED), (false, WHOLE + LOST)] {
+        for other in (0..VOTERS).filter(|other| *other != HAS_SOME) {
+            cluster.universe.net().block(HAS_SOME, other, is_blocked);
+            cluster.universe.net().block(other, HAS_SOME, is_blocked);
+        }
+        cluster.universe.pass(time);
+    }
+    assert_eq!(cluster.texts().len(), 7);
 }

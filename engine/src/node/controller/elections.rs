@@ -29,7 +29,7 @@ impl<R: Runtime> ClusterController<R> {
         let mut scanned = None;
         loop {
             let metadata_applied = self.context.metadata_applied.wait();
-            if self.quorum.is_leader() {
+            if let Some(epoch) = self.quorum.controller_epoch() {
                 let image = self.context.catalog().image().clone();
                 let brokers = image.brokers().map(|(node, _)| node);
                 let available: Vec<NodeId> = brokers.filter(|&node| self.may_lead(&image, node)).collect();
@@ -41,7 +41,7 @@ impl<R: Runtime> ClusterController<R> {
                     scanned = Some(view);
                 }
                 if !deadlines.is_empty() {
-                    self.hold_elections(&image, &deadlines).await;
+                    self.hold_elections(epoch, &image, &deadlines).await;
                 }
             } else {
                 (deadlines, scanned) = Default::default();
@@ -54,12 +54,22 @@ impl<R: Runtime> ClusterController<R> {
         image.is_live(node) && self.liveness.can_take_leadership(node)
     }
 
-    async fn hold_elections(self: &Rc<Self>, queried: &Image, deadlines: &BTreeMap<PartitionKey, Instant>) {
+    async fn hold_elections(
+        self: &Rc<Self>,
+        epoch: u64,
+        queried: &Image,
+        deadlines: &BTreeMap<PartitionKey, Instant>,
+    ) {
         let began = self.context.monotonic();
         let replicas =
             deadlines.keys().filter_map(|&key| Some((key, queried.partition(key)?.replicas.clone())));
         let logs = self.query_logs(&replicas.collect::<Vec<_>>()).await;
+
         let decide = |image: &Image| -> Vec<MetadataRecord> {
+            if self.quorum.controller_epoch() != Some(epoch) {
+                return Vec::new();
+            }
+
             let peers = self.peers.incoming_brokers();
             let is_same_process = |node| image.incarnation(node) == queried.incarnation(node);
             let elect = |(&key, &deadline): (&PartitionKey, &Instant)| {

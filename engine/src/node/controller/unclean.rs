@@ -64,7 +64,8 @@ impl<R: Runtime> ClusterController<R> {
             let now = self.context.monotonic();
             let stalled = now.since(checked_at).saturating_sub(2 * POLL_INTERVAL);
             checked_at = now;
-            if !self.quorum.is_leader() || self.context.node.read_only {
+            let epoch = self.quorum.controller_epoch();
+            if epoch.is_none() || self.context.node.read_only {
                 (last_seen, last_empty_scan, outages) = Default::default();
                 continue;
             }
@@ -100,7 +101,8 @@ impl<R: Runtime> ClusterController<R> {
             let (logs, keys) = (self.query_logs(&leaderless).await, leaderless.iter().map(|(key, _)| *key));
             let keys: Vec<PartitionKey> = keys.collect();
             let elected = self.quorum.commit_change(ChangeCause::Unclean, |catalog| {
-                self.with_survivors(&logs, |survivors| unclean_records(catalog.image(), &keys, survivors))
+                let keys = if self.quorum.controller_epoch() == epoch { &keys[..] } else { &[] };
+                self.with_survivors(&logs, |survivors| unclean_records(catalog.image(), keys, survivors))
             });
             match elected.await {
                 Ok(losses) => {

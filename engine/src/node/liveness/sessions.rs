@@ -7,6 +7,9 @@
 //! | the metadata directory fails or hangs for 30 s | the broker [reports it](super::disk_health) | [`FAILED_DISK_GRACE`] |
 //! | controlled shutdown | the broker fences itself | immediately |
 //!
+//! The timeout of a failed controller runs while its successor is elected. A controller that is cut off from most voters
+//! fences no broker.
+//!
 //! A leaderless partition gets a leader by [election](crate::node::controller). Leadership also [moves
 //! off](super::disk_health) a broker with a slow disk.
 //!
@@ -24,6 +27,7 @@ use cluster::controller::{
     controller_default_records, fence_records, keep_leaders, preferred_leader_records, quarantine_records,
     register_records, replaced_leader, returned_replica_records, unchecked_logs_record, withhold_leadership,
 };
+use cluster::quorum::ELECTION_TIMEOUT_MAX;
 use metadata::{AbsentReplica, Image, read_unflushed};
 use uuid::Uuid;
 
@@ -75,7 +79,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             if let Some(incarnation) =
                 liveness.context.catalog().image().session(liveness.context.node.id).map(|s| s.incarnation)
             {
-                liveness.fence_broker(liveness.context.node.id, incarnation).await;
+                liveness.fence_broker(liveness.context.node.id, incarnation, || true).await;
             }
             let _ = liveness.quorum.with_voter(|voter| voter.transfer_leadership()).await;
             liveness.quorum.flush_progress().await;
@@ -226,22 +230,36 @@ impl<R: Runtime> BrokerLiveness<R> {
         // For each broker with a slow or full disk, the time when the problem was first noticed.
         let mut slow: BTreeMap<NodeId, Instant> = BTreeMap::new();
         let mut draining = BTreeSet::new();
+        // The previous active controller, and the time when it was last seen.
+        let mut predecessor: Option<(NodeId, Instant)> = None;
         loop {
             self.context.runtime.sleep_until_tick(POLL_INTERVAL).await;
-            let stalled = self.context.monotonic().since(checked_at).saturating_sub(2 * POLL_INTERVAL);
+            let elapsed = self.context.monotonic().since(checked_at);
             checked_at = self.context.monotonic();
-            if self.quorum.leader() != Some(self.context.node.id) {
+            let (now, controller) = (checked_at, self.quorum.leader());
+            if controller != Some(self.context.node.id) {
+                let available = controller.filter(|node| self.is_broker_available(*node));
+                predecessor = available.map(|node| (node, now)).or(predecessor);
                 (sessions, slow, draining) = Default::default();
                 continue;
             }
-            let now = self.context.monotonic();
+
             let catalog = self.context.catalog();
             let unfenced = catalog.image().sessions().filter(|(_, session)| !session.is_fenced);
-            // Exclude the time in which this task was stalled, so that a stall does not make brokers look
-            // unavailable.
-            let seen = |(since, last): (Instant, Instant)| (since, last.after(stalled).min(now));
-            let known = |id| sessions.get(&id).copied().map_or((now, now), seen);
+            // Exclude the time in which this task was stalled or this broker was cut off, so that neither makes other
+            // brokers look unavailable.
+            let epoch = self.quorum.controller_epoch();
+            let excluded = epoch.map_or(elapsed, |_| elapsed.saturating_sub(2 * POLL_INTERVAL));
+            let seen = |(since, last): (Instant, Instant)| (since, last.after(excluded).min(now));
+            // The predecessor's timeout includes the election, unless that took so long that this broker may have been
+            // cut off itself.
+            let replaced = predecessor.take().filter(|(_, last)| now.since(*last) < ELECTION_TIMEOUT_MAX);
+            let inherited = |node| replaced.filter(|(known, _)| *known == node).map(|(_, last)| (now, last));
+            let known = |id: (NodeId, Uuid)| {
+                sessions.get(&id).copied().or_else(|| inherited(id.0)).map_or((now, now), seen)
+            };
             sessions = unfenced.map(|(node, s)| (node, s.incarnation)).map(|id| (id, known(id))).collect();
+
             if now.since(rebalanced_at) > PREFERRED_ELECTION_INTERVAL {
                 rebalanced_at = now;
                 let stable = sessions.iter().filter(|(_, (since, _))| now.since(*since) > STABLE_AFTER);
@@ -263,6 +281,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                 })
                 .await;
             }
+
             let mut expired = Vec::new();
             for (&(node, incarnation), (_, last)) in &mut sessions {
                 let session_timeout = self.context.node.settings.liveness.session_timeout;
@@ -275,7 +294,12 @@ impl<R: Runtime> BrokerLiveness<R> {
             }
             for (node, incarnation) in expired {
                 // Check again, because fencing the previous brokers took time.
-                if self.is_broker_available(node) || planted(Bug::KeepDead) {
+                let is_due = || {
+                    epoch.is_some()
+                        && self.quorum.controller_epoch() == epoch
+                        && !self.is_broker_available(node)
+                };
+                if !is_due() || planted(Bug::KeepDead) {
                     continue;
                 }
                 let problem =
@@ -284,7 +308,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                     broker = node.0,
                     "fencing a broker that {problem}; other in-sync replicas take over its partitions where possible"
                 );
-                self.fence_broker(node, incarnation).await;
+                self.fence_broker(node, incarnation, is_due).await;
                 sessions.remove(&(node, incarnation));
             }
         }
@@ -342,12 +366,20 @@ impl<R: Runtime> BrokerLiveness<R> {
 
     /// Fences an incarnation of a broker, which may take several metadata changes. The loop ends with the final
     /// change instead of checking that the broker is fenced, because the broker may already have registered again by
-    /// then.
-    async fn fence_broker(self: &Rc<Self>, node: NodeId, incarnation: Uuid) {
+    /// then. It stops early once `is_due` no longer holds.
+    async fn fence_broker(self: &Rc<Self>, node: NodeId, incarnation: Uuid, is_due: impl Fn() -> bool) {
         let is_shutdown = node == self.context.node.id && self.is_shutting_down.get();
         let cause = if is_shutdown { ChangeCause::Shutdown(node) } else { ChangeCause::Fenced(node) };
         loop {
             let fenced = self.quorum.commit_change(cause, |catalog| {
+                if !is_due() {
+                    tracing::info!(
+                        broker = node.0,
+                        "stopped fencing a broker, because it is back or this controller has lost its quorum"
+                    );
+                    return (Vec::new(), true);
+                }
+
                 let records = fence_records(catalog.image(), node, incarnation, |other| {
                     self.is_broker_available(other)
                 });

@@ -24,8 +24,8 @@ use crate::node::catalog::Catalog;
 /// The pause between attempts while the quorum elects a leader.
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 
-/// How long a change is retried, including its wait for earlier changes. A controller election takes one or two
-/// seconds.
+/// How long a change is retried, including its wait for earlier changes. Replacing a silent controller takes
+/// about three seconds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a metadata change waits for a live broker to connect and reveal its protocol version. A live broker tries

@@ -18,6 +18,7 @@
 //! | `propose` | proposing a metadata change to the active controller |
 //! | `turns` | keeping uploads from starving other changes |
 //! | `change_log` | logging leader and ISR changes with their cause |
+//! | `election_log` | logging changes of the active controller |
 //! | `isr_batches` | combining the ISR changes of all cores |
 //! | `client` | metadata changes from any core |
 //! | `boxed_change` | the form in which `client` forwards a change |
@@ -37,6 +38,7 @@ pub(crate) mod change_log;
 pub(crate) mod changes;
 pub(crate) mod client;
 mod describe;
+mod election_log;
 mod entry_base;
 pub(crate) mod error;
 pub(crate) mod health;

@@ -19,7 +19,7 @@ use super::state::MetadataQuorum;
 use super::turns::ProposalClass;
 use crate::node::peers::rpc_message::{ProposalResult, RpcMessage};
 
-/// How long a proposal waits for its commit or response. A controller election takes one or two seconds.
+/// How long a proposal waits for its commit or response. Replacing a silent controller takes about three seconds.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a proposal waits for its turn before it is rejected, which lets its broker make other changes.

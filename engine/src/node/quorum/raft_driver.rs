@@ -8,8 +8,8 @@ use std::time::Duration;
 use base::io::{Priority, Runtime, join_all_boxed};
 use base::{Bug, CoreId, NodeId, VoterId, planted};
 use cluster::quorum::{
-    HEARTBEAT_INTERVAL, QuorumMember, RaftMessage, RaftMessageBody, RaftMessageError, RestartedVoter, Voter,
-    VoterError,
+    HEARTBEAT_INTERVAL, QuorumMember, QuorumStatus, RaftMessage, RaftMessageBody, RaftMessageError, RaftRole,
+    RestartedVoter, Voter, VoterError,
 };
 use metadata::Image;
 use metadata::storage::decode_snapshot;
@@ -142,7 +142,9 @@ impl<R: Runtime> MetadataQuorum<R> {
             let tick = |voter: &mut Voter<R::Disk>| {
                 let now = self.context.monotonic();
                 self.keep_alive.record_tick(now);
-                if !self.may_controller_lack_cpu() {
+                if self.awaits_silent_core(&voter.status()) {
+                    voter.tick_heartbeats(now);
+                } else {
                     voter.tick(now);
                 }
             };
@@ -154,13 +156,15 @@ impl<R: Runtime> MetadataQuorum<R> {
         }
     }
 
-    /// Under overload, a silent active controller is more likely to wait for a CPU than to be dead. The election timer then
-    /// stands still until the connection times out.
-    fn may_controller_lack_cpu(&self) -> bool {
-        let silence = self.leader().and_then(|leader| self.peers.control_silence(leader));
-        silence.is_some_and(|silence| silence > 2 * HEARTBEAT_INTERVAL)
-            && self.context.node.admission.is_overloaded(self.context.monotonic())
-            && !planted(Bug::ReplaceStarvedController)
+    /// Whether this voter expects messages from a core that is silent, but still connected. A core without CPU can be silent
+    /// for longer than the election timeout, and nothing here tells it from a dead one. The election timer therefore
+    /// stands still until the core is heard again, or its connection times out.
+    fn awaits_silent_core(&self, status: &QuorumStatus) -> bool {
+        let is_awaited = |id: &VoterId| status.role == RaftRole::Leader || status.leader == Some(*id);
+        let awaited = status.voters.iter().map(|voter| voter.id).filter(is_awaited);
+        let mut silences = awaited.filter_map(|id| self.peers.control_silence(self.node_of(id)?));
+
+        silences.any(|silence| silence > 2 * HEARTBEAT_INTERVAL) && !planted(Bug::ReplaceStarvedController)
     }
 
     /// Sends the heartbeats of a blocked active controller, until the task is stopped.

@@ -83,6 +83,8 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     /// Raft messages that the voter has not processed yet.
     pub(super) raft_inbox: RaftInbox,
     pub(in crate::node) keep_alive: KeepAlive,
+    /// The latest epoch whose active controller has been logged.
+    pub(super) logged_epoch: Cell<u64>,
     /// On the active controller: the order in which competing proposals are accepted.
     pub(super) turns: RefCell<ProposalTurns>,
     /// Since when this broker has been unable to persist, and therefore to apply, committed metadata.
@@ -127,6 +129,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             unconfirmed: RefCell::new(unconfirmed_image(&context.node, &member)),
             raft_inbox: RaftInbox::default(),
             keep_alive: KeepAlive::default(),
+            logged_epoch: Cell::new(0),
             turns: RefCell::default(),
             stalled_since: Cell::new(None),
         };
@@ -162,6 +165,21 @@ impl<R: Runtime> MetadataQuorum<R> {
     /// Whether this broker is the active controller.
     pub(in crate::node) fn is_leader(&self) -> bool {
         self.leader() == Some(self.context.node.id)
+    }
+
+    /// The epoch in which this broker is the active controller, unless it is cut off from most voters.
+    ///
+    /// A change that depends on which brokers the controller can reach must be decided within one epoch. Its retry would
+    /// otherwise be forwarded to the next controller, which may reach them all.
+    pub(in crate::node) fn controller_epoch(&self) -> Option<u64> {
+        let epoch = self.status.borrow().as_ref().filter(|_| self.is_leader())?.term;
+
+        let is_connected = |node: NodeId| {
+            node == self.context.node.id
+                || self.peers.control_connection(node) > 0 && self.peers.control_silence(node).is_some()
+        };
+        let voters = self.voter_nodes();
+        (2 * voters.iter().filter(|node| is_connected(**node)).count() > voters.len()).then_some(epoch)
     }
 
     /// Whether the data directory lacks state that the `registered` incarnation wrote.
@@ -285,8 +303,12 @@ impl<R: Runtime> MetadataQuorum<R> {
             QuorumMember::Observer(_) => (None, Vec::new()),
         };
         self.keep_alive.record_durable(status.clone());
-        self.status.replace(status);
+        let before = self.status.replace(status);
         self.voters.replace(voters);
+        if let (Some(before), Some(after)) = (before, &*self.status.borrow()) {
+            self.log_election(&before, after);
+        }
+
         self.durable_image.replace(Some(member.durable_image().clone()));
         self.member.replace(Some(member));
         self.member_released.notify();

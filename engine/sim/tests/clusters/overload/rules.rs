@@ -97,6 +97,10 @@ rules! {
         cpus::starved_core_keeps_its_connections,
     replace_starved_controller: ReplaceStarvedController =>
         cpus::starved_controller_of_an_overloaded_cluster_is_kept,
+    resign_for_starved_followers: ReplaceStarvedController =>
+        cpus::controller_with_starved_followers_does_not_resign,
+    replace_starved_controller_when_idle: ReplaceStarvedController =>
+        cpus::starved_controller_of_an_idle_cluster_is_kept,
     hand_over_unreplicated_acks: HandOverUnreplicatedAcks =>
         sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
     shut_down_with_unreplicated_acks: HandOverUnreplicatedAcks =>
