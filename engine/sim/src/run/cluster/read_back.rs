@@ -58,7 +58,13 @@ pub(super) async fn read_replicas(
             let range = FetchedRange { next: log_start, ..Default::default() };
             let mut log = ReplicaLog { broker, isolation, log_start, range };
             let code = read_to(brokers, partition, &mut log, end, random).await?;
-            if log.range.next >= end {
+
+            // The read itself can cause a rebuild. As in Kafka, the follower then starts at a batch boundary, and adopts a
+            // log start offset inside that batch after appending it. It must do so before it rejoins the ISR.
+            let is_rebuilding = !current.isr.contains(&id(broker))
+                && partition.ledger.borrow().check_log_start(log_start).is_err()
+                && brokers.world.now().mono < deadline;
+            if log.range.next >= end && !is_rebuilding {
                 let served = batches(&log.range.bytes);
                 let uploaded = partition.ledger.borrow().check_uploaded(log_start..log.range.next, &served);
                 uploaded.map_err(|error| log.failure(&error))?;
