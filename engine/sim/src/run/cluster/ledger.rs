@@ -185,6 +185,11 @@ impl Ledger {
         self.seen.values().next_back().map_or(0, |batch| batch.next)
     }
 
+    /// Returns whether an acknowledged DeleteRecords request covers the offset.
+    pub(super) fn is_deleted(&self, offset: i64) -> bool {
+        offset < self.gone
+    }
+
     /// Checks that a replica's log start offset is at least the highest acknowledged DeleteRecords offset, and at
     /// most the highest requested one.
     pub(super) fn check_log_start(&self, start: i64) -> CheckResult {

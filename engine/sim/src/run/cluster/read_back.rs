@@ -62,7 +62,7 @@ pub(super) async fn read_replicas(
             // The read itself can cause a rebuild. As in Kafka, the follower then starts at a batch boundary, and adopts a
             // log start offset inside that batch after appending it. It must do so before it rejoins the ISR.
             let is_rebuilding = !current.isr.contains(&id(broker))
-                && partition.ledger.borrow().check_log_start(log_start).is_err()
+                && partition.ledger.borrow().is_deleted(log_start)
                 && brokers.world.now().mono < deadline;
             if log.range.next >= end && !is_rebuilding {
                 let served = batches(&log.range.bytes);
