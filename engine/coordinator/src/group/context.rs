@@ -28,6 +28,8 @@ pub(super) enum AfterAppend {
     Committed {
         token: Token,
         group: String,
+        /// The classic member whose session is suspended until the response.
+        member: Option<String>,
         offsets: Vec<CommitOffset>,
         results: Vec<OffsetResult>,
         at: WallMs,

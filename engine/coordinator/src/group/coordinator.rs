@@ -453,6 +453,7 @@ impl Coordinator {
             AfterAppend::Committed {
                 token,
                 group,
+                member,
                 offsets,
                 mut results,
                 at,
@@ -461,6 +462,10 @@ impl Coordinator {
                 reserved_bytes,
             } => {
                 self.appends.reserved_bytes -= reserved_bytes;
+                if let Some(member) = member {
+                    self.resume_session(now, &group, &member, out);
+                }
+
                 match (result, transaction) {
                     (Ok(()), Some(producer)) => {
                         for (place, offset) in committed(offsets, at, expires) {

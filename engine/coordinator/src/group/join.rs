@@ -148,7 +148,7 @@ impl Group {
         // The session timer is restarted under the new member ID below.
         desk.timers.cancel_member(&self.name, old);
         member.watched_until = Instant(0);
-        member.is_new = false;
+        (member.is_new, member.is_committing) = (false, false);
         let id = new_id(ask);
         member.id.clone_from(&id);
         member.update(ask);
@@ -326,7 +326,7 @@ impl Group {
         if member.watched_until != at {
             return;
         }
-        let waits = member.waits() && !member.is_new;
+        let waits = member.waits() && !member.is_new || member.is_committing;
         if waits || member.alive_until > desk.now {
             if waits {
                 member.alive_until = desk.now.after(member.session);

@@ -23,6 +23,8 @@ pub(super) struct Member {
     pub(super) joining: Option<Token>,
     /// The pending SyncGroup request, which waits for the leader's assignment.
     pub(super) syncing: Option<Token>,
+    /// Whether the member's OffsetCommit is pending. Its heartbeats wait behind that request on the same connection.
+    pub(super) is_committing: bool,
     /// Whether the member has yet to complete its first rebalance.
     pub(super) is_new: bool,
     /// Whether the member has sent SyncGroup in the current generation, or does not need to.
@@ -46,6 +48,7 @@ impl Member {
             assignment: Bytes::new(),
             joining: None,
             syncing: None,
+            is_committing: false,
             is_new: true,
             has_synced: false,
             alive_until: Instant(0),

@@ -119,6 +119,7 @@ pub(super) fn downwards(
             assignment: assignment_of(&subscription, parts, image),
             joining: None,
             syncing: None,
+            is_committing: false,
             is_new: false,
             has_synced: true,
             alive_until: Instant(0),

@@ -42,6 +42,19 @@ impl Coordinator {
         groups.get_mut(&ask.who.group).expect("the group exists").commit(token, ask, &mut desk);
     }
 
+    /// Restarts the session of a member whose commit has completed or failed.
+    pub(super) fn resume_session(&mut self, now: Now, group: &str, id: &str, out: &mut Vec<Effect>) {
+        let (groups, mut desk) = self.groups_and_context(now, out);
+        let Some(group) = groups.get_mut(group) else { return };
+        let Some(member) = group.members.get_mut(id) else { return };
+
+        member.is_committing = false;
+        let session = member.session;
+        if !member.is_new {
+            group.keep_alive(id, session, &mut desk);
+        }
+    }
+
     /// Returns whether `offsets` adds a partition to a group that has reached [`GROUP_KEYS_BYTES_MAX`].
     fn exceeds_key_limit(&self, group: &Group, offsets: &[CommitOffset]) -> bool {
         let keys = group.offsets.len() + self.open.partition_count(&group.name);
@@ -103,11 +116,20 @@ impl Group {
             desk.answer(token, GroupResponse::Commit(results));
             return;
         }
+
+        // A transactional commit arrives on the producer's connection, so it delays no heartbeat.
+        let member =
+            self.members.get_mut(&ask.who.member).filter(|_| ask.transaction.is_none()).map(|member| {
+                member.is_committing = true;
+                member.id.clone()
+            });
+
         let (group, at) = (self.name.clone(), desk.wall);
         let transaction = ask.transaction.map(|transaction| transaction.producer);
         let after = AfterAppend::Committed {
             token,
             group,
+            member,
             offsets: kept,
             results,
             at,

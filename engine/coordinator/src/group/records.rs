@@ -113,6 +113,7 @@ pub(super) fn restore(group: &mut Group, value: &[u8]) -> Result<(), DecodeError
             assignment: Bytes::copy_from_slice(stored.assignment),
             joining: None,
             syncing: None,
+            is_committing: false,
             is_new: false,
             has_synced: true,
             alive_until: Instant(0),

@@ -50,6 +50,43 @@ fn rejoined_static_member_still_expires() {
 }
 
 #[test]
+fn session_is_suspended_while_a_commit_delays_the_heartbeats() {
+    for result in [Ok(()), Err(GroupError::CoordinatorNotAvailable)] {
+        let mut world = World::new(settings());
+        let joined = world.stable();
+
+        world.hold();
+        let id = world.commit(who(&joined), 7);
+        world.pass(SESSION * 5 / 2);
+        world.let_go(result);
+        assert_eq!(world.committed(id), result);
+
+        world.pass(SESSION * 3 / 4);
+        assert_eq!(world.state(), Some(State::Stable), "the response starts a whole session");
+        world.pass(SESSION / 2);
+        assert_eq!(world.state(), Some(State::Empty));
+    }
+}
+
+#[test]
+fn static_member_that_restarts_during_a_commit_still_expires() {
+    let mut world = World::new(settings());
+    let id = world.join("", Some("till-1"), "a");
+    let joined = world.joined(id);
+    let id = world.sync(&joined, &[(&joined.member, "everything")]);
+    world.synced(id);
+
+    world.hold();
+    world.commit(who(&joined), 7);
+    let id = world.join("", Some("till-1"), "a");
+    world.let_go(Ok(()));
+    world.joined(id);
+
+    world.pass(SESSION + Duration::from_secs(1));
+    assert_eq!(world.state(), Some(State::Empty));
+}
+
+#[test]
 fn rejoined_static_member_does_not_expire_while_awaiting_a_rebalance() {
     let mut world = World::new(settings());
     let other = world.stable();
