@@ -368,7 +368,7 @@ bugs! {
     SilenceBlockedVoter,
     /// A silent core loses its connections although the other cores of its broker are heard.
     DropStarvedCore,
-    /// An overloaded voter starts an election as soon as the active controller is silent.
+    /// A voter's election timer runs while a connected voter is silent.
     ReplaceStarvedController,
     /// The metadata log waits behind records on a saturated disk.
     QueueMetadataBehindRecords,
