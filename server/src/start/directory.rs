@@ -14,7 +14,7 @@ use storage::shard::RateLimit;
 
 use super::disk_limits::DiskLimitWatch;
 use super::error::StartError;
-use super::space_watch::SpaceWatch;
+use super::offline_watch::OfflineDirWatch;
 use crate::runtime::Core;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -81,10 +81,10 @@ pub(super) async fn watch_metadata_writes(core: Rc<Core>) {
 }
 
 /// Waits for a stop signal, or until a broker with several directories loses its metadata directory. Returns the time
-/// at which either happened, or `None` if the broker should restart to open one of `full_dirs`.
+/// at which either happened, or `None` if the broker should restart to open one of `offline_dirs`.
 pub(super) fn wait_for_stop(
     dirs: &[LogDir],
-    full_dirs: &[SpaceWatch],
+    offline_dirs: &[OfflineDirWatch],
     signals: &mpsc::Receiver<Instant>,
     before_exit: fn(),
 ) -> Option<Instant> {
@@ -95,12 +95,14 @@ pub(super) fn wait_for_stop(
         if let Ok(received) = signals.recv_timeout(CHECK_INTERVAL) {
             return Some(received);
         }
-        if let Some(dir) = full_dirs.iter().find(|dir| dir.poll_freed()) {
-            tracing::warn!(
-                "restarting, because the offline log directory {} has space again",
-                dir.path.display()
-            );
-            return None;
+        for dir in offline_dirs {
+            if let Some(repair) = dir.repair() {
+                tracing::warn!(
+                    "restarting, because the offline log directory {} {repair}",
+                    dir.path.display()
+                );
+                return None;
+            }
         }
     }
     tracing::error!("stopping the broker because its metadata directory {} has failed", dirs[0].path);

@@ -10,7 +10,7 @@
 //! | `threads` | Checks the thread limit |
 //! | `owner` | Makes root create files as the owner of the log directories |
 //! | `directory` | Detects that a log directory has disappeared or become read-only |
-//! | `space_watch` | Detects that a log directory that was too full to open has space again |
+//! | `offline_watch` | Detects that a log directory that was unmounted or too full at startup can be opened |
 //! | `disk_limits` | Gives each disk a scheduler and its I/O limits |
 //! | `log_dirs` | Identifies, locks and formats the log directories |
 //! | `error` | Startup errors and their exit codes |
@@ -52,6 +52,7 @@ mod memory;
 mod memory_limits;
 mod node_file;
 mod object_store;
+mod offline_watch;
 mod owner;
 mod ports;
 mod preflight;
@@ -61,7 +62,6 @@ mod running;
 mod salvage;
 mod serve;
 mod shards;
-mod space_watch;
 mod stage;
 mod startup;
 mod threads;

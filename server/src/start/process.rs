@@ -32,7 +32,8 @@ impl RunningBroker {
 /// Another signal, at least a second after the first, exits the process immediately without losing acknowledged
 /// records.
 ///
-/// If a log directory that was too full to open has space again, the broker shuts down and `restart` replaces the process.
+/// If a log directory that was unmounted or too full at startup becomes usable, the broker shuts down and `restart`
+/// replaces the process.
 ///
 /// # Errors
 /// See [`StartError`] and [`StartError::exit_code`].
@@ -68,8 +69,8 @@ pub fn run(config: Config, restart: Option<Command>) -> Result<(), StartError> {
     };
     announce(&running, began);
 
-    let full_dirs = if restart.is_some() { running.full_dirs.as_slice() } else { &[] };
-    let told = directory::wait_for_stop(&running.log_dirs, full_dirs, &wishes, flush_log);
+    let offline_dirs = if restart.is_some() { running.offline_dirs.as_slice() } else { &[] };
+    let told = directory::wait_for_stop(&running.log_dirs, offline_dirs, &wishes, flush_log);
 
     let stop_began = Instant::now();
     tracing::info!("stopping");

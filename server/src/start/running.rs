@@ -14,8 +14,8 @@ use super::error::StartError;
 use super::log_dirs::LockedDirs;
 use super::memory::PressureMonitor;
 use super::node_file;
+use super::offline_watch::OfflineDirWatch;
 use super::shards::ShardCpuWatch;
-use super::space_watch::SpaceWatch;
 use super::stage::{Lifecycle, LifecycleStage};
 use crate::admin;
 use crate::tls::ReloadThread;
@@ -37,8 +37,8 @@ pub struct RunningBroker {
     /// Whether the clean shutdown marker must be omitted. A read-only broker does not report an earlier crash to the
     /// cluster, so the next startup must still see the shutdown as unclean.
     pub(super) stays_unclean: bool,
-    /// The directories that the startup left offline, which may only have lacked space.
-    pub(super) full_dirs: Vec<SpaceWatch>,
+    /// The directories that the startup left offline, which may only have been unmounted or full.
+    pub(super) offline_dirs: Vec<OfflineDirWatch>,
     pub(super) _monitors: Vec<DataDirMonitor>,
     pub(super) _pressure: PressureMonitor,
     pub(super) _cpu_watch: Option<ShardCpuWatch>,

@@ -21,11 +21,11 @@ use super::log_dirs::LockedDirs;
 use super::memory::{self, PressureMonitor};
 use super::memory_limits::MemoryLimits;
 use super::object_store::{self, open_bucket};
+use super::offline_watch::OfflineDirWatch;
 use super::ports::{self, BoundPorts};
 use super::running::RunningBroker;
 use super::serve::{self, BrokerContext};
 use super::shards::{DiskProbes, ShardCpuWatch, ShardPlan};
-use super::space_watch::SpaceWatch;
 use super::stage::Lifecycle;
 use super::threads::ThreadBudget;
 use super::{disk_limits, encryption, first_users, node_file};
@@ -47,8 +47,8 @@ pub(super) fn start_unless(config: Config, stop: &AtomicBool) -> Result<RunningB
     let _first_reading = clock::now();
     config.warning.iter().for_each(|warning| tracing::warn!("{warning}"));
     let mut dirs = LockedDirs::lock(&config)?;
-    let full_dirs = dirs.extra_paths().map(|path| SpaceWatch::start(path, &config));
-    let mut full_dirs = full_dirs.collect::<Result<Vec<_>, _>>()?;
+    let watches = dirs.extra_paths().map(|path| OfflineDirWatch::start(path, dirs.absent(path), &config));
+    let mut offline_dirs = watches.collect::<Result<Vec<_>, _>>()?;
     let mut probes = DiskProbes::default();
 
     loop {
@@ -56,8 +56,8 @@ pub(super) fn start_unless(config: Config, stop: &AtomicBool) -> Result<RunningB
             Err(StartError::LogDir(failure)) if dirs.take_offline(&failure) => {}
             started => {
                 let running = started?;
-                full_dirs.retain(|watch| watch.is_offline_in(&running.log_dirs));
-                return Ok(RunningBroker { full_dirs, _locks: Some(dirs), ..running });
+                offline_dirs.retain(|watch| watch.is_offline_in(&running.log_dirs));
+                return Ok(RunningBroker { offline_dirs, _locks: Some(dirs), ..running });
             }
         }
     }
@@ -194,7 +194,7 @@ fn try_start(
         log_dirs,
         stop,
         stays_unclean: shared.setup.read_only && shared.setup.unclean,
-        full_dirs: Vec::new(),
+        offline_dirs: Vec::new(),
         _monitors: monitors,
         _pressure: pressure,
         _cpu_watch: watch_shard_cpu(&shared, shards.spare_cpus()),

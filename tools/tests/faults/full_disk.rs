@@ -387,6 +387,33 @@ fn a_second_directory_that_was_too_full_to_open_returns_once_space_is_freed() {
 }
 
 #[test]
+fn a_second_directory_returns_once_its_disk_is_mounted() {
+    let (first, disk) = (directory(), SmallDisk::make());
+    let log_dirs = PathBuf::from(format!("{},{}", first.path().display(), disk.data().display()));
+    let broker = try_start(&log_dirs, &[]).expect("the broker starts");
+    let mut client = broker.client();
+    client.create_topic("t", 2, &[]);
+    for partition in 0..2 {
+        assert_eq!(client.produce("t", partition, -1, &batch(&[b"kept"])).0, ErrorCode::None);
+    }
+    broker.stop();
+
+    let mount_point = disk.at.to_str().expect("a plain path");
+    must("umount", &[mount_point]);
+    let mut broker = try_start(&log_dirs, &[]).expect("the first directory is enough");
+    assert_eq!(broker.metric_of_cores("ringlog_log_dir_offline"), [0, 1]);
+
+    let image = disk.at.with_file_name("image");
+    must("mount", &["-o", "loop", image.to_str().expect("a plain path"), mount_point]);
+    broker.await_restart();
+    assert_eq!(broker.metric_of_cores("ringlog_log_dir_offline"), [0, 0]);
+    for partition in 0..2 {
+        ends_at(&mut broker.client(), partition, 1);
+    }
+    broker.stop();
+}
+
+#[test]
 fn doctor_accepts_a_disk_once_space_is_freed() {
     // The image is sparse, and the file that fills it is never written.
     let disk = SmallDisk::sized(5_000 * MIB);

@@ -79,6 +79,13 @@ impl LockedDirs {
         self.extras.iter().map(|extra| extra.dir.path.as_path())
     }
 
+    /// Returns the directory that was at `path` at the previous startup, if this startup found nothing there.
+    pub(in crate::start) fn absent(&self, path: &Path) -> Option<KnownDir> {
+        let extra = self.extras.iter().find(|extra| extra.dir.path == path)?;
+        let is_absent = extra.lock.is_err() && matches!(extra.dir.contents, DirContents::Empty);
+        if is_absent { find(&self.known, &extra.dir).cloned() } else { None }
+    }
+
     /// Takes a data directory offline and releases its lock. Returns false if it was not online.
     pub(in crate::start) fn take_offline(&mut self, failure: &LogDirFailure) -> bool {
         let mut online = self.extras.iter_mut().filter(|extra| extra.lock.is_ok());

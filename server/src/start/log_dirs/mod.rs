@@ -22,4 +22,5 @@ mod tests;
 
 pub(super) use deadline::run_each;
 pub(super) use locked::{LockedDirs, planned};
+pub(super) use roster::KnownDir;
 pub use stored::StoredDirs;

@@ -11,12 +11,12 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::start::node_file;
+use crate::start::node_file::{self, DirContents};
 
 const FILE: &str = "log-dirs.json";
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct KnownDir {
+pub(in crate::start) struct KnownDir {
     pub(super) id: Uuid,
     pub(super) path: PathBuf,
     pub(super) mount_point: PathBuf,
@@ -25,9 +25,14 @@ pub(super) struct KnownDir {
 impl KnownDir {
     /// Returns whether this directory's disk is unmounted, which is the case if `path` is now on a file system above
     /// the directory's former mount point.
-    pub(super) fn is_unmounted(&self, path: &Path) -> bool {
+    pub(in crate::start) fn is_unmounted(&self, path: &Path) -> bool {
         let current = mount_point(path);
         current != self.mount_point && self.mount_point.starts_with(current)
+    }
+
+    /// Returns whether `path` holds this directory, as opposed to an empty or foreign one.
+    pub(in crate::start) fn is_at(&self, path: &Path) -> bool {
+        matches!(node_file::inspect(path), DirContents::Formatted(stored) if stored.directory == self.id)
     }
 }
 
