@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use auth::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use client::address::HTTPS;
 use client::connect;
@@ -133,6 +133,10 @@ impl AdminEndpoint {
     /// Returns the body of a successful response.
     pub(crate) fn request(&self, method: &str, path: &str) -> anyhow::Result<String> {
         let (line, body) = self.send(method, path)?;
+        if line.starts_with("HTTP/1.1 403") {
+            let reason = body.lines().next().unwrap_or_default().replace(char::is_control, " ");
+            bail!("the admin endpoint at {} refused the request: {reason:.300}", self.at);
+        }
         if !line.starts_with("HTTP/1.1 200") {
             return Err(AdminStatus { at: self.at.clone(), line }.into());
         }

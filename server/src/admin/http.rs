@@ -21,6 +21,7 @@ pub(super) struct HttpRequest {
 }
 
 pub(super) const OK: &str = "200 OK";
+pub(super) const FORBIDDEN: &str = "403 Forbidden";
 pub(super) const NOT_FOUND: &str = "404 Not Found";
 pub(super) const UNAVAILABLE: &str = "503 Service Unavailable";
 

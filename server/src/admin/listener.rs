@@ -1,6 +1,6 @@
 //! The admin endpoint's socket and threads. Each thread serves one request at a time, with a deadline.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -114,15 +114,49 @@ fn accept(socket: &Weak<TcpListener>, keys: Option<&ReloadableTls>, routes: &Rou
 fn serve(mut client: TcpStream, keys: Option<&ReloadableTls>, routes: &Routes) -> io::Result<()> {
     client.set_read_timeout(Some(CLIENT_TIMEOUT))?;
     client.set_write_timeout(Some(CLIENT_TIMEOUT))?;
-    let Some(keys) = keys else { return exchange(&mut client, routes) };
+    let is_local = is_same_host(client.peer_addr()?.ip(), client.local_addr()?.ip());
+
+    let Some(keys) = keys else {
+        let request = http::read(&mut client, CLIENT_TIMEOUT)?;
+        return routes.respond(&request, is_local)?.write(&mut client, &request);
+    };
+
     let tls = ServerConnection::new(keys.current()).map_err(io::Error::other)?;
     let mut client = StreamOwned::new(tls, http::DeadlineStream::new(client, CLIENT_TIMEOUT));
-    exchange(&mut client, routes)?;
+    let request = http::read(&mut client, CLIENT_TIMEOUT)?;
+
+    // Reading the request has completed the handshake, which verifies the certificate.
+    let is_trusted = is_local || client.conn.peer_certificates().is_some();
+    routes.respond(&request, is_trusted)?.write(&mut client, &request)?;
     client.conn.send_close_notify();
     client.flush()
 }
 
-fn exchange(client: &mut (impl Read + Write), routes: &Routes) -> io::Result<()> {
-    let request = http::read(client, CLIENT_TIMEOUT)?;
-    routes.respond(&request)?.write(client, &request)
+/// Returns whether a connection comes from the broker's own network namespace. Loopback alone is not enough, because
+/// the port may be bound to another address, or its certificate may not cover `localhost`.
+fn is_same_host(peer: IpAddr, local: IpAddr) -> bool {
+    peer == local || peer.to_canonical().is_loopback()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_loopback_and_the_own_address_are_the_same_host() {
+        for (peer, local, expected) in [
+            ("127.0.0.1", "127.0.0.4", true),
+            ("::ffff:127.0.0.1", "::ffff:127.0.0.4", true),
+            ("192.0.2.1", "192.0.2.1", true),
+            ("192.0.2.2", "192.0.2.1", false),
+            ("::ffff:192.0.2.2", "::ffff:192.0.2.1", false),
+            ("192.0.2.2", "127.0.0.1", false),
+        ] {
+            assert_eq!(
+                is_same_host(peer.parse().unwrap(), local.parse().unwrap()),
+                expected,
+                "{peer} to {local}"
+            );
+        }
+    }
 }

@@ -11,7 +11,7 @@
 //! | `/damage`, `/scrub`, `/clock` | Corrupt ranges, scrubber progress and clock status, one JSON object per line |
 //! | `/host` | Node id, cluster id, shard count, hardware and disk counters, as one JSON object |
 //! | `/stages` | Produce stage latencies, core stalls and CPU throttling, as one JSON object |
-//! | `POST /clock/accept` | Confirms that the wall clock is correct after a jump |
+//! | `POST /clock/accept` | Confirms that the wall clock is correct after a jump; only for a trusted client |
 //!
 //! Each core copies its statistics to the [`AdminState`] four times per second, so the admin threads never touch a
 //! core's state. `/metrics` and `/histograms` first wake the cores to get fresh values. The pages get theirs from

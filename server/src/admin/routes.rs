@@ -5,7 +5,7 @@ use std::sync::Arc;
 use engine::node::StartupStatus;
 
 use super::host::HostPage;
-use super::http::{HttpRequest, HttpResponse, NOT_FOUND, OK, UNAVAILABLE};
+use super::http::{FORBIDDEN, HttpRequest, HttpResponse, NOT_FOUND, OK, UNAVAILABLE};
 use super::memory::MemoryMetrics;
 use super::state::AdminState;
 use super::{
@@ -13,6 +13,9 @@ use super::{
     process, stages, tiering, topics,
 };
 use crate::runtime::clock::now;
+
+const UNTRUSTED_CLIENT: &str = "only a local client can accept a clock jump: run `ringlog clock accept` on the broker's \
+    host or in its container, or set admin.ssl.truststore.location and present a client certificate\n";
 
 /// The sources of the admin endpoint's responses.
 pub struct Routes {
@@ -29,16 +32,17 @@ pub struct Routes {
 }
 
 impl Routes {
-    pub(super) fn respond(&self, request: &HttpRequest) -> std::io::Result<HttpResponse> {
+    /// Only a client that `is_trusted` may change the broker's state.
+    pub(super) fn respond(&self, request: &HttpRequest, is_trusted: bool) -> std::io::Result<HttpResponse> {
         if request.has_foreign_origin {
-            return Ok(HttpResponse::text("403 Forbidden", "cross-origin requests are not allowed\n"));
+            return Ok(HttpResponse::text(FORBIDDEN, "cross-origin requests are not allowed\n"));
         }
         let is_page = pages::PATHS.contains(&request.path.as_str());
         Ok(match self.startup_reason() {
             Some(reason) if is_page => pages::unavailable("This broker is starting", &reason),
             Some(reason) => HttpResponse::text(UNAVAILABLE, format!("starting: {reason}\n")),
             None if is_page => pages::render(request, &self.state.status),
-            None => self.respond_with_text(request)?,
+            None => self.respond_with_text(request, is_trusted)?,
         })
     }
 
@@ -47,13 +51,14 @@ impl Routes {
         (!self.state.is_serving()).then(|| self.startup.reason().unwrap_or_else(local))
     }
 
-    fn respond_with_text(&self, request: &HttpRequest) -> std::io::Result<HttpResponse> {
+    fn respond_with_text(&self, request: &HttpRequest, is_trusted: bool) -> std::io::Result<HttpResponse> {
         let state = &self.state;
         let status_if = |is_ok: bool| if is_ok { OK } else { UNAVAILABLE };
         let (status, body) = match request.path.as_str() {
             "/clock/accept" if request.method != "POST" => {
                 ("405 Method Not Allowed", "/clock/accept requires POST\n".to_owned())
             }
+            "/clock/accept" if !is_trusted => (FORBIDDEN, UNTRUSTED_CLIENT.to_owned()),
             "/clock/accept" => (status_if(state.accept_clock()), clock::lines(&state.read())),
             "/clock" => (OK, clock::lines(&state.read())),
             "/histograms" => (OK, histograms::render(&state.refresh().0)?),

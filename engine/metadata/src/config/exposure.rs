@@ -57,12 +57,13 @@ pub fn exposures(settings: &BrokerSettings) -> Vec<Exposure> {
             cluster certs`",
     }));
     let admin = settings.given("admin.listen").and_then(|given| peers::address(&given.value));
-    found
-        .extend(admin.filter(|at| !at.ip().is_loopback() && !is_mutual(&security.admin)).map(|at| Exposure {
-        port: format!("admin.listen={at}"),
-        lacks: "authentication",
-        advice: "any client that can connect can list all topics and groups and confirm a clock jump; set \
+    found.extend(admin.filter(|at| !at.ip().is_loopback() && !is_mutual(&security.admin)).map(|at| {
+        Exposure {
+            port: format!("admin.listen={at}"),
+            lacks: "authentication",
+            advice: "any client that can connect can list all topics and groups; set \
             admin.ssl.truststore.location to require client certificates",
+        }
     }));
     found
 }
