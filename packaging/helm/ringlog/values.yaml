@@ -16,6 +16,7 @@ clusterDomain: cluster.local
 skipChecksAtRevision: 0
 
 # Broker settings, such as `num.partitions: 6`. They override the chart's own.
+# Quote numbers of 16 digits or more, which Helm may round.
 # `${env:NAME}` reads a variable of extraEnv, POD_NAME or NODE_ID.
 config: {}
 
@@ -40,6 +41,14 @@ sasl:
   # A Secret that enables SCRAM and ACLs. Its key `password` is the super user's password in a new cluster.
   existingSecret: ""
   superUser: admin
+
+# If clients must authenticate, a NetworkPolicy closes the admin port, which reveals topic and group names to anyone.
+networkPolicy:
+  # The policy opens the client ports to everyone. Policies add up, so disable it if your own policies restrict those.
+  enabled: true
+  # The peers that may reach the admin port, as in a policy's `from`. If empty, these are the pods of any namespace whose
+  # label app.kubernetes.io/name is prometheus or prometheus-agent.
+  adminFrom: []
 
 persistence:
   # If you raise it later, `helm upgrade` prints the commands that expand the volumes.

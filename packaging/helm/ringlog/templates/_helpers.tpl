@@ -78,9 +78,27 @@ super.users: User:{{ .Values.sasl.superUser }}
 {{- end }}
 {{- end -}}
 
+{{/* Not empty if clients must authenticate, whether `sasl` or `config` says so. */}}
+{{- define "ringlog.isSecured" -}}
+{{- if .Values.sasl.existingSecret }}true{{ end -}}
+{{- range $name, $value := .Values.config -}}
+  {{- if and (regexMatch `(authorizer\.class\.name|sasl\.enabled\.mechanisms|sasl\.jaas\.config)$` $name) $value }}true{{ end -}}
+  {{- if and (hasSuffix "ssl.client.auth" $name) (eq (toString $value) "required") }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* `helm upgrade --reuse-values` omits the values that the installed chart does not have. */}}
+{{- define "ringlog.hasNetworkPolicy" -}}
+{{- if dig "enabled" true (.Values.networkPolicy | default dict) }}{{ include "ringlog.isSecured" . }}{{ end -}}
+{{- end -}}
+
 {{/* toJson keeps large numbers out of exponent notation. Kubernetes would expand $(NAME) and $$ in an argument. */}}
 {{- define "ringlog.args" -}}
 {{- range $name, $value := mergeOverwrite (include "ringlog.settings" . | fromYaml) .Values.config }}
+{{- /* Helm reads the numbers of a values file as floats, so it may have rounded those from 2^53 on. */}}
+{{- if and (kindIs "float64" $value) (or (ge $value 9007199254740992.0) (le $value -9007199254740992.0)) }}
+{{- fail (printf "config: Helm cannot read the value of %s exactly, because the number is too large; put it in quotes, or pass it with --set-string" $name) }}
+{{- end }}
 {{- $text := ternary $value (toJson $value) (kindIs "string" $value) }}
 - {{ printf "--set=%s=%s" $name $text | replace "$" "$$" | quote }}
 {{- end }}

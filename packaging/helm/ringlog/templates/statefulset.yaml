@@ -2,7 +2,7 @@
 {{- fail "replicas must be at least initialVoters; to install fewer than three brokers, also set initialVoters=1" }}
 {{- end }}
 {{- if get .Values.config "admin.ssl.truststore.location" }}
-{{- fail "the kubelet's probes have no client certificate; remove admin.ssl.truststore.location and restrict the admin port with a NetworkPolicy" }}
+{{- fail "the kubelet's probes have no client certificate; remove admin.ssl.truststore.location and restrict the admin port with networkPolicy.adminFrom" }}
 {{- end }}
 {{- include "ringlog.checkUpgrade" . }}
 {{- $name := include "ringlog.name" . }}
@@ -15,7 +15,7 @@ metadata:
   labels: {{- include "ringlog.labels" . | nindent 4 }}
 spec:
   serviceName: {{ $name }}-headless
-  replicas: {{ .Values.replicas }}
+  replicas: {{ int64 .Values.replicas }}
   # No broker becomes ready without a quorum, so the pods must start together. Updates still replace one at a time.
   podManagementPolicy: Parallel
   selector:
@@ -31,7 +31,7 @@ spec:
       automountServiceAccountToken: false
       # Services named ringlog or kafka would add variables that look like settings.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      terminationGracePeriodSeconds: {{ int64 .Values.terminationGracePeriodSeconds }}
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
       imagePullSecrets: {{- toYaml .Values.image.pullSecrets | nindent 8 }}
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
