@@ -80,7 +80,8 @@ class Engine(contextlib.ExitStack):
 
     def __init__(self):
         super().__init__()
-        self.root = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="ringlog-containers-")))
+        # The broker refuses a volume on tmpfs, which /tmp often is.
+        self.root = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="ringlog-containers-", dir="/var/tmp")))
         self.containers = []
         self.hosts = {}
         self.register(["localhost"], "127.0.0.1")
@@ -124,6 +125,7 @@ class Container:
         self.env, self.mounts = env or {}, mounts or {}
         self.anonymous_volumes = {"/tmp": engine.volume(), instruction("VOLUME"): engine.volume()}
         self.log_file = engine.root / f"{self.node}.log"
+        self.identity = [f"--reuid={UID}", f"--regid={GID}", "--clear-groups"]
         self.process = None
         engine.register(names, self.address)
 
@@ -132,7 +134,6 @@ class Container:
         host = ["/bin", "/lib", "/lib64", "/usr/bin", "/usr/lib", "/sys", "/etc/hosts", "/etc/nsswitch.conf"]
         mounts = {path: path for path in host if os.path.exists(path)}
         mounts |= {"/usr/local/bin/ringlog": BINARY, ENTRYPOINT[0]: PACKAGING / "container-entrypoint"}
-        mounts |= {f"{prefix}/ringlog/ringlog.toml": PACKAGING / "ringlog.toml" for prefix in ("/etc", "/usr/share")}
         words = ["bwrap", "--unshare-pid", "--as-pid-1", "--unshare-uts", "--hostname", self.name, "--clearenv"]
         for target, source in sorted((mounts | self.anonymous_volumes | self.mounts).items()):
             mode = "--bind" if Path(source).is_relative_to(self.engine.root) else "--ro-bind"
@@ -141,7 +142,7 @@ class Container:
             words += ["--setenv", *variable]
         words += ["--proc", "/proc", "--dev", "/dev", "--remount-ro", "/", "--chdir", "/"]
         with compiled_profile(self.profile) as program:
-            words += ["--seccomp", str(program.fileno()), "setpriv", f"--reuid={UID}", f"--regid={GID}", "--clear-groups"]
+            words += ["--seccomp", str(program.fileno()), "setpriv", *self.identity]
             yield Network.command(self.node, *words), [program.fileno()]
 
     def start(self, *command):

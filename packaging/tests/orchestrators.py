@@ -2,6 +2,7 @@
 
 import base64
 import json
+import os
 import re
 import socket
 import ssl
@@ -12,6 +13,7 @@ import yaml
 from containers import PACKAGING, TIMEOUT_SECONDS, Container, execute
 
 CHART = PACKAGING / "helm/ringlog"
+NAMESPACE_LABEL = "kubernetes.io/metadata.name"
 
 
 def http_get(host, port, path, scheme="http"):
@@ -84,9 +86,17 @@ class HelmRelease:
         for volume in self.pod["volumes"]:
             files = self.secrets[volume["secret"]["secretName"]] if "secret" in volume else None
             volumes[volume["name"]] = self.engine.volume(files=files)
+
+        # As the kubelet does, leave the volumes to root and give the pod access through fsGroup.
+        context = self.pod["securityContext"]
+        for volume in volumes.values():
+            os.chown(volume, 0, context["fsGroup"])
+            volume.chmod(0o2775)
+
         pod = Container(self.engine, [f"{name}.{spec['serviceName']}.{metadata['namespace']}.svc.cluster.local"])
         # Other pods cannot resolve the short host name.
         pod.name = name
+        pod.identity = [f"--reuid={context['runAsUser']}", f"--regid={context['runAsGroup']}", f"--groups={context['fsGroup']}"]
         for container in [*self.pod.get("initContainers", []), self.broker]:
             pod.env = self._environment(container, fields)
             pod.mounts = {mount["mountPath"]: volumes[mount["name"]] for mount in container["volumeMounts"]}
@@ -105,6 +115,28 @@ class HelmRelease:
                 case _:
                     env[variable["name"]] = expand(variable["value"], env)
         return env
+
+    def admits(self, port, labels, namespace="other"):
+        """Whether the release's NetworkPolicy lets a pod connect. Supports only the selectors that the tests need."""
+
+        def selects(selector, labels):
+            expressions = selector.get("matchExpressions", [])
+            assert all(expression["operator"] == "In" for expression in expressions)
+            has_labels = selector.get("matchLabels", {}).items() <= labels.items()
+            return has_labels and all(labels.get(expression["key"]) in expression["values"] for expression in expressions)
+
+        def is_peer(peer):
+            own_namespace = {"matchLabels": {NAMESPACE_LABEL: self.stateful_set["metadata"]["namespace"]}}
+            namespaces = peer.get("namespaceSelector", own_namespace)
+            return selects(namespaces, {NAMESPACE_LABEL: namespace}) and selects(peer.get("podSelector", {}), labels)
+
+        def allows(rule):
+            has_port = not rule.get("ports") or {"port": port} in rule["ports"]
+            return has_port and (not rule.get("from") or any(map(is_peer, rule["from"])))
+
+        brokers = self.stateful_set["spec"]["template"]["metadata"]["labels"]
+        policies = [policy["spec"] for policy in self.of_kind("NetworkPolicy") if selects(policy["spec"]["podSelector"], brokers)]
+        return not policies or any(allows(rule) for policy in policies for rule in policy["ingress"])
 
     def passes(self, pod, probe):
         ports = {port["name"]: port["containerPort"] for port in self.broker["ports"]}

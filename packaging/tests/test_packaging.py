@@ -1,7 +1,8 @@
-"""Tests of the image's entry point, the Compose file and the Helm chart. Start them with `run`."""
+"""Tests of the Debian package's scripts, the image's entry point, the Compose file and the Helm chart. Start them with `run`."""
 
 import json
 import re
+import shlex
 import shutil
 import unittest
 from pathlib import Path
@@ -20,8 +21,10 @@ from containers import (
     execute,
     shared_network,
 )
+from debian_host import CONFIG, DebianHost
 from orchestrators import (
     CHART,
+    NAMESPACE_LABEL,
     ComposeProject,
     HelmRelease,
     expand,
@@ -63,8 +66,55 @@ class Case(unittest.TestCase):
         self.assertEqual(client.consume(), RECORDS)
 
     def assert_backend(self, container, backend):
-        metrics = http_get(container.address, 9644, "/metrics")[1]
+        metrics = container.run("socat", "-t", "60", "-", "TCP:127.0.0.1:9644", stdin="GET /metrics HTTP/1.0\r\n\r\n").stdout
         self.assertRegex(re.search(r"^ringlog_io_backend_info.*", metrics, re.MULTILINE)[0], backend)
+
+
+class Package(Case):
+    def test_a_new_configuration_file_is_private(self):
+        host = DebianHost(self.engine)
+        host.install()
+        self.assertEqual(host.access(CONFIG), "640 root:ringlog")
+
+    def test_an_upgrade_closes_the_configuration_file_and_a_rollback_keeps_it_closed(self):
+        host = DebianHost(self.engine)
+        host.install(release="bad76b0")
+        host.run(f"echo '# secret' >>{CONFIG}; cp {CONFIG} {CONFIG}.dpkg-old")
+        self.assertEqual(host.access(CONFIG), "644 root:root")
+        for release in (None, "bad76b0"):
+            host.install(release)
+            self.assertEqual([host.access(CONFIG), host.access(CONFIG + ".dpkg-old")], ["640 root:ringlog"] * 2)
+            self.assertIn("# secret", host.run(f"runuser -u ringlog -- cat {CONFIG}"))
+
+    def test_an_upgrade_respects_the_administrator(self):
+        host = DebianHost(self.engine)
+        host.install()
+        for change, access in (
+            (f"chown ringlog:adm {CONFIG}", "640 ringlog:adm"),
+            (f"chown root:root {CONFIG}; chmod 600 {CONFIG}", "600 root:root"),
+            (f"dpkg-statoverride --update --add root root 644 {CONFIG}", "644 root:root"),
+        ):
+            host.run(change)
+            host.install()
+            self.assertEqual(host.access(CONFIG), access)
+        host.run(f"dpkg-statoverride --remove {CONFIG}; rm {CONFIG}")
+        host.install()
+
+    def test_the_service_waits_only_for_pending_mounts(self):
+        unit = (PACKAGING / "ringlog.service").read_text()
+        self.assertIn("\nStartLimitIntervalSec=0\n", unit.partition("[Service]")[0])
+        wait = shlex.split(re.search(r"^ExecStartPre=-\+(.*)", unit, re.MULTILINE)[1])
+
+        # This systemctl lists the mount twice, and the service's own job every time.
+        script = """#!/bin/sh
+            echo >>"$0.calls"
+            echo '90 ringlog.service start running'
+            [ "$(wc -l <"$0.calls")" -gt 2 ] || echo '91 mnt-b.mount start waiting'
+        """
+        tools = self.engine.volume(files={"systemctl": script})
+        (tools / "systemctl").chmod(0o755)
+        execute(*wait, env={"PATH": f"{tools}:/usr/bin:/bin"})
+        self.assertEqual((tools / "systemctl.calls").read_text(), "\n" * 3)
 
 
 class Image(Case):
@@ -80,6 +130,7 @@ class Image(Case):
         broker.start(*ENTRYPOINT).wait_until_healthy()
         self.assertEqual(broker.run("ringlog", "health", "--in-sync").stdout, "ok\n")
         self.assert_backend(broker, "epoll")
+        self.assertIsNone(http_get(broker.address, 9644, "/metrics")[0])
         client = Client("-b", "localhost:9092")
         self.assert_serves(client, [1])
         self.assertEqual(client.status()["brokers"][0]["host"], "localhost")
@@ -101,6 +152,39 @@ class Image(Case):
         ):
             self.assertEqual({name: settings[name] for name in chosen}, chosen)
 
+    def test_a_mounted_file_keeps_its_loopback_addresses(self):
+        edited = self.engine.volume(files={"file": (PACKAGING / "ringlog.toml").read_text() + "# edited"})
+        for file, env in (
+            (PACKAGING / "ringlog.toml", {}),
+            (edited / "file", {}),
+            (edited / "file", {"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:19092"}),
+        ):
+            settings = self.settings(env=env, mounts={CONFIG: file})
+            self.assertEqual([settings["listeners"], settings["admin.listen"]], ["PLAINTEXT://127.0.0.1:9092", "127.0.0.1:9644"])
+
+    def test_a_remote_client_can_read_the_clock_but_not_accept_a_jump(self):
+        broker = Container(self.engine, ["broker"], {"RINGLOG_ADMIN_LISTEN": ":9644"}).start(*ENTRYPOINT).wait_until_healthy()
+        remote = Client("--admin", "broker:9644")
+        remote.run("clock")
+        refused = remote.run("clock", "accept", check=False)
+        self.assertEqual(refused.returncode, 1)
+        self.assertIn("on the broker's host", refused.stderr)
+        for address in ("localhost:9644", "broker:9644"):
+            broker.run("ringlog", "clock", "accept", "--admin", address)
+
+    def test_tls_lets_a_remote_client_accept_a_jump_only_with_a_certificate(self):
+        keys = self.engine.root / "keys"
+        execute(BINARY, "cluster", "certs", "--out", keys, "--host", "broker", "--client", "ops")
+        mounts = {"/keys": self.engine.volume(files={path.name: path.read_text() for path in keys.glob("*.pem")})}
+        env = {"RINGLOG_ADMIN_LISTEN": ":9644", "RINGLOG_ADMIN_SSL_KEYSTORE_LOCATION": "/keys/broker.pem"}
+        broker = Container(self.engine, ["broker"], env, mounts)
+        remote = Client("--admin", "https://broker:9644", "-X", f"tls.ca={keys}/ca.pem", "-X", f"ssl.keystore.location={keys}/ops-client.pem")
+        for flags, code in (([], 1), (["--set=admin.ssl.truststore.location=/keys/ca.pem"], 0)):
+            broker.start(*ENTRYPOINT, *flags)
+            self.engine.wait_for(lambda: remote.run("clock", check=False).returncode == 0, "the admin port")
+            self.assertEqual(remote.run("clock", "accept", check=False).returncode, code)
+            broker.stop()
+
     def test_a_kafka_file_cannot_hide_existing_data(self):
         mounts = {
             "/mnt/shared/config": self.engine.volume(files={"server.properties": "log.dirs=/tmp/data"}),
@@ -110,17 +194,26 @@ class Image(Case):
             self.settings(mounts=mounts)
 
     def test_an_advertised_address_is_enough(self):
-        edited = self.engine.volume(files={"file": (PACKAGING / "ringlog.toml").read_text() + "# edited"})
-        flag = "--set=advertised.listeners=PLAINTEXT://outside:19092"
         for settings in (
-            self.settings(flag),
-            self.settings(flag, mounts={"/etc/ringlog/ringlog.toml": edited / "file"}),
+            self.settings("--set=advertised.listeners=PLAINTEXT://outside:19092"),
             self.settings(env={"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://outside:19092"}),
         ):
             self.assertEqual(
                 [settings[name] for name in ("listeners", "advertised.listeners", "admin.listen", "log.dirs")],
-                ["PLAINTEXT://:9092", "PLAINTEXT://outside:19092", "0.0.0.0:9644", "/var/lib/ringlog"],
+                ["PLAINTEXT://:9092", "PLAINTEXT://outside:19092", "127.0.0.1:9644", "/var/lib/ringlog"],
             )
+
+    def test_an_advertised_address_overrides_no_listener_and_no_volume(self):
+        env = {"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://outside:19092"}
+        listener = "PLAINTEXT://127.0.0.1:7000"
+        config = self.engine.volume(files={"server.properties": f"listeners={listener}"})
+        for settings in (
+            self.settings(env=env | {"KAFKA_LISTENERS": listener}),
+            self.settings("--config=/a/server.properties", env=env, mounts={"/a": config}),
+        ):
+            self.assertEqual(settings["listeners"], listener)
+        settings = self.settings(env=env, mounts={"/var/lib/kafka/data": self.engine.volume()})
+        self.assertEqual(settings["log.dirs"], "/var/lib/kafka/data")
 
 
 class Alerts(unittest.TestCase):
@@ -203,11 +296,69 @@ class Helm(Case):
         settings = dict(arg.split("=", 2)[1:] for arg in args)
         self.assertEqual([settings[name] for name in config], ["1000000000000", "false", "1", rack])
 
+    def test_large_numbers_are_exact(self):
+        largest_long = 2**63 - 1
+        values = {
+            "config": {"log.retention.bytes": 2**53 - 1, "log.flush.interval.messages": str(largest_long)},
+            "podSecurityContext": {"runAsUser": 1000680000},
+            "terminationGracePeriodSeconds": 1000000,
+        }
+        rendered = helm_template(values).stdout
+        for text in (f"bytes={2**53 - 1}\"", f"messages={largest_long}\"", "runAsUser: 1000680000\n", "Seconds: 1000000\n"):
+            self.assertIn(text, rendered)
+        flag = rf"--set=config.log\.retention\.ms={largest_long}"
+        self.assertIn(f"ms={largest_long}\"", execute("helm", "template", CHART, flag).stdout)
+
+        for number in (largest_long, 2**53 + 1, -(2**53) - 1):
+            self.assertRegex(helm_template({"config": {"log.retention.ms": number}}, check=False).stderr, "log.retention.ms .* quotes")
+
+    def test_only_brokers_and_prometheus_reach_the_admin_port_of_a_secured_cluster(self):
+        application, prometheus = ({"app.kubernetes.io/name": name} for name in ("shop", "prometheus"))
+        sasl = {"sasl": {"existingSecret": "login"}}
+        # A null removes the defaults, as `--reuse-values` does after an older chart.
+        for values in (sasl, sasl | {"networkPolicy": None}, {"config": {"ssl.client.auth": "required"}}):
+            release = HelmRelease(self.engine, values)
+            broker = release.stateful_set["spec"]["template"]["metadata"]["labels"]
+            for labels, namespace, ports in (
+                (application, "streams", [9092]),
+                (broker, "other", [9092]),
+                (broker, "streams", [9092, 9192, 9644]),
+                (prometheus, "other", [9092, 9644]),
+            ):
+                self.assertEqual([port for port in (9092, 9192, 9644) if release.admits(port, labels, namespace)], ports)
+
+        scrapers = [{"namespaceSelector": {"matchLabels": {NAMESPACE_LABEL: "metrics"}}}]
+        config = {"listeners": "INSIDE://:9092, OUTSIDE://[::]:9094"}
+        release = HelmRelease(self.engine, sasl | {"networkPolicy": {"adminFrom": scrapers}, "config": config})
+        self.assertTrue(release.admits(9094, application) and release.admits(9644, application, "metrics"))
+        self.assertFalse(release.admits(9644, prometheus))
+
+        for values in ({}, sasl | {"networkPolicy": {"enabled": False}}):
+            self.assertEqual(HelmRelease(self.engine, values).of_kind("NetworkPolicy"), [])
+
+    def test_a_pod_with_an_arbitrary_uid_keeps_its_files_private(self):
+        context = {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": 1000680001}
+        values = {"replicas": 1, "initialVoters": 1, "sasl": {"existingSecret": "login"}, "podSecurityContext": context}
+        release = HelmRelease(self.engine, values, {"login": {"password": "initial"}})
+        pod = release.start_pod(0)
+        release.wait_until_ready(pod)
+        client = Client("-b", pod.env["RINGLOG_BROKERS"], "-X", "user=admin", "-X", "pass=initial")
+        self.assert_serves(client, [0])
+        self.assertEqual(pod.stop(), 0, pod.log())
+
+        volume = pod.mounts["/var/lib/ringlog"]
+        self.assertEqual(execute("find", volume, "-mindepth", "1", "-perm", "/o=rwx").stdout, "")
+        # Otherwise the kubelet would change the owner of every file at each start.
+        self.assertEqual(volume.stat().st_mode & 0o2770, 0o2770)
+        release.wait_until_ready(release.start_pod(0))
+        self.assertEqual(client.consume(), RECORDS)
+
     def test_invalid_values_are_refused(self):
         for values, message in (
             ({"replicas": 1}, "initialVoters=1"),
             ({"tls": {"enabled": True}}, "enabled"),
             ({"config": {"admin.ssl.truststore.location": "/ca.crt"}}, "client certificate"),
+            ({"sasl": {"existingSecret": "login"}, "config": {"listeners": "SASL_SSL://:${env:PORT}"}}, "networkPolicy.enabled=false"),
         ):
             self.assertIn(message, helm_template(values, check=False).stderr)
 

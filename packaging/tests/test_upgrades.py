@@ -73,6 +73,7 @@ class Upgrades(unittest.TestCase):
             self.wait_for_images(*["old"] * index, *["new"] * (3 - index))
             self.set_ready(index)
         self.assertEqual(self.get("secrets")["ringlog-interbroker"]["data"], secret)
+        self.assertEqual(list(self.get("networkpolicies")), ["ringlog"])
 
     def test_an_unready_pod_blocks_upgrades_and_an_override_applies_once(self):
         self.install()
