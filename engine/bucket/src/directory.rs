@@ -4,10 +4,10 @@
 //! as not found. A broker would then upload to the disk beneath an unmounted file system.
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirEntry, File};
+use std::fs::{self, DirEntry, File, Permissions};
 use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -24,6 +24,10 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
 /// How often an upload creates its directories, which a concurrent deletion removes while they are empty.
 const CREATE_ATTEMPTS: usize = 8;
+
+/// The modes exclude other accounts. The umask decides the group's access, which brokers may share.
+const DIRECTORY_MODE: u32 = 0o770;
+const FILE_MODE: u32 = 0o660;
 
 /// Stores each object as a file below a root directory.
 #[derive(Debug)]
@@ -152,7 +156,14 @@ impl DirectoryStore {
 
     fn record_use(&self, device: u64, name: &str) {
         let entry = self.root.join(name.split_once('/').map_or(name, |(first, _)| first));
-        *self.last_use() = Some(LastUse { device, entry });
+        let previous = self.last_use().replace(LastUse { device, entry: entry.clone() });
+
+        // The root keeps its mode, because other clusters or programs may use it too.
+        if previous.is_none_or(|previous| previous.entry != entry)
+            && let Err(error) = close_to_others(&entry)
+        {
+            tracing::warn!(%error, "failed to hide {} from other accounts: run `chmod o-rwx` on it", entry.display());
+        }
     }
 
     fn last_use(&self) -> MutexGuard<'_, Option<LastUse>> {
@@ -164,23 +175,25 @@ impl DirectoryStore {
         path.ancestors().skip(1).take_while(|directory| *directory != self.root)
     }
 
-    /// Creates the root, closed to other accounts. The umask decides the group's access, which brokers may share.
+    /// Creates the root. Its parents keep the default mode.
     fn create_root(&self) -> io::Result<()> {
         let missing = self.root.ancestors().take_while(|directory| !directory.exists()).count();
         self.root.parent().map_or(Ok(()), fs::create_dir_all)?;
-        fs::DirBuilder::new().recursive(true).mode(0o770).create(&self.root)?;
+        fs::DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(&self.root)?;
         self.root.ancestors().skip(1).take(missing).try_for_each(sync_directory)
     }
 
     /// Creates a file and its directories, but never the root.
     fn create_file(&self, path: &Path) -> io::Result<File> {
+        let create = || File::options().write(true).create_new(true).mode(FILE_MODE).open(path);
+
         for _ in 0..CREATE_ATTEMPTS {
-            match File::create_new(path) {
+            match create() {
                 Err(e) if e.kind() == ErrorKind::NotFound => {}
                 created => return created,
             }
             for directory in self.parents(path).collect::<Vec<_>>().into_iter().rev() {
-                match fs::create_dir(directory) {
+                match fs::DirBuilder::new().mode(DIRECTORY_MODE).create(directory) {
                     Err(e) if !matches!(e.kind(), ErrorKind::AlreadyExists | ErrorKind::NotFound) => {
                         return Err(e);
                     }
@@ -188,8 +201,17 @@ impl DirectoryStore {
                 }
             }
         }
-        File::create_new(path)
+        create()
     }
+}
+
+/// Removes other accounts' access from a directory that an earlier release or a copy has left open.
+fn close_to_others(path: &Path) -> io::Result<()> {
+    let entry = match path.symlink_metadata() {
+        Ok(entry) if entry.is_dir() && entry.mode() & 0o007 != 0 => entry,
+        _ => return Ok(()),
+    };
+    fs::set_permissions(path, Permissions::from_mode(entry.mode() & !0o007))
 }
 
 fn sync_directory(path: &Path) -> io::Result<()> {
@@ -236,5 +258,23 @@ mod tests {
 
         let mode = |name: &str| dir.path().join(name).metadata().unwrap().mode() & 0o777;
         assert_eq!(mode("parent/root"), mode("parent") & 0o770);
+    }
+
+    #[test]
+    fn objects_in_an_existing_root_are_closed_to_other_accounts() {
+        let dir = tempfile::tempdir().unwrap();
+        let others = |name: &str| dir.path().join(name).metadata().unwrap().mode() & 0o007;
+        fs::create_dir(dir.path().join("store")).unwrap();
+        fs::write(dir.path().join("store/marker"), "m").unwrap();
+        for name in [".", "store"] {
+            fs::set_permissions(dir.path().join(name), Permissions::from_mode(0o755)).unwrap();
+        }
+
+        let store = DirectoryStore::new(dir.path().to_owned());
+        store.get("store/marker", 0..1).unwrap();
+        assert_eq!([".", "store"].map(others), [0o005, 0]);
+
+        store.put("store/topics/a", &[Bytes::from("a")]).unwrap();
+        assert_eq!(["store/topics", "store/topics/a"].map(others), [0, 0]);
     }
 }

@@ -10,10 +10,12 @@ use base::io::{DirEntry, DiskSpace, FileName, Open};
 use rustix::fs::{CWD, OFlags, RenameFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
+use crate::private_files;
+
 /// Opens a file with `O_DIRECT`, or without it if the file system rejects the flag, as in-memory file systems do.
 pub(crate) fn open(path: &Path, how: Open) -> io::Result<OwnedFd> {
     let file =
-        OpenOptions::new().read(true).write(true).create(how == Open::OrCreate).truncate(false).open(path)?;
+        private_files::options().read(true).create(how == Open::OrCreate).truncate(false).open(path)?;
     use_direct_io(file.into())
 }
 
@@ -94,7 +96,7 @@ pub(crate) fn remove_if_empty(path: &Path) -> io::Result<()> {
 
 /// Writes a whole file through the page cache. It avoids `O_TRUNC`, so that a crash cannot lose the bytes that stay the same.
 pub(crate) fn write_small(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
+    let mut file = private_files::options().create(true).truncate(false).open(path)?;
     file.write_all(bytes)?;
 
     if file.metadata()?.len() > bytes.len() as u64 {
@@ -118,7 +120,7 @@ pub(crate) struct CreatedDirs {
 /// Creates `root/dir` with its parents.
 pub(crate) fn make_dir(root: &Path, dir: &FileName) -> io::Result<CreatedDirs> {
     let path = root.join(dir.as_str());
-    fs::create_dir_all(&path)?;
+    private_files::create_dir_all(&path)?;
     let holders = path.ancestors().skip(1).take_while(|holder| holder.starts_with(root));
     Ok(CreatedDirs { holders: holders.map(Path::to_path_buf).collect() })
 }
@@ -179,7 +181,7 @@ fn is_ours(name: &str) -> bool {
 /// Writes `bytes` to `temporary`, flushes it and renames it to `path`. The `beside` hook runs just before the rename.
 pub(crate) fn replace(path: &Path, temporary: &Path, bytes: &[u8], beside: impl FnOnce()) -> io::Result<()> {
     let write = || {
-        let mut file = StdFile::create(temporary)?;
+        let mut file = private_files::create(temporary)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         beside();

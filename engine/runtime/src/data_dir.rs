@@ -2,13 +2,13 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use base::io::DiskSpace;
 use rustix::fs::FlockOperation;
 
-use crate::{blocking_fs, past_errors};
+use crate::{blocking_fs, past_errors, private_files};
 
 /// The lock on a data directory, held for as long as this process may write to it.
 #[derive(Debug)]
@@ -51,7 +51,8 @@ pub enum DataDirError {
 impl DataDir {
     /// Durably creates the directory if it is missing, and locks it with `flock` on the file `lock`, which stores the
     /// process ID as text. The lock is released whenever the process exits. Write errors that the kernel stored
-    /// before this call are logged and cleared, so that they do not fail later flushes.
+    /// before this call are logged and cleared, so that they do not fail later flushes. Other accounts lose their access
+    /// to the broker's files.
     ///
     /// # Errors
     /// [`DataDirError::Held`] if another process holds the lock.
@@ -59,9 +60,8 @@ impl DataDir {
         let shown = path.display().to_string();
         let failed = |source: io::Error| DataDirError::Io { path: shown.clone(), source };
         create_durably(path).map_err(failed)?;
-        let mut lock = OpenOptions::new()
+        let mut lock = private_files::options()
             .read(true)
-            .write(true)
             .create(true)
             .truncate(false)
             .open(path.join("lock"))
@@ -76,7 +76,10 @@ impl DataDir {
             }
             Err(e) => return Err(failed(e.into())),
         }
+
         past_errors::clear(path);
+        private_files::close_existing(path);
+
         let mut write_pid = || {
             lock.set_len(0)?;
             lock.rewind()?;
@@ -123,8 +126,7 @@ pub fn drop_ballast(dir: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// Creates a missing data directory, closed to other accounts because it will hold records and credentials. An existing
-/// directory keeps its mode.
+/// Creates a missing data directory, closed to other accounts because it will hold records and credentials.
 ///
 /// # Errors
 /// If the directory cannot be created or flushed.
@@ -133,13 +135,23 @@ pub fn create_durably(path: &Path) -> io::Result<()> {
         return Ok(());
     }
 
-    // Parents keep the default mode, because other accounts may have directories there. The umask decides the group's
-    // access, on which containers with an arbitrary UID depend.
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    fs::DirBuilder::new().recursive(true).mode(0o770).create(path)?;
+    let path = std::path::absolute(path)?;
+    let missing = path.ancestors().take_while(|dir| !dir.exists()).count();
 
-    let path = path.canonicalize()?;
-    path.ancestors().skip(1).take(2).try_for_each(|holder| File::open(holder)?.sync_all())
+    // Parents keep the default mode, because other accounts may have directories there.
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    private_files::create_dir_all(&path)?;
+
+    for parent in path.ancestors().skip(1).take(missing) {
+        match File::open(parent) {
+            // Flushing a directory needs the permission to list it, which creating an entry does not.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                return Ok(rustix::fs::syncfs(File::open(&path)?)?);
+            }
+            opened => opened?.sync_all()?,
+        }
+    }
+    Ok(())
 }
 
 /// The level of direct I/O support in a directory's file system.
@@ -222,16 +234,56 @@ mod tests {
         DataDir::lock(dir.path()).unwrap();
     }
 
-    #[test]
-    fn only_a_new_data_directory_is_closed_to_other_accounts() {
-        let dir = tempfile::tempdir().unwrap();
-        let mode = |name: &str| dir.path().join(name).metadata().unwrap().permissions().mode() & 0o777;
-        fs::create_dir(dir.path().join("existing")).unwrap();
-        let default = mode("existing");
+    fn mode(path: &Path) -> u32 {
+        path.metadata().unwrap().permissions().mode() & 0o7777
+    }
 
-        for name in ["existing", "parent/new"] {
-            DataDir::lock(&dir.path().join(name)).unwrap();
+    fn create_with_mode(path: &Path, mode: u32) {
+        fs::create_dir(path).unwrap();
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    }
+
+    #[test]
+    fn a_new_data_directory_is_closed_to_other_accounts_but_its_parents_are_not() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("plain")).unwrap();
+        let default = mode(&dir.path().join("plain"));
+
+        DataDir::lock(&dir.path().join("parent/new")).unwrap();
+        assert_eq!(
+            ["parent", "parent/new"].map(|name| mode(&dir.path().join(name))),
+            [default, default & !0o007]
+        );
+    }
+
+    #[test]
+    fn an_existing_directory_is_closed_unless_it_is_shared_and_its_records_always_are() {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, before, other_entry, after) in [
+            ("own", 0o755, "lost+found", 0o750),
+            ("home", 0o755, "public_html", 0o755),
+            ("sticky", 0o1777, "lost+found", 0o1777),
+        ] {
+            let data = dir.path().join(name);
+            create_with_mode(&data, before);
+            create_with_mode(&data.join("topics"), 0o775);
+            create_with_mode(&data.join(other_entry), 0o755);
+
+            DataDir::lock(&data).unwrap();
+            let modes = [mode(&data), mode(&data.join("topics")), mode(&data.join(other_entry))];
+            assert_eq!(modes, [after, 0o770, 0o755], "{name}");
         }
-        assert_eq!(["existing", "parent", "parent/new"].map(mode), [default, default, default & 0o770]);
+    }
+
+    #[test]
+    fn a_symbolic_link_does_not_change_the_mode_of_its_target() {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
+        create_with_mode(&data, 0o755);
+        create_with_mode(&dir.path().join("target"), 0o755);
+        std::os::unix::fs::symlink("../target", data.join("set-aside")).unwrap();
+
+        DataDir::lock(&data).unwrap();
+        assert_eq!(mode(&dir.path().join("target")), 0o755);
     }
 }

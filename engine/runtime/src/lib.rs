@@ -34,6 +34,7 @@
 //! | [`file_system`] | unsuitable file systems and mount options |
 //! | [`data_dir`] | the data directory lock and the direct I/O probe |
 //! | [`file_owner`] | makes root create files as the owner of a data directory |
+//! | [`private_files`] | hides a data directory's files from other accounts |
 //! | `past_errors` | clears the write errors that the kernel stored for an earlier process |
 //! | `read_only` | [`ReadOnlyDisk`]: reads a data directory without a runtime |
 //! | `dir_watch` | detects a removed or replaced data directory |
@@ -56,6 +57,7 @@ pub mod heap;
 pub mod huge_pages;
 pub mod lend;
 pub mod offload;
+pub mod private_files;
 
 mod blocking_fs;
 mod cache_budget;

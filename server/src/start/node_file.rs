@@ -17,6 +17,7 @@ use std::path::Path;
 
 use base::NodeId;
 use metadata::ReplicaKey;
+use runtime::private_files;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -238,8 +239,9 @@ pub(super) fn take_clean_marker(data: &Path) -> io::Result<bool> {
 
 /// Writes the clean shutdown marker.
 pub(super) fn mark_clean(data: &Path) -> Result<(), StartError> {
-    let mark =
-        || File::create(data.join(CLEAN_FILE)).and_then(|f| f.sync_all()).and_then(|()| sync_dir(data));
+    let mark = || {
+        private_files::create(&data.join(CLEAN_FILE)).and_then(|f| f.sync_all()).and_then(|()| sync_dir(data))
+    };
     mark().map_err(|e| {
         StartError::failed(format!("failed to write the clean shutdown marker in {}: {e}", data.display()))
     })
@@ -257,7 +259,7 @@ pub(super) fn keep_copy(data: &Path) -> Result<(), StartError> {
     let path = data.join(COPY_FILE);
     let copy = || {
         let bytes = fs::read(data.join(NODE_FILE))?;
-        fs::create_dir_all(data.join("meta"))?;
+        private_files::create_dir_all(&data.join("meta"))?;
         sync_dir(data)?;
         replace(&path, &[&crc32c::crc32c(&bytes).to_be_bytes()[..], &bytes].concat())
     };
@@ -287,7 +289,7 @@ pub(super) fn replica_key(data: &Path) -> Result<ReplicaKey, StartError> {
 /// Replaces a file atomically and durably.
 pub(super) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_added_extension("new");
-    let mut out = File::create(&temporary)?;
+    let mut out = private_files::create(&temporary)?;
     out.write_all(bytes)?;
     out.sync_all()?;
     fs::rename(&temporary, path)?;

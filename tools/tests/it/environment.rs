@@ -115,6 +115,35 @@ fn root_creates_no_file_where_the_owner_could_not() {
 }
 
 #[test]
+fn a_first_start_needs_no_listing_of_parent_directories() {
+    let Some(mut service) = Service::new(9) else { return };
+    fs::set_permissions(service.home.path(), fs::Permissions::from_mode(0o711)).unwrap();
+
+    let parent = service.data.clone();
+    for (name, mode) in [("listed", 0o700), ("unlisted", 0o300)] {
+        fs::set_permissions(&parent, fs::Permissions::from_mode(mode)).unwrap();
+        service.data = parent.join(name);
+        service.start(&service.as_user()).stop();
+    }
+}
+
+#[test]
+fn no_file_of_the_broker_or_of_an_offline_command_is_open_to_other_accounts() {
+    let Some(service) = Service::new(8) else { return };
+    fs::set_permissions(&service.data, fs::Permissions::from_mode(0o755)).unwrap();
+
+    write_a_record(service.start(&service.as_user()));
+    assert_eq!(service.find("-perm /007"), "");
+
+    // The modes of a directory that an earlier release wrote.
+    for words in ["log seal", "log salvage"] {
+        assert!(Command::new("chmod").args(["-R", "o+rX"]).arg(&service.data).status().unwrap().success());
+        assert!(service.run("", words).status.success());
+        assert_eq!(service.find("-maxdepth 1 -perm /007"), "", "{words}");
+    }
+}
+
+#[test]
 fn a_file_of_another_user_is_named_and_not_called_corrupt() {
     let Some(service) = Service::new(1) else { return };
     write_a_record(service.start(&service.as_user()));
