@@ -42,6 +42,6 @@ fn commit() -> &'static str {
 pub use config::{Config, ConfigSources, InvalidConfig};
 pub use start::{
     DiskIops, MemoryLimit, PendingRecovery, Preflight, RunningBroker, SalvageReport, ShardPlan, StartError,
-    StoredDirs, ThreadBudget, ThreadLimit, ephemeral_bucket_place, leave_first_users, open_bucket, run,
-    salvage, start,
+    StoredDirs, ThreadBudget, ThreadLimit, VolatileDir, check_cluster_id, ephemeral_bucket_place,
+    leave_first_users, open_bucket, run, salvage, start, stored_image,
 };

@@ -26,5 +26,5 @@ mod s3;
 mod thread_pool;
 
 pub use client::{BucketClient, OpenError};
-pub use location::BucketLocation;
+pub use location::{BucketLocation, resolve};
 pub use probe::{BucketHazards, ProbeFailure, ProbeStep};

@@ -71,7 +71,8 @@ pub(crate) fn is_valid_name(name: &str) -> bool {
 }
 
 /// Makes `path` absolute, and resolves the symbolic links in the part that exists.
-fn resolve(path: &Path) -> PathBuf {
+#[must_use]
+pub fn resolve(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let resolved =
         path.ancestors().find_map(|base| Some(base.canonicalize().ok()?.join(path.strip_prefix(base).ok()?)));

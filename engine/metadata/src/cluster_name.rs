@@ -39,6 +39,27 @@ pub fn effective(image: &Image, cluster: Uuid) -> String {
     stored.cloned().unwrap_or_else(|| base64_url(cluster))
 }
 
+/// A broker is configured for another cluster than the one that its metadata describes.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("this broker's metadata belongs to the cluster {actual}, but cluster.id is {configured}")]
+pub struct ClusterIdMismatch {
+    /// The ID in the metadata.
+    pub actual: String,
+    /// The value of `cluster.id`.
+    pub configured: String,
+}
+
+/// Compares `cluster.id` with the ID in the metadata. Passes if either is missing.
+///
+/// # Errors
+/// If the two differ.
+pub fn check(image: &Image, settings: &BrokerSettings) -> Result<(), ClusterIdMismatch> {
+    let (Some(cluster), Some(configured)) = (image.cluster(), configured(settings)) else { return Ok(()) };
+
+    let actual = effective(image, cluster);
+    if actual == configured { Ok(()) } else { Err(ClusterIdMismatch { actual, configured }) }
+}
+
 /// Formats a UUID as Kafka does: in URL-safe Base64 without padding.
 pub fn base64_url(id: Uuid) -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";

@@ -96,7 +96,7 @@ pub use image::{ApplyError, Image, NamedConfigs, Position, TRANSACTION_VERSION, 
 pub use log::{AppendError, LOG_BYTES_MAX, MetadataLog, OpenError, RecoveredMetadataLog, SNAPSHOT_BYTES_MAX};
 pub use log::{ballot_name, deleted_topics};
 pub use move_intent::MoveIntent;
-pub use offline::{StoredMetadata, has_journals, has_metadata_files, replace_metadata};
+pub use offline::{StoredMetadata, has_journals, has_metadata_files, peek_image, replace_metadata};
 pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};
 pub use record::{ConfigResource, MetadataRecord};

@@ -4,9 +4,11 @@ use base::io::{Disk, DiskError, FileName};
 
 use super::ballot::{Ballot, encode_ballot};
 use super::image::Image;
-use super::log::{MetadataLog, OpenError, ballot_name, log_files, read_ballot, snapshot_name};
+use super::log::{
+    MetadataLog, OpenError, SNAPSHOT_BYTES_MAX, ballot_name, log_files, read_ballot, snapshot_name,
+};
 use super::paths::dir;
-use super::storage::encode_snapshot;
+use super::storage::{decode_snapshot, encode_snapshot, join, scan};
 use super::voters::{ReplicaKey, VoterSet};
 
 /// The verified metadata of a data directory.
@@ -64,6 +66,34 @@ impl<D: Disk> StoredMetadata<D> {
         let ballot = Ballot { committed: image.position().index, ..ballot };
         self.log.write_ballot(&ballot, &image.voters().map_or(voters, VoterSet::all)).await
     }
+}
+
+/// Reads the newest image without writing to the directory, so a broker may be running in it. Unlike
+/// [`StoredMetadata::read`], it stops silently at a corrupt frame or a gap in the log.
+///
+/// # Errors
+/// If a file cannot be read or decoded.
+pub async fn peek_image<D: Disk>(disk: &D) -> Result<Image, OpenError> {
+    let snapshot = disk.read_small(&snapshot_name(), SNAPSHOT_BYTES_MAX).await?;
+    let image = snapshot.map_or_else(|| Ok(Image::default()), |bytes| decode_snapshot(&bytes));
+    let mut image = image.map_err(|error| OpenError::Storage { file: snapshot_name(), error })?;
+
+    let mut entries = Vec::new();
+    for (file, _) in log_files(disk).await? {
+        let Some(bytes) = disk.read_small(&file, SNAPSHOT_BYTES_MAX).await? else { continue };
+        let joined = scan(&bytes).and_then(|scanned| join(&mut entries, scanned.entries));
+        joined.map_err(|error| OpenError::Storage { file, error })?;
+    }
+
+    for entry in entries {
+        let index = entry.position.index;
+        if index == image.position().index + 1 {
+            let applied = entry.records.iter().try_for_each(|record| image.apply(record));
+            applied.map_err(|error| OpenError::Unfit { index, error })?;
+            image.advance(entry.position);
+        }
+    }
+    Ok(image)
 }
 
 /// Whether a broker has run on this directory, so that it may hold records.

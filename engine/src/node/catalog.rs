@@ -224,6 +224,9 @@ fn resolve(topic: &Arc<Topic>, broker: &BrokerSettings, default_settings: &Rc<To
         Rc::make_mut(&mut settings).flush_messages = 1;
     }
     let internal = INTERNAL_TOPICS.contains(&&*topic.name);
+    if !internal && let Err(error) = broker.check_durability(&settings) {
+        tracing::error!(topic = topic.name, %error, "this broker rejects produce requests for a durable topic");
+    }
     TopicEntry { topic: topic.clone(), settings, internal, ignored: ignored.len(), routes: OnceCell::new() }
 }
 

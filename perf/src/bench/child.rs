@@ -8,6 +8,7 @@ use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Once;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -17,7 +18,9 @@ use rustix::process::{Pid, Signal};
 use rustix::thread::{sched_getaffinity, sched_setaffinity};
 
 use crate::certificate::Certificate;
+use crate::default_dirs;
 use crate::process::{SupervisedProcess, end_within, last_output_line, poll_until, signal};
+use crate::report::machine;
 use crate::stop::check_interrupt;
 
 /// Timeout for a broker to print its `ready` line, as on SSH hosts.
@@ -76,6 +79,27 @@ impl std::iter::Sum for ResourceUsage {
     }
 }
 
+/// Lets the broker start in a container whose engine discards flushes, as `podman run --rm` does.
+fn allow_volatile_container(broker: &mut Command, data: &Path) {
+    static WARNING: Once = Once::new();
+
+    let is_volatile = |dir: &&Path| {
+        let options = machine::fingerprint(dir).mount_options;
+        options.split(',').any(|option| matches!(option, "volatile" | "fsync=volatile"))
+    };
+    let Some(dir) = default_dirs::split(data).into_iter().find(is_volatile) else { return };
+
+    // This is `disk.allow_volatile`, in the only form that a release without the setting ignores.
+    broker.env("KAFKA_DISK_ALLOW__VOLATILE", "true");
+    WARNING.call_once(|| {
+        eprintln!(
+            "warning the container discards flushes in {}, so the results are not those of durable topics; use a \
+             volume with --data",
+            dir.display()
+        );
+    });
+}
+
 impl BrokerProcess {
     /// Starts `ringlog serve` on a free port and waits for its `ready` line. All its output goes to `log`.
     pub fn start(data: &Path, cores: &str, log: &Path, stop: &AtomicBool) -> anyhow::Result<BrokerProcess> {
@@ -102,6 +126,7 @@ impl BrokerProcess {
                 .arg(format!("ssl.keystore.location={}", certificate.path().display())),
         };
         command.arg("--data").arg(data);
+        allow_volatile_container(&mut command, data);
         // The default comes first, so that the user's settings override it.
         for set in std::iter::once("admin.listen=127.0.0.1:0").chain(sets.iter().map(String::as_str)) {
             command.args(["--set", set]);

@@ -9,8 +9,9 @@
 //! | File | A `server.properties`, or TOML with Ringlog's sections and Kafka's settings under `[kafka]` |
 //!
 //! `metadata::config` defines all settings. An unknown setting is an error, except in a `server.properties` or a `KAFKA_`
-//! variable, which may contain settings that only Kafka has.
+//! variable, which may contain settings that only Kafka has. There, only a likely misspelling is an error.
 
+mod cluster_id;
 mod container;
 mod file;
 mod host_names;
@@ -18,6 +19,7 @@ mod jaas_file;
 mod known;
 mod listen_flag;
 mod providers;
+mod variables;
 mod zookeeper;
 
 use std::collections::BTreeMap;
@@ -25,10 +27,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub use cluster_id::ClusterIdSource;
 use container::Environment;
 use engine::memory::MemorySettings;
 pub(crate) use host_names::local_addresses;
-use known::{is_known, is_service_link};
+use known::is_known;
 use metadata::config::{BrokerSettings, Layer, Origin, broker};
 use runtime::executor::{RingKind, ZeroCopyMode};
 use storage::shard::RateLimit;
@@ -46,6 +49,17 @@ pub struct InvalidConfig(pub String);
 /// The file is unreadable or malformed.
 pub fn file_settings(path: &Path) -> Result<Vec<(String, String)>, InvalidConfig> {
     Ok(file::read(path)?.values)
+}
+
+/// Checks the names of the `KAFKA_*` variables in `env`, as [`Config::load`] does.
+///
+/// # Errors
+/// If one is a likely misspelling of a setting.
+pub fn check_variable_names(env: &[(String, String)]) -> Result<(), InvalidConfig> {
+    refuse_misspellings(container::misspelled_variables(&Environment {
+        variables: env,
+        root: Path::new("/"),
+    }))
 }
 
 /// The sources from which settings are read.
@@ -92,6 +106,10 @@ pub struct Config {
     pub tick: Duration,
     /// `disk.max_iops` and `disk.max_bytes_per_second`.
     pub disk_limit: RateLimit,
+    /// The value of `disk.allow_volatile`.
+    pub allows_volatile: bool,
+    /// The form in which `cluster.id` is set.
+    pub cluster_id_source: ClusterIdSource,
     /// `memory.limit_bytes`, or `None` for `auto`.
     pub memory_limit: Option<u64>,
     /// The total buffer pool size (`memory.pool_bytes`). 0 selects a default based on the core count.
@@ -132,12 +150,6 @@ impl Default for Config {
     }
 }
 
-const PREFIX: &str = "RINGLOG_";
-
-/// `RINGLOG_*` environment variables that configure the command-line tool and are not broker settings.
-const NOT_OURS: &[&str] =
-    &["RINGLOG_LOG", "RINGLOG_BROKERS", "RINGLOG_PROFILE", "RINGLOG_COMMAND_CONFIG", "RINGLOG_COMMIT"];
-
 /// Kafka's default `listeners`, which applies when the broker is configured by a Kafka properties file or container
 /// environment.
 const KAFKA_LISTENERS: &str = "PLAINTEXT://:9092";
@@ -163,15 +175,17 @@ impl Config {
         let containers = env.settings();
         let has_kafka_defaults =
             contents.as_ref().is_some_and(|c| c.is_kafkas) || containers.contains_key("advertised.listeners");
+        let toml = contents.as_ref().filter(|file| !file.is_kafkas).map(|file| file.values.clone());
         if let Some(contents) = contents {
             let values = match contents.is_kafkas {
-                true => of_kafkas_file(contents.values, &mut unknown),
+                true => of_kafkas_file(contents.values, &mut unknown)?,
                 false => named(contents.values),
             };
             layers.push(Layer { origin: Origin::File, values });
         }
+        check_variable_names(&sources.env)?;
         layers.push(Layer { origin: Origin::Env, values: containers });
-        layers.push(Layer { origin: Origin::Env, values: named(of_environment(&sources.env)?) });
+        layers.push(Layer { origin: Origin::Env, values: named(variables::of_environment(&sources.env)?) });
         layers.push(Layer { origin: Origin::Set, values: named(parse_assignments(&sources.set)?) });
         layers.push(Layer { origin: Origin::Flag, values: named(sources.flags.clone()) });
         providers::resolve(&mut layers, &sources.env)?;
@@ -192,7 +206,9 @@ impl Config {
         let standalone =
             zookeeper::check(&broker, zookeeper).map_err(|reason| InvalidConfig(reason.to_owned()))?;
         let downgrade = listen_flag::check(&layers, &broker)?;
-        let mut config = Config { admin_ips, initial_users, ..Config::resolve(broker, &unknown)? };
+        let cluster_id_source = ClusterIdSource::find(&broker, &toml.unwrap_or_default(), &env);
+        let mut config =
+            Config { admin_ips, initial_users, cluster_id_source, ..Config::resolve(broker, &unknown)? };
         let warnings = [
             standalone,
             downgrade,
@@ -254,6 +270,8 @@ impl Config {
                 ops: number("disk.max_iops"),
                 bytes: number("disk.max_bytes_per_second"),
             },
+            allows_volatile: text("disk.allow_volatile").eq_ignore_ascii_case("true"),
+            cluster_id_source: ClusterIdSource::default(),
             memory_limit: text("memory.limit_bytes").parse().ok(),
             pool_bytes: at_least("memory.pool_bytes", 4 * MIB),
             cache_bytes: text("memory.cache_bytes").parse().ok(),
@@ -308,7 +326,10 @@ fn named(settings: Vec<(String, String)>) -> BTreeMap<String, String> {
 }
 
 /// Returns the known settings of a `server.properties` file, and adds the other names to `unknown`.
-fn of_kafkas_file(settings: Vec<(String, String)>, unknown: &mut Vec<String>) -> BTreeMap<String, String> {
+fn of_kafkas_file(
+    settings: Vec<(String, String)>,
+    unknown: &mut Vec<String>,
+) -> Result<BTreeMap<String, String>, InvalidConfig> {
     let mut values = BTreeMap::new();
     for (name, value) in settings {
         if is_known(&name, &value) {
@@ -317,7 +338,21 @@ fn of_kafkas_file(settings: Vec<(String, String)>, unknown: &mut Vec<String>) ->
             unknown.push(name);
         }
     }
-    values
+
+    let misspelled = unknown.iter().filter_map(|name| Some((name.as_str(), broker::intended_name(name)?)));
+    refuse_misspellings(misspelled.collect())?;
+    Ok(values)
+}
+
+/// Fails if there are any misspelled names, each given with the setting that was probably meant.
+fn refuse_misspellings(misspelled: Vec<(&str, String)>) -> Result<(), InvalidConfig> {
+    if misspelled.is_empty() {
+        return Ok(());
+    }
+
+    let describe = |(name, intended)| format!("unknown setting {name} (did you mean {intended}?)");
+    let all: Vec<String> = misspelled.into_iter().map(describe).collect();
+    Err(InvalidConfig(format!("{}: correct the name, or remove the setting", all.join(", "))))
 }
 
 /// Builds the warning about settings that will not take effect.
@@ -353,36 +388,6 @@ fn warning(broker: &BrokerSettings, unknown: &[String]) -> Option<String> {
         ));
     }
     (!parts.is_empty()).then(|| parts.join("; "))
-}
-
-fn of_environment(env: &[(String, String)]) -> Result<Vec<(String, String)>, InvalidConfig> {
-    let mut out = Vec::new();
-    for (name, value) in env {
-        if let Some(rest) = name.strip_prefix(PREFIX)
-            && !NOT_OURS.contains(&name.as_str())
-            && !is_service_link(rest)
-        {
-            out.push((from_env(name, rest)?, value.clone()));
-        }
-    }
-    Ok(out)
-}
-
-/// Returns the name of the setting for an environment variable. Variable names cannot contain dots, so one or two
-/// underscores match any separator. For example, `MEMORY__POOL_BYTES` is `memory.pool_bytes`.
-fn from_env(whole: &str, rest: &str) -> Result<String, InvalidConfig> {
-    let folded = |name: &str| name.to_ascii_lowercase().replace("__", ".").replace('_', ".");
-    let named = |name: &str| broker::defs().iter().find(|def| folded(def.name) == folded(name));
-    let bare = rest.strip_prefix("KAFKA__").unwrap_or(rest);
-    if let Some(def) = named(rest).or_else(|| named(bare)) {
-        return Ok(def.name.to_owned());
-    }
-    if rest.contains("__") || providers::is_declaration(&folded(bare)) {
-        return Ok(folded(bare));
-    }
-    Err(InvalidConfig(format!(
-        "unknown variable {whole}: RINGLOG_ must be followed by a setting name, as in RINGLOG_NUM_PARTITIONS"
-    )))
 }
 
 /// Expands `~` in the data directories and drops empty list items. A path that exists exactly as written is left
@@ -464,7 +469,7 @@ mod tests {
         for def in broker::defs() {
             let name = def.name.to_uppercase().replace('.', "_");
             for spelled in [name.clone(), name.replacen('_', "__", 1), format!("KAFKA__{name}")] {
-                assert_eq!(from_env("", &spelled), Ok(def.name.to_owned()), "{spelled}");
+                assert_eq!(variables::from_env("", &spelled), Ok(def.name.to_owned()), "{spelled}");
             }
         }
     }

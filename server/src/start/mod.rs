@@ -13,6 +13,8 @@
 //! | `offline_watch` | Detects that a log directory that was unmounted or too full at startup can be opened |
 //! | `disk_limits` | Gives each disk a scheduler and its I/O limits |
 //! | `log_dirs` | Identifies, locks and formats the log directories |
+//! | `volatile` | Refuses a log directory that cannot keep a flush |
+//! | `cluster_id` | Refuses the directory of another cluster |
 //! | `error` | Startup errors and their exit codes |
 //! | `ports` | Binds every listener on every core |
 //! | `encryption` | Loads the TLS and token signing keys, and reloads them when they change |
@@ -37,6 +39,7 @@
 //! Shutdown stops reading requests, sends the responses in flight and closes the connections on every core. The shards
 //! close last, because a core may still be reading a buffer that another core has lent it.
 
+mod cluster_id;
 mod descriptors;
 mod directory;
 mod disk_limits;
@@ -65,7 +68,9 @@ mod shards;
 mod stage;
 mod startup;
 mod threads;
+mod volatile;
 
+pub use cluster_id::{check_cluster_id, stored_image};
 pub use disk_limits::DiskIops;
 pub use error::StartError;
 pub use first_users::leave_first_users;
@@ -80,3 +85,4 @@ pub use salvage::{SalvageReport, salvage};
 pub use shards::ShardPlan;
 pub use startup::start;
 pub use threads::{ThreadBudget, ThreadLimit};
+pub use volatile::VolatileDir;

@@ -2,20 +2,21 @@
 
 use std::path::{Path, PathBuf};
 
-use bucket::{BucketClient, BucketLocation};
+use bucket::{BucketClient, BucketLocation, resolve};
 use runtime::file_system::Mount;
 
 use super::error::StartError;
 use crate::config::Config;
 
 /// Directories that the system cleans, and that systemd's `PrivateTmp` deletes when a service stops.
-const TEMPORARY_DIRS: [&str; 2] = ["/tmp", "/var/tmp"];
+const TEMPORARY_DIRS: [&str; 3] = ["/tmp", "/var/tmp", "/run"];
 
 /// Starts the bucket client's threads, for a broker with this many cores. Returns `None` if `tiering.url` is not set,
 /// and on a dedicated controller. The bucket is not contacted, so an outage cannot prevent startup.
 ///
 /// # Errors
-/// If the settings or the `AWS_*` variables are invalid.
+/// If the settings or the `AWS_*` variables are invalid, or if the bucket's directory can be lost without the log
+/// directories.
 pub fn open_bucket(config: &Config, cores: usize) -> Result<Option<BucketClient>, StartError> {
     let broker = &config.broker;
     if !has_bucket(config) {
@@ -26,14 +27,47 @@ pub fn open_bucket(config: &Config, cores: usize) -> Result<Option<BucketClient>
         .collect();
     let client = BucketClient::open(&broker.tiering, &env, cores)
         .map_err(|error| StartError::precondition(error.to_string()))?;
-    let log_dirs = broker.log_dirs.iter().chain(&broker.metadata_dir).map(PathBuf::from).collect();
-    match client.as_ref().and_then(|client| client.location().enclosing_dir(log_dirs)) {
-        Some(dir) => Err(StartError::precondition(format!(
+    if let Some(client) = &client {
+        check_directory(config, client.location())?;
+    }
+    Ok(client)
+}
+
+fn check_directory(config: &Config, location: &BucketLocation) -> Result<(), StartError> {
+    let broker = &config.broker;
+    let all_dirs = broker.log_dirs.iter().chain(&broker.metadata_dir).map(PathBuf::from).collect();
+    if let Some(dir) = location.enclosing_dir(all_dirs) {
+        return Err(StartError::precondition(format!(
             "tiering.url is inside the log directory {}, and would be lost with it: choose another directory",
             dir.display()
-        ))),
-        None => Ok(client),
+        )));
     }
+
+    // A read-only broker uploads nothing, and may be rescuing the bucket's records.
+    if config.read_only {
+        return Ok(());
+    }
+    let log_dirs = broker.log_dirs.clone();
+    let refusal = location.inspect_dir(move |bucket| {
+        let place = ephemeral_place(bucket)?;
+        let log_dir = log_dirs.iter().find(|dir| outlives(&resolve(Path::new(dir)), bucket))?;
+        Some(format!(
+            "the directory of tiering.url is {place}, so a reboot or a stop of the service or container can delete \
+             the only copy of records that have left {log_dir}: move its files to a permanent directory and set \
+             tiering.url to it, or use an s3:// URL for a new cluster"
+        ))
+    });
+    refusal.flatten().map_or(Ok(()), |refusal| Err(StartError::precondition(refusal)))
+}
+
+/// Returns whether a log directory is meant to last longer than an ephemeral bucket. In a trial, both are temporary.
+fn outlives(log_dir: &Path, bucket: &Path) -> bool {
+    if ephemeral_place(log_dir).is_some() {
+        return false;
+    }
+
+    // A mount below /tmp is a scratch disk, except in a container: Kafka's images keep their volume there.
+    temporary_dir(log_dir).is_none() || Mount::below(bucket).is_some_and(|mount| mount.is_container_layer())
 }
 
 pub(super) fn has_bucket(config: &Config) -> bool {
@@ -44,20 +78,28 @@ pub(super) fn has_bucket(config: &Config) -> bool {
 /// directory need not exist.
 #[must_use]
 pub fn ephemeral_bucket_place(location: &BucketLocation) -> Option<String> {
-    let place = |root: &Path| {
-        // Disks are mounted below /run/media.
-        let is_runtime_dir = root.starts_with("/run") && !root.starts_with("/run/media");
-        let temporary = TEMPORARY_DIRS.into_iter().find(|dir| root.starts_with(dir));
-        if let Some(dir) = temporary.or(is_runtime_dir.then_some("/run")) {
-            return Some(format!("under {dir}"));
-        }
-        let mount = root.ancestors().find_map(Mount::of).filter(Mount::is_ephemeral)?;
-        Some(format!("on {}", mount.file_system))
-    };
-    location.inspect_dir(place).flatten()
+    location.inspect_dir(ephemeral_place).flatten()
 }
 
-/// Logs a warning if the system may delete the bucket's files.
+fn ephemeral_place(path: &Path) -> Option<String> {
+    let mount = Mount::below(path);
+
+    // Cleaning a directory spares the file systems that are mounted below it.
+    let is_mounted_below = |dir: &str| {
+        mount.as_ref().and_then(|mount| mount.point.parent()).is_some_and(|parent| parent.starts_with(dir))
+    };
+    if let Some(dir) = temporary_dir(path).filter(|dir| !is_mounted_below(dir)) {
+        return Some(format!("under {dir}"));
+    }
+    mount.filter(Mount::is_ephemeral).map(|mount| format!("on {}", mount.file_system))
+}
+
+fn temporary_dir(path: &Path) -> Option<&'static str> {
+    // Desktops mount permanent disks below /run/media.
+    TEMPORARY_DIRS.into_iter().find(|dir| path.starts_with(dir) && !path.starts_with("/run/media"))
+}
+
+/// Logs a warning if the system may delete the bucket's files, and those of the log directories.
 pub(super) fn warn_if_ephemeral(client: &BucketClient) {
     if let Some(place) = ephemeral_bucket_place(client.location()) {
         tracing::warn!(
@@ -85,6 +127,24 @@ mod tests {
         assert_eq!(place("file:///dev/shm/nonexistent/bucket").as_deref(), Some("on tmpfs"));
         assert_eq!(place("file:///proc/nonexistent"), None);
         assert_eq!(place("s3://tmp"), None);
+    }
+
+    #[test]
+    fn an_ephemeral_bucket_is_refused_only_with_a_permanent_log_directory() {
+        let open = |settings: &str| {
+            let set = settings.split(' ').map(str::to_owned).collect();
+            open_bucket(&Config::load(&ConfigSources { set, ..Default::default() }).unwrap(), 1)
+        };
+
+        // Unlike the root of a container, /proc is never ephemeral.
+        for bucket in ["/tmp/nonexistent/bucket", "/dev/shm/nonexistent"] {
+            let url = format!("tiering.url=file://{bucket}");
+            let error = open(&format!("{url} log.dirs=/tmp/nonexistent/a,/proc/nonexistent")).unwrap_err();
+            assert!(error.to_string().contains("left /proc/nonexistent: move its files"), "{error}");
+
+            open(&format!("{url} log.dirs=/tmp/nonexistent/a")).unwrap();
+            open(&format!("{url} log.dirs=/proc/nonexistent server.read_only=true")).unwrap();
+        }
     }
 
     #[test]

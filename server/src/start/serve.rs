@@ -161,6 +161,7 @@ fn startup_error(shared: &BrokerContext, error: StartupError) -> StartError {
     }
     match error {
         StartupError::Cluster(error) => StartError::precondition(error.to_string()),
+        StartupError::ClusterId(mismatch) => super::cluster_id::refusal(&shared.config, &mismatch),
         StartupError::Boot(BootError::Recovery(refused)) => {
             recovery_error(shared, &shared.log_dirs[0], refused)
         }

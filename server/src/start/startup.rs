@@ -28,7 +28,7 @@ use super::serve::{self, BrokerContext};
 use super::shards::{DiskProbes, ShardCpuWatch, ShardPlan};
 use super::stage::Lifecycle;
 use super::threads::ThreadBudget;
-use super::{disk_limits, encryption, first_users, node_file};
+use super::{cluster_id, disk_limits, encryption, first_users, node_file, volatile};
 use crate::admin::{self, AdminState};
 use crate::config::Config;
 use crate::net::ConnectionLimiter;
@@ -43,10 +43,14 @@ pub fn start(config: Config) -> Result<RunningBroker, StartError> {
 }
 
 /// Like [`start`], but aborts when `stop` is set. Startup can wait a long time for the other brokers of a cluster.
-pub(super) fn start_unless(config: Config, stop: &AtomicBool) -> Result<RunningBroker, StartError> {
+pub(super) fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, StartError> {
     let _first_reading = clock::now();
     config.warning.iter().for_each(|warning| tracing::warn!("{warning}"));
+
     let mut dirs = LockedDirs::lock(&config)?;
+    cluster_id::check_directory(&config, dirs.online()[0])?;
+    volatile::check(&mut config, &dirs.online())?;
+
     let watches = dirs.extra_paths().map(|path| OfflineDirWatch::start(path, dirs.absent(path), &config));
     let mut offline_dirs = watches.collect::<Result<Vec<_>, _>>()?;
     let mut probes = DiskProbes::default();

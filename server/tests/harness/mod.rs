@@ -107,6 +107,8 @@ impl Broker {
             "journal.file_bytes=16777216".to_owned(),
             "journal.first_file_bytes=4194304".to_owned(),
             "ringlog.disk.ballast.bytes=1048576".to_owned(),
+            // The build directory may be in a container that discards flushes.
+            "disk.allow_volatile=true".to_owned(),
         ];
         all.extend(set.iter().map(|s| (*s).to_owned()));
         let mut broker = Broker { running: None, data, set: all, _dir: dir };

@@ -209,7 +209,7 @@ fn eligible_leader_lists_are_empty_rather_than_null() {
 }
 
 #[test]
-fn the_cluster_id_setting_applies_only_to_a_new_cluster() {
+fn a_cluster_keeps_its_id_with_or_without_the_setting() {
     let id = |broker: &Broker| {
         let body = broker.client().call(1, &describe_cluster::Request::default());
         describe_cluster::Response::decode(1, &mut Reader::new(&body)).unwrap().cluster_id.into_owned()
@@ -219,7 +219,10 @@ fn the_cluster_id_setting_applies_only_to_a_new_cluster() {
         let mut broker = Broker::start(&[&format!("cluster.id={configured}")]);
         let first = id(&broker);
         assert!(first.len() == 22 && first.starts_with(configured), "{first}");
-        broker.restart_with("cluster.id=other");
-        assert_eq!(id(&broker), first);
+
+        for setting in ["", &first] {
+            broker.restart_with(&format!("cluster.id={setting}"));
+            assert_eq!(id(&broker), first);
+        }
     }
 }

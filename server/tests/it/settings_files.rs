@@ -74,6 +74,29 @@ fn zookeeper_era_file_is_accepted_with_a_warning_about_ignored_settings() {
 }
 
 #[test]
+fn every_misspelled_name_in_a_properties_file_is_refused_without_its_value() {
+    let text = "authoriser.class.name=a\nconfluent.license=b\nssl.keystore.pasword=hunter2\n";
+    let error = load("server.properties", text).unwrap_err();
+    assert!(error.contains("authoriser.class.name (did you mean authorizer.class.name?)"), "{error}");
+    assert!(error.contains("ssl.keystore.pasword (did you mean ssl.keystore.password?)"), "{error}");
+    assert!(!error.contains("confluent") && !error.contains("hunter2"), "{error}");
+}
+
+#[test]
+fn the_corrected_cluster_id_is_written_as_the_operator_wrote_it() {
+    let line = |config: Config| config.cluster_id_source.line("new");
+    assert_eq!(line(kafkas("cluster.id=old")), "cluster.id=new");
+    assert_eq!(line(load("a.toml", "[cluster]\nid = 'old'").unwrap()), r#"id = "new""#);
+    assert_eq!(line(load("a.toml", "[kafka]\ncluster.id = 'old'").unwrap()), r#"cluster.id = "new""#);
+
+    for names in [&["CLUSTER_ID"][..], &["KAFKA_KRAFT_CLUSTER_ID"], &["RINGLOG_CLUSTER_ID", "CLUSTER_ID"]] {
+        let env = names.iter().map(|name| ((*name).to_owned(), "old".to_owned())).collect();
+        let config = Config::load(&ConfigSources { env, ..ConfigSources::default() }).unwrap();
+        assert_eq!(line(config), format!("{}=new", names[0]));
+    }
+}
+
+#[test]
 fn a_config_from_a_multi_broker_zookeeper_cluster_is_rejected() {
     let single = "zookeeper.connect=zk:2181\nbroker.id=1\noffsets.topic.replication.factor=1\n";
     assert!(kafkas(single).warning.unwrap().contains("runs standalone"));

@@ -71,6 +71,8 @@ class Cluster:
         settings = [f"node.id={node}", f"controller.quorum.voters={voters}", f"interbroker.listen={self.peers[node]}"]
         # Unequal shard counts make lag queries cross cores.
         settings += [f"server.shards={1 + node % 2}", "offsets.topic.num.partitions=3"]
+        # The temporary directory may be on tmpfs.
+        settings += ["disk.allow_volatile=true"]
         settings += [f"admin.listen={self.admins[node]}"] if has_admin else []
         command = [self.binary, "serve", "--data", self.directory / f"data{node}", "--listen", self.clients[node]]
         command += [f"--set={setting}" for setting in settings]

@@ -52,7 +52,8 @@ def accepts_ssh(node):
 class Testbed:
     def __init__(self, cleanup):
         self.cleanup = cleanup
-        self.root = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ringlog-hosts-")))
+        # Unlike /tmp, /var/tmp is on a disk.
+        self.root = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ringlog-hosts-", dir="/var/tmp")))
         self.network = Network(max(HOSTS.values()))
         # The SSH hosts cannot see `local`, and log in to `home`.
         self.local, self.home = self.root / "local", self.root / "home"

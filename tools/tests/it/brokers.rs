@@ -117,6 +117,8 @@ fn run(arguments: &[String], log: &Path) -> Child {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     command.args(arguments).args(["--cores", "0"]);
     command.env("RINGLOG_MEMORY__POOL_BYTES", "33554432").env("RINGLOG_JOURNAL__FIRST_FILE_BYTES", "4194304");
+    // The build directory may be in a container that discards flushes.
+    command.env("RINGLOG_DISK_ALLOW_VOLATILE", "true");
     command.stdout(log.try_clone().expect("a log")).stderr(log).spawn().expect("the binary runs")
 }
 

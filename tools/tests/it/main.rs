@@ -26,6 +26,7 @@ mod lost_quorum;
 #[path = "../faults/process.rs"]
 mod process;
 mod process_limits;
+mod refusals;
 mod ringlog;
 mod seccomp;
 mod secured_brokers;

@@ -216,6 +216,8 @@ fn alter_one(
         let message = format!("{MAINTENANCE} cannot be a cluster-wide default; set it on one broker");
         return Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message));
     }
+    check_durability(cx, resource, old, &new)?;
+
     let set = |name, value| MetadataRecord::ConfigSet { resource, name, value };
     let mut records = difference(old, &new, set, |name| MetadataRecord::ConfigRemoved { resource, name });
     if let ConfigResource::Topic(id) = resource {
@@ -224,6 +226,30 @@ fn alter_one(
         records.extend(initial_start_records(cx, id, &new));
     }
     Ok(records)
+}
+
+/// Refuses to make a topic or the default durable if this broker cannot keep a flush, because it would then reject the
+/// producers.
+fn check_durability(
+    cx: ControllerContext<'_>,
+    resource: ConfigResource,
+    old: &BTreeMap<String, String>,
+    new: &BTreeMap<String, String>,
+) -> Result<(), ControllerError> {
+    if cx.settings.volatile_dir.is_none() {
+        return Ok(());
+    }
+
+    let resolve = |overrides| match resource {
+        ConfigResource::Topic(_) => topic::stored(overrides, cx.settings).0,
+        ConfigResource::Broker(_) | ConfigResource::AllBrokers => {
+            cx.settings.with_stored(&BTreeMap::new(), overrides).0.topic_defaults()
+        }
+    };
+    if resolve(old).is_relaxed() {
+        cx.settings.check_durability(&resolve(new))?;
+    }
+    Ok(())
 }
 
 fn alter_group(

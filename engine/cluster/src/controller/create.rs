@@ -147,7 +147,8 @@ impl CreateBatch<'_> {
             };
             configs.insert(key.clone(), value.trim().to_owned());
         }
-        topic::parse(&configs, self.cx.settings)?;
+        let settings = topic::parse(&configs, self.cx.settings)?;
+        self.cx.settings.check_durability(&settings)?;
         check_tiering(self.cx, TopicId::ZERO, &configs)?;
         Ok((size, configs))
     }

@@ -15,10 +15,11 @@ use super::cleaner::CleanerSettings;
 use super::connection_limits::{self, ListenerConnectionLimits};
 use super::def::{ConfigError, Def, Kind, Support, list_items};
 use super::describe::{DescribedSetting, DescribedSynonym, Source};
-use super::group::{Assignor, ConsumerGroupSettings, GroupSettings, Migration};
+use super::group::{self, Assignor, ConsumerGroupSettings, GroupSettings, Migration};
 use super::layers::{ConfiguredValue, Defaults, Layer, Origin};
 use super::listener::{self, Listener};
 use super::liveness::{self, LivenessSettings};
+pub use super::misspelling::intended_name;
 use super::peers::{self, PeerSettings, PeerSources};
 use super::roles::{self, ProcessRoles};
 use super::security::SecuritySettings;
@@ -69,6 +70,9 @@ pub struct BrokerSettings {
     pub log_dirs: Vec<String>,
     /// `metadata.log.dir`.
     pub metadata_dir: Option<String>,
+    /// A log directory that cannot keep a flush, unless `disk.allow_volatile` accepts it. The broker then refuses
+    /// durable topics. This is no setting: the server fills it in at startup.
+    pub volatile_dir: Option<String>,
     /// `num.partitions`, at least 1.
     pub num_partitions: i32,
     /// `default.replication.factor`, at least 1.
@@ -231,6 +235,7 @@ impl BrokerSettings {
             &self.host_name,
         )?;
         settings.connections_per_listener = self.connections_per_listener.with_dynamic(all, this);
+        settings.volatile_dir.clone_from(&self.volatile_dir);
         Ok(settings)
     }
 
@@ -464,29 +469,7 @@ impl BrokerSettings {
         })?;
         let timeout =
             |name: &str| Duration::from_millis(long(name).max(0).unsigned_abs()).max(liveness::TIMEOUT_MIN);
-        for (name, min, max) in [
-            (
-                "group.consumer.session.timeout.ms",
-                "group.consumer.min.session.timeout.ms",
-                "group.consumer.max.session.timeout.ms",
-            ),
-            (
-                "group.consumer.heartbeat.interval.ms",
-                "group.consumer.min.heartbeat.interval.ms",
-                "group.consumer.max.heartbeat.interval.ms",
-            ),
-        ] {
-            let value = long(name);
-            if !(long(min)..=long(max)).contains(&value) {
-                let reason = format!("it must be between {min} and {max}");
-                return Err(ConfigError::new(name, &value.to_string(), reason));
-            }
-        }
-        let heartbeat = "group.consumer.heartbeat.interval.ms";
-        if long(heartbeat) >= long("group.consumer.session.timeout.ms") {
-            let reason = "it must be less than group.consumer.session.timeout.ms";
-            return Err(ConfigError::new(heartbeat, &long(heartbeat).to_string(), reason));
-        }
+        group::check_consumer_timeouts(long)?;
         let settings = BrokerSettings {
             node_id,
             roles,
@@ -501,6 +484,7 @@ impl BrokerSettings {
             selects_by_rack: text("replica.selector.class") == Some(BY_RACK),
             log_dirs: super::def::directories(text("log.dirs").unwrap_or_default()),
             metadata_dir: text("metadata.log.dir").filter(|dir| !dir.is_empty()).map(str::to_owned),
+            volatile_dir: None,
             num_partitions: int("num.partitions") as i32,
             default_replication_factor: long("default.replication.factor") as i16,
             auto_create_topics: bool("auto.create.topics.enable"),

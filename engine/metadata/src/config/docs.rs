@@ -42,7 +42,8 @@ To apply an `ssl.*` or `sasl.*` setting to a single listener, add the listener's
 ## Using a Kafka server.properties file
 
 The broker lists the file's ignored and unknown settings in one warning at startup. It refuses to start if a setting
-requires a Java plug-in. If the file does not set `listeners`, the broker listens on port 9092 of all interfaces, as
+requires a Java plug-in, or if an unknown name is within two letters of a setting that has an effect. The same applies to
+`KAFKA_` variables. If the file does not set `listeners`, the broker listens on port 9092 of all interfaces, as
 Kafka does. Listeners named in `controller.listener.names` do not serve clients.
 ";
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::def::ConfigError;
 use super::share::ShareSettings;
 use super::streams::StreamsSettings;
 
@@ -167,4 +168,27 @@ pub struct GroupOverrides {
     pub session: Option<Duration>,
     /// The heartbeat interval.
     pub heartbeat: Option<Duration>,
+}
+
+/// Checks the consumer protocol's default timeouts against their bounds. `long` returns the value of a broker setting.
+pub(super) fn check_consumer_timeouts(long: impl Fn(&str) -> i64) -> Result<(), ConfigError> {
+    let session = "group.consumer.session.timeout.ms";
+    let heartbeat = "group.consumer.heartbeat.interval.ms";
+
+    for (name, min, max) in [
+        (session, "group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms"),
+        (heartbeat, "group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"),
+    ] {
+        let value = long(name);
+        if !(long(min)..=long(max)).contains(&value) {
+            let reason = format!("it must be between {min} and {max}");
+            return Err(ConfigError::new(name, &value.to_string(), reason));
+        }
+    }
+
+    if long(heartbeat) >= long(session) {
+        let reason = format!("it must be less than {session}");
+        return Err(ConfigError::new(heartbeat, &long(heartbeat).to_string(), reason));
+    }
+    Ok(())
 }

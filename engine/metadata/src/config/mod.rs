@@ -37,6 +37,7 @@ mod iso_duration;
 mod layers;
 mod listener;
 mod liveness;
+mod misspelling;
 mod peers;
 mod plugin_defs;
 mod ringlog_defs;
@@ -58,6 +59,7 @@ mod tiering_defs;
 pub mod topic;
 mod topic_defs;
 mod transaction;
+mod volatile;
 
 pub use alter::AlterOp;
 pub use backlog::BacklogLimit;

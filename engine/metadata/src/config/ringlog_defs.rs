@@ -48,8 +48,17 @@ pub(super) const DEFS: &[Def] = &[
     text("admin.ssl.truststore.location", None, "CA certificates for admin.listen. When set, clients must present a certificate issued by one of \
         these CAs."),
     secret("admin.ssl.truststore.password", "Password for admin.ssl.truststore.location."),
-    text("cluster.id", None, "The cluster ID that clients see; the variable CLUSTER_ID also sets it. It applies only when the \
-        cluster is created, so set it on all initial nodes. By default, an ID is generated."),
+    text("cluster.id", None, "The cluster ID that clients see; the variable CLUSTER_ID also sets it. A new cluster takes this \
+        ID, so set it on all initial nodes. A node refuses to start in a cluster with another ID. By default, an ID is \
+        generated."),
+    Def::new(
+        "disk.allow_volatile",
+        Kind::Bool,
+        Some("false"),
+        "Whether durable topics may use a log directory that cannot keep a flush, such as one on tmpfs. A reboot or \
+         a power failure then loses acknowledged records.",
+    )
+    .fixed(),
     Def::new(
         "disk.max_bytes_per_second",
         LONG,

@@ -102,6 +102,45 @@ fn a_clone_of_a_running_broker_is_refused_and_does_not_take_over_later() {
     assert_eq!(incarnations(&cluster), before);
 }
 
+/// Starts a broker with this `cluster.id`, and returns the result of its startup.
+fn start_in_cluster(cluster: &Cluster, machine: usize, cluster_id: &str) -> Result<SimNode, String> {
+    let mut setup = setup(2, &[("node.id", &id(machine).to_string()), ("cluster.id", cluster_id)]);
+    setup.directory = cluster.directories[machine].expect("it has one");
+    setup.unclean = true;
+
+    let world = cluster.universe.machine(machine).clone();
+    let net = cluster.universe.net().clone();
+    let peers = cluster.peers_of(machine);
+    cluster
+        .universe
+        .run_until(machine, async move { SimNode::join(&world, (&net, machine), setup, peers).await })
+}
+
+#[test]
+fn a_broker_with_another_cluster_id_never_registers() {
+    let mut cluster =
+        Cluster::bootstrap_with_settings(1, (BROKERS, BROKERS + 1), &[("cluster.id", "production")]);
+    cluster.give_directory(BROKERS);
+    cluster.kill(2);
+    cluster.universe.pass(SETTLED);
+    let before = incarnations(&cluster);
+
+    // One broker has the cluster's metadata, and the other has an empty directory.
+    for machine in [2, BROKERS] {
+        let error = start_in_cluster(&cluster, machine, "staging").err().expect("a refusal");
+        assert!(error.contains("production") && error.contains("staging"), "{error}");
+        cluster.kill(machine);
+        cluster.universe.pass(SETTLED);
+        assert_eq!(incarnations(&cluster), before);
+    }
+
+    for machine in [2, BROKERS] {
+        cluster.nodes[machine] = Some(start_in_cluster(&cluster, machine, "production").expect("it starts"));
+    }
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.leaders(0, "absent").1, [1, 2, 3, 4]);
+}
+
 #[test]
 fn a_voter_that_moved_is_reached_at_the_address_it_announces() {
     let mut cluster = with_one_record(BROKERS, BROKERS + 1);

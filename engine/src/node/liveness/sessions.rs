@@ -129,6 +129,11 @@ impl<R: Runtime> BrokerLiveness<R> {
         loop {
             let metadata_applied = self.context.metadata_applied.wait();
             let next = |catalog: &Catalog| {
+                // Startup is about to fail, and must leave no trace in another cluster.
+                if metadata::cluster_name::check(catalog.image(), &self.context.node.settings).is_err() {
+                    return Vec::new();
+                }
+
                 let (mut directories, mut unchecked) = (Vec::new(), None);
                 let start = self.starting_directory(catalog.image());
                 if catalog.image().incarnation(registration.node) != Some(registration.session.incarnation) {

@@ -17,6 +17,7 @@ use base::io::{Network, Runtime};
 use base::{CoreId, TopicId};
 use cluster::controller::{BootstrapUsers, BrokerRegistration};
 use futures_util::future::{Either, select};
+use metadata::cluster_name::{self, ClusterIdMismatch};
 
 use super::boot::{Booted, boot};
 use super::boot_error::BootError;
@@ -37,6 +38,9 @@ pub enum StartupError {
     /// The data directory cannot be opened.
     #[error(transparent)]
     Boot(#[from] BootError),
+    /// The broker's directory, or the cluster that it has joined, does not have the configured `cluster.id`.
+    #[error(transparent)]
+    ClusterId(#[from] ClusterIdMismatch),
     /// The initial users were not created.
     #[error("failed to create the users from `ringlog cluster init`: {0}; restart the broker to retry")]
     Users(#[from] ControlError),
@@ -102,7 +106,8 @@ pub async fn boot_broker<R: Runtime, N: Network>(
 /// Returns the tasks of each core, for [`Core::shut_down`].
 ///
 /// # Errors
-/// Fails if the users cannot be created, or if `stopped` completes before the broker has registered.
+/// Fails if the cluster has another ID than `cluster.id`, if the users cannot be created, or if `stopped` completes
+/// before the broker has registered.
 pub async fn start_cores<R: Runtime, N: Network>(
     cores: &[Rc<Core<R>>],
     setup: &Setup,
@@ -111,6 +116,8 @@ pub async fn start_cores<R: Runtime, N: Network>(
     users: &BootstrapUsers,
     stopped: impl Future,
 ) -> Result<Vec<Vec<R::Job>>, StartupError> {
+    cluster_name::check(cores[0].catalog().image(), &setup.settings)?;
+
     cores.iter().filter(|_| !setup.read_only).for_each(|core| core.mover.retire_recovered_strays());
     let mut tasks: Vec<_> = cores.iter().map(|core| core.start_tasks(setup)).collect();
     let first = cores.iter().find(|core| core.id == CoreId(0));
@@ -141,7 +148,10 @@ pub async fn start_cores<R: Runtime, N: Network>(
                 }
             }
         };
-        unless(stopped, registered).await?;
+        let mismatch = pin!(until_cluster_id_differs(&cores[0]));
+        if let Either::Left((mismatch, _)) = unless(stopped, select(mismatch, pin!(registered))).await? {
+            return Err(mismatch.into());
+        }
     }
     for (core, tasks) in cores.iter().zip(&mut tasks).filter(|(core, _)| core.id == CoreId(0)) {
         if is_standalone && !setup.read_only {
@@ -151,16 +161,6 @@ pub async fn start_cores<R: Runtime, N: Network>(
         if !setup.read_only && core.node.uses_several_directories(core.catalog().image()) {
             tasks.push(core.runtime.start(core.liveness().clone().watch_log_dirs()));
         }
-    }
-    if let Some((actual, configured)) =
-        first.map(|core| core.cluster_name()).zip(metadata::cluster_name::configured(&setup.settings))
-        && actual != configured
-    {
-        tracing::warn!(
-            actual,
-            configured,
-            "cluster.id (CLUSTER_ID) is ignored because the cluster was created with another ID"
-        );
     }
     for core in cores.iter().filter(|core| core.node.log_dirs.len() > 1 && !setup.read_only) {
         // Start the two tasks below only now, because they need current metadata. They are not cancelled at shutdown,
@@ -183,6 +183,17 @@ pub async fn start_cores<R: Runtime, N: Network>(
         core.metadata.add_bootstrap_users(users.clone()).await?;
     }
     Ok(tasks)
+}
+
+/// Watches the metadata, because a broker with an empty directory learns the cluster's ID only from other brokers.
+async fn until_cluster_id_differs<R: Runtime>(core: &Core<R>) -> ClusterIdMismatch {
+    loop {
+        let metadata_applied = core.context.metadata_applied.wait();
+        if let Err(mismatch) = cluster_name::check(core.catalog().image(), &core.node.settings) {
+            return mismatch;
+        }
+        metadata_applied.await;
+    }
 }
 
 async fn unless<T>(stopped: impl Future, work: impl Future<Output = T>) -> Result<T, StartupError> {

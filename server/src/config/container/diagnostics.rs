@@ -26,8 +26,8 @@ pub(in crate::config) fn explain(env: &Environment<'_>, layers: &[Layer], error:
     let assignments: Vec<_> = env.assignments().collect();
     let is_bitnami = assignments.iter().any(|(variable, ..)| variable.starts_with("KAFKA_CFG_"));
     let variable = |name: &str| {
-        if let Some((variable, ..)) = assignments.iter().rfind(|(_, setting, _)| setting == name) {
-            return Some((*variable).to_owned());
+        if let Some(variable) = env.variable_of(name) {
+            return Some(variable.to_owned());
         }
         let prefix = match broker::ringlog_specific_defs().iter().any(|def| def.name == name) {
             true => "RINGLOG",
@@ -51,18 +51,36 @@ pub(in crate::config) fn explain(env: &Environment<'_>, layers: &[Layer], error:
     format!("{error} (environment: {})", variables.join(", "))
 }
 
-/// Returns a warning that lists the `KAFKA_*` variables that have no effect. There is no warning if no variable is a
-/// broker setting, because the variables are then probably meant for another program.
+/// Returns a warning that lists the `KAFKA_*` variables that have no effect.
 pub(in crate::config) fn ignored_variables(env: &Environment<'_>) -> Option<String> {
+    let ignored = unknown_variables(env);
+    (!ignored.is_empty()).then(|| format!("ignored unknown variables: {}", ignored.join(", ")))
+}
+
+/// Returns the `KAFKA_*` variables that are likely misspellings, each with the intended setting. A variable is not one
+/// if another variable has the right name, because scripts often derive one from the other.
+pub(in crate::config) fn misspelled_variables<'a>(env: &Environment<'a>) -> Vec<(&'a str, String)> {
+    let misspelled = |variable: &'a str| {
+        let intended = broker::intended_name(&env.setting_name(variable)?)?;
+        env.variable_of(&intended).is_none().then_some((variable, intended))
+    };
+    unknown_variables(env).into_iter().filter_map(misspelled).collect()
+}
+
+/// Returns the `KAFKA_*` variables that are not settings. There are none if no variable is a broker setting, because the
+/// variables are then probably meant for another program.
+fn unknown_variables<'a>(env: &Environment<'a>) -> Vec<&'a str> {
     let used: Vec<_> = env.assignments().map(|(variable, ..)| variable).collect();
-    let is_ignored = |name: &&str| {
+    if used.is_empty() {
+        return Vec::new();
+    }
+
+    let is_unknown = |name: &&str| {
         name.starts_with("KAFKA_")
             && env.get(name).is_some()
             && !used.contains(name)
             && !is_service_link(name)
             && !NOT_SETTINGS.iter().any(|part| name.contains(part))
     };
-    let ignored: Vec<_> = env.variables.iter().map(|(name, _)| name.as_str()).filter(is_ignored).collect();
-    (!used.is_empty() && !ignored.is_empty())
-        .then(|| format!("ignored unknown variables: {}", ignored.join(", ")))
+    env.variables.iter().map(|(name, _)| name.as_str()).filter(is_unknown).collect()
 }

@@ -48,6 +48,11 @@ impl<'a> Environment<'a> {
         self.assignments().map(|(_, setting, value)| (setting, value)).collect()
     }
 
+    /// Returns the variable that decides the value of a setting.
+    pub(in crate::config) fn variable_of(&self, name: &str) -> Option<&'a str> {
+        self.assignments().filter(|(_, setting, _)| setting == name).last().map(|(variable, ..)| variable)
+    }
+
     /// The variable, setting and value of each assignment. A later one overrides an earlier one.
     pub(super) fn assignments(&self) -> impl Iterator<Item = (&'a str, String, String)> {
         let regular = self.variables.iter().filter_map(|(variable, value)| {
@@ -75,7 +80,7 @@ impl<'a> Environment<'a> {
         })
     }
 
-    fn setting_name(&self, variable: &str) -> Option<String> {
+    pub(super) fn setting_name(&self, variable: &str) -> Option<String> {
         if matches!(variable, "CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID") {
             return Some("cluster.id".to_owned());
         }

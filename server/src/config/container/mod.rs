@@ -20,7 +20,7 @@ mod stores;
 mod tests;
 mod users;
 
-pub(super) use diagnostics::{explain, ignored_variables};
+pub(super) use diagnostics::{explain, ignored_variables, misspelled_variables};
 pub(super) use environment::Environment;
 use implied::ImpliedSettings;
 use metadata::Credentials;

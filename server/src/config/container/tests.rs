@@ -147,3 +147,17 @@ fn ignored_variables_are_reported() {
     let warning = load(variables, &[]).unwrap().warning.unwrap();
     assert!(warning.ends_with("variables: KAFKA_CREATE_TOPICS"), "{warning}");
 }
+
+#[test]
+fn a_misspelled_variable_is_refused_unless_it_is_meant_for_another_program() {
+    let error = load("KAFKA_NODE_ID=1 KAFKA_AUTHORISER_CLASS_NAME=a", &[]).unwrap_err();
+    assert!(error.contains("KAFKA_AUTHORISER_CLASS_NAME (did you mean authorizer.class.name?)"), "{error}");
+
+    for variables in [
+        "KAFKA_LISTENER=a",
+        "KAFKA_LISTENER=a KAFKA_LISTENERS=PLAINTEXT://:1",
+        "KAFKA_NODE_ID=1 KAFKA_BROKER_IP=10.0.0.1",
+    ] {
+        load(variables, &[]).unwrap();
+    }
+}

@@ -12,12 +12,7 @@ pub(super) fn prepare(data: &Path, limits: SpaceLimits) -> Result<(), StartError
     release_ballast(data, limits)?;
     match probe_direct_io(data) {
         Ok(DirectIo::Supported) => check_file_system(data)?,
-        Ok(DirectIo::InMemory) => {
-            tracing::warn!(
-            data = %data.display(),
-                           "the data directory is in memory (tmpfs): all data is lost on reboot or power failure"
-                       );
-        }
+        Ok(DirectIo::InMemory) => {}
         Ok(DirectIo::Unsupported) => {
             return Err(StartError::precondition(format!(
                 "the file system of {} does not support direct I/O: choose a directory on ext4 or XFS",

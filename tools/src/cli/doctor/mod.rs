@@ -2,6 +2,7 @@
 
 mod limits;
 mod owners;
+mod refusals;
 mod shards;
 
 use std::fs;
@@ -80,11 +81,16 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
     let has_tiering_env = env.iter().any(|(name, _)| name.starts_with("RINGLOG_TIERING_"));
+    let misspelled = refusals::variable_names(&env);
     let with_env = server::Config::load(&server::ConfigSources { env, ..sources.clone() });
     let config = server::Config::load(&sources)
         .or_else(|error| with_env.clone().map_err(|_| error))
         .map_err(server::StartError::from)?;
-    let mut findings = findings(args, &config, with_env.as_ref().unwrap_or(&config));
+    let served = with_data(args, with_env.as_ref().unwrap_or(&config));
+
+    let mut findings = findings(args, &config, &served);
+    findings.extend(misspelled);
+    findings.extend(refusals::findings(&served, &directories(args, &served)));
     match &with_env {
         Err(error) if has_tiering_env => findings.push(Finding {
             condition: "bucket",
@@ -94,7 +100,7 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
             passed: false,
             fix: "correct the settings in the environment",
         }),
-        loaded => findings.extend(bucket(loaded.as_ref().unwrap_or(&config))),
+        _ => findings.extend(bucket(&served)),
     }
     findings.extend(exposures(&config.broker).into_iter().map(|found| Finding {
         condition: "open port",
@@ -158,24 +164,24 @@ fn text(findings: &[Finding]) -> String {
     out
 }
 
-/// Sizes the broker that `ringlog serve` would start with the same `--config` and `--data`.
-fn preflight(args: &DoctorArgs, config: &server::Config) -> Result<server::Preflight, server::StartError> {
+/// Returns the configuration that `ringlog serve` would have with the same `--data`.
+fn with_data(args: &DoctorArgs, config: &server::Config) -> server::Config {
     let mut config = config.clone();
     if !args.data.is_empty() {
         config.broker.log_dirs = args.data.iter().map(|dir| dir.to_string_lossy().into_owned()).collect();
     }
-
-    // Only in directories that the user named would a running broker be noticed, and be spared the probe.
-    let may_probe = !args.data.is_empty() || args.config.is_some();
-    server::Preflight::run(&config, may_probe)
+    config
 }
 
-/// Checks the machine. `with_env` also has the settings from the environment, which `ringlog serve` would apply.
+/// Checks the machine. `with_env` also has `--data` and the settings from the environment, as in `ringlog serve`.
 fn findings(args: &DoctorArgs, config: &server::Config, with_env: &server::Config) -> Vec<Finding> {
     let line = |path: &str| fs::read_to_string(path).unwrap_or_default().trim().to_string();
     let uname = rustix::system::uname();
     let mut all = vec![kernel(&uname.release().to_string_lossy())];
-    let preflight = preflight(args, with_env);
+
+    // Only in directories that the user named would a running broker be noticed, and be spared the probe.
+    let may_probe = !args.data.is_empty() || args.config.is_some();
+    let preflight = server::Preflight::run(with_env, may_probe);
     all.extend(limits::findings(with_env, &preflight));
     all.extend(preflight.iter().flat_map(|planned| shards::findings(&planned.shards, with_env.disk_limit)));
     for dir in directories(args, config) {
@@ -467,8 +473,8 @@ mod tests {
     fn the_bucket_is_checked_only_if_one_is_configured() {
         let dir = tempfile::tempdir_in("/tmp").expect("a directory");
         let failed = |set: &[&str]| {
-            let set =
-                set.iter().map(|setting| setting.replace("DIR", &dir.path().to_string_lossy())).collect();
+            let set = ["log.dirs=DIR-data"].iter().chain(set);
+            let set = set.map(|setting| setting.replace("DIR", &dir.path().to_string_lossy())).collect();
             let config = server::Config::load(&server::ConfigSources { set, ..Default::default() });
             let findings = bucket(&config.expect("valid settings"));
             findings.iter().filter(|f| !f.passed).map(|f| f.condition).collect::<Vec<_>>()
@@ -476,6 +482,7 @@ mod tests {
         assert!(failed(&[]).is_empty());
         assert_eq!(failed(&["tiering.url=file://DIR"]), ["bucket directory"]);
         assert_eq!(failed(&["tiering.url=file://DIR/missing"]), ["bucket", "bucket directory"]);
+        assert_eq!(failed(&["tiering.url=file://DIR", "log.dirs=/proc/permanent"]), ["bucket"]);
         let cluster = ["controller.quorum.voters=1@a:1,2@b:1,3@c:1", "interbroker.listen=9094"];
         assert_eq!(
             failed(&["tiering.url=file://DIR", cluster[0], cluster[1]]),

@@ -364,6 +364,9 @@ fn error_response(index: i32, code: ErrorCode, error: Option<&BatchError>) -> Pa
             ErrorCode::PolicyViolation => {
                 Some(Cow::Borrowed("too many transactions are open in the partition"))
             }
+            ErrorCode::InvalidConfig => Some(Cow::Borrowed(
+                "the topic is durable, but the broker's log directory cannot keep a flush; see disk.allow_volatile",
+            )),
             _ => error.map(|e| Cow::Owned(e.to_string())),
         },
         ..PartitionResponse::default()

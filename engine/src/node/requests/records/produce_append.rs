@@ -77,6 +77,10 @@ impl<R: Runtime> ProduceContext<'_, R> {
         let invalid_acks = (!matches!(self.acks, -1..=1)).then_some(ErrorCode::InvalidRequiredAcks);
         // Clients must not produce to internal topics, because the coordinators rebuild their state from those logs.
         let internal = entry.is_some_and(|entry| entry.internal).then_some(ErrorCode::InvalidTopicException);
+        // The topic may have become durable through another broker, or before this broker's directory became volatile.
+        let unflushable = entry
+            .is_some_and(|entry| !self.core.node.settings.can_honor_durability(&entry.settings))
+            .then_some(ErrorCode::InvalidConfig);
 
         let known = entry.map(|entry| {
             let mut limits = entry.settings.limits(self.version, self.now.wall);
@@ -84,7 +88,7 @@ impl<R: Runtime> ProduceContext<'_, R> {
             limits.timestamp_after_max_ms = limits.timestamp_after_max_ms.saturating_add(self.later_max_ms);
             (entry, limits)
         });
-        ProduceTopic { known, error: denied.or(invalid_acks).or(internal) }
+        ProduceTopic { known, error: denied.or(invalid_acks).or(internal).or(unflushable) }
     }
 
     /// The futures of rare paths are boxed, so that they do not enlarge every connection's future.
