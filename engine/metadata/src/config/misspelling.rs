@@ -24,9 +24,15 @@ fn intended_def(name: &str) -> Option<&'static Def> {
     let def = tables::def(suggest::slip(name, tables::defs().iter().map(|def| def.name))?)?;
     let is_plugin = plugin_defs::DEFS.iter().any(|plugin| plugin.name == def.name);
 
-    // Deployments often pass an address as `node.ip` or `broker.ip`.
-    let is_address = name.ends_with(".ip") && def.name.ends_with(".id");
-    (def.name != name && !is_address && (def.support == Support::Works || is_plugin)).then_some(def)
+    let is_misspelled = def.name != name && !differs_in_meaning(name, def.name);
+    (is_misspelled && (def.support == Support::Works || is_plugin)).then_some(def)
+}
+
+/// Returns whether two similar names differ by a real word, as `node.ip` and `node.id` do, or as the consumer's
+/// `fetch.min.bytes` and the broker's `fetch.max.bytes` do.
+fn differs_in_meaning(name: &str, known: &str) -> bool {
+    let mut words = name.split('.').zip(known.split('.'));
+    words.any(|pair| matches!(pair, ("ip", "id") | ("min", "max") | ("max", "min")))
 }
 
 #[cfg(test)]
@@ -57,6 +63,7 @@ mod tests {
         for name in [
             "num.io.thread",
             "node.ip",
+            "fetch.min.bytes",
             "port",
             "host.name",
             "advertised.host.name",
