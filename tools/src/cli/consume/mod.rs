@@ -78,10 +78,11 @@ pub struct ConsumeArgs {
     /// Stop after this many records
     #[arg(long, short = 'n', value_name = "N", aliases = ["max-messages", "num"])]
     count: Option<u64>,
-    /// Transaction isolation level
-    #[arg(long, value_enum, ignore_case = true, default_value = "uncommitted")]
-    isolation_level: Isolation,
-    /// Stop at the end of the topic; with --share, when the group has finished the existing records
+    /// Transaction isolation level [default: committed; with --share, the group's share.isolation.level]
+    #[arg(long, value_enum, ignore_case = true)]
+    isolation_level: Option<Isolation>,
+    /// Stop at the end of the topic, and fail if a transaction that stays open hides records before it; with --share,
+    /// stop when the group has finished the existing records
     #[arg(long, short)]
     exit: bool,
     /// Output format: json (one object per line), hex, base64, or a template. Placeholders: %t topic, %p partition, %o
@@ -121,6 +122,12 @@ impl ConsumeArgs {
         }
     }
 
+    /// Returns the isolation level of this consumer's requests. The broker applies a share group's own level.
+    fn isolation(&self) -> Isolation {
+        let default = if self.share { Isolation::Uncommitted } else { Isolation::Committed };
+        self.isolation_level.unwrap_or(default)
+    }
+
     /// Returns the topics from either the flag or the positional arguments.
     fn topics(&self) -> &[Pattern] {
         if self.topic.is_empty() { &self.bare } else { &self.topic }
@@ -135,7 +142,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// Runs `ringlog consume` and returns the exit code.
 pub fn run(args: &ConsumeArgs) -> anyhow::Result<u8> {
-    if args.share && args.isolation_level == Isolation::Committed {
+    if args.share && args.isolation() == Isolation::Committed {
         let advice = "the isolation level of a share group is a group setting; run \
                       `ringlog config set group/ID share.isolation.level=read_committed`";
         return Err(UsageError::new(advice).into());
@@ -144,7 +151,6 @@ pub fn run(args: &ConsumeArgs) -> anyhow::Result<u8> {
         moment.tell_if_unlikely();
     }
     let mut cluster = Cluster::connect(&args.brokers)?;
-    cluster.isolation_level = args.isolation_level.code();
     let result = match &args.group {
         None => alone(&mut cluster, args),
         Some(group) if args.share => share::run(&mut cluster, args, group),
@@ -176,11 +182,12 @@ fn alone(cluster: &mut Cluster, args: &ConsumeArgs) -> anyhow::Result<u8> {
         if reader.is_look_due() && reader.look(cluster)? {
             let added: Vec<NamedPartition> =
                 reader.places().into_iter().filter(|place| !reader.reads(place)).collect();
-            let cursors = place(cluster, &reader.topics, added, StartOffset::Start)?;
+            let cursors = place(cluster, &reader, added, StartOffset::Start)?;
             reader.read_on(cursors);
         }
     }
-    Ok(0)
+
+    reader.check_complete().map(|()| 0)
 }
 
 /// Returns each partition's starting position. Retries while a partition is waiting for a new leader.
@@ -190,7 +197,7 @@ fn first_place(
     begin: StartOffset,
 ) -> anyhow::Result<Vec<Cursor>> {
     loop {
-        let found = place(cluster, &reader.topics, reader.places(), begin).map_err(anyhow::Error::from);
+        let found = place(cluster, reader, reader.places(), begin).map_err(anyhow::Error::from);
         match found {
             Err(e) if reader.may_wait(&e) => {}
             found => return found,
@@ -206,7 +213,7 @@ fn first_place(
 
 /// The reason why a group member stops reading its partitions.
 enum ReadOutcome {
-    /// All requested records have been read.
+    /// All requested records have been read, or an open transaction hides the rest.
     Done,
     /// The process received a stop signal.
     Stopped,
@@ -252,7 +259,7 @@ fn as_member(
         reader.read_on(cursors);
         match read(cluster, reader, member, stop)? {
             ReadOutcome::Rebalance => {}
-            ReadOutcome::Done => return Ok(0),
+            ReadOutcome::Done => return reader.check_complete().map(|()| 0),
             ReadOutcome::Stopped => return Ok(INTERRUPTED),
         }
     }
@@ -272,8 +279,8 @@ fn resume(
     let places = parts.iter().flat_map(|(topic, list)| list.iter().map(|p| (topic.clone(), *p)));
     let (early, late): (Vec<NamedPartition>, Vec<NamedPartition>) =
         places.partition(|place| reader.beginning.had(place));
-    let mut cursors = place(cluster, &reader.topics, early, begin)?;
-    cursors.extend(place(cluster, &reader.topics, late, StartOffset::Start)?);
+    let mut cursors = place(cluster, reader, early, begin)?;
+    cursors.extend(place(cluster, reader, late, StartOffset::Start)?);
     let committed = member.committed(cluster)?;
     for cursor in &mut cursors {
         if let Some(offset) = committed.get(&cursor.place) {

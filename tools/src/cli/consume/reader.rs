@@ -10,11 +10,12 @@ use client::metadata::{NamedPartition, TopicInfo};
 use client::retry::BACKOFF;
 use client::{ClientError, refused};
 use commands::cluster::Cluster;
+use commands::table::counted;
 use wire::list_offsets::EARLIEST;
 use wire::{ErrorCode, List, fetch};
 
 use super::topics::{InitialPartitions, look};
-use super::{ConsumeArgs, PATIENCE};
+use super::{ConsumeArgs, Isolation, PATIENCE};
 use crate::cli::aborted::AbortedTransactionFilter;
 use crate::cli::format::{ConsumedRecord, Format};
 
@@ -35,6 +36,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// time spent on refreshes.
 const LOOK_SHARE: u32 = 100;
 
+/// How long `--exit` waits for open transactions. A healthy producer commits sooner, whereas the transaction of a dead
+/// one stays open until its timeout, or forever on a read-only broker.
+const TRANSACTION_WAIT: Duration = Duration::from_secs(5);
+
 /// The read position in one partition.
 #[derive(Clone, Debug)]
 pub(super) struct Cursor {
@@ -43,10 +48,12 @@ pub(super) struct Cursor {
     pub(super) leader: i32,
     /// The offset of the next record to print.
     pub(super) next: i64,
-    /// The partition's end offset when the command started.
+    /// The partition's high watermark when the command started.
     pub(super) end: i64,
     /// The last committed value of `next`.
     pub(super) committed: i64,
+    /// Whether `next` has reached the first offset of an open transaction, and must wait for its outcome.
+    pub(super) is_behind_transaction: bool,
 }
 
 /// The consumer's state: its topics, its positions and how much it has printed.
@@ -64,6 +71,8 @@ pub(super) struct Reader<'a> {
     turn: usize,
     /// The time at which the brokers became unavailable, or `None` while they are available.
     away_since: Option<Instant>,
+    /// The time since which every unfinished partition has been waiting for an open transaction.
+    blocked_since: Option<Instant>,
 }
 
 impl<'a> Reader<'a> {
@@ -89,12 +98,40 @@ impl<'a> Reader<'a> {
             look_took: Duration::ZERO,
             turn: 0,
             away_since: None,
+            blocked_since: None,
         })
     }
 
-    /// Returns whether all requested records have been printed.
+    pub(super) fn isolation(&self) -> Isolation {
+        self.args.isolation()
+    }
+
+    /// Returns whether to stop reading. [`Self::check_complete`] then tells whether that is a success.
     pub(super) fn is_done(&self) -> bool {
-        self.left == 0 || (self.args.exit && self.cursors.iter().all(|c| c.next >= c.end))
+        let has_given_up = self.blocked_since.is_some_and(|since| since.elapsed() >= TRANSACTION_WAIT);
+        self.left == 0 || (self.args.exit && (has_given_up || self.unfinished().next().is_none()))
+    }
+
+    /// Fails if an open transaction has kept a finished reader from printing all requested records.
+    pub(super) fn check_complete(&self) -> anyhow::Result<()> {
+        let Some(first) = self.unfinished().next() else { return Ok(()) };
+        if self.left == 0 {
+            return Ok(());
+        }
+
+        let (topic, partition) = &first.place;
+        anyhow::bail!(
+            "the output is incomplete in {}: an open transaction hides the records of {topic}/{partition} from \
+             offset {}; repeat the command when it has ended (see `ringlog txn list`), or pass --isolation-level \
+             uncommitted to read open and aborted transactions too",
+            counted(self.unfinished().count(), "partition"),
+            first.next
+        )
+    }
+
+    /// Returns the cursors that have not reached the initial end of their partitions.
+    fn unfinished(&self) -> impl Iterator<Item = &Cursor> {
+        self.cursors.iter().filter(|cursor| cursor.next < cursor.end)
     }
 
     /// Returns the sorted topic names.
@@ -117,6 +154,7 @@ impl<'a> Reader<'a> {
     /// Adds partitions to read.
     pub(super) fn read_on(&mut self, cursors: Vec<Cursor>) {
         self.cursors.extend(cursors);
+        self.blocked_since = None;
         self.follow_leaders();
     }
 
@@ -205,6 +243,13 @@ impl<'a> Reader<'a> {
             }
         }
         self.out.flush()?;
+
+        if self.unfinished().all(|cursor| cursor.is_behind_transaction) {
+            self.blocked_since.get_or_insert_with(Instant::now);
+        } else {
+            self.blocked_since = None;
+        }
+
         if has_moved {
             sleep(BACKOFF);
             match self.look(cluster).map_err(anyhow::Error::from) {
@@ -254,7 +299,7 @@ impl<'a> Reader<'a> {
             max_wait_ms: wait_ms,
             min_bytes: 1,
             max_bytes: FETCH_BYTES,
-            isolation_level: self.args.isolation_level.code(),
+            isolation_level: self.isolation().code(),
             topics: List::of(&topics),
             ..fetch::Request::default()
         };
@@ -286,6 +331,11 @@ impl<'a> Reader<'a> {
                     }
                     let aborted = AbortedTransactionFilter::of(data.aborted_transactions);
                     self.print_batches(at, data.records.as_bytes().unwrap_or_default(), aborted)?;
+
+                    let hidden = data.last_stable_offset..data.high_watermark;
+                    self.cursors[at].is_behind_transaction = self.isolation() == Isolation::Committed
+                        && hidden.start >= 0
+                        && hidden.contains(&self.cursors[at].next);
                 }
             }
         }

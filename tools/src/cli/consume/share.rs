@@ -107,8 +107,7 @@ impl ShareConsumer<'_> {
         }
         if self.bounds.is_none() {
             initialize(self.cluster, &self.reader, &self.membership.identity().group, self.args.offset)?;
-            self.bounds =
-                Some(place(self.cluster, &self.reader.topics, self.reader.places(), StartOffset::Start)?);
+            self.bounds = Some(place(self.cluster, &self.reader, self.reader.places(), StartOffset::Start)?);
         }
         self.heartbeat()?;
         let leaders = self.assignment_by_leader();

@@ -30,7 +30,7 @@ pub(super) fn initialize(
     if new.is_empty() || has_reset_policy(cluster, group)? {
         return Ok(());
     }
-    let cursors = place(cluster, &reader.topics, new, begin)?;
+    let cursors = place(cluster, reader, new, begin)?;
     let offsets = cursors.iter().map(|cursor| (cursor.place.0.as_str(), cursor.place.1, cursor.next));
     let coordinator = cluster.coordinator(group)?;
     match set_start_offsets(cluster.node(coordinator)?, group, offsets) {

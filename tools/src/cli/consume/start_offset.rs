@@ -3,12 +3,14 @@
 use std::str::FromStr;
 
 use client::ClientError;
-use client::metadata::{NamedPartition, TopicInfo};
+use client::metadata::NamedPartition;
 use commands::cluster::Cluster;
+use commands::offsets::Offsets;
 use commands::time_args::{TimeAgoArg, TimestampArg};
 use wire::list_offsets::{EARLIEST, LATEST};
 
-use super::reader::Cursor;
+use super::Isolation;
+use super::reader::{Cursor, Reader};
 
 /// The starting position in each partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,13 +55,16 @@ impl FromStr for StartOffset {
 /// that one partition does not prevent reading the others.
 pub(super) fn place(
     cluster: &mut Cluster,
-    topics: &[TopicInfo],
+    reader: &Reader<'_>,
     places: Vec<NamedPartition>,
     begin: StartOffset,
 ) -> Result<Vec<Cursor>, ClientError> {
     if places.is_empty() {
         return Ok(Vec::new());
     }
+
+    let topics = &reader.topics;
+    cluster.isolation_level = Isolation::Uncommitted.code();
     let starts = cluster.offsets(topics, &places, EARLIEST)?;
     let ends = cluster.offsets(topics, &places, LATEST)?;
     let since = match begin {
@@ -68,15 +73,22 @@ pub(super) fn place(
         _ => None,
     };
     let timed = since.map(|ms| cluster.offsets(topics, &places, ms)).transpose()?.unwrap_or_default();
+
+    // Starting at the high watermark would skip the records of open transactions that commit later.
+    cluster.isolation_level = reader.isolation().code();
+    let is_from_end = matches!(begin, StartOffset::End | StartOffset::Last(_));
+    let visible_ends =
+        if is_from_end { cluster.offsets(topics, &places, LATEST)? } else { Offsets::default() };
+
     let mut cursors = Vec::with_capacity(places.len());
     for place in places {
         let (start, end) = (starts.of(&place)?, ends.of(&place)?);
         let wanted = match begin {
             StartOffset::Start => start,
-            StartOffset::End => end,
+            StartOffset::End => visible_ends.of(&place)?.clamp(start, end),
             StartOffset::At(offset) => offset,
             StartOffset::After(n) => start.saturating_add(n).min(end),
-            StartOffset::Last(n) => end.saturating_sub(n).max(start),
+            StartOffset::Last(n) => visible_ends.of(&place)?.saturating_sub(n).clamp(start, end),
             // If no record is at or after that time, start at the end.
             StartOffset::Time(_) | StartOffset::Ago(_) => {
                 Some(timed.of(&place)?).filter(|offset| *offset >= 0).unwrap_or(end)
@@ -89,7 +101,7 @@ pub(super) fn place(
                 place.0, place.1
             );
         }
-        cursors.push(Cursor { place, leader: -1, next, end, committed: next });
+        cursors.push(Cursor { place, leader: -1, next, end, committed: next, is_behind_transaction: false });
     }
     Ok(cursors)
 }

@@ -7,10 +7,12 @@ use wire::{List, Records, produce};
 
 use crate::commands::World;
 
-const COMMITTED: [&str; 7] = ["consume", "-t", "orders", "-e", "--isolation-level", "committed", "-f"];
-
 fn committed(world: &World) -> String {
-    world.ok(&[&COMMITTED[..], &["%v "]].concat())
+    world.ok(&["consume", "-t", "orders", "-e", "-f", "%v "])
+}
+
+fn uncommitted(world: &World) -> String {
+    world.ok(&["consume", "-t", "orders", "-e", "--isolation-level", "uncommitted", "-f", "%v "])
 }
 
 #[test]
@@ -34,13 +36,39 @@ fn transactional_produce_commits_all_input_or_none() {
 }
 
 #[test]
+fn consume_with_exit_fails_while_an_open_transaction_hides_records() {
+    let world = World::start();
+    world.ok(&["topic", "create", "orders", "-p", "1"]);
+    let send = |line: &[u8]| assert_eq!(world.feed(&["produce", "-t", "orders"], line).code, Some(0));
+    send(b"before\n");
+    let mut producer = world.spawn_fed(&["produce", "-t", "orders", "--transactional-id", "pay"]);
+    producer.write("open\n");
+    crate::harness::until("it is sent", || uncommitted(&world) == "before open ");
+    send(b"after\n");
+
+    let consume = |options: &[&str]| world.run(&[&["consume", "-t", "orders", "-e"], options].concat());
+    for (options, printed, hidden) in [
+        (&[][..], "before\n", "orders/0 from offset 1"),
+        (&["-g", "audit"][..], "before\n", "orders/0 from offset 1"),
+        (&["-o", "2"][..], "", "orders/0 from offset 2"),
+    ] {
+        let said = consume(options);
+        assert_eq!((said.code, said.out.as_str()), (Some(1), printed), "{options:?}: {}", said.err);
+        assert!(said.err.contains(hidden), "{}", said.err);
+    }
+    assert_eq!(consume(&["-n", "1"]).code, Some(0));
+
+    assert_eq!(producer.finish().code, Some(0));
+    assert_eq!(consume(&["-g", "audit"]).out, "open\nafter\n");
+}
+
+#[test]
 fn open_transaction_can_be_listed_and_aborted() {
     let world = World::start();
     world.ok(&["topic", "create", "orders", "-p", "1"]);
     let mut producer = world.spawn_fed(&["produce", "-t", "orders", "--transactional-id", "pay"]);
     producer.write("one\n");
-    crate::harness::until("it is sent", || world.ok(&["consume", "-t", "orders", "-e"]) == "one\n");
-    assert_eq!(committed(&world), "");
+    crate::harness::until("it is sent", || uncommitted(&world) == "one ");
     let open = world.json(&["txn", "list", "--state", "Ongoing"]);
     assert_eq!(open["transactions"].as_array().map(Vec::len), Some(1), "{open}");
     assert_eq!(world.json(&["txn", "list", "other*"])["transactions"].as_array().map(Vec::len), Some(0));
@@ -63,7 +91,7 @@ fn hanging_transaction_is_found_and_aborted_in_its_partition() {
     let hanging = || world.json(&["txn", "hanging", "ord*", "--older-than", "0"])["hanging"].clone();
     let mut producer = world.spawn_fed(&["produce", "-t", "orders", "--transactional-id", "pay"]);
     producer.write("one\n");
-    crate::harness::until("it is sent", || world.ok(&["consume", "-t", "orders", "-e"]) == "one\n");
+    crate::harness::until("it is sent", || uncommitted(&world) == "one ");
     assert_eq!(hanging().as_array().map(Vec::len), Some(0), "its coordinator will end it");
     // With verification disabled, the broker accepts a transactional batch that no coordinator knows about.
     let mut builder = BatchBuilder::new(Codec::None);
