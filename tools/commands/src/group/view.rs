@@ -161,7 +161,7 @@ fn rows(
 type ByPartition = BTreeMap<NamedPartition, i64>;
 
 /// Returns a share group's start offset in each partition, and its lag if the broker reports it.
-pub(super) fn share_offsets(
+pub(crate) fn share_offsets(
     cluster: &mut Cluster,
     coordinator: i32,
     group: &str,

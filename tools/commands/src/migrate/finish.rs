@@ -13,7 +13,7 @@ use wire::describe_configs::RESOURCE_TOPIC;
 use wire::list_offsets::{EARLIEST, LATEST};
 
 use super::clusters::{MigratedTopic, Migration};
-use super::positions::group_positions;
+use super::positions::{group_positions, source_groups};
 use crate::cluster::Cluster;
 use crate::config::change::apply;
 use crate::config::settings::Resource;
@@ -78,7 +78,9 @@ fn check_direction(topic: &MigratedTopic) -> Result<(), UsageError> {
 /// Returns the target's start offset of each partition that is empty on either cluster, for each of its groups that has no valid
 /// offset on the target. The end offset would skip the records that were produced after an earlier, incomplete run.
 fn missing_offsets(migration: &mut Migration) -> anyhow::Result<GroupOffsets> {
-    let positions = group_positions(migration, &[])?;
+    let mut groups = source_groups(migration, &[])?;
+    groups.retain(|group| !group.is_share);
+    let positions = group_positions(migration, &groups)?;
     let Migration { source, target, topics } = migration;
 
     let mut missing = GroupOffsets::new();

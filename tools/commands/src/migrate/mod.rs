@@ -10,7 +10,8 @@
 //! | `mirror_file` | Generates MirrorMaker's properties |
 //! | `prepare` | `ringlog migrate prepare` |
 //! | `finish` | `ringlog migrate prepare --finish` |
-//! | `positions` | Reads each group's committed offsets on both clusters |
+//! | `positions` | Reads each group's offsets on both clusters |
+//! | `start_offsets` | Saves where the source's logs began before they were copied |
 //!
 //! The source cluster receives only requests that read.
 
@@ -22,4 +23,5 @@ mod java_properties;
 mod mirror_file;
 pub mod positions;
 pub mod prepare;
+pub mod start_offsets;
 pub mod topic_settings;

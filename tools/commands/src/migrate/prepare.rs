@@ -10,9 +10,9 @@ use perf::bench::shell_quoted;
 
 use super::clusters::{MigratedTopic, Migration, MigrationArgs};
 use super::durability::DurabilityDefaults;
-use super::finish;
 use super::mirror_file::{self, MirrorFile, VERSION_MIN};
 use super::topic_settings::differences;
+use super::{finish, start_offsets};
 use crate::group;
 use crate::output::{OutputFormat, print_json};
 use crate::printable::printable;
@@ -60,6 +60,8 @@ pub fn run(args: &PrepareArgs, format: OutputFormat) -> anyhow::Result<()> {
     if args.mirror_file.is_file() {
         mirror_file::check_existing(&args.mirror_file, &file.text)?;
     }
+
+    start_offsets::save(&mut migration)?;
 
     // The file is written last, because MirrorMaker would create a missing topic with the wrong settings.
     let created = create_topics(args, &mut migration)?;

@@ -147,9 +147,21 @@ impl<'a> LogPair<'a> {
     pub(super) fn starting_at(&self, source: i64, target: i64) -> LogPair<'a> {
         LogPair { source: self.source.starting_at(source), target: self.target.starting_at(target) }
     }
+}
 
-    /// Whether the source has deleted records, which the target may still have. Only meaningful for whole logs.
-    pub(super) fn is_source_trimmed(&self) -> bool {
-        self.source.offsets.start > 0
+/// The most records that retention can have removed from the start of each log since the copy began.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct DeletedRecords {
+    pub(super) source: u64,
+    pub(super) target: u64,
+}
+
+impl DeletedRecords {
+    /// Takes whole logs, and the source's log start offset from before the copy. The target began at 0.
+    pub(super) fn of(logs: &LogPair<'_>, initial_start: i64) -> DeletedRecords {
+        DeletedRecords {
+            source: u64::try_from(logs.source.offsets.start - initial_start).unwrap_or(0),
+            target: u64::try_from(logs.target.offsets.start).unwrap_or(0),
+        }
     }
 }

@@ -1,9 +1,12 @@
 //! Compares a partition that is not compacted with its copy, record by record.
 //!
 //! The copy is correct if it has the source's records in their order, with only repeats of earlier records between
-//! them. Retention may have removed the start of either log.
+//! them. Retention may have removed the start of either log, but no more records than its log start offset has advanced.
 
-use super::log::{LogCursor, LogEntry, LogPair};
+use std::path::Path;
+
+use super::log::{DeletedRecords, LogCursor, LogEntry, LogPair};
+use super::sorted::SortedLogs;
 
 /// The part of the source that the target holds correctly.
 #[derive(Clone, Copy, Default, Debug)]
@@ -23,6 +26,8 @@ pub(super) struct OrderedCopy {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Divergence {
     pub(super) target_offset: i64,
+    /// The source offset up to which the logs agreed.
+    source_offset: i64,
     /// Whether the source has aborted the record, so that retention cannot explain it.
     is_aborted: bool,
 }
@@ -34,6 +39,8 @@ pub(super) struct OrderedComparison<'a> {
     pub(super) logs: &'a LogPair<'a>,
     /// The source may delete records with timestamps from 0 up to this one.
     pub(super) expired_before: i64,
+    pub(super) deleted: DeletedRecords,
+    pub(super) temp_dir: &'a Path,
     /// The comparison ends after this many records have matched.
     pub(super) limit: u64,
 }
@@ -58,13 +65,13 @@ impl OrderedComparison<'_> {
                 Ok(copy) => return Ok(Ok(copy)),
                 Err(divergence) => divergence,
             },
-            None => Divergence { target_offset: first.offset, is_aborted: false },
+            None => Divergence { target_offset: first.offset, source_offset: 0, is_aborted: false },
         };
 
         if divergence.is_aborted {
             return Ok(Err(divergence));
         }
-        if let Some(copy) = self.after_deleted(divergence.target_offset)? {
+        if let Some(copy) = self.after_deleted(divergence)? {
             return Ok(Ok(copy));
         }
 
@@ -103,6 +110,7 @@ impl OrderedComparison<'_> {
                     .before(expected.map_or(i64::MAX, |next| next.offset));
                 return Ok(Err(Divergence {
                     target_offset: record.offset,
+                    source_offset: copy.uncopied,
                     is_aborted: skipped.has_aborted(record.content)?,
                 }));
             }
@@ -117,20 +125,26 @@ impl OrderedComparison<'_> {
 
     fn without_copy(&self) -> anyhow::Result<OrderedCopy> {
         let (mut source, mut copy) = (self.logs.source.cursor(), OrderedCopy::default());
-        while let Some(record) = source.next_record()?.filter(|record| self.is_expired(record)) {
+        while copy.expired < self.deleted.target
+            && let Some(record) = source.next_record()?.filter(|record| self.is_expired(record))
+        {
             (copy.expired, copy.uncopied) = (copy.expired + 1, record.offset + 1);
         }
         Ok(copy)
     }
 
-    /// Finds the first or the last source record with this content that follows only expired records.
+    /// Finds the first or the last source record with this content that follows only records which the target can have
+    /// deleted as expired.
     fn find_in_expired_prefix(&self, content: u64, is_last: bool) -> anyhow::Result<Option<CopyStart>> {
         let (mut source, mut records_before, mut found) = (self.logs.source.cursor(), 0, None);
         while let Some(record) = source.next_record()? {
             if record.content == content {
                 found = Some(CopyStart { offset: record.offset, records_before });
             }
-            if found.is_some() && !is_last || !self.is_expired(&record) {
+            if found.is_some() && !is_last
+                || !self.is_expired(&record)
+                || records_before == self.deleted.target
+            {
                 break;
             }
             records_before += 1;
@@ -145,8 +159,8 @@ impl OrderedComparison<'_> {
 
     /// Compares the logs on the assumption that the source has deleted more than the target. The record at
     /// `unexplained` must then be among the deleted ones.
-    fn after_deleted(&self, mut unexplained: i64) -> anyhow::Result<Option<OrderedCopy>> {
-        if !self.logs.is_source_trimmed() {
+    fn after_deleted(&self, mut unexplained: Divergence) -> anyhow::Result<Option<OrderedCopy>> {
+        if self.deleted.source == 0 {
             return Ok(None);
         }
 
@@ -157,23 +171,48 @@ impl OrderedComparison<'_> {
         let follows_aborted = |previous: Option<u64>| previous.is_some() && previous == source.last_aborted;
 
         while let Some(record) = target.next_record()? {
-            if let Some(first) =
-                first.filter(|first| first.content == record.content && record.offset > unexplained)
+            if let Some(first) = first
+                .filter(|first| first.content == record.content && record.offset > unexplained.target_offset)
             {
                 if follows_aborted(previous) {
                     return Ok(None);
                 }
                 match self.continue_from(first.offset, record.offset)? {
-                    Ok(copy) => return Ok(Some(OrderedCopy { extra: copy.extra + deleted, ..copy })),
+                    Ok(copy) => {
+                        let is_explained =
+                            self.can_be_deleted(deleted, record.offset, unexplained.source_offset)?;
+                        return Ok(
+                            is_explained.then_some(OrderedCopy { extra: copy.extra + deleted, ..copy })
+                        );
+                    }
                     Err(divergence) if divergence.is_aborted => return Ok(None),
-                    Err(divergence) => unexplained = divergence.target_offset,
+                    Err(divergence) => {
+                        let source_offset = divergence.source_offset.max(unexplained.source_offset);
+                        unexplained = Divergence { source_offset, ..divergence };
+                    }
                 }
             }
             (deleted, previous) = (deleted + 1, Some(record.content));
         }
 
-        let is_all_deleted = first.is_none() && !follows_aborted(previous);
+        let is_all_deleted =
+            first.is_none() && !follows_aborted(previous) && self.can_be_deleted(deleted, i64::MAX, 0)?;
         Ok(is_all_deleted.then(|| OrderedCopy { extra: deleted, ..OrderedCopy::default() }))
+    }
+
+    /// Returns whether the source has deleted enough records to explain the `count` that precede `target_end`. Repeats
+    /// need no explanation, and neither do copies of the records that the source still has before `source_end`.
+    fn can_be_deleted(&self, count: u64, target_end: i64, source_end: i64) -> anyhow::Result<bool> {
+        if count <= self.deleted.source {
+            return Ok(true);
+        }
+
+        let starts = LogPair {
+            source: self.logs.source.before(source_end),
+            target: self.logs.target.before(target_end),
+        };
+        let mut sorted = SortedLogs::new(false, self.expired_before, self.temp_dir).read(&starts)?;
+        Ok(sorted.compare_tails(&[])?.foreign <= self.deleted.source)
     }
 }
 

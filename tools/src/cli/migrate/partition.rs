@@ -6,7 +6,7 @@ use commands::migrate::positions::GroupPosition;
 use metadata::config::Cleanup;
 
 use super::checkpoint::{Checkpoint, LogMark, VerifiedGroup};
-use super::log::{LogPair, LogSlice, PartitionLog};
+use super::log::{DeletedRecords, LogPair, LogSlice, PartitionLog};
 use super::ordered::{Divergence, OrderedComparison, OrderedCopy};
 use super::sorted::{GroupCounts, RecordCounts, SortedLogs, SortedResult};
 
@@ -14,12 +14,14 @@ use super::sorted::{GroupCounts, RecordCounts, SortedLogs, SortedResult};
 /// has in flight, so a retried batch is not taken for the start of the copy.
 const RECHECKED_RECORDS: u64 = 50_000;
 
-/// The source's settings that decide which records each cluster may remove.
+/// What decides which records each cluster may have removed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RemovalRules {
     pub(super) cleanup: Cleanup,
     pub(super) retention_ms: Option<i64>,
     pub(super) delete_retention_ms: i64,
+    /// The source's log start offset from before the copy began. If it is unknown, deletions count from offset 0.
+    pub(super) initial_start: Option<i64>,
 }
 
 /// A fault of the copy that is more than a lag.
@@ -66,6 +68,10 @@ pub(super) struct PartitionResult {
     pub(super) groups: Vec<GroupResult>,
     /// The source offset up to which the partition was compared.
     pub(super) source_end: i64,
+    /// The same offset on the target.
+    pub(super) target_end: i64,
+    /// Whether extra records may have been accepted only because [`RemovalRules::initial_start`] is unknown.
+    pub(super) lacks_initial_start: bool,
 }
 
 /// The verification of one partition.
@@ -105,7 +111,12 @@ impl<'a> PartitionVerifier<'a> {
         };
 
         let groups = self.compare_groups(positions, saved.filter(|_| records.is_resumed), &mut records)?;
-        Ok(PartitionResult { records, groups, source_end: self.logs.source.offsets.end })
+
+        let lacks_initial_start =
+            self.rules.initial_start.is_none() && self.deleted().source > 0 && records.counts.extra > 0;
+        let source_end = self.logs.source.offsets.end;
+        let target_end = self.logs.target.offsets.end;
+        Ok(PartitionResult { records, groups, source_end, target_end, lacks_initial_start })
     }
 
     fn is_compacted(&self) -> bool {
@@ -116,8 +127,18 @@ impl<'a> PartitionVerifier<'a> {
         self.rules.retention_ms.map_or(0, |ms| self.now_ms.saturating_sub(ms))
     }
 
+    fn deleted(&self) -> DeletedRecords {
+        DeletedRecords::of(&self.logs, self.rules.initial_start.unwrap_or(0))
+    }
+
     fn ordered(&self, limit: u64) -> OrderedComparison<'_> {
-        OrderedComparison { logs: &self.logs, expired_before: self.expired_before(), limit }
+        OrderedComparison {
+            logs: &self.logs,
+            expired_before: self.expired_before(),
+            deleted: self.deleted(),
+            temp_dir: self.temp_dir,
+            limit,
+        }
     }
 
     fn sorted(&self, logs: &LogPair<'_>) -> anyhow::Result<SortedLogs<'a>> {
@@ -156,8 +177,8 @@ impl<'a> PartitionVerifier<'a> {
         let result = tails.compare_tails(&[])?;
         // A removed tombstone leaves no trace of the key that it deleted.
         let may_hide_tombstones =
-            (tails.source.has_gaps || tails.target.has_gaps) && self.now_ms >= saved.tombstones_kept_until;
-        if may_hide_tombstones || !result.is_only_lagging() {
+            tails.source.gaps + tails.target.gaps > 0 && self.now_ms >= saved.tombstones_kept_until;
+        if may_hide_tombstones || !result.is_only_lagging() || tails.unexplained(&result, 0) > 0 {
             return Ok(None);
         }
         self.conclude_compacted(&tails, &result, Some(saved)).map(Some)
@@ -169,7 +190,7 @@ impl<'a> PartitionVerifier<'a> {
             Err(divergence) => divergence,
         };
 
-        let result = self.sorted(&self.logs)?.compare_whole(self.logs.is_source_trimmed())?;
+        let result = self.sorted(&self.logs)?.compare_whole(self.deleted())?;
         let fault = match (result.foreign, result.counts.missing) {
             (0, 0) => CopyFault::Order { target_offset },
             (0, _) => CopyFault::Gap,
@@ -203,7 +224,11 @@ impl<'a> PartitionVerifier<'a> {
 
     fn compare_compacted(&mut self) -> anyhow::Result<RecordsResult> {
         let mut sorted = self.read_keys(0, 0)?;
-        let result = sorted.compare_whole(self.rules.cleanup.deletes() && self.logs.is_source_trimmed())?;
+
+        // Without retention, a key disappears only through a tombstone.
+        let deleted = if self.rules.cleanup.deletes() { self.deleted() } else { DeletedRecords::default() };
+        let mut result = sorted.compare_whole(deleted)?;
+        result.foreign = result.foreign.max(sorted.unexplained(&result, self.deleted().source));
         if result.is_only_lagging() {
             return self.conclude_compacted(&sorted, &result, None);
         }
@@ -328,6 +353,8 @@ impl<'a> PartitionVerifier<'a> {
         let (target, offset) =
             match position.target.filter(|offset| (target.start..=target.end).contains(offset)) {
                 Some(valid) => (Some(valid), TargetOffset::Valid),
+                // A share group without a start offset begins at the end by default.
+                None if position.is_share => (Some(target.end), TargetOffset::Valid),
                 None if source.is_empty() || target.is_empty() => (Some(target.start), TargetOffset::Pending),
                 None => (None, TargetOffset::Missing),
             };

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use commands::migrate::clusters::MigratedTopic;
+use commands::migrate::start_offsets;
 use commands::output::{OutputFormat, print_json};
 use commands::printable::printable;
 use commands::table::{counted, table};
@@ -13,9 +14,12 @@ use super::batches::CodecSet;
 use super::partition::{CopyFault, PartitionResult, TargetOffset};
 use super::sorted::{GroupCounts, RecordCounts};
 
-/// ListGroups omits unauthorized groups without an error, so the reason cannot be determined.
+/// The user may be allowed to describe only some groups, so the reason cannot be determined.
 const NO_GROUPS: &str = "no group was compared: the source's user may lack Describe on the groups, no group has \
     committed offsets for these topics, or all such groups are ignored";
+
+const HIDDEN_GROUPS: &str = "the source lists no groups, and its user lacks Describe on them; grant it, or pass \
+    --ignore-group '*' if no group reads these topics";
 
 #[derive(Default)]
 struct GroupTotals {
@@ -40,6 +44,12 @@ pub(super) struct VerifyReport {
     unfinished: BTreeSet<String>,
     /// The topics whose source has records after the compared ones.
     pub(super) growing: BTreeSet<String>,
+    /// The topics whose copy has records after the compared ones.
+    pub(super) growing_copies: BTreeSet<String>,
+    /// See [`PartitionResult::lacks_initial_start`].
+    without_initial_start: BTreeSet<String>,
+    pub(super) share_groups: BTreeSet<String>,
+    pub(super) are_groups_hidden: bool,
     /// The number of partitions that continued from saved progress.
     resumed: usize,
     pub(super) bytes_read: u64,
@@ -77,6 +87,8 @@ impl VerifyReport {
         if let Some(fault) = result.records.fault {
             self.problems.push(format!("partition {topic}/{index}: {}", describe(fault)));
             self.faulty.insert(topic.to_owned());
+        } else if result.lacks_initial_start {
+            self.without_initial_start.insert(topic.to_owned());
         }
 
         for group in &result.groups {
@@ -97,30 +109,8 @@ impl VerifyReport {
 
     /// Prints the report, and returns whether the verification passed.
     pub(super) fn conclude(mut self, format: OutputFormat) -> bool {
-        for topic in &self.growing {
-            self.problems.push(format!(
-                "topic {topic}: the source has new records or an open transaction; stop its producers"
-            ));
-        }
-        for (topic, counts) in self.topics.iter().filter(|(_, counts)| counts.missing > 0) {
-            let cause = if self.faulty.contains(topic) {
-                ""
-            } else {
-                ", which are the latest and may not be copied yet"
-            };
-            self.problems
-                .push(format!("topic {topic}: the target lacks {} of its records{cause}", counts.missing));
-        }
-        for (group, total) in &self.groups {
-            if !total.without_offset.is_empty() {
-                let partitions = total.without_offset.join(", ");
-                self.problems
-                    .push(format!("group {group} has no valid offset on the target for {partitions}"));
-            } else if total.counts.missed > 0 {
-                self.problems
-                    .push(format!("group {group} would miss {} of its unread records", total.counts.missed));
-            }
-        }
+        self.add_topic_problems();
+        self.add_group_problems();
 
         if format.is_json() {
             self.print_as_json();
@@ -130,10 +120,68 @@ impl VerifyReport {
         self.problems.is_empty()
     }
 
+    fn add_topic_problems(&mut self) {
+        for topic in &self.growing {
+            self.problems.push(format!(
+                "topic {topic}: the source has new records or an open transaction; stop its producers"
+            ));
+        }
+
+        // A copy that lags is expected to grow, and fails for its lag.
+        for topic in self.growing_copies.difference(&self.growing) {
+            if self.topics[topic].missing == 0 {
+                self.problems.push(format!(
+                    "topic {topic}: the target has new records or an open transaction; stop its producers other than \
+                     MirrorMaker, and verify again"
+                ));
+            }
+        }
+
+        for (topic, counts) in self.topics.iter().filter(|(_, counts)| counts.missing > 0) {
+            let cause = if self.faulty.contains(topic) {
+                ""
+            } else {
+                ", which are the latest and may not be copied yet"
+            };
+            self.problems
+                .push(format!("topic {topic}: the target lacks {} of its records{cause}", counts.missing));
+        }
+    }
+
+    fn add_group_problems(&mut self) {
+        if self.are_groups_hidden {
+            self.problems.push(HIDDEN_GROUPS.to_owned());
+        }
+
+        for (group, total) in &self.groups {
+            if !total.without_offset.is_empty() {
+                let partitions = total.without_offset.join(", ");
+                self.problems
+                    .push(format!("group {group} has no valid offset on the target for {partitions}"));
+            } else if total.counts.missed > 0 && self.share_groups.contains(group) {
+                self.problems.push(format!(
+                    "share group {group} would miss {} of its unfinished records; let it finish on the source, or \
+                     leave it out with --ignore-group",
+                    total.counts.missed
+                ));
+            } else if total.counts.missed > 0 {
+                self.problems
+                    .push(format!("group {group} would miss {} of its unread records", total.counts.missed));
+            }
+        }
+    }
+
     /// Describes the risks that do not fail the verification.
     fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.groups.is_empty().then(|| NO_GROUPS.to_owned()));
 
+        for topic in &self.without_initial_start {
+            warnings.push(format!(
+                "topic {topic}: {} has no start offsets for it, so any record that the source has ever deleted can \
+                 explain an extra one; run `verify` in the directory where `prepare` saved them",
+                start_offsets::FILE_NAME
+            ));
+        }
         for (topic, [source, target]) in &self.codecs {
             warnings.extend(target.optional_beyond(*source).map(|codec| {
                 format!("topic {topic}: only the copy uses {codec}; check that all its consumers support that codec")

@@ -9,7 +9,7 @@ use commands::migrate::positions::GroupPosition;
 use serde::{Deserialize, Serialize};
 
 use super::fingerprints::{Fingerprint, FingerprintSorter, RUN_LENGTH};
-use super::log::{EntryKind, LogEntry, LogPair, LogSlice};
+use super::log::{DeletedRecords, EntryKind, LogEntry, LogPair, LogSlice};
 
 const SORT_FAILED: &str = "cannot use the temporary file; choose another directory with --temp-dir";
 
@@ -52,6 +52,8 @@ pub(super) struct SortedResult {
     pub(super) counts: RecordCounts,
     /// The extra records that the source has aborted or never had. In a compacted topic, this includes deleted keys.
     pub(super) foreign: u64,
+    /// The distinct records on the target that the source does not store, including outdated values of a key.
+    only_on_target: u64,
     /// The extra records that are not the latest value of their key.
     pub(super) stale: u64,
     /// The source offsets of the last record that was copied, and of the first that is missing.
@@ -73,8 +75,8 @@ impl SortedResult {
 #[derive(Clone, Copy, Default)]
 pub(super) struct ReadSummary {
     pub(super) last: Option<LogEntry>,
-    /// Whether compaction has removed any offset.
-    pub(super) has_gaps: bool,
+    /// The number of offsets that compaction has removed.
+    pub(super) gaps: u64,
     has_unexpired: bool,
 }
 
@@ -135,28 +137,45 @@ impl<'a> SortedLogs<'a> {
             self.sorter.push(fingerprint).context(SORT_FAILED)?;
         }
 
-        summary.has_gaps |= count < log.offsets.end - log.offsets.start;
+        summary.gaps += u64::try_from(log.offsets.end - log.offsets.start - count).unwrap_or(0);
         Ok(())
     }
 
-    /// Compares whole logs. Retention explains only differences before the first common record, and records that only
-    /// the target has only if `is_source_trimmed`.
-    pub(super) fn compare_whole(&mut self, is_source_trimmed: bool) -> anyhow::Result<SortedResult> {
-        let mut excuses = Excuses { source_end: 0, target_end: 0, tombstones: self.is_compacted };
+    /// Compares whole logs. Retention explains only differences before the first common record, and no more of them
+    /// than it has `deleted`.
+    pub(super) fn compare_whole(&mut self, deleted: DeletedRecords) -> anyhow::Result<SortedResult> {
+        let mut excuses = Excuses { tombstones: self.is_compacted, ..Excuses::default() };
         let strict = self.compare(excuses, &[])?;
         if strict.counts.missing + strict.foreign == 0 {
             return Ok(strict);
         }
 
-        let (source_end, target_end) = strict.first_common.unwrap_or((i64::MAX, i64::MAX));
-        (excuses.source_end, excuses.target_end) =
-            (source_end, if is_source_trimmed { target_end } else { 0 });
+        (excuses.source_end, excuses.target_end) = strict.first_common.unwrap_or((i64::MAX, i64::MAX));
+        let lenient = self.compare(excuses, &[])?;
+        let has_too_many_expired = lenient.counts.expired > deleted.target;
+        let has_too_many_extra = strict.foreign - lenient.foreign > deleted.source;
+        if !has_too_many_expired && !has_too_many_extra {
+            return Ok(lenient);
+        }
+
+        if has_too_many_expired {
+            excuses.source_end = 0;
+        }
+        if has_too_many_extra {
+            excuses.target_end = 0;
+        }
         self.compare(excuses, &[])
+    }
+
+    /// Counts the target's records that the source cannot have had, because neither compaction nor the `deleted` start
+    /// of its log has removed that many. Consumers would read them even if a later record of their key is correct.
+    pub(super) fn unexplained(&self, result: &SortedResult, deleted: u64) -> u64 {
+        result.only_on_target.saturating_sub(self.source.gaps + deleted)
     }
 
     /// Compares the ends of two logs, and counts what groups at these positions would read.
     pub(super) fn compare_tails(&mut self, positions: &[GroupPosition]) -> anyhow::Result<SortedResult> {
-        self.compare(Excuses { source_end: 0, target_end: 0, tombstones: false }, positions)
+        self.compare(Excuses::default(), positions)
     }
 
     fn compare(&mut self, excuses: Excuses, positions: &[GroupPosition]) -> anyhow::Result<SortedResult> {
@@ -184,7 +203,7 @@ impl<'a> SortedLogs<'a> {
 }
 
 /// The differences that retention or compaction explains.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Excuses {
     /// The target may lack expired records before this source offset.
     source_end: i64,
@@ -280,6 +299,7 @@ impl SortedPass<'_> {
     fn close_content(&mut self) {
         let ContentSeen { aborted, on_source, on_target } = std::mem::take(&mut self.content);
         self.has_aborted_copy |= aborted && on_target && !on_source;
+        self.result.only_on_target += u64::from(on_target && !on_source);
     }
 
     fn close_identity(&mut self) {

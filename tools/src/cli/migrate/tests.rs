@@ -26,6 +26,7 @@ struct Migrated {
     target: TestLog,
     cleanup: Cleanup,
     now: i64,
+    initial_start: Option<i64>,
     positions: Vec<GroupPosition>,
     saved: Option<Checkpoint>,
     random: Random,
@@ -40,6 +41,7 @@ impl Migrated {
             target,
             cleanup,
             now: NOW,
+            initial_start: None,
             positions: Vec::new(),
             saved: None,
             random,
@@ -90,7 +92,12 @@ impl Migrated {
     /// Verifies from the saved progress, and saves the new one.
     fn verify(&mut self) -> PartitionResult {
         let retention_ms = self.cleanup.deletes().then_some(7 * DAY);
-        let rules = RemovalRules { cleanup: self.cleanup, retention_ms, delete_retention_ms: DAY };
+        let rules = RemovalRules {
+            cleanup: self.cleanup,
+            retention_ms,
+            delete_retention_ms: DAY,
+            initial_start: self.initial_start,
+        };
         let temp_dir = std::env::temp_dir();
         self.source.read_from.take();
         self.target.read_from.take();
@@ -201,14 +208,13 @@ fn each_alteration_fails_whatever_the_age_of_the_records() {
         m.produce(&records);
         m.copy(&altered);
 
-        let is_retention = alteration == Alteration::RemoveFirst && timestamp == OLD && !follows_verified;
-        assert_eq!(m.passes(), is_retention, "seed {seed}, {alteration:?}");
-        assert_eq!(m.passes(), is_retention, "seed {seed}, {alteration:?}, repeated");
+        assert!(!m.passes(), "seed {seed}, {alteration:?}");
+        assert!(!m.passes(), "seed {seed}, {alteration:?}, repeated");
     }
 }
 
 #[test]
-fn a_compacted_copy_passes_exactly_if_each_key_has_the_same_latest_record() {
+fn a_compacted_copy_passes_exactly_if_it_has_the_latest_record_of_each_key_and_no_foreign_one() {
     let latest = |records: &[TestRecord]| {
         let mut by_key: BTreeMap<u8, TestRecord> =
             records.iter().map(|record| (record.key, *record)).collect();
@@ -230,7 +236,8 @@ fn a_compacted_copy_passes_exactly_if_each_key_has_the_same_latest_record() {
         m.produce(&records);
         m.copy_with_repeats(&altered);
 
-        let is_same = latest(&[&verified[..], &records].concat()) == latest(&[verified, altered].concat());
+        let is_same = altered.iter().all(|record| records.contains(record))
+            && latest(&[&verified[..], &records].concat()) == latest(&[verified, altered].concat());
         assert_eq!(m.passes(), is_same, "seed {seed}, {alteration:?}");
         verdicts[usize::from(is_same)] += 1;
     }
@@ -290,11 +297,63 @@ fn retention_explains_only_the_first_keys_of_a_compacted_topic() {
     }
 }
 
+/// Makes two logs in which each letter is an expired record with a key of its own. An underscore is a deleted record.
+fn lettered(cleanup: Cleanup, source: &str, target: &str) -> Migrated {
+    let mut m = Migrated::new(1, cleanup);
+    for (log, letters) in [(&mut m.source, source), (&mut m.target, target)] {
+        let records = letters.bytes().map(|key| TestRecord { timestamp: OLD, key, value: Some(0) });
+        log.append_singly(&records.collect::<Vec<_>>());
+        log.start = letters.bytes().take_while(|letter| *letter == b'_').count() as i64;
+    }
+    m
+}
+
+#[test]
+fn retention_explains_no_more_records_than_it_has_deleted_since_the_copy_began() {
+    for (source, target, initial_start, passes) in [
+        ("__cd", "abcd", Some(0), true),
+        ("__cd", "ababcd", Some(0), true),
+        ("__cd", "_bcabcd", Some(0), true),
+        ("__cd", "abcd", Some(1), false),
+        ("__cd", "xcd", Some(2), false),
+        ("__cd", "abcd", None, true),
+        ("__cd", "xabcd", None, false),
+        ("__cd", "abcxcd", None, false),
+        ("__", "abab", None, true),
+        ("__", "abx", None, false),
+        ("abcd", "__cd", None, true),
+        ("abcd", "_cd", None, false),
+        ("abcd", "cd", None, false),
+        ("ab", "__", None, true),
+        ("ab", "", None, false),
+    ] {
+        for cleanup in [Cleanup::Delete, Cleanup::CompactAndDelete] {
+            let mut m = Migrated { initial_start, ..lettered(cleanup, source, target) };
+            assert_eq!(m.passes(), passes, "{source} / {target} from {initial_start:?}, {cleanup:?}");
+        }
+    }
+}
+
+#[test]
+fn an_outdated_value_on_the_target_needs_a_record_that_the_source_has_compacted() {
+    let record = |value| TestRecord { timestamp: RECENT, key: 1, value: Some(value) };
+    for is_compacted in [false, true] {
+        let mut m = Migrated::new(1, Cleanup::Compact);
+        m.source.append_singly(&[record(1), record(3)]);
+        m.target.append_singly(&[record(2), record(3)]);
+        if is_compacted {
+            m.source.remove(0);
+        }
+        assert_eq!(m.passes(), is_compacted);
+    }
+}
+
 #[test]
 fn a_later_run_reads_only_the_tail_although_the_copy_lagged() {
     for (seed, cleanup) in (0..SEEDS).flat_map(|seed| [(seed, Cleanup::Delete), (seed, Cleanup::Compact)]) {
         let mut m = Migrated::new(seed, cleanup);
-        m.positions = vec![GroupPosition { group: "idle".to_owned(), source: 0, target: Some(0) }];
+        m.positions =
+            vec![GroupPosition { group: "idle".to_owned(), target: Some(0), ..GroupPosition::default() }];
         m.produce_and_copy(RECENT);
 
         let (mut uncopied, mut ends) = (Vec::new(), [0, 0]);
@@ -387,15 +446,11 @@ fn progress_does_not_vouch_for_a_key_whose_tombstone_was_removed_before_it_was_c
     assert_eq!(m.verify().records.fault, Some(CopyFault::Foreign(1)));
 }
 
-/// Verifies two logs in which each letter is a record, and returns what a group at these offsets would experience.
+/// Verifies two [`lettered`] logs, and returns what a group at these offsets would experience.
 fn group(source: &str, target: &str, (on_source, on_target): (i64, Option<i64>)) -> (u64, u64, TargetOffset) {
-    let mut m = Migrated::new(1, Cleanup::Delete);
-    for (log, letters) in [(&mut m.source, source), (&mut m.target, target)] {
-        let records = letters.bytes().map(|key| TestRecord { timestamp: RECENT, key, value: Some(0) });
-        log.append_singly(&records.collect::<Vec<_>>());
-        log.start = letters.bytes().take_while(|letter| *letter == b'_').count() as i64;
-    }
-    m.positions = vec![GroupPosition { group: "g".to_owned(), source: on_source, target: on_target }];
+    let mut m = lettered(Cleanup::Delete, source, target);
+    m.positions =
+        vec![GroupPosition { group: "g".to_owned(), is_share: false, source: on_source, target: on_target }];
 
     let [first, resumed] = [(); 2].map(|()| m.verify().groups.remove(0));
     assert_eq!((first.counts, first.offset), (resumed.counts, resumed.offset));
@@ -406,7 +461,6 @@ fn group(source: &str, target: &str, (on_source, on_target): (i64, Option<i64>))
 fn missed_and_reread_records_are_counted_exactly() {
     use TargetOffset::{Missing, Pending, Valid};
 
-    // An underscore is a deleted record.
     for (source, target, position, expected) in [
         ("abc", "abc", (2, Some(2)), (0, 0, Valid)),
         ("abc", "abc", (2, Some(0)), (0, 2, Valid)),

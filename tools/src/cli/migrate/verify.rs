@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use commands::migrate::clusters::{MigratedTopic, Migration, MigrationArgs};
-use commands::migrate::positions::{GroupPosition, group_positions};
+use commands::migrate::positions::{GroupPosition, are_groups_hidden, group_positions, source_groups};
+use commands::migrate::start_offsets::StartOffsets;
 use commands::output::OutputFormat;
 use commands::pattern::Pattern;
 use perf::exit::DATA_CHECK;
@@ -48,6 +49,7 @@ pub(super) struct VerifyArgs {
 struct PartitionJob<'a> {
     topic: &'a MigratedTopic,
     index: i32,
+    rules: RemovalRules,
     positions: Vec<GroupPosition>,
     /// See [`SavedPartition::scope`].
     scope: String,
@@ -57,27 +59,38 @@ struct PartitionJob<'a> {
 /// Runs the verification, and returns the exit code.
 pub(super) fn run(args: &VerifyArgs, format: OutputFormat) -> anyhow::Result<u8> {
     let mut migration = Migration::connect(&args.migration)?;
-    let mut positions = group_positions(&mut migration, &args.ignore_group)?;
-    let Migration { source, target, topics } = migration;
+    let start_offsets = StartOffsets::read()?;
+    let mut report = VerifyReport::default();
 
-    let (mut report, mut file) = (VerifyReport::default(), ProgressFile::open(&args.temp_dir));
+    let groups = source_groups(&mut migration, &args.ignore_group)?;
+    let mut positions = group_positions(&mut migration, &groups)?;
+    report.share_groups.extend(groups.into_iter().filter(|group| group.is_share).map(|group| group.name));
+    report.are_groups_hidden =
+        are_groups_hidden(&mut migration.source, &args.ignore_group).context("source")?;
+
+    let mut file = ProgressFile::open(&args.temp_dir);
     let mut jobs = Vec::new();
-    for topic in &topics {
+    for topic in &migration.topics {
         report.add_settings(topic);
 
         // With another policy, the target may remove verified records from the middle of its log.
         let copy = topic.target.as_ref().map(|(copy, settings)| {
             (copy.id, settings.get("cleanup.policy"), settings.get("delete.retention.ms"))
         });
-        let scope = format!("{:?}", (&source.id, topic.source.id, &target.id, copy, rules(topic)));
         for partition in topic.source.places() {
-            let (positions, index) = (positions.remove(&partition).unwrap_or_default(), partition.1);
-            let mut job = PartitionJob { topic, index, positions, scope: scope.clone(), saved: None };
-            job.saved = file.get(&job.name(), &scope).filter(|_| !args.from_start).cloned();
+            let index = partition.1;
+            let rules = rules(topic, start_offsets.get(&migration, &topic.source, index));
+            let scope =
+                format!("{:?}", (&migration.source.id, topic.source.id, &migration.target.id, copy, rules));
+            let positions = positions.remove(&partition).unwrap_or_default();
+
+            let mut job = PartitionJob { topic, index, rules, positions, scope, saved: None };
+            job.saved = file.get(&job.name(), &job.scope).filter(|_| !args.from_start).cloned();
             jobs.push(job);
         }
     }
 
+    let Migration { source, target, .. } = migration;
     let mut workers = Vec::new();
     for _ in 1..jobs.len().min(args.parallel.into()) {
         workers.push(Worker {
@@ -87,21 +100,21 @@ pub(super) fn run(args: &VerifyArgs, format: OutputFormat) -> anyhow::Result<u8>
     }
     workers.push(Worker { source, target });
 
-    let ends = compare_partitions(&mut workers, &jobs, &args.temp_dir, &mut file, &mut report);
+    let results = compare_partitions(&mut workers, &jobs, &args.temp_dir, &mut file, &mut report);
     file.save();
-    check_source_is_idle(&mut workers, &jobs, &ends?, &mut report)?;
+    check_logs_are_idle(&mut workers, &jobs, &results?, &mut report)?;
 
     Ok(if report.conclude(format) { 0 } else { DATA_CHECK })
 }
 
-/// Adds all partitions to the report. Returns the source offsets up to which they were compared.
+/// Adds all partitions to the report. Returns their results in the order of the jobs.
 fn compare_partitions(
     workers: &mut [Worker],
     jobs: &[PartitionJob<'_>],
     temp_dir: &Path,
     file: &mut ProgressFile,
     report: &mut VerifyReport,
-) -> anyhow::Result<Vec<i64>> {
+) -> anyhow::Result<Vec<PartitionResult>> {
     let (bytes_read, started) = (AtomicU64::new(0), Instant::now());
     let (mut results, mut printed_at) = (Vec::new(), started);
     eprintln!("0 of {} partitions compared", jobs.len());
@@ -133,41 +146,65 @@ fn compare_partitions(
     for (job, (_, result, codecs)) in jobs.iter().zip(&results) {
         report.add_partition(&job.topic.source.name, job.index, result, *codecs);
     }
-    Ok(results.iter().map(|(_, result, _)| result.source_end).collect())
+    Ok(results.into_iter().map(|(_, result, _)| result).collect())
 }
 
-/// Reports records after the compared offsets, because nothing is known about their copies.
-fn check_source_is_idle(
+/// Reports records after the compared offsets, because nothing is known about them. That includes open transactions.
+fn check_logs_are_idle(
     workers: &mut [Worker],
     jobs: &[PartitionJob<'_>],
-    ends: &[i64],
+    results: &[PartitionResult],
     report: &mut VerifyReport,
 ) -> anyhow::Result<()> {
     let bytes_read = AtomicU64::new(0);
-    let high_watermark = |worker: &mut Worker, job: &PartitionJob<'_>| {
-        let scanner =
-            PartitionScanner::new((&mut worker.source, "source"), &job.topic.source, job.index, &bytes_read);
-        scanner.expect("the source has the partition").high_watermark()
+    let high_watermarks = |worker: &mut Worker, job: &PartitionJob<'_>| {
+        let [source, target] =
+            job.scanners(worker, &bytes_read).map(|log| log.map_or(Ok(0), |mut log| log.high_watermark()));
+        anyhow::Ok((source?, target?))
     };
 
-    run_jobs(workers, jobs, high_watermark, |done| {
-        if let Some((index, _)) = done.filter(|(index, end)| ends[*index] != *end) {
-            report.growing.insert(jobs[index].topic.source.name.clone());
+    run_jobs(workers, jobs, high_watermarks, |done| {
+        let Some((index, (source_end, target_end))) = done else { return };
+
+        let topic = &jobs[index].topic.source.name;
+        if source_end != results[index].source_end {
+            report.growing.insert(topic.clone());
+        }
+        if target_end != results[index].target_end {
+            report.growing_copies.insert(topic.clone());
         }
     })
 }
 
-fn rules(topic: &MigratedTopic) -> RemovalRules {
+fn rules(topic: &MigratedTopic, initial_start: Option<i64>) -> RemovalRules {
     RemovalRules {
         cleanup: topic.plan.cleanup(),
         retention_ms: topic.plan.retention_ms(),
         delete_retention_ms: topic.plan.delete_retention_ms().unwrap_or(0),
+        initial_start,
     }
 }
 
 impl PartitionJob<'_> {
     fn name(&self) -> String {
         format!("{}/{}", self.topic.source.name, self.index)
+    }
+
+    /// Returns the readers of the partition on the source and, if it exists there, on the target.
+    fn scanners<'w>(
+        &self,
+        worker: &'w mut Worker,
+        bytes_read: &'w AtomicU64,
+    ) -> [Option<PartitionScanner<'w>>; 2] {
+        let Worker { source, target } = worker;
+        let mut original =
+            PartitionScanner::new((source, "source"), &self.topic.source, self.index, bytes_read);
+        if let Some(original) = &mut original {
+            original.may_have_empty_tail = self.rules.cleanup.compacts();
+        }
+
+        let Some((copy, _)) = &self.topic.target else { return [original, None] };
+        [original, PartitionScanner::new((target, "target"), copy, self.index, bytes_read)]
     }
 
     /// Returns the result, and the codecs on the source and on the target.
@@ -177,21 +214,12 @@ impl PartitionJob<'_> {
         temp_dir: &Path,
         bytes_read: &AtomicU64,
     ) -> anyhow::Result<(PartitionResult, [CodecSet; 2])> {
-        let (rules, copy) = (rules(self.topic), self.topic.target.as_ref().map(|(copy, _)| copy));
-        let mut original =
-            PartitionScanner::new((&mut worker.source, "source"), &self.topic.source, self.index, bytes_read);
-        if let Some(original) = &mut original {
-            original.may_have_empty_tail = rules.cleanup.compacts();
-        }
-        let copy = copy.and_then(|copy| {
-            PartitionScanner::new((&mut worker.target, "target"), copy, self.index, bytes_read)
-        });
-        let logs = [original, copy].map(RefCell::new);
+        let logs = self.scanners(worker, bytes_read).map(RefCell::new);
 
         let mut attempts = 0;
         let result = loop {
             let now_ms = server::runtime::clock::now().wall.0;
-            let verifier = PartitionVerifier::new((&logs[0], &logs[1]), rules, now_ms, temp_dir)?;
+            let verifier = PartitionVerifier::new((&logs[0], &logs[1]), self.rules, now_ms, temp_dir)?;
             let result = verifier.run(&self.positions, self.saved.as_ref().map(|saved| &saved.checkpoint))?;
 
             let take_skipped = |log: &RefCell<Option<PartitionScanner<'_>>>| {

@@ -125,6 +125,105 @@ fn verify_names_the_checks_that_it_could_not_make() {
 }
 
 #[test]
+fn verify_accepts_only_extra_records_that_the_source_deleted_after_prepare() {
+    let clusters = Clusters::start();
+    let trim = |offset| {
+        clusters.source.ok(&["topic", "alter", "orders", "--delete-records-before", offset, "--yes"])
+    };
+    produce(&clusters.source, "abcde");
+    trim("2");
+    clusters.migrate(&["prepare"], 0);
+    produce(&clusters.target, "xcde");
+    trim("3");
+
+    // Repeating `prepare` keeps the offsets from before the copy.
+    let path = clusters.directory.path().join("ringlog-start-offsets.json");
+    let saved = std::fs::read(&path).expect("the start offsets");
+    clusters.migrate(&["prepare"], 0);
+    assert_eq!(std::fs::read(&path).expect("the start offsets"), saved);
+    assert!(clusters.migrate(&["verify"], 5).out.contains("2 records that the source has aborted, deleted"));
+
+    std::fs::remove_file(&path).expect("removed");
+    assert!(clusters.migrate(&["verify"], 0).out.contains("has no start offsets"));
+
+    // The progress of the more lenient run does not count.
+    std::fs::write(&path, saved).expect("written");
+    clusters.verify(5);
+}
+
+#[test]
+fn verify_fails_if_a_share_group_would_miss_unfinished_records() {
+    let clusters = Clusters::start();
+    clusters.migrate(&["prepare"], 0);
+    produce(&clusters.source, "abcde");
+    produce(&clusters.target, "abcde");
+    let work = |count| clusters.source.ok(&["consume", "orders", "--share", "-g", "workers", "-n", count]);
+    let reset = |position| {
+        clusters.target.ok(&[
+            "group",
+            "reset-offsets",
+            "workers",
+            "--share",
+            "-t",
+            "orders",
+            position,
+            "--execute",
+        ])
+    };
+
+    work("2");
+    assert_eq!(clusters.verify(5)["groups"][0]["missed"], 3);
+    clusters.migrate(&["verify", "--ignore-group", "workers"], 0);
+
+    reset("--to-earliest");
+    assert_eq!(clusters.verify(0)["groups"][0]["reread"], 2);
+    reset("--to-latest");
+    assert!(clusters.migrate(&["verify"], 5).out.contains("share group workers would miss 3"));
+
+    work("3");
+    assert_eq!(clusters.verify(0)["groups"][0]["missed"], 0);
+}
+
+#[test]
+fn verify_fails_while_a_transaction_hides_records_on_the_target() {
+    let clusters = Clusters::start();
+    clusters.migrate(&["prepare"], 0);
+    let mut producer = clusters.target.spawn_fed(&["produce", "-t", "orders", "--transactional-id", "trial"]);
+    producer.write("x\n");
+    let read = ["consume", "orders", "-e", "--isolation-level", "uncommitted"];
+    crate::harness::until("it is sent", || clusters.target.ok(&read) == "x\n");
+
+    assert!(
+        clusters.migrate(&["verify"], 5).out.contains("the target has new records or an open transaction")
+    );
+    assert_eq!(producer.finish().code, Some(0));
+}
+
+#[test]
+fn verify_fails_if_the_source_hides_its_groups() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let source = World::with("0", &[authorizer, "allow.everyone.if.no.acl.found=true"]);
+    source.ok(&["topic", "create", "orders", "-p", "1"]);
+    let clusters =
+        Clusters { source, target: World::start(), directory: tempfile::tempdir().expect("a directory") };
+    clusters.migrate(&["prepare"], 0);
+    clusters.verify(0);
+
+    clusters.source.ok(&[
+        "acl",
+        "create",
+        "--allow-principal",
+        "User:other",
+        "--operation",
+        "describe",
+        "--group",
+        "*",
+    ]);
+    assert!(clusters.migrate(&["verify"], 5).out.contains("its user lacks Describe"));
+    clusters.migrate(&["verify", "--ignore-group", "*"], 0);
+}
+
+#[test]
 fn finish_refuses_swapped_clusters() {
     let mut clusters = Clusters::start();
     clusters.migrate(&["prepare"], 0);
