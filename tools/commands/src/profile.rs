@@ -6,9 +6,9 @@ use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use client::address::broker_address;
 use client::security::profiles::{ProfileSettings, ProfileStore};
+use client::security::redact;
 use serde_json::{Value, json};
 
-use super::debug::redact;
 use super::exit::UsageError;
 use super::output::{OutputArgs, OutputFormat, print_json};
 use super::table::table;

@@ -6,6 +6,7 @@
 //! | `settings` | Merges flags and property files |
 //! | `profiles` | Stores settings under a name |
 //! | `secrets` | Resolves `${env:…}` and `${file:…}`; hides secrets from the process list and reports |
+//! | `redact` | Recognizes secrets in any text, for reports and the debug bundle |
 //! | `jaas_file` | Takes the login from the JAAS file in `KAFKA_OPTS` |
 //! | `tls` | Loads trusted CAs and the client certificate |
 //! | `sasl` | Selects the mechanism and credentials |
@@ -19,6 +20,7 @@ mod jaas_file;
 mod names;
 pub mod portable;
 pub mod profiles;
+pub mod redact;
 mod sasl;
 pub mod secrets;
 mod settings;

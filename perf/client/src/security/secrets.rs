@@ -12,6 +12,7 @@ use auth::config_file;
 use auth::config_provider::{ConfigProvider, ValueLocation, expand};
 
 use super::names::is_secret;
+use super::redact::{self, HIDDEN, may_be_secret};
 
 /// Prefix of the environment variables to which [`hide_secret_arguments`] moves secrets. It avoids `RINGLOG_`, which
 /// brokers read as settings.
@@ -92,19 +93,42 @@ fn look_up(provider: ConfigProvider, place: &str) -> anyhow::Result<String> {
     }
 }
 
-/// Returns the position of the secret in a `NAME=VALUE` argument, which may be prefixed with its flag.
-fn secret_at(word: &str) -> Option<usize> {
-    let at = word.match_indices('=').take(2).find(|(at, _)| is_secret(&word[..*at]))?.0 + 1;
-    reference(&word[at..]).is_none().then_some(at)
+/// Returns the position of the value in a `NAME=VALUE` argument, which may be prefixed with its flag.
+fn value_of(word: &str, is_wanted: fn(&str) -> bool) -> Option<usize> {
+    Some(word.match_indices('=').take(2).find(|(at, _)| is_wanted(&word[..*at]))?.0 + 1)
 }
 
-/// Returns a command-line argument with any secret hidden, for use in reports.
+/// Returns the position of the secret in a `NAME=VALUE` argument.
+fn secret_at(word: &str) -> Option<usize> {
+    value_of(word, is_secret).filter(|at| reference(&word[*at..]).is_none())
+}
+
+/// Load options such as `keys` have neither dots nor underscores, unlike settings and environment variables.
+fn is_hidden_in_reports(name: &str) -> bool {
+    is_secret(name) || name.contains(['.', '_']) && !name.contains([' ', '/']) && may_be_secret(name)
+}
+
+/// Returns a command-line argument or a shell command with any secret hidden, for use in reports.
 #[must_use]
-pub fn redacted(word: &str) -> String {
+pub fn redacted(argument: &str) -> String {
     // Also hide references to secrets that were moved to the environment. Unlike the user's own references, they mean
     // nothing outside this process.
-    let moved = word.find(&format!("${{env:{MOVED}"));
-    secret_at(word).or(moved).map_or_else(|| word.to_owned(), |at| format!("{}[hidden]", &word[..at]))
+    let moved = argument.find(&format!("${{env:{MOVED}"));
+    let value = value_of(argument, is_hidden_in_reports);
+    if moved.is_none()
+        && value.is_some_and(|at| !argument[..at].contains(' ') && reference(&argument[at..]).is_some())
+    {
+        return argument.to_owned();
+    }
+
+    // In a shell command, an assignment can begin at any word, and its end depends on quoting.
+    let mut words = argument.match_indices(' ').map(|(at, _)| at + 1);
+    let assigned = words.find_map(|start| Some(start + value_of(&argument[start..], is_hidden_in_reports)?));
+
+    match [moved, value, assigned].into_iter().flatten().min() {
+        Some(at) => redact::text(&format!("{}{HIDDEN}", &argument[..at])),
+        None => redact::text(argument),
+    }
 }
 
 /// Hides command-line secrets from the process list by re-executing this program with them in its environment, which
@@ -136,4 +160,42 @@ pub fn hide_secret_arguments(password_flags: &[&str]) -> std::io::Result<()> {
         return Ok(());
     }
     Err(Command::new(std::env::current_exe()?).arg0(&words[0]).args(&words[1..]).envs(moved).exec())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_hide_secrets_by_name_and_by_form() {
+        for (argument, shown) in [
+            ("sasl.password=a b", "sasl.password=[hidden]"),
+            ("--set=basic.auth.user.info=a:b", "--set=basic.auth.user.info=[hidden]"),
+            ("a.url=https://me:pw@idp/keys?sig=1", "a.url=https://[hidden]@idp/keys?[hidden]"),
+            (
+                "1s=curl -H 'Authorization: Bearer abc' host",
+                "1s=curl -H 'Authorization: Bearer [hidden] host",
+            ),
+            (
+                "curl http://me:pw@host; API_KEY='a b' ./restart",
+                "curl http://[hidden]@host; API_KEY=[hidden]",
+            ),
+            ("pass=${env:HIDDEN_ARGUMENT_3}", "pass=[hidden]"),
+        ] {
+            assert_eq!(redacted(argument), shown);
+        }
+    }
+
+    #[test]
+    fn reports_keep_what_a_repeated_command_needs() {
+        for argument in [
+            "pass=${env:PASSWORD}",
+            "keys=10,100",
+            "ssl.keystore.location=/etc/a.pem",
+            "ssh://me@a:22,me@b,ssh://me@c",
+            "controller.quorum.voters=1@a:1,2@b:1",
+        ] {
+            assert_eq!(redacted(argument), argument);
+        }
+    }
 }

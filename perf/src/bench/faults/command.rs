@@ -109,7 +109,7 @@ impl CommandRun {
 
     pub(super) fn report(&self, effect: FaultEffect) -> FaultCommand {
         FaultCommand {
-            command: self.command.line.split(' ').map(redacted).collect::<Vec<_>>().join(" "),
+            command: redacted(&self.command.line),
             at_s: self.command.at.as_secs_f64(),
             started_s: self.started.map(|at| at.as_secs_f64()),
             took_s: self.exit().map(|(_, took)| took.as_secs_f64()),

@@ -35,7 +35,7 @@ impl<'a> Bundle<'a> {
     pub(super) fn add(&mut self, name: &str, content: anyhow::Result<String>) -> anyhow::Result<()> {
         let text = match content {
             Ok(json) if name.ends_with(".json") => redact::json(&json)?,
-            Ok(text) => redact::text(&text),
+            Ok(text) => client::security::redact::text(&text),
             Err(error) => {
                 self.errors.push(format!("{name}: {}", self.redactor.known_values(&format!("{error:#}"))));
                 return Ok(());

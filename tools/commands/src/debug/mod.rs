@@ -9,7 +9,7 @@
 //! | `sources` | Reads commands' output, logs and directory listings, within limits |
 
 mod bundle;
-pub(super) mod redact;
+mod redact;
 mod sources;
 
 use std::path::PathBuf;

@@ -1,13 +1,10 @@
 //! Removes secrets from diagnostics. Where a name is ambiguous or unknown, its value is hidden.
 
 use std::cmp::Reverse;
-use std::sync::LazyLock;
 
+use client::security::redact::{HIDDEN, may_be_secret, text};
 use metadata::config::broker;
-use regex::Regex;
 use serde_json::Value;
-
-const HIDDEN: &str = "[hidden]";
 
 /// The shortest secret value to hide in logs. Replacing shorter values would mostly hit unrelated text.
 const KNOWN_VALUE_BYTES_MIN: usize = 4;
@@ -15,32 +12,6 @@ const KNOWN_VALUE_BYTES_MIN: usize = 4;
 /// The shortest value of an unknown setting to hide in logs. Shorter values are kept, because most are words such as
 /// `true` or `INFO`.
 const UNKNOWN_SETTING_BYTES_MIN: usize = 16;
-
-/// A setting may hold a secret if its name contains one of these words. `opts` covers JVM options.
-const SECRET_WORDS: [&str; 10] =
-    ["pass", "pwd", "secret", "token", "jaas", "key", "credential", "user.info", "opts", "hmac"];
-
-/// A setting whose name has one of these suffixes holds no secret itself, but only describes one, such as its
-/// location.
-const PUBLIC_ENDINGS: [&str; 5] = [".location", ".filename", ".type", ".algorithm", ".ms"];
-
-/// Secrets that are recognizable in any text, each with its replacement.
-static PATTERNS: LazyLock<[(Regex, &str); 7]> = LazyLock::new(|| {
-    [
-        (r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|\z)", HIDDEN),
-        (r"(://)[^/\s,]+@", "${1}[hidden]@"),
-        (r#"(://[^\s"?]*\?)[^\s"]+"#, "${1}[hidden]"),
-        (r"((?-u:\b)(?:Bearer|Basic) )\S+", "${1}[hidden]"),
-        (r"eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_.-]+", HIDDEN),
-        (r"(LoginModule\s+(?i-u:required|requisite|sufficient|optional)).*", "$1 [hidden]"),
-        // Hide the rest of the line, because the end of the secret depends on quoting, which varies.
-        (
-            r#"((?i-u:pass(words?|phrase)?|secret([._]access)?([._]key)?|token)(\\?"\s*:| ?=)).*"#,
-            "${1}[hidden]",
-        ),
-    ]
-    .map(|(pattern, replacement)| (Regex::new(pattern).expect("the pattern is valid"), replacement))
-});
 
 /// Hides the values of secret settings, and remembers those values so that they can be hidden in logs too.
 #[derive(Default)]
@@ -54,7 +25,7 @@ impl Redactor {
     pub(super) fn settings(&mut self, settings: Vec<(String, String)>) -> String {
         let mut lines = String::new();
         for (name, mut value) in settings {
-            if is_secret(&name) || !name.contains('.') && value.contains('"') {
+            if may_be_secret(&name) || !name.contains('.') && value.contains('"') {
                 self.remember(&value);
                 HIDDEN.clone_into(&mut value);
             } else if !is_known(&name) {
@@ -109,19 +80,6 @@ fn is_known(name: &str) -> bool {
     })
 }
 
-fn is_secret(name: &str) -> bool {
-    let name = name.to_ascii_lowercase().replace('_', ".");
-    SECRET_WORDS.iter().any(|word| name.contains(word))
-        && !PUBLIC_ENDINGS.iter().any(|end| name.ends_with(end))
-}
-
-/// Hides private keys, tokens, the credentials and queries of URLs, and assignments of passwords.
-pub(crate) fn text(text: &str) -> String {
-    PATTERNS
-        .iter()
-        .fold(text.to_owned(), |text, (pattern, with)| pattern.replace_all(&text, *with).into_owned())
-}
-
 /// Applies [`text`] to each string of a JSON document, and hides the `value` field of any object whose name is that
 /// of a secret setting.
 pub(super) fn json(document: &str) -> serde_json::Result<String> {
@@ -135,7 +93,7 @@ fn redact_value(value: &mut Value) {
         Value::String(string) => *string = text(string),
         Value::Array(items) => items.iter_mut().for_each(redact_value),
         Value::Object(fields) => {
-            if fields.get("name").and_then(Value::as_str).is_some_and(is_secret)
+            if fields.get("name").and_then(Value::as_str).is_some_and(may_be_secret)
                 && let Some(Value::String(secret)) = fields.get_mut("value")
             {
                 HIDDEN.clone_into(secret);
@@ -149,24 +107,6 @@ fn redact_value(value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn hides_recognizable_secrets_and_keeps_the_other_lines() {
-        for line in [
-            "-----BEGIN EC PRIVATE KEY-----\nhunter2\n-----END EC PRIVATE KEY-----",
-            "https://bob:a@hunter2@idp/keys",
-            "bearer eyJhbGci.hunter2.c2ln",
-            r#"PlainLoginModule required user_bob="hunter2";"#,
-            r#"{"Password": "a b hunter2"}"#,
-            "-Dssl.key.password=hunter2",
-            "AWS_SECRET_ACCESS_KEY=hunter2",
-            "--set tiering.secret_access_key=hunter2",
-        ] {
-            let redacted = text(&format!("before\n{line}\nafter"));
-            assert!(!redacted.contains("hunter2"), "{redacted}");
-            assert!(redacted.starts_with("before\n") && redacted.ends_with("\nafter"), "{redacted}");
-        }
-    }
 
     #[test]
     fn broken_line_continuations_reveal_no_secrets() {
