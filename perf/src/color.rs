@@ -17,6 +17,24 @@ pub enum VerdictStyle {
     Bad,
 }
 
+impl VerdictStyle {
+    fn style(self) -> Style {
+        let colour = match self {
+            VerdictStyle::Good => AnsiColor::Green,
+            VerdictStyle::Doubtful => AnsiColor::Yellow,
+            VerdictStyle::Bad => AnsiColor::Red,
+        };
+        Style::new().bold().fg_color(Some(colour.into()))
+    }
+
+    /// Returns each escape sequence that [`in_colour`] writes.
+    pub(crate) fn escape_sequences() -> Vec<String> {
+        let all =
+            [VerdictStyle::Good, VerdictStyle::Doubtful, VerdictStyle::Bad].map(|style| in_colour(style, ""));
+        all.concat().split_inclusive('m').map(str::to_owned).collect()
+    }
+}
+
 /// Returns `word` in the verdict's colour if standard output supports colour, and unchanged otherwise.
 pub fn paint(verdict: VerdictStyle, word: impl Display) -> String {
     // Disable colour in tests, which compare plain text but may run in a terminal.
@@ -26,12 +44,7 @@ pub fn paint(verdict: VerdictStyle, word: impl Display) -> String {
 
 /// Returns `word` in the verdict's colour, regardless of terminal support.
 pub fn in_colour(verdict: VerdictStyle, word: impl Display) -> String {
-    let colour = match verdict {
-        VerdictStyle::Good => AnsiColor::Green,
-        VerdictStyle::Doubtful => AnsiColor::Yellow,
-        VerdictStyle::Bad => AnsiColor::Red,
-    };
-    let style = Style::new().bold().fg_color(Some(colour.into()));
+    let style = verdict.style();
     format!("{style}{word}{style:#}")
 }
 

@@ -16,10 +16,11 @@
 //! | `certificate` | A temporary certificate for brokers that a benchmark starts |
 //! | `color` | Coloured terminal output |
 //! | `default_dirs` | Default directories for reports, data and noise floors |
+//! | [`printable`] | Escaping of untrusted text for the terminal |
 //! | `process` | Signalling and waiting for child processes |
 //! | [`quantity`] | Parsing of durations, sizes and other option values |
 //! | `scratch` | Temporary data directories and their cleanup |
-//! | `stdio` | `println!` and related macros that tolerate a closed terminal |
+//! | `stdio` | `println!` and related macros that escape control characters and tolerate a closed terminal |
 //! | [`stop`] | Ctrl-C, SIGTERM and SIGHUP handling |
 //! | [`text`] | Decoding of UTF-8 and UTF-16 input |
 //! | `topology` | The physical core and NUMA node of each CPU |
@@ -48,6 +49,7 @@ pub mod deploy;
 pub mod exit;
 pub mod floors;
 pub mod judge;
+pub mod printable;
 mod process;
 pub mod quantity;
 pub mod report;

@@ -2,12 +2,16 @@
 //!
 //! The standard macros panic when a write fails. A benchmark whose SSH connection has closed must still write its report
 //! and delete its topics, so these macros shadow them throughout the crate.
+//!
+//! They also escape control characters, because the output quotes workloads, saved reports and brokers.
 
 use std::fmt::Arguments;
 use std::io::{self, Write};
 
 use rustix::fs::{FileType, fstat};
 use rustix::io::Errno;
+
+use crate::printable::printable_output;
 
 macro_rules! print {
     ($($argument:tt)*) => { $crate::stdio::write_output(format_args!($($argument)*)) };
@@ -30,7 +34,7 @@ macro_rules! eprintln {
 /// Writes to standard output, ignoring a closed terminal or pipe. Other failures, such as a full disk, end the
 /// process, because truncated results must not look like success.
 pub(crate) fn write_output(text: Arguments<'_>) {
-    if let Err(error) = io::stdout().write_fmt(text)
+    if let Err(error) = io::stdout().write_all(printable_output(&text.to_string()).as_bytes())
         && !is_disconnected(&error)
     {
         eprintln!("ringlog: cannot write to standard output: {error}");
@@ -39,7 +43,7 @@ pub(crate) fn write_output(text: Arguments<'_>) {
 }
 
 pub(crate) fn write_diagnostic(text: Arguments<'_>) {
-    let _ = io::stderr().write_all(text.to_string().as_bytes());
+    let _ = io::stderr().write_all(printable_output(&text.to_string()).as_bytes());
 }
 
 fn is_disconnected(error: &io::Error) -> bool {

@@ -9,6 +9,7 @@ use load::plan::{Pace, Plan};
 use super::BenchArgs;
 use super::quantity::{DurationArg, Fraction};
 use super::resolve::{ResolvedLoad, load_settings};
+use crate::printable::printable;
 use crate::report;
 use crate::report::data::{BrokerFacts, MachineFingerprint, Origin, Setting};
 use crate::report::identity;
@@ -19,7 +20,11 @@ pub use crate::ssh::shell::quoted;
 /// Prints the machine, broker and load to standard error.
 pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broker: &BrokerFacts) {
     let plan = &settled.plan;
-    eprintln!("ringlog {}  bench \"{}\"", identity::build(), identity::title(&settled.name, broker));
+    eprintln!(
+        "ringlog {}  bench \"{}\"",
+        identity::build(),
+        printable(&identity::title(&settled.name, broker))
+    );
     terminal::note(&super::floors::machine_line(machine));
     let cores: std::collections::BTreeSet<_> = broker.cores.iter().collect();
     let cores = cores.into_iter().map(u32::to_string).collect::<Vec<_>>().join(",");

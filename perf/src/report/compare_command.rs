@@ -22,6 +22,7 @@ use crate::compare::writer::TextFormat;
 use crate::compare::{self, CompareError, CompareOptions, capacity_text, overlay_text, text, trend};
 use crate::default_dirs;
 use crate::exit::{self, UsageError};
+use crate::printable::printable_output;
 
 pub(super) const COMPARE_HELP: &str = "\
 Name an input with NAME=PATH. Options for one log follow its path: FILE#tag=READ,unit=us,as=end_to_end.
@@ -54,7 +55,7 @@ pub(super) struct CompareArgs {
     /// Show one or two inputs as an overlay, without requiring a verdict
     #[arg(long)]
     overlay: bool,
-    /// Unit of the values in HdrHistogram logs from other tools [default: ns]
+    /// Unit of the values in HdrHistogram logs from other tools
     #[arg(long, value_name = "UNIT")]
     hlog_unit: Option<TimeUnit>,
     /// Directory of saved noise floors [default: ~/.local/share/ringlog/noise and perf/noise]
@@ -124,7 +125,7 @@ impl OutputArgs {
         } else {
             render(TextFormat::Plain)
         };
-        Ok(std::io::stdout().write_all(text.as_bytes())?)
+        Ok(std::io::stdout().write_all(printable_output(&text).as_bytes())?)
     }
 
     /// Prints the path of the HTML page, or how to request one, unless the output is JSON or Markdown.

@@ -41,7 +41,6 @@ pub mod output;
 pub mod partition;
 pub mod pattern;
 mod placement;
-pub mod printable;
 pub mod profile;
 mod quorum;
 pub mod quota;
@@ -57,3 +56,5 @@ mod time_lag;
 pub mod topic;
 pub mod txn;
 pub mod user;
+
+pub use perf::printable;
