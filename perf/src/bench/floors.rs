@@ -11,7 +11,7 @@ use super::disk;
 use super::quantity::Bytes;
 use crate::floors::{self, FloorSession};
 use crate::report::data::{Floors, FloorsSource};
-use crate::report::{machine, terminal, units};
+use crate::report::{folder, machine, terminal, units};
 use crate::topology::separate_cpu;
 use crate::{default_dirs, exit};
 
@@ -64,6 +64,9 @@ pub fn run(args: &FloorsArgs) -> anyhow::Result<u8> {
     if let Some(out) = &args.out {
         std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
         let path = out.join("floors.json");
+        if path.is_file() {
+            folder::move_aside(out, std::slice::from_ref(&path))?;
+        }
         std::fs::write(&path, format!("{}\n", serde_json::to_string_pretty(&measured)?))
             .with_context(|| format!("cannot write {}", path.display()))?;
     }

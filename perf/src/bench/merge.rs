@@ -7,6 +7,7 @@ use load::Outcome;
 
 use super::assemble;
 use super::distributed::results::{self, WorkerFile};
+use super::experiment::saved;
 use super::load_options::LoadOptions;
 use super::resolve::settle;
 use super::run::exit_code;
@@ -39,6 +40,12 @@ pub fn run(args: &MergeArgs) -> anyhow::Result<u8> {
     let name = calendar::run_id(load::clock::wall_ms().cast_unsigned(), "merged");
     let out = folder::create(args.out.as_deref(), &name)?;
     let _lock = folder::lock(&out)?;
+
+    // A worker's result is an input, which a repeated merge needs in the same place.
+    let mut earlier = saved::earlier_files(&out, std::iter::empty())?;
+    earlier.retain(|file| !file.ends_with(results::FILE_NAME));
+    folder::move_aside(&out, &earlier)?;
+
     run.write(&out).with_context(|| format!("cannot write the report to {}", out.display()))?;
     if args.json {
         println!("{}", serde_json::to_string_pretty(&run.document)?);

@@ -36,6 +36,8 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&RunReport, u8) -> u8) -> any
     let settled = session.settle(&args.knobs, None)?;
     faults::check(&args.commands, &settled.plan, &settled.slos)?;
     let around = RunFloors::before(args, &settled.plan, &session.broker_cpus(&settled))?;
+
+    super::experiment::saved::move_earlier(session.out(), std::iter::empty())?;
     session.start(&settled)?;
     session.header(&settled);
     let out = session.out().to_path_buf();

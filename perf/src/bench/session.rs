@@ -1,5 +1,6 @@
 //! The resources that one or more runs share: the broker, the report folder, CPUs and the metrics endpoint.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -63,6 +64,8 @@ pub(super) struct BenchSession {
     role: Role,
     cpus: Rc<CpuClaims>,
     metrics: Option<LiveMetrics>,
+    /// The result of `--warmup-like`. It is read only once, because the report may then be moved out of `--out`.
+    warm_reference: Cell<Option<WarmWindow>>,
     _folder_lock: File,
 }
 
@@ -111,6 +114,7 @@ impl BenchSession {
             role: Role::open(&args, &out)?,
             cpus: Rc::new(CpuClaims::new()),
             metrics,
+            warm_reference: Cell::default(),
             _folder_lock: folder_lock,
             args,
             file,
@@ -165,7 +169,8 @@ impl BenchSession {
             plan.payload = payload(file)?;
         }
         if let (Some(file), Some(rule)) = (&settled.warm_like, &mut plan.warm_rule) {
-            rule.before = Some(measured_before(file)?);
+            rule.before = Some(self.warm_reference.get().map_or_else(|| measured_before(file), Ok)?);
+            self.warm_reference.set(rule.before);
         }
         self.role.adjust(&mut settled)?;
         settled.plan.check().map_err(exit::UsageError::because)?;

@@ -9,7 +9,7 @@ use crate::report::data::{Interval, LatencySet};
 use crate::report::json::RunReport;
 use crate::report::judgement::RunProblem;
 use crate::report::run::{self, ReadRunError};
-use crate::report::{Run, units};
+use crate::report::{Run, folder, units};
 
 /// Maximum number of runs per side.
 pub const RUNS_MAX: usize = 1_000;
@@ -111,7 +111,8 @@ pub fn folders(path: &Path) -> Result<Vec<PathBuf>, RunSetError> {
         let entry = entry.map_err(failed)?;
         let dir = entry.path();
         // Skip hidden directories, because they hold reports that are still being written.
-        if run::is_run(&dir) && !entry.file_name().as_encoded_bytes().starts_with(b".") {
+        let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
+        if run::is_run(&dir) && !is_hidden && !folder::is_moved_aside(&dir) {
             found.push(dir);
         }
     }

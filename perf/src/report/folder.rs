@@ -1,11 +1,13 @@
-//! Manages the folder of a report. Writing a report may overwrite an earlier report, but never any other file.
+//! Manages the folder of a report. A command moves earlier results aside, and never overwrites the user's files.
 
+use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
+use super::terminal;
 use crate::default_dirs;
 use crate::exit::UsageError;
 
@@ -18,6 +20,9 @@ const STAGING: &str = ".ringlog-staging";
 
 /// Holds the files of a complete report that have not yet been moved into place.
 const COMMITTED: &str = ".ringlog-committed";
+
+/// The subdirectory for the results of an earlier command. Further ones get a number, as in `earlier.2`.
+const EARLIER: &str = "earlier";
 
 /// Text near the start of every JSON document of a report.
 const JSON_SIGNATURE: &str = "\"schema_version\"";
@@ -60,6 +65,31 @@ pub(crate) fn lock(dir: &Path) -> anyhow::Result<File> {
     Ok(folder)
 }
 
+/// Moves `files`, which are below `dir`, to a new subdirectory. They keep their layout, so their links still work.
+pub(crate) fn move_aside(dir: &Path, files: &[PathBuf]) -> anyhow::Result<()> {
+    if files.is_empty() {
+        return Ok(());
+    }
+
+    let target = default_dirs::create_unique_dir(&dir.join(EARLIER))
+        .with_context(|| format!("cannot create a directory in {}", dir.display()))?;
+    for from in files {
+        let to = target.join(from.strip_prefix(dir)?);
+        fs::create_dir_all(to.parent().unwrap_or(&target))
+            .and_then(|()| fs::rename(from, &to))
+            .with_context(|| format!("cannot move {} to {}", from.display(), to.display()))?;
+    }
+
+    terminal::note(&format!("note    earlier results were moved to {}", target.display()));
+    Ok(())
+}
+
+/// Returns whether `dir` has a name that [`move_aside`] chooses. Its results do not belong to those beside it.
+pub(crate) fn is_moved_aside(dir: &Path) -> bool {
+    let is_number = |text: &OsStr| text.as_encoded_bytes().iter().all(u8::is_ascii_digit);
+    dir.file_stem().is_some_and(|stem| stem == EARLIER) && dir.extension().is_none_or(is_number)
+}
+
 /// Replaces a file in one step, so that a killed process leaves either the old or the new content.
 pub(crate) fn write_atomically(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
     let temporary = path.with_added_extension("ringlog-tmp");
@@ -84,7 +114,8 @@ pub(crate) fn publish(dir: &Path, write: impl FnOnce(&Path) -> io::Result<()>) -
     move_committed_files(dir)
 }
 
-fn move_committed_files(dir: &Path) -> io::Result<()> {
+/// Completes a [`publish`] that was interrupted after its commit point.
+pub(crate) fn move_committed_files(dir: &Path) -> io::Result<()> {
     let committed = dir.join(COMMITTED);
     if !committed.symlink_metadata().is_ok_and(|metadata| metadata.is_dir()) {
         return Ok(());

@@ -36,6 +36,10 @@ pub fn run(args: &VersusArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> 
     let out = folder::create(args.out.as_deref(), &format!("versus-{}-{run_id}", args.peer))?;
     let _lock = folder::lock(&out)?;
     let mut results = ComparisonResults::open(&plan, &out, machine)?;
+    if experiment::saved::has_results(&out) {
+        experiment::saved::move_earlier(&out, std::iter::empty())?;
+    }
+
     let runs = remaining(&plan, &results);
     announce(&plan, &results.report, &runs, &out);
     let is_pending = |name: &str| runs.iter().flat_map(|run| &run.rows).any(|(it, _)| it.row.name == name);

@@ -70,10 +70,18 @@ fn a_report_does_not_overwrite_files_that_bench_did_not_create() {
 }
 
 #[test]
-fn an_explicit_output_directory_can_be_reused() {
+fn a_reused_output_directory_keeps_the_earlier_results() {
     let dir = directory();
-    assert_finished(&bench(dir.path(), "--null --out run"));
-    assert_finished(&bench(dir.path(), "--null --out run"));
+    let read = |folder: &str| {
+        ["report.json", "index.html", "latency.hlog", "broker.log"]
+            .map(|name| fs::read(dir.path().join(folder).join(name)).expect(name))
+    };
+
+    assert_finished(&bench(dir.path(), "--out run"));
+    let first = read("run");
+    assert_finished(&bench(dir.path(), "--out run"));
+
+    assert!(read("run/earlier") == first && read("run") != first);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::report::folder;
 use crate::report::generator::WorkerFacts;
 use crate::report::json::RunReport;
 
-pub(super) const FILE_NAME: &str = "worker.json";
+pub(in crate::bench) const FILE_NAME: &str = "worker.json";
 
 /// The format version of the result file. Increase it when older releases can no longer read the file.
 pub(super) const FORMAT: u32 = 1;
@@ -128,7 +128,10 @@ fn find(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     }
     let mut found = vec![path.join(FILE_NAME)];
     for entry in std::fs::read_dir(path).with_context(|| format!("cannot read {}", path.display()))? {
-        found.push(entry?.path().join(FILE_NAME));
+        let dir = entry?.path();
+        if !folder::is_moved_aside(&dir) {
+            found.push(dir.join(FILE_NAME));
+        }
     }
     found.retain(|file| file.is_file());
     found.sort();

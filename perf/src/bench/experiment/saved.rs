@@ -1,4 +1,4 @@
-//! The files that an experiment leaves in its output directory.
+//! The files that a run or an experiment leaves in its output directory.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,11 +8,12 @@ use anyhow::Context;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::bench::distributed::results;
 use crate::compare::overlay::{FailedValue, source_id};
-use crate::default_dirs;
-use crate::report::{folder, terminal};
+use crate::report::folder;
 
-const DOCUMENTS: [&str; 4] = ["comparison.json", "sweep.json", "curve.json", "index.html"];
+/// The main document of each kind of result, except that of `versus`, which resumes.
+const DOCUMENTS: [&str; 4] = ["report.json", "comparison.json", "sweep.json", "curve.json"];
 
 /// The directory with the runs of a comparison's variant.
 pub(crate) fn variant_dir(out: &Path, index: usize) -> PathBuf {
@@ -52,55 +53,65 @@ pub(crate) fn sweep(out: &Path) -> Option<SavedSweep> {
     (!sweep.sources.is_empty()).then_some(sweep)
 }
 
-/// Moves an earlier experiment to a new subdirectory of `out`, so that its results are neither overwritten nor taken
-/// for new ones. It keeps its layout, so its links still work. `variants` are the new experiment's directories.
+/// Returns whether `out` has the results of any command but `versus`.
+pub(crate) fn has_results(out: &Path) -> bool {
+    DOCUMENTS.into_iter().any(|name| folder::has_document(out, name))
+}
+
+/// Moves an earlier run or experiment to a new subdirectory of `out`, so that its results are neither overwritten nor
+/// taken for new ones. `variants` are the new experiment's directories.
 pub(crate) fn move_earlier<'a>(out: &Path, variants: impl Iterator<Item = &'a Path>) -> anyhow::Result<()> {
+    folder::move_aside(out, &earlier_files(out, variants)?)
+}
+
+/// Returns the files and directories that [`move_earlier`] moves.
+pub(crate) fn earlier_files<'a>(
+    out: &Path,
+    variants: impl Iterator<Item = &'a Path>,
+) -> anyhow::Result<Vec<PathBuf>> {
+    folder::move_committed_files(out)
+        .with_context(|| format!("cannot complete the report in {}", out.display()))?;
+
     let sides = if folder::has_document(out, "comparison.json") { 2 } else { 0 };
     let count = sweep(out).map_or(sides, |sweep| sweep.sources.len() + sweep.failures.len());
     let mut parents: BTreeSet<PathBuf> = variants.map(Path::to_path_buf).collect();
     parents.extend((0..count).map(|index| variant_dir(out, index)).chain([out.to_path_buf()]));
 
     let documents =
-        DOCUMENTS.into_iter().filter(|name| folder::has_document(out, name)).map(|name| out.join(name));
-    let earlier: Vec<PathBuf> = documents.chain(parents.iter().flat_map(|dir| variant_files(dir))).collect();
-    if earlier.is_empty() {
-        return Ok(());
-    }
-
-    let target = default_dirs::create_unique_dir(&out.join("earlier"))
-        .with_context(|| format!("cannot create a directory in {}", out.display()))?;
-    for from in earlier {
-        let to = target.join(from.strip_prefix(out)?);
-        fs::create_dir_all(to.parent().unwrap_or(&target))
-            .and_then(|()| fs::rename(&from, &to))
-            .with_context(|| format!("cannot move {} to {}", from.display(), to.display()))?;
-    }
-    terminal::note(&format!("note    earlier results were moved to {}", target.display()));
-    Ok(())
+        DOCUMENTS.into_iter().chain(["index.html"]).filter(|name| folder::has_document(out, name));
+    let documents = documents.map(|name| out.join(name));
+    Ok(documents.chain(parents.iter().flat_map(|dir| variant_files(dir))).collect())
 }
 
-/// Returns the runs, broker logs and profile in a variant's directory, but not the user's files with such names.
+/// Returns the runs, histograms, logs and profile in a variant's directory, but not the user's files with such names.
 fn variant_files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let (runs, mut files): (Vec<PathBuf>, Vec<PathBuf>) = entries.partition(|path| is_experiment_run(path));
 
     // The manifest does not list the logs of brokers on SSH hosts.
-    let report = runs.first().and_then(|run| read_json(&folder::current(run, "report.json")));
-    let has_remote_logs = report.is_some_and(|report| {
-        report["command_line"].as_str().is_some_and(|line| line.contains("--broker-hosts"))
-    });
+    let report = read_json(&folder::current(runs.first().map_or(dir, PathBuf::as_path), "report.json"));
+    let command_line = report.as_ref().and_then(|report| report["command_line"].as_str());
+    let has_remote_logs = command_line.is_some_and(|line| line.contains("--broker-hosts"));
+    let is_single_run = folder::has_document(dir, "report.json");
 
     files.retain(|path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let is_claimed = || folder::is_claimed(dir, &name).unwrap_or(!runs.is_empty());
+        let is_claimed = |without_manifest| folder::is_claimed(dir, &name).unwrap_or(without_manifest);
         if is_broker_log(&name) {
-            has_remote_logs || is_claimed()
+            has_remote_logs || is_claimed(is_single_run || !runs.is_empty())
+        } else if name == "perf.data" {
+            is_claimed(is_single_run || !runs.is_empty())
         } else {
-            name == "perf.data" && is_claimed()
+            is_file_of_single_run(&name) && is_claimed(is_single_run)
         }
     });
     files.extend(runs);
     files
+}
+
+fn is_file_of_single_run(name: &str) -> bool {
+    let is_command_log = name.starts_with("command-") && name.ends_with(".log");
+    is_command_log || name.ends_with(".hgrm") || name == "latency.hlog" || name == results::FILE_NAME
 }
 
 fn is_broker_log(name: &str) -> bool {
@@ -111,7 +122,11 @@ fn is_broker_log(name: &str) -> bool {
 /// An experiment appends the directory's name to a run's ID, unlike a plain run that the user saved under a number.
 fn is_experiment_run(dir: &Path) -> bool {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
-    (name == "maximum" || name.bytes().all(|byte| byte.is_ascii_digit()))
+    let number = name.strip_prefix("one-replica-").unwrap_or(&name);
+
+    // The user chooses the run ID of a worker.
+    (name == "maximum" || number.bytes().all(|byte| byte.is_ascii_digit()))
+        && !dir.join(results::FILE_NAME).exists()
         && read_json(&folder::current(dir, "report.json")).is_some_and(|report| {
             report["run_id"].as_str().is_some_and(|id| id.ends_with(&format!("-{name}")))
         })
@@ -124,6 +139,30 @@ fn read_json(path: &Path) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::compare::runs;
+    use crate::report::{run, sample_distributed};
+
+    #[test]
+    fn a_single_run_moves_whole_and_is_not_taken_for_a_run_of_the_next_experiment() {
+        let dir = tempfile::tempdir().unwrap();
+        let out = dir.path();
+        let mut baseline = sample_distributed::run(8);
+        baseline.document.run_id = "x-one-replica-1".to_owned();
+        fs::write(out.join("mine.hgrm"), "the user's").unwrap();
+
+        for name in ["earlier", "earlier.2"] {
+            sample_distributed::run(7).write(out).unwrap();
+            baseline.write(&out.join("one-replica-1")).unwrap();
+            move_earlier(out, std::iter::empty()).unwrap();
+
+            run::read(&out.join(name)).unwrap();
+            run::read(&out.join(name).join("one-replica-1")).unwrap();
+        }
+        assert!(out.join("mine.hgrm").exists() && !out.join("produce.response.hgrm").exists());
+
+        baseline.write(&out.join("01")).unwrap();
+        assert_eq!(runs::folders(out).unwrap(), [out.join("01")]);
+    }
 
     #[test]
     fn only_the_benchmarks_own_logs_and_profile_move_with_its_runs() {
