@@ -171,7 +171,10 @@ fn read_omb(path: &Path, args: &BenchArgs) -> Result<omb::Omb, UsageError> {
         .ok()
         .filter(|_| args.brokers.is_empty());
     let replicas_max = args.knobs.replication_factor.filter(|replicas| *replicas > 0).or(own_brokers);
-    omb::read(path, args.driver.as_deref(), replicas_max).map_err(UsageError::because)
+
+    let omb = omb::read(path, args.driver.as_deref(), replicas_max).map_err(UsageError::because)?;
+    omb.check_payload(&args.knobs).map_err(UsageError::because)?;
+    Ok(omb)
 }
 
 fn read_any_format(args: &BenchArgs) -> anyhow::Result<LoadOptions> {

@@ -163,7 +163,7 @@ impl RowResolver<'_> {
             vary.check_topic_profiles(&options.knobs)?;
         }
 
-        let (mut file, mut notes) = read_workload(&workload, options.driver.as_deref())?;
+        let (mut file, mut notes) = read_workload(&workload, &options)?;
         let (security, apply_properties) = (self.args.clients.0.clone(), self.args.apply_properties);
         notes.extend(client_config::merge(
             &BenchArgs { security, apply_properties, ..options.clone() },
@@ -478,12 +478,15 @@ fn brief(error: &clap::Error) -> anyhow::Error {
     anyhow!("{}", error.to_string().split("\n\n").next().unwrap_or_default().trim_start_matches("error: "))
 }
 
-fn read_workload(path: &Path, driver: Option<&Path>) -> anyhow::Result<(LoadOptions, Vec<String>)> {
+fn read_workload(path: &Path, options: &BenchArgs) -> anyhow::Result<(LoadOptions, Vec<String>)> {
+    let driver = options.driver.as_deref();
     if !omb::is_omb(path) {
         ensure!(driver.is_none(), "--driver requires an OpenMessaging Benchmark workload (YAML)");
         return workload::read_with_notes(path);
     }
+
     let omb = omb::read(path, driver, None)?;
+    omb.check_payload(&options.knobs)?;
     ensure!(!omb.search, "{} searches for a rate; set its producerRate to compare at one", path.display());
     Ok((omb.knobs, omb.notes))
 }

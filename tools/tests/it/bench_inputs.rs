@@ -1,4 +1,4 @@
-//! How `ringlog bench` uses client properties, secrets and SSH logins.
+//! How `ringlog bench` uses workload files, client properties, secrets and SSH logins.
 
 use std::fs;
 use std::io::Write;
@@ -43,6 +43,41 @@ fn the_report_has_applied_properties_but_no_secrets_or_internal_references() {
     assert!(repeat.contains("--linger 7ms") && repeat.contains("'pass=[hidden]'"), "{repeat}");
     let all = format!("{stderr}{report}{}", fs::read_to_string(dir.path().join("run/index.html")).unwrap());
     assert!(!all.contains("s3cret") && !all.contains("HIDDEN_ARGUMENT"));
+}
+
+#[test]
+fn a_workload_cannot_control_the_terminal_and_the_password_of_a_url_is_not_published() {
+    let dir = directory();
+    fs::write(dir.path().join("w.toml"), r#"name = "a\u001b]0;title\u0007\u009b2J""#).unwrap();
+    let (_broker, mut command) = bench(dir.path(), "--workload w.toml --at");
+    let output = command.arg("100ms=true http://ops:s3cret@127.0.0.1:1/restart").output().unwrap();
+    let compare = ["report", "compare", "run", "run", "--overlay", "--json"];
+    let compared =
+        Command::new(env!("CARGO_BIN_EXE_ringlog")).current_dir(&dir).args(compare).output().unwrap();
+
+    let printed = String::from_utf8([output.stdout, output.stderr, compared.stdout].concat()).unwrap();
+    assert!(printed.contains("]0;title") && !printed.contains(['\x1b', '\x07', '\u{9b}']), "{printed:?}");
+    for name in ["report.json", "index.html"] {
+        let text = fs::read_to_string(dir.path().join("run").join(name)).expect(&printed);
+        assert!(text.contains("http://[hidden]@127.0.0.1:1/restart") && !text.contains("s3cret"), "{name}");
+    }
+}
+
+#[test]
+fn a_missing_omb_payload_file_is_refused_unless_a_flag_replaces_it() {
+    let dir = directory();
+    let workload = "topics: 1\npartitionsPerTopic: 1\nmessageSize: 100\npayloadFile: payload/none.data\n\
+        subscriptionsPerTopic: 1\nconsumerPerSubscription: 1\nproducersPerTopic: 1\nproducerRate: 100\n\
+        testDurationMinutes: 1\n";
+    fs::write(dir.path().join("w.yaml"), workload).unwrap();
+    let (_broker, mut command) = bench(dir.path(), "--workload w.yaml");
+
+    let refused = command.output().unwrap();
+    assert_eq!(refused.status.code(), Some(2), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("payload/none.data"), "{refused:?}");
+
+    let replaced = command.args(["--random-share", "50%"]).output().unwrap();
+    assert!(dir.path().join("run/report.json").exists(), "{replaced:?}");
 }
 
 #[test]

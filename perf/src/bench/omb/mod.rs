@@ -20,7 +20,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use base::record::Codec;
 use load::plan::{Arrivals, FetchLimits, KeySpread, Mode, StartAt, TransactionSize};
 use load::stamp::STAMP_BYTES;
 use serde::Deserialize;
@@ -60,6 +59,8 @@ pub struct Omb {
     pub search: bool,
     /// One sentence for each way in which the translated load differs from the OMB files.
     pub notes: Vec<String>,
+    /// The workload's `payloadFile`, if it was not found.
+    missing_payload: Option<PathBuf>,
 }
 
 /// A workload file, with OMB's names and defaults.
@@ -222,19 +223,23 @@ pub fn read(workload: &Path, driver: Option<&Path>, replicas_max: Option<i16>) -
             parse(&text::read(path, FILE_BYTES_MAX)?, &DRIVER_KEYS).with_context(|| place(path))?;
         omb.take_driver(&parsed, replicas_max).with_context(|| place(path))?;
     }
-    let compressed = omb.knobs.compression.is_some_and(|codec| codec.0 != Codec::None);
-    let needs_file = parsed.payload_file.is_some() && omb.knobs.random_share.is_none();
-    if compressed && needs_file && omb.knobs.payload_file.is_none() {
-        bail!(
-            "{}: the payload file was not found; it is required because results depend on how well it \
-             compresses",
-            place(workload)
-        );
-    }
     Ok(omb)
 }
 
 impl Omb {
+    /// Fails if the workload's payload file is missing, unless the command's `flags` choose other record values.
+    pub(crate) fn check_payload(&self, flags: &LoadOptions) -> anyhow::Result<()> {
+        let Some(file) = &self.missing_payload else { return Ok(()) };
+
+        ensure!(
+            flags.payload_file.is_some() || flags.random_share.is_some(),
+            "the workload's payloadFile {} was not found in its directory, any parent or the working directory; copy \
+             it from the OpenMessaging Benchmark, or choose the values with --payload-file or --random-share",
+            file.display()
+        );
+        Ok(())
+    }
+
     fn note(&mut self, text: impl Into<String>) {
         self.notes.push(text.into());
     }
@@ -352,9 +357,7 @@ impl Omb {
             let folders = path.ancestors().skip(1).chain([Path::new("")]);
             match folders.map(|folder| folder.join(file)).find(|path| path.is_file()) {
                 Some(found) => self.knobs.payload_file = Some(found.to_string_lossy().into_owned()),
-                None => {
-                    self.note(format!("payload file {} was not found; using random bytes", file.display()))
-                }
+                None => self.missing_payload = Some(file.clone()),
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Tests of the translation of workload and driver files.
 
+use base::record::Codec;
 use client::group::GroupProtocol;
 use load::plan::{Acks, Pace, Plan};
 

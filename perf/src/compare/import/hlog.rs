@@ -23,8 +23,8 @@ const UNKNOWN_METHOD: &str =
     "It is unknown whether the log includes warm-up or corrects for coordinated omission.";
 const UNKNOWN_OPERATION: &str = "The log does not say what was timed, so it is drawn in the first chart. \
     To choose another, append an option such as #as=end_to_end to the file name.";
-const UNKNOWN_UNIT: &str =
-    "The log does not state its unit, so nanoseconds are assumed. Set it with --hlog-unit.";
+const UNKNOWN_UNIT: &str = "the log does not state its unit; append #unit=ns, #unit=us or #unit=ms to the file name, or \
+    pass --hlog-unit";
 
 /// Parses an interval log. The tags that Ringlog knows form one source together, and every other tag forms its own
 /// source.
@@ -34,8 +34,13 @@ pub(super) fn parse(
     default_unit: Option<TimeUnit>,
 ) -> anyhow::Result<Vec<Source>> {
     let from_ringlog = text.trim_start().starts_with("#[Logged with ringlog ");
-    let unit = input.unit.or(from_ringlog.then_some(TimeUnit::Ns)).or(default_unit);
+    let own_unit = (from_ringlog || is_from_broker(text)).then_some(TimeUnit::Ns);
+    let unit = input.unit.or(own_unit).or(default_unit);
+
+    // Parse first, so that a file of another format is not asked for its unit.
     let histograms = merge_by_tag(text, input.tag.as_deref(), unit.unwrap_or(TimeUnit::Ns))?;
+    ensure!(unit.is_some(), UNKNOWN_UNIT);
+
     let mut curves: BTreeMap<&str, BTreeMap<Operation, Distribution>> = BTreeMap::new();
     for (tag, histogram) in histograms {
         let (suffix, operation) = match (input.operation, Operation::from_tag(tag)) {
@@ -50,11 +55,7 @@ pub(super) fn parse(
         if show_tags && !tag.is_empty() {
             facts.name = format!("{} {tag}", facts.name);
         }
-        if unit.is_none() {
-            facts.caveat = Some("imported, ns assumed");
-        }
         let notes = [
-            unit.is_none().then_some(UNKNOWN_UNIT),
             latency.contains_key(&Operation::Unknown).then_some(UNKNOWN_OPERATION),
             Some(UNKNOWN_SETUP),
             (!from_ringlog).then_some(UNKNOWN_METHOD),
@@ -63,6 +64,17 @@ pub(super) fn parse(
         Source { facts, latency, runs: None }
     };
     Ok(curves.into_iter().map(source).collect())
+}
+
+/// Recognizes the output of a broker's `/histograms` endpoint, which does not name its writer, by its tags.
+fn is_from_broker(text: &str) -> bool {
+    let is_broker_tag = |tag: &str| {
+        let Some((core, name)) = tag.split_once('.') else { return false };
+        let is_stage = name.starts_with("produce.") || name.starts_with("fetch.");
+        core.parse::<u16>().is_ok() && (is_stage || ["flush_bytes", "acks_per_flush"].contains(&name))
+    };
+
+    text.lines().filter_map(split_interval).all(|(tag, _)| is_broker_tag(tag))
 }
 
 /// Merges the intervals of each tag. Untagged intervals have the empty tag.
@@ -152,11 +164,20 @@ mod tests {
     }
 
     #[test]
-    fn an_assumed_unit_is_labelled_and_ringlog_logs_ignore_the_default_unit() {
-        let assumed = &parse(JAVA_LOG, &InputArgument::default(), None).unwrap()[0];
-        assert_eq!((median_us(assumed), assumed.facts.caveat), (1.0, Some("imported, ns assumed")));
+    fn a_foreign_log_needs_a_unit() {
+        assert_eq!(parse(JAVA_LOG, &InputArgument::default(), None).unwrap_err().to_string(), UNKNOWN_UNIT);
+    }
+
+    #[test]
+    fn ringlog_logs_need_no_unit_and_ignore_the_default_unit() {
+        let interval = JAVA_LOG.lines().last().unwrap().replace("READ", "0.produce.total");
+        let of_broker = format!("#[Histogram log format version 1.3]\n{interval}\n");
+        assert_eq!(parse(&of_broker, &InputArgument::default(), None).unwrap().len(), 1);
+
         let own = format!("#[Logged with ringlog 0.1.0]\n\n{}", JAVA_LOG.trim_end());
-        assert_eq!(median_us(&parse(&own, &InputArgument::default(), Some(TimeUnit::Ms)).unwrap()[0]), 1.0);
+        for unit in [None, Some(TimeUnit::Ms)] {
+            assert_eq!(median_us(&parse(&own, &InputArgument::default(), unit).unwrap()[0]), 1.0);
+        }
     }
 
     #[test]
