@@ -76,7 +76,7 @@ impl Agent {
                 self.respond_later(move || probes::bind_address(&address))?;
             }
             AgentRequest::Listen { address, ports } => {
-                let ip = probes::bind_address(&address);
+                let ip = probes::require_bind_address(&address)?;
                 let hold =
                     |port| probes::listen(ip, port).map(|listener| self.listeners.push(listener)).err();
                 let problems: Vec<String> =

@@ -7,7 +7,7 @@
 //! | `{run}` | The broker's temporary working directory |
 //! | `{data}` | An empty temporary directory for the broker's data |
 //! | `{host}` | The address to advertise; an IPv6 address has brackets |
-//! | `{bind}` | The IP address to listen on: that of `{host}`, or all interfaces if the host does not own it |
+//! | `{bind}` | The IP address to listen on, which is that of `{host}` |
 //! | `{port}`, `{port2}`, `{port3}`, `{port4}` | Free ports for clients, the quorum, TLS and the admin endpoint |
 //! | `{node}` | The broker's ID, starting at 1 |
 //! | `{voters}` | `ID@HOST:PORT2` of every broker, separated by commas |

@@ -1,12 +1,12 @@
 //! Prepares and checks the SSH hosts before any broker starts. One attempt reports the problems of all hosts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::thread;
 
-use anyhow::{bail, ensure};
+use anyhow::{anyhow, bail, ensure};
 use client::host_port;
 
 use super::connection::AgentConnection;
@@ -77,6 +77,9 @@ struct ConnectedHost {
     host: PreparedHost,
     agent: AgentConnection,
     free_bytes: u64,
+    /// Whether the user has named the broker's address. Otherwise it is that of the SSH server.
+    is_address_named: bool,
+    private_addresses: BTreeSet<IpAddr>,
 }
 
 /// Problems, each with the hosts that have it.
@@ -137,11 +140,10 @@ pub(super) fn prepare(
         (broker.host.destination.clone(), preflight.check_broker(broker, packages, bytes_per_host))
     };
     in_parallel(&mut brokers, check).into_iter().for_each(|(host, found)| problems.add(&host, found));
-    for broker in brokers.iter_mut().filter(|broker| !broker.host.address.is_empty()) {
-        if let Err(error) = preflight.choose_address(broker) {
-            problems.add(&broker.host.destination, Err(error));
-        }
-    }
+    brokers.retain_mut(|broker| {
+        let chosen = preflight.choose_address(broker);
+        chosen.map_err(|error| problems.add(&broker.host.destination, Err(error))).is_ok()
+    });
     preflight.check_network(&mut brokers, &mut clients, &mut problems);
     check_interrupt(stop)?;
     problems.into_result()?;
@@ -204,6 +206,7 @@ impl Preflight<'_> {
         let agent = AgentConnection::over_ssh(options, &host.destination, &binary)?;
         let facts: HostFacts =
             agent.call(AgentRequest::Inspect { dir: Path::new(&installed.dir).join("data") }, stop)?;
+        let is_address_named = host.address.is_some();
         let host = PreparedHost {
             destination: host.destination.clone(),
             address: host.address.clone().unwrap_or(installed.ssh_address),
@@ -216,7 +219,13 @@ impl Preflight<'_> {
             machine: facts.machine,
             health: HostHealth::default(),
         };
-        Ok(ConnectedHost { host, agent, free_bytes: facts.free_bytes })
+        Ok(ConnectedHost {
+            host,
+            agent,
+            free_bytes: facts.free_bytes,
+            is_address_named,
+            private_addresses: facts.private_addresses,
+        })
     }
 
     fn check_broker(
@@ -225,7 +234,7 @@ impl Preflight<'_> {
         packages: &[&BrokerPackage],
         bytes: u64,
     ) -> anyhow::Result<Vec<String>> {
-        let ConnectedHost { host, agent, free_bytes } = broker;
+        let ConnectedHost { host, agent, free_bytes, .. } = broker;
         let mut problems =
             Vec::from_iter(disk_problem(&host.dir, &host.machine.filesystem, *free_bytes, bytes));
         for definition in packages.iter().map(|package| &package.definition) {
@@ -236,19 +245,20 @@ impl Preflight<'_> {
         Ok(problems)
     }
 
-    /// Keeps the broker on one interface if possible, and warns otherwise.
+    /// Keeps the broker on one interface, which must be private unless the user has named it.
     fn choose_address(self, broker: &mut ConnectedHost) -> anyhow::Result<()> {
-        let ConnectedHost { host, agent, .. } = broker;
-        let bind = |address| agent.call::<IpAddr>(AgentRequest::BindAddress { address }, self.stop);
+        let ConnectedHost { host, agent, is_address_named, private_addresses, .. } = broker;
+        ensure!(
+            !host.address.is_empty(),
+            "the SSH server does not report its address; use --broker-hosts HOST=ADDRESS"
+        );
 
-        match single_interface_address(&host.address, probes::resolve(&host.address), bind)? {
-            Some(address) => host.address = address,
-            None => terminal::note(&format!(
-                "warning {0} has no interface for {1}, so its broker and admin port listen on all interfaces without \
-                 authentication; use a firewall, or name a private address with --broker-hosts {0}=IP",
-                host.destination, host.address
-            )),
-        }
+        let bind = |address| agent.call::<Option<IpAddr>>(AgentRequest::BindAddress { address }, self.stop);
+        let found = single_interface_address(&host.address, probes::resolve(&host.address), bind)?;
+
+        host.address = check_exposure(&host.address, found, *is_address_named).map_err(|problem| {
+            anyhow!("{problem}; {}", address_advice(&host.destination, private_addresses))
+        })?;
         Ok(())
     }
 
@@ -283,10 +293,6 @@ impl Preflight<'_> {
 
     fn listen(self, broker: &ConnectedHost, earlier: &[ConnectedHost]) -> anyhow::Result<Vec<String>> {
         let address = broker.host.address.clone();
-        ensure!(
-            !address.is_empty(),
-            "the SSH server does not report its address; use --broker-hosts HOST=ADDRESS"
-        );
         if let Some(twin) = earlier.iter().find(|other| other.host.address == address) {
             bail!(
                 "the address {address} is listed twice, first for {}; list each host once, or use --broker-hosts \
@@ -329,15 +335,44 @@ impl Preflight<'_> {
 fn single_interface_address(
     given: &str,
     resolved: Option<IpAddr>,
-    bind: impl Fn(String) -> anyhow::Result<IpAddr>,
-) -> anyhow::Result<Option<String>> {
+    bind: impl Fn(String) -> anyhow::Result<Option<IpAddr>>,
+) -> anyhow::Result<Option<(String, IpAddr)>> {
     let resolved = resolved.filter(|ip| !ip.is_loopback()).map(|ip| ip.to_string());
     for address in std::iter::once(given.to_owned()).chain(resolved) {
-        if !bind(address.clone())?.is_unspecified() {
-            return Ok(Some(address));
+        if let Some(ip) = bind(address.clone())? {
+            return Ok(Some((address, ip)));
         }
     }
     Ok(None)
+}
+
+/// Returns the address that was `found` for the `given` one, or the reason why a broker must not listen there.
+fn check_exposure(given: &str, found: Option<(String, IpAddr)>, is_named: bool) -> Result<String, String> {
+    match found {
+        Some((address, ip)) if is_named || probes::is_private(ip) => Ok(address),
+        Some(_) => {
+            Err(format!("{given} is a public address, and a temporary broker does not authenticate clients"))
+        }
+        None => Err(format!(
+            "no interface has the address {given}, and a temporary broker must not listen on all interfaces, because \
+             it does not authenticate clients"
+        )),
+    }
+}
+
+fn address_advice(destination: &str, private_addresses: &BTreeSet<IpAddr>) -> String {
+    let flag = format!("--broker-hosts {destination}=ADDRESS");
+    if private_addresses.is_empty() {
+        return format!(
+            "restrict the broker's ports with a firewall, and name one of the host's addresses with {flag}"
+        );
+    }
+
+    let addresses: Vec<String> = private_addresses.iter().map(IpAddr::to_string).collect();
+    format!(
+        "name one of the host's private addresses ({}) with {flag}, and run this command in that network",
+        addresses.join(", ")
+    )
 }
 
 fn disk_problem(dir: &str, filesystem: &str, free_bytes: u64, data_bytes: u64) -> Option<String> {
@@ -418,7 +453,7 @@ mod tests {
     fn a_name_is_replaced_only_to_keep_the_broker_on_one_interface() {
         let bind = |address: String| {
             let is_own = ["own", "192.0.2.1", "127.0.1.1"].contains(&address.as_str());
-            anyhow::Ok(IpAddr::from(if is_own { [192_u8, 0, 2, 1] } else { [0; 4] }))
+            anyhow::Ok(is_own.then_some(IpAddr::from([192_u8, 0, 2, 1])))
         };
         for (given, resolved, expected) in [
             ("own", "192.0.2.1", Some("own")),
@@ -427,7 +462,23 @@ mod tests {
             ("nat", "192.0.2.2", None),
         ] {
             let chosen = single_interface_address(given, resolved.parse().ok(), bind).unwrap();
-            assert_eq!(chosen.as_deref(), expected, "{given} at {resolved}");
+            assert_eq!(chosen.map(|(address, _)| address).as_deref(), expected, "{given} at {resolved}");
         }
+    }
+
+    #[test]
+    fn a_public_address_must_be_named_and_a_foreign_one_is_refused() {
+        let is_allowed = |ip: &str, is_named| {
+            check_exposure(ip, Some((ip.to_owned(), ip.parse().unwrap())), is_named).is_ok()
+        };
+
+        for private in ["10.1.0.1", "172.31.0.1", "100.127.0.1", "127.0.0.1", "fd00::1", "::ffff:192.168.0.1"]
+        {
+            assert!(is_allowed(private, false), "{private}");
+        }
+        for public in ["203.0.113.7", "172.32.0.1", "100.128.0.1", "2001:db8::1", "::ffff:203.0.113.7"] {
+            assert!(!is_allowed(public, false) && is_allowed(public, true), "{public}");
+        }
+        assert!(check_exposure("10.1.0.1", None, true).is_err());
     }
 }

@@ -1,7 +1,8 @@
 //! Checks this host's memory, programs and ports.
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, ToSocketAddrs};
+use std::net::{IpAddr, TcpListener, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -30,6 +31,7 @@ pub(super) fn inspect(dir: &Path) -> anyhow::Result<HostFacts> {
         cpus: std::thread::available_parallelism().map_or(1, usize::from),
         memory_bytes: cgroup_memory_limit().unwrap_or(u64::MAX).min(machine.memory_bytes),
         boot_id: fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default(),
+        private_addresses: private_addresses(&fs::read_to_string("/proc/net/fib_trie").unwrap_or_default()),
         machine,
     })
 }
@@ -84,18 +86,45 @@ fn java_major(output: &str) -> Option<u32> {
     version.strip_prefix("1.").unwrap_or(version).split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
 }
 
-/// Returns the IP address on which to accept connections to `address`.
+/// Returns the IP address on which to accept connections to `address`, or `None` if no interface has it. That happens
+/// behind NAT, and if the host resolves its own name to loopback, as Debian does.
 ///
-/// Temporary brokers do not authenticate clients, so they listen on all interfaces only if they must: behind NAT, or if
-/// the host resolves its own name to loopback, as Debian does.
-pub(super) fn bind_address(address: &str) -> IpAddr {
+/// Temporary brokers do not authenticate clients, so they never listen on all interfaces.
+pub(super) fn bind_address(address: &str) -> Option<IpAddr> {
     let wants_loopback = address == "localhost" || address.parse::<IpAddr>().is_ok();
-    let is_own = |ip: &IpAddr| (wants_loopback || !ip.is_loopback()) && TcpListener::bind((*ip, 0)).is_ok();
-    match resolve(address) {
-        Some(ip) if is_own(&ip) => ip,
-        Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
-        _ => Ipv4Addr::UNSPECIFIED.into(),
+    let ip = resolve(address).filter(|ip| !ip.is_unspecified() && (wants_loopback || !ip.is_loopback()))?;
+    TcpListener::bind((ip, 0)).is_ok().then_some(ip)
+}
+
+/// Like [`bind_address`], for an address that the host must have.
+pub(super) fn require_bind_address(address: &str) -> Result<IpAddr, PreconditionError> {
+    bind_address(address)
+        .ok_or_else(|| PreconditionError::new(format!("no interface has the address {address}")))
+}
+
+/// Returns whether the internet cannot route to `ip`.
+pub(super) fn is_private(ip: IpAddr) -> bool {
+    match ip.to_canonical() {
+        IpAddr::V4(ip) => {
+            // Kubernetes networks and VPNs use the shared address space, 100.64.0.0/10.
+            let is_shared = matches!(ip.octets(), [100, 64..=127, ..]);
+            ip.is_private() || is_shared || ip.is_loopback() || ip.is_link_local()
+        }
+        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback() || ip.is_unicast_link_local(),
     }
+}
+
+/// Finds the host's private IPv4 addresses in the kernel's routing table, where a `host LOCAL` line follows each.
+fn private_addresses(fib_trie: &str) -> BTreeSet<IpAddr> {
+    let mut addresses = BTreeSet::new();
+    for entry in fib_trie.split("|-- ").filter(|entry| entry.contains("/32 host LOCAL")) {
+        let Some(Ok(ip)) = entry.lines().next().map(str::parse::<IpAddr>) else { continue };
+
+        if is_private(ip) && !ip.is_loopback() {
+            addresses.insert(ip);
+        }
+    }
+    addresses
 }
 
 /// Resolves `address` as Java does, which tries only the first IPv4 address of a name.
@@ -123,6 +152,24 @@ pub(super) fn connect(addresses: &[String]) -> Vec<Option<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_hosts_own_private_addresses_are_suggested() {
+        let entry = |ip, kind| format!("   |-- {ip}\n      /32 {kind}\n");
+        let table = [
+            entry("10.0.0.7", "host LOCAL"),
+            entry("10.0.0.255", "link BROADCAST"),
+            entry("127.0.0.1", "host LOCAL"),
+            entry("203.0.113.7", "host LOCAL"),
+        ];
+        assert_eq!(private_addresses(&table.concat()), BTreeSet::from([IpAddr::from([10, 0, 0, 7])]));
+    }
+
+    #[test]
+    fn a_broker_never_listens_on_all_interfaces() {
+        assert_eq!(bind_address("127.0.0.1"), Some(IpAddr::from([127, 0, 0, 1])));
+        assert_eq!(bind_address("0.0.0.0"), None);
+    }
 
     #[test]
     fn java_versions_of_both_numbering_schemes_are_parsed() {

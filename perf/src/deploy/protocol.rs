@@ -1,6 +1,7 @@
 //! The messages between a coordinator and its agents. Both run the same version of Ringlog.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ pub(super) enum AgentRequest {
     CheckHealth { dir: PathBuf },
     /// Returns a message for each missing program, and for a Java that is older than `java`.
     CheckPrograms { programs: Vec<String>, java: Option<u32> },
-    /// Returns the IP address on which a broker that advertises `address` would listen.
+    /// Returns the IP address on which a broker that advertises `address` would listen, if the host has it.
     BindAddress { address: String },
     /// Listens on `ports` until the agent exits. Returns a message for each port that is not available.
     Listen { address: String, ports: Vec<u16> },
@@ -61,6 +62,7 @@ pub(super) struct HostFacts {
     pub(super) memory_bytes: u64,
     /// Equal for containers that share a kernel, and therefore its memory.
     pub(super) boot_id: String,
+    pub(super) private_addresses: BTreeSet<IpAddr>,
 }
 
 /// How to start one broker. The agent adds the placeholders that depend on its host, and expands them all.

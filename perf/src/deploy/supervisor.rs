@@ -45,7 +45,7 @@ impl SupervisedBroker {
     /// open-file limit that this function gives the calling thread.
     pub(super) fn new(mut launch: BrokerLaunch) -> anyhow::Result<SupervisedBroker> {
         // If another broker had taken a port since the hosts were checked, it would receive the load.
-        let bind = probes::bind_address(&launch.address);
+        let bind = probes::require_bind_address(&launch.address)?;
         launch.ports.iter().try_for_each(|port| probes::listen(bind, *port).map(drop))?;
         launch.placeholders.set("bind", if bind.is_ipv6() { format!("[{bind}]") } else { bind.to_string() });
         launch.cores.as_deref().map_or(Ok(()), pin)?;
