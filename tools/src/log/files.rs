@@ -38,21 +38,21 @@ pub(crate) fn is_data_dir(dir: &Path) -> bool {
     ["cores", "inventory", "topics"].iter().any(|name| dir.join(name).is_dir())
 }
 
-/// Identifies a broker's comma-separated data directories, and warns about any of the broker's directories that the
-/// list omits.
+/// Identifies a broker's comma-separated data directories, and fails if the list omits one.
 pub(super) fn data_dirs(list: &Path) -> anyhow::Result<StoredDirs> {
+    let dirs = listed_data_dirs(list)?;
+    StoredDirs::require_all(&dirs.paths())?;
+    Ok(dirs)
+}
+
+/// Like [`data_dirs`], but accepts an incomplete list.
+pub(super) fn listed_data_dirs(list: &Path) -> anyhow::Result<StoredDirs> {
     let dirs = StoredDirs::identify(list)?;
     for (dir, id) in &dirs.all {
         let invalid =
             |name| format!("{} is not an initialized data directory: cannot read {name}", dir.display());
         anyhow::ensure!(is_data_dir(dir), invalid("cores/"));
         id.with_context(|| invalid("node.json"))?;
-    }
-    for dir in &dirs.omitted {
-        eprintln!(
-            "warning: skipping the broker's log directory {}; list all of them, separated by commas",
-            dir.display()
-        );
     }
     Ok(dirs)
 }

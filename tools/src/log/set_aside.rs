@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use server::StoredDirs;
 use storage::log::set_aside::{MANIFEST_FILE, SET_ASIDE_DIR, SetAsideManifest};
 
 use super::files::{files, read_small};
@@ -19,6 +20,8 @@ pub(super) struct SetAsideArgs {
 }
 
 pub(super) fn list<W: Write>(args: &SetAsideArgs, out: &mut LinePrinter<W>) -> anyhow::Result<()> {
+    StoredDirs::require_all(&args.paths)?;
+
     let mut entries = Vec::new();
     for path in &args.paths {
         let root = path.join(SET_ASIDE_DIR);
@@ -40,10 +43,14 @@ pub(super) fn list<W: Write>(args: &SetAsideArgs, out: &mut LinePrinter<W>) -> a
     Ok(out.line("summary", "", &[("entries", entries.len().into())])?)
 }
 
+/// Returns the manifest of an entry, if it has a valid one.
+pub(super) fn read_manifest(entry: &Path) -> Option<SetAsideManifest> {
+    SetAsideManifest::decode(&read_small(&entry.join(MANIFEST_FILE)).ok()?)
+}
+
 fn print_entry<W: Write>(entry: &Path, out: &mut LinePrinter<W>) -> anyhow::Result<()> {
     let mut fields: Vec<(&str, serde_json::Value)> = Vec::new();
-    let manifest = read_small(&entry.join(MANIFEST_FILE)).ok();
-    if let Some(manifest) = manifest.as_deref().and_then(SetAsideManifest::decode) {
+    if let Some(manifest) = read_manifest(entry) {
         fields.extend([
             ("reason", manifest.reason.name().into()),
             ("topic", manifest.topic.into()),

@@ -10,7 +10,7 @@ use storage::shard::{StaleStorage, StartCounters};
 use uuid::Uuid;
 
 use super::roster;
-use super::survey::{survey, take_metadata_dir};
+use super::survey::{SurveyedDir, survey, take_metadata_dir};
 use crate::start::error::StartError;
 use crate::start::node_file;
 
@@ -53,6 +53,52 @@ impl StoredDirs {
             .filter(|known| all.iter().all(|(_, id)| *id != Some(known.id)));
         let omitted = omitted.map(|known| known.path).collect();
         Ok(StoredDirs { node, metadata, all, omitted })
+    }
+
+    /// Returns the paths of the listed directories.
+    #[must_use]
+    pub fn paths(&self) -> Vec<PathBuf> {
+        self.all.iter().map(|(path, _)| path.clone()).collect()
+    }
+
+    /// Checks that `paths` has every directory that the broker had at its last startup, so that a command's result
+    /// covers the whole broker. A directory that is gone causes only a warning, because its disk may have failed.
+    ///
+    /// Omitted directories are not added, because `paths` may be a copy, and they would belong to the live broker.
+    ///
+    /// # Errors
+    /// An omitted directory is still at its last known path.
+    pub fn require_all(paths: &[PathBuf]) -> Result<(), StartError> {
+        let id = |dir: &SurveyedDir| dir.identity().map(|identity| identity.directory);
+        let listed: Vec<Uuid> = survey(paths)?.iter().filter_map(id).collect();
+        let mut omitted: Vec<_> = paths.iter().flat_map(|path| roster::read(path)).collect();
+        omitted.retain(|known| !listed.contains(&known.id));
+
+        let omitted_paths: Vec<_> = omitted.iter().map(|known| &known.path).collect();
+        let mut present = Vec::new();
+        for (known, found) in omitted.iter().zip(survey(&omitted_paths)?) {
+            if id(&found) == Some(known.id) {
+                present.push(known.path.clone());
+            } else {
+                tracing::warn!(
+                    "skipping the broker's log directory {}, which is missing or unreadable; if it still exists, \
+                     mount it and add it to the comma-separated list",
+                    known.path.display()
+                );
+            }
+        }
+        if present.is_empty() {
+            return Ok(());
+        }
+
+        let join =
+            |paths: &[PathBuf]| paths.iter().map(|path| path.to_string_lossy()).collect::<Vec<_>>().join(",");
+        Err(StartError::precondition(format!(
+            "the broker also stores data in {}: pass all of its log directories, as in {},{}, or copies of them all",
+            join(&present),
+            join(paths),
+            join(&present)
+        )))
     }
 
     /// Detects directories that were replaced by an older copy, by comparing their start counters as broker startup

@@ -25,7 +25,7 @@ use super::partition::{ExpectedSegment, Overlay, verify_segment, verify_small_fi
 use super::swap::swap;
 use crate::log::backlog::SegmentOpener;
 use crate::log::checkpoints::{Checkpoints, journaled_states};
-use crate::log::files::{core_dirs, data_dirs, files, read_small};
+use crate::log::files::{core_dirs, data_dirs, files, listed_data_dirs, read_small};
 use crate::log::lines::LinePrinter;
 
 /// A partition's state from its checkpoint, updated by replaying the journal.
@@ -65,13 +65,18 @@ pub(super) fn verify_data_dirs<W: Write>(
 /// `verify`, it reads no segment.
 pub(crate) fn missing_files(list: &Path) -> anyhow::Result<Vec<String>> {
     let (mut all, mut out) = (Vec::new(), LinePrinter::new(std::io::sink(), false));
-    let dirs = data_dirs(list)?;
+    let dirs = listed_data_dirs(list)?;
     let image = image(&dirs.metadata, &mut Report::default(), &mut out)?;
     for (path, _) in dirs.stale(image.position().index) {
         all.push(format!("{} is older than the broker's other files", path.display()));
     }
     for (root, hosted) in assignments(&dirs, &image)? {
         all.extend(discrepancies(&root, &hosted)?.iter().map(|found| format!("{}/{found}", root.display())));
+    }
+
+    // A discrepancy counts even if the list is incomplete, because a broker can start without a directory.
+    if all.is_empty() {
+        StoredDirs::require_all(&dirs.paths())?;
     }
     Ok(all)
 }
