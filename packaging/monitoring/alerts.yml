@@ -130,7 +130,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Broker {{ $labels.instance }} has set aside records that may exist nowhere else"
-          description: "Run ringlog log set-aside on its log directories. Export the records that you need with ringlog log dump, then delete the listed directories."
+          description: "Run ringlog log set-aside on its log directories. Export the records that you need with ringlog log export, then delete the listed directories."
       - alert: RinglogClockHeld
         expr: max by (instance) (ringlog_clock_held) > 0
         for: 10m

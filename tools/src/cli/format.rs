@@ -13,12 +13,12 @@ use serde_json::{Map, Value};
 use super::escape::escaped;
 
 /// A record with its topic and partition.
-pub(super) struct ConsumedRecord<'a> {
-    pub(super) topic: &'a str,
-    pub(super) partition: i32,
-    pub(super) record: &'a Record<'a>,
+pub(crate) struct ConsumedRecord<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) partition: i32,
+    pub(crate) record: &'a Record<'a>,
     /// The delivery count, which is known only in a share group.
-    pub(super) delivery_count: Option<i16>,
+    pub(crate) delivery_count: Option<i16>,
 }
 
 /// The encoding in which key and value bytes are printed.
@@ -185,7 +185,7 @@ fn insert(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
 
 impl ConsumedRecord<'_> {
     /// Writes the record as one line of JSON.
-    pub(super) fn json(&self, out: &mut impl Write) -> io::Result<()> {
+    pub(crate) fn json(&self, out: &mut impl Write) -> io::Result<()> {
         let mut object = Map::new();
         object.insert("topic".to_string(), self.topic.into());
         object.insert("partition".to_string(), self.partition.into());

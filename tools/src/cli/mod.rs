@@ -20,7 +20,7 @@ mod bench_usage;
 pub mod consume;
 pub mod doctor;
 mod escape;
-mod format;
+pub(crate) mod format;
 mod log_queue;
 mod logging;
 pub mod migrate;

@@ -22,7 +22,7 @@ use super::journals::{Journal, JournalContents};
 use super::lines::{LinePrinter, text_or_hex};
 
 /// The maximum decompressed size of a batch.
-const INFLATE_BYTES_MAX: usize = 256 << 20;
+pub(super) const INFLATE_BYTES_MAX: usize = 256 << 20;
 
 /// Dumps all given files, and returns the number of corruptions found.
 pub(super) fn dump<W: Write>(args: &DumpArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {

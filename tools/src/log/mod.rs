@@ -11,6 +11,7 @@
 //! | `seal` | Completes the segments after a crash, or after a shutdown that left a backlog |
 //! | `salvage` | Rebuilds a directory that has lost files |
 //! | `set_aside` | Lists the records that a broker has set aside |
+//! | `export` | Prints the committed records of a set-aside entry for `produce` |
 //! | `backlog` | Reads segments whose deferred ranges are still in journal files |
 //! | `files` | Lists directories and reads small files |
 //! | `batches`, `checkpoints`, `indexes`, `journals` | Readers for each file type |
@@ -21,6 +22,7 @@ mod batches;
 mod checkpoints;
 mod damage;
 mod dump;
+mod export;
 mod files;
 mod indexes;
 mod journals;
@@ -60,8 +62,10 @@ enum LogCommand {
     Verify(VerifyArgs),
     /// List the corrupt ranges and quarantined partitions that a broker has recorded; exit with 5 if there are any
     Damage(damage::DamageArgs),
-    /// List the truncated records and stray replicas that a broker has kept; `log dump` prints their contents
+    /// List the truncated records and stray replicas that a broker has kept; `log export` prints their records
     SetAside(set_aside::SetAsideArgs),
+    /// Print the committed records of a set-aside entry as input for `produce -f json`; exit with 5 if any are unreadable
+    Export(export::ExportArgs),
     /// Copy all records from a stopped broker's journals to its segments, after a crash or an incomplete stop
     Seal(seal::SealArgs),
     /// Accept the loss of missing or corrupt files, and rebuild a stopped broker's partitions from the records that remain
@@ -77,7 +81,7 @@ pub struct DumpArgs {
     /// Also print the metadata of each record
     #[arg(long, visible_alias = "deep-iteration")]
     records: bool,
-    /// Also print keys and values (implies --records)
+    /// Also print keys and values, in hex unless they are printable (implies --records); to save records, use `log export`
     #[arg(long, visible_alias = "print-data-log")]
     data: bool,
 }
@@ -136,6 +140,7 @@ pub fn run_to(args: &LogArgs, to: impl Write) -> anyhow::Result<u64> {
             out.finish()?;
             Ok(0)
         }
+        LogCommand::Export(args) => export::export(args, to),
         LogCommand::Seal(args) => {
             let cores = seal::seal(args)?;
             let mut out = LinePrinter::new(to, json);

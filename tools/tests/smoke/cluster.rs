@@ -261,6 +261,8 @@ fn requested_unclean_election_recovers_a_partition_without_a_live_isr() {
     let listed = log_tool(&["set-aside"], &dir.path().join(format!("broker-{has_all}")));
     let entry = listed.lines().find_map(|line| line.split_once(" path: ")).expect("an entry").1;
     assert!(log_tool(&["dump", "--data"], Path::new(entry)).contains("payload: lost"), "{listed}");
+    let exported = log_tool(&["export"], Path::new(entry));
+    assert!(exported.lines().count() == 1 && exported.contains(r#""value":"lost""#), "{exported}");
     brokers[has_some - 1].kill();
     // The failure is not detected yet, so this consumer is first directed to the dead broker.
     assert_eq!(ringlog(&all, "consume -t orders --exit", ""), "kept\nnew\n");

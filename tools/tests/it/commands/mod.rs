@@ -8,6 +8,7 @@ mod config;
 mod consume;
 mod consume_share;
 mod debug;
+mod export;
 mod group;
 mod group_types;
 mod lag;
