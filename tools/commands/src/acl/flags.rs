@@ -22,7 +22,7 @@ pub(super) struct AclFlags {
     /// Client addresses to deny, comma-separated [default: all]
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     deny_host: Vec<String>,
-    /// For list and delete: match both the allow and the deny ACLs of this principal
+    /// For list and delete: match the ACLs of this principal. Delete keeps the deny ACLs
     #[arg(long)]
     principal: Vec<String>,
     /// Topic resources, comma-separated; * means all topics

@@ -13,13 +13,14 @@ mod requests;
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
+use client::Client;
 
 use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
 use super::exit::UsageError;
 use super::output::{OutputArgs, confirm, print_json};
 use super::table::{counted, table};
-use entry::{AclEntry, HEADS};
+use entry::{AclEntry, DENY, HEADS};
 use flags::AclFlags;
 
 /// The arguments of `ringlog acl`.
@@ -41,7 +42,7 @@ enum AclCommand {
     /// List the ACLs that match the given filters
     #[command(visible_alias = "ls", alias = "describe")]
     List(AclFlags),
-    /// Delete the ACLs that `acl list` shows for the same filters
+    /// Delete the ACLs that `acl list` shows for the same filters; deny ACLs only with --deny-principal or --deny-host
     #[command(visible_alias = "remove")]
     Delete {
         #[command(flatten)]
@@ -62,6 +63,7 @@ enum AclCommand {
 pub fn run(args: &AclArgs) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     let client = cluster.first();
+    let mut kept = BTreeSet::new();
     let (key, entries) = match &args.command {
         AclCommand::Create(flags) => {
             let entries = flags.entries()?;
@@ -76,7 +78,7 @@ pub fn run(args: &AclArgs) -> anyhow::Result<()> {
                 )
                 .into());
             }
-            let found = requests::describe(client, &flags.filters()?)?;
+            let found = select_for_deletion(client, flags, &mut kept)?;
             if *dry_run {
                 ("acls", found)
             } else {
@@ -89,15 +91,48 @@ pub fn run(args: &AclArgs) -> anyhow::Result<()> {
             }
         }
     };
+
     if args.output.look().is_json() {
-        print_json([(key, entries.iter().map(AclEntry::as_json).collect())]);
-    } else {
-        print!("{}", as_table(&entries));
-        if key != "acls" {
-            println!("{key} {}", counted(entries.len(), "ACL"));
+        let list = |entries: &BTreeSet<AclEntry>| entries.iter().map(AclEntry::as_json).collect();
+        match args.command {
+            AclCommand::Delete { .. } => print_json([(key, list(&entries)), ("kept", list(&kept))]),
+            _ => print_json([(key, list(&entries))]),
         }
+        return Ok(());
+    }
+
+    print!("{}", as_table(&entries));
+    if key != "acls" {
+        println!("{key} {}", counted(entries.len(), "ACL"));
+    }
+    if !kept.is_empty() {
+        eprintln!(
+            "kept {}, because deleting one can grant access; select deny ACLs with --deny-principal",
+            counted(kept.len(), "deny ACL")
+        );
     }
     Ok(())
+}
+
+/// Returns the entries to delete. A deny entry goes to `kept` unless a filter asks for deny entries, because deleting it
+/// can grant access.
+fn select_for_deletion(
+    client: &mut Client,
+    flags: &AclFlags,
+    kept: &mut BTreeSet<AclEntry>,
+) -> anyhow::Result<BTreeSet<AclEntry>> {
+    let (deny_filters, other_filters) =
+        flags.filters()?.into_iter().partition(|filter| filter.permission == DENY);
+    let mut selected = requests::describe(client, &deny_filters)?;
+
+    for entry in requests::describe(client, &other_filters)? {
+        if entry.permission != DENY {
+            selected.insert(entry);
+        } else if !selected.contains(&entry) {
+            kept.insert(entry);
+        }
+    }
+    Ok(selected)
 }
 
 fn as_table(entries: &BTreeSet<AclEntry>) -> String {

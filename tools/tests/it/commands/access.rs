@@ -13,7 +13,7 @@ fn start() -> Secured {
 
 impl Secured {
     #[track_caller]
-    fn admin(&self, line: &str) -> Value {
+    pub(super) fn admin(&self, line: &str) -> Value {
         serde_json::from_str(&self.check(&format!("{line} {ADMIN} --format json"), 0, ""))
             .expect("one object")
     }
@@ -70,7 +70,7 @@ fn acls_allow_and_deny_and_only_matching_acls_are_deleted() {
         "pattern_type": "LITERAL", "operation": "ALL", "permission": "DENY"});
     assert_eq!(secured.admin("acl list --topic shop-secret")["acls"], json!([denied]));
     assert_eq!(count("acl list --topic shop-secret --pattern match", "acls"), 4);
-    assert_eq!(count("acl delete --principal alice --dry-run", "acls"), 4);
+    assert_eq!(count("acl delete --principal alice --dry-run", "acls"), 3);
     for (line, says) in [
         ("acl create --topic t --operation read", "--allow-principal"),
         ("acl create --allow-principal a --operation read", "--topic"),
@@ -83,6 +83,22 @@ fn acls_allow_and_deny_and_only_matching_acls_are_deleted() {
     }
     assert_eq!(count("acl delete --allow-principal alice --yes", "deleted"), 3);
     assert_eq!(secured.admin("acl list")["acls"], json!([denied]));
+}
+
+#[test]
+fn deny_acls_are_deleted_only_if_a_deny_flag_selects_them() {
+    let secured = start();
+    let count = || secured.admin("acl list")["acls"].as_array().expect("a list").len();
+    secured.admin("acl create --deny-principal alice --operation read --topic salaries");
+
+    for filter in ["--principal alice", "--topic salaries", "--principal alice --deny-principal bob"] {
+        secured.admin("acl create --allow-principal alice --operation describe --topic salaries");
+        secured.admin_hears(&format!("acl delete {filter} --yes"), 0, "kept 1 deny ACL");
+        assert_eq!(count(), 1, "{filter}");
+    }
+
+    secured.admin("acl delete --deny-principal alice --yes");
+    assert_eq!(count(), 0);
 }
 
 #[test]
