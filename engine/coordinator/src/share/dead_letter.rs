@@ -7,7 +7,7 @@ use base::record::{
     stamp_append_time,
 };
 use base::{Offset, ProducerEpoch, ProducerId, WallMs};
-use metadata::config::INFLATED_BYTES_MAX;
+use metadata::config::{BATCH_BYTES_MAX, INFLATED_BYTES_MAX};
 
 use super::snapshot::{DeadLetterCause, DeadLetterRange};
 
@@ -29,8 +29,25 @@ pub struct DeadLetterContext {
     pub partition: i32,
     /// The timestamp of the dead letters.
     pub now: WallMs,
-    /// The largest batch that the dead-letter topic accepts.
-    pub batch_bytes_max: usize,
+    /// The dead-letter topic's `max.message.bytes`.
+    pub message_bytes_max: usize,
+    /// The dead-letter topic's `segment.bytes`.
+    pub segment_bytes: usize,
+}
+
+/// Why the dead letter of the record at `offset` cannot be written with the current settings.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
+pub enum DeadLetterBatchError {
+    #[error("the record at offset {offset} is too large; raise the topic's max.message.bytes to {bytes}")]
+    LargerThanLimit { offset: Offset, bytes: usize },
+    #[error("the record at offset {offset} is too large; raise the topic's segment.bytes to {bytes}")]
+    LargerThanSegment { offset: Offset, bytes: usize },
+    #[error(
+        "the record at offset {offset} cannot be copied, because its batch is malformed or exceeds 128 MiB without \
+         compression; set the group's errors.deadletterqueue.copy.record.enable=false until it is written"
+    )]
+    NotCopyable { offset: Offset },
 }
 
 /// A batch for the dead-letter topic. It may cover only the lowest offsets of the records that are waiting to be
@@ -50,27 +67,40 @@ impl DeadLetterBatch {
     /// offset order.
     ///
     /// `originals` holds the source batches, starting at the first pending offset. The result covers no offsets
-    /// beyond those batches. If `originals` is empty, no record contents are copied. A record that is missing or too
-    /// large gets a dead letter with headers only. Returns `None` if even such a dead letter exceeds the topic's size
-    /// limit.
-    #[must_use]
+    /// beyond those batches. If `originals` is empty, no record contents are copied. A record that is missing gets a
+    /// dead letter with headers only.
+    ///
+    /// A dead letter that exceeds the topic's size limit gets a batch of its own, with the codec of its source batch.
+    /// The limit then applies to the record as it was produced, without the added headers.
+    ///
+    /// # Errors
+    /// If the first pending record cannot be copied.
+    ///
+    /// # Panics
+    /// If `pending` is empty.
     pub fn build(
         context: &DeadLetterContext,
         pending: &[DeadLetterRange],
         originals: &[u8],
-    ) -> Option<DeadLetterBatch> {
-        let mut builder =
-            Builder { context, batch: BatchBuilder::new(Codec::None), offsets: Vec::new(), without_copy: 0 };
+    ) -> Result<DeadLetterBatch, DeadLetterBatchError> {
+        let first = pending[0].offsets.start;
         let mut pending = pending.iter().flat_map(|range| {
             (range.offsets.start.0..range.offsets.end.0).map(move |offset| (Offset(offset), range))
         });
+        let mut builder = Builder {
+            context,
+            batch: BatchBuilder::new(Codec::None),
+            offsets: Vec::new(),
+            without_copy: 0,
+            oversized: None,
+        };
+
         // A full batch is not an error: the caller continues with the remaining records.
         let _ = match originals {
             [] => pending.try_for_each(|(offset, range)| builder.push(offset, range, None)),
             _ => builder.push_copies(pending, originals),
         };
-        let Builder { mut batch, offsets, without_copy, .. } = builder;
-        (batch.count() > 0).then(|| DeadLetterBatch { bytes: batch.finish(), offsets, without_copy })
+        builder.finish(first)
     }
 }
 
@@ -84,6 +114,8 @@ pub fn dead_letters_after(batch: &[u8], last_sequence: i32) -> Option<Vec<u8>> {
     let (mut rest, next) = (BatchBuilder::new(Codec::None), last_sequence.checked_add(1)?);
     rest.set_producer(ProducerId(header.producer_id()), ProducerEpoch(header.producer_epoch()), next);
     let written = next.abs_diff(header.base_sequence()) as usize;
+
+    // Only a batch with a single dead letter is compressed, and that one is skipped.
     for record in Records::of(header, &batch[HEADER_BYTES..]).map_while(Result::ok).skip(written) {
         let headers: Vec<_> = record.headers.map(|header| (header.key, header.value)).collect();
         rest.push(header.max_timestamp(), record.key, record.value, &headers);
@@ -100,6 +132,23 @@ struct Builder<'a> {
     batch: BatchBuilder,
     offsets: Vec<Range<Offset>>,
     without_copy: usize,
+    /// Set if the batch consists of one dead letter that exceeds the topic's limits before compression.
+    oversized: Option<OversizedDeadLetter>,
+}
+
+struct OversizedDeadLetter {
+    /// An upper bound on the size of the headers that the broker added.
+    added_bytes: usize,
+    /// The size of the batch in which the record was produced, or 0 if the record is not copied.
+    source_batch_bytes: usize,
+}
+
+/// A record of the source partition, and the properties of its batch.
+#[derive(Clone, Copy)]
+struct SourceRecord<'a> {
+    record: &'a Record<'a>,
+    codec: Codec,
+    batch_bytes: usize,
 }
 
 impl Builder<'_> {
@@ -118,11 +167,18 @@ impl Builder<'_> {
             if pending.peek().is_none_or(|(offset, _)| *offset >= end) {
                 continue;
             }
-            let payload = payload(batch, INFLATED_BYTES_MAX).unwrap_or_default();
+
+            let (Ok(payload), Some(codec)) =
+                (payload(batch, INFLATED_BYTES_MAX), header.attributes().codec())
+            else {
+                return ControlFlow::Break(());
+            };
             let mut records = Records::of(header, &payload).map_while(Result::ok).peekable();
             while let Some((offset, range)) = pending.next_if(|(offset, _)| *offset < end) {
                 while records.next_if(|record| record.offset < offset).is_some() {}
-                self.push(offset, range, records.peek().filter(|record| record.offset == offset))?;
+                let record = records.peek().filter(|record| record.offset == offset);
+                let original = record.map(|record| SourceRecord { record, codec, batch_bytes: batch.len() });
+                self.push(offset, range, original)?;
             }
         }
         ControlFlow::Continue(())
@@ -133,7 +189,7 @@ impl Builder<'_> {
         &mut self,
         offset: Offset,
         range: &DeadLetterRange,
-        original: Option<&Record<'_>>,
+        original: Option<SourceRecord<'_>>,
     ) -> ControlFlow<()> {
         let context = self.context;
         let (partition, position, count) =
@@ -151,26 +207,60 @@ impl Builder<'_> {
             ("__dlq.errors.delivery.count", count.as_str()),
             ("__dlq.errors.message", message),
         ];
+
+        let copy = original.map(|original| original.record);
         let added_bytes: usize =
             added.iter().map(|(name, value)| HEADER_OVERHEAD + name.len() + value.len()).sum();
-        let size = self.batch.bytes() + RECORD_OVERHEAD + added_bytes;
-        let copy = original.filter(|record| size + content_bytes(record) <= context.batch_bytes_max);
-        let may_fit_alone = original.is_some() && copy.is_none() && self.batch.count() > 0;
-        if may_fit_alone || size > context.batch_bytes_max || self.batch.bytes() >= BATCH_BYTES {
+        let size = self.batch.bytes() + RECORD_OVERHEAD + added_bytes + copy.map_or(0, content_bytes);
+        let is_oversized = size > context.message_bytes_max.min(context.segment_bytes);
+        let is_full = is_oversized || self.oversized.is_some() || self.batch.bytes() >= BATCH_BYTES;
+        if is_full && self.batch.count() > 0 {
             return ControlFlow::Break(());
         }
+
+        if is_oversized {
+            let source_batch_bytes = original.map_or(0, |original| original.batch_bytes);
+            self.oversized = Some(OversizedDeadLetter { added_bytes, source_batch_bytes });
+            self.batch = BatchBuilder::new(original.map_or(Codec::None, |original| original.codec));
+        }
+
         let copied =
             copy.into_iter().flat_map(|record| record.headers).map(|header| (header.key, header.value));
         let headers: Vec<_> =
             copied.chain(added.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())))).collect();
         let (key, value) = copy.map_or((None, None), |record| (record.key, record.value));
         self.batch.push(context.now.0, key, value, &headers);
+
         self.without_copy += usize::from(copy.is_none());
         match self.offsets.last_mut() {
             Some(last) if last.end == offset => last.end = offset.plus(1),
             _ => self.offsets.push(offset..offset.plus(1)),
         }
         ControlFlow::Continue(())
+    }
+
+    /// Encodes the batch. `offset` is the first pending offset.
+    fn finish(mut self, offset: Offset) -> Result<DeadLetterBatch, DeadLetterBatchError> {
+        if self.batch.count() == 0 {
+            return Err(DeadLetterBatchError::NotCopyable { offset });
+        }
+
+        let bytes = self.batch.finish();
+        if bytes.len() > BATCH_BYTES_MAX as usize {
+            return Err(DeadLetterBatchError::NotCopyable { offset });
+        }
+        if bytes.len() > self.context.segment_bytes {
+            return Err(DeadLetterBatchError::LargerThanSegment { offset, bytes: bytes.len() });
+        }
+        if let Some(OversizedDeadLetter { added_bytes, source_batch_bytes }) = self.oversized {
+            // The producer may have compressed the record better than the broker does.
+            let produced_bytes = source_batch_bytes.min(bytes.len().saturating_sub(added_bytes));
+            if produced_bytes > self.context.message_bytes_max {
+                return Err(DeadLetterBatchError::LargerThanLimit { offset, bytes: produced_bytes });
+            }
+        }
+
+        Ok(DeadLetterBatch { bytes, offsets: self.offsets, without_copy: self.without_copy })
     }
 }
 

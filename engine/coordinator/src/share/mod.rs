@@ -19,7 +19,7 @@ mod spans;
 #[cfg(test)]
 mod tests;
 
-pub use dead_letter::{DeadLetterBatch, DeadLetterContext, dead_letters_after};
+pub use dead_letter::{DeadLetterBatch, DeadLetterBatchError, DeadLetterContext, dead_letters_after};
 pub use partition::{
     AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireRequest, AcquiredRange, LogBatch,
     SharePartition,

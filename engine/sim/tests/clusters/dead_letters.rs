@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use base::Offset;
 use base::record::{BatchHeader, TimestampType, crc_matches};
+use metadata::ResourceType;
 use sim::share_session::{ACCEPT, REJECT, RELEASE, ack};
-use wire::ErrorCode;
 use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
+use wire::describe_configs::{RESOURCE_GROUP, RESOURCE_TOPIC};
+use wire::{ErrorCode, alter_configs, describe_share_group_offsets as describe};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
-use crate::share_client::{ShareConsumer, coordinator, eventually, set_group_configs};
+use crate::share_admin::{broker_with_acls, restrict};
+use crate::share_client::{ShareConsumer, call, coordinator, decode, eventually, set_group_configs};
 use crate::txn_client::{create, replica};
 
 const SOURCE: &str = "jobs";
@@ -65,6 +68,44 @@ fn acquire_all(cluster: &Cluster, group: &str, target: &str, copies: &str) -> Sh
 fn dropped(cluster: &Cluster) -> u64 {
     let cores = cluster.nodes.iter().flatten().flat_map(|node| &node.cores);
     cores.map(|core| core.counters.share_dead_letters_dropped.get()).sum()
+}
+
+/// Replaces all settings of a resource, with AlterConfigs.
+fn replace_configs(
+    cluster: &Cluster,
+    resource_type: i8,
+    resource_name: &str,
+    configs: &[(&str, &str)],
+) -> ErrorCode {
+    let configs =
+        configs.iter().map(|&(name, value)| alter_configs::Config { name, value: Some(value) }).collect();
+    let resources = vec![alter_configs::Resource { resource_type, resource_name, configs }];
+    let body = call(cluster, 0, 2, &alter_configs::Request { resources, validate_only: false });
+    decode::<alter_configs::Response<'_>>(2, &body).responses[0].error_code
+}
+
+/// Returns the number of waiting dead letters and the reason, as machine 0 reports them.
+fn stall(cluster: &Cluster, group_id: &str) -> Option<(i64, String)> {
+    let topics = Some(vec![describe::RequestTopic { topic_name: SOURCE, partitions: vec![0] }]);
+    let groups = vec![describe::RequestGroup { group_id, topics }];
+    let body = call(cluster, 0, 1, &describe::Request { groups, ringlog_dead_letter_stalls: true });
+    let stall =
+        decode::<describe::Response<'_>>(1, &body).groups.remove(0).ringlog_dead_letter_stalls.pop()?;
+    Some((stall.records, stall.reason.into_owned()))
+}
+
+/// Rejects all three records, and asserts that their dead letters wait for the `reason`.
+#[track_caller]
+fn reject_and_stall(cluster: &Cluster, group: &str, target: &str, reason: &str) {
+    let mut consumer = acquire_all(cluster, group, target, "true");
+    assert_eq!(consumer.acknowledge(cluster, &[ack(0..=2, REJECT)]), ErrorCode::None);
+    cluster.universe.pass(SETTLED);
+
+    let reported = stall(cluster, group);
+    assert!(
+        reported.as_ref().is_some_and(|(records, text)| *records == 3 && text.contains(reason)),
+        "{reported:?}"
+    );
 }
 
 /// Crashes machine 0 as soon as the first dead letter is committed, before its record is stored as finished.
@@ -184,30 +225,81 @@ fn missing_dead_letter_topic_is_created_and_records_are_copied_only_if_configure
 }
 
 #[test]
-fn dead_letter_topic_must_exist_be_enabled_and_have_the_required_prefix() {
-    let cluster = start(1, &[]);
-    create_on(&cluster, 0, "dlq.disabled", (ENABLED.0, "false"));
-    create_on(&cluster, 0, "payments", ENABLED);
-    for target in ["dlq.disabled", "payments", "dlq.missing"] {
-        let mut consumer = acquire_all(&cluster, &format!("to-{target}"), target, "true");
-        assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=2, REJECT)]), ErrorCode::None);
+fn dead_letters_wait_through_a_crash_until_their_topic_is_repaired() {
+    let misconfigurations: [(Option<&[_]>, _); 4] = [
+        (None, "does not exist"),
+        (Some(&[]), "errors.deadletterqueue.group.enable=true"),
+        (Some(&[ENABLED, ("cleanup.policy", "compact")]), "cleanup.policy=delete"),
+        (Some(&[ENABLED, ("max.message.bytes", "1")]), "max.message.bytes"),
+    ];
+    for (configs, reason) in misconfigurations {
+        let mut cluster = start(BROKERS, &[]);
+        if let Some(configs) = configs {
+            create(&cluster, TARGET, &[1], configs);
+        }
+        reject_and_stall(&cluster, "workers", TARGET, reason);
+
+        cluster.crash(0);
+        cluster.start_all();
+        cluster.universe.pass(WHOLE);
+        assert!(stall(&cluster, "workers").is_some(), "{reason}");
+
+        match configs {
+            None => create(&cluster, TARGET, &[1], &[ENABLED]),
+            Some(_) => {
+                assert_eq!(replace_configs(&cluster, RESOURCE_TOPIC, TARGET, &[ENABLED]), ErrorCode::None)
+            }
+        }
+        assert_eq!(settled_values(&cluster, TARGET), ["a", "b", "c"], "{reason}");
+        assert_eq!((stall(&cluster, "workers"), dropped(&cluster)), (None, 0), "{reason}");
     }
-    assert!(settled_values(&cluster, "dlq.disabled").is_empty() && cluster.consume("payments").is_empty());
-    let cores = &cluster.nodes[0].as_ref().expect("the broker is running").cores;
-    assert!(cores[0].catalog().topic("dlq.missing").is_none());
-    assert_eq!(dropped(&cluster), 9);
 }
 
 #[test]
-fn compacted_dead_letter_topic_is_refused_and_an_auto_created_one_is_not_compacted() {
+fn waiting_dead_letters_follow_a_new_topic_name_and_are_discarded_if_it_is_unset() {
+    let cluster = start(1, &[]);
+    create_on(&cluster, 0, "payments", ENABLED);
+    create_on(&cluster, 0, TARGET, ENABLED);
+
+    for (group, name) in [("renamed", TARGET), ("unset", "")] {
+        reject_and_stall(&cluster, group, "payments", "errors.deadletterqueue.topic.name.prefix");
+        let configs = [("errors.deadletterqueue.topic.name", name)];
+        assert_eq!(set_group_configs(&cluster, group, &configs), ErrorCode::None);
+
+        assert_eq!(settled_values(&cluster, TARGET), ["a", "b", "c"], "{group}");
+        assert_eq!(stall(&cluster, group), None, "{group}");
+    }
+    assert!(cluster.consume("payments").is_empty());
+    assert_eq!(dropped(&cluster), 3);
+}
+
+#[test]
+fn auto_created_dead_letter_topic_is_not_compacted() {
     let settings =
         [("log.cleanup.policy", "compact"), ("errors.deadletterqueue.auto.create.topics.enable", "true")];
     let cluster = start(1, &settings);
-    create_on(&cluster, 0, "dlq.compacted", ENABLED);
-    for (target, written) in [("dlq.compacted", 0), (TARGET, 3)] {
-        let mut consumer = acquire_all(&cluster, &format!("to-{target}"), target, "false");
-        assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=2, REJECT)]), ErrorCode::None);
-        assert_eq!((settled_values(&cluster, target).len(), dropped(&cluster)), (written, 3), "{target}");
+    let mut consumer = acquire_all(&cluster, "workers", TARGET, "false");
+    assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=2, REJECT)]), ErrorCode::None);
+    assert_eq!(settled_values(&cluster, TARGET).len(), 3);
+}
+
+#[test]
+fn naming_a_dead_letter_topic_or_enabling_copies_needs_write_on_it() {
+    const NAME: &str = "errors.deadletterqueue.topic.name";
+    const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
+    let cluster = broker_with_acls();
+    assert_eq!(set_group_configs(&cluster, "earlier", &[(NAME, TARGET)]), ErrorCode::None);
+    restrict(&cluster, ResourceType::Topic, TARGET);
+
+    let denied = ErrorCode::TopicAuthorizationFailed;
+    for name in [TARGET, " dlq.jobs "] {
+        assert_eq!(set_group_configs(&cluster, "workers", &[(NAME, name)]), denied);
+        assert_eq!(replace_configs(&cluster, RESOURCE_GROUP, "workers", &[(NAME, name)]), denied);
+    }
+    assert_eq!(set_group_configs(&cluster, "earlier", &[(COPIES, "TRUE")]), denied);
+
+    for allowed in [(COPIES, "false"), ("share.delivery.count.limit", "3"), (NAME, ""), (NAME, "dlq.own")] {
+        assert_eq!(set_group_configs(&cluster, "earlier", &[allowed]), ErrorCode::None, "{allowed:?}");
     }
 }
 

@@ -37,8 +37,10 @@ fn delete_offsets(cluster: &Cluster, machine: usize) -> ErrorCode {
 
 /// The start offset and lag of every partition that the group uses.
 fn offsets(cluster: &Cluster, machine: usize) -> Result<Vec<(i64, i64)>, ErrorCode> {
-    let request =
-        describe::Request { groups: vec![describe::RequestGroup { group_id: GROUP, topics: None }] };
+    let request = describe::Request {
+        groups: vec![describe::RequestGroup { group_id: GROUP, topics: None }],
+        ..Default::default()
+    };
     let body = call(cluster, machine, 1, &request);
     let group = decode::<describe::Response<'_>>(1, &body).groups.remove(0);
     let rows = group.topics.iter().flat_map(|topic| &topic.partitions).map(|row| (row.start_offset, row.lag));

@@ -5,21 +5,14 @@ use std::rc::Rc;
 use base::io::Runtime;
 use cluster::controller::{ControllerContext, CreateTopic, check_topic_name, create_topics};
 
+use super::stall::DeadLetterError;
 use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::context::CoreContext;
 use crate::node::quorum::client::QuorumClient;
 use crate::node::quorum::requested_change::ChangeTimeout;
 
-/// The broker writes dead letters without an ACL check, so a topic has to opt in with this setting.
+/// The setting with which a topic opts in to receiving dead letters.
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
-
-/// Why dead letters were not written.
-pub(super) enum DeadLetterError {
-    /// Another attempt may succeed.
-    Retriable(String),
-    /// Every attempt fails until an operator changes the configuration.
-    Misconfigured(&'static str),
-}
 
 pub(super) async fn find_or_create<R: Runtime>(
     context: &CoreContext<R>,
@@ -55,9 +48,12 @@ fn find(catalog: &Catalog, name: &str) -> Result<Option<Rc<TopicEntry>>, DeadLet
         entry.topic.configs.get(ENABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     };
     let reason = match catalog.topic(name) {
-        _ if name.starts_with("__") || check_topic_name(name).is_err() => "the topic name is invalid",
+        _ if name.starts_with("__") || check_topic_name(name).is_err() => {
+            "the name is invalid; change the group's errors.deadletterqueue.topic.name"
+        }
         _ if !name.starts_with(&settings.dead_letter_prefix) => {
-            "the topic name must start with errors.deadletterqueue.topic.name.prefix"
+            "the name lacks the broker's errors.deadletterqueue.topic.name.prefix; change the group's \
+             errors.deadletterqueue.topic.name"
         }
         // Compaction would remove dead letters that have no key or the same key as a later one.
         Some(entry) if entry.settings.cleanup.compacts() => "the topic needs cleanup.policy=delete",
@@ -66,5 +62,5 @@ fn find(catalog: &Catalog, name: &str) -> Result<Option<Rc<TopicEntry>>, DeadLet
         None if settings.creates_dead_letter_topics => return Ok(None),
         None => "the topic does not exist; create it with errors.deadletterqueue.group.enable=true",
     };
-    Err(DeadLetterError::Misconfigured(reason))
+    Err(DeadLetterError::Misconfigured(reason.to_owned()))
 }

@@ -11,16 +11,17 @@ use bytes::Bytes;
 use cluster::controller::{has_dead_letter_rounds, upgrade_record};
 use coordinator::group::partition_of;
 use coordinator::share::{
-    DeadLetterBatch, DeadLetterContext, DeadLetterProducer, DeadLetterRange, dead_letters_after,
+    DeadLetterBatch, DeadLetterBatchError, DeadLetterContext, DeadLetterProducer, DeadLetterRange,
+    dead_letters_after,
 };
 use metadata::HEALING_LEVEL;
-use metadata::config::BATCH_BYTES_MAX;
 use storage::log::producers::ProducerError;
 use storage::shard::{AppendError, FetchError, Isolation, Shard};
 use tiering::ConsumerId;
 use wire::ErrorCode;
 
-use super::topic::{DeadLetterError, find_or_create};
+use super::stall::{DeadLetterError, DeadLetterStall};
+use super::topic::find_or_create;
 use crate::node::catalog::Catalog;
 use crate::node::context::CoreContext;
 use crate::node::errors;
@@ -48,7 +49,7 @@ const WRITES_MAX: usize = 8;
 
 /// What a share partition must do after an attempt to write dead letters.
 pub(in crate::node) enum DeadLetterOutcome {
-    /// Finish these records, whose dead letters were written or dropped.
+    /// Finish these records, whose dead letters were written or are no longer wanted.
     Archive(Vec<Range<Offset>>),
     /// Store a new round with this producer, then try again.
     BeginRound(DeadLetterProducer),
@@ -108,50 +109,76 @@ impl<R: Runtime> DeadLetterWriter<R> {
         position: Option<(DeadLetterProducer, i32)>,
         last_producer: Option<DeadLetterProducer>,
     ) -> DeadLetterOutcome {
-        let all: Vec<_> = pending.iter().map(|range| range.offsets.clone()).collect();
-        let dead_letter_topic = self.context.catalog().share_config(group).dead_letter_topic;
-        let Some(dead_letter_topic) = dead_letter_topic.filter(|_| !all.is_empty()) else {
-            return DeadLetterOutcome::Archive(all);
-        };
+        let Some(first) = pending.first() else { return DeadLetterOutcome::Archive(Vec::new()) };
+        let metadata = self.context.catalog().image().position();
+        let config = self.context.catalog().share_config(group);
+        let Some(topic) = config.dead_letter_topic else { return self.discard(group, source, pending) };
+
         // Wait for the bucket before taking the locks, which the dead letters of other partitions need too.
-        if self.context.catalog().share_config(group).dead_letter_copies {
-            Box::pin(self.remote_reads.prefetch(source, all[0].start, REMOTE_READ_TIMEOUT)).await;
+        if config.dead_letter_copies {
+            Box::pin(self.remote_reads.prefetch(source, first.offsets.start, REMOTE_READ_TIMEOUT)).await;
         }
-        let _writing =
-            self.writing[partition_of(&dead_letter_topic, WRITES_MAX as i32) as usize].lock().await;
-        let write =
-            Box::pin(self.write_batch(group, source, pending, position, last_producer, &dead_letter_topic));
-        let error = match write.await {
-            Ok(outcome) => return outcome,
-            Err(error) => error,
-        };
+
+        let _writing = self.writing[partition_of(&topic, WRITES_MAX as i32) as usize].lock().await;
+        let written =
+            Box::pin(self.write_batch(group, source, pending, position, last_producer, &topic)).await;
+        written.unwrap_or_else(|error| {
+            self.log_stall(group, source, &DeadLetterStall { topic, error, metadata });
+            DeadLetterOutcome::Retry
+        })
+    }
+
+    /// Finishes the waiting records of a group whose dead-letter topic was unset.
+    fn discard(&self, group: &str, source: PartitionKey, pending: &[DeadLetterRange]) -> DeadLetterOutcome {
+        let offsets: Vec<_> = pending.iter().map(|range| range.offsets.clone()).collect();
+        let records = record_count(&offsets);
+        self.context.counters.share_dead_letters_dropped.add(records);
+
         if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
-            let (topic, partition, offset) = (self.context.topic_name(source), source.index, all[0].start.0);
-            match &error {
-                DeadLetterError::Retriable(reason) => tracing::warn!(
+            tracing::warn!(
+                group,
+                topic = self.context.topic_name(source),
+                partition = source.index,
+                records,
+                suppressed,
+                "discarded waiting dead letters, because the group's errors.deadletterqueue.topic.name was unset"
+            );
+        }
+        DeadLetterOutcome::Archive(offsets)
+    }
+
+    /// Logs why a share partition's dead letters are waiting, subject to the rate limit.
+    pub(in crate::node) fn log_stall(&self, group: &str, source: PartitionKey, stall: &DeadLetterStall) {
+        let limiter = &self.context.log_limiter;
+        let now = self.context.monotonic();
+        let topic = || self.context.topic_name(source);
+        let partition = source.index;
+        let dead_letter_topic = stall.topic.as_str();
+
+        match &stall.error {
+            DeadLetterError::Retriable(reason) => {
+                let Some(suppressed) = limiter.admit(now) else { return };
+                tracing::warn!(
                     group,
-                    topic,
+                    topic = topic(),
                     partition,
                     dead_letter_topic,
                     suppressed,
                     "failed to write dead letters; retrying: {reason}"
-                ),
-                DeadLetterError::Misconfigured(reason) => tracing::error!(
+                );
+            }
+            DeadLetterError::Misconfigured(reason) => {
+                let Some(suppressed) = limiter.admit(now) else { return };
+                tracing::error!(
                     group,
-                    topic,
+                    topic = topic(),
                     partition,
-                    offset,
                     dead_letter_topic,
                     suppressed,
-                    "dropped dead letters: {reason}"
-                ),
+                    "dead letters are waiting for their topic, and will block the queue: {reason}"
+                );
             }
         }
-        if matches!(error, DeadLetterError::Retriable(_)) {
-            return DeadLetterOutcome::Retry;
-        }
-        self.context.counters.share_dead_letters_dropped.add(record_count(&all));
-        DeadLetterOutcome::Archive(all)
     }
 
     async fn write_batch(
@@ -169,26 +196,25 @@ impl<R: Runtime> DeadLetterWriter<R> {
         if position.is_none() && self.may_store_rounds().await? {
             return self.next_round(last_producer, index).await;
         }
-        let retriable = |code: ErrorCode| DeadLetterError::Retriable(format!("{code:?}"));
+        let retriable = |code: ErrorCode| DeadLetterError::Retriable(code.name().to_owned());
         let context = DeadLetterContext {
             group: group.to_owned(),
             topic: self.context.topic_name(source).ok_or_else(|| retriable(ErrorCode::UnknownTopicId))?,
             partition: source.index,
             now: self.context.now().wall,
-            batch_bytes_max: entry
-                .settings
-                .max_message_bytes
-                .min(entry.settings.segment_bytes)
-                .min(BATCH_BYTES_MAX) as usize,
+            message_bytes_max: entry.settings.max_message_bytes as usize,
+            segment_bytes: entry.settings.segment_bytes as usize,
         };
         let batch = if self.context.catalog().share_config(group).dead_letter_copies {
             let built = self.build_with_copies(context, source, pending.to_vec()).await;
-            built.map_err(|error| DeadLetterError::Retriable(error.to_string()))?
+            built.map_err(|error| {
+                DeadLetterError::Retriable(format!("the original record is unavailable: {error}"))
+            })?
         } else {
             DeadLetterBatch::build(&context, pending, &[])
         };
-        let mut batch =
-            batch.ok_or(DeadLetterError::Misconfigured("the topic's max.message.bytes is too small"))?;
+        let mut batch = batch.map_err(|error| DeadLetterError::Misconfigured(error.to_string()))?;
+
         if let Some((producer, sequence)) = position {
             let producer = Some((producer.id, producer.epoch, sequence));
             restamp(&mut batch.bytes, &Stamp { base_timestamp: self.context.now().wall.0, producer });
@@ -268,7 +294,7 @@ impl<R: Runtime> DeadLetterWriter<R> {
         context: DeadLetterContext,
         source: PartitionKey,
         mut pending: Vec<DeadLetterRange>,
-    ) -> Result<Option<DeadLetterBatch>, FetchError> {
+    ) -> Result<Result<DeadLetterBatch, DeadLetterBatchError>, FetchError> {
         let _copying = self.copying.lock().await;
         let (first, mut originals) = (pending[0].offsets.start, Vec::new());
         match self.shard.read(source, first, READ_BYTES, true).await {
@@ -294,15 +320,14 @@ impl<R: Runtime> DeadLetterWriter<R> {
             .runtime
             .run_offloaded(move || DeadLetterBatch::build(&context, &pending, &originals))
             .await;
-        if batch.as_ref().is_some_and(|batch| batch.without_copy > 0)
+        if batch.as_ref().is_ok_and(|batch| batch.without_copy > 0)
             && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
         {
             tracing::warn!(
                 topic = self.context.topic_name(source),
                 partition = source.index,
                 suppressed,
-                "writing dead letters with headers only, because the original records are deleted, unreadable or \
-                 larger than the dead-letter topic's max.message.bytes"
+                "writing dead letters with headers only, because the original records were deleted or are corrupt"
             );
         }
         Ok(batch)

@@ -7,6 +7,7 @@
 //! | `waiters` | the queue of fetches that wait for a share partition |
 //! | `lifecycle` | the task of a share partition: loading, storing, lock expiry, dead letters and unloading |
 //! | `resume` | loading the share partitions that have pending dead letters |
+//! | `stalls` | reporting the share partitions whose dead letters cannot be written |
 //! | `poll` | finding the partitions that have records for a fetch |
 //! | `batches` | classifying the batches of a read, and selecting the acquired ones |
 //! | `acquire` | reading and locking records |
@@ -28,5 +29,6 @@ mod lifecycle;
 mod partition;
 mod poll;
 mod resume;
+mod stalls;
 pub(crate) mod state;
 mod waiters;

@@ -11,6 +11,7 @@ use rustc_hash::FxHashMap;
 use wire::ErrorCode;
 
 use super::waiters::Waiters;
+use crate::node::dead_letters::stall::DeadLetterStall;
 use crate::node::sync::local_lock::LocalLock;
 
 /// The assumed size of a record until the partition has been read.
@@ -62,6 +63,8 @@ pub(super) struct LoadedPartition {
     pub(super) last_producer: Cell<Option<DeadLetterProducer>>,
     /// Whether a task is writing the pending records to the dead-letter topic.
     pub(super) is_archiving: Cell<bool>,
+    /// Set while the latest attempt to write dead letters has failed.
+    pub(super) stall: RefCell<Option<DeadLetterStall>>,
     pub(super) is_unloaded: Cell<bool>,
     /// If loading the state failed, the error to return to the fetches that waited for it.
     pub(super) load_error: Cell<Option<ErrorCode>>,
@@ -94,6 +97,7 @@ impl LoadedPartition {
             dead_letters: RefCell::default(),
             last_producer: Cell::new(None),
             is_archiving: Cell::new(false),
+            stall: RefCell::default(),
             is_unloaded: Cell::new(false),
             load_error: Cell::new(None),
             waiters: RefCell::default(),

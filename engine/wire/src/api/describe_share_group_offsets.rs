@@ -12,6 +12,11 @@ message! {
         /// One entry per group.
         0.. => groups: Vec<RequestGroup<'a>>;
     }
+    tags {
+        /// A Ringlog extension that Kafka ignores. It asks the leader of the listed partitions why their dead letters
+        /// are waiting, instead of asking the group coordinator for offsets.
+        10_000, 0.. => ringlog_dead_letter_stalls: bool;
+    }
 }
 
 impl<'a> Message<'a> for Request<'a> {
@@ -63,6 +68,24 @@ message! {
         0.. => error_code: ErrorCode;
         /// Details of the error.
         0.. => error_message: Option<Cow<'a, str>>;
+    }
+    tags {
+        /// The requested partitions whose dead letters this broker cannot write.
+        10_000, 0.. => ringlog_dead_letter_stalls: Vec<DeadLetterStall<'a>>;
+    }
+}
+
+message! {
+    /// A partition whose dead letters are waiting.
+    pub struct DeadLetterStall<'a> {
+        /// The name of the source topic.
+        0.. => topic_name: Cow<'a, str>;
+        /// The source partition.
+        0.. => partition_index: i32;
+        /// The number of waiting records.
+        0.. => records: i64;
+        /// Why the latest attempt to write them failed.
+        0.. => reason: Cow<'a, str>;
     }
 }
 

@@ -30,7 +30,10 @@ pub type GroupProgress = BTreeMap<(String, i32), ShareProgress>;
 /// Builds a DescribeShareGroupOffsets request for all of the group's partitions.
 #[must_use]
 pub fn progress_request(group_id: &str) -> describe::Request<'_> {
-    describe::Request { groups: vec![describe::RequestGroup { group_id, topics: None }] }
+    describe::Request {
+        groups: vec![describe::RequestGroup { group_id, topics: None }],
+        ..Default::default()
+    }
 }
 
 /// Returns the progress of each partition that has a start offset, or the first error in the response.

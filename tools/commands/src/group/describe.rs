@@ -1,7 +1,10 @@
 //! Prints a group's description as a table or as JSON.
 
+use std::collections::BTreeMap;
+
 use serde_json::json;
 
+use super::dead_letters::DeadLetterStall;
 use super::membership::{Member, SHARE};
 use super::view::{GroupDescription, PartitionProgress};
 use crate::output::{OutputFormat, print_json};
@@ -55,6 +58,25 @@ fn print_one(view: &GroupDescription) {
         } else if member.parts.values().all(Vec::is_empty) {
             println!("{name} has no partitions assigned");
         }
+    }
+    print_stalls(&view.stalls);
+}
+
+/// Prints one line for each reason, because a misconfigured topic affects all partitions in the same way.
+fn print_stalls(stalls: &[DeadLetterStall]) {
+    let mut by_reason: BTreeMap<&str, Vec<&DeadLetterStall>> = BTreeMap::new();
+    for stall in stalls {
+        by_reason.entry(&stall.reason).or_default().push(stall);
+    }
+
+    for (reason, stalls) in by_reason {
+        let records: i64 = stalls.iter().map(|stall| stall.records).sum();
+        let source = match stalls[..] {
+            [only] => format!("partition {} of {}", only.partition, only.topic),
+            _ => counted(stalls.len(), "partition"),
+        };
+        let line = format!("{} waiting in {source}: {reason}", counted(records as usize, "dead letter"));
+        println!("{}", printable(&line));
     }
 }
 
@@ -128,9 +150,11 @@ fn as_json(view: &GroupDescription) -> serde_json::Value {
         }
         member
     };
+    let stall = |stall: &DeadLetterStall| json!({"topic": stall.topic, "partition": stall.partition, "records": stall.records, "reason": stall.reason});
     json!({"group": view.group, "state": view.state, "type": view.kind, "assignor": view.assignor,
         "coordinator": view.coordinator, "lag": view.lag(), "lag_seconds": view.lag_seconds(),
         "members": view.members.iter().map(member).collect::<Vec<_>>(),
+        "waiting_dead_letters": view.stalls.iter().map(stall).collect::<Vec<_>>(),
         "partitions": view.rows.iter().map(partition).collect::<Vec<_>>()})
 }
 
@@ -166,6 +190,7 @@ mod tests {
             assignor: "range".to_owned(),
             members: vec![member],
             rows: vec![row],
+            stalls: Vec::new(),
         }
     }
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `membership` | Fetches the state and members of each type of group |
 //! | `view` | Collects a group's state, members, committed offsets and lag |
+//! | `dead_letters` | Asks the partition leaders why dead letters are waiting |
 //! | `describe` | Prints groups as tables or JSON |
 //! | `selector` | Parses and resolves partition selectors such as `orders:0,2` |
 //! | `offsets_file` | Parses the CSV file of `--from-file` |
@@ -11,6 +12,7 @@
 //!
 //! A reset requires `--execute` and an empty group. A deletion requires confirmation or `--yes`.
 
+mod dead_letters;
 mod describe;
 pub(super) mod membership;
 mod offsets_file;

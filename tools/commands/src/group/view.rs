@@ -10,6 +10,7 @@ use client::{ClientError, refused};
 use load::clock::wall_ms;
 use wire::{ErrorCode, offset_fetch};
 
+use super::dead_letters::{self, DeadLetterStall};
 use super::membership::{self, Member, Membership, SHARE};
 use crate::cluster::Cluster;
 use crate::time_lag;
@@ -26,6 +27,8 @@ pub(super) struct GroupDescription {
     pub(super) assignor: String,
     pub(super) members: Vec<Member>,
     pub(super) rows: Vec<PartitionProgress>,
+    /// The partitions of a share group whose dead letters cannot be written.
+    pub(super) stalls: Vec<DeadLetterStall>,
 }
 
 /// A group's progress in a partition for which it has a committed offset or an assignment.
@@ -72,6 +75,15 @@ pub(super) fn view(cluster: &mut Cluster, group: &str) -> Result<GroupDescriptio
     let topics = if names.is_empty() { Vec::new() } else { cluster.topics(Some(&Vec::from_iter(names)))? };
     remove_missing_inputs(&mut members, &topics);
     let rows = rows(cluster, &topics, &members, &offsets, &share_lags)?;
+
+    let mut stalls = Vec::new();
+    if kind == SHARE {
+        // A waiting dead letter counts as lag. A leader that has not reported its end offset is unreachable.
+        let lagging = rows.iter().filter(|row| row.end.is_some() && row.lag != Some(0));
+        let lagging = lagging.map(|row| (row.topic.as_str(), row.partition)).collect();
+        stalls = dead_letters::stalls(cluster, group, &topics, &lagging)?;
+    }
+
     let address = cluster.address(coordinator).to_owned();
     Ok(GroupDescription {
         group: group.to_owned(),
@@ -82,6 +94,7 @@ pub(super) fn view(cluster: &mut Cluster, group: &str) -> Result<GroupDescriptio
         assignor,
         members,
         rows,
+        stalls,
     })
 }
 

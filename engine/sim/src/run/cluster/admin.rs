@@ -217,32 +217,36 @@ pub(super) async fn set_flush_messages(
     messages: u64,
     random: &mut Random,
 ) -> Result<bool, String> {
+    let value = messages.to_string();
+    let is_acknowledged =
+        set_topic_config(brokers, &partition.topic, ("flush.messages", &value), random).await?;
+    brokers.story.borrow_mut().altered += u64::from(is_acknowledged);
+    Ok(is_acknowledged)
+}
+
+/// Changes one setting of a topic through any broker. Returns whether the change was acknowledged.
+pub(super) async fn set_topic_config(
+    brokers: &Brokers,
+    topic: &str,
+    (name, value): (&str, &str),
+    random: &mut Random,
+) -> Result<bool, String> {
     const VERSION: i16 = 1;
     const TOPIC_RESOURCE: i8 = 2;
-    let value = messages.to_string();
-    brokers.trace(|| format!("{}: flush.messages={value}", partition.topic));
-    let config = alter::AlterableConfig {
-        name: "flush.messages",
-        config_operation: alter::OPERATION_SET,
-        value: Some(&value),
-    };
-    let resource = alter::Resource {
-        resource_type: TOPIC_RESOURCE,
-        resource_name: &partition.topic,
-        configs: vec![config],
-    };
+    brokers.trace(|| format!("{topic}: {name}={value}"));
+
+    let config = alter::AlterableConfig { name, config_operation: alter::OPERATION_SET, value: Some(value) };
+    let resource =
+        alter::Resource { resource_type: TOPIC_RESOURCE, resource_name: topic, configs: vec![config] };
     let request = alter::Request { resources: vec![resource], validate_only: false };
     let Some(body) = brokers.request(random.index(brokers.count), (VERSION, &request), random).await else {
         return Ok(false);
     };
     let response = alter::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
     match response.responses.first().ok_or("the response lacks the topic")?.error_code {
-        ErrorCode::None => {
-            brokers.story.borrow_mut().altered += 1;
-            Ok(true)
-        }
+        ErrorCode::None => Ok(true),
         code if code.is_retriable() => Ok(false),
-        code => Err(format!("setting flush.messages failed with {code:?}")),
+        code => Err(format!("setting {name} failed with {code:?}")),
     }
 }
 

@@ -23,7 +23,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             .and_then(|()| parse_resource(r, node))
     });
     let requested = requested.collect();
-    let outcomes = alter(call.core, requested, request.validate_only).await;
+    let outcomes = alter(call.core, &permit, requested, request.validate_only).await;
     let responses: Vec<ResourceResult<'_>> =
         request.resources.iter().zip(outcomes).map(|(resource, outcome)| result(resource, outcome)).collect();
     if !request.validate_only {

@@ -1,19 +1,25 @@
 //! Shared by the config APIs: resolving and authorizing a resource, and applying changes to its settings.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use base::io::Runtime;
 use base::{CoreId, NodeId};
-use cluster::controller::{AlterConfigs, AlterTarget, Alteration, Decision, alter_configs, keep_leaders};
+use cluster::controller::{
+    AlterConfigs, AlterTarget, Alteration, ControllerContext, alter_configs, is_in_maintenance,
+};
 use metadata::Operation;
+use metadata::config::AlterOp;
 use wire::ErrorCode;
 use wire::describe_configs::{
     RESOURCE_BROKER, RESOURCE_BROKER_LOGGER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
 };
 
+use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::errors;
 use crate::node::errors::ApiError;
+use crate::node::liveness::maintenance::nodes_in_maintenance;
 use crate::node::process::Node;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::RequestPacer;
@@ -49,6 +55,39 @@ pub(crate) fn authorize(
         _ => permit.cluster(operation),
     };
     authorized.map_err(errors::authorization_failure)
+}
+
+/// Requires Write on a group's dead-letter topic from a client that names the topic or enables copying records to it.
+/// The broker writes dead letters without a principal, so this is the only check.
+fn authorize_dead_letters(
+    permit: &Permit,
+    catalog: &Catalog,
+    target: &AlterTarget,
+    alteration: &Alteration,
+) -> Result<(), ApiError> {
+    let AlterTarget::Group(group) = target else { return Ok(()) };
+
+    let mut values = BTreeMap::new();
+    let mut kept_topic = None;
+    match alteration {
+        Alteration::Replace(all) => values.extend(all.iter().cloned()),
+        Alteration::Incremental(operations) => {
+            kept_topic = catalog.share_config(group).dead_letter_topic;
+            for (name, operation) in operations {
+                if let AlterOp::Set(value) = operation {
+                    values.insert(name.clone(), value.clone());
+                }
+            }
+        }
+    }
+
+    let requested = catalog.broker().groups.share.resolve(Some(&values));
+    let Some(topic) = requested.dead_letter_topic.or(kept_topic.filter(|_| requested.dead_letter_copies))
+    else {
+        return Ok(());
+    };
+    let message = "Topic authorization failed: this change needs Write on the group's dead-letter topic.";
+    permit.topic(Operation::Write, &topic).map_err(|code| (code, message.to_owned()))
 }
 
 /// Parses a broker ID and checks that it refers to this broker.
@@ -88,6 +127,7 @@ fn check_cordon<R: Runtime>(
 /// that are already errors are passed through.
 pub(crate) async fn alter<R: Runtime>(
     core: &Rc<Core<R>>,
+    permit: &Permit,
     requested: Vec<Result<(AlterTarget, Alteration), ApiError>>,
     validate_only: bool,
 ) -> Vec<Result<(), ApiError>> {
@@ -96,20 +136,23 @@ pub(crate) async fn alter<R: Runtime>(
     for item in requested {
         pacer.step().await;
         changes.push(item.and_then(|(target, alteration)| {
+            authorize_dead_letters(permit, &core.catalog(), &target, &alteration)?;
             check_cordon(core, &target, &alteration)?;
             Ok(AlterConfigs { target, alteration })
         }));
     }
     refuse_duplicates(&mut changes, "resource", |change| Some(change.target.clone()));
 
-    // Ending maintenance mode elects preferred leaders. The periodic election makes up for those that must wait.
-    let query = |core: Rc<Core<R>>| async move { core.liveness().leaders_to_keep_after_maintenance() };
-    let kept = core.clone().call(CoreId(0), query).await;
-
+    let mut returning = nodes_in_maintenance(core.catalog().image());
     let cost = |_: &AlterConfigs| topic_cost(0);
-    let change = decide_in_steps(core, ChangeTimeout::DEFAULT, changes, cost, move |context, step| {
-        let Decision { records, replies } = alter_configs(context, step, validate_only);
-        Decision { records: keep_leaders(context.image, records, &kept), replies }
-    });
-    change.await
+    let decide = move |context: ControllerContext<'_>, step: &[AlterConfigs]| {
+        alter_configs(context, step, validate_only)
+    };
+    let outcomes = decide_in_steps(core, ChangeTimeout::DEFAULT, changes, cost, decide).await;
+
+    returning.retain(|node| !is_in_maintenance(core.catalog().image(), *node));
+    if !returning.is_empty() {
+        core.call(CoreId(0), move |core| core.liveness().clone().end_maintenance(returning)).await;
+    }
+    outcomes
 }

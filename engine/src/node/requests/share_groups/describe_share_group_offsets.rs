@@ -10,7 +10,8 @@ use coordinator::group::Coordinator;
 use metadata::{Image, Operation, ResourceType};
 use wire::ErrorCode;
 use wire::describe_share_group_offsets::{
-    Request, RequestGroup, RequestTopic, Response, ResponseGroup, ResponsePartition, ResponseTopic,
+    DeadLetterStall, Request, RequestGroup, RequestTopic, Response, ResponseGroup, ResponsePartition,
+    ResponseTopic,
 };
 
 use crate::node::requests::common::call::{ApiCall, RequestError};
@@ -25,24 +26,47 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         if !budget.insert(group.group_id) {
             continue;
         }
+
+        let mut response = ResponseGroup { group_id: group.group_id.into(), ..ResponseGroup::default() };
         let result = if budget.is_full() {
             Err(ErrorCode::CoordinatorNotAvailable)
+        } else if request.ringlog_dead_letter_stalls {
+            describe_stalls(&call, group).await.map(|stalls| response.ringlog_dead_letter_stalls = stalls)
         } else {
-            describe(&call, group).await
+            describe(&call, group).await.map(|topics| response.topics = topics)
         };
-        let (topics, error_code) =
-            result.map_or_else(|code| (Vec::new(), code), |topics| (topics, ErrorCode::None));
-        budget.bytes +=
-            topics.iter().map(|t| t.topic_name.len() + size_of_val(t.partitions.as_slice())).sum::<usize>();
-        groups.push(ResponseGroup {
-            group_id: group.group_id.into(),
-            topics,
-            error_code,
-            error_message: None,
-        });
+        response.error_code = result.err().unwrap_or_default();
+
+        for topic in &response.topics {
+            budget.bytes += topic.topic_name.len() + size_of_val(topic.partitions.as_slice());
+        }
+        for stall in &response.ringlog_dead_letter_stalls {
+            budget.bytes += stall.topic_name.len() + stall.reason.len();
+        }
+        groups.push(response);
     }
     call.respond(&Response { groups, ..Response::default() });
     Ok(())
+}
+
+/// Describes the waiting dead letters of the requested partitions that this broker leads.
+async fn describe_stalls<R: Runtime>(
+    call: &ApiCall<'_, R>,
+    request: &RequestGroup<'_>,
+) -> Result<Vec<DeadLetterStall<'static>>, ErrorCode> {
+    let permit = call.permit();
+    permit.group(Operation::Describe, request.group_id)?;
+
+    let catalog = call.core.catalog();
+    let mut keys = BTreeSet::new();
+    for requested in request.topics.iter().flatten() {
+        if permit.allows(Operation::Describe, ResourceType::Topic, requested.topic_name)
+            && let Some(topic) = catalog.image().topic(requested.topic_name)
+        {
+            keys.extend(requested.partitions.iter().map(|&index| PartitionKey { topic: topic.id, index }));
+        }
+    }
+    Ok(call.core.share.dead_letter_stalls(request.group_id, keys).await)
 }
 
 async fn describe<R: Runtime>(

@@ -88,7 +88,8 @@ impl GroupClient {
     pub(super) async fn offsets(&mut self) -> Option<BTreeMap<i32, i64>> {
         if self.group_type == GroupType::Share {
             let groups = vec![describe_share::RequestGroup { group_id: GROUP, topics: None }];
-            let body = self.call_coordinator(1, &describe_share::Request { groups }).await?;
+            let body =
+                self.call_coordinator(1, &describe_share::Request { groups, ..Default::default() }).await?;
             let group = decode::<describe_share::Response<'_>>(1, &body).groups.pop()?;
             succeeded(group.error_code)?;
             let rows =

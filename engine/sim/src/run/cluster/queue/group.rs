@@ -12,6 +12,7 @@ use wire::{ErrorCode, Message, Reader, describe_share_group_offsets as describe}
 use super::consumer::{ShareConsumer, Subscription};
 use super::member::ShareMember;
 use super::model::{DeliveryModel, SharePartition};
+use super::outages::DeadLetterOutages;
 use super::settings::{DEAD_LETTERS, EXPIRING, GROUP, ShareSettings};
 use crate::run::cluster::brokers::Brokers;
 use crate::run::cluster::features::Feature;
@@ -34,14 +35,22 @@ const EXPIRING_PRODUCER: usize = 1;
 const DRAINED_WITHIN: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The source offsets of the dead letters, by topic and partition.
-type DeadLetters = BTreeMap<(String, i32), BTreeSet<i64>>;
+/// The dead letters by source topic and partition.
+type DeadLetters = BTreeMap<(String, i32), PartitionDeadLetters>;
+
+/// The source offsets of one partition's dead letters.
+#[derive(Default)]
+struct PartitionDeadLetters {
+    all: BTreeSet<i64>,
+    without_value: BTreeSet<i64>,
+}
 
 pub(in crate::run::cluster) struct ShareGroup {
     subscription: Rc<Subscription>,
     members: [Rc<ShareMember>; MEMBERS],
     expiring: Rc<Producer>,
     dead_letters: Rc<Partition>,
+    outages: Option<Rc<DeadLetterOutages>>,
     replicas: i16,
     random: RefCell<Random>,
 }
@@ -52,8 +61,11 @@ impl ShareGroup {
         mut consumed: Vec<Rc<Partition>>,
         keyed_history: Option<Rc<History>>,
     ) -> ShareGroup {
-        let mut random = Feature::ShareGroups.random(plan.seed).split();
+        let mut feature_random = Feature::ShareGroups.random(plan.seed);
+        let mut random = feature_random.split();
         let settings = ShareSettings::draw(&mut random);
+        let outages = DeadLetterOutages::draw(feature_random.split()).filter(|_| settings.has_dead_letters);
+
         let [expiring, dead_letters] = [EXPIRING, DEAD_LETTERS].map(|topic| {
             let (topic, in_sync_min) = (topic.to_owned(), plan.internal_in_sync_min.into());
             Rc::new(Partition { topic, index: 0, in_sync_min, may_lose: false, ledger: Default::default() })
@@ -75,6 +87,7 @@ impl ShareGroup {
             members: std::array::from_fn(|number| Rc::new(ShareMember::new(number))),
             expiring: Rc::new(Producer::new(EXPIRING_PRODUCER, expiring, 0)),
             dead_letters,
+            outages,
             replicas: plan.first.min(3) as i16,
             random: RefCell::new(random),
         }
@@ -90,6 +103,9 @@ impl ShareGroup {
         let mut topics: Vec<_> = self.consumed().map(|partition| partition.topic.clone()).collect();
         topics.dedup();
         brokers.world.spawn(self.expiring.clone().run(brokers.clone(), self.split()));
+        if let Some(outages) = &self.outages {
+            brokers.world.spawn(outages.clone().run(brokers.clone()));
+        }
         for member in &self.members {
             brokers.world.spawn(member.clone().run(brokers.clone(), topics.clone(), self.split()));
             for broker in 0..brokers.count {
@@ -136,9 +152,13 @@ impl ShareGroup {
     }
 
     async fn check_drained(&self, brokers: &Brokers, random: &mut Random) -> CheckResult {
+        if let Some(outages) = &self.outages {
+            outages.end(brokers, random).await?;
+        }
+
         self.check_lag(brokers, random).await?;
         let mut dead_letters = self.read_dead_letters(brokers, random).await?;
-        let count: usize = dead_letters.values().map(BTreeSet::len).sum();
+        let count: usize = dead_letters.values().map(|letters| letters.all.len()).sum();
         for shared in &self.subscription.partitions {
             let partition = &shared.partition;
             let letters =
@@ -155,7 +175,7 @@ impl ShareGroup {
         &self,
         brokers: &Brokers,
         shared: &SharePartition,
-        dead_letters: &BTreeSet<i64>,
+        dead_letters: &PartitionDeadLetters,
         random: &mut Random,
     ) -> CheckResult {
         let (key, _) = brokers.partition(&shared.partition).ok_or("the topic is gone")?;
@@ -168,10 +188,17 @@ impl ShareGroup {
         for record in &log.records {
             let may_be_removed = self.may_be_compacted(brokers, &shared.partition, record)?
                 || may_have_expired(brokers, &shared.partition, record);
-            model.check_finished(record, dead_letters, may_be_removed)?;
+            model.check_finished(record, &dead_letters.all, may_be_removed)?;
+
+            let is_copied = self.subscription.settings.copies_dead_letters && record.value.is_some();
+            let may_be_missing = may_be_removed || shared.partition.may_lose;
+            if is_copied && !may_be_missing && dead_letters.without_value.contains(&record.offset) {
+                return Err(format!("a dead letter lacks the value of its record: offset {}", record.offset));
+            }
         }
         // After an unclean election, a dead letter may refer to an earlier record at the same offset.
         dead_letters
+            .all
             .iter()
             .filter(|_| !shared.partition.may_lose)
             .try_for_each(|offset| model.check_dead_letter(*offset))
@@ -197,8 +224,10 @@ impl ShareGroup {
         const VERSION: i16 = 1;
         let broker =
             current_coordinator(brokers, GROUP, random).await.ok_or("the share group has no coordinator")?;
-        let request =
-            describe::Request { groups: vec![describe::RequestGroup { group_id: GROUP, topics: None }] };
+        let request = describe::Request {
+            groups: vec![describe::RequestGroup { group_id: GROUP, topics: None }],
+            ..Default::default()
+        };
         let body = brokers
             .request(broker, (VERSION, &request), random)
             .await
@@ -244,7 +273,11 @@ impl ShareGroup {
             // After an unclean election, several records may have had the same offset.
             let may_repeat =
                 self.consumed().any(|consumed| consumed.topic == partition.0 && consumed.may_lose);
-            if !letters.entry(partition.clone()).or_default().insert(offset) && !may_repeat {
+            let found = letters.entry(partition.clone()).or_default();
+            if record.value.is_none() {
+                found.without_value.insert(offset);
+            }
+            if !found.all.insert(offset) && !may_repeat {
                 return Err(format!("a dead letter is duplicated: {partition:?}, offset {offset}"));
             }
         }

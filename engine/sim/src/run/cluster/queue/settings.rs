@@ -21,7 +21,7 @@ pub(super) struct ShareSettings {
     pub(super) delivery_limit: i16,
     pub(super) isolation: IsolationLevel,
     pub(super) has_dead_letters: bool,
-    copies_dead_letters: bool,
+    pub(super) copies_dead_letters: bool,
     locks_max: u32,
 }
 
