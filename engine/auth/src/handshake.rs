@@ -31,8 +31,8 @@ enum Side {
 pub struct CompletedHandshake {
     /// The record layer for the rest of the connection.
     pub records: Records,
-    /// The peer's certificate, if it presented one.
-    pub certificate: Option<CertificateDer<'static>>,
+    /// The peer's certificate followed by its intermediate certificates. Empty if it presented none.
+    pub chain: Vec<CertificateDer<'static>>,
     /// The bytes that were received after the end of the handshake.
     pub rest: Vec<u8>,
 }
@@ -109,22 +109,20 @@ impl Handshake {
     /// # Errors
     /// If the handshake is incomplete, or the configuration does not allow secret extraction.
     pub fn finish(self) -> Result<CompletedHandshake, Error> {
-        let first = |chain: Option<&[CertificateDer<'static>]>| chain?.first().cloned();
-        let (certificate, secrets, renewal) = match self.side {
+        let chain = self.side.state().peer_certificates().unwrap_or_default().to_vec();
+        let (secrets, renewal) = match self.side {
             Side::Server(tls) => {
-                let certificate = first(tls.peer_certificates());
                 let (secrets, rest) = tls.dangerous_into_kernel_connection()?;
-                (certificate, secrets, KeyUpdater::Server(rest))
+                (secrets, KeyUpdater::Server(rest))
             }
             Side::Client(tls) => {
-                let certificate = first(tls.peer_certificates());
                 let (secrets, rest) = tls.dangerous_into_kernel_connection()?;
-                (certificate, secrets, KeyUpdater::Client(rest))
+                (secrets, KeyUpdater::Client(rest))
             }
         };
         Ok(CompletedHandshake {
             records: Records::new(secrets, renewal)?,
-            certificate,
+            chain,
             rest: self.heard.as_slice().to_vec(),
         })
     }

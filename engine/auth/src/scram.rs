@@ -239,6 +239,12 @@ impl fmt::Debug for Exchange {
 }
 
 impl Exchange {
+    /// Returns the credential against which the client's proof is checked.
+    #[must_use]
+    pub fn credential(&self) -> &Credential {
+        &self.credential
+    }
+
     /// Starts an exchange and returns the server-first message. `nonce` must be unique and printable, without commas.
     #[must_use]
     pub fn begin(

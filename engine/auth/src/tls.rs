@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{
     ClientHello, NoServerSessionStorage, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier,
 };
@@ -187,6 +188,17 @@ impl ServerTlsOptions {
         })
     }
 
+    /// Builds the verifier of client certificates. Returns `None` if clients are not asked for one.
+    ///
+    /// # Errors
+    /// If the options are invalid.
+    pub fn build_verifier(&self) -> Result<Option<Arc<dyn ClientCertVerifier>>, TlsError> {
+        if self.client_auth == ClientAuth::None {
+            return Ok(None);
+        }
+        Ok(Some(Arc::new(self.client_verifier(&self.ciphers.provider()?)?)))
+    }
+
     /// Builds the rustls configuration for incoming connections.
     ///
     /// # Errors
@@ -201,9 +213,9 @@ impl ServerTlsOptions {
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.ciphers.versions()?)
             .map_err(|error| TlsError::Versions(error.to_string()))?;
-        let builder = match self.client_auth {
-            ClientAuth::None => builder.with_no_client_auth(),
-            _ => builder.with_client_cert_verifier(Arc::new(self.client_verifier(&provider)?)),
+        let builder = match self.build_verifier()? {
+            None => builder.with_no_client_auth(),
+            Some(verifier) => builder.with_client_cert_verifier(verifier),
         };
         let mut config = builder.with_cert_resolver(Arc::new(SniResolver(keys)));
         // The `records` module needs the traffic keys.

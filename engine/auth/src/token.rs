@@ -41,12 +41,17 @@ pub enum TokenError {
     Audience,
 }
 
+/// Identifies a public key by its contents, because its key ID is optional and may be reused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct KeyFingerprint(pub [u8; 32]);
+
 /// The public keys of the token issuer.
 #[derive(Clone, Debug, Default)]
 pub struct KeySet(Vec<Key>);
 
 #[derive(Clone, Debug)]
 struct Key {
+    fingerprint: KeyFingerprint,
     id: Option<String>,
     algorithm: Option<String>,
     material: Material,
@@ -80,7 +85,14 @@ impl KeySet {
         self.0.is_empty()
     }
 
-    fn verify(&self, header: &Value, signed: &[u8], signature: &str) -> Result<(), TokenError> {
+    /// Whether the set has this key.
+    #[must_use]
+    pub fn contains(&self, fingerprint: KeyFingerprint) -> bool {
+        self.0.iter().any(|key| key.fingerprint == fingerprint)
+    }
+
+    /// Returns the key that made the signature.
+    fn verify(&self, header: &Value, signed: &[u8], signature: &str) -> Result<KeyFingerprint, TokenError> {
         let algorithm = header.get("alg").and_then(Value::as_str).ok_or(TokenError::Malformed)?;
         // `crit` lists extensions that the verifier must understand (RFC 7515, 4.1.11), and none are supported.
         if header.get("crit").is_some() {
@@ -94,7 +106,7 @@ impl KeySet {
         let mut error = TokenError::UnknownKey;
         for key in self.0.iter().filter(fits) {
             match key.material.verify(algorithm, signed, signature) {
-                Some(true) => return Ok(()),
+                Some(true) => return Ok(key.fingerprint),
                 Some(false) => error = TokenError::Signature,
                 None => {}
             }
@@ -125,7 +137,15 @@ fn key(value: &Value) -> Option<Key> {
         }
         _ => return None,
     };
-    Some(Key { id: text("kid").map(str::to_owned), algorithm: text("alg").map(str::to_owned), material })
+
+    let public_key = ["n", "e", "x", "y"].map(|name| bytes(name).unwrap_or_default()).concat();
+    let fingerprint = KeyFingerprint(crate::delegation::fingerprint(&public_key));
+    Some(Key {
+        fingerprint,
+        id: text("kid").map(str::to_owned),
+        algorithm: text("alg").map(str::to_owned),
+        material,
+    })
 }
 
 impl Material {
@@ -166,6 +186,8 @@ pub struct Claims {
     pub subject: String,
     /// The expiry time, in Unix milliseconds.
     pub expires_ms: i64,
+    /// The key that signed the token.
+    pub signed_by: KeyFingerprint,
 }
 
 /// Verifies a token at the time `now_ms`, in Unix milliseconds.
@@ -183,7 +205,7 @@ pub fn verify(token: &str, keys: &KeySet, rules: &Rules, now_ms: i64) -> Result<
         |part: &str| serde_json::from_slice::<Value>(&decoded(part)?).map_err(|_| TokenError::Malformed);
     // Invalid base64 makes the token malformed, whether or not its key is known.
     decoded(signature)?;
-    keys.verify(&json(header)?, signed.as_bytes(), signature)?;
+    let signed_by = keys.verify(&json(header)?, signed.as_bytes(), signature)?;
     let claims = json(claims)?;
     let missing = |name: &str| TokenError::NoClaim(name.to_owned());
     let seconds = |name: &'static str| match claims.get(name) {
@@ -216,7 +238,7 @@ pub fn verify(token: &str, keys: &KeySet, rules: &Rules, now_ms: i64) -> Result<
     if subject.is_empty() {
         return Err(missing(&rules.subject_claim));
     }
-    Ok(Claims { subject: subject.to_owned(), expires_ms: expires.saturating_mul(1000) })
+    Ok(Claims { subject: subject.to_owned(), expires_ms: expires.saturating_mul(1000), signed_by })
 }
 
 /// Extracts the token and the optional authorization ID from a client's first OAUTHBEARER message (RFC 7628).

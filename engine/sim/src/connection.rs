@@ -139,7 +139,6 @@ impl OutboxSocket for CoreSocket {
 /// Serves a connection on one core until it closes or migrates.
 pub(crate) async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, client: Client) {
     let handler = RequestHandler::new(core.clone());
-    let mut session = handler.open(client.clone());
     let out = Rc::new(Outgoing::new(core.buffers.clone()));
     let link = Rc::new(CoreSocket {
         out: Rc::downgrade(&out),
@@ -149,6 +148,7 @@ pub(crate) async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, c
     let weak: Weak<CoreSocket> = Rc::downgrade(&link);
     out.attach(weak);
     line.out.replace(Rc::downgrade(&out));
+    let mut session = handler.open(client.clone(), &out);
     let mut inbox = Inbox::new(core.buffers.clone(), Vec::new());
     while let Some(frame) = line.request().await {
         if let Some(socket) = &line.socket {

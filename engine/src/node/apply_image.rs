@@ -110,6 +110,7 @@ impl<R: Runtime> Core<R> {
         }
         self.replicas.update_partition_counts(&old, &new);
         self.context.set_catalog(new);
+        self.apply_revocations(old.image());
         self.replicas.forget_roll_holds();
         self.reconcile_coordinators();
         self.share.reconcile();

@@ -21,6 +21,7 @@ use super::connection::client::MigratingConnection;
 use super::connection::copy_budget::CopyBudget;
 use super::connection::leases::LeaseBudget;
 use super::connection::piece::RecordBytes;
+use super::connection::revocable::RevocableConnections;
 use super::context::CoreContext;
 use super::controller::state::ClusterController;
 use super::coordinators::state::{CoordinatorRuntime, TaskSpawner};
@@ -128,6 +129,8 @@ pub struct Core<R: Runtime> {
     pub(super) request_items: Rc<InFlightItems>,
     /// The audit log of changes and denied operations.
     pub(super) audit: Rc<Audit>,
+    /// The connections to close if their credential is revoked.
+    pub(super) revocable: RevocableConnections<RecordBytes<R>>,
     pub(super) apply_settings: ApplySettings,
     /// Starts serving a connection that migrated from another core.
     migration_handler: OnceCell<Box<dyn Fn(MigratingConnection<R>)>>,
@@ -268,6 +271,7 @@ impl<R: Runtime> Core<R> {
             acl_deletions: LocalLock::default(),
             request_items: Rc::default(),
             audit: Rc::new(Audit::new(node.id, node.settings.security.audit_topic.as_deref())),
+            revocable: RevocableConnections::new(),
             apply_settings: apply,
             migration_handler: OnceCell::new(),
             node,

@@ -48,6 +48,8 @@ pub(super) struct Conn {
     blocked: Cell<bool>,
     pub(super) marks: ConnectionActivity,
     pub(super) watchdog: RefCell<ConnectionWatchdog>,
+    /// The latest generation of the listener's trust store that is known to accept the client.
+    pub(super) trust_generation: Cell<u64>,
 }
 
 /// What a connection's reader is doing.
@@ -91,6 +93,7 @@ impl Conn {
                 reservation: RefCell::new(None),
             },
             watchdog: RefCell::default(),
+            trust_generation: Cell::new(0),
         });
         let weak = Rc::downgrade(&conn);
         conn.out.attach(weak);

@@ -8,6 +8,7 @@
 //! | `reader` | Splits a connection's input into frames and dispatches them in order |
 //! | `receiver` | Reads from the socket into the connection's buffer |
 //! | `conn` | A connection's state, and vectored sends of its responses |
+//! | `revocation` | Closes connections whose client certificate is no longer trusted |
 //! | `timeouts` | Closes connections that are idle or stalled |
 //!
 //! A connection holds a receive buffer only while it has bytes of an unfinished request. Every queue is bounded. When
@@ -18,6 +19,7 @@ mod conn;
 mod listener;
 mod reader;
 mod receiver;
+mod revocation;
 pub mod socket;
 mod timeouts;
 

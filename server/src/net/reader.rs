@@ -144,7 +144,7 @@ async fn read_frames<S: Service<CoreRuntime>>(
     received: Vec<u8>,
     service: &S,
 ) -> Result<Option<(CoreId, Moving)>, CloseReason> {
-    let mut session = service.open(client);
+    let mut session = service.open(client, &conn.out);
     let mut receiver = Receiver::new(conn, received);
     conn.out.set_arrived(clock::monotonic());
     let marks = &conn.marks;
@@ -202,7 +202,7 @@ async fn read_frames<S: Service<CoreRuntime>>(
                     }
                     // The connection cannot migrate, because it has too much buffered data or no descriptor is
                     // free. Continue on this core as if it had just migrated here.
-                    session = service.open(client);
+                    session = service.open(client, &conn.out);
                     continue;
                 }
                 conn.net.counters.requests.add(1);

@@ -291,6 +291,7 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
     let started = start_cores(cores, &shared.setup, cluster, deleted, &shared.first_users, stopped).await;
     let engine_tasks = started.map_err(|error| startup_error(&shared, error))?.remove(0);
     let mut server_tasks = vec![spawn(net.clone().run_sweep())];
+    server_tasks.push(spawn(net.clone().run_certificate_checks(shared.keys.listeners.clone())));
     if core.id == CoreId(0) && shared.log_dirs.len() > 1 {
         server_tasks.push(spawn(super::directory::watch_metadata_writes(core.clone())));
     }

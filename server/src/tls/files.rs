@@ -7,6 +7,7 @@ use std::sync::Arc;
 use auth::keys::{FILE_BYTES_MAX, Identity, KeyError, certificates, identities, revocations};
 use auth::own_certificate::CertificateDefect;
 use auth::rustls::pki_types::CertificateDer;
+use auth::rustls::server::danger::ClientCertVerifier;
 use auth::rustls::{ClientConfig, ServerConfig};
 use auth::tls::{ClientAuth, ClientTlsOptions, ServerTlsOptions, TlsError};
 use metadata::config::{RedactedString, StoreSource, TlsSettings};
@@ -65,6 +66,10 @@ pub(super) struct TlsConfigs {
     pub(super) server: Arc<ServerConfig>,
     /// The configuration for connecting to peers under the same CA. Set only if client certificates are required.
     pub(super) client: Option<Arc<ClientConfig>>,
+    /// Set only if clients are asked for certificates.
+    pub(super) verifier: Option<Arc<dyn ClientCertVerifier>>,
+    /// How often the files have been reloaded.
+    pub(super) generation: u64,
 }
 
 pub(super) fn read_stores(settings: &TlsSettings) -> Result<ServerTlsOptions, KeyLoadError> {
@@ -84,6 +89,7 @@ pub(super) fn read_stores(settings: &TlsSettings) -> Result<ServerTlsOptions, Ke
 
 pub(super) fn configs(side: ServerTlsOptions) -> Result<TlsConfigs, KeyLoadError> {
     let server = side.build()?;
+    let verifier = side.build_verifier()?;
     let ServerTlsOptions { identities, trusted, revoked, ciphers, client_auth } = side;
     // Skip host name verification. The CA proves that the peer is a broker, and the inter-broker handshake identifies
     // which one.
@@ -91,7 +97,7 @@ pub(super) fn configs(side: ServerTlsOptions) -> Result<TlsConfigs, KeyLoadError
         ClientTlsOptions { identity: identities.first().cloned(), trusted, checks_names: false, ciphers };
     let client =
         (client_auth == ClientAuth::Required).then(|| dialling.build_refusing(&revoked)).transpose()?;
-    Ok(TlsConfigs { identities, server, client })
+    Ok(TlsConfigs { identities, server, client, verifier, generation: 0 })
 }
 
 /// Returns the paths of all files that `settings` refers to.

@@ -14,5 +14,5 @@ mod session;
 
 pub use files::KeyLoadError;
 pub use issuer::issuer_keys;
-pub use reload::{ReloadCheck, ReloadThread, ReloadableTls, TlsPeers, on_change, watch};
-pub use session::TlsSession;
+pub use reload::{ClientTrust, ReloadCheck, ReloadThread, ReloadableTls, TlsPeers, on_change, watch};
+pub use session::{PeerCertificates, TlsSession};

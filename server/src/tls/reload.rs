@@ -1,5 +1,5 @@
 //! Reloads keys and certificates when their files change, so that short-lived certificates can be rotated without a
-//! restart. Existing connections are unaffected.
+//! restart. Existing connections keep the certificate that the broker presented to them.
 
 use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,11 +11,13 @@ use std::{fs, io};
 use auth::keys::Identity;
 use auth::own_certificate::{CertificateDefect, check_for_brokers, check_for_clients};
 use auth::rustls::pki_types::UnixTime;
-use auth::rustls::{ClientConfig, ServerConfig};
+use auth::rustls::server::danger::ClientCertVerifier;
+use auth::rustls::{self, ClientConfig, ServerConfig};
 use auth::tls::ServerTlsOptions;
 use metadata::config::TlsSettings;
 
 use super::files::{self, KeyLoadError};
+use super::session::PeerCertificates;
 
 /// How often the files are checked for changes.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -44,6 +46,25 @@ impl TlsPeers {
                 .filter_map(|own| Some((own, check_for_brokers(own, side, now).err()?)))
                 .collect(),
         }
+    }
+}
+
+/// One version of a port's trust store and revocation lists.
+#[derive(Debug)]
+pub struct ClientTrust {
+    /// How often the files had been reloaded.
+    pub generation: u64,
+    verifier: Arc<dyn ClientCertVerifier>,
+}
+
+impl ClientTrust {
+    /// Verifies the certificates of an open connection again. It uses the time of the handshake, so that reloading a file
+    /// does not enforce an expiry that the connection would otherwise outlast.
+    ///
+    /// # Errors
+    /// If a certificate is revoked or no longer trusted.
+    pub fn verify(&self, peer: &PeerCertificates) -> Result<(), rustls::Error> {
+        self.verifier.verify_client_cert(&peer.certificate, &peer.intermediates, peer.accepted_at).map(drop)
     }
 }
 
@@ -89,6 +110,12 @@ impl ReloadableTls {
         self.current.lock().expect("the lock is never poisoned").client.clone()
     }
 
+    /// Returns the current trust in client certificates, or `None` if clients are not asked for any.
+    pub(crate) fn client_trust(&self) -> Option<ClientTrust> {
+        let current = self.current.lock().expect("the lock is never poisoned");
+        Some(ClientTrust { generation: current.generation, verifier: current.verifier.clone()? })
+    }
+
     /// Returns the paths of the files that the configuration is loaded from.
     #[must_use]
     pub fn sources(&self) -> Vec<String> {
@@ -119,7 +146,8 @@ impl ReloadableTls {
             side.identities = previous;
         }
         let renewed = files::configs(side)?;
-        *self.current.lock().expect("the lock is never poisoned") = renewed;
+        let mut current = self.current.lock().expect("the lock is never poisoned");
+        *current = files::TlsConfigs { generation: current.generation + 1, ..renewed };
         result
     }
 }

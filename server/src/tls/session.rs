@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use auth::handshake::{CompletedHandshake, Handshake};
 use auth::records::{RECORD_BYTES_MAX, Records, declared_record_len};
-use auth::rustls::pki_types::{CertificateDer, ServerName};
+use auth::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use auth::rustls::{ClientConfig, ServerConfig};
 
 /// The maximum number of bytes per socket read or write. It may be exceeded to complete the last TLS record.
@@ -42,10 +42,29 @@ pub(super) type Receive<'a> = &'a mut dyn FnMut(&mut [u8]) -> io::Result<usize>;
 /// A callback that writes to the socket and returns the number of bytes written.
 pub(super) type Send<'a> = &'a mut dyn FnMut(&[IoSlice<'_>]) -> io::Result<usize>;
 
+/// The certificates that a peer presented in its handshake.
+#[derive(Clone, Debug)]
+pub struct PeerCertificates {
+    /// The peer's own certificate.
+    pub certificate: CertificateDer<'static>,
+    /// The other certificates of its chain.
+    pub intermediates: Vec<CertificateDer<'static>>,
+    /// When the handshake accepted them.
+    pub accepted_at: UnixTime,
+}
+
+impl PeerCertificates {
+    fn from_chain(chain: Vec<CertificateDer<'static>>) -> Option<PeerCertificates> {
+        let mut chain = chain.into_iter();
+        let certificate = chain.next()?;
+        Some(PeerCertificates { certificate, intermediates: chain.collect(), accepted_at: UnixTime::now() })
+    }
+}
+
 /// The TLS state of one connection.
 pub struct TlsSession {
     stage: TlsStage,
-    certificate: Option<CertificateDer<'static>>,
+    peer: Option<Box<PeerCertificates>>,
     /// Received ciphertext that is not decrypted yet: a partial record, or records that did not fit in the caller's
     /// buffer.
     raw: Vec<u8>,
@@ -83,10 +102,10 @@ fn broken(error: auth::rustls::Error) -> io::Error {
 
 impl TlsSession {
     fn new(handshake: Handshake) -> TlsSession {
-        let (certificate, raw, unsent) = Default::default();
+        let (raw, unsent) = Default::default();
         TlsSession {
             stage: TlsStage::New(Box::new(handshake)),
-            certificate,
+            peer: None,
             raw,
             unsent,
             ahead: 0,
@@ -119,10 +138,10 @@ impl TlsSession {
         session.greet().map(|()| session)
     }
 
-    /// Returns the certificate that the peer presented.
+    /// Returns the certificates that the peer presented.
     #[must_use]
-    pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
-        self.certificate.as_ref()
+    pub fn peer(&self) -> Option<&PeerCertificates> {
+        self.peer.as_deref()
     }
 
     /// Returns whether the handshake is still incomplete.
@@ -153,9 +172,10 @@ impl TlsSession {
             TlsStage::New(mut handshake) => {
                 match handshake.advance(&mut self.unsent.bytes).map_err(broken)? {
                     true => {
-                        let CompletedHandshake { records, certificate, rest } =
+                        let CompletedHandshake { records, chain, rest } =
                             handshake.finish().map_err(broken)?;
-                        (self.certificate, self.raw) = (certificate, rest);
+                        self.raw = rest;
+                        self.peer = PeerCertificates::from_chain(chain).map(Box::new);
                         TlsStage::Agreed(Box::new(records))
                     }
                     false => TlsStage::New(handshake),

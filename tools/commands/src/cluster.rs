@@ -57,6 +57,11 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Returns the SASL mechanism with which the connections authenticate.
+    pub(super) fn mechanism(&self) -> Option<auth::sasl::Mechanism> {
+        self.profile.access.sasl.as_ref().map(|sasl| sasl.mechanism)
+    }
+
     /// Returns the bootstrap connection, for requests that any broker can handle.
     pub fn first(&mut self) -> &mut Client {
         &mut self.first

@@ -55,7 +55,7 @@ enum UserCommand {
         /// Users to list: NAME, NAME* or ^REGEX [default: all]
         users: Vec<Pattern>,
     },
-    /// Delete a user's SCRAM credentials; the user's ACLs and quotas are kept
+    /// Delete a user's SCRAM credentials and delegation tokens, and close their connections; ACLs and quotas are kept
     Delete {
         /// User name
         name: String,
@@ -112,6 +112,7 @@ fn code(hash: Hash) -> i8 {
 /// request.
 pub fn run(args: &UserArgs) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(&args.brokers)?;
+    let own_mechanism = cluster.mechanism();
     let (client, is_json) = (cluster.first(), args.output.look().is_json());
     let (done, name, changed) = match &args.command {
         UserCommand::List { users } => {
@@ -147,8 +148,12 @@ pub fn run(args: &UserArgs) -> anyhow::Result<()> {
             if !yes && !found.is_empty() {
                 confirm(&format!("delete user {name}"))?;
             }
-            for hash in found.keys() {
-                let deletions = vec![Deletion { name, mechanism: code(*hash) }];
+
+            // Deleting the credential that this command uses closes its connection, so that one goes last.
+            let mut hashes: Vec<Hash> = found.keys().copied().collect();
+            hashes.sort_by_key(|hash| own_mechanism == Some(Mechanism::Scram(*hash)));
+            for hash in hashes {
+                let deletions = vec![Deletion { name, mechanism: code(hash) }];
                 alter(client, &alter_user_scram_credentials::Request { deletions, upsertions: Vec::new() })?;
             }
             ("deleted", name, found)

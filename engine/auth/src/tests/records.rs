@@ -103,7 +103,7 @@ impl Pair {
             wire.extend(said(&mut theirs));
             if has_agreed {
                 let agreed = ours.finish().unwrap();
-                assert_eq!(agreed.certificate.is_some(), !ours_serves);
+                assert_eq!(agreed.chain.is_empty(), ours_serves);
                 return Pair { ours: agreed.records, theirs, wire: [agreed.rest, wire].concat() };
             }
             assert!(!wire.is_empty(), "both wait");

@@ -52,10 +52,9 @@ fn token_is_accepted_only_if_its_signature_and_claims_are_valid() {
     let claims = r#"{"sub":"alice","iss":"https://issuer","aud":["x","ringlog"],"iat":1,"exp":1800000060}"#;
     let judge =
         |header: &str, claims: &str| verify(&issuer.issue(header, claims), &issuer.set, &rules, NOW_MS);
-    assert_eq!(
-        judge(header, claims),
-        Ok(Claims { subject: "alice".to_owned(), expires_ms: 1_800_000_060_000 })
-    );
+    let Claims { subject, expires_ms, signed_by } = judge(header, claims).unwrap();
+    assert_eq!((subject.as_str(), expires_ms), ("alice", 1_800_000_060_000));
+    assert!(issuer.set.contains(signed_by));
     for (from, to, error) in [
         ("1800000060", "1799999970", TokenError::Expired),
         ("\"iat\":1", "\"iat\":1,\"nbf\":1800000031", TokenError::NotYet),

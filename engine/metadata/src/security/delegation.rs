@@ -1,6 +1,7 @@
 //! Issuing, renewing and expiring delegation tokens (KIP-48). Timestamps are Unix milliseconds, and periods are
 //! milliseconds.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use auth::delegation::{fingerprint, hmac, password};
@@ -105,6 +106,16 @@ pub fn add_token(
     }
     let removed = ended.into_iter().map(|ended| MetadataRecord::TokenRemoved { id: ended.id.clone() });
     Ok(removed.chain([MetadataRecord::TokenSet { token: token.clone() }]).collect())
+}
+
+/// Returns the metadata records that remove the tokens that these users own or have requested. A deleted user would
+/// otherwise keep its access through them.
+#[must_use]
+pub fn remove_tokens_of(known: &DelegationTokens, users: &BTreeSet<&str>) -> Vec<MetadataRecord> {
+    let is_listed =
+        |principal: &str| principal.strip_prefix("User:").is_some_and(|name| users.contains(name));
+    let held = known.values().filter(|token| is_listed(&token.owner) || is_listed(&token.requester));
+    held.map(|token| MetadataRecord::TokenRemoved { id: token.id.clone() }).collect()
 }
 
 impl TokenChange {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use base::Instant;
 
+use super::revocation::{CredentialId, SessionCredential};
+
 /// The principal and address of a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientIdentity {
@@ -14,9 +16,8 @@ pub struct ClientIdentity {
     pub address: IpAddr,
     /// The time at which the session expires unless the client re-authenticates (KIP-368).
     pub until: Option<Instant>,
-    /// Whether the client authenticated with a delegation token. Such a client cannot request further tokens
-    /// (KIP-48).
-    pub by_token: bool,
+    /// The credential of the SASL session, if it can be revoked while the broker runs.
+    pub credential: Option<Arc<SessionCredential>>,
 }
 
 impl ClientIdentity {
@@ -29,7 +30,16 @@ impl ClientIdentity {
     /// Creates the identity `User:name` for a client at `address`.
     #[must_use]
     pub fn user(name: &str, address: IpAddr) -> ClientIdentity {
-        ClientIdentity { principal: format!("User:{name}").into(), address, until: None, by_token: false }
+        ClientIdentity { principal: format!("User:{name}").into(), address, until: None, credential: None }
+    }
+
+    /// Returns whether the client authenticated with a delegation token. Such a client cannot request further tokens
+    /// (KIP-48).
+    #[must_use]
+    pub fn has_delegation_token(&self) -> bool {
+        self.credential
+            .as_ref()
+            .is_some_and(|credential| matches!(credential.id, CredentialId::DelegationToken(_)))
     }
 
     /// Returns whether the client is unauthenticated.

@@ -2,12 +2,15 @@
 //! messages (KIP-43, KIP-152). A client may re-authenticate with the same mechanism and as the same user (KIP-368).
 
 use core::net::IpAddr;
+use std::sync::Arc;
 
 use auth::sasl::Mechanism;
 use auth::scram::{ClientFirst, Credential, Exchange, Hash, ScramError};
 use auth::token;
 
 use super::identity::ClientIdentity;
+use super::revocation::{CredentialId, SessionCredential};
+use crate::{CredentialKey, Position};
 
 /// The credentials against which clients are authenticated.
 pub trait CredentialStore {
@@ -47,7 +50,7 @@ enum Step {
     /// messages instead of SaslAuthenticate requests.
     Chosen { mechanism: Mechanism, is_raw: bool },
     /// The SCRAM challenge was sent, and the broker awaits the client's proof.
-    Proves { mechanism: Mechanism, is_raw: bool, exchange: Box<Exchange>, user: String, by_token: bool },
+    Proves { hash: Hash, is_raw: bool, exchange: Box<Exchange>, user: String, by_token: bool },
     /// An OAuth token was rejected, and the client must acknowledge the error.
     Refused { is_raw: bool, why: &'static str },
 }
@@ -90,15 +93,17 @@ pub struct CompletedLogin {
     pub user: String,
     /// The expiry time of the presented token, in Unix milliseconds.
     pub expires_ms: Option<i64>,
-    /// Whether the client authenticated with a delegation token that the user owns.
-    pub by_token: bool,
+    /// The credential that the client presented, unless only a restart can remove it.
+    pub credential: Option<CredentialId>,
 }
 
 impl CompletedLogin {
-    /// Returns the identity of this user when connecting from `address`.
+    /// Returns the identity of this user when connecting from `address`. `verified_at` is the position of the metadata
+    /// that the authentication used.
     #[must_use]
-    pub fn who(&self, address: IpAddr) -> ClientIdentity {
-        ClientIdentity { by_token: self.by_token, ..ClientIdentity::user(&self.user, address) }
+    pub fn who(&self, address: IpAddr, verified_at: Position) -> ClientIdentity {
+        let credential = self.credential.clone().map(|id| Arc::new(SessionCredential { id, verified_at }));
+        ClientIdentity { credential, ..ClientIdentity::user(&self.user, address) }
     }
 }
 
@@ -176,10 +181,11 @@ impl Login {
                     .map_err(|_| LoginError::Credentials(Mechanism::OAuthBearer.name()))?;
                 match book.token(token) {
                     Ok(claims) if acts_as.is_none_or(|name| name == claims.subject) => {
-                        let token::Claims { subject: user, expires_ms } = claims;
+                        let token::Claims { subject: user, expires_ms, signed_by } = claims;
+                        let credential = Some(CredentialId::SigningKey(signed_by));
                         (
                             Mechanism::OAuthBearer,
-                            CompletedLogin { user, expires_ms: Some(expires_ms), by_token: false },
+                            CompletedLogin { user, expires_ms: Some(expires_ms), credential },
                         )
                     }
                     Ok(_) => return Err(LoginError::ActsAsAnother),
@@ -200,17 +206,27 @@ impl Login {
                 let credential = book.credential(hash, &first.user, first.is_token);
                 let (exchange, answer) = Exchange::begin(hash, &first, credential, nonce);
                 let (exchange, by_token) = (Box::new(exchange), first.is_token);
-                self.step = Step::Proves { mechanism, is_raw, exchange, user: first.user, by_token };
+                self.step = Step::Proves { hash, is_raw, exchange, user: first.user, by_token };
                 return Ok(SaslReply { answer, done: None });
             }
-            Step::Proves { mechanism, exchange, user, by_token, .. } => {
+            Step::Proves { hash, exchange, user, by_token, .. } => {
+                let mechanism = Mechanism::Scram(hash);
                 let refused = || LoginError::Credentials(mechanism.name());
+
+                // The credential may have been deleted since the challenge was sent.
+                if book.credential(hash, &user, by_token) != *exchange.credential() {
+                    return Err(refused());
+                }
                 let answer = exchange.finish(message).map_err(|_| refused())?;
-                let (user, expires_ms) = match by_token {
-                    true => book.owner(&user).map(|(owner, end)| (owner, Some(end))).ok_or_else(refused)?,
-                    false => (user, None),
+
+                let done = if by_token {
+                    let (owner, expires_ms) = book.owner(&user).ok_or_else(refused)?;
+                    let credential = Some(CredentialId::DelegationToken(user));
+                    CompletedLogin { user: owner, expires_ms: Some(expires_ms), credential }
+                } else {
+                    let credential = Some(CredentialId::Scram(CredentialKey { user: user.clone(), hash }));
+                    CompletedLogin { user, expires_ms: None, credential }
                 };
-                let done = CompletedLogin { user, expires_ms, by_token };
                 self.settle(mechanism, &done)?;
                 return Ok(SaslReply { answer, done: Some(done) });
             }
@@ -251,5 +267,5 @@ fn plain(
     if !acts_as.is_empty() && acts_as != user {
         return Err(LoginError::ActsAsAnother);
     }
-    Ok(CompletedLogin { user: user.to_owned(), expires_ms: None, by_token: false })
+    Ok(CompletedLogin { user: user.to_owned(), expires_ms: None, credential: None })
 }

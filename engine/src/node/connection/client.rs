@@ -74,8 +74,9 @@ pub trait Service<R: Runtime>: Clone + 'static {
     /// if it must be closed.
     fn admit(&self, peer: SocketAddr, listener: usize) -> Option<Duration>;
 
-    /// Creates the state for a new connection, or for one that migrated from another core.
-    fn open(&self, client: Client) -> Self::Session;
+    /// Creates the state for a new connection, or for one that migrated from another core. Closes the connection if
+    /// its credential was revoked during the migration.
+    fn open(&self, client: Client, out: &Rc<Outbox<RecordBytes<R>>>) -> Self::Session;
 
     /// Returns the client's current identity, so that it can be carried over when the connection migrates.
     fn identity(&self, session: &Self::Session) -> Option<AuthenticatedClient>;

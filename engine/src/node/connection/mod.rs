@@ -19,6 +19,7 @@
 //! | `sequence_gaps` | the error for a batch that follows a rejected one |
 //! | `forwarded_batches` | the idempotent batches that other cores may still reject |
 //! | `backlogged` | the connections to close if unsent responses exhaust their memory |
+//! | `revocable` | the connections to close if their credential is revoked |
 //! | `leases` | the budget for the log buffers that unsent responses hold |
 //! | `timeouts` | when a stalled or idle connection is closed |
 //! | `slots` | the number of connections on each core |
@@ -37,6 +38,7 @@ pub(crate) mod part;
 pub(crate) mod piece;
 mod receive_budget;
 pub(crate) mod reply;
+pub(crate) mod revocable;
 pub(crate) mod sequence_gaps;
 mod shared_reply;
 pub(crate) mod slots;

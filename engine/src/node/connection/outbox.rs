@@ -47,6 +47,8 @@ pub struct Outbox<P> {
     encoded_bytes: Cell<usize>,
     /// The connection's place among the core's backlogged connections.
     backlog_ticket: Cell<Option<u64>>,
+    /// The connection's entry among the core's revocable connections.
+    pub(super) revocation_ticket: Cell<Option<u64>>,
     arrived: Cell<Instant>,
     send_rate: Cell<TransferRate>,
     /// The connection's place in the queues of the copy budget, kept after a fetch has given up waiting.
@@ -117,6 +119,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
             socket: OnceCell::new(),
             encoded_bytes: Cell::new(0),
             backlog_ticket: Cell::new(None),
+            revocation_ticket: Cell::new(None),
             arrived: Cell::default(),
             send_rate: Cell::default(),
             queue_ticket: Cell::default(),

@@ -34,11 +34,13 @@ pub enum CloseReason {
     Stopping,
     /// More idempotent batches were rejected than the connection can keep in order.
     Rejections,
+    /// The client's credential or certificate was revoked.
+    Revoked,
 }
 
 impl CloseReason {
     /// The number of variants.
-    pub const COUNT: usize = 13;
+    pub const COUNT: usize = 14;
 
     /// Names for metrics, in the order of the variants.
     pub const NAMES: [&'static str; CloseReason::COUNT] = [
@@ -55,6 +57,7 @@ impl CloseReason {
         "offline",
         "stopping",
         "rejections",
+        "revoked",
     ];
 }
 
@@ -130,7 +133,7 @@ counters! {
     share_locks_expired: "Records whose lock expired before a share consumer acknowledged them.",
     share_acknowledge_errors: "Partition errors returned for the acknowledgements of share consumers.",
     share_dead_letters: "Records written to the dead-letter topics of share groups.",
-    share_dead_letters_dropped: "Dead letters dropped because their topic is missing or misconfigured.",
+    share_dead_letters_dropped: "Waiting dead letters discarded because their group's dead-letter topic was unset.",
     share_state_writes: "Share partition states sent to group coordinators.",
     share_partition_loads: "Share partition states loaded from group coordinators.",
     replication_bytes_in: "Bytes of record batches received from partition leaders.",

@@ -116,6 +116,7 @@ impl<R: Runtime> RequestHandler<R> {
                 header.client_id.as_deref().unwrap_or_default(),
             ))
             .await;
+            auth_gate::check_after_wait(session, out)?;
         }
         if header.api_key == ApiKey::Produce {
             produce::serve(core, &header, body, out, session).await?;
@@ -144,6 +145,7 @@ impl<R: Runtime> RequestHandler<R> {
             let _exclusive = if large { Some(core.large_requests.lock().await) } else { None };
             if is_charged {
                 call.charge = Some(core.request_items.admit(request_bytes).await);
+                auth_gate::check_after_wait(call.session, out)?;
             }
 
             match call.header.api_key {
@@ -246,7 +248,7 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
         )
     }
 
-    fn open(&self, client: Client) -> ConnectionState<R> {
+    fn open(&self, client: Client, out: &Rc<Outbox<RecordBytes<R>>>) -> ConnectionState<R> {
         let Client { peer, listener, migrated_at, identity, software } = client;
         let node = &self.core.node;
         let uses_sasl = node.settings.security.listeners[listener].protocol.has_logins();
@@ -255,13 +257,17 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
         let login = identity
             .as_ref()
             .and_then(|identity| Some(Login::again(identity.mechanism?, identity.caller.name())));
+
+        let caller = Rc::new(
+            identity.map_or_else(|| ClientIdentity::anonymous(peer.ip()), |identity| identity.caller),
+        );
+        self.core.watch_credential(&caller, listener, out);
+
         ConnectionState {
             peer,
             listener,
             affinity: ConnectionAffinity::new(node.slots.take(self.core.id), migrated_at),
-            caller: Rc::new(
-                identity.map_or_else(|| ClientIdentity::anonymous(peer.ip()), |identity| identity.caller),
-            ),
+            caller,
             login: uses_sasl.then(|| Box::new(login.unwrap_or_default())),
             software,
             throttle: throttle::Throttle::default(),

@@ -33,6 +33,9 @@ impl<R: Runtime> Core<R> {
         if self.node.log_dirs.local_core(self.id) == CoreId(0) {
             tasks.push(self.runtime.start(self.clone().expire_set_aside()));
         }
+        if self.node.settings.security.listeners.iter().any(|listener| listener.protocol.has_logins()) {
+            tasks.push(self.runtime.start(self.clone().poll_revocations()));
+        }
         let audit_topic = self.node.settings.security.audit_topic.clone().filter(|_| !self.node.read_only);
         tasks.extend(audit_topic.map(|topic| self.runtime.start(self.clone().run_audit_writer(topic))));
         tasks
@@ -91,6 +94,8 @@ impl<R: Runtime> Core<R> {
             self.runtime.start(self.liveness().clone().report_disk_health()),
             self.runtime.start(self.liveness().clone().watch_reachability()),
             self.runtime.start(self.liveness().clone().run_maintenance()),
+            self.runtime.start(self.liveness().clone().run_handovers()),
+            self.runtime.start(self.liveness().clone().end_drains()),
             self.runtime.start(self.controller().clone().run_reassignments()),
             self.runtime.start(self.liveness().clone().resign_unwritable_partitions()),
         ]

@@ -8,7 +8,7 @@ use auth::rustls::pki_types::CertificateDer;
 
 use super::{RingSocket, Socket, TlsSocket};
 use crate::runtime::MovingSocket;
-use crate::tls::{ReloadableTls, TlsSession};
+use crate::tls::{PeerCertificates, ReloadableTls, TlsSession};
 
 /// A plaintext or TLS connection.
 #[derive(Debug)]
@@ -66,7 +66,15 @@ impl AnySocket {
     pub async fn greet(&self) -> io::Result<Option<CertificateDer<'static>>> {
         match self {
             AnySocket::Plain(_) => Ok(None),
-            AnySocket::Tls(socket) => socket.greet().await.map(|()| socket.certificate()),
+            AnySocket::Tls(socket) => socket.greet().await.map(|()| Some(socket.peer()?.certificate)),
+        }
+    }
+
+    /// Returns the peer's certificates, once a TLS handshake has accepted them.
+    pub fn peer(&self) -> Option<PeerCertificates> {
+        match self {
+            AnySocket::Plain(_) => None,
+            AnySocket::Tls(socket) => socket.peer(),
         }
     }
 }

@@ -7,11 +7,9 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
-use auth::rustls::pki_types::CertificateDer;
-
 use super::{RingSocket, Socket};
 use crate::runtime::{MovingSocket, begin_work, fair};
-use crate::tls::TlsSession;
+use crate::tls::{PeerCertificates, TlsSession};
 
 thread_local! {
     /// Serializes the TLS handshakes on a core, so that other clients' requests are delayed by at most one signing
@@ -107,10 +105,10 @@ impl TlsSocket {
         .await
     }
 
-    /// Returns the certificate that the peer presented.
+    /// Returns the certificates that the peer presented.
     #[must_use]
-    pub fn certificate(&self) -> Option<CertificateDer<'static>> {
-        self.session.borrow().as_ref()?.certificate().cloned()
+    pub fn peer(&self) -> Option<PeerCertificates> {
+        self.session.borrow().as_ref()?.peer().cloned()
     }
 }
 

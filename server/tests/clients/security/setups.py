@@ -1,6 +1,7 @@
 """Set-ups that operators bring: forms of keys, keys that change under a running broker, the first user of a new cluster."""
 
 import http.server
+import functools
 import os
 import ssl
 import subprocess
@@ -144,7 +145,14 @@ def revoked_certificates():
             return [name for name, one in shown.items() if is_served(lambda: Connection(broker.at["MUTUAL"], keys.tls(one)))]
 
         assert served() == list(shown), "an empty list keeps somebody out"
+        before = {name: Connection(broker.at["MUTUAL"], keys.tls(one)) for name, one in shown.items()}
+
+        def still_served():
+            return [name for name in before if is_served(functools.partial(before.get, name))]
+
+        assert still_served() == list(shown), "a connection is not served before its certificate is revoked"
         written("revoked.pem", keys.revocations("taken", "old"))
+        until("the open connections of those on the list are closed, and no others", lambda: still_served() == ["kept"])
         until("those on the list are refused, and nobody else", lambda: served() == ["kept"])
 
 

@@ -22,6 +22,11 @@ pub(super) struct Secured {
 impl Secured {
     /// Starts a broker that accepts the user `admin` over PLAIN, and the token in the file `token` over OAUTHBEARER.
     pub(super) fn start(protocol: &str, more: &[&str]) -> Secured {
+        Secured::start_on("0", protocol, more)
+    }
+
+    /// Like [`Secured::start`], on the CPUs in `cores`.
+    pub(super) fn start_on(cores: &str, protocol: &str, more: &[&str]) -> Secured {
         let dir = crate::harness::directory();
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let (cert, key) = (made.cert.pem(), made.signing_key.serialize_pem());
@@ -44,7 +49,7 @@ impl Secured {
              connection.failed.authentication.delay.ms=0"
         );
         let set: Vec<&str> = set.lines().map(str::trim).chain(more.iter().copied()).collect();
-        Secured { world: World::with("0", &set), dir }
+        Secured { world: World::with(cores, &set), dir }
     }
 
     /// Runs a command line in the fixture's directory. Returns its exit code and its combined stdout and stderr.
@@ -64,17 +69,17 @@ impl Secured {
         all
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub(super) fn write(&self, name: &str, text: &str) {
         std::fs::write(self.dir.path().join(name), text).unwrap();
     }
 
-    fn read(&self, name: &str) -> String {
+    pub(super) fn read(&self, name: &str) -> String {
         std::fs::read_to_string(self.dir.path().join(name)).unwrap()
     }
 }
 
 /// Generates a JSON Web Key Set and a token signed with its key.
-fn issue() -> (String, String) {
+pub(super) fn issue() -> (String, String) {
     let (random, algorithm) = (SystemRandom::new(), &ECDSA_P256_SHA256_FIXED_SIGNING);
     let pkcs8 = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
     let key = EcdsaKeyPair::from_pkcs8(algorithm, pkcs8.as_ref()).unwrap();

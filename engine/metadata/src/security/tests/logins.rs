@@ -1,8 +1,8 @@
 use auth::sasl::{self, Mechanism, Secret};
 use auth::scram::{Credential, Hash};
-use auth::token::{Claims, TokenError};
+use auth::token::{Claims, KeyFingerprint, TokenError};
 
-use crate::security::{CompletedLogin, CredentialStore, Login, LoginError};
+use crate::security::{CompletedLogin, CredentialId, CredentialStore, Login, LoginError};
 
 /// A credential store in which alice's password is "secret", and "good" is a valid token for bob.
 struct Friends;
@@ -23,7 +23,9 @@ impl CredentialStore for Friends {
 
     fn token(&self, token: &str) -> Result<Claims, TokenError> {
         match token {
-            "good" => Ok(Claims { subject: "bob".to_owned(), expires_ms: 77 }),
+            "good" => {
+                Ok(Claims { subject: "bob".to_owned(), expires_ms: 77, signed_by: KeyFingerprint([7; 32]) })
+            }
             _ => Err(TokenError::Expired),
         }
     }
@@ -55,7 +57,8 @@ fn log_in(login: &mut Login, mechanism: Mechanism, secret: &Secret) -> Result<Co
 fn every_mechanism_authenticates_its_principal() {
     for mechanism in [Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Scram(Hash::Sha512)] {
         let done = log_in(&mut Login::default(), mechanism, &password("alice", "secret", false)).unwrap();
-        assert_eq!((done.user.as_str(), done.by_token), ("alice", false));
+        assert_eq!(done.user, "alice");
+        assert_eq!(matches!(done.credential, Some(CredentialId::Scram(_))), mechanism != Mechanism::Plain);
         for wrong in [("alice", "guess"), ("mallory", "secret"), ("", "")] {
             let refused = log_in(&mut Login::default(), mechanism, &password(wrong.0, wrong.1, false));
             let said = refused.unwrap_err().to_string();
@@ -73,7 +76,8 @@ fn every_mechanism_authenticates_its_principal() {
 fn delegation_token_authenticates_as_its_owner() {
     let scram = Mechanism::Scram(Hash::Sha256);
     let done = log_in(&mut Login::default(), scram, &password("token-7", "secret", true)).unwrap();
-    assert_eq!((done.user.as_str(), done.by_token, done.expires_ms), ("carol", true, Some(88)));
+    assert_eq!((done.user.as_str(), done.expires_ms), ("carol", Some(88)));
+    assert_eq!(done.credential, Some(CredentialId::DelegationToken("token-7".to_owned())));
     assert!(log_in(&mut Login::default(), scram, &password("token-7", "secret", false)).is_err());
 }
 

@@ -90,7 +90,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         });
         return Ok(());
     }
-    match process_message(call.core, call.session, request.auth_bytes) {
+    match process_message(call.core, call.session, request.auth_bytes, call.out) {
         Ok((step, lifetime)) => {
             call.respond(&Response {
                 auth_bytes: Cow::Owned(step.answer),
@@ -116,9 +116,9 @@ pub(crate) async fn serve_raw<R: Runtime>(
     core: &Rc<Core<R>>,
     session: &mut ConnectionState<R>,
     message: &[u8],
-    out: &Outbox<RecordBytes<R>>,
+    out: &Rc<Outbox<RecordBytes<R>>>,
 ) -> Result<(), RequestError> {
-    match process_message(core, session, message) {
+    match process_message(core, session, message, out) {
         Ok((step, _)) => {
             let mut writer = out.buffers().writer();
             let frame = writer.begin_frame();
@@ -139,6 +139,7 @@ fn process_message<R: Runtime>(
     core: &Rc<Core<R>>,
     session: &mut ConnectionState<R>,
     message: &[u8],
+    out: &Rc<Outbox<RecordBytes<R>>>,
 ) -> Result<(SaslReply, Duration), LoginError> {
     let node = &core.node;
     let (catalog, now) = (core.catalog(), core.now());
@@ -155,10 +156,11 @@ fn process_message<R: Runtime>(
     let listener_lifetime =
         login.mechanism().and_then(|mechanism| security.reauthenticate.get(&mechanism).copied());
     let lifetime = [listener_lifetime, token_lifetime].into_iter().flatten().min();
-    let mut caller = done.who(session.peer.ip());
+    let mut caller = done.who(session.peer.ip(), catalog.image().position());
     caller.until = lifetime.map(|lifetime| core.monotonic().after(lifetime));
     tracing::debug!(target: "audit", principal = &*caller.principal, address = %caller.address, "logged in");
     session.caller = Rc::new(caller);
+    core.watch_credential(&session.caller, session.listener, out);
     core.counters.logins.add(1);
     Ok((step, lifetime.unwrap_or_default()))
 }

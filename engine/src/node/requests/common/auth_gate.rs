@@ -6,6 +6,8 @@ use base::io::Runtime;
 use wire::ApiKey;
 
 use super::call::{ConnectionState, RequestError};
+use crate::node::connection::outbox::Outbox;
+use crate::node::connection::piece::RecordBytes;
 
 /// Checks that the API is allowed in the connection's current SASL state.
 pub(crate) fn check<R: Runtime>(
@@ -24,4 +26,16 @@ pub(crate) fn check<R: Runtime>(
         _ => login.mechanism().is_some() && !login.is_in_progress() && !is_expired,
     };
     if is_allowed { Ok(()) } else { Err(RequestError::Unauthenticated) }
+}
+
+/// Refuses a request that has waited for its turn if its credential may have been revoked meanwhile, which closes the
+/// connection.
+pub(crate) fn check_after_wait<R: Runtime>(
+    session: &ConnectionState<R>,
+    out: &Outbox<RecordBytes<R>>,
+) -> Result<(), RequestError> {
+    if out.is_closed() && session.caller.credential.is_some() {
+        return Err(RequestError::AuthenticationFailed);
+    }
+    Ok(())
 }

@@ -6,14 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use auth::scram::{Credential, Hash, ITERATIONS_MAX, ITERATIONS_MIN};
 use base::io::Runtime;
-use metadata::{CredentialKey, Credentials, MetadataRecord, Operation};
+use metadata::security::remove_tokens_of;
+use metadata::{CredentialKey, Credentials, Image, MetadataRecord, Operation};
 use wire::ErrorCode;
 use wire::alter_user_scram_credentials::{Request, Response, Upsertion, UserResult};
 
 use crate::node::errors::{ApiError, authorization_failure, error_fields};
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
-use crate::node::requests::common::stepped_change::change_in_steps;
+use crate::node::requests::common::stepped_change::{StepDecision, change_in_steps};
 
 /// The maximum length of a user name, in bytes.
 const NAME_BYTES_MAX: usize = 1024;
@@ -93,22 +94,17 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     }
     let names: Vec<&str> = users.keys().copied().collect();
     let requested: Vec<Result<Vec<CredentialChange>, ApiError>> = users.into_values().collect();
-    let change =
+
+    // A client that deletes its own credential still gets the response, before its connection is closed.
+    let deletes_caller = request.deletions.iter().any(|deletion| deletion.name == call.session.caller.name());
+    if deletes_caller {
+        call.core.revocable.remove(call.out);
+    }
+    let outcomes =
         change_in_steps(call.core, ChangeTimeout::DEFAULT, requested, Vec::len, |catalog, per_user| {
-            let existing = catalog.image().credentials();
-            let outcomes: Vec<Result<(), ApiError>> =
-                per_user.iter().map(|user_changes| check_deletions(existing, user_changes)).collect();
-            let accepted = per_user.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
-            let records = accepted.flat_map(|(user_changes, _)| user_changes).map(|(key, credential)| {
-                let key = key.clone();
-                match credential.clone() {
-                    Some(credential) => MetadataRecord::CredentialSet { key, credential },
-                    None => MetadataRecord::CredentialRemoved { key },
-                }
-            });
-            (records.collect(), outcomes)
-        });
-    let outcomes = change.await;
+            decide(catalog.image(), per_user)
+        })
+        .await;
 
     let done = names.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
     call.audit_change("altered passwords", done.map(|(name, _)| *name));
@@ -117,7 +113,43 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         UserResult { user: Cow::Borrowed(user), error_code, error_message }
     });
     call.respond(&Response { results: results.collect(), ..Response::default() });
+
+    if deletes_caller {
+        call.out.flush();
+        call.core.watch_credential(&call.session.caller, call.session.listener, call.out);
+    }
     Ok(())
+}
+
+/// Returns the records for the changes of some users, and one result per user.
+fn decide(image: &Image, per_user: &[Vec<CredentialChange>]) -> StepDecision<()> {
+    let existing = image.credentials();
+    let outcomes: Vec<_> = per_user.iter().map(|changes| check_deletions(existing, changes)).collect();
+
+    let mut records = Vec::new();
+    let mut deleted_users = BTreeSet::new();
+    for (changes, _) in per_user.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok()) {
+        deleted_users.extend(deleted_user(existing, changes));
+        records.extend(changes.iter().cloned().map(|(key, credential)| match credential {
+            Some(credential) => MetadataRecord::CredentialSet { key, credential },
+            None => MetadataRecord::CredentialRemoved { key },
+        }));
+    }
+
+    if !deleted_users.is_empty() {
+        records.extend(remove_tokens_of(image.tokens(), &deleted_users));
+    }
+    (records, outcomes)
+}
+
+/// Returns the user's name if the changes leave that user without any credential.
+fn deleted_user<'a>(existing: &Credentials, changes: &'a [CredentialChange]) -> Option<&'a str> {
+    let user = &changes.first()?.0.user;
+    let remains = |hash: Hash| match changes.iter().find(|(key, _)| key.hash == hash) {
+        Some((_, credential)) => credential.is_some(),
+        None => existing.contains_key(&CredentialKey { user: user.clone(), hash }),
+    };
+    (!remains(Hash::Sha256) && !remains(Hash::Sha512)).then_some(user.as_str())
 }
 
 /// Builds the response for an unauthorized client, with one result per user.

@@ -62,13 +62,18 @@ async fn create<R: Runtime>(
         Arc::new(core.runtime.run_offloaded(move || spec.issue(&settings, now_ms)).await)
     };
     let new = token.clone();
-    let added =
-        core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
-            match add_token(catalog.image().tokens(), &new) {
-                Ok(records) => (records, Ok(())),
-                Err(refusal) => (Vec::new(), Err(token_error_code(refusal))),
-            }
-        });
+    let credential = call.session.caller.credential.clone();
+    let added = core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+        // Deleting a user removes its tokens, so a request in flight must not add another.
+        if credential.as_ref().is_some_and(|credential| credential.is_revoked_in(catalog.image(), now_ms)) {
+            return (Vec::new(), Err(ErrorCode::DelegationTokenRequestNotAllowed));
+        }
+
+        match add_token(catalog.image().tokens(), &new) {
+            Ok(records) => (records, Ok(())),
+            Err(refusal) => (Vec::new(), Err(token_error_code(refusal))),
+        }
+    });
     added.await.map_err(|error| from_control_error(&error).0)??;
     call.audit_change("created a delegation token", [format!("{} of {}", token.id, token.owner)]);
     Ok(Response {

@@ -16,7 +16,7 @@ use crate::node::requests::common::call::ApiCall;
 pub(crate) fn check_token_access<'a, R: Runtime>(
     call: &ApiCall<'a, R>,
 ) -> Result<&'a DelegationSettings, ErrorCode> {
-    if call.session.caller.is_anonymous() || call.session.caller.by_token {
+    if call.session.caller.is_anonymous() || call.session.caller.has_delegation_token() {
         return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     }
     call.core.node.settings.security.delegation.as_ref().ok_or(ErrorCode::DelegationTokenAuthDisabled)
