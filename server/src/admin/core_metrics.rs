@@ -163,18 +163,6 @@ const SHARD: &[ShardMetric] = &[
     ("damages_found", "counter", "Corrupt segment ranges detected by reads or by the scrubber.", |r| {
         r.shard.corruptions_found
     }),
-    (
-        "group_load_ranges_passed_over",
-        "counter",
-        "Unreadable ranges of __consumer_offsets skipped while loading groups.",
-        |r| r.shard.load_ranges_skipped,
-    ),
-    (
-        "group_load_offsets_passed_over",
-        "counter",
-        "Unreadable records of __consumer_offsets skipped while loading groups. Earlier commits apply instead.",
-        |r| r.shard.load_offsets_skipped,
-    ),
     ("repaired_bytes", "counter", "Corrupt bytes repaired from an intact copy.", |r| r.shard.repaired_bytes),
     (
         "clock_held",

@@ -98,10 +98,6 @@ fn warnings(cores: &[CoreReport]) -> String {
         "partitions are offline or read-only because files are missing or corrupt: see /damage and the broker log",
     );
     warn(
-        sum(|core| core.shard.load_offsets_skipped),
-        "records of __consumer_offsets could not be read: the affected groups use their earlier committed offsets",
-    );
-    warn(
         sum(|core| core.settings_ignored as u64),
         "stored settings are no longer valid and are ignored: see the broker log",
     );

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
+use engine::node::OFFSETS_TOPIC;
 use metadata::{MoveIntent, ReplicaKey, StoredMetadata};
 use runtime::data_dir::DataDir;
 use runtime::executor::ExecutorSettings;
@@ -22,6 +23,17 @@ pub struct SalvageReport {
     pub partitions: Vec<(String, SalvagedPartition)>,
     /// Whether salvage accepted a directory or a metadata log that is older than the broker's other data.
     pub accepted_stale: bool,
+}
+
+impl SalvageReport {
+    /// Whether committed offsets may be among the records that were given up.
+    #[must_use]
+    pub fn has_lost_commits(&self) -> bool {
+        self.partitions.iter().any(|(topic, partition)| {
+            let has_lost_records = partition.is_end_unknown || !partition.lost.is_empty();
+            topic == OFFSETS_TOPIC && has_lost_records && !partition.has_other_copy
+        })
+    }
 }
 
 /// Salvages the comma-separated log directories of a stopped broker.

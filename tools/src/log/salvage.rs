@@ -15,6 +15,7 @@ pub(super) struct SalvageArgs {
 pub(super) fn salvage<W: Write>(args: &SalvageArgs, out: &mut LinePrinter<W>) -> anyhow::Result<()> {
     let report = server::salvage(&args.path)?;
     let mut is_end_unknown = report.accepted_stale;
+
     for (topic, partition) in &report.partitions {
         let mut line = |kind, lead, fields: &[(&str, serde_json::Value)]| {
             let name = [("topic", topic.as_str().into()), ("partition", partition.key.index.into())];
@@ -41,6 +42,13 @@ pub(super) fn salvage<W: Write>(args: &SalvageArgs, out: &mut LinePrinter<W>) ->
             line("aborted", "ABORTED", &[("transactions", partition.aborted_transactions.into())])?;
         }
         is_end_unknown |= partition.is_end_unknown && !partition.has_other_copy;
+    }
+
+    if report.has_lost_commits() {
+        let warning = "WARNING: a group whose last commit is lost resumes at an earlier one, or as auto.offset.reset says; \
+                       before consumers resume, check `ringlog group describe` and set the offsets with `ringlog group \
+                       reset-offsets`";
+        out.line("commits_lost", warning, &[])?;
     }
     if report.accepted_stale {
         out.line("accepted", "accepted a directory or metadata that is older than the rest", &[])?;

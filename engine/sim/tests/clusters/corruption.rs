@@ -13,6 +13,8 @@ mod only_copy;
 mod uncommitted;
 #[path = "corruption/unreadable_state.rs"]
 mod unreadable_state;
+#[path = "corruption/unrepairable.rs"]
+mod unrepairable;
 
 use std::time::Duration;
 
@@ -202,17 +204,6 @@ fn a_group_coordinator_waits_for_the_repair_of_a_corrupt_offset_commit() {
     restart_with_flipped_bit(&mut cluster, victim, "billing");
     elect_preferred(&cluster, OFFSETS_TOPIC, victim);
     assert_eq!(committed_offset(&cluster, "billing"), 900);
-}
-
-#[test]
-fn a_group_coordinator_skips_an_offset_commit_that_no_replica_has() {
-    let mut cluster = cluster_with_commits();
-    for machine in 0..BROKERS {
-        stop(&mut cluster, machine);
-        flip_bit(&cluster, machine, "billing");
-    }
-    cluster.start_all();
-    assert_eq!(committed_offset(&cluster, "billing"), 100);
 }
 
 #[test]

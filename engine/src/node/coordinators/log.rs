@@ -5,6 +5,7 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::record::{BatchHeader, EndMarker, Records, payload};
 use base::{Bug, LeaderEpoch, PartitionKey, ProducerId, Verification, planted};
+use storage::log::CorruptRange;
 use storage::log::producers::ProducerError;
 use storage::shard::{AppendError, Appended, FetchError, LogLoader, Marker, Ticket};
 
@@ -29,9 +30,9 @@ pub(crate) enum CoordinatorAppendFailure {
 
 fn describe_read_error(error: &FetchError) -> String {
     match error {
-        FetchError::Quarantined(_) => format!(
+        FetchError::Quarantined(range) if !range.cause.is_lasting() => format!(
             "{error}; if the disk does not recover, stop the broker and copy the log directory with zeros in place \
-             of the unreadable blocks, which gives up their records"
+             of the unreadable blocks. The broker's log then names the command that gives up their records"
         ),
         _ => error.to_string(),
     }
@@ -191,6 +192,13 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
         if !planted(Bug::LoadUnsettled) && !self.shard.replica_log().until_log_committed(key).await {
             return Err("this broker lost the leadership before the log was committed".to_owned());
         }
+        if self.shard.replica_log().is_quarantined(key) {
+            return Err(format!(
+                "its latest records were lost with a corrupt journal. {}",
+                self.salvage_remedy()
+            ));
+        }
+
         let mut coordinator = M::empty(&self.context.catalog(), M::budget(&self.context.node).clone());
         let mut log = LogLoader::new(key);
         while let Some(bytes) = self.next_batches(key, &mut log).await.map_err(|e| describe_read_error(&e))? {
@@ -208,35 +216,90 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
         Ok(coordinator)
     }
 
-    /// Reads the next batches of the log. It waits for the repair of corrupt ranges, because skipping them would
-    /// rewind committed offsets and transaction states.
+    /// Reads the next batches of the log. It waits at a corrupt range, because skipping it would rewind committed
+    /// offsets, share group state and transaction states.
     async fn next_batches(
         &self,
         key: PartitionKey,
         log: &mut LogLoader,
     ) -> Result<Option<Vec<u8>>, FetchError> {
         let epoch = self.shard.bounds(key)?.leader_epoch;
+        let mut marked = None;
+
         loop {
-            match log
-                .next_replicated(self.shard.reader(), |range| self.repair.expects_repair(key, range))
-                .await
-            {
+            let expects_repair = |range: &CorruptRange| self.repair.expects_repair(key, range);
+            let error = match log.next_replicated(self.shard.reader(), expects_repair).await {
                 Err(error @ FetchError::Repairing(_)) => {
-                    if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
-                        tracing::warn!(
-                            topic = self.context.topic_name(key),
-                            partition = %key,
-                            suppressed,
-                            "coordinator cannot finish loading: {error}"
-                        );
+                    self.log_awaited_repair(key, &error);
+                    error
+                }
+                Err(FetchError::Quarantined(range)) if range.cause.is_lasting() => {
+                    if marked != Some(range) && self.allow_salvage(key, &range).await {
+                        marked = Some(range);
                     }
-                    self.context.runtime.sleep(REPAIR_POLL).await;
-                    if self.replicas.has_stepped_down(key, epoch) || self.context.is_stopping() {
-                        return Err(error);
-                    }
+                    self.log_unrepairable(key, &range);
+                    FetchError::Quarantined(range)
                 }
                 batches => return batches,
+            };
+
+            self.context.runtime.sleep(REPAIR_POLL).await;
+            if self.replicas.has_stepped_down(key, epoch) || self.context.is_stopping() {
+                return Err(error);
             }
         }
+    }
+
+    /// Lets `ringlog log salvage` give up a range that no other replica can repair. Returns false if the disk fails.
+    async fn allow_salvage(&self, key: PartitionKey, range: &CorruptRange) -> bool {
+        // A read-only broker has not asked the other replicas, and an only replica needs no permission.
+        let replicas = self.context.catalog().image().partition(key).map_or(0, |state| state.replicas.len());
+        if self.context.node.read_only || replicas < 2 {
+            return true;
+        }
+
+        let marked = self.shard.scrubber().mark_unrepairable(key, range).await;
+        if let Err(error) = &marked
+            && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
+        {
+            tracing::warn!(suppressed, partition = %key, %error, "failed to mark a corrupt range for salvage; retrying");
+        }
+        marked.is_ok()
+    }
+
+    fn log_awaited_repair(&self, key: PartitionKey, error: &FetchError) {
+        let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) else { return };
+        tracing::warn!(
+            topic = self.context.topic_name(key),
+            partition = %key,
+            suppressed,
+            "coordinator cannot finish loading: {error}. If a replica is down, start it, or reassign the partition to \
+             its other replicas"
+        );
+    }
+
+    fn log_unrepairable(&self, key: PartitionKey, range: &CorruptRange) {
+        if self.context.log_limiter.admit_reason(key.to_string(), self.context.monotonic()).is_none() {
+            return;
+        }
+
+        tracing::error!(
+            topic = self.context.topic_name(key),
+            partition = %key,
+            first_offset = range.first.0,
+            next_readable = range.end.0,
+            "the {} coordinator cannot load, because records are corrupt and no other replica can repair them. {}",
+            M::KIND,
+            self.salvage_remedy()
+        );
+    }
+
+    fn salvage_remedy(&self) -> String {
+        let dirs: Vec<&str> = self.context.node.log_dirs.iter().map(|dir| dir.path.as_str()).collect();
+        format!(
+            "To give up those records, which reverts the state that they changed, stop the affected clients and this \
+             broker, run `ringlog log salvage {}`, and start the broker",
+            dirs.join(",")
+        )
     }
 }

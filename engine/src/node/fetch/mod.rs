@@ -14,6 +14,7 @@
 //! | `retained` | keeping a connection's state between fetches, and freeing it when they stop |
 //! | `execute` | deciding whether a fetch is ready, and reading in rounds |
 //! | `reserve` | reserving memory for a response, with a deadline |
+//! | `times` | lookups by timestamp, which fail rather than pass over corrupt records |
 //! | `selective` | keeping, copying and lending the batches that a share fetch has acquired |
 
 pub(crate) mod charge;
@@ -29,4 +30,5 @@ pub(crate) mod retained;
 pub(crate) mod selective;
 pub(crate) mod state;
 pub(crate) mod target;
+mod times;
 pub(crate) mod types;

@@ -3,10 +3,9 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use base::BudgetAccount;
 use base::io::Runtime;
-use base::{BudgetAccount, PartitionKey};
 use slab::Slab;
-use storage::log::CorruptRange;
 use storage::shard::Shard;
 
 use super::charge::FetchCharge;
@@ -97,11 +96,6 @@ impl<R: Runtime> FetchPlanner<R> {
             self.loans.borrow().iter().all(|(_, (slices, _))| !slices.is_empty()),
             "a loan holds no buffers"
         );
-    }
-
-    /// Returns whether a consumer should wait for a range that a timestamp lookup has skipped.
-    pub(in crate::node) async fn may_become_readable(&self, key: PartitionKey, range: &CorruptRange) -> bool {
-        self.repair.may_become_readable(key, range).await
     }
 
     /// The component that reads offsets below the local log start.

@@ -205,19 +205,8 @@ impl<R: Runtime> ShareLeader<R> {
         };
         let since = self.context.now().wall.0.saturating_sub(age).max(0);
         let deadline = self.context.monotonic().after(REMOTE_LOOKUP_TIMEOUT);
-        // A range can be released after the search has skipped it, so list the ranges beforehand too.
-        let mut ranges = self.shard.scrubber().corrupt_ranges_since(key, since);
-        let found = self.remote_reads.offset_for_time(key, since, deadline).await?;
-        let offset = found.map_or(bounds.high_watermark, |found| found.offset);
-        // The search skips corrupt ranges, which may hold matching records once they are repaired.
-        ranges.extend(self.shard.scrubber().corrupt_ranges_since(key, since));
-        for range in ranges {
-            let was_skipped = range.first < offset && self.remote_reads.copy_of(key, &range).is_none();
-            if was_skipped && self.planner.may_become_readable(key, &range).await {
-                return Err(FetchError::Repairing(range));
-            }
-        }
-        Ok(offset)
+        let found = self.planner.offset_for_time(key, since, deadline).await?;
+        Ok(found.map_or(bounds.high_watermark, |found| found.offset))
     }
 
     /// Writes the share partition's state to the group coordinator, one snapshot at a time, each with all changes so

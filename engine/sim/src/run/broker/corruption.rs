@@ -4,7 +4,7 @@
 //! |---|---|
 //! | journal or checkpoint | startup fails; or the affected partitions lose records, are reported and reject appends |
 //! | segment | reads of the batches in and around the corrupt page fail, and their offset range is reported |
-//! | segment of `__consumer_offsets` | as for other segments; the latest commits and the group membership may be lost |
+//! | segment of `__consumer_offsets` | the coordinator does not load, and reports no offset |
 //! | index | none |
 
 use std::cell::{Cell, RefCell};
@@ -140,12 +140,26 @@ impl Clients {
         self.damage.atlas.borrow().may_reuse_offsets()
     }
 
+    /// Returns the group's `__consumer_offsets` partition, if that topic exists.
+    fn offsets_partition(&self, group: usize) -> Option<PartitionKey> {
+        let catalog = self.node.cores[0].catalog();
+        let entry = catalog.topic(OFFSETS_TOPIC)?;
+        let index = partition_of(&group_name(group), entry.topic.partitions.len() as i32);
+        Some(PartitionKey { topic: entry.topic.id, index })
+    }
+
+    /// Returns whether the broker knows that records of the group's `__consumer_offsets` partition are lost.
+    pub(super) fn has_lost_commits(&self, group: usize) -> bool {
+        let own = self.offsets_partition(group);
+        self.damages().any(|part| match part {
+            KnownCorruption::Range(key, range) => Some(key) == own && range.cause.is_lasting(),
+            KnownCorruption::Journal(key, _) => Some(key) == own,
+        })
+    }
+
     /// Returns whether corruption was ever reported for the group's `__consumer_offsets` partition.
     pub(super) fn may_have_lost_group(&self, group: usize) -> bool {
-        let catalog = self.node.cores[0].catalog();
-        let Some(entry) = catalog.topic(OFFSETS_TOPIC) else { return false };
-        let index = partition_of(&group_name(group), entry.topic.partitions.len() as i32);
-        let own = PartitionKey { topic: entry.topic.id, index };
+        let Some(own) = self.offsets_partition(group) else { return false };
         let is_listed = self.damages().any(|part| match part {
             KnownCorruption::Range(key, _) | KnownCorruption::Journal(key, _) => key == own,
         });

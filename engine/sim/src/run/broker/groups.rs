@@ -59,26 +59,37 @@ fn millis(time: Duration) -> i32 {
 }
 
 impl Groups {
-    /// Waits until every group has a coordinator, and checks its offsets against the acknowledged commits. Groups
-    /// that may have lost state to corruption are exempt.
+    /// Waits until every group has a coordinator, and checks its offsets against the acknowledged commits. A group
+    /// whose records are known to be corrupt must get no offset.
     pub(super) async fn start(
         clients: Rc<Clients>,
         commits: Rc<RefCell<Commits>>,
     ) -> Result<Rc<Groups>, String> {
         let groups = Groups { clients, commits };
+        let places = groups.commits.borrow().places();
+        // Only corruption that is known before the coordinators load is certain to stop them.
+        let corrupt: BTreeSet<usize> = places
+            .iter()
+            .map(|place| place.0)
+            .filter(|&group| groups.clients.has_lost_commits(group))
+            .collect();
+
         let found = groups.find_coordinator().await;
         groups.clients.judge_group(0, found)?;
-        let places = groups.commits.borrow().places();
+
         for place in places {
-            let found = groups.compare(place).await;
+            let committed = groups.committed(place).await;
+            if corrupt.contains(&place.0)
+                && let Ok(Some(offset)) = committed
+            {
+                return Err(format!("group {} got the offset {offset:?} from a corrupt log", place.0));
+            }
+
+            let found = committed
+                .and_then(|value| groups.see(place, value.ok_or("nobody tells what is committed")?, true));
             groups.clients.judge_group(place.0, found)?;
         }
         Ok(Rc::new(groups))
-    }
-
-    async fn compare(&self, place: GroupPartition) -> CheckResult {
-        let value = self.committed(place).await?.ok_or("nobody tells what is committed")?;
-        self.see(place, value, true)
     }
 
     /// Spawns a client task for a group. A failure of the task is ignored if the group may have lost state to

@@ -302,8 +302,7 @@ impl Partition {
     /// Checks an offset lookup by timestamp.
     async fn verify_time(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         let times = self.ledger.borrow().times();
-        // Skip corrupt partitions, because a lookup by timestamp does not report ranges that are quarantined as
-        // corrupt.
+        // Skip corrupt partitions, because a lookup by timestamp fails if a corrupt range may hold its result.
         if times.is_empty() || clients.is_damaged(self) {
             return Ok(());
         }

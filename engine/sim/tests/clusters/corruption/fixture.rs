@@ -204,16 +204,24 @@ pub(super) fn commit_offset(cluster: &Cluster, group: &str, committed_offset: i6
     });
 }
 
+async fn fetch_offset(connection: &mut Connection, group_id: &'static str) -> Option<i64> {
+    let topics = Some(vec![offset_fetch::Topic { name: TOPIC, partition_indexes: vec![0] }]);
+    let request = offset_fetch::Request { group_id, topics, ..Default::default() };
+    let body = connection.call(7, &request).await.unwrap();
+
+    let response = offset_fetch::Response::decode(7, &mut Reader::new(&body)).unwrap();
+    (response.error_code == ErrorCode::None).then(|| response.topics[0].partitions[0].committed_offset)
+}
+
 pub(super) fn committed_offset(cluster: &Cluster, group_id: &'static str) -> i64 {
-    request(cluster, async move |connection| {
-        let topics = Some(vec![offset_fetch::Topic { name: TOPIC, partition_indexes: vec![0] }]);
-        let body = connection
-            .call(7, &offset_fetch::Request { group_id, topics, ..Default::default() })
-            .await
-            .unwrap();
-        let response = offset_fetch::Response::decode(7, &mut Reader::new(&body)).unwrap();
-        (response.error_code == ErrorCode::None).then(|| response.topics[0].partitions[0].committed_offset)
-    })
+    request(cluster, async move |connection| fetch_offset(connection, group_id).await)
+}
+
+/// The group's committed offset, if a running broker reports one right now.
+pub(super) fn try_committed_offset(cluster: &Cluster, group_id: &'static str) -> Option<i64> {
+    let ask =
+        |machine| cluster.ask(machine, async move |connection| fetch_offset(connection, group_id).await);
+    (0..BROKERS).filter(|&machine| cluster.nodes[machine].is_some()).find_map(ask)
 }
 
 /// The offsets that a `read_committed` consumer gets from one replica, or `None` if a read fails or the replica lags.

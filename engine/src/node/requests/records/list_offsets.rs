@@ -214,26 +214,11 @@ async fn look_up<R: Runtime>(
             Ok(found.map(|(offset, leader_epoch)| TimedOffset { offset, timestamp: -1, leader_epoch }))
         }
         time => {
-            // A range can be released after the search has skipped it, so list the ranges beforehand too.
-            let mut ranges = core.shard.scrubber().corrupt_ranges_since(key, time);
             let found = match time {
-                MAX_TIMESTAMP => {
-                    Box::pin(core.remote_reads.max_timestamp(key, options.search_deadline)).await?
-                }
-                time => {
-                    Box::pin(core.remote_reads.offset_for_time(key, time, options.search_deadline)).await?
-                }
+                MAX_TIMESTAMP => Box::pin(core.fetch.max_timestamp(key, options.search_deadline)).await?,
+                time => Box::pin(core.fetch.offset_for_time(key, time, options.search_deadline)).await?,
             };
-            // Fail if a range that can become readable may hold a better match. The search skips such ranges, so a
-            // consumer that seeks to the result would miss their records.
-            ranges.extend(core.shard.scrubber().corrupt_ranges_since(key, time));
-            for range in ranges {
-                let may_match = time == MAX_TIMESTAMP || found.is_none_or(|found| range.first < found.offset);
-                let was_skipped = core.remote_reads.copy_of(key, &range).is_none();
-                if may_match && was_skipped && core.repair.may_become_readable(key, &range).await {
-                    return Err(FetchError::Repairing(range));
-                }
-            }
+
             // A `read_committed` consumer cannot yet read at or beyond the last stable offset.
             Ok(found.filter(|found| !committed || found.offset < bounds.last_stable))
         }

@@ -174,10 +174,6 @@ pub struct ShardStats {
     pub partitions_offline: u64,
     /// Corrupt ranges found by readers and the scrubber.
     pub corruptions_found: u64,
-    /// Corrupt or persistently unreadable ranges skipped while loading coordinator state.
-    pub load_ranges_skipped: u64,
-    /// The number of offsets skipped while loading coordinator state.
-    pub load_offsets_skipped: u64,
     /// Bytes of corrupt ranges repaired from another replica.
     pub repaired_bytes: u64,
     /// Appends rejected for lack of disk space.

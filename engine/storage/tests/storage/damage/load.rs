@@ -1,5 +1,5 @@
-//! Tests loading a whole log, as a coordinator does with `__consumer_offsets`. Corrupt ranges are skipped, but
-//! unreadable ones are not.
+//! Tests loading a whole log, as a coordinator does with `__consumer_offsets`. Neither corrupt nor unreadable ranges
+//! are skipped.
 
 use std::time::Duration;
 
@@ -40,29 +40,21 @@ async fn try_load(world: &World, shard: &Shard<SimDisk>) -> Result<Vec<i64>, Fet
 }
 
 #[test]
-fn load_skips_an_unreadable_block_only_once_it_is_replaced_with_zeros() {
+fn load_stops_at_an_unreadable_block_even_once_it_is_replaced_with_zeros() {
     let world = closed_sized(31, 4 << 20, LOG);
     world.run(|inner| async move {
         let block: u64 = 100;
         inner.faults(|f| f.bad_blocks = [(file(0, ".log"), [block].into())].into());
         let shard = open_sized(&inner, 4 << 20, 0).await;
-        assert!(matches!(try_load(&inner, &shard).await, Err(FetchError::Quarantined(_))));
-        assert_eq!(shard.stats().load_ranges_skipped, 0);
+        let loaded = try_load(&inner, &shard).await;
+        assert!(matches!(loaded, Err(FetchError::Quarantined(range)) if !range.cause.is_lasting()));
 
         inner.faults(|f| f.bad_blocks.clear());
-        let begins = batches(&bytes_of(&inner.disk(POOL), &file(0, ".log")).await);
         inner.edit_file(&file(0, ".log").to_string(), |bytes| {
             bytes[block as usize * BLOCK..][..BLOCK].fill(0)
         });
-        let offsets = load(&inner, &shard).await;
-        let stats = shard.stats();
-        assert_eq!(stats.load_ranges_skipped, 1);
-        assert_eq!(offsets.len() as u64 + stats.load_offsets_skipped, LOG as u64);
-        assert!((1..10).contains(&stats.load_offsets_skipped), "{stats:?}");
-        let lost: Vec<i64> = (0..LOG).filter(|offset| !offsets.contains(offset)).collect();
-        let touched = |at: usize| at / BLOCK <= block as usize;
-        assert!(begins.iter().all(|(at, offset)| !lost.contains(offset) || touched(*at)));
-        assert!(offsets.is_sorted());
+        let loaded = try_load(&inner, &shard).await;
+        assert!(matches!(loaded, Err(FetchError::Quarantined(range)) if range.cause.is_lasting()));
     });
 }
 
@@ -78,12 +70,11 @@ fn load_retries_a_temporarily_unreadable_range() {
         });
         let shard = open_sized(&inner, 4 << 20, 0).await;
         assert_eq!(load(&inner, &shard).await, (0..LOG).collect::<Vec<_>>());
-        assert_eq!(shard.stats().load_ranges_skipped, 0);
     });
 }
 
 #[test]
-fn load_skips_corrupt_batches_without_retrying() {
+fn load_stops_at_corrupt_batches_without_retrying() {
     let world = closed(33);
     world.run(|inner| async move {
         let name = file(0, ".log");
@@ -94,10 +85,9 @@ fn load_skips_corrupt_batches_without_retrying() {
         put(&disk, &name, &bytes).await;
         let shard = open(&inner).await;
         let begun = inner.now().mono;
-        let offsets = load(&inner, &shard).await;
+        let loaded = try_load(&inner, &shard).await;
         assert!(inner.now().mono.since(begun) < Duration::from_secs(1));
-        assert!(!offsets.contains(&damaged.1) && offsets.len() as i64 >= RECORDS - 8);
-        assert_eq!(shard.stats().load_ranges_skipped, 1);
+        assert!(matches!(loaded, Err(FetchError::Quarantined(range)) if range.first.0 == damaged.1));
     });
 }
 
@@ -111,6 +101,5 @@ fn load_retries_a_read_that_hangs() {
         let begun = inner.now().mono;
         assert_eq!(load(&inner, &shard).await, (0..RECORDS).collect::<Vec<_>>());
         assert!(inner.now().mono.since(begun) > Duration::from_secs(40), "a time-out, and a pause");
-        assert_eq!(shard.stats().load_ranges_skipped, 0);
     });
 }

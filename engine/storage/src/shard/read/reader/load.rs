@@ -1,12 +1,11 @@
 //! Reads a whole log once, so that a coordinator can rebuild its state from it.
 //!
-//! Corruption must not prevent the rest of the log from loading. But skipping records reverts the state that they
-//! changed, such as committed offsets, so a range that may become readable again is never skipped.
+//! A corrupt range is never skipped, because that would revert the state that its records changed, such as committed
+//! offsets.
 //!
 //! | Condition | Action |
 //! |---|---|
-//! | a corrupt range that another replica may have | stop before it until the caller retries |
-//! | any other corrupt range | skip it |
+//! | a corrupt range | stop before it until the caller retries |
 //! | an unreadable range, a timeout or another disk error | retry [`RETRIES_MAX`] times, [`RETRY_DELAY`] apart, then fail |
 //! | the log start offset has advanced | continue from there |
 //!
@@ -53,20 +52,20 @@ impl LogLoader {
         LogLoader { key, next: Offset::ZERO, end: None, retries: 0, token: Rc::new(()) }
     }
 
-    /// Returns the next readable batches, complete and in offset order, or `None` at the end. Retries after disk errors
+    /// Returns the next batches, complete and in offset order, or `None` at the end. Retries after disk errors
     /// can take about 30 seconds.
     ///
     /// # Errors
-    /// The shard no longer hosts the partition, or a disk error persists after all retries.
+    /// The shard no longer hosts the partition, the next batch is corrupt, or a disk error persists after all retries.
+    /// The load can be continued after a repair.
     pub async fn next<D: Disk>(&mut self, reader: &LogReader<D>) -> Result<Option<Vec<u8>>, FetchError> {
         self.next_replicated(reader, |_| false).await
     }
 
-    /// Like [`LogLoader::next`], but does not skip a corrupt range for which `expects_repair` returns true.
+    /// Like [`LogLoader::next`], but stops at once at any range for which `expects_repair` returns true.
     ///
     /// # Errors
-    /// The errors of [`LogLoader::next`], and [`FetchError::Repairing`] at such a range. The load can be continued
-    /// after that error.
+    /// The errors of [`LogLoader::next`], and [`FetchError::Repairing`] at such a range.
     pub async fn next_replicated<D: Disk>(
         &mut self,
         reader: &LogReader<D>,
@@ -98,8 +97,7 @@ impl LogLoader {
                     return Err(FetchError::Repairing(range));
                 }
                 Err(FetchError::Quarantined(range)) if range.cause.is_lasting() => {
-                    self.skip_range(reader, range);
-                    continue;
+                    return Err(FetchError::Quarantined(range));
                 }
                 Err(gone @ (FetchError::UnknownPartition | FetchError::Moved)) => return Err(gone),
                 Err(error) => error,
@@ -113,21 +111,6 @@ impl LogLoader {
                 return Err(error);
             }
         }
-    }
-
-    fn skip_range<D: Disk>(&mut self, reader: &LogReader<D>, range: CorruptRange) {
-        tracing::error!(
-            topic = %reader.env.topic_name(self.key),
-            partition = %self.key,
-            first_offset = range.first.0,
-            next_readable = range.end.0,
-            cause = range.cause.name(),
-            "passed over corrupt records while loading coordinator state; the updates in them are lost"
-        );
-        let mut stats = reader.env.stats();
-        stats.load_ranges_skipped += 1;
-        stats.load_offsets_skipped += (range.end.0 - self.next.0.max(range.first.0)).max(0) as u64;
-        (self.next, self.retries) = (self.next.max(range.end), 0);
     }
 }
 

@@ -8,6 +8,7 @@ use base::record::{BatchHeader, TimestampType};
 use base::{Offset, PartitionKey};
 
 use super::state::LogReader;
+use crate::log::CorruptRange;
 use crate::log::index::TimestampOffset;
 use crate::log::scan::ScannedBatch;
 use crate::log::timestamp_lookup;
@@ -69,6 +70,13 @@ impl<D: Disk> LogReader<D> {
             // segment.
             after = end;
         }
+    }
+
+    /// Whether the time index shows that every record of a corrupt range is older than `timestamp`.
+    pub async fn is_range_older(&self, key: PartitionKey, range: &CorruptRange, timestamp: i64) -> bool {
+        let Ok(Some(source)) = self.open_source_if_readable(key, range.segment).await else { return false };
+        let entry = self.segment_reader.search_time_index(&source, timestamp).await;
+        entry.is_ok_and(|entry| entry.is_some_and(|entry| entry.offset(source.base) >= range.end))
     }
 
     /// The first record with the largest timestamp in the log (KIP-734). `None` if the log is empty

@@ -11,6 +11,7 @@ use super::evidence::Evidence;
 use super::files::SalvageEntries;
 use super::partition::{SalvageInput, SalvagedPartition, salvage_partition};
 use crate::partition::stored::PartitionState;
+use crate::shard::maintenance::scrubber::unrepairable::{has_unrepairable_range, marker_file};
 use crate::shard::startup::inventory::check::{check_directory, reset_inventory};
 use crate::shard::startup::inventory::discrepancy::DiscrepancyKind;
 use crate::shard::startup::inventory::survey::stored_only_copies;
@@ -59,7 +60,7 @@ impl SalvageReplica {
 /// Makes an incomplete directory consistent, and returns the partitions that were rebuilt.
 ///
 /// Returns `None` and changes nothing if salvage is not needed. Salvage is needed if a file is missing, or if the
-/// only copy of a partition is quarantined or known to be corrupt.
+/// only copy of a partition is quarantined or known to be corrupt. A replica that no other can repair counts as one.
 ///
 /// # Errors
 /// A disk operation failed, or a later release wrote the directory. Salvage can then be repeated.
@@ -74,6 +75,12 @@ pub async fn salvage_directory<D: Disk>(
     }
     let discrepancies = check_directory(disk, &hosted.keys().copied().collect()).await?;
     let mut evidence = Evidence::collect(disk).await?;
+
+    let unrepairable = unrepairable_partitions(disk, &evidence).await?;
+    for &key in &unrepairable {
+        hosted.entry(key).and_modify(|replica| replica.has_other_copy = false);
+    }
+
     let is_journal_incomplete = evidence.has_corrupt_shard
         || discrepancies
             .iter()
@@ -133,8 +140,25 @@ pub async fn salvage_directory<D: Disk>(
             }
         }
     }
+
+    for key in unrepairable {
+        disk.remove(&marker_file(key)).await?;
+    }
     reset_inventory(disk).await?;
     Ok(Some(reports))
+}
+
+/// The partitions with a corrupt range that the broker has found on all other replicas too.
+async fn unrepairable_partitions<D: Disk>(disk: &D, evidence: &Evidence) -> DiskResult<Vec<PartitionKey>> {
+    let mut keys = Vec::new();
+    for (&key, partition) in &evidence.partitions {
+        if let Some(state) = &partition.state
+            && has_unrepairable_range(disk, key, &state.corrupt_ranges).await?
+        {
+            keys.push(key);
+        }
+    }
+    Ok(keys)
 }
 
 async fn replace_checkpoints<D: Disk>(
