@@ -140,6 +140,8 @@ mod view;
 
 pub use ::tiering::{BucketStats, TieringSizes};
 pub use bootstrap::membership::MembershipError;
+pub use bootstrap::quorum_recovery::request_quorum_recovery;
+pub use bootstrap::voter_probe::{VoterProbe, VoterRunning};
 pub use catalog::{Catalog, OFFSETS_TOPIC, TopicEntry};
 pub use clients::ClientSecurity;
 pub use connection::buffers::{Buffers, RECEIVE_BYTES_MIN};

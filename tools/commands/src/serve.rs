@@ -82,12 +82,17 @@ impl ServeArgs {
     }
 }
 
+/// The process's environment, without the variables that are not valid UTF-8 and so cannot be settings.
+pub(super) fn environment() -> Vec<(String, String)> {
+    let variables = std::env::vars_os();
+    variables
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect()
+}
+
 /// Runs a broker until it receives a stop signal.
 pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
-    // Skip variables that are not valid UTF-8, since they cannot be settings.
-    let env = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let config = Config::load(&args.sources(env.collect())).map_err(server::StartError::from)?;
+    let config = Config::load(&args.sources(environment())).map_err(server::StartError::from)?;
     if args.list_settings {
         return match std::io::stdout().write_all(settings::list(&config).as_bytes()) {
             // A closed pipe is not an error, because its reader may exit early.

@@ -257,7 +257,7 @@ impl ClusterStatus {
             Some(_) => {
                 let headless = paint(VerdictStyle::Bad, "no active controller is reachable");
                 say(format!("metadata: {headless}; this status may be stale"));
-                say("if most voters are permanently lost, see `ringlog cluster recover --help`".to_owned());
+                say("ask another broker, and check that a majority of the voters is running".to_owned());
             }
             None => {
                 say("metadata: voters not checked; that needs DescribeQuorum and Describe on the cluster"

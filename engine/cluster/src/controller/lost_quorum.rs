@@ -98,9 +98,14 @@ pub struct QuorumRecovery {
     pub last: Position,
     /// The brokers whose data is given up.
     pub lost: BTreeSet<NodeId>,
-    /// The number of partitions with a survivor in the ISR or ELR.
+    /// The brokers that must not be running: the lost ones, and every other voter.
+    pub replaced: BTreeSet<NodeId>,
+    /// Partitions with both lost and surviving replicas, as `topic/partition`. Any of them may lose acknowledged
+    /// records, because the lost quorum may have shrunk its ISR after `last`.
+    pub at_risk: Vec<String>,
+    /// The number of partitions that had a survivor in the ISR or ELR at `last`.
     pub in_sync: usize,
-    /// Partitions whose surviving replicas were all out of sync, as `topic/partition`.
+    /// Partitions whose surviving replicas were all out of sync at `last`.
     pub out_of_sync: Vec<String>,
     /// Partitions without a surviving replica.
     pub without_replica: Vec<String>,
@@ -127,15 +132,26 @@ pub fn plan_quorum_recovery(
     if let Some(node) = lost.iter().find(|node| **node == own.node || image.broker(**node).is_none()) {
         return Err(RecoveryRefused::NotAnotherBroker(*node));
     }
-    let mut lost: BTreeSet<NodeId> = lost.iter().copied().collect();
-    if lost.is_empty() {
-        let voters = image.voters().map_or(founders, VoterSet::all);
-        lost.extend(voters.iter().map(|voter| voter.node).filter(|node| *node != own.node));
-    }
+
+    let voters = image.voters().map_or(founders, VoterSet::all);
+    let mut replaced: BTreeSet<NodeId> = voters.iter().map(|voter| voter.node).collect();
+    replaced.remove(&own.node);
+    let lost: BTreeSet<NodeId> =
+        if lost.is_empty() { replaced.clone() } else { lost.iter().copied().collect() };
     if lost.is_empty() {
         return Err(RecoveryRefused::NoOtherVoters);
     }
-    let (mut in_sync, mut out_of_sync, mut without_replica) = (0, Vec::new(), Vec::new());
+
+    // An observer may not know the voters, so any broker could be one.
+    if voters.is_empty() {
+        replaced.extend(image.sessions().map(|(node, _)| node).filter(|node| *node != own.node));
+    }
+    replaced.extend(&lost);
+
+    let mut in_sync = 0;
+    let mut at_risk = Vec::new();
+    let mut out_of_sync = Vec::new();
+    let mut without_replica = Vec::new();
     let mut records = image.to_records();
     for record in &mut records {
         match record {
@@ -143,7 +159,12 @@ pub fn plan_quorum_recovery(
             MetadataRecord::PartitionCreated { key, state } => {
                 let topic = image.topic_by_id(key.topic).expect("the record was made from this image");
                 let name = || format!("{}/{}", topic.name, key.index);
-                match recover_partition(state, &lost, gaps * EPOCH_GAP)? {
+                let has_lost_replica = state.replicas.iter().any(|node| lost.contains(node));
+                let surviving = recover_partition(state, &lost, gaps * EPOCH_GAP)?;
+                if has_lost_replica && surviving != Surviving::NoReplica {
+                    at_risk.push(name());
+                }
+                match surviving {
                     Surviving::InSync => in_sync += 1,
                     Surviving::OutOfSync => out_of_sync.push(name()),
                     Surviving::NoReplica => without_replica.push(name()),
@@ -152,16 +173,28 @@ pub fn plan_quorum_recovery(
             _ => {}
         }
     }
+
     records.retain(|record| !matches!(record, MetadataRecord::VotersChanged { .. }));
     records.push(MetadataRecord::VotersChanged { set: VoterSet { voters: vec![own], outgoing: Vec::new() } });
     let first = image.next_producer_id();
     let next = ProducerId(first.0.saturating_add_unsigned(gaps * ID_GAP));
     records.push(MetadataRecord::ProducerIdsAllocated { node: own.node, first, next });
+
     let last = image.position();
     let position =
         Position { index: last.index + gaps * ID_GAP, term: last.term.max(ballot.term) + gaps * EPOCH_GAP };
     let image = rebuild(&records, position);
-    Ok(QuorumRecovery { survivor: own.node, last, lost, in_sync, out_of_sync, without_replica, image })
+    Ok(QuorumRecovery {
+        survivor: own.node,
+        last,
+        lost,
+        replaced,
+        at_risk,
+        in_sync,
+        out_of_sync,
+        without_replica,
+        image,
+    })
 }
 
 /// Classifies a partition by the best replica that survived the loss of the quorum.

@@ -80,8 +80,8 @@ impl fmt::Display for HandshakeRefusal {
             HandshakeRefusal::NodeIdInUse(node) => write!(
                 f,
                 "node.id={} is already in use by a broker with a different data directory: choose a unique node.id, \
-                 or stop the other broker first. If it has stopped and this persists, the metadata quorum has lost \
-                 its majority: see `ringlog cluster recover`",
+                 or stop the other broker first. If it has stopped and this persists, no active controller can fence \
+                 it: check that a majority of the voters is running",
                 node.0
             ),
             HandshakeRefusal::Duplicate(node) => write!(

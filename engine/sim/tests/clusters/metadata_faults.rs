@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use base::NodeId;
 use cluster::controller::{QuorumRecovery, plan_quorum_recovery};
 use cluster::quorum::ELECTION_TIMEOUT_MAX;
+use engine::node::request_quorum_recovery;
 use metadata::{Image, ReplicaKey, StoredMetadata};
 use sim::SimNode;
 use sim::node::{POOL_BYTES, setup};
@@ -387,7 +388,7 @@ fn a_standalone_broker_without_its_metadata_log_refuses_to_start_and_names_the_r
     assert_eq!(values(&cluster, "orders"), ["first"]);
 }
 
-/// Does what `ringlog cluster recover --yes` does.
+/// Does what `ringlog cluster recover --yes` does if it reaches no other voter.
 pub(crate) fn recover(cluster: &Cluster, machine: usize, lost: &'static [NodeId]) -> QuorumRecovery {
     let own = ReplicaKey {
         node: NodeId(id(machine)),
@@ -398,7 +399,7 @@ pub(crate) fn recover(cluster: &Cluster, machine: usize, lost: &'static [NodeId]
         let stored = StoredMetadata::read(&disk).await.expect("intact metadata");
         let ballot = stored.ballot.clone().expect("a ballot");
         let plan = plan_quorum_recovery(&stored.newest, ballot, own, lost).expect("a survivor");
-        stored.advance_to(&plan.image).await.expect("a sound disk");
+        request_quorum_recovery(&disk, &plan).await.expect("a sound disk");
         plan
     })
 }
@@ -474,6 +475,55 @@ fn returning_old_majority_adopts_the_metadata_of_the_recovered_quorum() {
         assert_eq!(values(&cluster, "orders"), ["first", "second"]);
         assert_eq!(values(&cluster, "grown"), ["first"]);
     }
+}
+
+#[test]
+fn recovery_is_cancelled_if_a_lost_voter_returns_before_the_survivor_starts() {
+    for returning in [&[1, 2][..], &[1]] {
+        let mut cluster = Cluster::start(12);
+        create_on(&cluster, "orders", &[0, 1, 2]);
+        cluster.crash(0);
+        cluster.universe.pass(SETTLED);
+        assert_eq!(cluster.produce("orders", "second"), Some(1));
+        create_on(&cluster, "late", &[1, 2]);
+        (1..3).for_each(|machine| cluster.kill(machine));
+
+        // The survivor still believes that it is in sync.
+        let plan = recover(&cluster, 0, &[]);
+        assert_eq!((plan.in_sync, plan.at_risk), (1, vec!["orders/0".to_owned()]));
+
+        let mut starting = begin_start(&cluster, returning);
+        cluster.universe.pass(SETTLED);
+        starting.extend(begin_start(&cluster, &[0]));
+        finish_start(&mut cluster, starting);
+        assert!(image(&cluster, 0).topic("late").is_some(), "{returning:?}");
+        assert!(!cluster.universe.machine(0).has_file(|name| name == "meta/recovery"));
+
+        if returning.len() == 1 {
+            start(&mut cluster, &[2]);
+        }
+        assert_eq!(values(&cluster, "orders"), ["first", "second"]);
+        assert_eq!(values(&cluster, "late"), ["first"]);
+    }
+}
+
+#[test]
+fn recovery_continues_if_only_an_empty_replacement_runs() {
+    let mut cluster = Cluster::start(13);
+    create_on(&cluster, "orders", &[0, 1, 2]);
+    for machine in 1..3 {
+        cluster.crash(machine);
+        cluster.universe.machine(machine).swap_in_empty_disk();
+        cluster.give_directory(machine);
+    }
+    let mut starting = begin_start(&cluster, &[1, 2]);
+    cluster.universe.pass(WHOLE);
+    cluster.kill(0);
+
+    recover(&cluster, 0, &[]);
+    starting.extend(begin_start(&cluster, &[0]));
+    finish_start(&mut cluster, starting);
+    assert_eq!(values(&cluster, "orders"), ["first"]);
 }
 
 #[test]

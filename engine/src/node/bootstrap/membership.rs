@@ -37,6 +37,7 @@ use metadata::{
 use uuid::Uuid;
 
 use super::metadata_repair::{RequiredMetadata, repair_metadata};
+use super::quorum_recovery::recover_if_requested;
 use super::sole_voter::catch_up_sole_voter;
 use crate::node::peers::dial::{HANDSHAKE_TIMEOUT, RECONNECT_BACKOFF};
 use crate::node::peers::handshake::{PeerConnectError, accept_handshake, initiate_handshake};
@@ -131,10 +132,13 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
     required: RequiredMetadata,
 ) -> Result<Membership, MembershipError> {
     let disk = &disks[0];
+    let own = own_replica_key(setup);
+
+    recover_if_requested(runtime, disk, network, peers, own).await?;
     repair_metadata(runtime, disks, network, (setup, peers), handshake_identity(setup, peers), required)
         .await?;
     catch_up_sole_voter(runtime, disk, network, peers, handshake_identity(setup, peers)).await?;
-    let own = own_replica_key(setup);
+
     if !setup.settings.roles.is_broker() && has_replicas(&StoredMetadata::read(disk).await?.newest, own.node)
     {
         return Err(MembershipError::ControllerHasReplicas);

@@ -204,8 +204,8 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
                 reported = self.runtime.monotonic();
                 tracing::error!(
                     %error,
-                    "cannot repair local metadata: no active controller provided a copy. Start the other voters; if the \
-                     quorum is lost for good, run `ringlog cluster recover` on an intact broker"
+                    "cannot repair local metadata: no active controller provided a copy. Start the other voters, and \
+                     check that this broker can reach them"
                 );
             }
         }

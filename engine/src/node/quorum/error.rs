@@ -15,10 +15,10 @@ pub enum ControlError {
     /// The data directory is lost. The reason has already been logged.
     #[error("metadata change failed: {0}")]
     DirectoryLost(String),
-    /// There is no active controller, usually because a majority of the voters is unreachable.
+    /// This broker is isolated, or there is no active controller.
     #[error(
-        "metadata change failed: the metadata quorum has no leader; start a majority of the voters, or see `ringlog \
-         cluster recover` if they are permanently lost"
+        "metadata change failed: this broker cannot reach an active controller; check the network, and that a \
+         majority of the voters is running"
     )]
     NoLeader,
     /// Every attempt conflicted with a concurrent change.

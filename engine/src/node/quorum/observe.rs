@@ -32,7 +32,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A voter that has known no quorum leader for this long starts fetching metadata like an observer.
 const LEADERLESS_MAX: Duration = ELECTION_TIMEOUT_MAX.saturating_mul(2);
 
-/// How often a broker logs that the quorum has no leader.
+/// How often a broker logs that it cannot reach an active controller.
 const LEADERLESS_REPORT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The pause between attempts while there is no connection.
@@ -104,7 +104,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         let ids = |nodes: Vec<NodeId>| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
         let (voters, connected) = (ids(self.voter_nodes()), ids(self.peers.connected()));
         let remedy = no_quorum_remedy(self.context.node.id.0, &voters, &connected);
-        tracing::error!(?voters, ?connected, "the metadata quorum has no leader: {remedy}");
+        tracing::error!(?voters, ?connected, "this broker cannot reach an active controller: {remedy}");
     }
 
     /// The broker to fetch from next: the active controller, or else the connected broker after `last`.
@@ -273,18 +273,17 @@ fn no_quorum_remedy(own: i32, voters: &[i32], connected: &[i32]) -> String {
     if missing.is_empty() && !voters.is_empty() {
         return "all voters are reachable from this broker; check their logs and the connections between them".to_owned();
     }
-    let action = if missing.len() * 2 < voters.len() {
-        format!(
+
+    if missing.len() * 2 < voters.len() {
+        return format!(
             "a majority is running, but it is overloaded, or includes a voter that was restored from a copy and waits for the \
-             others. Start the missing voters {missing:?}"
-        )
-    } else {
-        "start a majority of the voters".to_owned()
-    };
-    format!(
-        "{action} on their data directories. If those are lost for good, stop a surviving broker and run \
-         `ringlog cluster recover` on its directory"
-    )
+             others. Start the missing voters {missing:?} on their data directories"
+        );
+    }
+
+    // The other voters may have a controller that only this broker cannot reach.
+    "check the network to the other voters, and start those that are down on their data directories"
+        .to_owned()
 }
 
 #[cfg(test)]
@@ -294,7 +293,7 @@ mod tests {
     #[test]
     fn report_of_a_leaderless_quorum_names_the_missing_voter() {
         assert!(no_quorum_remedy(1, &[1, 2, 3], &[3]).contains("Start the missing voters [2]"));
-        assert!(no_quorum_remedy(1, &[1, 2, 3], &[4]).starts_with("start a majority"));
+        assert!(no_quorum_remedy(1, &[1, 2, 3], &[4]).starts_with("check the network"));
         assert!(no_quorum_remedy(1, &[1, 2, 3], &[2, 3]).starts_with("all voters are reachable"));
     }
 }
