@@ -43,12 +43,7 @@ impl SalvageReport {
 pub fn salvage(list: &Path) -> Result<SalvageReport, StartError> {
     let dirs = StoredDirs::identify(list)?;
     let own = node_file::replica_key(&dirs.metadata)?;
-    for omitted in &dirs.omitted {
-        tracing::warn!(
-            "skipping the log directory {}; list all of them, separated by commas",
-            omitted.display()
-        );
-    }
+    StoredDirs::require_all(&dirs.paths())?;
 
     owner::adopt(&dirs.metadata)?;
     let mut locks = Vec::new();

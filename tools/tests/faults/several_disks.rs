@@ -70,6 +70,37 @@ fn an_added_directory_takes_new_partitions_and_survives_a_crash_and_reordering()
 }
 
 #[test]
+fn log_tools_refuse_to_omit_a_directory_unless_it_is_gone() {
+    const COMMANDS: [&str; 5] = ["verify", "damage", "set-aside", "salvage", "seal"];
+    let root = directory();
+    let [a, b, moved] = ["a", "b", "moved"].map(|name| root.path().join(name));
+    let broker = start(&[&a, &b]);
+    create_and_produce(&broker, "t");
+    broker.stop();
+    let only_first = |words: &[&str]| {
+        Command::new(env!("CARGO_BIN_EXE_ringlog")).args(words).arg(&a).output().expect("it runs")
+    };
+    let complete_list = list(&[&a, &b]).display().to_string();
+
+    for command in COMMANDS {
+        let output = only_first(&["log", command]);
+        assert_eq!(output.status.code(), Some(3), "{command}: {output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(&complete_list), "{command}: {output:?}");
+    }
+    let output = only_first(&["doctor", "--json", "--data"]);
+    assert!(String::from_utf8_lossy(&output.stdout).contains(&complete_list), "{output:?}");
+
+    fs::rename(&b, &moved).expect("renamed");
+    for command in COMMANDS {
+        assert_eq!(log_tool(command, &[&a, &moved]), Some(0), "{command}");
+
+        let output = only_first(&["log", command]);
+        assert_eq!(output.status.code(), Some(0), "{command}: {output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("missing or unreadable"), "{output:?}");
+    }
+}
+
+#[test]
 fn a_stale_copy_of_a_directory_is_reported_and_stays_offline() {
     let root = directory();
     let [a, b, copy] = ["a", "b", "copy"].map(|name| root.path().join(name));

@@ -24,8 +24,6 @@ pub struct StoredDirs {
     /// Every listed directory, with the ID by which the metadata refers to it, if any. The metadata directory is
     /// first.
     pub all: Vec<(PathBuf, Option<Uuid>)>,
-    /// The last known paths of the broker's directories that were not listed.
-    pub omitted: Vec<PathBuf>,
 }
 
 impl StoredDirs {
@@ -48,11 +46,7 @@ impl StoredDirs {
         all.extend(
             others.iter().map(|dir| (dir.path.clone(), dir.identity().map(|identity| identity.directory))),
         );
-        let omitted = roster::read(&metadata)
-            .into_iter()
-            .filter(|known| all.iter().all(|(_, id)| *id != Some(known.id)));
-        let omitted = omitted.map(|known| known.path).collect();
-        Ok(StoredDirs { node, metadata, all, omitted })
+        Ok(StoredDirs { node, metadata, all })
     }
 
     /// Returns the paths of the listed directories.
