@@ -7,7 +7,7 @@ use commands::config::settings::{Resource, settings};
 use wire::ErrorCode;
 use wire::describe_configs::{RESOURCE_GROUP, SOURCE_GROUP};
 
-use super::reader::Reader;
+use super::reader::{Cursor, Reader};
 use super::start_offset::{StartOffset, place};
 
 pub(super) fn group_progress(cluster: &mut Cluster, group: &str) -> Result<GroupProgress, ClientError> {
@@ -23,25 +23,52 @@ pub(super) fn initialize(
     reader: &Reader<'_>,
     group: &str,
     begin: StartOffset,
-) -> Result<(), ClientError> {
+) -> anyhow::Result<()> {
     let known = group_progress(cluster, group)?;
     let new: Vec<_> =
         reader.places().into_iter().filter(|partition| !known.contains_key(partition)).collect();
     if new.is_empty() || has_reset_policy(cluster, group)? {
         return Ok(());
     }
+
     let cursors = place(cluster, reader, new, begin)?;
     let offsets = cursors.iter().map(|cursor| (cursor.place.0.as_str(), cursor.place.1, cursor.next));
     let coordinator = cluster.coordinator(group)?;
     match set_start_offsets(cluster.node(coordinator)?, group, offsets) {
         Err(ClientError::Refused { code: ErrorCode::NonEmptyGroup, .. }) => {
-            eprintln!(
-                "share group {group} has other members, so partitions without a start offset begin at the end"
-            );
-            Ok(())
+            check_nothing_is_skipped(cluster, group, cursors)
         }
-        result => result,
+        result => Ok(result?),
     }
+}
+
+/// Fails if joining a group that has members would skip requested records. The start offsets of such a group cannot be
+/// set, so its first fetch from a partition fixes the start at the end, for all members.
+fn check_nothing_is_skipped(
+    cluster: &mut Cluster,
+    group: &str,
+    mut cursors: Vec<Cursor>,
+) -> anyhow::Result<()> {
+    // Another command may have set the offsets just before it joined.
+    let known = group_progress(cluster, group)?;
+    cursors.retain(|cursor| !known.contains_key(&cursor.place));
+
+    if let Some(Cursor { place: (topic, partition), .. }) =
+        cursors.iter().find(|cursor| cursor.next < cursor.end)
+    {
+        anyhow::bail!(
+            "share group {group} has other members and no start offset in {topic}/{partition}, so joining would skip \
+             the existing records for the whole group; stop the other members, run `ringlog config set group/{group} \
+             share.auto.offset.reset=earliest`, or pass --offset end to skip the records"
+        );
+    }
+
+    if !cursors.is_empty() {
+        eprintln!(
+            "share group {group} has other members, so partitions without a start offset begin at the end"
+        );
+    }
+    Ok(())
 }
 
 fn has_reset_policy(cluster: &mut Cluster, group: &str) -> Result<bool, ClientError> {

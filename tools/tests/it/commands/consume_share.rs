@@ -39,3 +39,23 @@ fn a_new_group_starts_at_the_offset_option_unless_it_has_a_reset_policy() {
     world.refused(&["consume", "jobs", "-e", "--release"], 2, "--share");
     world.refused(&consume("last", &["--isolation-level", "committed"]), 2, "share.isolation.level");
 }
+
+#[test]
+fn joining_a_group_with_members_does_not_skip_existing_records() {
+    let world = World::start();
+    world.through("jobs", &[], b"a\nb\n");
+    world.through("other", &[], b"c\n");
+    world.ok(&["topic", "create", "empty", "-p", "1"]);
+    let _members = ["workers", "late"].map(|group| {
+        let member = world.spawn(&["consume", "other", "--share", "-g", group]);
+        world.await_group(group, "Stable", 1);
+        member
+    });
+
+    world.refused(&consume("workers", &["-e"]), 1, "share.auto.offset.reset=earliest");
+    world.ok(&["consume", "other,empty", "--share", "-g", "workers", "-e"]);
+    assert_eq!(world.ok(&consume("late", &["-e", "-o", "end"])), "");
+
+    world.ok(&["config", "set", "group/workers", "share.auto.offset.reset=earliest"]);
+    assert_eq!(world.ok(&consume("workers", &["-e"])), "a:1 b:1 ");
+}
