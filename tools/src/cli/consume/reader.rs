@@ -114,18 +114,20 @@ impl<'a> Reader<'a> {
 
     /// Fails if an open transaction has kept a finished reader from printing all requested records.
     pub(super) fn check_complete(&self) -> anyhow::Result<()> {
-        let Some(first) = self.unfinished().next() else { return Ok(()) };
-        if self.left == 0 {
+        let describe = |Cursor { place: (topic, partition), next, .. }: &Cursor| {
+            format!("\n  {topic}/{partition} from offset {next}")
+        };
+        let hidden: Vec<String> = self.unfinished().map(describe).collect();
+        if self.left == 0 || hidden.is_empty() {
             return Ok(());
         }
 
-        let (topic, partition) = &first.place;
         anyhow::bail!(
-            "the output is incomplete in {}: an open transaction hides the records of {topic}/{partition} from \
-             offset {}; repeat the command when it has ended (see `ringlog txn list`), or pass --isolation-level \
-             uncommitted to read open and aborted transactions too",
-            counted(self.unfinished().count(), "partition"),
-            first.next
+            "the output is incomplete, because open transactions hide records in {}; repeat the command when they \
+             have ended (see `ringlog txn list`), or pass --isolation-level uncommitted to read open and aborted \
+             transactions too:{}",
+            counted(hidden.len(), "partition"),
+            hidden.concat()
         )
     }
 

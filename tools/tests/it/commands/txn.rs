@@ -63,6 +63,31 @@ fn consume_with_exit_fails_while_an_open_transaction_hides_records() {
 }
 
 #[test]
+fn an_export_from_a_read_only_broker_omits_aborted_records_and_lists_every_hidden_range() {
+    let mut world = World::start();
+    world.ok(&["topic", "create", "orders", "-p", "2"]);
+    let produce = |id| ["produce", "-t", "orders", "-f", "json", "--transactional-id", id];
+    let line = |partition: i32, value: &str| format!("{{\"partition\":{partition},\"value\":\"{value}\"}}\n");
+    assert_eq!(world.feed(&produce("pay"), line(0, "paid").as_bytes()).code, Some(0));
+    assert_ne!(world.feed(&produce("pay"), (line(0, "aborted") + "invalid\n").as_bytes()).code, Some(0));
+
+    let mut producer = world.spawn_fed(&produce("pay"));
+    producer.write(&(line(0, "open") + &line(1, "open")));
+    crate::harness::until("both are sent", || uncommitted(&world).matches("open").count() == 2);
+    drop(producer);
+    assert_eq!(world.feed(&["produce", "-t", "orders", "-p", "0"], b"after\n").code, Some(0));
+
+    world.broker.restart_with("server.read_only=true");
+    world.address = world.broker.addr().to_string();
+    let said = world.run(&["consume", "-t", "orders", "-e"]);
+    assert_eq!((said.code, said.out.as_str()), (Some(1), "paid\n"), "{}", said.err);
+    assert!(said.err.ends_with("  orders/0 from offset 4\n  orders/1 from offset 0\n"), "{}", said.err);
+
+    let rest = ["consume", "-t", "orders", "-p", "0", "-o", "4", "--isolation-level", "uncommitted", "-e"];
+    assert_eq!(world.ok(&rest), "open\nafter\n");
+}
+
+#[test]
 fn open_transaction_can_be_listed_and_aborted() {
     let world = World::start();
     world.ok(&["topic", "create", "orders", "-p", "1"]);
