@@ -54,7 +54,7 @@ pub(in crate::node) enum DeadLetterOutcome {
     /// Store a new round with this producer, then try again.
     BeginRound(DeadLetterProducer),
     /// Try again after a delay.
-    Retry,
+    Wait(DeadLetterStall),
 }
 
 /// Writes dead letters for the share partitions of one core.
@@ -122,10 +122,7 @@ impl<R: Runtime> DeadLetterWriter<R> {
         let _writing = self.writing[partition_of(&topic, WRITES_MAX as i32) as usize].lock().await;
         let written =
             Box::pin(self.write_batch(group, source, pending, position, last_producer, &topic)).await;
-        written.unwrap_or_else(|error| {
-            self.log_stall(group, source, &DeadLetterStall { topic, error, metadata });
-            DeadLetterOutcome::Retry
-        })
+        written.unwrap_or_else(|error| DeadLetterOutcome::Wait(DeadLetterStall { topic, error, metadata }))
     }
 
     /// Finishes the waiting records of a group whose dead-letter topic was unset.

@@ -258,6 +258,9 @@ impl<R: Runtime> ShareLeader<R> {
     async fn write_dead_letters(self: Rc<Self>, partition: Rc<LoadedPartition>) {
         while self.is_current(&partition) && !partition.dead_letters.borrow().is_empty() {
             if !Box::pin(self.advance_dead_letters(&partition)).await {
+                if let Some(stall) = &*partition.stall.borrow() {
+                    self.dead_letters.log_stall(&partition.group, partition.key, stall);
+                }
                 self.context.runtime.sleep(CHECK_INTERVAL).await;
             }
             self.publish_changes(&partition);
@@ -271,6 +274,11 @@ impl<R: Runtime> ShareLeader<R> {
 
     /// Writes a batch of dead letters or begins a round of them. Returns whether that changed the state.
     async fn advance_dead_letters(&self, partition: &LoadedPartition) -> bool {
+        let metadata = self.context.catalog().image().position();
+        if partition.stall.borrow().as_ref().is_some_and(|stall| stall.persists_at(metadata)) {
+            return false;
+        }
+
         let round = partition.records.borrow().rest_of_round();
         let (position, pending) = match round {
             Some((producer, sequence, pending)) => (Some((producer, sequence)), pending),
@@ -279,6 +287,8 @@ impl<R: Runtime> ShareLeader<R> {
         let last = partition.last_producer.get();
         let outcome =
             self.dead_letters.write(&partition.group, partition.key, &pending, position, last).await;
+
+        partition.stall.take();
         let mut records = partition.records.borrow_mut();
         let version = records.version();
         match outcome {
@@ -289,7 +299,7 @@ impl<R: Runtime> ShareLeader<R> {
                 partition.last_producer.set(Some(producer));
                 records.begin_round(producer);
             }
-            DeadLetterOutcome::Retry => {}
+            DeadLetterOutcome::Wait(stall) => *partition.stall.borrow_mut() = Some(stall),
         }
         records.version() > version
     }
