@@ -310,6 +310,10 @@ bugs! {
     QueueLiveName,
     /// A queued file is truncated before its new name is durable.
     ShrinkBeforeRenameIsDurable,
+    /// An idle journal does not record that its last frame was flushed.
+    LeaveLastFrameUnconfirmed,
+    /// Journal files keep deleted records until later frames overwrite them.
+    KeepJournalResidue,
     /// A follower with a full disk stays in the ISR until it lags.
     KeepFullFollower,
     /// A follower with a full disk is sent batches that it will refuse.
@@ -376,18 +380,20 @@ bugs! {
     PersistEachRaftMessage,
     /// A replaced leader keeps its partitions until it has persisted the change.
     LeadUntilPersisted,
-    /// Leadership moves off a degraded broker whose followers lack acknowledged records.
+    /// A planned change replaces a leader without a drain.
     HandOverUnreplicatedAcks,
-    /// A slow leader keeps acknowledging `acks=1` requests without its followers.
+    /// A leader keeps accepting `acks=1` batches during its drain.
     AcknowledgeAloneDuringHandover,
     /// A slow leader removes the followers that lag behind its `acks=1` records, so that none can take over.
     ExpelSuccessors,
     /// A slow leader stops preparing its handover when the other leaders have no more load to judge it by.
     AbandonDrain,
-    /// A leader keeps adding to the `acks=1` backlog that a preferred leader election waits for.
-    IgnoreDrainRequest,
-    /// A leader shuts down without waiting for in-sync followers that are sick, although one of them takes over.
-    ForgetUnfitSuccessors,
+    /// A leader acknowledges `acks=1` batches however far its followers are behind.
+    IgnoreAckBacklog,
+    /// A drain waits only for the records of the current leader epoch.
+    ForgetInheritedAcks,
+    /// A leader keeps holding producers after the requester of its drain has given up.
+    KeepAbandonedDrain,
     /// A broker that rejects appends for lack of space reports a full disk only below the free-space floor.
     HideRejectedAppends,
     /// A broker counts as far slower because it leads most of an `acks=1` load, which saturates its link.

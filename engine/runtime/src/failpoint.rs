@@ -112,12 +112,11 @@ impl FailpointConfig {
 
 /// Classifies a file by its name.
 fn kind(file: &FileName) -> &'static str {
-    const STARTS: [(&str, &str); 8] = [
+    const STARTS: [(&str, &str); 7] = [
         ("dead-", "dead"),
         ("journal-", "journal"),
         ("damaged-", "damaged"),
         ("checkpoint-", "checkpoint"),
-        ("free-", "free"),
         ("map-", "map"),
         ("snapshot", "metadata-snapshot"),
         // A partition's small files, before they are renamed into place.

@@ -84,7 +84,7 @@ pub const DEFS: &[Def] = &[
         LONG,
         Some("60000"),
         "How long a segment file freed by compaction or topic deletion may be kept for reuse, capped at \
-         one minute. Does not apply to files freed by retention.",
+         one minute. Files freed by retention are kept for up to seven minutes.",
     )
     .synonyms(&[named("log.segment.delete.delay.ms")]),
     Def::new(

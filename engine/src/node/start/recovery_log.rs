@@ -43,8 +43,10 @@ pub(super) fn log_recovery(core: Option<CoreId>, report: &RecoveryReport, image:
             frames = report.frames_corrupt,
             quarantined = report.partitions_quarantined.len(),
             ?partitions,
-            "recovery found corruption; the affected partitions are quarantined and their files are kept. Run \
-             `ringlog log damage` for details"
+            "recovery found corruption; the affected partitions are quarantined and their files are kept. \
+             `ringlog log damage` lists them. An intact replica repairs them automatically. Without one, stop the \
+             broker, back up its data directory and run `ringlog log salvage DIR` to continue with the records that \
+             remain"
         );
     }
 }

@@ -18,6 +18,7 @@
 //! | `extent` | large batches that are written directly to segments |
 //! | `log_ends` | entries that identify the partitions affected by a corrupt frame |
 //! | `high_watermark` | entries that persist high watermarks |
+//! | `residue` | the bytes of each file that may hold deleted records |
 //! | `ring` | [`JournalRing`], which assigns frames to files and recycles the files |
 //! | `reframe` | re-encoding a frame for another file |
 //! | `scan` | verifying frames, and distinguishing a torn write from corruption |
@@ -29,6 +30,7 @@ mod lane;
 mod layout;
 mod log_ends;
 mod reframe;
+mod residue;
 mod ring;
 mod scan;
 

@@ -1,11 +1,14 @@
 //! Assigns frames to journal files and tracks when each file can be reused.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
+use base::Instant;
 use base::io::BLOCK;
 
 use super::lane::Lane;
 use super::layout::FILE_HEADER_BYTES;
+use super::residue::JournalResidue;
 
 /// A journal file in use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -88,6 +91,9 @@ pub struct JournalRing {
     deletable: Vec<JournalFile>,
     pinned: Option<PinnedFile>,
     held: BTreeMap<u32, HeldFile>,
+    pub(crate) residue: JournalResidue,
+    /// A free file that cannot be used while zeros are written to its tail.
+    zeroing: Option<JournalFile>,
 }
 
 impl JournalRing {
@@ -199,6 +205,11 @@ impl JournalRing {
     /// Adds an existing file whose frames are all covered by a checkpoint. The file becomes free if `reuse` is set,
     /// and deletable otherwise. A file that `hold` protects is retained instead.
     pub fn adopt(&mut self, file: JournalFile, reuse: bool) {
+        self.residue.adopt(file.number, file.bytes);
+        self.release_covered(file, reuse);
+    }
+
+    fn release_covered(&mut self, file: JournalFile, reuse: bool) {
         match self.held.get_mut(&file.number) {
             Some(held) => *held = HeldFile::Retained(file),
             None if reuse => self.free.push_back(file),
@@ -272,6 +283,7 @@ impl JournalRing {
         let at = active.end;
         active.end += bytes as u64;
         active.last_sequence = sequence;
+        self.residue.add_frame(active.file.number, active.end);
         Some((active.file, at))
     }
 
@@ -279,8 +291,10 @@ impl JournalRing {
     /// `None` if a checkpoint must free a file first.
     pub fn advance(&mut self, first_sequence: u64, bytes: usize) -> Option<JournalFile> {
         let fits = |f: &JournalFile| FILE_HEADER_BYTES + bytes as u64 <= f.bytes;
-        let pinned = self.pinned.map(|pinned| pinned.file);
-        let file = match self.free.iter().position(|file| fits(file) && pinned != Some(*file)) {
+        let is_usable = |file: &JournalFile| fits(file) && !self.is_reserved(*file);
+        let not_overdue = self.free.iter().position(|file| is_usable(file) && !self.is_overdue(*file));
+
+        let file = match not_overdue.or_else(|| self.free.iter().position(is_usable)) {
             Some(index) => self.free.remove(index)?,
             None => {
                 let is_obsolete =
@@ -301,7 +315,13 @@ impl JournalRing {
         debug_assert!(!self.held.contains_key(&file.number), "reused held journal file {}", file.number);
         let (last_sequence, end) = (first_sequence - 1, FILE_HEADER_BYTES);
         self.active = Some(UsedFile { file, last_sequence, end, covered: 0 });
+        self.residue.reuse(file.number);
         Some(file)
+    }
+
+    /// Whether a free file must not be reused yet.
+    fn is_reserved(&self, file: JournalFile) -> bool {
+        self.zeroing == Some(file) || self.pinned.is_some_and(|pinned| pinned.file == file)
     }
 
     /// Takes the active file out of use after an I/O error, and returns its number.
@@ -346,7 +366,7 @@ impl JournalRing {
     /// of at least `bytes_needed` must remain.
     #[must_use]
     pub fn surplus(&self, bytes_max: u64, bytes_needed: u64) -> Option<JournalFile> {
-        if self.bytes_total() <= bytes_max || self.pinned.is_some() {
+        if self.bytes_total() <= bytes_max || self.pinned.is_some() || self.zeroing.is_some() {
             return None;
         }
 
@@ -369,7 +389,10 @@ impl JournalRing {
 
     /// Returns the active file to the free list. It must not contain an acknowledged frame.
     pub fn free_active(&mut self) {
-        self.free.extend(self.active.take().map(|used| used.file));
+        if let Some(UsedFile { file, .. }) = self.active.take() {
+            self.residue.undo_frames(file.number);
+            self.free.push_back(file);
+        }
     }
 
     /// Marks the active file for deletion. It must not contain an acknowledged frame.
@@ -393,6 +416,7 @@ impl JournalRing {
                 "deleting journal file {} before a checkpoint covered it",
                 file.number
             );
+            self.residue.forget(file.number);
         }
         std::mem::take(&mut self.deletable)
     }
@@ -429,7 +453,61 @@ impl JournalRing {
             }
         }
         while let Some(used) = self.sealed.pop_front_if(|used| used.last_sequence <= covered) {
-            self.adopt(used.file, true);
+            self.release_covered(used.file, true);
+        }
+    }
+}
+
+/// The ring's part in erasing deleted records. See [`JournalResidue`].
+impl JournalRing {
+    /// Whether the file may hold deleted records whose deadline has passed.
+    pub(crate) fn is_overdue(&self, file: JournalFile) -> bool {
+        self.residue.is_overdue(file.number)
+    }
+
+    /// Whether the active file is overdue, and a free file of at least `bytes` can take its place.
+    pub(crate) fn can_leave_overdue_file(&self, bytes: u64) -> bool {
+        self.active().is_some_and(|active| self.is_overdue(active))
+            && self.pinned.is_none()
+            && self.zeroing.is_none()
+            && self.free.iter().any(|file| file.bytes >= bytes && !self.is_overdue(*file))
+    }
+
+    /// Marks the free files that are overdue for deletion. One file always remains.
+    pub(crate) fn discard_overdue(&mut self) {
+        for file in Vec::from_iter(self.free_files()) {
+            if self.is_overdue(file) && !self.is_reserved(file) && self.files() > 1 {
+                self.discard_if_free(file);
+            }
+        }
+    }
+
+    /// Moves the deadlines of the retained files to `deadline`.
+    pub(crate) fn postpone_retained(&mut self, deadline: Instant) {
+        for file in Vec::from_iter(self.retained_files()) {
+            self.residue.postpone(file.number, deadline);
+        }
+    }
+
+    /// Returns a free file whose tail must be erased by `horizon`, and that tail.
+    pub(crate) fn tail_due_by(&self, horizon: Instant) -> Option<(JournalFile, Range<u64>)> {
+        let mut files = self.free_files().filter(|file| !self.is_reserved(*file));
+        files.find_map(|file| Some((file, self.residue.tail_due_by(file.number, horizon)?)))
+    }
+
+    /// Keeps a free file from being reused until [`Self::end_zeroing`].
+    pub(crate) fn begin_zeroing(&mut self, file: JournalFile) {
+        assert!(self.free.contains(&file), "zeros would replace the frames of journal file {}", file.number);
+        self.zeroing = Some(file);
+    }
+
+    /// Records that the file's tail holds only zeros from `zeroed_from` on. `None` means that the write failed. It may
+    /// still complete, so the file is never reused.
+    pub(crate) fn end_zeroing(&mut self, zeroed_from: Option<u64>) {
+        let Some(file) = self.zeroing.take() else { return };
+        match zeroed_from {
+            Some(from) => self.residue.shorten_tail(file.number, from),
+            None => self.discard_if_free(file),
         }
     }
 }

@@ -4,16 +4,18 @@
 //! therefore also checked against state kept outside the segments: offsets are contiguous from the segment's base
 //! offset, and the checkpoint has the leader epoch of every offset. Stale or misdirected data passes only if it is a
 //! valid batch with the same position, offset and epoch.
+//!
+//! A compacted log has offset gaps. A batch that follows one is also checked against the next batch's header.
 
 use std::ops::Deref;
 
 use base::io::BLOCK;
-use base::record::{BatchHeader, CRC_FROM};
+use base::record::{BatchHeader, CRC_FROM, HEADER_BYTES};
 use base::{Bug, Offset, planted};
 
 use super::corruption::CorruptionCause;
 use super::epochs::LeaderEpochs;
-use super::scan::{CorruptBatch, HeaderScanner, ScannedBatch, Step};
+use super::scan::{CorruptBatch, GapCheck, HeaderScanner, ScannedBatch, Step};
 
 /// The offsets and leader epochs that the checked batches must have.
 #[derive(Clone, Copy, Debug)]
@@ -34,8 +36,8 @@ pub struct Expectation<'a> {
 pub enum IntegrityStop {
     /// The end of the segment's data, or the byte limit, was reached.
     End,
-    /// The supplied data ends in the middle of the next batch. Verification can continue once this many bytes are
-    /// available, counted from the start position.
+    /// The supplied data ends in the middle of the next batch, or lacks the header after a batch that follows an offset
+    /// gap. Verification can continue once this many bytes are available, counted from the start position.
     More(usize),
     /// The next batch is corrupt.
     Flaw(CorruptionCause),
@@ -69,7 +71,7 @@ pub fn check<S: Deref<Target = [u8]>>(
             Ok(Step::Batch(found)) => found,
             Ok(Step::End) => return checked,
             Ok(Step::More { .. }) => {
-                checked.stop = IntegrityStop::More(checked.bytes + base::record::HEADER_BYTES);
+                checked.stop = IntegrityStop::More(checked.bytes + HEADER_BYTES);
                 return checked;
             }
             Err(_) => {
@@ -85,14 +87,26 @@ pub fn check<S: Deref<Target = [u8]>>(
             checked.stop = IntegrityStop::More(bytes);
             return checked;
         }
-        let due = Expectation { next: checked.next, ..expectation };
-        let fails_crc = || !crc_is_valid(slices, checked.bytes, &found);
-        let flaw =
-            header_flaw(&found.header, due).or_else(|| fails_crc().then_some(CorruptionCause::Checksum));
-        if let Some(cause) = flaw {
+
+        if let Some(cause) = header_flaw(&found.header, Expectation { next: checked.next, ..expectation }) {
             checked.stop = IntegrityStop::Flaw(cause);
             return checked;
         }
+
+        let gap = walk.check_gap(&found.header, checked.next);
+        if gap == GapCheck::NeedsNextHeader {
+            checked.stop = IntegrityStop::More(bytes + HEADER_BYTES);
+            return checked;
+        }
+        if !crc_is_valid(slices, checked.bytes, &found) {
+            checked.stop = IntegrityStop::Flaw(CorruptionCause::Checksum);
+            return checked;
+        }
+        if gap == GapCheck::Overlaps {
+            checked.stop = IntegrityStop::Flaw(CorruptionCause::Misplaced);
+            return checked;
+        }
+
         checked.bytes = bytes;
         checked.next = found.header.next_offset();
     }
@@ -248,6 +262,30 @@ mod tests {
         assert_eq!(checked(&bytes, 4096, true).stop, IntegrityStop::End);
         let strict = checked(&bytes, 4096, false);
         assert_eq!((strict.bytes, strict.stop), (each, IntegrityStop::Flaw(CorruptionCause::Misplaced)));
+    }
+
+    #[test]
+    fn batch_after_a_gap_is_checked_against_the_next_header() {
+        let sound = segment(4);
+        let each = sound.len() / 4;
+        let mut bytes = [&sound[..each], &sound[2 * each..]].concat();
+        let expectation =
+            Expectation { next: Offset(100), below: Offset(200), gaps: true, epochs: &epochs() };
+        let of = |there: &[u8]| {
+            let found = check(&[there], 0, 3 * each as u64, 2 * each, expectation);
+            (found.bytes, found.stop)
+        };
+
+        let needed = 2 * each + HEADER_BYTES;
+        assert_eq!(of(&bytes[..needed - 1]), (each, IntegrityStop::More(needed)));
+        assert_eq!(of(&bytes[..needed]), (2 * each, IntegrityStop::End));
+
+        let mut zeroed = bytes.clone();
+        zeroed[2 * each..].fill(0);
+        assert_eq!(of(&zeroed), (2 * each, IntegrityStop::End), "only the next batch is corrupt");
+
+        bytes[each + 7] ^= 1;
+        assert_eq!(of(&bytes), (each, IntegrityStop::Flaw(CorruptionCause::Misplaced)));
     }
 
     #[test]

@@ -21,8 +21,8 @@ pub enum RepairMismatch {
         /// The check that failed.
         cause: CorruptionCause,
     },
-    /// The repair data ends in the middle of a batch, or is empty.
-    #[error("the repair data ends within a batch")]
+    /// The repair data is empty, ends in the middle of a batch, or ends early with a batch that follows an offset gap.
+    #[error("the repair data is incomplete")]
     Short,
     /// The batches are valid, but are not the originals: their end offset or position does not match the range.
     #[error(

@@ -60,6 +60,17 @@ pub enum Step {
     End,
 }
 
+/// The result of checking a batch's base offset against the next batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum GapCheck {
+    /// The batch follows no offset gap, or nothing contradicts its base offset.
+    Passed,
+    /// The batch follows a gap and overlaps the next batch, so one of their base offsets is corrupt.
+    Overlaps,
+    /// The batch follows a gap, and the data that was read ends before the next header is complete.
+    NeedsNextHeader,
+}
+
 /// Iterates over the batch headers in a range of a segment.
 #[derive(Debug)]
 pub struct HeaderScanner<'a, S> {
@@ -103,6 +114,25 @@ impl<'a, S: Deref<Target = [u8]>> HeaderScanner<'a, S> {
         self.least = header.next_offset();
         self.position += bytes as u64;
         Ok(Step::Batch(found))
+    }
+
+    /// Checks the batch with `header`, which ends at the scanner's position. `expected` is the offset after its
+    /// predecessor. The scanner does not advance.
+    ///
+    /// Corruption that raises a base offset looks like a gap left by compaction, and only the next batch reveals it.
+    /// A next header that is invalid by itself, or starts below `expected`, is no evidence against this batch.
+    #[must_use]
+    pub fn check_gap(&self, header: &BatchHeader, expected: Offset) -> GapCheck {
+        if header.base_offset() <= expected {
+            return GapCheck::Passed;
+        }
+
+        let mut ahead = HeaderScanner { least: expected, ..*self };
+        match ahead.next() {
+            Ok(Step::Batch(next)) if next.header.base_offset() < header.next_offset() => GapCheck::Overlaps,
+            Ok(Step::More { .. }) => GapCheck::NeedsNextHeader,
+            Ok(Step::Batch(_) | Step::End) | Err(_) => GapCheck::Passed,
+        }
     }
 
     /// Returns a copy of the header at the current position, or `None` if the slices end within it.
@@ -159,7 +189,13 @@ impl ExpectedBatch {
 #[derive(Clone, Copy, Debug)]
 pub enum Located {
     /// The batch was found. Its body may extend beyond the data that was read.
-    At(ScannedBatch),
+    At {
+        /// The batch's byte position in the segment.
+        position: u64,
+        /// The offset expected there. It is below the batch's base offset if the batch follows a gap, which the
+        /// caller must still check.
+        expected: Offset,
+    },
     /// The batch is not in the data that was read. The caller must read more data and continue.
     More {
         /// The next header's position.
@@ -187,7 +223,13 @@ pub fn locate<S: Deref<Target = [u8]>>(
             Step::Batch(found) if !due.allows(&found.header, gaps) => {
                 return Err(CorruptBatch { position: found.position });
             }
-            Step::Batch(found) if found.header.last_offset() >= target => return Ok(Located::At(found)),
+            Step::Batch(found) if found.header.last_offset() >= target => {
+                let expected = match due {
+                    ExpectedBatch::From(offset) => offset,
+                    ExpectedBatch::To(_) => found.header.base_offset(),
+                };
+                return Ok(Located::At { position: found.position, expected });
+            }
             Step::Batch(found) => due = ExpectedBatch::From(found.header.next_offset()),
             Step::More { position } => return Ok(Located::More { position, due }),
             Step::End => return Ok(Located::Above),
@@ -303,10 +345,10 @@ mod tests {
         for size in [1, 7, 60, 61, 62, 99, 100, 101, 350, 5_000] {
             let slices = cut(&bytes, size);
             for target in 0..30 {
-                let Ok(Located::At(found)) = locate(walk(&slices), Offset(target)) else {
+                let Ok(Located::At { position, .. }) = locate(walk(&slices), Offset(target)) else {
                     panic!("offset {target} in slices of {size}")
                 };
-                assert_eq!(found.position, START + 100 * (target / 3) as u64);
+                assert_eq!(position, START + 100 * (target / 3) as u64);
             }
             assert!(matches!(locate(walk(&slices), Offset(30)), Ok(Located::Above)));
         }
@@ -316,7 +358,7 @@ mod tests {
     fn empty_slices_are_skipped() {
         let bytes = segment();
         let slices: Vec<&[u8]> = vec![&[], &bytes[..100], &[], &[], &bytes[100..130], &[], &bytes[130..]];
-        assert!(matches!(locate(walk(&slices), Offset(29)), Ok(Located::At(_))));
+        assert!(matches!(locate(walk(&slices), Offset(29)), Ok(Located::At { .. })));
         assert_eq!(whole_batches(walk(&slices), budget(1_000), |_| {}).map(|r| r.bytes), Ok(1_000));
     }
 
@@ -436,11 +478,11 @@ mod tests {
         let of = |gaps| {
             let walk = HeaderScanner::new(&slices, START, END - 100, Offset(0));
             match super::locate(walk, ExpectedBatch::From(Offset(0)), gaps, Offset(4)) {
-                Ok(Located::At(found)) => Ok(found.header.base_offset()),
+                Ok(Located::At { position, expected }) => Ok((position, expected)),
                 other => Err(other.map(|_| ())),
             }
         };
-        assert_eq!(of(true), Ok(Offset(6)));
+        assert_eq!(of(true), Ok((START + 100, Offset(3))));
         assert_eq!(of(false), Err(Err(CorruptBatch { position: START + 100 })));
     }
 }

@@ -4,9 +4,10 @@
 //! which a checkpoint calls.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use base::io::{BLOCK, Disk};
-use base::{Bug, Now, Offset, planted};
+use base::{Bug, Instant, Now, Offset, planted};
 
 use super::hosted::Partition;
 use super::segment_file::SegmentHandle;
@@ -38,11 +39,18 @@ impl<D: Disk> Partition<D> {
 
     /// Stores the handle of the active segment's open log file. The first call also records the file's length, and
     /// how many of its bytes are left over from a deleted segment whose file was reused.
-    pub(crate) fn on_segment_opened(&mut self, file: &SegmentHandle<D>, bytes: u64, recycled_bytes: u64) {
+    pub(crate) fn on_segment_opened(
+        &mut self,
+        file: &SegmentHandle<D>,
+        bytes: u64,
+        recycled_bytes: u64,
+        now: Instant,
+    ) {
         let segment = &mut self.segment;
         segment.file = Rc::downgrade(file);
         if !segment.opened {
             segment.opened = true;
+            segment.began_at.get_or_insert(now);
             segment.allocated = bytes;
             segment.reserved = bytes;
             segment.recycled_bytes = recycled_bytes / BLOCK as u64 * BLOCK as u64;
@@ -147,6 +155,15 @@ impl<D: Disk> Partition<D> {
         if !planted(Bug::ForgetAborted) {
             self.aborted.close(index.base(), index.aborted.whole());
         }
-        self.segment = ActiveSegment::new(self.written.active().base);
+
+        // A segment that is rolled to erase its residue would have taken longer to fill than any file can be kept.
+        let previous_fill_time = match self.segment.began_at {
+            _ if self.has_overdue_residue(now.mono) => Duration::MAX,
+            Some(began_at) => now.mono.since(began_at),
+            None => Duration::ZERO,
+        };
+        let base = self.written.active().base;
+        self.segment =
+            ActiveSegment { began_at: Some(now.mono), previous_fill_time, ..ActiveSegment::new(base) };
     }
 }

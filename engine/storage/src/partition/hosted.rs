@@ -1,6 +1,6 @@
 //! The in-memory state of one partition replica.
 
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 
 use base::io::Disk;
 use base::{Bug, Instant, LeaderEpoch, Now, Offset, PartitionKey, planted};
@@ -17,6 +17,7 @@ use super::locks::PartitionLocks;
 use super::log_offsets::LogOffsets;
 use super::probes::ProbeBudget;
 use super::quiescence::{QuiesceLocks, Quiescence};
+use super::residue::SegmentResidue;
 use super::revision::FileRevision;
 use super::schedule::MaintenanceSchedule;
 use super::segment_writer::ActiveSegment;
@@ -104,6 +105,7 @@ pub(crate) struct UnstoredState {
     /// The current high watermark, and the one that was read from disk at startup. `None` if this is the only
     /// replica.
     high_watermarks: Option<(Offset, PersistedHighWatermark)>,
+    residue: Option<SegmentResidue>,
 }
 
 /// Caches the last topic settings seen. A topic's partitions arrive consecutively, so they share one allocation.
@@ -150,16 +152,10 @@ impl<D: Disk> Partition<D> {
                 open: state.open,
                 sealed: state.sealed,
                 index: state.index,
-                file: Weak::new(),
-                opened: false,
-                allocated: 0,
-                reserved: 0,
-                recycled_bytes: 0,
-                directory_synced: false,
                 flushed: aligned,
                 flushing: aligned,
-                deferred_to: 0,
                 loaded_bytes,
+                ..ActiveSegment::new(end)
             },
             tail: Tail::new(),
             in_flight: InFlightBatches::new(),
@@ -202,6 +198,7 @@ impl<D: Disk> Partition<D> {
     ) -> (Self, QuiesceLocks) {
         let mut partition = Partition::from_state(hosted, state, shared);
         partition.appends.totals = unstored.appended_totals;
+        partition.segment.residue = unstored.residue;
         partition.files = FileRevision::moved_in(partition.generation);
         if let Some((current, recovered)) = unstored.high_watermarks {
             // Start as a follower. The metadata assigns the actual role once the move is committed.
@@ -223,6 +220,7 @@ impl<D: Disk> Partition<D> {
             appended_totals: self.appends.totals,
             high_watermarks: (self.role != Role::SoleReplica)
                 .then(|| (self.offsets.high_watermark(), self.persisted_hw.recovered)),
+            residue: self.segment.residue,
         }
     }
 
@@ -248,7 +246,11 @@ impl<D: Disk> Partition<D> {
         let skips_records =
             state.segments.end() > self.log_end() || state.log_start > self.offsets.log_start();
         state.producers.succeed(&self.producers, self.offsets.high_watermark(), skips_records);
+
+        let keeps_file = state.segments.active().base == self.written.active().base;
+        let residue = self.segment.residue.filter(|_| keeps_file && state.segments.active().bytes > 0);
         self.rebuild(state);
+        self.segment.residue = residue;
 
         // Roll, so that new batches go to a new file where a delayed write to the truncated segment cannot hit them.
         self.head.roll(now);

@@ -13,6 +13,7 @@
 //! | `prefetch` | loading a partition into the CPU cache before it is used |
 //! | `replication` | changes of the role, the leader epoch and the high watermark |
 //! | `active_segment` | opening, preallocating, flushing, sealing and rolling the active segment |
+//! | `residue` | the deleted records that remain in a reused segment file |
 //! | `maintenance` | the changes made by retention, compaction and backfill |
 //! | `replay` | the changes made by recovery |
 //! | `locks` | the write lock, the maintenance lock and their guards |
@@ -56,6 +57,7 @@ pub(crate) mod probes;
 pub(crate) mod quiescence;
 mod replay;
 mod replication;
+pub(crate) mod residue;
 pub(crate) mod revision;
 pub(crate) mod schedule;
 pub(crate) mod segment_file;

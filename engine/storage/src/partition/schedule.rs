@@ -59,6 +59,11 @@ impl MaintenanceSchedule {
         self.may_have_orphans = true;
     }
 
+    /// Whether the partition's directory may have orphaned files, or segments that a truncation failed to delete.
+    pub(crate) fn may_have_leftovers(&self) -> bool {
+        self.may_have_orphans || self.has_truncated_files()
+    }
+
     /// Returns true once after each request to clean up orphaned files. The caller must then search for those files.
     #[must_use]
     pub(crate) fn take_orphan_cleanup(&mut self) -> bool {

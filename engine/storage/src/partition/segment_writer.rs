@@ -1,10 +1,12 @@
 //! The write state of a partition's active segment.
 
 use std::rc::Weak;
+use std::time::Duration;
 
-use base::Offset;
 use base::io::Disk;
+use base::{Instant, Offset};
 
+use super::residue::SegmentResidue;
 use crate::log::IndexTail;
 
 /// Tracks how much of the active segment is allocated, written and flushed.
@@ -39,6 +41,12 @@ pub(crate) struct ActiveSegment<D: Disk> {
     /// The segment's size when its state was loaded. Truncation and salvage read the partial last block from disk
     /// without verifying it, so a block that begins below this position must not be cached as written.
     pub(crate) loaded_bytes: u32,
+    /// The deleted records that the file may still hold.
+    pub(super) residue: Option<SegmentResidue>,
+    /// When the previous segment was rolled or, if that is unknown, when the file was first opened.
+    pub(super) began_at: Option<Instant>,
+    /// How long the previous segment was active, which predicts how long this one will be. Zero if that is unknown.
+    pub(crate) previous_fill_time: Duration,
 }
 
 impl<D: Disk> ActiveSegment<D> {
@@ -60,6 +68,9 @@ impl<D: Disk> ActiveSegment<D> {
             flushing: 0,
             deferred_to: 0,
             loaded_bytes: 0,
+            residue: None,
+            began_at: None,
+            previous_fill_time: Duration::ZERO,
         }
     }
 

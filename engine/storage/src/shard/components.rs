@@ -16,6 +16,7 @@ use super::disk::recycler::state::FileRecycler;
 use super::disk::remover::state::FileRemover;
 use super::disk::space::state::SpaceMonitor;
 use super::maintenance::cleaner::state::Cleaner;
+use super::maintenance::eraser::Eraser;
 use super::maintenance::retention::state::Retention;
 use super::maintenance::scrubber::state::Scrubber;
 use super::maintenance::trimmer::Trimmer;
@@ -81,6 +82,7 @@ pub(super) struct Components<D: Disk> {
     pub(super) truncator: Rc<Truncator<D>>,
     pub(super) copier: Rc<SegmentCopier<D>>,
     pub(super) retention: Rc<Retention<D>>,
+    pub(super) eraser: Rc<Eraser<D>>,
     pub(super) replica_log: Rc<ReplicaLog<D>>,
     pub(super) set_aside: Rc<SetAside<D>>,
     pub(super) host: Rc<PartitionHost<D>>,
@@ -209,6 +211,17 @@ impl<D: Disk> Shard<D> {
             &writer,
             &copier,
         );
+        let eraser = Eraser::new(
+            &env,
+            &clock,
+            &health,
+            &buffer,
+            &journal,
+            &backlog,
+            &recycler,
+            &checkpointer,
+            &retention,
+        );
         let replica_log =
             ReplicaLog::new(&env, &table, &buffer, &reader, &journal, &appender, &truncator, &copier);
         let set_aside = SetAside::new(
@@ -276,6 +289,7 @@ impl<D: Disk> Shard<D> {
                 truncator,
                 copier,
                 retention,
+                eraser,
                 replica_log,
                 set_aside,
                 host,

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use base::Now;
 use base::io::{Disk, DiskResult, FileName};
+use base::{Now, Offset};
 
 use super::components::Shard;
 use super::context::counters::ShardStats;
@@ -53,15 +53,13 @@ impl<D: Disk> Shard<D> {
         // Sync the directory, because a killed process may have left directory entries that are not durable yet.
         self.inner.env.disk.sync_dir(&dir).await?;
         for entry in self.inner.env.disk.list(&dir).await? {
-            if let Some(number) = entry.name.base().strip_prefix("free-").and_then(|n| n.parse().ok()) {
-                self.inner.recycler.add_free(entry.name, entry.len, number);
-                continue;
-            }
             if self.inner.remover.queue_if_obsolete(&entry) {
                 continue;
             }
             self.inner.journal.adopt(&entry);
         }
+        self.schedule_erasure_of_previous_run();
+
         if !self.inner.journal.files.has_free(Lane::Durable) {
             self.inner
                 .journal
@@ -70,6 +68,21 @@ impl<D: Disk> Shard<D> {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Treats the files of the previous run as if their records had just been deleted, because some may have been.
+    fn schedule_erasure_of_previous_run(&self) {
+        let deadline =
+            self.inner.clock.now().mono.after(self.inner.env.settings().erasure_delay_after_start());
+
+        // A new shard has no journal files yet, but may have taken over partitions from a removed one.
+        let mut table = self.inner.table.borrow_mut();
+        let has_records = table.iter().any(|partition| partition.log_end() > Offset::ZERO);
+        let files = &self.inner.journal.files;
+        if has_records || !files.ring_files().is_empty() || !files.backlog_files().is_empty() {
+            table.iter_mut().for_each(|partition| partition.suspect_residue(deadline));
+            self.inner.recycler.request_erasure(deadline);
+        }
     }
 
     /// Advances the shard's clock and triggers periodic work, such as time-based flushes of relaxed topics and retries
@@ -81,6 +94,7 @@ impl<D: Disk> Shard<D> {
         self.inner.env.disk.report_commits(oldest_frame_age);
         self.inner.journal.flusher.flush_relaxed_if_due(now);
         self.inner.journal.high_watermarks.persist_high_watermarks(now);
+        self.inner.journal.confirm_idle_lanes(now.mono);
         self.inner.recycler.expire_reuse_candidates(now.mono);
         self.inner.remover.retry_failed(now.mono);
         self.inner.files.return_descriptors();

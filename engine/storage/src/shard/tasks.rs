@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::io::{Disk, DiskResult, Runtime};
 use base::{CoreId, Now};
-use futures_util::future::{join, join3, join4};
+use futures_util::future::{join, join4};
 
 use super::components::Shard;
 use super::disk::space::admission::SpaceLevel;
@@ -41,7 +41,7 @@ impl<D: Disk> Shard<D> {
 
     async fn react_to_disk_space(&self) -> DiskResult<()> {
         if self.inner.space.is_low_on_space() {
-            self.inner.recycler.drop_free_segments();
+            self.inner.recycler.drop_reuse_candidates();
         }
         if Lane::ALL.into_iter().any(|lane| self.inner.journal.capacity.must_leave_active_file(lane)) {
             self.inner.env.signals.commit_wakeup.notify();
@@ -50,8 +50,8 @@ impl<D: Disk> Shard<D> {
         if self.inner.env.core == CoreId(0) { self.inner.space.maintain_ballast().await } else { Ok(()) }
     }
 
-    /// Runs segment writing, backfill, checkpoints, read-ahead, scrubbing, trimming and file deletion until [`Shard::close`].
-    /// Spawn it once.
+    /// Runs segment writing, backfill, checkpoints, read-ahead, scrubbing, trimming, erasure and file deletion until
+    /// [`Shard::close`]. Spawn it once.
     pub async fn run_writer(&self) {
         join(self.run_background_writes(), self.inner.segment_reader.run_read_ahead()).await;
     }
@@ -65,7 +65,12 @@ impl<D: Disk> Shard<D> {
         // The next periodic check reports a failure to read the free space.
         let trimmer =
             self.inner.trimmer.run(async || drop(self.refresh_disk_space(self.inner.clock.now()).await));
-        let maintenance = join3(self.inner.scrubber.run_scrub(), self.inner.remover.run_removals(), trimmer);
+        let maintenance = join4(
+            self.inner.scrubber.run_scrub(),
+            self.inner.remover.run_removals(),
+            self.inner.eraser.run(),
+            trimmer,
+        );
         let backfill = join(
             self.inner.backfiller.run_accounting(),
             self.inner.backfiller.run_backfill(&self.inner.checkpointer),

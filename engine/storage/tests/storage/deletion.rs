@@ -73,6 +73,11 @@ async fn of_core(world: &World, prefix: &str) -> (usize, u64) {
     (found.len(), found.iter().sum())
 }
 
+/// The bytes of deleted files, except for those that are kept for reuse.
+async fn queued_bytes(world: &World, shard: &Shard<SimDisk>) -> u64 {
+    of_core(world, "dead-").await.1 - shard.stats().reusable_bytes
+}
+
 #[test]
 fn deleted_segments_are_renamed_at_once_and_freed_one_step_at_a_time() {
     let world = World::new(1);
@@ -82,19 +87,18 @@ fn deleted_segments_are_renamed_at_once_and_freed_one_step_at_a_time() {
         assert!(logs(&inner).await > KEPT + 2);
         delete_all(&inner, &shard).await;
         assert_eq!(logs(&inner).await, 0);
-        assert_eq!(of_core(&inner, "free-").await.0, KEPT);
-        let (_, before) = of_core(&inner, "dead-").await;
+        let before = queued_bytes(&inner, &shard).await;
         assert!(before.abs_diff(shard.stats().deleted_bytes) <= STEP);
         assert!(before > 2 * STEP, "{before} bytes wait");
         let mut left = before;
         while left > 0 {
             inner.sleep(4 * TICK).await;
-            let (_, now) = of_core(&inner, "dead-").await;
+            let now = queued_bytes(&inner, &shard).await;
             assert!(now < left && left - now <= 5 * STEP, "{left} then {now}");
             left = now;
         }
         inner.sleep(4 * TICK).await;
-        assert_eq!((of_core(&inner, "dead-").await.0, shard.stats().deleted_bytes), (0, 0));
+        assert_eq!((of_core(&inner, "dead-").await.0, shard.stats().deleted_bytes), (KEPT, 0));
     });
 }
 
@@ -105,12 +109,12 @@ fn idle_shard_frees_deleted_segments_without_pausing() {
         let shard = open(&inner, 0).await;
         fill(&inner, &shard).await;
         delete_all(&inner, &shard).await;
-        let (_, before) = of_core(&inner, "dead-").await;
+        let before = queued_bytes(&inner, &shard).await;
         assert!(before > 2 * STEP, "{before} bytes wait");
         shard.remover().set_quiet(true);
         shard.tick(inner.now());
         inner.sleep(Duration::from_secs(1)).await;
-        assert_eq!(of_core(&inner, "dead-").await.0, 0, "one tick is enough");
+        assert_eq!(of_core(&inner, "dead-").await.0, KEPT, "one tick is enough");
     });
 }
 
@@ -133,7 +137,7 @@ fn deletion_resumes_after_a_power_loss() {
                 shard.retention().apply_retention(inner.now()).await;
                 inner.sleep(TICK).await;
             }
-            assert_eq!((logs(&inner).await, of_core(&inner, "dead-").await.0), (0, 0), "seed {seed}");
+            assert_eq!((logs(&inner).await, queued_bytes(&inner, &shard).await), (0, 0), "seed {seed}");
         });
     }
 }
@@ -225,7 +229,7 @@ fn failed_deletions_of_expired_segments_are_retried_without_a_restart() {
 
             inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![op]));
             delete_all(&inner, &shard).await;
-            assert!(logs(&inner).await + of_core(&inner, "dead-").await.0 > 0, "{op:?} did not fail");
+            assert!(logs(&inner).await > 0 || queued_bytes(&inner, &shard).await > 0, "{op:?} did not fail");
 
             inner.faults(|f| f.eio_ppm = 0);
             for _ in 0..100 {
@@ -233,7 +237,7 @@ fn failed_deletions_of_expired_segments_are_retried_without_a_restart() {
                 shard.retention().apply_retention(inner.now()).await;
                 inner.sleep(TICK).await;
             }
-            assert_eq!((logs(&inner).await, of_core(&inner, "dead-").await.0), (0, 0), "{op:?}");
+            assert_eq!((logs(&inner).await, queued_bytes(&inner, &shard).await), (0, 0), "{op:?}");
             assert_eq!(shard.stats().deleted_bytes, 0, "{op:?}");
         });
     }

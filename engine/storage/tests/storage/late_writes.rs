@@ -75,9 +75,9 @@ async fn check(shard: &Shard<SimDisk>, topic: u128, count: u64) {
     }
 }
 
-async fn free_files(world: &World) -> usize {
+async fn deleted_files(world: &World) -> usize {
     let entries = world.disk(1 << 20).list(&FileName::core_dir(CoreId(0))).await.expect("listed");
-    entries.iter().filter(|entry| entry.name.base().starts_with("free-")).count()
+    entries.iter().filter(|entry| entry.name.base().starts_with("dead-")).count()
 }
 
 #[test]
@@ -106,10 +106,10 @@ fn timed_out_write_cannot_corrupt_another_partition() {
                 shard.retention().apply_retention(w.now()).await;
                 w.sleep(Duration::from_millis(200)).await;
             }
-            assert_eq!(free_files(&w).await, KEPT);
+            assert_eq!(deleted_files(&w).await, KEPT);
             fill(&w, &shard, 2, 0..count).await;
             w.sleep(Duration::from_secs(5)).await;
-            assert_eq!(free_files(&w).await, 0);
+            assert_eq!(deleted_files(&w).await, 0);
             check(&shard, 2, count).await;
         });
         // Killing the process lets the stalled write complete.

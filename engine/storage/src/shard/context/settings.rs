@@ -42,6 +42,8 @@ pub struct ShardSettings {
     pub durable_after_transaction: Duration,
     /// Deleted segment files smaller than this are not kept for reuse.
     pub reuse_bytes_min: u64,
+    /// How long deleted records may stay in journal files, checkpoints and reused files before they are erased.
+    pub erasure_delay: Duration,
     /// Closed segments smaller than this are replicated through the follower's journal instead of as a segment copy.
     pub adopted_bytes_min: u32,
     /// The memory that all shards borrow from.
@@ -89,6 +91,11 @@ const EXTENT_BYTES_MIN_REUSED: usize = 40 * 1024;
 /// producers can neither starve a waiting transaction nor cause a lane change for each batch.
 const DURABLE_AFTER_TRANSACTION: Duration = Duration::from_secs(10);
 
+/// Deleted records must leave the disk within ten minutes. The load gets most of that time to overwrite them at no cost,
+/// and it exceeds the default retention check interval, so that deleted segment files last until the next check. The
+/// rest is for the erasure itself and for the removal queue, which empties within two minutes.
+const ERASURE_DELAY: Duration = Duration::from_secs(7 * 60);
+
 /// The default minimum size for copying a closed segment directly to a follower's files. Adding the copied segment to
 /// the follower's log takes eight flushes, and a disk writes about this many bytes in that time.
 pub const ADOPTED_BYTES_MIN: u32 = 512 * 1024;
@@ -100,6 +107,18 @@ const PRODUCER_BYTES_DEFAULT: usize = 128 * 1024 * 1024;
 /// is 1 TiB in files of the default size. Every checkpoint lists each file, and a start reads its header: this many
 /// reads take 6 s on a volume with 3,000 IOPS.
 pub const BACKLOG_FILES_MAX: usize = 16_384;
+
+impl ShardSettings {
+    /// The erasure delay for what a start finds, which may have been deleted long before. By default it is one minute.
+    pub(in crate::shard) fn erasure_delay_after_start(&self) -> Duration {
+        self.erasure_delay / 7
+    }
+
+    /// How often the erasure deadlines are checked. By default that is every ten seconds.
+    pub(in crate::shard) fn erasure_check_interval(&self) -> Duration {
+        self.erasure_delay / 42
+    }
+}
 
 impl Default for ShardSettings {
     fn default() -> Self {
@@ -115,6 +134,7 @@ impl Default for ShardSettings {
             extent_bytes_min_reused: EXTENT_BYTES_MIN_REUSED,
             durable_after_transaction: DURABLE_AFTER_TRANSACTION,
             reuse_bytes_min: 1024 * 1024,
+            erasure_delay: ERASURE_DELAY,
             adopted_bytes_min: ADOPTED_BYTES_MIN,
             memory: SharedBudget::default(),
             producer_bytes: PRODUCER_BYTES_DEFAULT,

@@ -1,4 +1,5 @@
-//! Releases the unused space of active segment files when the disk fills up.
+//! Releases the unused space of active segment files when the disk fills up, or when it holds deleted records that must
+//! be erased.
 //!
 //! It does so by rolling the segment, which truncates the file to its records. Truncating a file that stays active
 //! would be unsafe: a truncation that times out can still complete, and would then cut off later records.
@@ -12,7 +13,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use base::io::{Disk, DiskResult};
-use base::{PartitionKey, Site, buggify};
+use base::{Instant, PartitionKey, Site, buggify};
 use futures_util::FutureExt;
 
 use crate::log::names::SegmentFile;
@@ -92,6 +93,8 @@ impl<D: Disk> Trimmer<D> {
     /// again, so that waiting appends see what was released.
     pub(in crate::shard) async fn run(&self, refresh: impl AsyncFn()) {
         let mut requested = Vec::new();
+        let mut erase_at = Instant(0);
+
         while !self.health.is_closing() {
             if !self.space.is_release_pending() {
                 self.env.signals.space_checked.wait().await;
@@ -105,7 +108,43 @@ impl<D: Disk> Trimmer<D> {
                 refresh().await;
             }
             self.space.end_release();
+
+            let now = self.clock.now().mono;
+            if now >= erase_at && !self.health.is_stopping() && !self.env.settings().read_only {
+                if self.erase_residue(&mut requested).boxed_local().await {
+                    erase_at = now.after(self.env.settings().erasure_check_interval());
+                }
+                self.replace_requests(&[], &requested);
+            }
         }
+    }
+
+    /// Rolls the segments whose residue is overdue, and adds the partitions that it skipped because of their maintenance
+    /// lock to `busy`. Returns false if it should run again after the next free-space check.
+    async fn erase_residue(&self, busy: &mut Vec<PartitionKey>) -> bool {
+        let measured = self.measure_files(Partition::has_unmeasured_residue, Partition::on_residue_measured);
+        if let Err(error) = measured.await {
+            tracing::debug!(%error, "failed to read the sizes of active segment files; will retry");
+        }
+
+        let now = self.clock.now().mono;
+        let is_overdue = |p: &Partition<D>| p.has_overdue_residue(now) && can_roll(p);
+        let keys = Vec::from_iter(self.table.borrow().iter().filter(|p| is_overdue(p)).map(Partition::key));
+
+        let busy_before = busy.len();
+        for key in keys {
+            // Appends may be waiting for the release of space.
+            if self.health.is_stopping() || self.space.is_release_pending() {
+                return false;
+            }
+
+            let unused =
+                self.table.borrow().by_key(key).filter(|p| is_overdue(p)).map(Partition::unused_bytes);
+            if let Some(bytes) = unused {
+                self.remover.run_paced(bytes, self.trim_segment(key, busy)).await;
+            }
+        }
+        busy.len() == busy_before
     }
 
     /// Pauses the compaction of the `busy` partitions until the next round, and resumes it for the other `previous` ones.
@@ -131,7 +170,11 @@ impl<D: Disk> Trimmer<D> {
         if !self.space.is_unused_count_due() {
             return false;
         }
-        if let Err(error) = self.measure_unopened_files().await {
+        // After a crash or a move between cores, an idle partition would otherwise keep its preallocated space
+        // indefinitely.
+        if let Err(error) =
+            self.measure_files(Partition::is_file_size_unknown, Partition::on_file_measured).await
+        {
             tracing::debug!(%error, "failed to read the sizes of active segment files; will retry");
         }
         let mut files: Vec<(u64, PartitionKey)> = {
@@ -160,12 +203,15 @@ impl<D: Disk> Trimmer<D> {
         trimmed > 0
     }
 
-    /// Reads the sizes of the active segment files that this shard has not opened. After a crash or a move between
-    /// cores, an idle partition would otherwise keep its preallocated space indefinitely.
-    async fn measure_unopened_files(&self) -> DiskResult<()> {
+    /// Passes the length of the active segment's file to `record`, for each partition that `is_unknown` selects.
+    async fn measure_files(
+        &self,
+        is_unknown: fn(&Partition<D>) -> bool,
+        record: fn(&mut Partition<D>, u64),
+    ) -> DiskResult<()> {
         let keys: Vec<_> = {
             let table = self.table.borrow();
-            table.iter().filter(|p| p.is_file_size_unknown()).map(|p| p.file_key(SegmentFile::Log)).collect()
+            table.iter().filter(|p| is_unknown(p)).map(|p| p.file_key(SegmentFile::Log)).collect()
         };
         if keys.is_empty() {
             return Ok(());
@@ -176,7 +222,7 @@ impl<D: Disk> Trimmer<D> {
             if let Some(partition) = table.slot(key.partition).and_then(|slot| table.partition(slot))
                 && partition.file_key(SegmentFile::Log) == key
             {
-                partition.on_file_measured(bytes.unwrap_or(0));
+                record(partition, bytes.unwrap_or(0));
             }
         }
         Ok(())

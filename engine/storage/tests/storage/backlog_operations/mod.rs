@@ -65,10 +65,10 @@ fn reused_segment_file_never_exposes_its_old_records_in_a_deferred_range() {
         let shard = open(w).await;
         delete_before(&shard, 9).await;
         shard.retention().apply_retention(w.now()).await;
-        assert!(w.has_file(|name| name.contains("/free-")));
+        assert!(shard.stats().reusable_bytes > 0);
         write(w, &shard, 1, 0..5, 2).await;
         checkpoint(&shard).await;
-        assert!(shard.stats().backlog_bytes > 0 && !w.has_file(|name| name.contains("/free-")));
+        assert!(shard.stats().backlog_bytes > 0 && shard.stats().reusable_bytes == 0);
     };
     crash_at_each_step(&world, reuse, async |w, completed| {
         assert!(verify(&open(w).await, 1, |_| 2).await.len() == 5 || !completed);
@@ -81,7 +81,7 @@ fn retention_deletes_deferred_records_without_copying_them_to_segments() {
         let shard = open(w).await;
         delete_before(&shard, 20).await;
         shard.retention().apply_retention(w.now()).await;
-        assert!(!w.has_file(|name| name.contains("/free-")), "files with holes are not reused");
+        assert_eq!(shard.stats().reusable_bytes, 0, "files with holes are not reused");
         write(w, &shard, 1, END..END + 5, 2).await;
         checkpoint(&shard).await;
         let stats = shard.stats();

@@ -10,11 +10,25 @@ use base::{Instant, Offset};
 pub(super) struct ReuseCandidate {
     pub(super) name: FileName,
     pub(super) bytes: u64,
-    /// The base offset of the deleted segment.
-    pub(super) base: Offset,
-    /// The sequence number of the last journal frame that may still write an extent directly to this file.
-    pub(super) last_frame: u64,
+    pub(super) origin: CandidateOrigin,
+    /// When the file is deleted, unless it was reused.
     pub(super) expires_at: Instant,
+    /// When the part of a reused file that the new segment has not overwritten is erased.
+    pub(super) erasure_deadline: Instant,
+}
+
+/// How a candidate's segment was deleted, which determines the segments that may reuse its file.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum CandidateOrigin {
+    /// By retention or DeleteRecords. The segment was closed, and any partition may reuse the file.
+    Retention,
+    /// By compaction or with its topic.
+    Removal {
+        /// The base offset of the deleted segment.
+        base: Offset,
+        /// The sequence number of the last journal frame that may still write an extent directly to this file.
+        last_frame: u64,
+    },
 }
 
 /// A core's candidates, ordered by expiry time.
@@ -36,25 +50,20 @@ impl ReuseCandidates {
         self.files.insert(at, candidate);
     }
 
-    /// Takes a deleted file to reuse for the segment at `base`, and returns its name and size. `durable` is the
-    /// sequence number of the last acknowledged journal frame.
-    ///
-    /// A file is skipped while a frame after `durable` may still write extents to it. A file whose old segment had
-    /// the same base offset is skipped too. A recreated topic with the same workload has the same offsets at the same
-    /// positions, so after a lost write the old batches could be mistaken for new ones.
-    pub(super) fn take_for(&mut self, base: Offset, durable: u64) -> Option<(FileName, u64)> {
-        let at = self.files.iter().position(|file| file.base != base && file.last_frame <= durable)?;
-        self.take(at)
+    /// Takes the candidate that expires first among those that `is_suitable` accepts.
+    pub(super) fn take_first(
+        &mut self,
+        is_suitable: impl Fn(&ReuseCandidate) -> bool,
+    ) -> Option<ReuseCandidate> {
+        self.take(self.files.iter().position(is_suitable)?)
     }
 
-    /// Takes a file that has expired by `now`, and returns its name and size.
-    pub(super) fn take_expired(&mut self, now: Instant) -> Option<(FileName, u64)> {
+    /// Takes a candidate that has expired by `now`.
+    pub(super) fn take_expired(&mut self, now: Instant) -> Option<ReuseCandidate> {
         if self.files.front()?.expires_at <= now { self.take(0) } else { None }
     }
 
-    fn take(&mut self, at: usize) -> Option<(FileName, u64)> {
-        let file = self.files.remove(at)?;
-        self.bytes -= file.bytes;
-        Some((file.name, file.bytes))
+    fn take(&mut self, at: usize) -> Option<ReuseCandidate> {
+        self.files.remove(at).inspect(|file| self.bytes -= file.bytes)
     }
 }

@@ -3,8 +3,8 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use base::PartitionKey;
 use base::io::{Disk, DiskError, DiskFault, DiskOp, FileName};
+use base::{Instant, PartitionKey};
 use rustc_hash::FxHashSet;
 
 use super::candidates::ReuseCandidates;
@@ -28,12 +28,8 @@ pub(crate) struct FileRecycler<D: Disk> {
 }
 
 /// The mutable state of the [`FileRecycler`].
+#[derive(Default)]
 pub(super) struct RecyclerState {
-    /// The names and sizes of the segment files kept for reuse.
-    pub(super) free_segments: Vec<(FileName, u64)>,
-    /// The total size of `free_segments`.
-    pub(super) free_bytes: u64,
-    pub(super) next_free: u64,
     /// Segment files with a timed-out operation that may still complete.
     pub(super) timed_out_files: FxHashSet<FileName>,
     /// An operation on a segment file has timed out since startup.
@@ -41,6 +37,8 @@ pub(super) struct RecyclerState {
     /// The partition that most recently had appends large enough to benefit from a reused segment file.
     pub(super) reuse_beneficiary: Option<PartitionKey>,
     pub(super) candidates: ReuseCandidates,
+    /// The earliest deadline among the deletions that the eraser has not seen yet.
+    erasure_deadline: Option<Instant>,
 }
 
 impl<D: Disk> FileRecycler<D> {
@@ -59,7 +57,7 @@ impl<D: Disk> FileRecycler<D> {
             space: Rc::clone(space),
             remover: Rc::clone(remover),
             journal: Rc::clone(journal),
-            state: RefCell::new(RecyclerState::new()),
+            state: RefCell::default(),
         })
     }
 
@@ -73,12 +71,26 @@ impl<D: Disk> FileRecycler<D> {
         }
     }
 
-    /// Adds the file `free-<number>` to the pool of reusable segment files.
-    pub(in crate::shard) fn add_free(&self, name: FileName, bytes: u64, number: u64) {
-        let mut state = self.state.borrow_mut();
-        state.next_free = state.next_free.max(number);
-        state.free_bytes += bytes;
-        state.free_segments.push((name, bytes));
+    /// When records that are deleted now must be erased.
+    pub(super) fn next_erasure_deadline(&self) -> Instant {
+        self.clock.now().mono.after(self.env.settings().erasure_delay)
+    }
+
+    /// Records that segments were deleted or a partition has left the shard. The journal and the checkpoints may still
+    /// hold those records.
+    pub(in crate::shard) fn note_deletion(&self) {
+        self.request_erasure(self.next_erasure_deadline());
+    }
+
+    /// Asks the eraser to remove all deleted records from the journal and the checkpoints at `deadline`.
+    pub(in crate::shard) fn request_erasure(&self, deadline: Instant) {
+        let earliest = &mut self.state.borrow_mut().erasure_deadline;
+        *earliest = Some(earliest.map_or(deadline, |earliest| earliest.min(deadline)));
+    }
+
+    /// Returns the earliest deadline that was requested since the last call.
+    pub(in crate::shard) fn take_erasure_request(&self) -> Option<Instant> {
+        self.state.borrow_mut().erasure_deadline.take()
     }
 
     /// Records a partition whose appends are large enough to benefit from a reused file.
@@ -100,43 +112,12 @@ impl<D: Disk> FileRecycler<D> {
     }
 
     pub(in crate::shard) fn fill_recycler_stats(&self, stats: &mut ShardStats) {
-        stats.reusable_bytes = self.state.borrow().reusable().1;
+        stats.reusable_bytes = self.state.borrow().candidates.totals().1;
     }
 
     /// Asserts the invariants that hold at every await point.
     pub(in crate::shard) fn check(&self) {
         let state = self.state.borrow();
         assert!(state.any_timed_out || state.timed_out_files.is_empty(), "a timeout was not flagged");
-        assert!(
-            state.free_bytes == 0 || !state.free_segments.is_empty(),
-            "reusable bytes must belong to a file"
-        );
-    }
-}
-
-impl RecyclerState {
-    fn new() -> Self {
-        RecyclerState {
-            free_segments: Vec::new(),
-            free_bytes: 0,
-            next_free: 0,
-            timed_out_files: FxHashSet::default(),
-            any_timed_out: false,
-            reuse_beneficiary: None,
-            candidates: ReuseCandidates::default(),
-        }
-    }
-
-    /// The number and total size of the files kept for reuse.
-    pub(super) fn reusable(&self) -> (usize, u64) {
-        let (files, bytes) = self.candidates.totals();
-        (self.free_segments.len() + files, self.free_bytes + bytes)
-    }
-
-    /// Takes a file from the pool of reusable segment files, and returns its name and size.
-    pub(super) fn take_free(&mut self) -> Option<(FileName, u64)> {
-        let free = self.free_segments.pop()?;
-        self.free_bytes -= free.1;
-        Some(free)
     }
 }

@@ -10,7 +10,8 @@ use base::{CoreId, Instant};
 /// The least that a step may reclaim. Steps of 16 MiB raise the producers' p99 latency by half.
 pub(super) const STEP_BYTES_MIN: u64 = 2 * 1024 * 1024;
 
-/// A step may reclaim 1/N of the whole queue, so that the queue keeps up with any deletion rate.
+/// A step may reclaim 1/N of the queue's peak size. The queue then keeps up with any deletion rate, and takes less than
+/// two minutes for a deletion of any size.
 const BACKLOG_DIVISOR: u64 = 2048;
 
 /// The pause after a full step.
@@ -65,7 +66,9 @@ struct QueueState {
     removals: VecDeque<Removal>,
     /// The cost of the removals that are queued or in flight.
     cost: u64,
-    /// Their bytes, by shard.
+    /// The highest `cost` since the queue was last empty.
+    peak_cost: u64,
+    /// The bytes that are queued or in flight, by shard.
     bytes: BTreeMap<CoreId, u64>,
     in_flight: usize,
     next_step_at: Instant,
@@ -120,6 +123,9 @@ impl RemovalQueue {
             state.count(&part);
             state.removals.push_front(part);
         }
+        if state.cost == 0 {
+            state.peak_cost = 0;
+        }
     }
 
     /// Delays the next step for work of `cost` that ran from `began` to `now`. The pause shrinks as the queue grows.
@@ -140,11 +146,12 @@ impl RemovalQueue {
 impl QueueState {
     fn count(&mut self, removal: &Removal) {
         self.cost += cost(removal.bytes);
+        self.peak_cost = self.peak_cost.max(self.cost);
         *self.bytes.entry(removal.core).or_default() += removal.bytes;
     }
 
     fn step_bytes(&self) -> u64 {
-        STEP_BYTES_MIN.max(self.cost / BACKLOG_DIVISOR)
+        STEP_BYTES_MIN.max(self.peak_cost / BACKLOG_DIVISOR)
     }
 }
 
@@ -175,6 +182,20 @@ mod tests {
             let steps = (0..16).map(|_| queue.begin_step(Instant(0), is_hurried));
             assert_eq!(steps.filter(|step| matches!(step, NextStep::Run(..))).count(), expected);
         }
+    }
+
+    #[test]
+    fn steps_do_not_shrink_while_a_large_deletion_drains() {
+        let queue = queue_of(1024, 1 << 30);
+        let mut steps = 0;
+        while let NextStep::Run(removal, step_bytes) = queue.begin_step(Instant(0), true) {
+            let rest = Removal { bytes: removal.bytes.saturating_sub(step_bytes), ..removal.clone() };
+            queue.end_step(&removal, Vec::from_iter((rest.bytes > 0).then_some(rest)));
+            steps += 1;
+        }
+
+        assert_eq!(steps, BACKLOG_DIVISOR);
+        assert_eq!(queue.state().step_bytes(), STEP_BYTES_MIN);
     }
 
     #[test]

@@ -14,7 +14,15 @@ use crate::shard::context::health::state::Health;
 use crate::shard::disk::space::state::SpaceMonitor;
 
 /// The name prefix of obsolete files and directories in the core's directory. A number follows it.
-pub(in crate::shard) const OBSOLETE_PREFIX: &str = "dead-";
+const OBSOLETE_PREFIX: &str = "dead-";
+
+/// The name prefix under which release 0.3.0 keeps deleted segment files for reuse.
+const FORMER_POOL_PREFIX: &str = "free-";
+
+/// Returns the number in the name of an obsolete file or directory, or `None` for any other name.
+pub(in crate::shard) fn obsolete_number(name: &str) -> Option<u64> {
+    name.strip_prefix(OBSOLETE_PREFIX).or_else(|| name.strip_prefix(FORMER_POOL_PREFIX))?.parse().ok()
+}
 
 /// Removes obsolete files and directories through the log directory's queue.
 pub struct FileRemover<D: Disk> {
@@ -131,11 +139,7 @@ impl<D: Disk> FileRemover<D> {
     }
 
     /// Renames an obsolete file to a new, numbered name in the core's directory.
-    pub(in crate::shard) async fn rename_obsolete(
-        &self,
-        name: &FileName,
-        target: &FileName,
-    ) -> DiskResult<()> {
+    async fn rename_obsolete(&self, name: &FileName, target: &FileName) -> DiskResult<()> {
         let renamed = self.env.disk.rename(name, target).await;
         if renamed.as_ref().is_err_and(|error| error.fault == DiskFault::Timeout) {
             self.late_targets.borrow_mut().insert(target.clone());
@@ -158,10 +162,7 @@ impl<D: Disk> FileRemover<D> {
 
     /// Queues an entry found at startup if its name marks it as obsolete. Returns whether it was queued.
     pub(in crate::shard) fn queue_if_obsolete(&self, entry: &DirEntry) -> bool {
-        let Some(number) = entry.name.base().strip_prefix(OBSOLETE_PREFIX).and_then(|n| n.parse().ok())
-        else {
-            return false;
-        };
+        let Some(number) = obsolete_number(entry.name.base()) else { return false };
 
         self.last_number.update(|last| last.max(number));
         self.push(self.removal(entry.name.clone(), entry.len, entry.is_dir));

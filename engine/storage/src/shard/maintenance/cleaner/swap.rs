@@ -285,6 +285,8 @@ impl<D: Disk> Cleaner<D> {
             partition.advance_cleaned(cleaned.unwrap_or(Offset::ZERO));
         }
         self.set_swap_state(slot, SwapState::Idle);
+        self.recycler.note_deletion();
+
         for _ in 0..CHECKPOINTS {
             while !matches!(self.checkpointer.take_checkpoint().boxed_local().await, Ok(true)) {
                 if !self.wait_to_retry_swap(slot).await {

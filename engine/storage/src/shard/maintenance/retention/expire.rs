@@ -9,6 +9,7 @@ use base::{Bug, Now, Offset, PartitionKey, WallMs, planted};
 use super::state::Retention;
 use crate::log::names::{CLEANED_SUFFIX, COPIED_SUFFIX, DELETED_SUFFIX, SegmentFile, TEMPORARY_PREFIX};
 use crate::log::retention::{self, RetentionLimits, RetentionPlan};
+use crate::partition::hosted::Partition;
 use crate::shard::write::buffer::write_guard::WriteGuard;
 
 impl<D: Disk> Retention<D> {
@@ -44,12 +45,7 @@ impl<D: Disk> Retention<D> {
     }
 
     async fn apply_partition_retention(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
-        if self
-            .table
-            .borrow()
-            .by_key(key)
-            .is_some_and(|p| p.is_quarantined_follower() || p.health().is_incomplete())
-        {
+        if self.table.borrow().by_key(key).is_some_and(keeps_all_files) {
             return Ok(());
         }
         // If compaction holds the lock, skip the partition until the next pass.
@@ -57,12 +53,29 @@ impl<D: Disk> Retention<D> {
 
         // An orphaned file that cannot be deleted must not keep segments from expiring.
         let cleaned = self.remove_orphaned_files(key).await;
-        if cleaned.is_err() {
-            self.table.borrow_mut().schedule_orphan_cleanup(key);
-        }
         let expired = self.apply_retention_locked(key, now).await;
         let truncated = self.remove_truncated_segments(guard.slot(), key).await;
         expired.and(cleaned).and(truncated)
+    }
+
+    /// Deletes the files that crashes and failed deletions have left, without waiting for the next retention check.
+    /// Returns false if some may remain.
+    pub(in crate::shard) async fn remove_leftover_files(&self) -> bool {
+        self.recycler.remover.queue_late_targets().await;
+
+        let may_have_leftovers = |p: &&Partition<D>| p.schedule().may_have_leftovers() && !keeps_all_files(p);
+        let keys = Vec::from_iter(self.table.borrow().iter().filter(may_have_leftovers).map(Partition::key));
+
+        let mut is_complete = true;
+        for key in keys.into_iter().take_while(|_| !self.health.is_stopping()) {
+            let Some(guard) = self.table.try_lock_closed_segments(key) else {
+                is_complete = false;
+                continue;
+            };
+            is_complete &= self.remove_orphaned_files(key).await.is_ok();
+            is_complete &= self.remove_truncated_segments(guard.slot(), key).await.is_ok();
+        }
+        is_complete
     }
 
     async fn apply_retention_locked(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
@@ -143,6 +156,11 @@ impl<D: Disk> Retention<D> {
     /// failed deletion left before the first live segment, temporary files that compaction failed to remove,
     /// snapshots of interrupted rolls, and abandoned segment copies from a leader.
     async fn remove_orphaned_files(&self, key: PartitionKey) -> DiskResult<()> {
+        let removed = self.try_remove_orphaned_files(key).await;
+        removed.inspect_err(|_| self.table.borrow_mut().schedule_orphan_cleanup(key))
+    }
+
+    async fn try_remove_orphaned_files(&self, key: PartitionKey) -> DiskResult<()> {
         let first = {
             let mut table = self.table.borrow_mut();
             let Some(slot) = table.slot(key) else { return Ok(()) };
@@ -164,6 +182,8 @@ impl<D: Disk> Retention<D> {
             if temporary || is_of_past_roll || SegmentFile::parse(name).is_some_and(|(base, _)| base < first)
             {
                 self.recycler.remover.delete_file(&entry.name, entry.len).await?;
+            } else if let Some((base, SegmentFile::Log)) = SegmentFile::parse(name) {
+                self.note_if_beyond_log(key, base);
             }
         }
         Ok(())
@@ -197,6 +217,8 @@ impl<D: Disk> Retention<D> {
             let deferred = partition.deferred().as_slice().iter().map(|range| range.segment);
             (dropped, deferred.take_while(|base| *base < first).collect::<Vec<_>>())
         };
+        self.recycler.note_deletion();
+
         // Wait for any backfill write in flight, so that it cannot reach a file after another partition has reused
         // that file.
         let is_backfilling = self.table.borrow().by_key(key).is_some_and(|p| p.locks().is_backfilling());
@@ -215,8 +237,8 @@ impl<D: Disk> Retention<D> {
             let log = dir.join(SegmentFile::Log.name(segment.base));
             if let Some(bytes) = length(&log) {
                 // The file of a segment with deferred ranges has holes, so it is not worth reusing.
-                let is_reusable = incomplete.binary_search(&segment.base).is_err();
-                kept |= self.recycler.recycle_segment_file(&log, bytes, is_reusable).await?;
+                let is_complete = incomplete.binary_search(&segment.base).is_err();
+                kept |= self.recycler.recycle_segment_file(key, &log, bytes, is_complete).await?;
             }
 
             let auxiliary = SegmentFile::ALL.into_iter().filter(|file| *file != SegmentFile::Log);
@@ -254,4 +276,9 @@ impl<D: Disk> Retention<D> {
         let (retention_ms, retention_bytes) = limits.unwrap_or_default();
         tracing::info!(%topic, partition = %key, first_offset, last_offset, reason, retention_ms, retention_bytes, "retention is deleting records");
     }
+}
+
+/// Whether the partition's files may hold records that its log lacks.
+fn keeps_all_files<D: Disk>(partition: &Partition<D>) -> bool {
+    partition.is_quarantined_follower() || partition.health().is_incomplete()
 }

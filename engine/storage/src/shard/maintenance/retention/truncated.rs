@@ -1,15 +1,27 @@
-//! Deletes the segments that a truncation failed to delete.
+//! Deletes the segments that a truncation failed to delete, and those whose first records were lost in a crash. The
+//! latter may be reused files that still hold deleted records.
 //!
 //! Appends may have reused their names since. Each retry therefore compares the directory with the current log, under
 //! the write lock, which keeps new segments from being created.
 
-use base::PartitionKey;
 use base::io::{Disk, DiskResult, FileName};
+use base::{Offset, PartitionKey};
 
 use super::state::Retention;
 use crate::log::names::SegmentFile;
 
 impl<D: Disk> Retention<D> {
+    /// Schedules the deletion of the log file at `base` if the log has no records for it.
+    pub(super) fn note_if_beyond_log(&self, key: PartitionKey, base: Offset) {
+        let mut table = self.table.borrow_mut();
+        let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) else { return };
+
+        let active = partition.written().active().base;
+        if base > active || (base == active && partition.has_unwritten_active_segment()) {
+            partition.schedule_mut().set_truncated_files(true);
+        }
+    }
+
     /// Retries a truncation's failed deletions, if any. The caller must hold the lock on the closed segments.
     pub(super) async fn remove_truncated_segments(&self, slot: u32, key: PartitionKey) -> DiskResult<()> {
         if !self.table.borrow().by_key(key).is_some_and(|p| p.schedule().has_truncated_files()) {
@@ -38,6 +50,9 @@ impl<D: Disk> Retention<D> {
             unlisted.retain(|entry| match SegmentFile::parse(entry.name.base()) {
                 // A producer snapshot within the log needs no segment of the same name.
                 Some((base, SegmentFile::Snapshot)) => base > log.end(),
+                Some((base, SegmentFile::Log)) if base == log.active().base => {
+                    partition.has_unwritten_active_segment()
+                }
                 Some((base, _)) => log.find(base).is_none_or(|segment| segment.base != base),
                 None => false,
             });

@@ -157,24 +157,21 @@ impl<D: Disk> Scrubber<D> {
         if is_deferred {
             self.backfiller.backfill_partition(slot, Unreadable::Zero).await?;
         }
-        let source = self.segment_reader.open_source(key, range.segment).await.map_err(to_repair_error)?;
+        let mut source =
+            self.segment_reader.open_source(key, range.segment).await.map_err(to_repair_error)?;
         let written = self.write_patch(slot, &source, &patch, piece).await;
         self.segment_reader.invalidate_read_caches(key);
         if !written? {
             *self.held_piece.borrow_mut() = patch.rest.map(|rest| (key, rest, piece.to_vec()));
             return Ok(patch.rest);
         }
-        let reached = |position, _| position >= patch.end_position;
-        match self
-            .verifier
-            .verify_range(&source, patch.position, range.first, reached)
-            .await
-            .map_err(to_repair_error)?
-        {
-            RangeVerification::Corrupt { position, cause, .. } if position < patch.end_position => {
-                Err(RepairError::VerificationFailed(cause))
-            }
-            _ => {
+
+        // Read back only the patch, because the header after it may be in another corrupt range.
+        source.end_at(patch.end_position);
+        let verified = self.verifier.verify_range(&source, patch.position, range.first, |_, _| false).await;
+        match verified.map_err(to_repair_error)? {
+            RangeVerification::Corrupt { cause, .. } => Err(RepairError::VerificationFailed(cause)),
+            RangeVerification::Valid { .. } => {
                 self.mark_range_repaired(slot, &range, &patch);
                 Ok(patch.rest)
             }

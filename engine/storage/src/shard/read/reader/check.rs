@@ -21,7 +21,7 @@ const STEP_BYTES: usize = 128 * 1024;
 
 impl<D: Disk> LogReader<D> {
     /// Measures the batches within `budget` that begin at file position `start`. For bytes that come from the
-    /// segment writer, also returns whether they have the offsets from `next` on, and the epochs of those offsets.
+    /// segment writer, also returns whether they have every offset from `next` on, and the epochs of those offsets.
     pub(super) fn measure_batches(
         &self,
         (slices, is_as_written): (&[Slice<D::Chunk>], bool),
@@ -30,9 +30,8 @@ impl<D: Disk> LogReader<D> {
         budget: Budget,
     ) -> Result<(BatchRun, bool), FetchError> {
         let partition = self.table.hosted(source.key)?;
-        let (gaps, epochs) = (partition.may_have_gaps(), partition.epochs());
-        let (mut due, mut are_in_place) =
-            (Expectation { next, below: source.end_offset, gaps, epochs }, is_as_written);
+        let mut due = Expectation { next, below: source.end_offset, gaps: false, epochs: partition.epochs() };
+        let mut are_in_place = is_as_written;
 
         let walk = HeaderScanner::new(slices, start, source.end, source.base);
         let run = scan::whole_batches(walk, budget, |header| {
@@ -42,8 +41,8 @@ impl<D: Disk> LogReader<D> {
         Ok((run, are_in_place))
     }
 
-    /// Verifies `bytes` of complete batches that begin at file position `start` and offset `next`. Returns the valid
-    /// prefix.
+    /// Verifies `bytes` of complete batches that begin at file position `start`, where offset `next` is expected.
+    /// Returns the valid prefix.
     pub(super) async fn verify_read_batches(
         &self,
         slices: &[Slice<D::Chunk>],

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::state::LogReader;
 use crate::log::index::AbortedTxn;
-use crate::log::integrity;
+use crate::log::integrity::{self, IntegrityStop};
 use crate::log::scan::{self, Budget, CorruptBatch, ExpectedBatch, HeaderScanner, Located};
 use crate::partition::cursors::ReadCursor;
 use crate::partition::revision::SwapState;
@@ -306,7 +306,7 @@ impl<D: Disk> LogReader<D> {
                     .unwrap_or(earliest)
             }
         };
-        // The file position and base offset of the first batch, once known.
+        // The file position of the first batch and the offset expected there, once known.
         let mut known = cursor.map(|c| (c.position, from));
         // Limit a read to half the readers' memory. Only a single larger batch may exceed that.
         let want_max = self.env.disk.pool_size() / READERS_SHARE / 2;
@@ -362,6 +362,18 @@ impl<D: Disk> LogReader<D> {
                 && (start + run.bytes as u64).next_multiple_of(BLOCK as u64) <= source.end;
             if run.bytes > 0 && !is_trusted {
                 let checked = self.verify_read_batches(&slices, &source, (start, first), run.bytes).await?;
+                // The first batch follows an offset gap, so its verification needs the next header too.
+                if checked.bytes == 0
+                    && let IntegrityStop::More(more) = checked.stop
+                {
+                    if let Some(error) = read_error {
+                        return Err(error.into());
+                    }
+                    if more > want {
+                        want = more;
+                        continue;
+                    }
+                }
                 if checked.bytes == 0 && hint.0 > earliest.0 {
                     (hint, known) = (earliest, None);
                     continue;
@@ -394,7 +406,7 @@ impl<D: Disk> LogReader<D> {
         }
     }
 
-    /// Returns the file position and base offset of the first batch that ends at or after `target`, or the segment's
+    /// Returns the file position and expected offset of the first batch that ends at or after `target`, or the segment's
     /// end if there is none. The scan starts at `position`, where `expected` describes the batch's offsets.
     async fn locate_batch(
         &self,
@@ -409,9 +421,9 @@ impl<D: Disk> LogReader<D> {
                 self.segment_reader.read_prefix(source, position, want).await?;
             let walk = HeaderScanner::new(&slices, position, source.end, source.base);
             match (scan::locate(walk, expected, gaps, target)?, read_error) {
-                (Located::At(found), _) => {
-                    integrity::check_crossing_batch(&slices, position, found.position)?;
-                    return Ok((found.position, found.header.base_offset()));
+                (Located::At { position: found, expected }, _) => {
+                    integrity::check_crossing_batch(&slices, position, found)?;
+                    return Ok((found, expected));
                 }
                 (Located::Above, _) => return Ok((source.end, source.end_offset)),
                 (Located::More { .. }, Some(error)) => return Err(error.into()),

@@ -311,6 +311,9 @@ impl<D: Disk> PartitionHost<D> {
     /// Omits moved partitions from future checkpoints. Call it once both checkpoints of their new cores include those
     /// partitions.
     pub fn stop_checkpointing_moved(&self) {
+        if self.table.borrow().moved_states().next().is_some() {
+            self.recycler.note_deletion();
+        }
         self.table.borrow_mut().drop_moved_states();
     }
 
@@ -329,6 +332,9 @@ impl<D: Disk> PartitionHost<D> {
 
     /// Forgets that a partition moved away from this core. Call it when the partition has been deleted.
     pub fn forget_moved(&self, key: PartitionKey) {
+        if self.table.borrow().has_moved(key) {
+            self.recycler.note_deletion();
+        }
         self.table.borrow_mut().clear_moved(key);
     }
 }

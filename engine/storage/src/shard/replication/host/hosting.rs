@@ -64,6 +64,7 @@ impl<D: Disk> PartitionHost<D> {
             self.segment_reader.invalidate_read_caches(key);
             self.files.forget_all(key);
             self.recycler.forget_timeouts_in(&FileName::partition_dir(key));
+            self.recycler.note_deletion();
             self.buffer.discard_partition(slot, &partition);
             self.copier.discard_stale_segment_copy(&mut table, key);
             (slot, partition)

@@ -30,7 +30,11 @@ impl<D: Disk> PartitionHost<D> {
     /// [`PartitionHost::remove_deleted`] or [`PartitionHost::remove_withdrawn`].
     pub fn withdraw(&self, key: PartitionKey) -> WithdrawnReplica {
         let bytes = self.table.borrow().by_key(key).map_or(0, |partition| partition.written().bytes());
-        let reuse_window = self.recycler.reuse_window(key);
+
+        // Reusing a file with residue again would postpone the erasure of its older records.
+        let has_residue = self.table.borrow().by_key(key).is_some_and(|partition| partition.has_residue());
+        let reuse_window = if has_residue { Duration::ZERO } else { self.recycler.reuse_window(key) };
+
         WithdrawnReplica { key, slot: self.remove_from_memory(key), bytes, reuse_window }
     }
 

@@ -508,6 +508,7 @@ impl<D: Disk> Truncator<D> {
     /// Replaces a partition's in-memory state with `state`.
     fn replace_partition_state(&self, table: &mut Partitions<D>, slot: u32, state: PartitionState, now: Now) {
         self.segment_reader.invalidate_read_caches(state.key);
+        self.recycler.note_deletion();
         let Some(partition) = table.partition(slot) else { return };
         let before = ProducerTally::of(partition.producers());
         partition.replace_log(state, now);

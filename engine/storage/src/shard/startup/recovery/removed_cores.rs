@@ -11,7 +11,7 @@ use super::numbering::restart_lanes;
 use crate::journal::{LANE_GUARD_NAME, LanePosition, PerLane, file_number};
 use crate::shard::components::Shard;
 use crate::shard::context::settings::CoreState;
-use crate::shard::disk::remover::state::OBSOLETE_PREFIX;
+use crate::shard::disk::remover::state::obsolete_number;
 use crate::shard::startup::inventory::format::ShardInventory;
 
 /// Replaces both checkpoints of a removed core with empty ones that cover every frame up to `positions`.
@@ -44,7 +44,7 @@ pub(crate) async fn remove_journal<D: Disk>(disk: &D, core: CoreId) -> DiskResul
     let dir = FileName::core_dir(core);
     for entry in disk.list(&dir).await? {
         let name = entry.name.base();
-        if file_number(name).is_some() || name == LANE_GUARD_NAME || name.starts_with(OBSOLETE_PREFIX) {
+        if file_number(name).is_some() || name == LANE_GUARD_NAME || obsolete_number(name).is_some() {
             disk.remove(&entry.name).await?;
         }
     }

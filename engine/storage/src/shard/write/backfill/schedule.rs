@@ -94,7 +94,7 @@ impl<D: Disk> Backfiller<D> {
             if self.backlog.needs_checkpoint() { Urgency::Paused } else { Urgency::Urgent { concurrency: 1 } }
         } else if self.backlog.wastes_space() {
             Urgency::Urgent { concurrency: URGENT_CONCURRENCY }
-        } else if self.awaits_local_retention() {
+        } else if self.awaits_local_retention() && !self.backlog.delays_erasure() {
             Urgency::Paused
         } else {
             Urgency::Optional

@@ -121,6 +121,11 @@ impl<D: Disk> Backlog<D> {
         self.state.borrow().obsolete_files > 0
     }
 
+    /// Whether a retained journal file may hold deleted records whose erasure is overdue.
+    pub(in crate::shard) fn delays_erasure(&self) -> bool {
+        self.journal.has_overdue_backlog()
+    }
+
     /// Whether to take an extra checkpoint just to release journal files that the backlog no longer needs. Under load
     /// that is usually unnecessary, because checkpoints are frequent anyway.
     pub(in crate::shard) fn needs_checkpoint(&self) -> bool {

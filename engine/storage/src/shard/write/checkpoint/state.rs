@@ -24,6 +24,8 @@ pub(crate) struct CheckpointSlot {
     pub(super) dir_synced: bool,
     /// A write to the file timed out and may still complete.
     pub(super) write_timed_out: bool,
+    /// The position from which the file holds only zeros, if it is known.
+    pub(super) zeros_from: Option<u64>,
 }
 
 /// Records the state of all partitions in checkpoints, so that older journal files can be reused.

@@ -230,22 +230,37 @@ impl<D: Disk> Checkpointer<D> {
             self.state.borrow_mut().slots[at] = CheckpointSlot::default();
         }
         let file = disk.open(&name, Open::OrCreate).await?;
-        let written = self.buffer.write_padded(&file, 0, bytes).await;
+        let zeros_from = self.state.borrow_mut().slots[at].zeros_from.take();
+        let written = self.overwrite(&file, bytes, zeros_from).await;
         if written.as_ref().is_err_and(|error| error.fault == DiskFault::Timeout) {
             tracing::error!(file = %name, "checkpoint write timed out; the file will be recreated for the next attempt");
             self.state.borrow_mut().slots[at].write_timed_out = true;
         }
-        written?;
-        let used = bytes.len().next_multiple_of(BLOCK) as u64;
-        if disk.len(&file).await? > used * FILE_LENGTH_FACTOR_MAX {
-            disk.truncate(&file, used).await?;
-        }
+        let used = written?;
+
         disk.flush(&file).await?;
+        self.state.borrow_mut().slots[at].zeros_from = Some(used);
         if !self.state.borrow().slots[at].dir_synced {
             disk.sync_dir(&FileName::core_dir(self.env.core)).await?;
             self.state.borrow_mut().slots[at].dir_synced = true;
         }
         Ok(())
+    }
+
+    /// Replaces a file's contents and returns their padded length. Nothing remains of a longer checkpoint, whose partial
+    /// blocks may hold records that were deleted since.
+    async fn overwrite(&self, file: &D::File, bytes: &[u8], zeros_from: Option<u64>) -> DiskResult<u64> {
+        self.buffer.write_padded(file, 0, bytes).await?;
+
+        let used = bytes.len().next_multiple_of(BLOCK) as u64;
+        let file_bytes = self.env.disk.len(file).await?;
+        if file_bytes > used * FILE_LENGTH_FACTOR_MAX {
+            self.env.disk.truncate(file, used).await?;
+        } else {
+            let leftover = zeros_from.unwrap_or(file_bytes).min(file_bytes).saturating_sub(used);
+            self.buffer.write_padded(file, used, &vec![0; leftover as usize]).await?;
+        }
+        Ok(used)
     }
 
     /// Waits until all batches in commits up to `included` are written or deferred. Returns false if the shard is

@@ -221,8 +221,38 @@ impl<D: Disk> JournalCapacity<D> {
     /// Whether the lane must switch to a free file now, so that a checkpoint can delete the active one. The switch
     /// cannot wait until the file is full, because a shard that rejects appends never fills it.
     pub(in crate::shard) fn must_leave_active_file(&self, lane: Lane) -> bool {
-        self.progress[lane].in_flight() == 0
-            && self.surplus_file(lane).is_some_and(|file| self.files.ring(lane).uses_only(file))
+        let is_surplus = || self.surplus_file(lane).is_some_and(|file| self.files.ring(lane).uses_only(file));
+        self.progress[lane].in_flight() == 0 && (is_surplus() || self.can_leave_overdue_file(lane))
+    }
+
+    /// Whether the active file holds deleted records that must be erased now, and the lane can switch to another file.
+    pub(super) fn can_leave_overdue_file(&self, lane: Lane) -> bool {
+        self.files.ring(lane).can_leave_overdue_file(self.journal_bytes_for_frame(lane))
+            && !self.health.is_stopping()
+            && !self.progress[lane].has_failed()
+    }
+
+    /// Adds a file to a lane that has overdue files and no other free one, if the disk has space for it.
+    pub(super) async fn prepare_replacement(&self, lane: Lane) -> DiskResult<()> {
+        let bytes = {
+            let (ring, settings) = (self.files.ring(lane), self.env.settings());
+            let is_needed = ring.members().any(|file| ring.is_overdue(file))
+                && ring.free_files().all(|file| ring.is_overdue(file));
+            if !is_needed || ring.files() > settings.journal_files {
+                return Ok(());
+            }
+
+            // As after a first start, the lane has one small file and grows by full ones.
+            let keeps_small_file = ring
+                .members()
+                .any(|file| file.bytes <= settings.journal_bytes_first && !ring.is_overdue(file));
+            match keeps_small_file && self.space.has_space_for(settings.journal_bytes) {
+                true => settings.journal_bytes.max(self.file_bytes_min(lane)),
+                false => self.file_bytes_min(lane),
+            }
+        };
+
+        if self.space.keeps_level_after(bytes) { self.prepare(lane, bytes).await } else { Ok(()) }
     }
 
     /// Counts an extent towards the limit that triggers a checkpoint.

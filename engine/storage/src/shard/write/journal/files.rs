@@ -109,6 +109,11 @@ impl<D: Disk> JournalFiles<D> {
         Ref::map(self.state(lane), |state| &state.ring)
     }
 
+    /// Like [`Self::ring`], for the changes that erasure makes.
+    pub(super) fn ring_mut(&self, lane: Lane) -> RefMut<'_, JournalRing> {
+        RefMut::map(self.state_mut(lane), |state| &mut state.ring)
+    }
+
     /// Whether an open frame waits for a journal file.
     pub(in crate::shard) fn is_starved(&self) -> bool {
         Lane::ALL.into_iter().any(|lane| self.state(lane).starved)
@@ -182,7 +187,7 @@ impl<D: Disk> JournalFiles<D> {
 
         let mut filled = 0;
         if self.should_fill(lane) {
-            let chunk = zeros(&self.env);
+            let chunk = zeros(&self.env, IO_BYTES_MAX);
             while filled < fill_bytes && self.should_fill(lane) {
                 disk.pace(IoClass::SegmentWrite, Load::writing(FILL_STEP_BYTES)).await;
                 disk.write(handle, filled, chunk.clone()).await?;
@@ -523,8 +528,8 @@ impl<D: Disk> JournalFiles<D> {
 }
 
 /// Allocates outside the pool, because a fill holds its buffer for long and a large batch may need the whole pool.
-pub(super) fn zeros<D: Disk>(env: &ShardEnv<D>) -> D::Chunk {
-    let mut buffer = env.disk.take_outside_pool(IO_BYTES_MAX);
-    buffer[..IO_BYTES_MAX].fill(0);
-    env.disk.seal(buffer, IO_BYTES_MAX)
+pub(super) fn zeros<D: Disk>(env: &ShardEnv<D>, bytes: usize) -> D::Chunk {
+    let mut buffer = env.disk.take_outside_pool(bytes);
+    buffer[..bytes].fill(0);
+    env.disk.seal(buffer, bytes)
 }

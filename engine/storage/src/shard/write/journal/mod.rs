@@ -55,8 +55,10 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `acknowledge` | Acknowledges written frames in sequence order and makes their batches visible |
+//! | `confirm` | Records on disk that the last frames of an idle lane were flushed |
 //! | `durability` | Issues tickets and waits until they are durable |
 //! | `entries` | Journals partition states and log start offsets |
+//! | `erasure` | Erases deleted records from the files that later frames have not overwritten in time |
 //! | `flight` | An in-flight journal frame, and helpers that locate batches in its buffers |
 //! | `frame_times` | Commit timestamps of recent journal frames, measured with the disk's clock |
 //! | `lifecycle` | The journal's part in startup, checkpoints, failovers and shutdown |
@@ -66,8 +68,10 @@
 
 pub(in crate::shard) mod acknowledge;
 pub(in crate::shard) mod capacity;
+mod confirm;
 pub(in crate::shard) mod durability;
 pub(in crate::shard) mod entries;
+mod erasure;
 pub(in crate::shard) mod files;
 pub(in crate::shard) mod flight;
 pub(in crate::shard) mod frame_times;

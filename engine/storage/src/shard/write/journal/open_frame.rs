@@ -17,6 +17,10 @@ const SPARE_LISTS: usize = 4;
 pub(crate) struct OpenFrame<B> {
     builder: RefCell<FrameBuilder<B>>,
     last_state: Cell<u64>,
+    /// The sequence number of the last sealed frame with a partition's entries.
+    last_with_entries: Cell<u64>,
+    /// The flush mark of the last sealed frame.
+    sealed_flush_mark: Cell<u64>,
     /// The slots of the partitions with entries in the last sealed frame.
     last_sealed: RefCell<Vec<u32>>,
     /// A scratch buffer, kept to avoid allocations.
@@ -29,6 +33,8 @@ impl<B: DerefMut<Target = [u8]>> OpenFrame<B> {
         OpenFrame {
             builder: RefCell::default(),
             last_state: Cell::new(0),
+            last_with_entries: Cell::new(0),
+            sealed_flush_mark: Cell::new(0),
             last_sealed: RefCell::default(),
             ends: RefCell::default(),
             spare_entries: RefCell::default(),
@@ -47,6 +53,11 @@ impl<B: DerefMut<Target = [u8]>> OpenFrame<B> {
     /// header allows state entries.
     pub(super) fn last_state(&self) -> u64 {
         self.last_state.get()
+    }
+
+    /// Whether a frame up to `flush_mark` has a partition's entries, and no later frame records that it was flushed.
+    pub(super) fn has_unconfirmed_entries(&self, flush_mark: u64) -> bool {
+        self.last_with_entries.get().min(flush_mark) > self.sealed_flush_mark.get()
     }
 
     /// Adds a partition state entry. `sequence` is the number that the frame will get.
@@ -86,6 +97,11 @@ impl<B: DerefMut<Target = [u8]>> OpenFrame<B> {
         let spare = self.spare_entries.borrow_mut().pop().unwrap_or_default();
         let frame = self.builder_mut().seal(incarnation, sequence, flush_mark, spare);
         self.last_sealed.borrow_mut().extend(frame.entries.iter().map(|entry| entry.slot));
+
+        self.sealed_flush_mark.set(flush_mark);
+        if !frame.entries.is_empty() {
+            self.last_with_entries.set(sequence);
+        }
         frame
     }
 
@@ -103,6 +119,8 @@ impl<B: DerefMut<Target = [u8]>> OpenFrame<B> {
         assert!(self.builder().is_empty(), "discarded an open frame with entries");
         self.builder.take();
         self.last_state.set(0);
+        self.last_with_entries.set(0);
+        self.sealed_flush_mark.set(0);
         self.last_sealed.take();
         self.spare_entries.take();
     }

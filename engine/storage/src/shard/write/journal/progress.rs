@@ -19,6 +19,7 @@ pub(crate) struct LaneProgress {
     failed: Cell<bool>,
     /// The seal time of each in-flight frame, oldest first.
     sealed: RefCell<VecDeque<Instant>>,
+    last_sealed: Cell<Instant>,
     recent: RefCell<RecentFrames>,
 }
 
@@ -32,6 +33,7 @@ impl LaneProgress {
             flush_mark: Cell::new(next_sequence - 1),
             failed: Cell::new(false),
             sealed: RefCell::default(),
+            last_sealed: Cell::default(),
             recent: RefCell::default(),
         }
     }
@@ -66,6 +68,11 @@ impl LaneProgress {
         self.sealed.borrow().front().copied()
     }
 
+    /// When the newest frame was sealed.
+    pub(super) fn last_sealed(&self) -> Instant {
+        self.last_sealed.get()
+    }
+
     /// The commit timestamps of a recently acknowledged frame.
     pub(super) fn times(&self, sequence: u64) -> Option<FrameTimes> {
         self.recent.borrow().get(sequence)
@@ -76,6 +83,7 @@ impl LaneProgress {
         assert!(!self.has_failed(), "sealed a frame in a failed journal file");
         self.sequence.set(self.sequence() + 1);
         self.sealed.borrow_mut().push_back(now);
+        self.last_sealed.set(now);
         self.check();
     }
 

@@ -36,7 +36,7 @@ impl<D: Disk> Journal<D> {
         placed
     }
 
-    /// Waits until a frame should be sealed or a surplus file must be left. Returns false if the shard is closing and is
+    /// Waits until a frame should be sealed or the active file must be left. Returns false if the shard is closing and is
     /// either drained or offline.
     ///
     /// # Errors
@@ -103,14 +103,14 @@ impl<D: Disk> Journal<D> {
         Ok(None)
     }
 
-    /// Switches from a surplus file to a free one, even if the open frame is empty.
+    /// Switches from a surplus or overdue file to a free one, even if the open frame is empty.
     async fn leave_active_file(&self, lane: Lane) -> DiskResult<()> {
         self.placing_since[lane].set(self.placing_since[lane].get().or(Some(self.env.disk.now())));
         let switched = self.rotator.rotate_journal(lane).await;
 
         // A shutdown waits for the switch, and no commit may follow to wake it.
         self.env.signals.committed.notify();
-        assert!(switched?, "a file is surplus only if another one can hold the open frame");
+        assert!(switched?, "a file is left only if another one can hold the open frame");
         Ok(())
     }
 

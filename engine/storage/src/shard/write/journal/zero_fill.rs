@@ -51,7 +51,9 @@ pub(super) async fn run<D: Disk>(env: &ShardEnv<D>, health: &Health<D>, files: &
         // Commits continue during this wait, so the range is chosen again.
         env.disk.pace(IoClass::SegmentWrite, Load::writing(FILL_STEP_BYTES)).await;
         if let Some(step) = next_step() {
-            files.write_zeros(step, chunk.get_or_insert_with(|| zeros(env)).clone()).await;
+            files
+                .write_zeros(step, chunk.get_or_insert_with(|| zeros(env, FILL_STEP_BYTES as usize)).clone())
+                .await;
         }
         turns.finish(began, env.disk.now());
     }

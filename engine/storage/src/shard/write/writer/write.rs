@@ -7,7 +7,9 @@
 use std::cell::Cell;
 use std::pin::pin;
 
-use base::io::{BLOCK, Disk, DiskError, DiskResult, FileName, IO_BYTES_MAX, join_all_boxed};
+use base::io::{
+    BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, join_all_boxed,
+};
 use base::{Bug, planted};
 use futures_util::FutureExt;
 use futures_util::future::join;
@@ -17,6 +19,7 @@ use super::idle::poll_unless_idle;
 use super::state::SegmentWriter;
 use crate::log::names::SegmentFile;
 use crate::partition::next_write::{GatheredWrite, SegmentFailure, SegmentWriteStep};
+use crate::partition::residue::SegmentResidue;
 use crate::partition::segment_file::{FileKey, SegmentHandle};
 use crate::shard::cache::key::EntryKind;
 use crate::shard::disk::transfer::write_chunks;
@@ -270,7 +273,7 @@ impl<D: Disk> SegmentWriter<D> {
             // No sync is needed yet: `finish_checkpoint` syncs directories before a checkpoint refers to the segment.
             self.env.disk.add_dir(&FileName::partition_dir(key.partition)).await?;
         }
-        let reused = !opened && !written && self.recycler.reuse_segment(key).await?;
+        let reused = !opened && !written && self.reuse_file(slot, key).await?;
         let file = self.files.file_to_write(key).await?;
         let bytes = if opened { 0 } else { self.env.disk.len(&file).await? };
         let in_place = match reused {
@@ -285,12 +288,30 @@ impl<D: Disk> SegmentWriter<D> {
         if let Some(partition) = table.partition(slot)
             && partition.file_key(SegmentFile::Log) == key
         {
-            partition.on_segment_opened(&file, bytes, in_place);
+            partition.on_segment_opened(&file, bytes, in_place, self.clock.now().mono);
             if reused {
                 self.space.record_unused(0, partition.unused_bytes());
             }
         }
         Ok(Some(file))
+    }
+
+    /// Gives a new segment the file of a deleted one, if there is a suitable file. Returns whether it did.
+    async fn reuse_file(&self, slot: u32, key: FileKey) -> DiskResult<bool> {
+        let reused = self.recycler.reuse_segment(key).await;
+        let residue = match &reused {
+            Ok(residue) => *residue,
+            // The rename may still complete, so the file's contents are unknown.
+            Err(error) if error.fault == DiskFault::Timeout && error.op == DiskOp::Rename => {
+                Some(SegmentResidue::new(u64::from(u32::MAX), self.clock.now().mono))
+            }
+            Err(_) => None,
+        };
+
+        if let Some(partition) = self.table.borrow_mut().partition(slot).filter(|_| residue.is_some()) {
+            partition.set_residue(residue);
+        }
+        reused.map(|residue| residue.is_some())
     }
 
     /// Makes the active segment's directory entries durable, so that journaled extents can refer to the file.
