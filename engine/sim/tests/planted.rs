@@ -94,8 +94,9 @@ const SCRIPTED: [Bug; 60] = [
     Bug::ForgiveRejectingFollower,
     Bug::IgnoreIdleFollower,
     Bug::HideRejectedAppends,
-    Bug::IgnoreDrainRequest,
-    Bug::ForgetUnfitSuccessors,
+    Bug::IgnoreAckBacklog,
+    Bug::ForgetInheritedAcks,
+    Bug::KeepAbandonedDrain,
     Bug::DropStarvedCore,
     Bug::ReplaceStarvedController,
     Bug::QueueMetadataBehindRecords,
@@ -176,7 +177,9 @@ fn plan(bug: Bug, seed: u64) -> Box<dyn SimulationPlan> {
         return Box::new(cluster::plan::Plan::with(seed, &FeatureOverrides::only(features)));
     }
     match bug {
-        Bug::TruncateDamage | Bug::ReadUnchecked => Box::new(Plan::rough(seed)),
+        Bug::TruncateDamage | Bug::ReadUnchecked | Bug::LeaveLastFrameUnconfirmed => {
+            Box::new(Plan::rough(seed))
+        }
         Bug::ResurrectRecycled | Bug::TrustFreshBlocks | Bug::SpoilSeam => Box::new(Plan::large(seed)),
         Bug::FlushBeforeExtents => Box::new(Plan::recycled(seed)),
         Bug::DropTombstonesEarly => Box::new(Plan::compacted(seed)),

@@ -140,6 +140,8 @@ impl<R: Runtime> Core<R> {
             | RpcMessage::Slowdown(_)
             | RpcMessage::UnreplicatedAcks { .. }
             | RpcMessage::RequestDrain
+            | RpcMessage::Drain(_)
+            | RpcMessage::DrainReports(_)
             | RpcMessage::SaturatedRate { .. }
             | RpcMessage::DiskFull
             | RpcMessage::DirectoryFull(_)
@@ -249,7 +251,11 @@ impl<R: Runtime> Core<R> {
             RpcMessage::UnreplicatedAcks { has_any } => {
                 self.liveness().record_unreplicated_acks(from, has_any)
             }
-            RpcMessage::RequestDrain => self.liveness().record_drain_request(),
+            RpcMessage::RequestDrain => {}
+            RpcMessage::Drain(requests) => {
+                self.runtime.spawn(self.liveness().clone().handle_drain(from, requests))
+            }
+            RpcMessage::DrainReports(reports) => self.liveness().record_drain_reports(from, reports),
             RpcMessage::SaturatedRate { broker, rate } => {
                 self.liveness().record_saturated_rate(from, broker, rate)
             }

@@ -30,7 +30,7 @@
 //! | `dead_letters` | `DeadLetterWriter` | the dead-letter topics of share groups |
 //! | `share` | `ShareLeader` | record locks and acknowledgements of share groups |
 //! | `transactions` | `MarkerWriter`, `Transactions` | transaction markers, routing and verification |
-//! | `liveness` | `BrokerLiveness`* | registration, fencing and disk health |
+//! | `liveness` | `BrokerLiveness`* | registration, fencing, disk health and planned leader changes |
 //! | `controller` | `ClusterController`* | leader elections, reassignments and the voter set |
 //! | `start_counter` | `StartCounterWriter`* | advancing the counter that reveals stale log directories |
 //!
@@ -58,6 +58,7 @@
 //! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
 //! | `last_heard` | when any core last heard from each broker |
 //! | `successors` | the new leaders that this broker's metadata does not have yet |
+//! | `held_partitions` | the partitions whose `acks=1` requests must wait |
 //! | `mailbox`, `connection` | cross-core messages; response ordering and memory of client connections |
 //! | `sync`, `limits` | locks and queues; fixed limits |
 //! | `request_items` | bounding the working memory of request handlers |
@@ -102,6 +103,7 @@ mod errors;
 mod fetch;
 mod follower;
 mod groups;
+mod held_partitions;
 mod keep_replicas;
 mod last_heard;
 mod last_write;

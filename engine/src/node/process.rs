@@ -16,6 +16,7 @@ use crate::node::clients::ClientSecurity;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::core_ownership::CoreOwnership;
 use crate::node::directory_status::DirectoryStatus;
+use crate::node::held_partitions::HeldPartitions;
 use crate::node::last_heard::LastHeard;
 use crate::node::log_dirs::LogDirs;
 use crate::node::share_sessions::ShareSessions;
@@ -89,10 +90,10 @@ pub struct Node {
     pub(super) admission: SharedAdmission,
     /// For each core, whether in-sync followers lack records that it has acknowledged with `acks=1`.
     pub(super) has_unreplicated_acks: Vec<AtomicBool>,
-    /// The broker waits for those records, in order to shut down.
-    pub(super) is_draining_to_stop: AtomicBool,
-    /// The active controller waits for those records, in order to elect preferred leaders.
-    pub(super) is_drain_requested: AtomicBool,
+    /// The partitions whose leader is about to change. Their cores accept no `acks=1` batches.
+    pub(super) draining: HeldPartitions,
+    /// The partitions whose successors are too far behind their `acks=1` records.
+    pub(super) backlogged: HeldPartitions,
     /// The open share sessions.
     pub share_sessions: ShareSessions,
     /// The memory budget of all group coordinators.
@@ -110,7 +111,7 @@ impl Node {
         self.hosting_core(partition).unwrap_or_default()
     }
 
-    fn hosting_core(&self, partition: &Partition) -> Option<CoreId> {
+    pub(super) fn hosting_core(&self, partition: &Partition) -> Option<CoreId> {
         self.log_dirs.core_in(self.directory_of(partition), partition.core_number(self.id))
     }
 

@@ -12,8 +12,8 @@ use super::cluster::Cluster;
 use super::names::Topics;
 use super::output::{OutputFormat, confirm, print_json};
 
-/// The timeout of an ElectLeaders request.
-const TIMEOUT_MS: i32 = 30_000;
+/// The timeout of an ElectLeaders request. It is below the connection's, so that the broker's reason arrives.
+const TIMEOUT_MS: i32 = 25_000;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -102,14 +102,25 @@ fn warning(topics: &[TopicInfo]) -> String {
 }
 
 /// Requests a preferred leader election for these partitions. Partitions whose preferred replica cannot lead yet stay
-/// as they are.
+/// as they are, but an election that times out is an error.
 pub(super) fn prefer(cluster: &mut Cluster, places: &[NamedPartition]) -> Result<(), ClientError> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in places {
         topics.entry(topic).or_default().push(*partition);
     }
     let asked = topics.into_iter().map(|(topic, partitions)| elect_leaders::Topic { topic, partitions });
-    call(cluster, asked.collect(), PREFERRED).map(drop)
+    let results = call(cluster, asked.collect(), PREFERRED)?;
+
+    let timed_out = results
+        .into_iter()
+        .filter(|(_, (code, _))| *code == ErrorCode::RequestTimedOut)
+        .min_by(|a, b| a.0.cmp(&b.0));
+    match timed_out {
+        Some(((topic, index), (code, detail))) => {
+            Err(refused(format!("elect a leader for {topic}/{index}"), code, detail))
+        }
+        None => Ok(()),
+    }
 }
 
 type ElectionResults = HashMap<NamedPartition, (ErrorCode, Option<String>)>;

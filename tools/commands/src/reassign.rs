@@ -8,8 +8,8 @@ use wire::{ApiKey, ErrorCode, alter_partition_reassignments as alter, list_parti
 
 use super::cluster::Cluster;
 
-/// The timeout of a reassignment request.
-const TIMEOUT_MS: i32 = 30_000;
+/// The timeout of a reassignment request. It is below the connection's, so that the broker's reason arrives.
+const TIMEOUT_MS: i32 = 25_000;
 
 /// The replicas that a reassignment in progress is adding and removing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -7,8 +7,6 @@ use metadata::config::{AlterOp, ConfigError, MAINTENANCE, broker, client_metrics
 use metadata::{ConfigResource, Image, MetadataRecord};
 
 use super::cordon::CORDONED;
-use super::maintenance::is_in_maintenance;
-use super::membership::{PARTITIONS_AT_ONCE, preferred_leader_changes};
 use super::tiering::{check_tiering, initial_start_records, tiering_record};
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 
@@ -139,24 +137,7 @@ pub fn alter_configs(
             Ok(())
         })
         .collect();
-    let restored = leaders_after_maintenance(cx.image, &records);
-    records.extend(restored);
     Decision { records, replies }
-}
-
-/// Returns the records that move leadership back to brokers that `changes` take out of maintenance mode. This avoids
-/// waiting for the periodic preferred leader election.
-fn leaders_after_maintenance(before: &Image, changes: &[MetadataRecord]) -> Vec<MetadataRecord> {
-    if !before.brokers().any(|(node, _)| is_in_maintenance(before, node)) {
-        return Vec::new();
-    }
-    let mut after = before.clone();
-    for change in changes {
-        after.apply(change).expect("the change was derived from this image");
-    }
-    preferred_leader_changes(&after, |node| is_in_maintenance(before, node))
-        .take(PARTITIONS_AT_ONCE)
-        .collect()
 }
 
 fn alter_one(

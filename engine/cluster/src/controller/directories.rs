@@ -32,8 +32,6 @@ pub struct DirectoryReport<'a> {
     pub is_available: &'a dyn Fn(NodeId) -> bool,
     /// Whether a broker's metadata directory is slow or full.
     pub is_degraded: &'a dyn Fn(NodeId) -> bool,
-    /// The directories with acknowledged records that in-sync followers lack. They keep their leaderships while degraded.
-    pub draining: &'a [Uuid],
 }
 
 /// Returns the next batch of records that update the metadata to match the broker's `report`. Returns no records once
@@ -51,9 +49,6 @@ pub fn directory_records(image: &Image, report: DirectoryReport<'_>) -> Vec<Meta
         return vec![MetadataRecord::BrokerDirectories { node, directories: report.directories.to_vec() }];
     }
     let (mut placer, mut successors) = (DirectoryPlacer::new(image), Successors::default());
-    let is_draining = |old: &PartitionState| {
-        image.replica_directory(node, old).is_some_and(|directory| report.draining.contains(&directory.id))
-    };
     let change = |(key, old): (PartitionKey, &PartitionState)| match image.directory_health(node, old) {
         DirectoryHealth::Offline if old.isr.contains(&node) => {
             take_offline(image, key, old, report, &mut successors)
@@ -65,7 +60,7 @@ pub fn directory_records(image: &Image, report: DirectoryReport<'_>) -> Vec<Meta
         _ if old.leader.is_none() && old.replicas == [node] && old.isr == [node] => {
             Some(change_record(key, old, vec![node], Some(node)))
         }
-        DirectoryHealth::Degraded if old.leader == Some(node) && !is_draining(old) => {
+        DirectoryHealth::Degraded if old.leader == Some(node) => {
             let is_better = |other| {
                 can_take_over(image, old, report, other)
                     && image.is_replica_healthy(other, old)

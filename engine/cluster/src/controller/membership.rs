@@ -2,6 +2,7 @@
 //!
 //! - When a broker is fenced, it leaves the ISR and a reachable ISR member takes over as leader. If there is none, the
 //!   broker stays in the ISR, because it has every acknowledged record, and the partitions it led become leaderless.
+//! - When a broker shuts down, the same applies, but replicas that lack its `acks=1` records cannot take over.
 //! - When a broker restarts, it leaves the ISR if another member is available. Otherwise it stays, and the partition
 //!   becomes leaderless. If it may have lost records, it also moves from the ISR or ELR to the last known ELR.
 //! - When a broker returns with another data directory, `absent` withdraws its replicas before it registers.
@@ -15,13 +16,12 @@
 //! Every leader change bumps the leader epoch, so no epoch spans a restart of its leader. Any prefix of the returned
 //! records is valid on its own. Large changes come in batches: commit each batch and call again until none is left.
 
-use std::collections::BTreeSet;
-
 use base::io::Address;
 use base::{Bug, LeaderEpoch, NodeId, PartitionKey, TopicId, planted};
 use metadata::{Broker, BrokerSession, Image, MetadataRecord, PartitionState};
 use uuid::Uuid;
 
+use super::drains::DrainReports;
 use super::eligible::demote;
 use super::has_replicas;
 use super::maintenance::is_in_maintenance;
@@ -29,7 +29,7 @@ use super::successors::Successors;
 
 /// The maximum number of partition changes per batch. A batch must fit in one metadata append of 4 MiB, and each
 /// change takes up to 72 bytes plus 36 per replica.
-pub(super) const PARTITIONS_AT_ONCE: usize = 10_000;
+pub const PARTITIONS_AT_ONCE: usize = 10_000;
 
 /// The registration of one incarnation of a broker, that is, one run of its process.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -183,17 +183,42 @@ pub fn fence_records(
     incarnation: Uuid,
     is_reachable: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
+    shutdown_records(image, node, incarnation, is_reachable, &DrainReports::default())
+}
+
+/// Like [`fence_records`], for a broker that has drained its partitions. Where no reachable ISR member has all
+/// acknowledged records, the replicas that lack them stop being eligible, so that no later election loses the records.
+#[must_use]
+pub fn shutdown_records(
+    image: &Image,
+    node: NodeId,
+    incarnation: Uuid,
+    is_reachable: impl Fn(NodeId) -> bool,
+    reports: &DrainReports,
+) -> Vec<MetadataRecord> {
     let Some(session) = image.session(node).filter(|s| s.incarnation == incarnation && !s.is_fenced) else {
         return Vec::new();
     };
+
     let mut successors = Successors::default();
     let moved = partitions(image).filter_map(|(key, old)| {
-        let next = successor(image, (key.topic, old), node, &is_reachable, &mut successors);
-        let stays = next.is_none();
+        let leads = old.leader == Some(node);
+        let lacking = reports.lacking(key, old).filter(|_| leads).unwrap_or_default();
+        let may_lead = |other| is_reachable(other) && !lacking.contains(&other);
+        let next = successor(image, (key.topic, old), node, may_lead, &mut successors);
         assert_ne!(next, Some(node), "{key}: a fenced broker succeeds itself");
+
+        let stays = next.is_none();
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&other| stays || other != node).collect();
-        let leader = if old.leader == Some(node) { next } else { old.leader };
-        (leader != old.leader || isr != old.isr).then(|| change_record(key, old, isr, leader))
+        if !leads && isr == old.isr {
+            return None;
+        }
+
+        let mut state = next_state(old, isr, if leads { next } else { old.leader });
+        if stays {
+            lacking.iter().for_each(|other| demote(image, &mut state, *other));
+        }
+        Some(MetadataRecord::PartitionChanged { key, state })
     });
     fencing_batch(moved, node, session)
 }
@@ -247,7 +272,7 @@ fn fencing_batch(
 pub fn handover_records(
     image: &Image,
     node: NodeId,
-    may_lead: impl Fn(NodeId) -> bool,
+    may_lead: impl Fn(PartitionKey, NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
     // Stop scanning once all partitions that `node` leads are found, because the active controller calls this several
     // times per second.
@@ -258,7 +283,7 @@ pub fn handover_records(
             other != node
                 && old.isr.contains(&other)
                 && image.is_replica_healthy(other, old)
-                && may_lead(other)
+                && may_lead(key, other)
         };
         let next = successors.choose(image, (key.topic, old), is_candidate)?;
         Some(change_record(key, old, old.isr.clone(), Some(next)))
@@ -274,27 +299,15 @@ pub fn preferred_leader_records(image: &Image, is_stable: impl Fn(NodeId) -> boo
     preferred_leader_changes(image, is_stable).take(PARTITIONS_AT_ONCE).collect()
 }
 
-/// The leader that `record` would take a partition from.
+/// Like [`preferred_leader_records`], but in large batches, for brokers whose maintenance mode has ended.
 #[must_use]
-pub fn replaced_leader(image: &Image, record: &MetadataRecord) -> Option<NodeId> {
-    let MetadataRecord::PartitionChanged { key, state } = record else { return None };
-    image.partition(*key)?.leader.filter(|old| state.leader != Some(*old))
-}
-
-/// Removes the records that would take a partition from one of `leaders`.
-#[must_use]
-pub fn keep_leaders(
-    image: &Image,
-    mut records: Vec<MetadataRecord>,
-    leaders: &BTreeSet<NodeId>,
-) -> Vec<MetadataRecord> {
-    records.retain(|record| replaced_leader(image, record).is_none_or(|old| !leaders.contains(&old)));
-    records
+pub fn returning_leader_records(image: &Image, is_returning: impl Fn(NodeId) -> bool) -> Vec<MetadataRecord> {
+    preferred_leader_changes(image, is_returning).take(PARTITIONS_AT_ONCE).collect()
 }
 
 /// Returns the changes that make each `selected` broker the leader of the partitions where it is the preferred leader
 /// and is able to lead.
-pub(super) fn preferred_leader_changes(
+fn preferred_leader_changes(
     image: &Image,
     selected: impl Fn(NodeId) -> bool,
 ) -> impl Iterator<Item = MetadataRecord> {

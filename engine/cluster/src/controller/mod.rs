@@ -18,6 +18,7 @@
 //! | `absent` | replicas whose directory was replaced or rolled back, and their return |
 //! | `isr`, `eligible` | the ISR and the eligible leader replicas (ELR) |
 //! | `elect`, `successors`, `longest_log`, `unclean` | partition leader elections |
+//! | `drains` | which replicas may replace a running leader |
 //! | `bootstrap_users` | SCRAM users that are created at startup |
 //! | `maintenance` | brokers that avoid leadership |
 //! | `tiering` | enabling and disabling tiered storage for a topic |
@@ -45,6 +46,7 @@ mod data_loss;
 mod delete;
 mod directories;
 mod directory_placer;
+mod drains;
 mod elect;
 mod eligible;
 mod isr;
@@ -85,6 +87,7 @@ pub use data_loss::{accept_loss_record, deletion_record, doubtful_leader_record,
 pub use delete::{DeleteTopic, DeletedTopic, delete_topics, split_duplicates};
 pub use directories::{DirectoryReport, directory_records, move_to_directory};
 pub use directory_placer::assign_directories;
+pub use drains::{DrainReport, DrainReports, DrainRequest};
 pub use elect::elect_preferred;
 pub use eligible::prune_elr;
 pub use isr::{IsrChange, isr_records};
@@ -99,8 +102,9 @@ pub use lost_quorum::{
 };
 pub use maintenance::is_in_maintenance;
 pub use membership::{
-    BrokerRegistration, completes_fencing, fence_records, handover_records, keep_leaders,
-    preferred_leader_records, register_records, replaced_leader, unwritable_leader_records,
+    BrokerRegistration, PARTITIONS_AT_ONCE, completes_fencing, fence_records, handover_records,
+    preferred_leader_records, register_records, returning_leader_records, shutdown_records,
+    unwritable_leader_records,
 };
 use metadata::config::{BrokerSettings, ConfigError};
 use metadata::{Image, MetadataRecord};

@@ -53,7 +53,7 @@ pub struct ProtocolVersions {
 
 impl ProtocolVersions {
     /// The versions that this build supports. Version 2 adds metadata for users, ACLs, quotas and delegation tokens.
-    pub const SUPPORTED: ProtocolVersions = ProtocolVersions { first: 1, last: ProtocolVersions::SLOWDOWNS };
+    pub const SUPPORTED: ProtocolVersions = ProtocolVersions { first: 1, last: ProtocolVersions::DRAINS };
 
     /// The first version in which a follower can copy closed segments as whole files.
     pub const CLOSED_SEGMENTS: u8 = 3;
@@ -85,9 +85,12 @@ impl ProtocolVersions {
     /// watermark lists.
     pub const CONTROL_CHANNEL: u8 = 12;
 
-    /// The first version in which leaders report what slows their producers down. Like version 12, it adds no metadata
-    /// version, so the next metadata version must be 14.
+    /// The first version in which leaders report what slows their producers down.
     pub const SLOWDOWNS: u8 = 13;
+
+    /// The first version in which leaders drain single partitions on request. Like versions 12 and 13, it adds no metadata
+    /// version, so the next metadata version must be 15.
+    pub const DRAINS: u8 = 14;
 
     /// Returns the newest version in both ranges, or `None` if they do not overlap.
     pub(super) fn negotiate(self, other: ProtocolVersions) -> Option<u8> {

@@ -43,6 +43,17 @@ pub struct MissingRecords {
     pub is_overwritten: bool,
 }
 
+/// The batches that are acknowledged without waiting for the followers.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct LeaderAcks {
+    pub(super) end: Offset,
+    /// How far the best in-sync follower had got at the previous tick.
+    pub(super) replicated: Offset,
+    /// The totals since that follower last had all of them.
+    pub(super) records: u64,
+    pub(super) bytes: u64,
+}
+
 /// The replication state of a partition that this broker leads.
 #[derive(Clone, Debug)]
 pub struct LeaderState {
@@ -67,8 +78,7 @@ pub struct LeaderState {
     durable_end: Offset,
     /// Records below this offset may be sent to followers, even if the leader is still flushing them.
     sendable_end: Offset,
-    /// The end of the last batch that is acknowledged without waiting for the followers.
-    leader_acks_end: Offset,
+    pub(super) leader_acks: LeaderAcks,
     pub(super) high_watermark: Offset,
     pub(super) followers: SmallVec<[Follower; 2]>,
     /// An ISR proposal is in flight.
@@ -80,7 +90,7 @@ pub struct LeaderState {
     /// The upper bound of `log_start`. See [`LeaderState::limit_log_start`].
     log_start_limit: Option<Offset>,
     /// The value of `durable_end` at the previous tick.
-    last_tick_end: Offset,
+    pub(super) last_tick_end: Offset,
     /// The log start offset and high watermark to send to caught-up followers in a request without batches. Lagging
     /// followers receive both values with their batches.
     announcement: (Offset, Offset),
@@ -118,7 +128,7 @@ impl LeaderState {
             is_reporting: false,
             durable_end: durable,
             sendable_end: durable,
-            leader_acks_end: Offset::ZERO,
+            leader_acks: LeaderAcks::default(),
             high_watermark,
             followers: followers.map(|peer| Follower::new(peer, epoch_start, (now, durable))).collect(),
             is_proposing: false,
@@ -256,27 +266,6 @@ impl LeaderState {
         assert!(end <= sendable_end, "durable records up to {end} must be sendable");
         (self.durable_end, self.sendable_end) =
             (self.durable_end.max(end), self.sendable_end.max(sendable_end));
-    }
-
-    /// Records that the batch which ends at `end` is acknowledged as soon as it is durable on the leader.
-    #[inline]
-    pub fn record_leader_ack(&mut self, end: Offset) {
-        self.leader_acks_end = self.leader_acks_end.max(end);
-    }
-
-    /// The highest offset that [`LeaderState::record_leader_ack`] has received.
-    #[must_use]
-    pub fn leader_acks_end(&self) -> Offset {
-        self.leader_acks_end
-    }
-
-    /// Whether the election of an in-sync follower could lose records that were acknowledged before the previous tick.
-    /// Later ones are normally in flight. Call this before [`LeaderState::tick`].
-    #[must_use]
-    pub fn has_unreplicated_acks(&self) -> bool {
-        let acknowledged = self.leader_acks_end.min(self.last_tick_end);
-        acknowledged > self.high_watermark
-            && self.follower_ends().any(|(node, end)| end < acknowledged && self.is_in_sync(node))
     }
 
     /// Records the leader's log start offset.

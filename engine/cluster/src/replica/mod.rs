@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `leader_state` | the next request for each follower, and the high watermark |
 //! | `isr` | which ISR the leader proposes |
+//! | `leader_acks`, `ack_backlog` | the `acks=1` records that followers lack, and the limit on them |
 //! | `high_watermarks` | the message that announces high watermarks between requests |
 //! | `follower_state` | the leader's view of one follower |
 //! | `messages` | the replication request and response, and their encoding |
@@ -17,10 +18,12 @@
 //! Invariants: the high watermark never decreases, and never advances past the durable end of a replica that is in the
 //! ISR or joining it. A replica joins the ISR only when it has every record below the high watermark.
 
+mod ack_backlog;
 mod continuity;
 mod follower_state;
 mod high_watermarks;
 mod isr;
+mod leader_acks;
 mod leader_state;
 mod messages;
 mod repair_messages;
@@ -30,6 +33,7 @@ mod request_builder;
 mod tests;
 mod verification;
 
+pub use ack_backlog::AckBacklogs;
 pub use continuity::Continuity;
 pub use high_watermarks::HighWatermarkList;
 pub use leader_state::{LeaderState, MissingRecords, ReplicatePlan};

@@ -38,6 +38,11 @@ const HOLD_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 /// How often a held request checks whether it is still wanted.
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The limits of the pause between two checks of a polled hold. The longest is well below the tick in which a partition may
+/// be released.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(2);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(25);
+
 /// A light connection skips a queue of paced requests up to this length. Very many of them are paced too.
 const LIGHT_PACE_LEAD: Duration = Duration::from_secs(2);
 
@@ -108,10 +113,7 @@ impl<R: Runtime> ProduceAdmission<R> {
         let is_light = produced.add(demand.bytes, now, DRAIN_TIME) <= LIGHT_BYTES_MAX;
 
         let began = now;
-        let is_abandoned = || {
-            let timeout = Duration::from_millis(timeout_ms.try_into().unwrap_or(0)).max(HOLD_TIMEOUT_MIN);
-            is_closed() || self.context.is_stopping() || self.context.monotonic().since(began) > timeout
-        };
+        let is_abandoned = || is_closed() || self.has_expired(began, timeout_ms);
 
         for lagging in &demand.lagging {
             let follower = self.follower(lagging.node);
@@ -129,6 +131,36 @@ impl<R: Runtime> ProduceAdmission<R> {
             self.hold(&permit, &is_abandoned).boxed_local().await?;
         }
         Ok(Some(permit))
+    }
+
+    /// Waits while `is_held` returns true. It is polled, because any core can change its result.
+    pub(crate) async fn hold_while(
+        &self,
+        is_held: &dyn Fn() -> bool,
+        timeout_ms: i32,
+        is_closed: &dyn Fn() -> bool,
+    ) -> Result<(), HoldAbandoned> {
+        let began = self.context.monotonic();
+        loop {
+            let now = self.context.monotonic();
+            self.context
+                .runtime
+                .sleep((now.since(began) / 4).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX))
+                .await;
+            self.count_held_since(now);
+
+            if is_closed() || self.has_expired(began, timeout_ms) {
+                return Err(HoldAbandoned);
+            }
+            if !is_held() {
+                return Ok(());
+            }
+        }
+    }
+
+    fn has_expired(&self, held_since: Instant, timeout_ms: i32) -> bool {
+        let timeout = Duration::from_millis(timeout_ms.try_into().unwrap_or(0)).max(HOLD_TIMEOUT_MIN);
+        self.context.is_stopping() || self.context.monotonic().since(held_since) > timeout
     }
 
     async fn hold(

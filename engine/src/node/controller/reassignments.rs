@@ -11,6 +11,7 @@ use metadata::{Broker, Image, MetadataRecord};
 
 use super::state::ClusterController;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::node::liveness::planned_change::MaySucceed;
 use crate::node::quorum::change_log::ChangeCause;
 
 /// How often reassignments are checked while the metadata does not change. Polling is needed because this broker may
@@ -22,15 +23,11 @@ impl<R: Runtime> ClusterController<R> {
     pub(in crate::node) async fn run_reassignments(self: Rc<Self>) {
         loop {
             let metadata_applied = self.context.metadata_applied.wait();
+            let change = |catalog: &Catalog, _: MaySucceed<'_>| self.reassignment_records(catalog);
             if !self.reassignment_records(&self.context.catalog()).is_empty() {
-                let controller = self.clone();
-                let result = self
-                    .quorum
-                    .commit_change(ChangeCause::Reassignment, move |catalog| {
-                        (controller.reassignment_records(catalog), ())
-                    })
-                    .await;
-                if let Err(error) = result {
+                if let Err(error) =
+                    self.liveness.commit_planned_change(ChangeCause::Reassignment, &change).await
+                {
                     tracing::warn!("failed to advance partition reassignments, retrying: {error}");
                     self.context.runtime.sleep(POLL_INTERVAL).await;
                 }

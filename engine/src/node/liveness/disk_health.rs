@@ -131,6 +131,12 @@ impl<R: Runtime> BrokerLiveness<R> {
             self.report_disk_latency(worst.latency);
             worst.latency = evidence.disk_latency(now, worst.latency, self.other_live_brokers());
         }
+
+        if worst.is_offline || worst.latency >= self.context.node.settings.liveness.replica_lag_max {
+            self.lost_directories.borrow_mut().insert(index);
+        } else {
+            self.lost_directories.borrow_mut().remove(&index);
+        }
         worst
     }
 
@@ -180,7 +186,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                 self.report_full_disk();
             }
             self.report_slowdowns();
-            self.report_unreplicated_acks(latency);
+            self.report_unreplicated_acks();
 
             let was_slow = detector.probation.is_sick();
             let is_slow = detector.observe(self.context.monotonic(), latency);

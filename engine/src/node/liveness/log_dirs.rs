@@ -9,7 +9,9 @@ use metadata::{BrokerDirectory, DirectoryHealth, Image, MetadataRecord};
 use uuid::Uuid;
 
 use super::disk_health::{DirectoryProbe, SlowDiskDetector};
+use super::planned_change::MaySucceed;
 use super::state::BrokerLiveness;
+use crate::node::catalog::Catalog;
 use crate::node::moves::abandoned_intent::remove_abandoned_intent;
 use crate::node::quorum::change_log::ChangeCause;
 
@@ -17,7 +19,7 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Returns the next metadata records for this broker's log directories. They must be committed before this broker
     /// process registers.
     pub(super) fn startup_directory_records(&self, image: &Image) -> Vec<MetadataRecord> {
-        self.next_directory_records(image, &self.context.node.log_dirs.registration(), &[], false)
+        self.next_directory_records(image, &self.context.node.log_dirs.registration(), false)
     }
 
     /// Publishes changes in the health of this broker's log directories. Runs on core 0 once the broker has
@@ -32,18 +34,14 @@ impl<R: Runtime> BrokerLiveness<R> {
         let mut detectors = vec![self.slow_disk_detector(); directories.len()];
         while node.uses_several_directories(self.context.catalog().image()) {
             self.until_next_disk_check().await;
-            let mut draining = Vec::new();
             for (index, directory) in directories.iter_mut().enumerate().filter(|(_, dir)| dir.cores > 0) {
                 let probe = self.probe_directory(index).await;
                 let health = self.judge_directory(index, directory.id, &probe, &mut detectors[index]);
                 if std::mem::replace(&mut directory.health, health) != health && index > 0 {
                     log_health(directory);
                 }
-                if self.is_draining(node.log_dirs.cores(index), probe.latency) {
-                    draining.push(directory.id);
-                }
             }
-            self.publish_directories(&directories, &draining).await;
+            self.publish_directories(&directories).await;
         }
     }
 
@@ -67,28 +65,28 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    async fn publish_directories(&self, directories: &[BrokerDirectory], draining: &[Uuid]) {
+    async fn publish_directories(self: &Rc<Self>, directories: &[BrokerDirectory]) {
         let node = &self.context.node;
-        let next = |image: &Image| {
+        let change = |catalog: &Catalog, _: MaySucceed<'_>| {
+            let image = catalog.image();
             let is_current =
                 node.incarnation.is_nil() || image.incarnation(node.id) == Some(node.incarnation);
             if !is_current || self.is_shutting_down.get() || self.context.is_stopping() {
                 return Vec::new();
             }
-            self.next_directory_records(image, directories, draining, true)
+            self.next_directory_records(image, directories, true)
         };
+
         loop {
-            let image = self.context.catalog().image().clone();
-            if next(&image).is_empty() {
-                return;
-            }
-            let cause = ChangeCause::LogDirectory(node.id);
-            if let Err(error) = self.quorum.commit_change(cause, |catalog| (next(catalog.image()), ())).await
+            let position = self.context.catalog().image().position();
+            if let Err(error) = self.commit_planned_change(ChangeCause::LogDirectory(node.id), &change).await
                 && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
             {
                 tracing::warn!(suppressed, %error, "failed to report the state of the log directories; retrying");
             }
-            if self.context.catalog().image().position() == image.position() {
+
+            // An unfinished drain continues after the next check, which may find that the disk has failed.
+            if self.context.catalog().image().position() == position {
                 return;
             }
         }
@@ -98,7 +96,6 @@ impl<R: Runtime> BrokerLiveness<R> {
         &self,
         image: &Image,
         directories: &[BrokerDirectory],
-        draining: &[Uuid],
         is_registered: bool,
     ) -> Vec<MetadataRecord> {
         let node = &self.context.node;
@@ -109,7 +106,6 @@ impl<R: Runtime> BrokerLiveness<R> {
             is_registered,
             is_available: &|other| self.is_broker_available(other),
             is_degraded: &|other| self.is_degraded(other),
-            draining,
         };
         directory_records(image, report)
     }

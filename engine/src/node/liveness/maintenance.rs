@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use base::NodeId;
 use base::io::Runtime;
-use cluster::controller::{handover_records, is_in_maintenance};
+use cluster::controller::{handover_records, is_in_maintenance, returning_leader_records};
 use metadata::Image;
 
+use super::planned_change::{ChangeProgress, MaySucceed};
 use super::state::BrokerLiveness;
+use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
 
 /// How often the active controller checks the brokers in maintenance mode. Polling is needed because a new leader can
@@ -18,6 +20,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The minimum time between attempts to transfer the quorum leadership. It is long because a failed transfer blocks
 /// metadata changes for an election timeout.
 const TRANSFER_BACKOFF: Duration = Duration::from_secs(10);
+
+/// How long the request that ends maintenance mode waits for the drains of the interim leaders. The periodic preferred
+/// leader election makes up for those that take longer.
+const RETURN_TIME_MAX: Duration = Duration::from_secs(10);
 
 impl<R: Runtime> BrokerLiveness<R> {
     /// Moves leadership off brokers in maintenance mode while this broker is the active controller. Runs on core 0
@@ -31,10 +37,16 @@ impl<R: Runtime> BrokerLiveness<R> {
                 metadata_applied.await;
                 continue;
             }
+
             if self.quorum.is_leader() {
+                let mut is_draining = false;
                 for &node in &draining {
-                    self.drain_leadership(node).await;
+                    is_draining |= self.drain_leadership(node).await == ChangeProgress::Draining;
                 }
+                if is_draining {
+                    continue;
+                }
+
                 let now = self.context.monotonic();
                 if draining.contains(&self.context.node.id)
                     && now >= next_transfer
@@ -54,22 +66,38 @@ impl<R: Runtime> BrokerLiveness<R> {
             && !self.is_degraded(node)
     }
 
-    async fn drain_leadership(self: &Rc<Self>, node: NodeId) {
-        let next = |image: &Image| {
-            handover_records(image, node, |other| {
-                is_in_maintenance(image, node) && self.can_take_over(image, other)
+    async fn drain_leadership(self: &Rc<Self>, node: NodeId) -> ChangeProgress {
+        let change = |catalog: &Catalog, may_succeed: MaySucceed<'_>| {
+            let image = catalog.image();
+            handover_records(image, node, |key, other| {
+                is_in_maintenance(image, node) && self.can_take_over(image, other) && may_succeed(key, other)
             })
         };
-        if self.has_unreplicated_acks(node) || next(self.context.catalog().image()).is_empty() {
-            return;
-        }
-        let moved =
-            self.quorum.commit_change(ChangeCause::Maintenance(node), |catalog| (next(catalog.image()), ()));
-        if let Err(error) = moved.await {
+
+        self.commit_planned_change(ChangeCause::Maintenance(node), &change).await.unwrap_or_else(|error| {
             tracing::warn!(
                 broker = node.0,
                 "failed to move leadership off a broker in maintenance mode, retrying: {error}"
             );
+            ChangeProgress::Complete
+        })
+    }
+
+    /// Returns their preferred leaderships to those of `nodes` that are no longer in maintenance mode.
+    pub(in crate::node) async fn end_maintenance(self: Rc<Self>, nodes: Vec<NodeId>) {
+        let change = |catalog: &Catalog, _: MaySucceed<'_>| {
+            returning_leader_records(catalog.image(), |node| nodes.contains(&node) && !self.is_degraded(node))
+        };
+
+        let deadline = self.context.monotonic().after(RETURN_TIME_MAX);
+        while self.context.monotonic() < deadline {
+            match self.commit_planned_change(ChangeCause::Requested, &change).await {
+                Ok(ChangeProgress::Draining) => {}
+                Ok(ChangeProgress::Complete) => return,
+                Err(error) => {
+                    return tracing::warn!("failed to return leadership after maintenance: {error}");
+                }
+            }
         }
     }
 
@@ -88,6 +116,6 @@ impl<R: Runtime> BrokerLiveness<R> {
     }
 }
 
-fn nodes_in_maintenance(image: &Image) -> Vec<NodeId> {
+pub(in crate::node) fn nodes_in_maintenance(image: &Image) -> Vec<NodeId> {
     image.brokers().map(|(node, _)| node).filter(|node| is_in_maintenance(image, *node)).collect()
 }

@@ -3,7 +3,7 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `state` | the state of `BrokerLiveness` |
-//! | `sessions` | broker registration, fencing and preferred leader election |
+//! | `sessions` | broker registration and fencing |
 //! | `unflushed` | tracking topics that may have unflushed acknowledged records |
 //! | `reachability` | detecting that the voters cannot connect to this broker |
 //! | `membership_fault` | whether this node is in contact, unfenced and voting, for health checks |
@@ -13,19 +13,26 @@
 //! | `disk_health` | reporting a failed, slow or full disk |
 //! | `overload` | distinguishing overload from a slow disk |
 //! | `slowdowns` | sharing what slows producers down |
-//! | `handover` | moving leadership off a degraded broker |
+//! | `ack_backlog` | sharing which brokers have an `acks=1` backlog |
+//! | `planned_change`, `drain` | replacing a working leader without a loss: the requester's side and the leader's |
+//! | `handover` | moving leadership off a degraded broker, and back to preferred leaders |
+//! | `shutdown` | giving up all leaderships in a controlled shutdown |
 //! | `log_dirs` | publishing the health of each log directory |
 
+mod ack_backlog;
 pub(crate) mod disk_health;
+mod drain;
 mod handover;
 mod log_dirs;
-mod maintenance;
+pub(crate) mod maintenance;
 pub(crate) mod membership_fault;
 mod overload;
+pub(crate) mod planned_change;
 mod reachability;
 mod registration;
 mod registration_status;
 mod sessions;
+mod shutdown;
 mod slowdowns;
 pub(crate) mod state;
 mod unflushed;

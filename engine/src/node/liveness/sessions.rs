@@ -5,7 +5,7 @@
 //! | process killed | its connections close and are not reopened | `broker.session.timeout.ms` |
 //! | host or network failure, frozen process | a connection times out in either direction | 2 s more |
 //! | the metadata directory fails or hangs for 30 s | the broker [reports it](super::disk_health) | [`FAILED_DISK_GRACE`] |
-//! | controlled shutdown | the broker fences itself | immediately |
+//! | controlled shutdown | the broker [fences itself](super::shutdown) | its drain |
 //!
 //! The timeout of a failed controller runs while its successor is elected. A controller that is cut off from most voters
 //! fences no broker.
@@ -15,24 +15,23 @@
 //!
 //! A broker that has been stable for a while regains its preferred leaderships.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
+use base::{Bug, CoreId, Instant, NodeId, PartitionKey, planted};
 use cluster::controller::{
     BrokerRegistration, absent_replica_records, checked_logs_record, completes_fencing,
-    controller_default_records, fence_records, keep_leaders, preferred_leader_records, quarantine_records,
-    register_records, replaced_leader, returned_replica_records, unchecked_logs_record, withhold_leadership,
+    controller_default_records, fence_records, quarantine_records, register_records,
+    returned_replica_records, unchecked_logs_record, withhold_leadership,
 };
 use cluster::quorum::ELECTION_TIMEOUT_MAX;
-use metadata::{AbsentReplica, Image, read_unflushed};
+use metadata::{AbsentReplica, read_unflushed};
 use uuid::Uuid;
 
 use super::disk_health::DISK_CHECK_INTERVAL;
-use super::state::BrokerLiveness;
+use super::state::{BrokerLiveness, BrokerStanding};
 use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
 
@@ -51,47 +50,10 @@ const STABLE_AFTER: Duration = Duration::from_secs(30);
 /// another.
 const SLOW_DISK_GRACE: Duration = DISK_CHECK_INTERVAL.saturating_add(POLL_INTERVAL.saturating_mul(2));
 
-/// The interval between preferred leader elections.
-const PREFERRED_ELECTION_INTERVAL: Duration = Duration::from_secs(1);
-
 /// The pause after a failed registration.
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
-/// The time limit for a controlled shutdown.
-const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-
 impl<R: Runtime> BrokerLiveness<R> {
-    /// Runs a controlled shutdown: moves this broker's leaderships to other replicas where possible. Call it on core 0.
-    pub(in crate::node) async fn controlled_shutdown(self: &Rc<Self>) {
-        let has_others = self.context.catalog().image().sessions().len() > 1;
-        if !has_others {
-            return;
-        }
-
-        self.drain_before_shutdown().await;
-        self.is_shutting_down.set(true);
-        let liveness = self.clone();
-        // The shutdown steps may have exclusive use of the Raft voter and cannot be cancelled, so they run in a
-        // separate task that can outlive the timeout.
-        let done = Rc::new((Cell::new(false), Signal::new()));
-        let shared = done.clone();
-        self.context.runtime.spawn(async move {
-            if let Some(incarnation) =
-                liveness.context.catalog().image().session(liveness.context.node.id).map(|s| s.incarnation)
-            {
-                liveness.fence_broker(liveness.context.node.id, incarnation, || true).await;
-            }
-            let _ = liveness.quorum.with_voter(|voter| voter.transfer_leadership()).await;
-            liveness.quorum.flush_progress().await;
-            shared.0.set(true);
-            shared.1.notify();
-        });
-        let deadline = self.context.monotonic().after(CONTROLLED_SHUTDOWN_TIMEOUT);
-        while !done.0.get() && self.context.monotonic() < deadline {
-            self.context.wait_at_most(deadline.since(self.context.monotonic()), done.1.wait()).await;
-        }
-    }
-
     /// Registers this broker at startup and whenever it has been fenced, until the task is stopped.
     ///
     /// `stored` is the metadata that the data directory held at startup.
@@ -224,17 +186,14 @@ impl<R: Runtime> BrokerLiveness<R> {
         all
     }
 
-    /// On the active controller: fences failed brokers, moves leadership off degraded ones and restores preferred
-    /// leaders. Runs until the task is stopped.
+    /// On the active controller: fences failed brokers, and determines the standing of the others. Runs until the task is stopped.
     pub(in crate::node) async fn watch_brokers(self: Rc<Self>) {
         // For each unfenced broker incarnation, the time since which it has been healthy and the time when it was
         // last seen.
         let mut sessions: BTreeMap<(NodeId, Uuid), (Instant, Instant)> = BTreeMap::new();
-        let mut rebalanced_at = self.context.monotonic();
         let mut checked_at = self.context.monotonic();
         // For each broker with a slow or full disk, the time when the problem was first noticed.
         let mut slow: BTreeMap<NodeId, Instant> = BTreeMap::new();
-        let mut draining = BTreeSet::new();
         // The previous active controller, and the time when it was last seen.
         let mut predecessor: Option<(NodeId, Instant)> = None;
         loop {
@@ -245,7 +204,9 @@ impl<R: Runtime> BrokerLiveness<R> {
             if controller != Some(self.context.node.id) {
                 let available = controller.filter(|node| self.is_broker_available(*node));
                 predecessor = available.map(|node| (node, now)).or(predecessor);
-                (sessions, slow, draining) = Default::default();
+                sessions.clear();
+                slow.clear();
+                self.standing.take();
                 continue;
             }
 
@@ -265,27 +226,21 @@ impl<R: Runtime> BrokerLiveness<R> {
             };
             sessions = unfenced.map(|(node, s)| (node, s.incarnation)).map(|id| (id, known(id))).collect();
 
-            if now.since(rebalanced_at) > PREFERRED_ELECTION_INTERVAL {
-                rebalanced_at = now;
-                let stable = sessions.iter().filter(|(_, (since, _))| now.since(*since) > STABLE_AFTER);
-                self.restore_preferred_leaders(stable.map(|((node, _), _)| *node).collect(), &mut draining)
-                    .await;
-            }
+            let mut standing = BrokerStanding::default();
             slow.retain(|node, _| self.is_degraded(*node));
-            for (&(node, _), (since, _)) in
-                sessions.iter_mut().filter(|((node, _), _)| self.is_degraded(*node))
-            {
-                // Restart the stability timer. After its disk recovers, the broker must stay healthy for as long as a
-                // restarted broker before it regains leadership.
-                *since = now;
-                if now.since(*slow.entry(node).or_insert(now)) < SLOW_DISK_GRACE {
-                    continue;
+            for (&(node, _), (since, _)) in &mut sessions {
+                if self.is_degraded(node) {
+                    // After its disk recovers, the broker must stay healthy for as long as a restarted broker before it
+                    // regains leadership.
+                    *since = now;
+                    if now.since(*slow.entry(node).or_insert(now)) >= SLOW_DISK_GRACE {
+                        standing.degraded.insert(node);
+                    }
+                } else if now.since(*since) > STABLE_AFTER {
+                    standing.stable.insert(node);
                 }
-                self.move_leadership_off(node, |other| {
-                    self.is_broker_available(other) && !self.is_degraded(other)
-                })
-                .await;
             }
+            self.standing.replace(standing);
 
             let mut expired = Vec::new();
             for (&(node, incarnation), (_, last)) in &mut sessions {
@@ -319,44 +274,6 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    /// Returns leadership to the preferred leaders that are in `stable`. `draining` holds the leaders that had an `acks=1`
-    /// backlog. They keep draining until the last batch of elections, so that no new backlog forms between batches.
-    async fn restore_preferred_leaders(
-        self: &Rc<Self>,
-        stable: BTreeSet<NodeId>,
-        draining: &mut BTreeSet<NodeId>,
-    ) {
-        let catalog = self.context.catalog();
-        if !catalog.broker().rebalances_leaders {
-            return;
-        }
-
-        let due = |image: &Image| preferred_leader_records(image, |node| stable.contains(&node));
-        let replaced: BTreeSet<_> = due(catalog.image())
-            .iter()
-            .filter_map(|record| replaced_leader(catalog.image(), record))
-            .collect();
-        if replaced.is_empty() {
-            return draining.clear();
-        }
-
-        let undrained = self.undrained_leaders();
-        draining.extend(replaced.intersection(&undrained));
-        for leader in draining.iter() {
-            self.request_drain(*leader);
-        }
-        if replaced.is_subset(&undrained) {
-            return;
-        }
-
-        let next = |image: &Image| keep_leaders(image, due(image), &self.undrained_leaders());
-        if let Err(error) =
-            self.quorum.commit_change(ChangeCause::Preferred, |catalog| (next(catalog.image()), ())).await
-        {
-            tracing::warn!("preferred leader election failed, retrying: {error}");
-        }
-    }
-
     /// Whether a broker is reachable from this one and has not reported a failed disk.
     pub(in crate::node) fn is_broker_available(&self, node: NodeId) -> bool {
         let session = self.context.catalog().image().session(node).copied();
@@ -373,10 +290,8 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// change instead of checking that the broker is fenced, because the broker may already have registered again by
     /// then. It stops early once `is_due` no longer holds.
     async fn fence_broker(self: &Rc<Self>, node: NodeId, incarnation: Uuid, is_due: impl Fn() -> bool) {
-        let is_shutdown = node == self.context.node.id && self.is_shutting_down.get();
-        let cause = if is_shutdown { ChangeCause::Shutdown(node) } else { ChangeCause::Fenced(node) };
         loop {
-            let fenced = self.quorum.commit_change(cause, |catalog| {
+            let fenced = self.quorum.commit_change(ChangeCause::Fenced(node), |catalog| {
                 if !is_due() {
                     tracing::info!(
                         broker = node.0,

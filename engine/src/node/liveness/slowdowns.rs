@@ -92,7 +92,7 @@ impl<R: Runtime> BrokerLiveness<R> {
 
         // Producers that wait for this broker stop loading the other leaders, whose verdict then lapses.
         let own = Slowdown { broker: node.id, cause: SlowdownCause::FarSlower };
-        if self.has_unreplicated_acks(node.id)
+        if node.draining.has_any()
             && self.slowdowns().contains(&own)
             && self.is_slow(node.id)
             && !planted(Bug::AbandonDrain)

@@ -1,11 +1,12 @@
 //! The state of broker liveness.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{Instant, NodeId};
+use base::{Instant, NodeId, PartitionKey, Signal};
+use cluster::controller::{DrainReports, DrainRequest};
 use cluster::flow::Slowdown;
 use uuid::Uuid;
 
@@ -25,6 +26,36 @@ pub(super) struct Slowdowns {
     pub(super) holding_since: Cell<Option<Instant>>,
 }
 
+/// The active controller's view of the unfenced brokers. It is empty on the other brokers.
+#[derive(Default)]
+pub(super) struct BrokerStanding {
+    /// The brokers that have been healthy for long enough to regain their preferred leaderships.
+    pub(super) stable: BTreeSet<NodeId>,
+    /// The brokers that must give up their leaderships.
+    pub(super) degraded: BTreeSet<NodeId>,
+}
+
+/// The drain of a partition that this broker leads.
+pub(super) struct Drain {
+    /// The latest request.
+    pub(super) request: DrainRequest,
+    /// When the drain counts as abandoned.
+    pub(super) expiry: Instant,
+}
+
+/// The drains in which this broker takes part.
+#[derive(Default)]
+pub(super) struct Drains {
+    /// As the leader: the partitions in [`Node::draining`](crate::node::process::Node::draining).
+    pub(super) partitions: RefCell<BTreeMap<PartitionKey, Drain>>,
+    pub(super) begun: Signal,
+    /// As the requester: what the leaders have reported, and which of them owe a response.
+    pub(super) reports: RefCell<DrainReports>,
+    pub(super) awaited: RefCell<BTreeSet<NodeId>>,
+    pub(super) reported: Signal,
+    pub(super) last_round: Cell<Instant>,
+}
+
 /// Keeps this broker registered, tracks the health of all brokers and fences the failed ones. It lives on core 0.
 pub(in crate::node) struct BrokerLiveness<R: Runtime> {
     pub(super) context: Rc<CoreContext<R>>,
@@ -38,8 +69,10 @@ pub(in crate::node) struct BrokerLiveness<R: Runtime> {
     pub(super) slowdowns: Slowdowns,
     /// The brokers whose followers lack records that were acknowledged with `acks=1`, and when each report expires.
     pub(super) unreplicated_acks: RefCell<BTreeMap<NodeId, Instant>>,
-    /// When the active controller's latest request to drain those records expires.
-    pub(super) drain_requested_until: Cell<Option<Instant>>,
+    pub(super) drains: Drains,
+    pub(super) standing: RefCell<BrokerStanding>,
+    /// The indexes of the log directories that are offline, or have hung for the replica lag time.
+    pub(super) lost_directories: RefCell<BTreeSet<usize>>,
     /// Whether this broker is in controlled shutdown and wants to be fenced.
     pub(super) is_shutting_down: Cell<bool>,
     /// The error of the latest failed registration.
@@ -64,7 +97,9 @@ impl<R: Runtime> BrokerLiveness<R> {
             overload: RefCell::default(),
             slowdowns: Slowdowns::default(),
             unreplicated_acks: RefCell::default(),
-            drain_requested_until: Cell::default(),
+            drains: Drains::default(),
+            standing: RefCell::default(),
+            lost_directories: RefCell::default(),
             is_shutting_down: Cell::default(),
             registration_error: RefCell::default(),
         })

@@ -57,6 +57,8 @@ pub struct BatchChecks {
     pub verification: Option<Verification>,
     /// The result of the producer's previous batch was still unknown when this batch arrived.
     pub follows_forwarded_batch: bool,
+    /// The request has `acks=1`, so the batch is acknowledged before the followers have it.
+    pub is_leader_ack: bool,
 }
 
 /// The batches of one request for one core.

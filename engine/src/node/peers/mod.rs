@@ -18,6 +18,7 @@
 //! | `rpc_message` | the inter-broker messages and their format |
 //! | `rpc_codec` | encoding and decoding messages |
 //! | `quorum_description` | the state of the quorum and its encoding |
+//! | `drain_codec` | encoding the requests and reports of a drain |
 //! | `log_report` | encoding log reports |
 //! | `intact_replicas` | listing the intact replicas for a broker that has lost files |
 //! | `aborted_query` | queries for aborted transactions and their encoding |
@@ -32,6 +33,7 @@ pub(crate) mod accept;
 pub(crate) mod connection;
 pub(crate) mod dial;
 mod discovery;
+mod drain_codec;
 pub(crate) mod handshake;
 pub(crate) mod identity;
 pub(crate) mod intact_replicas;

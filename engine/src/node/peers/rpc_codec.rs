@@ -17,6 +17,7 @@ use storage::shard::Marker;
 use wire::ErrorCode;
 
 use super::aborted_query::{AbortedQuery, AbortedResult};
+use super::drain_codec::{put_drain_reports, put_drain_requests, take_drain_reports, take_drain_requests};
 use super::lag_query::{put_lag_queries, put_lag_results, take_lag_queries, take_lag_results};
 use super::log_report::{put_reports, take_reports};
 use super::metadata_response::{EncodedMetadataResponse, FETCH_METADATA_RESPONSE, NO_LEADER};
@@ -150,6 +151,14 @@ impl RpcMessage {
                 out.push(*cause as u8);
             }
             RpcMessage::RequestDrain => put(67, &[]),
+            RpcMessage::Drain(requests) => {
+                put(68, &[]);
+                put_drain_requests(&mut out, requests);
+            }
+            RpcMessage::DrainReports(reports) => {
+                put(69, &[]);
+                put_drain_reports(&mut out, reports);
+            }
             RpcMessage::UnreplicatedAcks { has_any } => {
                 put(65, &[]);
                 out.push((*has_any).into());
@@ -309,6 +318,8 @@ impl RpcMessage {
                 r.u8().and_then(|flag| r.end().map(|()| RpcMessage::UnreplicatedAcks { has_any: flag != 0 }))
             }
             67 => r.end().map(|()| RpcMessage::RequestDrain),
+            68 => take_drain_requests(r).map(RpcMessage::Drain),
+            69 => take_drain_reports(r).map(RpcMessage::DrainReports),
             66 => {
                 let rate = SaturatedRate { bytes_per_second: r.u64()?, ack_millis: r.u64()? };
                 let broker = NodeId(r.i32()?);

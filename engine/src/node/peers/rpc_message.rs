@@ -41,6 +41,8 @@
 //! | 65 | `UnreplicatedAcks` | u8 flag; from protocol version 13 |
 //! | 66 | `SaturatedRate` | u64 bytes per second, u64 milliseconds, i32 broker; from protocol version 13 |
 //! | 67 | `RequestDrain` | none; from protocol version 13 |
+//! | 68 | `Drain` | list of {topic uuid, i32 partition, i32 leader epoch, i32 partition epoch}; from protocol version 14 |
+//! | 69 | `DrainReports` | list of {topic uuid, i32 partition, i32 partition epoch, list of i32 lacking replicas}; from protocol version 14 |
 //!
 //! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
 //!
@@ -49,7 +51,7 @@
 use base::io::Address;
 use base::{NodeId, PartitionKey};
 use bytes::Bytes;
-use cluster::controller::EpochAndLogEnd;
+use cluster::controller::{DrainReport, DrainRequest, EpochAndLogEnd};
 use cluster::flow::{SaturatedRate, Slowdown};
 use cluster::peer::PeerChannel;
 use cluster::quorum::{CommittedMetadata, RaftMessage};
@@ -110,8 +112,12 @@ pub enum RpcMessage {
     Slowdown(Slowdown),
     /// Whether the sender's in-sync followers lack records that it has acknowledged with `acks=1`.
     UnreplicatedAcks { has_any: bool },
-    /// The active controller waits for the receiver's `acks=1` records in order to elect preferred leaders.
+    /// Asks a leader of protocol version 13 to drain all its partitions. Later versions ignore it.
     RequestDrain,
+    /// Asks the leader of these partitions for one round of their drain.
+    Drain(Vec<DrainRequest>),
+    /// The response to a `Drain`.
+    DrainReports(Vec<DrainReport>),
     /// Reports a follower of the sender that is saturated, and the rate that the sender gets from it.
     SaturatedRate { broker: NodeId, rate: SaturatedRate },
     /// The sender refuses producers for lack of disk space.

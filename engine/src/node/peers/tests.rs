@@ -4,6 +4,7 @@ use base::io::Address;
 use base::record::{BatchBuilder, Codec};
 use base::{LeaderEpoch, NodeId, Offset, PartitionKey, TopicId};
 use bytes::Bytes;
+use cluster::controller::{DrainReport, DrainRequest};
 use cluster::flow::{SaturatedRate, Slowdown, SlowdownCause};
 use cluster::quorum::CommittedMetadata;
 use cluster::replica::{HighWatermarkList, RepairRequest};
@@ -23,7 +24,7 @@ use super::lag_query::{FirstUnread, LagQuery, LagResult};
 use super::quorum_description::{FetchTimes, QuorumContact, QuorumDescription};
 use super::rpc_message::{ProposalResult, RpcMessage, VerifyTxnRequest, VerifyTxnResponse};
 
-fn share_messages(key: PartitionKey) -> [RpcMessage; 12] {
+fn share_messages(key: PartitionKey) -> [RpcMessage; 14] {
     let (snapshot, leader_epoch) = (ShareSnapshot::starting_at(Offset(300)), LeaderEpoch(4));
     let stored = |leader_epoch| Ok(Some(StoredShareState { snapshot: snapshot.clone(), leader_epoch }));
     let mut results = vec![Ok(None), stored(None), stored(Some(leader_epoch))];
@@ -40,6 +41,11 @@ fn share_messages(key: PartitionKey) -> [RpcMessage; 12] {
         RpcMessage::Slowdown(Slowdown { broker: NodeId(3), cause: SlowdownCause::Saturated }),
         RpcMessage::UnreplicatedAcks { has_any: true },
         RpcMessage::RequestDrain,
+        RpcMessage::Drain(vec![DrainRequest { key, leader_epoch, partition_epoch: 9 }]),
+        RpcMessage::DrainReports(vec![
+            DrainReport { key, partition_epoch: 9, lacking: vec![NodeId(2), NodeId(3)] },
+            DrainReport { key, partition_epoch: 10, lacking: Vec::new() },
+        ]),
         RpcMessage::SaturatedRate {
             broker: NodeId(3),
             rate: SaturatedRate { bytes_per_second: 900_000, ack_millis: 400 },

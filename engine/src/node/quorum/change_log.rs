@@ -37,6 +37,8 @@ pub(in crate::node) enum ChangeCause {
     Leaderless,
     #[error("preferred leader election")]
     Preferred,
+    #[error("a planned leader change was given up")]
+    AbandonedDrain,
     #[error("partition reassignment")]
     Reassignment,
     #[error("unclean leader election")]

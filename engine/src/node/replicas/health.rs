@@ -69,15 +69,8 @@ impl<R: Runtime> ReplicaManager<R> {
         self.reports.has_any.set(
             self.reports.slow.borrow().values().any(|until| now < *until)
                 || self.full_directories.borrow().values().any(|until| now < *until)
-                || self.has_planned_handover()
                 || directories.any(|directory| directory.health == DirectoryHealth::Degraded),
         );
-    }
-
-    /// Whether any broker or log directory may be unfit, or this broker is to give up leaderships.
-    #[inline]
-    pub(in crate::node) fn has_health_reports(&self) -> bool {
-        self.reports.has_any.get()
     }
 
     pub(super) fn follower_standing(
@@ -100,15 +93,10 @@ impl<R: Runtime> ReplicaManager<R> {
         let unfit =
             if self.reports.has_any.get() { self.unfit_followers(key, leader, now) } else { SmallVec::new() };
 
-        // A leader can only hand over to an in-sync follower.
-        let expects_handover = || {
-            self.context
-                .catalog()
-                .image()
-                .partition(key)
-                .is_some_and(|state| self.expects_handover(state, now))
-        };
-        let is_draining = self.has_health_reports() && expects_handover() && !planted(Bug::ExpelSuccessors);
+        // A leader can only hand over to an in-sync follower. Followers may never get past a corrupt range, though.
+        let is_draining = self.is_draining(key)
+            && !self.shard.replica_log().is_quarantined(key)
+            && !planted(Bug::ExpelSuccessors);
         let responding_lag_max = if is_draining { Duration::MAX } else { responding_lag_max(lag_max) };
         FollowerStanding {
             unfit,

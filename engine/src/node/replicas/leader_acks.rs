@@ -1,74 +1,94 @@
-//! Protects the records that a leader has acknowledged alone, with `acks=1`, when its broker is to give up leaderships.
-//!
-//! The leader is replaced only once they are replicated. So that this wait ends, the broker acknowledges further records
-//! only once its followers have them, and keeps those followers in the ISR however far they lag.
+//! Protects the records that this core's leaders have acknowledged alone, with `acks=1`: it bounds their backlog, and
+//! finds the followers that lack them during a [drain](cluster::controller::DrainReports).
 
+use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use base::io::Runtime;
-use base::{Instant, NodeId, Offset, PartitionKey};
-use cluster::controller::is_in_maintenance;
-use metadata::{DirectoryHealth, METADATA_DIRECTORY, Partition};
+use base::{Bug, Instant, PartitionKey, planted};
+use cluster::controller::{DrainReport, DrainRequest};
+use storage::shard::Appended;
 
 use super::state::ReplicaManager;
-use crate::node::purgatory::produce::Acks;
+
+/// How long a drain waits for all in-sync followers before it reports those that are done. Reporting the first one at once
+/// would give most leaderships to the same broker.
+pub(in crate::node) const DRAIN_ROUND: Duration = Duration::from_millis(100);
+
+/// How often a drain checks the followers. Polling keeps a signal off the replication path.
+const DRAIN_POLL: Duration = Duration::from_millis(2);
 
 impl<R: Runtime> ReplicaManager<R> {
-    /// Whether this broker leads a partition that it must give up, and a follower could take over.
-    pub(in crate::node) fn expects_handover(&self, partition: &Partition, now: Instant) -> bool {
-        let own = self.context.node.id;
-        partition.leader == Some(own)
-            && (self.has_planned_handover() || self.is_degraded(own, partition, now))
-            && self.has_eligible_follower(partition, now)
-    }
-
-    /// Whether a shutdown, maintenance mode or a preferred leader election waits for this broker.
-    pub(in crate::node) fn has_planned_handover(&self) -> bool {
-        let node = &self.context.node;
-        node.is_draining_to_stop.load(Relaxed)
-            || node.is_drain_requested.load(Relaxed)
-            || is_in_maintenance(self.context.catalog().image(), node.id)
-    }
-
-    /// Whether another broker could lead a partition. Otherwise its records must not delay the handover of the others.
-    pub(super) fn has_successor(&self, key: PartitionKey, now: Instant) -> bool {
-        !self.has_health_reports()
-            || self
-                .context
-                .catalog()
-                .image()
-                .partition(key)
-                .is_some_and(|state| self.has_eligible_follower(state, now))
-    }
-
-    /// A sick follower replaces only a leader that stops.
-    fn has_eligible_follower(&self, partition: &Partition, now: Instant) -> bool {
-        let own = &self.context.node;
-        let is_stopping = own.is_draining_to_stop.load(Relaxed);
-        partition
-            .isr
-            .iter()
-            .any(|node| *node != own.id && (is_stopping || !self.is_degraded(*node, partition, now)))
-    }
-
-    fn is_degraded(&self, node: NodeId, partition: &Partition, now: Instant) -> bool {
-        self.is_slow(node, now)
-            || self.is_full(node, METADATA_DIRECTORY)
-            || self.context.catalog().image().directory_health(node, partition) == DirectoryHealth::Degraded
-    }
-
-    /// Call this for each batch that a producer has appended to a partition of this core.
+    /// Call this for each batch with `acks=1` that was appended to a partition of this core.
     #[inline]
-    pub(in crate::node) fn record_produced(&self, key: PartitionKey, end: Offset, acks: Acks) {
-        if acks == Acks::Leader
-            && let Some(leader) = self.leaders.borrow_mut().get_mut(&key)
-        {
-            leader.record_leader_ack(end);
+    pub(super) fn record_leader_ack(&self, key: PartitionKey, appended: &Appended, bytes: usize) {
+        if let Some(leader) = self.leaders.borrow_mut().get_mut(&key) {
+            leader.record_leader_ack(appended.base_offset..appended.end, bytes);
         }
     }
 
-    /// Tells core 0 whether an in-sync follower lacks records that this core has acknowledged.
-    pub(super) fn publish_unreplicated_acks(&self, has_any: bool) {
-        self.context.node.has_unreplicated_acks[usize::from(self.context.id.0)].store(has_any, Relaxed);
+    /// Whether this core leads a partition that is being drained.
+    #[inline]
+    pub(super) fn is_draining(&self, key: PartitionKey) -> bool {
+        let draining = &self.context.node.draining;
+        draining.has_any()
+            && self.shard.table().leader_epoch(key).is_some_and(|epoch| draining.contains(key, epoch))
+    }
+
+    /// Waits at most one round for the in-sync followers of draining partitions. A partition gets no report if this core
+    /// has not taken up its leader epoch by then.
+    pub(in crate::node) async fn report_drains(
+        self: Rc<Self>,
+        requests: Vec<DrainRequest>,
+    ) -> Vec<DrainReport> {
+        let deadline = self.context.monotonic().after(DRAIN_ROUND);
+        let mut pending = requests.clone();
+        loop {
+            pending.retain(|request| !self.is_drained(request));
+            if pending.is_empty() || self.context.monotonic() >= deadline {
+                break;
+            }
+            self.context.runtime.sleep(DRAIN_POLL).await;
+        }
+
+        requests.iter().filter_map(|request| self.drain_report(request)).collect()
+    }
+
+    fn is_drained(&self, request: &DrainRequest) -> bool {
+        self.leaders.borrow().get(&request.key).is_some_and(|leader| {
+            leader.epoch() == request.leader_epoch
+                && !leader.lacking_followers().any(|node| leader.is_in_sync(node))
+        })
+    }
+
+    fn drain_report(&self, request: &DrainRequest) -> Option<DrainReport> {
+        let DrainRequest { key, leader_epoch, .. } = *request;
+        if let Some(leader) = self.leaders.borrow().get(&key) {
+            return (leader.epoch() == leader_epoch)
+                .then(|| request.report(leader.lacking_followers().collect()));
+        }
+
+        // A replica that cannot lead replicates nothing, so waiting for it would be in vain.
+        let catalog = self.context.catalog();
+        let state = catalog.image().partition(key)?;
+        let is_current = state.leader_epoch == leader_epoch && self.context.owns(state);
+        let cannot_lead =
+            self.has_stepped_down(key, leader_epoch) || self.shard.table().leader_epoch(key).is_none();
+        (is_current && cannot_lead).then(|| request.report(Vec::new()))
+    }
+
+    /// Ends a tick. Holds the partitions whose successors are too far behind, and releases the others. `has_any` tells
+    /// core 0 whether an in-sync follower lacks acknowledged records.
+    pub(super) fn publish_ack_backlog(&self, has_any: bool, now: Instant) {
+        let node = &self.context.node;
+        node.has_unreplicated_acks[usize::from(self.context.id.0)].store(has_any, Relaxed);
+
+        let excessive = self.ack_backlogs.borrow_mut().finish_tick(now);
+        let released = self.backlogged.replace(excessive.iter().map(|(key, _)| *key).collect());
+        let is_affected = !excessive.is_empty() || !released.is_empty();
+        if is_affected && !planted(Bug::IgnoreAckBacklog) {
+            node.backlogged.update(released, excessive);
+        }
     }
 }

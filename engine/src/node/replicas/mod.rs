@@ -11,7 +11,7 @@
 //! | `stream` | the leader's requests to one core of another broker |
 //! | `stream_state` | the queues and the window of such a stream |
 //! | `health` | whether a follower is fit for the ISR, and how long it may lag |
-//! | `leader_acks` | protecting `acks=1` records before a leader is replaced |
+//! | `leader_acks` | the backlog of `acks=1` records, and their drain |
 //! | `missed_deletion` | how a new leader applies a DeleteRecords that it missed |
 //! | `remote_end` | what a new leader does if its log lacks or contradicts uploaded records |
 //! | `local_start` | how a leader starts a follower at a tiered partition's local log start offset |
@@ -37,7 +37,7 @@ mod delete;
 mod expired_tail;
 mod full_disks;
 mod health;
-mod leader_acks;
+pub(crate) mod leader_acks;
 mod local_start;
 mod lost_range;
 mod missed_deletion;

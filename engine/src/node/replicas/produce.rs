@@ -25,14 +25,17 @@ impl<R: Runtime> ReplicaManager<R> {
         now: Now,
         key: PartitionKey,
         batch: &[u8],
-        BatchChecks { verification, follows_forwarded_batch }: BatchChecks,
+        BatchChecks { verification, follows_forwarded_batch, is_leader_ack }: BatchChecks,
     ) -> Result<Appended, AppendError> {
         if self.followers_lack_space(key, now.mono) {
             return Err(self.shard.appender().reject_for_lack_of_space(key, batch));
         }
 
-        // The shard would first wait for memory, which only the slow disk frees.
-        if self.context.node.successors.has_any() && self.has_stepped_down(key, LeaderEpoch(i32::MAX)) {
+        // After a step-down, the shard would first wait for memory, which only the slow disk frees. A drain holds requests
+        // on their connections' cores, so it rejects only the batches that were already past that point.
+        let is_replaced =
+            self.context.node.successors.has_any() && self.has_stepped_down(key, LeaderEpoch(i32::MAX));
+        if is_replaced || is_leader_ack && self.is_draining(key) {
             BatchHeader::peek(batch)
                 .inspect(|header| self.shard.appender().record_rejected_batch(key, header));
             return Err(AppendError::NotLeader);
@@ -63,6 +66,9 @@ impl<R: Runtime> ReplicaManager<R> {
         };
 
         let mut appended = appended.map_err(|error| self.client_append_error(key, error))?;
+        if is_leader_ack {
+            self.record_leader_ack(key, &appended, batch.len());
+        }
         if let Some(remote) = self.context.catalog().image().remote_partition(key) {
             appended.log_start = remote.log_start(appended.log_start);
         }
@@ -157,7 +163,6 @@ impl<R: Runtime> ReplicaManager<R> {
             }
         };
 
-        self.record_produced(key, appended.end, acks);
         if self.shard.buffer().must_wait_for_rolls(key) {
             self.report_roll_hold(from, key);
         }

@@ -139,7 +139,7 @@ impl<R: Runtime> ReplicaManager<R> {
                 self.poll_tail_expiry(now, &mut next_tail_check);
                 self.check_due_partitions(now).await;
             } else {
-                self.publish_unreplicated_acks(false);
+                self.publish_ack_backlog(false, now);
             }
             self.watch_streams(now);
         }
@@ -152,7 +152,8 @@ impl<R: Runtime> ReplicaManager<R> {
             let work = self.context.begin_work();
             for &key in keys {
                 let is_hosted = self.update_leader(key, |leader, _| {
-                    has_unreplicated_acks |= leader.has_unreplicated_acks() && self.has_successor(key, now);
+                    has_unreplicated_acks |= leader.has_unreplicated_acks();
+                    self.ack_backlogs.borrow_mut().add(key, leader);
                     proposals.extend(self.check_followers(key, leader, now));
                     short_logs
                         .extend(leader.take_missing_records().map(|missing| (key, leader.epoch(), missing)));
@@ -167,7 +168,7 @@ impl<R: Runtime> ReplicaManager<R> {
             self.context.end_work(work).await;
         }
 
-        self.publish_unreplicated_acks(has_unreplicated_acks);
+        self.publish_ack_backlog(has_unreplicated_acks, now);
         if !short_logs.is_empty() {
             self.context.runtime.spawn(self.clone().resolve_short_logs(short_logs));
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{Bug, LeaderEpoch, Offset, PartitionKey, TopicId, planted};
+use base::{Bug, LeaderEpoch, PartitionKey, TopicId, planted};
 use cluster::replica::LeaderState;
 use metadata::{Image, Partition};
 use storage::partition::Role;
@@ -128,9 +128,9 @@ impl<R: Runtime> ReplicaManager<R> {
                     let elected_end = self.shard.replica_log().common_end(key, previous, ends.log_end);
                     leader.mark_unclean_election(elected_end.unwrap_or(ends.log_start));
                 }
-                // A follower's move starts a new epoch under the same leader.
-                leader
-                    .record_leader_ack(leaders.get(&key).map_or(Offset::ZERO, LeaderState::leader_acks_end));
+                if let Some(previous) = leaders.get(&key) {
+                    leader.inherit_leader_acks(previous);
+                }
                 leader.is_internal = entry.internal;
                 leaders.insert(key, leader);
             }

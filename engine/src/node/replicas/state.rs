@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{Instant, NodeId, Offset, PartitionKey, Signal};
-use cluster::replica::{LeaderState, LentBuffers, ReplicatedBytes};
+use cluster::replica::{AckBacklogs, LeaderState, LentBuffers, ReplicatedBytes};
 use metadata::Position;
 use rustc_hash::{FxHashMap, FxHashSet};
 use storage::shard::Shard;
@@ -40,7 +40,7 @@ const ADJUSTMENTS_MAX: usize = 32;
 pub(super) struct HealthReports {
     /// The brokers that have a slow disk, or that a leader has found far slower than other followers.
     pub(super) slow: RefCell<BTreeMap<NodeId, Instant>>,
-    /// Whether any broker or log directory may be unfit, or this broker departs. Otherwise no partition needs a look-up.
+    /// Whether any broker or log directory may be unfit. Otherwise no partition needs a look-up.
     pub(super) has_any: Cell<bool>,
 }
 
@@ -68,6 +68,9 @@ pub struct ReplicaManager<R: Runtime> {
     /// Recovery found journal corruption, so any partition on this core may have lost records.
     pub(super) may_have_lost_records: Cell<bool>,
     pub(super) reports: HealthReports,
+    pub(super) ack_backlogs: RefCell<AckBacklogs>,
+    /// This core's part of [`Node::backlogged`](crate::node::process::Node::backlogged).
+    pub(super) backlogged: RefCell<Vec<PartitionKey>>,
     /// Log directories that their brokers reported as full, each with the time at which the report expires.
     pub(super) full_directories: RefCell<BTreeMap<(NodeId, Uuid), Instant>>,
     /// Cached partition counts, or `None` until they are first requested.
@@ -118,6 +121,8 @@ impl<R: Runtime> ReplicaManager<R> {
             replicated_bytes: Cell::default(),
             may_have_lost_records: Cell::default(),
             reports: HealthReports::default(),
+            ack_backlogs: RefCell::default(),
+            backlogged: RefCell::default(),
             full_directories: RefCell::default(),
             counts: Cell::default(),
             adjusting: RefCell::default(),

@@ -129,8 +129,8 @@ pub(super) async fn boot<D: Disk>(
         strays_at_start: Default::default(),
         admission: Default::default(),
         has_unreplicated_acks: (0..setup.cores).map(|_| false.into()).collect(),
-        is_draining_to_stop: false.into(),
-        is_drain_requested: false.into(),
+        draining: Default::default(),
+        backlogged: Default::default(),
         share_sessions: Default::default(),
         group_budget: state_budget(setup.sizes.group_bytes_max),
         transaction_budget: state_budget(setup.sizes.transaction_bytes_max),
@@ -273,7 +273,6 @@ async fn register_directories<D: Disk>(node: &Node, voter: &mut Voter<D>) -> Res
         is_registered: true,
         is_available: &|_| false,
         is_degraded: &|_| false,
-        draining: &[],
     };
     loop {
         let records = directory_records(voter.image(), report);

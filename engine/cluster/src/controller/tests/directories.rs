@@ -34,7 +34,6 @@ impl Cluster {
             is_registered: true,
             is_available: &|_| true,
             is_degraded: &|_| false,
-            draining: &[],
         };
         for _ in 0..4 {
             self.apply(&directory_records(&self.image, report));

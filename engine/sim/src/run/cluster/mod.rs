@@ -36,6 +36,7 @@
 //! Invariants:
 //! - A batch that was acknowledged with `acks=all`, or read by a consumer, keeps its offset across leader
 //!   changes.
+//! - A planned leader change under overload loses no batch that was acknowledged with `acks=1`.
 //! - An acknowledged batch that an unclean election removes from the log is set aside.
 //! - Batches of idempotent producers are never duplicated.
 //! - A transaction is atomic across its partitions and its offset commit.

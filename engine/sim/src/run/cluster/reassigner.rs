@@ -40,7 +40,7 @@ pub(super) async fn reassign(
     (1..count).for_each(|at| nodes.swap(at, random.index(at + 1)));
     nodes.truncate(least + random.index(count - least + 1));
     let replicas = (random.index(TAKEN_BACK) > 0).then_some(nodes);
-    assign(brokers, random.index(brokers.count), partition, replicas, random).await
+    assign(brokers, random.index(brokers.count), (&partition.topic, partition.index), replicas, random).await
 }
 
 /// Moves a partition's leadership to the next replica, up to three times in a row.
@@ -150,33 +150,49 @@ async fn elect_next(
     partition: &Partition,
     random: &mut Random,
 ) -> CheckResult {
-    const VERSION: i16 = 2;
     let Some(replicas) = succession(brokers, partition) else { return Ok(()) };
-    assign(brokers, via, partition, Some(replicas), random).await?;
-    let topic = elect_leaders::Topic { topic: &partition.topic, partitions: vec![partition.index] };
+    let named = (&*partition.topic, partition.index);
+    assign(brokers, via, named, Some(replicas), random).await?;
+
+    // The election is refused if the preferred replica is out of sync, so any response is acceptable.
+    elect_preferred(brokers, via, named, random).await?;
+    brokers.world.sleep(Duration::from_millis(random.within(0..ELECTION_PAUSE_MS_MAX))).await;
+    Ok(())
+}
+
+/// Requests a preferred leader election. Returns the partition's result, or `None` without a response.
+pub(super) async fn elect_preferred(
+    brokers: &Brokers,
+    via: usize,
+    (topic, index): (&str, i32),
+    random: &mut Random,
+) -> Result<Option<ErrorCode>, String> {
+    const VERSION: i16 = 2;
     let request = elect_leaders::Request {
-        topic_partitions: Some(vec![topic]),
+        topic_partitions: Some(vec![elect_leaders::Topic { topic, partitions: vec![index] }]),
         timeout_ms: ADMIN_TIMEOUT_MS,
         ..Default::default()
     };
-    // The election is refused if the preferred replica is out of sync, so any response is acceptable.
-    brokers.request(via, (VERSION, &request), random).await;
-    brokers.world.sleep(Duration::from_millis(random.within(0..ELECTION_PAUSE_MS_MAX))).await;
-    Ok(())
+    let Some(body) = brokers.request(via, (VERSION, &request), random).await else { return Ok(None) };
+
+    let response =
+        elect_leaders::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
+    let result = response.replica_election_results.first().and_then(|topic| topic.partition_result.first());
+    Ok(result.map(|result| result.error_code))
 }
 
 /// Starts a reassignment, or cancels the current one if `replicas` is `None`.
 pub(super) async fn assign(
     brokers: &Brokers,
     via: usize,
-    partition: &Partition,
+    (name, index): (&str, i32),
     replicas: Option<Vec<i32>>,
     random: &mut Random,
 ) -> CheckResult {
     const VERSION: i16 = 0;
     let Some(mut connection) = brokers.connect(via, random) else { return Ok(()) };
-    let asked = Asked { partition_index: partition.index, replicas: replicas.clone() };
-    let topic = Topic { name: &partition.topic, partitions: vec![asked] };
+    let asked = Asked { partition_index: index, replicas: replicas.clone() };
+    let topic = Topic { name, partitions: vec![asked] };
     let request = Request { topics: vec![topic], timeout_ms: ADMIN_TIMEOUT_MS, ..Default::default() };
     let Some(body) = brokers.call(&mut connection, VERSION, &request).await else { return Ok(()) };
     connection.close();

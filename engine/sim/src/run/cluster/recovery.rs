@@ -135,7 +135,8 @@ impl Run<'_> {
         let others =
             (0..self.plan.first).filter(|other| *other != broker).take(3).map(|other| id(other).0).collect();
         self.call(async move |brokers, random| {
-            assign(brokers, via, &bulk.producer.partition, Some(others), random).await
+            let partition = &bulk.producer.partition;
+            assign(brokers, via, (&partition.topic, partition.index), Some(others), random).await
         })?;
         self.pass(FAILOVER / 4)?;
         let disk = self.universe.machine(broker);

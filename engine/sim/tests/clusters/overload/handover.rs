@@ -1,9 +1,11 @@
 //! A planned leader change waits for the followers that lag behind `acks=1` records.
 
 use base::NodeId;
-use sim::run::cluster::overload::{Limit, LoadShape, Pace, Scenario};
+use metadata::PartitionState;
+use sim::run::cluster::overload::{Limit, LoadShape, Pace, PlannedChange, Scenario};
+use wire::ErrorCode;
 
-use super::{HEAVY, MIB, Outcome, SECOND, ensure, run};
+use super::{HEAVY, LIGHT, MIB, Outcome, SECOND, ensure, run, run_seed};
 use crate::cluster::{BROKERS, id};
 
 /// Lets the in-sync followers of `leader` fall seconds behind, and checks that `replace` loses nothing.
@@ -24,22 +26,178 @@ fn loses_nothing(
     ensure(!load.has_lost_records(), "acknowledged records were lost")
 }
 
+/// Checks a change both with followers that are seconds behind, and with followers that lack only the batches in flight.
+fn change_loses_nothing(change: PlannedChange) {
+    for (seed, link) in [(1, MIB), (2, 2 * MIB)] {
+        run_seed(seed, |cluster| {
+            cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; 2])?;
+            cluster.limit(0, Limit::Link(link));
+            let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(MIB * 3 / 4), ..HEAVY });
+            cluster.pass(8 * SECOND)?;
+
+            let epoch = first_partition(cluster).leader_epoch;
+            cluster.replace_leader(&load, change)?;
+            ensure(first_partition(cluster).leader_epoch > epoch, "the leader was not replaced")
+        });
+    }
+}
+
+fn first_partition(cluster: &Scenario<'_, '_>) -> PartitionState {
+    cluster.image().topic(HEAVY.topic).expect("the topic exists").partitions[0].clone()
+}
+
+fn node(broker: usize) -> NodeId {
+    NodeId(id(broker))
+}
+
 #[test]
 pub(super) fn shutdown_loses_no_acks_1_backlog() {
-    run(|cluster| {
-        cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; 2])?;
-        loses_nothing(cluster, 0, |cluster| {
-            cluster.shut_down(0);
-            Ok(())
-        })
-    });
+    change_loses_nothing(PlannedChange::Shutdown);
 }
 
 #[test]
 pub(super) fn maintenance_loses_no_acks_1_backlog() {
+    change_loses_nothing(PlannedChange::Maintenance);
+}
+
+#[test]
+pub(super) fn requested_election_loses_no_acks_1_backlog() {
+    change_loses_nothing(PlannedChange::Election);
+}
+
+#[test]
+pub(super) fn reassignment_loses_no_acks_1_backlog() {
+    change_loses_nothing(PlannedChange::Reassignment);
+}
+
+#[test]
+pub(super) fn core_move_loses_no_acks_1_backlog() {
+    change_loses_nothing(PlannedChange::CoreMove);
+}
+
+/// The first election waits for broker 1 only, so broker 2 still lacks records of the first leader.
+#[test]
+pub(super) fn second_election_waits_for_the_records_of_the_first_leader() {
+    run(|cluster| {
+        cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]])?;
+        cluster.limit(2, Limit::Link(MIB / 2));
+        let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(2 * MIB), ..HEAVY });
+        cluster.pass(2 * SECOND)?;
+        load.stop();
+        cluster.pass(SECOND / 10)?;
+        let end = load.last_acknowledged_offset(0).ok_or("nothing was acknowledged")?;
+
+        for replicas in [[1, 2, 0], [2, 0, 1]] {
+            cluster.assign(0, HEAVY.topic, replicas.map(node).into())?;
+            for _ in 0..5 {
+                cluster.elect(0, HEAVY.topic)?;
+            }
+            ensure(first_partition(cluster).leader == Some(node(replicas[0])), "the election failed")?;
+        }
+
+        let probe = cluster.produce(LoadShape { topic: HEAVY.topic, acks: 1, ..LIGHT });
+        cluster.pass(SECOND)?;
+        ensure(probe.last_acknowledged_offset(0) > Some(end + 10), "acknowledged records were lost")
+    });
+}
+
+#[test]
+pub(super) fn election_that_cannot_drain_fails_and_releases_its_producers() {
+    run(|cluster| {
+        // The slow follower must stay in the ISR.
+        cluster.min_isr = 3;
+        cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]])?;
+        cluster.create_on(LIGHT.topic, vec![vec![0, 2, 1]])?;
+        cluster.limit(1, Limit::Link(MIB / 2));
+        let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(2 * MIB), ..HEAVY });
+        let bystander = cluster.produce(LoadShape { acks: 1, ..LIGHT });
+        cluster.pass(3 * SECOND)?;
+
+        cluster.assign(2, HEAVY.topic, [1, 0, 2].map(node).into())?;
+        let result = cluster.elect(2, HEAVY.topic)?;
+        ensure(result == Some(ErrorCode::RequestTimedOut), &format!("the election returned {result:?}"))?;
+        ensure(bystander.longest_pause() < SECOND / 2, "a partition that stays was drained too")?;
+
+        cluster.pass(3 * SECOND)?;
+        ensure(first_partition(cluster).leader == Some(node(0)), "the leader was replaced")?;
+        ensure(cluster.measure(&load)? > MIB, "producers are still held")
+    });
+}
+
+/// Without a bound, the followers would need three minutes.
+#[test]
+pub(super) fn backlog_is_bounded_so_that_a_shutdown_hands_over_in_time() {
     run(|cluster| {
         cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; 2])?;
-        loses_nothing(cluster, 0, |cluster| cluster.set_maintenance(0, true))
+        cluster.limit(0, Limit::Link(MIB));
+        let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(5 * MIB), ..HEAVY });
+        cluster.begin_checks();
+        cluster.pass(20 * SECOND)?;
+        cluster.end_checks()?;
+
+        let began = cluster.universe().now();
+        cluster.shut_down(0);
+        let took = cluster.universe().now() - began;
+        ensure(took < 10 * SECOND, &format!("the shutdown took {took:?}"))?;
+
+        cluster
+            .wait_for(HEAVY.topic, SECOND, &|state| state.leader.is_some_and(|leader| leader != node(0)))?;
+        cluster.check_nothing_is_lost(&load)
+    });
+}
+
+/// The link becomes far slower than the bound has assumed.
+#[test]
+pub(super) fn shutdown_that_cannot_drain_keeps_the_partition_for_its_return() {
+    run(|cluster| {
+        cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]])?;
+        cluster.limit(0, Limit::Link(4 * MIB));
+        let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(6 * MIB), ..HEAVY });
+        cluster.pass(4 * SECOND)?;
+
+        cluster.limit(0, Limit::Link(MIB / 4));
+        let began = cluster.universe().now();
+        cluster.shut_down(0);
+        ensure(cluster.universe().now() - began < 46 * SECOND, "the shutdown took too long")?;
+        cluster.pass(10 * SECOND)?;
+        ensure(first_partition(cluster).leader.is_none(), "a follower took over without the records")?;
+
+        cluster.limit(0, Limit::Link(20 * MIB));
+        cluster.start(0);
+        cluster.check_nothing_is_lost(&load)
+    });
+}
+
+/// A follower in the ELR has every committed record, but none of the later ones.
+#[test]
+pub(super) fn shutdown_of_the_last_in_sync_replica_elects_no_shorter_log() {
+    run(|cluster| {
+        cluster.create_on(HEAVY.topic, vec![vec![0, 1]])?;
+        let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(MIB), ..HEAVY });
+        cluster.kill(1);
+        cluster.wait_for(HEAVY.topic, 10 * SECOND, &|state| state.elr == [node(1)])?;
+        cluster.pass(2 * SECOND)?;
+
+        cluster.shut_down(0);
+        cluster.start(1);
+        cluster.pass(20 * SECOND)?;
+        cluster.start(0);
+        cluster.check_nothing_is_lost(&load)
+    });
+}
+
+#[test]
+fn shutdown_of_a_healthy_broker_pauses_producers_only_briefly() {
+    run(|cluster| {
+        cluster.create(HEAVY.topic, 12)?;
+        let load =
+            cluster.produce(LoadShape { acks: 1, connections: 12, pace: Pace::Open(2 * MIB), ..HEAVY });
+        cluster.pass(2 * SECOND)?;
+
+        load.restart_measurement();
+        cluster.shut_down(1);
+        cluster.check_nothing_is_lost(&load)?;
+        ensure(load.latency(100) < SECOND / 5, &format!("a request took {:?}", load.latency(100)))
     });
 }
 

@@ -111,12 +111,24 @@ rules! {
         handover::preferred_leader_election_waits_for_an_acks_1_backlog,
     end_maintenance_with_unreplicated_acks: HandOverUnreplicatedAcks =>
         handover::end_of_maintenance_loses_no_acks_1_backlog,
+    elect_on_request_with_unreplicated_acks: HandOverUnreplicatedAcks =>
+        handover::requested_election_loses_no_acks_1_backlog,
+    reassign_with_unreplicated_acks: HandOverUnreplicatedAcks =>
+        handover::reassignment_loses_no_acks_1_backlog,
+    move_and_elect_with_unreplicated_acks: HandOverUnreplicatedAcks =>
+        handover::core_move_loses_no_acks_1_backlog,
+    give_up_a_drain: HandOverUnreplicatedAcks =>
+        handover::shutdown_that_cannot_drain_keeps_the_partition_for_its_return,
+    leave_a_shorter_log_eligible: HandOverUnreplicatedAcks =>
+        handover::shutdown_of_the_last_in_sync_replica_elects_no_shorter_log,
+    ignore_ack_backlog: IgnoreAckBacklog =>
+        handover::backlog_is_bounded_so_that_a_shutdown_hands_over_in_time,
+    forget_inherited_acks: ForgetInheritedAcks =>
+        handover::second_election_waits_for_the_records_of_the_first_leader,
+    keep_abandoned_drain: KeepAbandonedDrain =>
+        handover::election_that_cannot_drain_fails_and_releases_its_producers,
     hide_rejected_appends: HideRejectedAppends =>
         sick_broker::follower_without_space_for_large_batches_leaves_at_once,
-    ignore_drain_request: IgnoreDrainRequest =>
-        handover::preferred_leader_returns_under_a_steady_acks_1_backlog,
-    forget_unfit_successors: ForgetUnfitSuccessors =>
-        handover::shutdown_waits_for_a_sick_follower_that_must_take_over,
     acknowledge_alone_during_handover: AcknowledgeAloneDuringHandover =>
         sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
     expel_successors: ExpelSuccessors =>

@@ -18,8 +18,9 @@ use crate::node::errors;
 use crate::node::errors::{ApiError, error_fields};
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
+use crate::node::requests::common::leader_change::change_leaders;
 use crate::node::requests::common::partition_lookup;
-use crate::node::requests::common::stepped_change::{decide_in_steps, refuse_duplicates};
+use crate::node::requests::common::stepped_change::refuse_duplicates;
 use crate::node::view::ListenerView;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -82,11 +83,11 @@ async fn move_to_brokers<R: Runtime>(
 
     let timeout = ChangeTimeout::from_millis(request.timeout_ms);
     let may_resize = request.allow_replication_factor_change;
-    decide_in_steps(
+    change_leaders(
         call.core,
         timeout,
         requested,
-        |_| 1,
+        |requested: &ReassignPartition| (&requested.topic, requested.index),
         move |context, step| reassign(context, step, may_resize),
     )
     .await

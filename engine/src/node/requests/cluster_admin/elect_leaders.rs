@@ -1,8 +1,8 @@
 //! ElectLeaders (43): triggers preferred or unclean leader elections.
 //!
-//! A preferred election moves leadership to the preferred replica if it is in the ISR. An unclean election chooses an
-//! out-of-sync replica when no in-sync replica is available, and loses the records that this replica lacks. Elections
-//! after a broker fails or returns are automatic and do not need this API.
+//! A preferred election moves leadership to the preferred replica if it is in the ISR, once it has every acknowledged
+//! record. An unclean election chooses an out-of-sync replica when no in-sync replica is available, and loses the records
+//! that this replica lacks. Elections after a broker fails or returns are automatic and do not need this API.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -22,7 +22,8 @@ use crate::node::errors::{ApiError, error_fields};
 use crate::node::limits::CHANGE_COST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError};
-use crate::node::requests::common::stepped_change::{decide_in_steps, not_attempted, to_outcomes};
+use crate::node::requests::common::leader_change::change_leaders;
+use crate::node::requests::common::stepped_change::{not_attempted, to_outcomes};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -68,7 +69,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         elect_unclean(call.core, &requested, timeout).await
     } else {
         let requested = requested.into_iter().map(Ok).collect();
-        decide_in_steps(call.core, timeout, requested, |_| 1, elect_preferred).await
+        change_leaders(
+            call.core,
+            timeout,
+            requested,
+            |(topic, index): &(Arc<str>, i32)| (topic, *index),
+            elect_preferred,
+        )
+        .await
     };
 
     let elected = topics.iter().flat_map(expand).zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::record::BatchError;
-use base::{Bug, PartitionKey, TimeEstimate, TopicId, planted};
+use base::{PartitionKey, TimeEstimate};
 use metadata::Operation;
 use metadata::security::Quota;
 use rustc_hash::FxBuildHasher;
@@ -17,11 +17,9 @@ use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader, Wr
 
 use super::produce_append::{BatchOutcome, ProduceContext, ProduceTopic};
 use super::produce_hints::{LeaderHints, VERSION_WITH_HINTS};
+use super::produce_hold::{admit, find_topic};
 use super::produce_remote::{RemoteAppends, RemotePart, log_append_time, timed};
-use crate::node::admission::demand::ProduceDemand;
 use crate::node::admission::permit::ProducePermit;
-use crate::node::admission::state::HoldAbandoned;
-use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
@@ -32,9 +30,6 @@ use crate::node::purgatory::produce::{Acks, ProduceAppends, ProduceCompletion};
 use crate::node::requests::common::call::{ConnectionState, RequestError};
 use crate::node::requests::common::permit::Permit;
 use crate::node::transactions::admission::Admissions;
-
-/// The timeout of an `acks=1` request has no effect otherwise, so a producer may have set it far too low.
-const RAISED_TIMEOUT_MS_MIN: i32 = 30_000;
 
 /// The outcomes of a request's batches.
 struct ProduceOutcomes<'a> {
@@ -55,10 +50,7 @@ pub(crate) async fn serve<R: Runtime>(
 ) -> Result<(), RequestError> {
     let version = header.api_version;
     let bytes = body.remaining();
-    let mut request = Request::decode(version, &mut body)?;
-    if request.acks == 1 && core.replicas.has_health_reports() {
-        raise_acks(core, version, &mut request);
-    }
+    let request = Request::decode(version, &mut body)?;
 
     let permit = Permit::of(core, &session.caller);
     // If the transactional ID is not authorized, every batch in the request is rejected.
@@ -160,7 +152,6 @@ impl<'a> ProduceOutcomes<'a> {
             let result = match context.append(topic, index, batch, predecessor).await {
                 BatchOutcome::Local { key, appended, append_time } => {
                     self.local.add(key, &appended, results.position(), sequence);
-                    context.core.replicas.record_produced(key, appended.end, self.local.acks());
                     accepted(index, &appended, append_time)
                 }
                 BatchOutcome::Remote { batch, append_time } => {
@@ -238,92 +229,6 @@ async fn verify_transaction<R: Runtime>(
 ) -> Admissions {
     let may_write = |topic: &str| permit.topic(Operation::Write, topic).is_ok();
     core.transactions.admit_transactional_batches(&core.catalog(), id, version, request, may_write).await
-}
-
-fn find_topic<'a>(catalog: &'a Catalog, version: i16, topic: &TopicData<'_>) -> Option<&'a Rc<TopicEntry>> {
-    if version >= 13 { catalog.topic_by_id(TopicId(topic.topic_id)) } else { catalog.topic(topic.name) }
-}
-
-/// Turns `acks=1` into `acks=all` if this broker is about to lose one of the request's partitions.
-#[cold]
-fn raise_acks<R: Runtime>(core: &Core<R>, version: i16, request: &mut Request<'_>) {
-    let (catalog, now) = (core.catalog(), core.monotonic());
-    let expects_handover = |topic: TopicData<'_>| {
-        let partitions =
-            find_topic(&catalog, version, &topic).map_or(&[][..], |entry| &entry.topic.partitions);
-        let mut written =
-            topic.partition_data.iter().filter_map(|data| partitions.get(usize::try_from(data.index).ok()?));
-        written.any(|partition| core.replicas.expects_handover(partition, now))
-    };
-
-    if request.topic_data.iter().any(expects_handover) && !planted(Bug::AcknowledgeAloneDuringHandover) {
-        request.acks = -1;
-        request.timeout_ms = request.timeout_ms.max(RAISED_TIMEOUT_MS_MIN);
-    }
-}
-
-/// A standalone broker has no ISR or quorum to protect, so its requests wait only for memory.
-fn demand_of<R: Runtime>(core: &Core<R>, version: i16, request: &Request<'_>) -> ProduceDemand {
-    let (catalog, mut demand) = (core.catalog(), ProduceDemand::default());
-    if !core.node.has_peers(catalog.image()) {
-        return demand;
-    }
-
-    for topic in &request.topic_data {
-        let Some(entry) = find_topic(&catalog, version, &topic) else { continue };
-        for data in &topic.partition_data {
-            if let Some(partition) =
-                usize::try_from(data.index).ok().and_then(|i| entry.topic.partitions.get(i))
-            {
-                let bytes = data.records.as_bytes().map_or(0, <[u8]>::len);
-                demand.add(&core.node, entry, partition, request.acks, bytes);
-            }
-        }
-    }
-    demand
-}
-
-/// Waits until the request's path has capacity for it, and none of its partitions is moving to another core.
-async fn admit<R: Runtime>(
-    core: &Core<R>,
-    version: i16,
-    request: &Request<'_>,
-    out: &Outbox<RecordBytes<R>>,
-    session: &mut ConnectionState<R>,
-) -> Result<Option<ProducePermit>, HoldAbandoned> {
-    let is_written = |key| writes_to(core, request, key);
-    let mut has_waited = false;
-    loop {
-        let demand = demand_of(core, version, request);
-        let admitted = core
-            .admission
-            .admit(&demand, &mut session.produced, request.timeout_ms, || out.is_closed())
-            .await;
-        // A producer with `acks=0` would not retry a rejected request.
-        let admitted = if request.acks == 0 { admitted.or(Ok(None)) } else { admitted };
-        if !core.mover.holds(is_written) {
-            return admitted;
-        }
-
-        // Leave the admitted capacity to other partitions during the move, but only once, so that moves cannot starve
-        // the request. An abandoned request waits too, so that its rejection is recorded on the partition's new core.
-        let kept = (has_waited || admitted.is_err()).then_some(admitted);
-        has_waited = true;
-        out.flush();
-        Box::pin(core.mover.until_released(is_written)).await;
-        if let Some(admitted) = kept {
-            return admitted;
-        }
-    }
-}
-
-fn writes_to<R: Runtime>(core: &Core<R>, request: &Request<'_>, key: PartitionKey) -> bool {
-    let catalog = core.catalog();
-    let name = catalog.topic_by_id(key.topic).map(|entry| entry.topic.name.as_str());
-    request.topic_data.iter().any(|topic| {
-        (topic.topic_id == key.topic.0 || Some(topic.name) == name)
-            && topic.partition_data.iter().any(|partition| partition.index == key.index)
-    })
 }
 
 fn accepted(index: i32, appended: &Appended, append_time: i64) -> PartitionResponse<'static> {

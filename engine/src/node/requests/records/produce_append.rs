@@ -176,8 +176,11 @@ impl<R: Runtime> ProduceContext<'_, R> {
             }
             None => None,
         };
-        let checks =
-            BatchChecks { verification, follows_forwarded_batch: predecessor == Predecessor::Forwarded };
+        let checks = BatchChecks {
+            verification,
+            follows_forwarded_batch: predecessor == Predecessor::Forwarded,
+            is_leader_ack: self.acks == 1,
+        };
         self.core.counters.produce_batches.add(1);
         self.core.counters.produce_bytes.add(batch.len() as u64);
 

@@ -7,6 +7,7 @@ use sim_machine::{Random, sites};
 
 use super::limit::Limit;
 use super::load::{LoadShape, Pace};
+use super::planned_change::PlannedChange;
 use super::scenario::{STEPS_PER_CHECK, Scenario};
 use super::sickness::{Sickness, check_recovered};
 use crate::run::cluster::brokers::BROKERS;
@@ -39,6 +40,8 @@ pub(in crate::run::cluster) struct OverloadPlan {
     has_acks_one: bool,
     /// If set, one broker gets sick instead of all being limited. The number selects the broker.
     sick: Option<(usize, Sickness)>,
+    /// What replaces a leader of the `acks=1` load after the checks.
+    planned_change: PlannedChange,
 }
 
 impl OverloadPlan {
@@ -64,9 +67,10 @@ impl OverloadPlan {
             connections_per_partition: 1 << random.index(3),
             request_bytes: 8 << 10 << random.index(4),
             spans_partitions: random.coin(),
-            has_acks_one: random.index(4) == 0,
+            has_acks_one: random.index(4) < 2,
             sick: (is_early && random.index(3) == 0)
                 .then(|| (random.index(BROKERS), Sickness::ALL[random.index(Sickness::ALL.len())])),
+            planned_change: PlannedChange::ALL[random.index(PlannedChange::ALL.len())],
         }
     }
 }
@@ -100,18 +104,21 @@ impl Run<'_> {
         scenario.run.brokers.trace(|| format!("{plan:?}"));
         scenario.states_disk_limits = plan.states_disk_limits;
         scenario.limit_all(plan.limit);
-        for shape in shapes {
-            scenario.produce(*shape);
-        }
+        let loads: Vec<_> = shapes.iter().map(|shape| scenario.produce(*shape)).collect();
 
         // Forced segment rolls, trims and checkpoints multiply the I/O, so on a limited disk they are a fault.
         sites::suspend(plan.limit.disk_cap().is_some());
         scenario.begin_checks();
         scenario.pass_with_harmless_acts(SECONDS)?;
+
+        let mut result = scenario.end_checks();
+        if let (Ok(()), [_, acks_one]) = (&result, &loads[..]) {
+            result = scenario.replace_leader(acks_one, plan.planned_change);
+        }
         sites::suspend(false);
 
         scenario.run.brokers.story.borrow_mut().overloads += 1;
-        scenario.end_checks().map_err(|error| format!("{error} ({:?}; {scenario})", plan.limit))
+        result.map_err(|error| format!("{error} ({:?}; {scenario})", plan.limit))
     }
 
     /// Loads are routed by the newest metadata, which a broker that needs a snapshot gets late.

@@ -76,6 +76,7 @@ pub struct Load {
     /// The highest acknowledged offset of each partition.
     last_offsets: RefCell<BTreeMap<i32, i64>>,
     has_lost_records: Cell<bool>,
+    first_partition_acks: Cell<u64>,
 }
 
 impl Load {
@@ -93,6 +94,7 @@ impl Load {
             accepted: vec![Cell::new(0); shape.connections],
             last_offsets: RefCell::default(),
             has_lost_records: Cell::new(false),
+            first_partition_acks: Cell::new(0),
         });
 
         for number in 0..shape.connections {
@@ -140,6 +142,16 @@ impl Load {
     #[must_use]
     pub fn has_lost_records(&self) -> bool {
         self.has_lost_records.get()
+    }
+
+    /// The highest offset that was acknowledged in a partition.
+    #[must_use]
+    pub fn last_acknowledged_offset(&self, partition: i32) -> Option<i64> {
+        self.last_offsets.borrow().get(&partition).copied()
+    }
+
+    pub(super) fn acknowledgements_of_first_partition(&self) -> u64 {
+        self.first_partition_acks.get()
     }
 
     /// The bytes that brokers have read and not acknowledged, beyond one request per connection.
@@ -266,6 +278,7 @@ impl Load {
             let is_reused =
                 earlier_offsets.get(&result.index).is_some_and(|last| result.base_offset <= *last);
             self.has_lost_records.update(|has_lost| has_lost || is_reused);
+            self.first_partition_acks.update(|count| count + u64::from(result.index == 0));
 
             let mut last_offsets = self.last_offsets.borrow_mut();
             let last = last_offsets.entry(result.index).or_default();

@@ -8,6 +8,7 @@
 //! | `monitor` | checks the invariants |
 //! | `scenario` | the steps that random runs and scripted tests share |
 //! | `sickness` | one sick broker, and the throughput that producers must regain |
+//! | `planned_change` | leader changes that must lose no `acks=1` record |
 //! | `episode` | the overload of a random run |
 //!
 //! Invariants while no fault is active:
@@ -26,6 +27,7 @@ mod episode;
 mod limit;
 mod load;
 mod monitor;
+mod planned_change;
 mod probes;
 mod scenario;
 mod sickness;
@@ -33,5 +35,6 @@ mod sickness;
 pub(super) use episode::OverloadPlan;
 pub use limit::Limit;
 pub use load::{Load, LoadShape, Pace};
+pub use planned_change::PlannedChange;
 pub use scenario::{Scenario, script};
 pub use sickness::{Sickness, check_recovered};

@@ -1,0 +1,125 @@
+//! Decides when a Produce request may append its batches.
+
+use std::rc::Rc;
+
+use base::io::Runtime;
+use base::{PartitionKey, TopicId};
+use wire::produce::{Request, TopicData};
+
+use crate::node::admission::demand::ProduceDemand;
+use crate::node::admission::permit::ProducePermit;
+use crate::node::admission::state::HoldAbandoned;
+use crate::node::catalog::{Catalog, TopicEntry};
+use crate::node::connection::outbox::Outbox;
+use crate::node::connection::piece::RecordBytes;
+use crate::node::core::Core;
+use crate::node::held_partitions::HeldPartitions;
+use crate::node::requests::common::call::ConnectionState;
+
+/// Waits until the request's path has capacity for it, and none of its partitions is moving to another core. With
+/// `acks=1`, it also waits while one of them is being drained, or has too large a backlog.
+pub(super) async fn admit<R: Runtime>(
+    core: &Core<R>,
+    version: i16,
+    request: &Request<'_>,
+    out: &Outbox<RecordBytes<R>>,
+    session: &mut ConnectionState<R>,
+) -> Result<Option<ProducePermit>, HoldAbandoned> {
+    let is_written = |key| writes_to(core, request, key);
+    let is_draining = || is_held(core, version, request, &core.node.draining);
+    let awaits_followers = || is_draining() || is_held(core, version, request, &core.node.backlogged);
+    let is_closed = || out.is_closed();
+    let mut has_waited = false;
+
+    loop {
+        let mut admitted = Ok(None);
+        if awaits_followers() {
+            out.flush();
+            let wait = core.admission.hold_while(&awaits_followers, request.timeout_ms, &is_closed);
+            admitted = Box::pin(wait).await.map(|()| None);
+        }
+        if admitted.is_ok() {
+            let demand = demand_of(core, version, request);
+            admitted =
+                core.admission.admit(&demand, &mut session.produced, request.timeout_ms, is_closed).await;
+        }
+
+        // A producer with `acks=0` would not retry a rejected request.
+        let admitted = if request.acks == 0 { admitted.or(Ok(None)) } else { admitted };
+        if admitted.is_ok() && is_draining() {
+            continue;
+        }
+        if !core.mover.holds(is_written) {
+            return admitted;
+        }
+
+        // Leave the admitted capacity to other partitions during the move, but only once, so that moves cannot starve
+        // the request. An abandoned request waits too, so that its rejection is recorded on the partition's new core.
+        let kept = (has_waited || admitted.is_err()).then_some(admitted);
+        has_waited = true;
+        out.flush();
+        Box::pin(core.mover.until_released(is_written)).await;
+        if let Some(admitted) = kept {
+            return admitted;
+        }
+    }
+}
+
+/// Whether the request has `acks=1`, and writes to a partition in `held` that this broker still leads.
+#[inline]
+fn is_held<R: Runtime>(core: &Core<R>, version: i16, request: &Request<'_>, held: &HeldPartitions) -> bool {
+    if request.acks != 1 || !held.has_any() {
+        return false;
+    }
+
+    let (catalog, node) = (core.catalog(), &core.node);
+    request.topic_data.iter().any(|topic| {
+        let Some(entry) = find_topic(&catalog, version, &topic) else { return false };
+        topic.partition_data.iter().any(|data| {
+            let key = PartitionKey { topic: entry.topic.id, index: data.index };
+            entry.route(node, data.index).is_some_and(|route| {
+                route.leader == Some(node.id)
+                    && held.contains(key, route.leader_epoch)
+                    && node.successors.after(key, route.leader_epoch).is_none()
+            })
+        })
+    })
+}
+
+/// A standalone broker has no ISR or quorum to protect, so its requests wait only for memory.
+fn demand_of<R: Runtime>(core: &Core<R>, version: i16, request: &Request<'_>) -> ProduceDemand {
+    let (catalog, mut demand) = (core.catalog(), ProduceDemand::default());
+    if !core.node.has_peers(catalog.image()) {
+        return demand;
+    }
+
+    for topic in &request.topic_data {
+        let Some(entry) = find_topic(&catalog, version, &topic) else { continue };
+        for data in &topic.partition_data {
+            if let Some(partition) =
+                usize::try_from(data.index).ok().and_then(|i| entry.topic.partitions.get(i))
+            {
+                let bytes = data.records.as_bytes().map_or(0, <[u8]>::len);
+                demand.add(&core.node, entry, partition, request.acks, bytes);
+            }
+        }
+    }
+    demand
+}
+
+fn writes_to<R: Runtime>(core: &Core<R>, request: &Request<'_>, key: PartitionKey) -> bool {
+    let catalog = core.catalog();
+    let name = catalog.topic_by_id(key.topic).map(|entry| entry.topic.name.as_str());
+    request.topic_data.iter().any(|topic| {
+        (topic.topic_id == key.topic.0 || Some(topic.name) == name)
+            && topic.partition_data.iter().any(|partition| partition.index == key.index)
+    })
+}
+
+pub(super) fn find_topic<'a>(
+    catalog: &'a Catalog,
+    version: i16,
+    topic: &TopicData<'_>,
+) -> Option<&'a Rc<TopicEntry>> {
+    if version >= 13 { catalog.topic_by_id(TopicId(topic.topic_id)) } else { catalog.topic(topic.name) }
+}
