@@ -54,7 +54,9 @@ pub(crate) fn check_interrupt(stop: &AtomicBool) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn ignores_hangup() -> bool {
+/// Whether this process ignores SIGHUP, as it does under `nohup`.
+#[must_use]
+pub fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask =
         status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
+
 use super::directory;
 use super::error::StartError;
 use super::running::RunningBroker;
@@ -28,19 +30,18 @@ impl RunningBroker {
     }
 }
 
-/// Runs a broker until it receives a signal. Prints one line once it is serving, and returns after a clean shutdown.
-/// Another signal, at least a second after the first, exits the process immediately without losing acknowledged
-/// records.
+/// Runs a broker until it receives one of `stop_signals`. Prints one line once it is serving, and returns after a clean
+/// shutdown. Another signal, at least a second after the first, exits the process immediately, as in a crash. SIGHUP never
+/// does, because a terminal can close during the shutdown.
 ///
 /// If a log directory that was unmounted or too full at startup becomes usable, the broker shuts down and `restart`
 /// replaces the process.
 ///
 /// # Errors
 /// See [`StartError`] and [`StartError::exit_code`].
-pub fn run(config: Config, restart: Option<Command>) -> Result<(), StartError> {
-    let mut signals =
-        signal_hook::iterator::Signals::new([signal_hook::consts::SIGTERM, signal_hook::consts::SIGINT])
-            .map_err(|e| StartError::failed(format!("failed to install signal handlers: {e}")))?;
+pub fn run(config: Config, restart: Option<Command>, stop_signals: &[Signal]) -> Result<(), StartError> {
+    let mut signals = signal_hook::iterator::Signals::new(stop_signals.iter().map(|signal| signal.as_raw()))
+        .map_err(|e| StartError::failed(format!("failed to install signal handlers: {e}")))?;
     let began = Instant::now();
     keep_pages_small();
     if let Err(error) = runtime::heap::start_purge_thread() {
@@ -51,8 +52,11 @@ pub fn run(config: Config, restart: Option<Command>) -> Result<(), StartError> {
     let stop = Arc::new(AtomicBool::new(false));
     let told_to_stop = stop.clone();
     let forward_signals = move || {
-        for _ in signals.forever() {
-            told_to_stop.store(true, Ordering::Relaxed);
+        for signal in signals.forever() {
+            let was_stopping = told_to_stop.swap(true, Ordering::Relaxed);
+            if was_stopping && signal == signal_hook::consts::SIGHUP {
+                continue;
+            }
             if wish.send(Instant::now()).is_err() {
                 return;
             }

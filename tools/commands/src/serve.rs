@@ -15,7 +15,8 @@ use super::settings;
 #[command(after_help = "\
 Settings apply in this order, highest precedence first: flags, --set, RINGLOG_*
 environment variables, the --config file. For example, RINGLOG_NUM_PARTITIONS
-sets num.partitions. SIGTERM shuts the broker down gracefully with exit code 0.")]
+sets num.partitions. SIGTERM, SIGINT and SIGHUP shut the broker down gracefully
+with exit code 0.")]
 pub struct ServeArgs {
     /// Data directory, or a comma-separated list with one per disk (sets log.dirs)
     #[arg(long, value_name = "DIR")]
@@ -106,6 +107,11 @@ pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
     Ok(server::run(
         Config { host_probe: Some(perf::bench::remote::probe_host), ..config },
         restart_command(args),
+        if perf::stop::ignores_hangup() {
+            &[Signal::TERM, Signal::INT]
+        } else {
+            &[Signal::TERM, Signal::INT, Signal::HUP]
+        },
     )?)
 }
 

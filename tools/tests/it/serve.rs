@@ -200,6 +200,26 @@ fn two_sigterms_in_quick_succession_count_as_one() {
 }
 
 #[test]
+fn sighup_stops_the_broker_cleanly_unless_it_is_ignored() {
+    let dir = directory();
+    let start_with = |disposition: &str| {
+        let mut command = Command::new("env");
+        command.args([disposition, env!("CARGO_BIN_EXE_ringlog")]);
+        Process::run(command.args(serve(&dir.path().join("data"), "0", &SETTINGS))).expect("it starts")
+    };
+
+    let mut broker = start_with("--default-signal=HUP");
+    broker.signal(Signal::HUP);
+    assert_eq!(broker.ended_within(PATIENCE).expect("it ends").code(), Some(0));
+    assert!(broker.said().contains("stopped"), "{}", broker.said());
+
+    let mut broker = start_with("--ignore-signal=HUP");
+    broker.signal(Signal::HUP);
+    assert_eq!(broker.ended_within(Duration::from_millis(500)), None);
+    broker.client().create_topic("served", 1, &[]);
+}
+
+#[test]
 fn later_sigterm_aborts_the_drain_without_losing_acknowledged_records() {
     const BIG: usize = 512 * 1024;
     const FETCHES: usize = 60;
