@@ -2,6 +2,7 @@
 //! and quarantined, and the surrounding records must stay readable.
 
 mod bad_blocks;
+mod base_offsets;
 mod compacted;
 mod environment;
 mod lengths;

@@ -5,15 +5,14 @@
 //! so all returned bytes are verified. A skipped batch may be corrupt, and is then treated as absent.
 
 use base::Offset;
-use base::io::{Disk, DiskError};
-use base::record::BatchHeader;
+use base::io::{Disk, DiskError, Slice};
 use futures_util::FutureExt;
 
 use super::quarantine::CORRUPTIONS_PER_READ_MAX;
 use super::state::SegmentVerifier;
+use crate::log::CorruptRange;
 use crate::log::integrity::{self, Expectation};
-use crate::log::scan::{CorruptBatch, HeaderScanner, ScannedBatch, Step};
-use crate::log::{CorruptRange, CorruptionCause};
+use crate::log::scan::{CorruptBatch, GapCheck, HeaderScanner, ScannedBatch, Step};
 use crate::shard::read::fetched::FetchError;
 use crate::shard::read::segment_reader::range::ReadRange;
 use crate::shard::read::segment_reader::source::SegmentSource;
@@ -94,18 +93,14 @@ impl<D: Disk> SegmentVerifier<D> {
             let len = want.min((end - position) as usize);
             let ReadRange { slices, read_error } =
                 self.segment_reader.read_prefix(source, position, len).await?;
+
             let mut headers = HeaderScanner::new(&slices, position, end, source.base);
             let is_corrupt = loop {
-                match headers.next() {
-                    Ok(Step::Batch(found))
-                        if self.check_batch_header(source, &found.header, walk.at.1)?.is_some() =>
-                    {
-                        break true;
-                    }
+                match self.next_checked_header(source, &mut headers, walk.at.1)? {
                     Ok(Step::Batch(found)) if wanted(&found) => return Ok(Some(found)),
                     Ok(Step::Batch(found)) => walk.advance_past(&found),
                     Ok(Step::More { position: at }) => {
-                        // The next header extends past the bytes that were read, possibly into an unreadable block.
+                        // A header extends past the bytes that were read, possibly into an unreadable block.
                         let is_stalled = at == position;
                         want = if is_stalled { want * 2 } else { WALK_BYTES };
                         break is_stalled && read_error.is_some();
@@ -174,12 +169,19 @@ impl<D: Disk> SegmentVerifier<D> {
         Ok(())
     }
 
-    fn check_batch_header(
+    /// Like [`HeaderScanner::next`], but also checks the batch's leader epoch and offsets, given that `next` is expected.
+    fn next_checked_header(
         &self,
         source: &SegmentSource<D>,
-        header: &BatchHeader,
+        headers: &mut HeaderScanner<'_, Slice<D::Chunk>>,
         next: Offset,
-    ) -> Result<Option<CorruptionCause>, FetchError> {
+    ) -> Result<Result<Step, CorruptBatch>, FetchError> {
+        let found = match headers.next() {
+            Ok(Step::Batch(found)) => found,
+            other => return Ok(other),
+        };
+        let position = found.position;
+
         let partition = self.table.hosted(source.key)?;
         let expectation = Expectation {
             next,
@@ -187,6 +189,14 @@ impl<D: Disk> SegmentVerifier<D> {
             gaps: partition.may_have_gaps(),
             epochs: partition.epochs(),
         };
-        Ok(integrity::header_flaw(header, expectation))
+        if integrity::header_flaw(&found.header, expectation).is_some() {
+            return Ok(Err(CorruptBatch { position }));
+        }
+
+        Ok(match headers.check_gap(&found.header, next) {
+            GapCheck::Passed => Ok(Step::Batch(found)),
+            GapCheck::Overlaps => Err(CorruptBatch { position }),
+            GapCheck::NeedsNextHeader => Ok(Step::More { position }),
+        })
     }
 }

@@ -15,7 +15,7 @@ use super::files::FileReader;
 use crate::journal::ExtentView;
 use crate::log::index::{Entry, OffsetEntry};
 use crate::log::names::SegmentFile;
-use crate::log::scan::flaw;
+use crate::log::scan::{GapCheck, HeaderScanner, flaw};
 
 pub(super) struct SalvagedBatch {
     pub(super) header: BatchHeader,
@@ -72,11 +72,8 @@ impl<'a, D: Disk> SegmentSource<'a, D> {
     }
 
     pub(super) async fn next(&mut self) -> DiskResult<Option<SalvagedBatch>> {
-        let continues = |batch: &SalvagedBatch, source: &Self| {
-            source.allows_gaps || batch.header.base_offset() == source.offsets.start
-        };
         let batch = match self.read_stored(self.position).await? {
-            Some(batch) if continues(&batch, self) => Some(batch),
+            Some(batch) if self.continues_log(&batch).await? => Some(batch),
             _ => {
                 let journaled = self.next_journaled().await?;
                 let before = journaled.as_ref().map_or(u64::MAX, |batch| batch.position);
@@ -88,6 +85,21 @@ impl<'a, D: Disk> SegmentSource<'a, D> {
             self.offsets.start = batch.header.next_offset();
         }
         Ok(batch)
+    }
+
+    /// Whether the base offset of a batch that directly follows the previous one can be trusted.
+    async fn continues_log(&mut self, batch: &SalvagedBatch) -> DiskResult<bool> {
+        if batch.header.base_offset() == self.offsets.start {
+            return Ok(true);
+        }
+        if !self.allows_gaps {
+            return Ok(false);
+        }
+
+        let end = batch.position + batch.bytes.len() as u64;
+        let next_header = [self.file.read(end, HEADER_BYTES).await?];
+        let ahead = HeaderScanner::new(&next_header, end, u64::MAX, self.offsets.start);
+        Ok(ahead.check_gap(&batch.header, self.offsets.start) != GapCheck::Overlaps)
     }
 
     fn validate(&self, bytes: Vec<u8>, position: u64, is_in_file: bool) -> Option<SalvagedBatch> {
