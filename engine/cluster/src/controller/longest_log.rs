@@ -197,7 +197,9 @@ pub fn elect_longest_log(
     let has_intact = complete
         .iter()
         .any(|(node, log)| known.is_eligible(*node) && log.is_writable && !image.has_unchecked_logs(*node));
-    if !is_certain && !has_intact {
+    // The last ISR members may have acknowledged `acks=1` records after the others left, and then stopped without a quorum.
+    let skips_isr = !known.isr.is_empty() && !complete.iter().any(|(node, _)| known.isr.contains(node));
+    if !is_certain && !has_intact || skips_isr {
         mark_doubtful(image, &mut state);
     }
     Some(MetadataRecord::PartitionChanged { key, state })

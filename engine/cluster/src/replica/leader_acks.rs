@@ -52,7 +52,8 @@ impl LeaderState {
         let acknowledged = self.leader_acks.end.max(inherited);
 
         // Every replica that can be elected has the committed records, even if it has not responded yet.
-        let lacks = move |end: Offset| end.max(self.high_watermark) < acknowledged;
+        // The leader's own flush counts too. A request that still waited for it would fail, and its retry be a duplicate.
+        let lacks = move |end: Offset| end.min(self.durable_end).max(self.high_watermark) < acknowledged;
         self.follower_ends().filter(move |(_, end)| lacks(*end)).map(|(node, _)| node)
     }
 

@@ -75,7 +75,7 @@ pub struct LeaderState {
     /// Whether the leader is currently reporting to the controller that it lacks committed records (`missing`).
     is_reporting: bool,
     /// The leader's own log is durable below this offset.
-    durable_end: Offset,
+    pub(super) durable_end: Offset,
     /// Records below this offset may be sent to followers, even if the leader is still flushing them.
     sendable_end: Offset,
     pub(super) leader_acks: LeaderAcks,

@@ -136,7 +136,7 @@ impl<R: Runtime> ProduceAdmission<R> {
     /// Waits while `is_held` returns true. It is polled, because any core can change its result.
     pub(crate) async fn hold_while(
         &self,
-        is_held: &dyn Fn() -> bool,
+        is_held: &mut dyn FnMut() -> bool,
         timeout_ms: i32,
         is_closed: &dyn Fn() -> bool,
     ) -> Result<(), HoldAbandoned> {

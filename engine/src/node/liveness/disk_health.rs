@@ -14,6 +14,7 @@
 //! leaderships after the same delay as a restarted broker.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -114,7 +115,8 @@ impl<R: Runtime> BrokerLiveness<R> {
                     shard.blocked_since(asked_at),
                 )
             };
-            let (is_offline, latency, is_full, blocked) = self.context.call_shard(core, probe).await;
+            let (is_offline, latency, is_full, blocked) =
+                self.await_core(core, self.context.call_shard(core, probe)).await;
             self.record_cpu_delay(asked_at.after(blocked));
 
             worst.is_offline |= is_offline;
@@ -138,6 +140,26 @@ impl<R: Runtime> BrokerLiveness<R> {
             self.lost_directories.borrow_mut().remove(&index);
         }
         worst
+    }
+
+    /// Awaits a call to a core, and lists that core as hung while the call is overdue.
+    pub(super) async fn await_core<T>(&self, core: CoreId, call: impl Future<Output = T>) -> T {
+        let mut call = pin!(call);
+        // Counting intervals excludes the time in which the whole process was paused.
+        let mut patience = self.context.node.settings.liveness.replica_lag_max;
+        loop {
+            if let Some(response) =
+                self.context.runtime.run_with_timeout(DISK_CHECK_INTERVAL, &mut call).await
+            {
+                self.hung_cores.borrow_mut().remove(&core);
+                return response;
+            }
+
+            if patience.is_zero() {
+                self.hung_cores.borrow_mut().insert(core);
+            }
+            patience = patience.saturating_sub(DISK_CHECK_INTERVAL);
+        }
     }
 
     fn other_live_brokers(&self) -> usize {

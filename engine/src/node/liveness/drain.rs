@@ -4,7 +4,7 @@
 //! Producers wait before the append. Had their batches been appended, the leader change would leave the outcome unknown,
 //! and their retries would be duplicates.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -19,24 +19,66 @@ use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::change_log::ChangeCause;
 use crate::node::replicas::leader_acks::DRAIN_ROUND;
 
+/// Collects the cores' reports for one request.
+#[derive(Default)]
+struct Round {
+    /// `None` once the response is sent.
+    reports: RefCell<Option<Vec<DrainReport>>>,
+    awaited: Cell<usize>,
+    complete: Signal,
+}
+
 impl<R: Runtime> BrokerLiveness<R> {
     /// Runs one round of a drain, and sends the reports to the requester.
     pub(in crate::node) async fn handle_drain(self: Rc<Self>, from: NodeId, requests: Vec<DrainRequest>) {
         let mut reports = Vec::new();
         let mut by_core: BTreeMap<CoreId, Vec<DrainRequest>> = BTreeMap::new();
         for (request, core) in self.begin_drains(requests) {
-            match core.filter(|core| !self.has_lost_disk(*core)) {
+            match core.filter(|core| !self.counts_as_crashed(*core)) {
                 Some(core) => by_core.entry(core).or_default().push(request),
                 None => reports.push(request.report(Vec::new())),
             }
         }
-        reports.extend(self.collect_reports(by_core).await);
 
-        if from == self.context.node.id {
-            self.record_drain_reports(from, reports);
+        // One message lets the requester commit one change. A core that responds later sends its own.
+        let round = Rc::new(Round { reports: RefCell::new(Some(reports)), ..Round::default() });
+        round.awaited.set(by_core.len());
+        let complete = round.complete.wait();
+        for (core, requests) in by_core {
+            self.context.runtime.spawn(self.clone().ask_core(core, requests, from, round.clone()));
+        }
+
+        if round.awaited.get() > 0 {
+            self.context.wait_at_most(2 * DRAIN_ROUND, complete).await;
+        }
+        self.send_drain_reports(from, round.reports.take().unwrap_or_default());
+    }
+
+    async fn ask_core(
+        self: Rc<Self>,
+        core: CoreId,
+        requests: Vec<DrainRequest>,
+        from: NodeId,
+        round: Rc<Round>,
+    ) {
+        let call = self.context.call(&self.replicas, core, |replicas| replicas.report_drains(requests));
+        let reports = self.await_core(core, call).await;
+
+        match round.reports.borrow_mut().as_mut() {
+            Some(collected) => collected.extend(reports),
+            None => self.send_drain_reports(from, reports),
+        }
+        if round.awaited.replace(round.awaited.get() - 1) == 1 {
+            round.complete.notify();
+        }
+    }
+
+    fn send_drain_reports(&self, to: NodeId, reports: Vec<DrainReport>) {
+        if to == self.context.node.id {
+            self.record_drain_reports(to, reports);
         } else {
             // Ignore a send error, because the requester repeats its request.
-            let _ = self.peers.send(from, RpcMessage::DrainReports(reports).encode());
+            let _ = self.peers.send(to, RpcMessage::DrainReports(reports).encode());
         }
     }
 
@@ -67,48 +109,12 @@ impl<R: Runtime> BrokerLiveness<R> {
         accepted
     }
 
-    /// A disk that has failed or hangs counts as a crash, because it may never return the records.
-    fn has_lost_disk(&self, core: CoreId) -> bool {
+    /// A failed or hung disk, or a hung core, may never return the records.
+    fn counts_as_crashed(&self, core: CoreId) -> bool {
         let node = &self.context.node;
         self.has_failed_disk(node.id)
             || self.lost_directories.borrow().contains(&node.log_dirs.index_of(core))
-    }
-
-    /// Asks the cores for their reports. A core that does not respond within the replica lag time counts as crashed too.
-    async fn collect_reports(
-        self: &Rc<Self>,
-        by_core: BTreeMap<CoreId, Vec<DrainRequest>>,
-    ) -> Vec<DrainReport> {
-        let responses = Rc::new((RefCell::new(BTreeMap::new()), Signal::new()));
-        for (core, requests) in by_core.clone() {
-            let (liveness, responses) = (self.clone(), responses.clone());
-            self.context.runtime.spawn(async move {
-                let ask = liveness
-                    .context
-                    .call(&liveness.replicas, core, |replicas| replicas.report_drains(requests));
-                let reports = ask.await;
-                responses.0.borrow_mut().insert(core, reports);
-                responses.1.notify();
-            });
-        }
-
-        // Counting rounds excludes the time in which the whole process was paused.
-        let mut patience = self.context.node.settings.liveness.replica_lag_max + DRAIN_ROUND;
-        while responses.0.borrow().len() < by_core.len() && !patience.is_zero() {
-            if self.context.runtime.run_with_timeout(DRAIN_ROUND, responses.1.wait()).await.is_none() {
-                patience = patience.saturating_sub(DRAIN_ROUND);
-            }
-        }
-
-        let mut responses = responses.0.take();
-        let mut reports = Vec::new();
-        for (core, requests) in by_core {
-            match responses.remove(&core) {
-                Some(responded) => reports.extend(responded),
-                None => reports.extend(requests.iter().map(|request| request.report(Vec::new()))),
-            }
-        }
-        reports
+            || self.hung_cores.borrow().contains(&core)
     }
 
     /// Ends the drains whose leader has changed or whose requester has given up. Runs until the task is stopped.
@@ -142,7 +148,9 @@ impl<R: Runtime> BrokerLiveness<R> {
     async fn release_ended_drains(&self) {
         // A core that has not applied the leader change yet would acknowledge records again.
         let catalog = self.context.catalog();
-        while self.quorum.applied_index() < catalog.image().position().index {
+        while self.quorum.applied_index() < catalog.image().position().index
+            && self.hung_cores.borrow().is_empty()
+        {
             self.context.runtime.sleep(DRAIN_ROUND).await;
         }
 

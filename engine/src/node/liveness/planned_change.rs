@@ -1,4 +1,4 @@
-//! The requester's side of a [drain](cluster::controller::DrainReports). Every change that replaces a working leader is
+//! The requester's side of a [drain](cluster::controller::DrainReports). Every planned leader change is
 //! committed through this module.
 
 use std::collections::BTreeMap;

@@ -12,11 +12,15 @@ use base::{Instant, PartitionKey, Signal};
 use cluster::controller::{completes_fencing, shutdown_records};
 use metadata::{Image, PartitionState};
 
+use super::sessions::RETRY_BACKOFF;
 use super::state::BrokerLiveness;
 use crate::node::quorum::change_log::ChangeCause;
 
 /// How long a shutdown waits for followers. With the other steps, this stays below the packaged service's stop timeout.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// How long a shutdown waits for missing reports and for the metadata quorum.
+const GIVE_UP_AFTER: Duration = DRAIN_TIME_MAX.saturating_add(Duration::from_secs(4));
 
 /// A drain that takes longer than this is logged.
 const QUIET_DRAIN_TIME_MAX: Duration = Duration::from_millis(500);
@@ -40,6 +44,8 @@ enum DrainState {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fencing {
     Ended,
+    /// The change failed, or is taking too long.
+    Failed,
     HasMoreBatches,
     /// A partition has changed since its drain, or has only now got this broker as its leader.
     NeedsDrain,
@@ -57,10 +63,34 @@ impl<R: Runtime> BrokerLiveness<R> {
         let began = self.context.monotonic();
         loop {
             self.drain_own_partitions(began).await;
-            if self.leave_cluster(began).await != Some(Fencing::NeedsDrain) {
-                return;
+            match self.leave_cluster(began).await {
+                Fencing::Ended => return,
+                Fencing::Failed if !self.failover_could_lose_records() => return,
+                Fencing::Failed if !self.may_retry_fencing(began) => break,
+                Fencing::Failed => self.context.runtime.sleep(RETRY_BACKOFF).await,
+                Fencing::HasMoreBatches | Fencing::NeedsDrain => {}
             }
         }
+
+        tracing::warn!(
+            "stopping without the metadata quorum, although other replicas lack records that were acknowledged with \
+             acks=1; start this broker before the others"
+        );
+    }
+
+    /// The active controller knows nothing of the drain, and could elect any eligible replica.
+    fn failover_could_lose_records(&self) -> bool {
+        let (catalog, reports) = (self.context.catalog(), self.drains.reports.borrow());
+        self.replicated_leaderships(catalog.image()).any(|(key, state)| {
+            reports
+                .lacking(key, state)
+                .is_none_or(|lacking| lacking.iter().any(|node| state.is_eligible(*node)))
+        })
+    }
+
+    /// The last broker of a cluster that is being stopped cannot get a quorum.
+    fn may_retry_fencing(&self, began: Instant) -> bool {
+        !self.peers.connected().is_empty() && self.context.monotonic().since(began) < GIVE_UP_AFTER
     }
 
     async fn drain_own_partitions(self: &Rc<Self>, began: Instant) {
@@ -95,7 +125,7 @@ impl<R: Runtime> BrokerLiveness<R> {
     fn must_drain(&self, image: &Image, began: Instant) -> bool {
         let waited = self.context.monotonic().since(began);
         self.replicated_leaderships(image).any(|(key, state)| match self.drain_state(image, key, state) {
-            DrainState::Unreported => waited < DRAIN_TIME_MAX + FENCING_TIME_MAX,
+            DrainState::Unreported => waited < GIVE_UP_AFTER,
             DrainState::Lagging => waited < DRAIN_TIME_MAX,
             DrainState::Drained | DrainState::Stranded => false,
         })
@@ -123,20 +153,20 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    /// Fences this broker and resigns as the active controller. Returns `None` if that takes too long.
-    async fn leave_cluster(self: &Rc<Self>, began: Instant) -> Option<Fencing> {
+    /// Fences this broker and resigns as the active controller.
+    async fn leave_cluster(self: &Rc<Self>, began: Instant) -> Fencing {
         // These steps may have exclusive use of the Raft voter and cannot be cancelled, so they run in a separate task that
         // can outlive the timeout.
-        let outcome = Rc::new((Cell::new(None), Signal::new()));
+        let outcome = Rc::new((Cell::new(Fencing::Failed), Signal::new()));
         let finished = outcome.1.wait();
         let (liveness, shared) = (self.clone(), outcome.clone());
         self.context.runtime.spawn(async move {
             let fencing = liveness.fence_self(began).await;
-            if fencing == Fencing::Ended {
+            if fencing != Fencing::NeedsDrain {
                 let _ = liveness.quorum.with_voter(|voter| voter.transfer_leadership()).await;
                 liveness.quorum.flush_progress().await;
             }
-            shared.0.set(Some(fencing));
+            shared.0.set(fencing);
             shared.1.notify();
         });
 
@@ -166,8 +196,10 @@ impl<R: Runtime> BrokerLiveness<R> {
             });
 
             let (fencing, undrained) = change.await.unwrap_or_else(|error| {
-                tracing::warn!("failed to hand over this broker's partitions: {error}");
-                (Fencing::Ended, 0)
+                if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+                    tracing::warn!(suppressed, "failed to hand over this broker's partitions: {error}");
+                }
+                (Fencing::Failed, 0)
             });
             if undrained > 0 {
                 tracing::warn!(

@@ -2,7 +2,7 @@
 
 use base::NodeId;
 use metadata::PartitionState;
-use sim::run::cluster::overload::{Limit, LoadShape, Pace, PlannedChange, Scenario};
+use sim::run::cluster::overload::{Limit, LoadShape, Pace, PlannedChange, Scenario, script};
 use wire::ErrorCode;
 
 use super::{HEAVY, LIGHT, MIB, Outcome, SECOND, ensure, run, run_seed};
@@ -182,6 +182,28 @@ pub(super) fn shutdown_of_the_last_in_sync_replica_elects_no_shorter_log() {
         cluster.start(1);
         cluster.pass(20 * SECOND)?;
         cluster.start(0);
+        cluster.check_nothing_is_lost(&load)
+    });
+}
+
+/// Only the stopping broker knows which follower has the records, so it must outlast the election of a new controller.
+#[test]
+fn shutdown_hands_over_although_the_controller_is_being_replaced() {
+    script(1, 4, 2, &mut |cluster| {
+        let controller = cluster.controller().ok_or("there is no active controller")?;
+        let [leader, slow, fast] = [1, 2, 3].map(|step| (controller + step) % 4);
+        cluster.min_isr = 3;
+        cluster.create_on(HEAVY.topic, vec![vec![leader, slow, fast]])?;
+        cluster.limit(slow, Limit::Link(MIB / 4));
+        let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(MIB), ..HEAVY });
+        cluster.pass(3 * SECOND)?;
+
+        for other in [leader, slow, fast] {
+            cluster.universe().net().block(controller, other, true);
+            cluster.universe().net().block(other, controller, true);
+        }
+        cluster.shut_down(leader);
+        cluster.start(leader);
         cluster.check_nothing_is_lost(&load)
     });
 }

@@ -26,17 +26,19 @@ pub(super) async fn admit<R: Runtime>(
     session: &mut ConnectionState<R>,
 ) -> Result<Option<ProducePermit>, HoldAbandoned> {
     let is_written = |key| writes_to(core, request, key);
-    let is_draining = || is_held(core, version, request, &core.node.draining);
-    let awaits_followers = || is_draining() || is_held(core, version, request, &core.node.backlogged);
+    let is_draining = || !held_partitions(core, version, request, &core.node.draining).is_empty();
     let is_closed = || out.is_closed();
     let mut has_waited = false;
 
     loop {
         let mut admitted = Ok(None);
-        if awaits_followers() {
+        let backlogged = held_partitions(core, version, request, &core.node.backlogged);
+        if !backlogged.is_empty() || is_draining() {
             out.flush();
-            let wait = core.admission.hold_while(&awaits_followers, request.timeout_ms, &is_closed);
-            admitted = Box::pin(wait).await.map(|()| None);
+            admitted =
+                Box::pin(wait_for_followers(core, backlogged, &is_draining, request.timeout_ms, &is_closed))
+                    .await
+                    .map(|()| None);
         }
         if admitted.is_ok() {
             let demand = demand_of(core, version, request);
@@ -65,24 +67,54 @@ pub(super) async fn admit<R: Runtime>(
     }
 }
 
-/// Whether the request has `acks=1`, and writes to a partition in `held` that this broker still leads.
+/// Each backlogged partition must be released once. Their cores decide independently, so a wide request could wait for ever
+/// until all are released at the same time.
+async fn wait_for_followers<R: Runtime>(
+    core: &Core<R>,
+    mut backlogged: Vec<PartitionKey>,
+    is_draining: &dyn Fn() -> bool,
+    timeout_ms: i32,
+    is_closed: &dyn Fn() -> bool,
+) -> Result<(), HoldAbandoned> {
+    let mut must_wait = || {
+        let catalog = core.catalog();
+        backlogged.retain(|key| is_held(core, &catalog, *key, &core.node.backlogged));
+        !backlogged.is_empty() || is_draining()
+    };
+    core.admission.hold_while(&mut must_wait, timeout_ms, is_closed).await
+}
+
+/// The partitions in `held` for which the request must wait. Only `acks=1` waits for any.
 #[inline]
-fn is_held<R: Runtime>(core: &Core<R>, version: i16, request: &Request<'_>, held: &HeldPartitions) -> bool {
+fn held_partitions<R: Runtime>(
+    core: &Core<R>,
+    version: i16,
+    request: &Request<'_>,
+    held: &HeldPartitions,
+) -> Vec<PartitionKey> {
+    let mut keys = Vec::new();
     if request.acks != 1 || !held.has_any() {
-        return false;
+        return keys;
     }
 
-    let (catalog, node) = (core.catalog(), &core.node);
-    request.topic_data.iter().any(|topic| {
-        let Some(entry) = find_topic(&catalog, version, &topic) else { return false };
-        topic.partition_data.iter().any(|data| {
-            let key = PartitionKey { topic: entry.topic.id, index: data.index };
-            entry.route(node, data.index).is_some_and(|route| {
-                route.leader == Some(node.id)
-                    && held.contains(key, route.leader_epoch)
-                    && node.successors.after(key, route.leader_epoch).is_none()
-            })
-        })
+    let catalog = core.catalog();
+    for topic in &request.topic_data {
+        let Some(entry) = find_topic(&catalog, version, &topic) else { continue };
+        let written =
+            topic.partition_data.iter().map(|data| PartitionKey { topic: entry.topic.id, index: data.index });
+        keys.extend(written.filter(|key| is_held(core, &catalog, *key, held)));
+    }
+    keys
+}
+
+/// A hold ends as soon as this broker knows that it no longer leads the partition.
+fn is_held<R: Runtime>(core: &Core<R>, catalog: &Catalog, key: PartitionKey, held: &HeldPartitions) -> bool {
+    let node = &core.node;
+    let route = catalog.topic_by_id(key.topic).and_then(|entry| entry.route(node, key.index));
+    route.is_some_and(|route| {
+        route.leader == Some(node.id)
+            && held.contains(key, route.leader_epoch)
+            && node.successors.after(key, route.leader_epoch).is_none()
     })
 }
 
