@@ -215,6 +215,7 @@ impl<D: Disk> Shard<D> {
             &env,
             &clock,
             &health,
+            &table,
             &buffer,
             &journal,
             &backlog,

@@ -1,12 +1,13 @@
 //! An idle journal records that its last frame was flushed, and then writes nothing.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::Offset;
 use metadata::config::TopicSettings;
 use sim_machine::script::{batch, fills, hosted, journals, key, open, pair, produce};
 use sim_machine::{SimDisk, World};
-use storage::shard::{RecoveryReport, Shard};
+use storage::shard::{RecoveryReport, SalvageReplica, Shard, salvage_directory};
 
 const IDLE: Duration = Duration::from_secs(2);
 
@@ -15,6 +16,12 @@ async fn start(world: &World, flush_messages: u64) -> (Shard<SimDisk>, RecoveryR
     let started = open(world, 8 << 20, &hosted(2, &topic), journals(1 << 20)).await;
     world.run_clock(&started.0, Duration::from_millis(100));
     started
+}
+
+async fn salvage(world: &World) {
+    let replicas = BTreeMap::from([0, 1].map(|index| (key(index), SalvageReplica::default())));
+    let salvaged = Box::pin(salvage_directory(&world.disk(8 << 20), &replicas, world.now())).await;
+    salvaged.expect("a working disk").expect("salvage is needed");
 }
 
 /// Flips a bit in the journal's copy of the value that consists of `fill`.
@@ -48,7 +55,37 @@ fn corrupt_last_frame_quarantines_its_partition_instead_of_reusing_its_offsets()
             assert_eq!(fills(&shard, key(0)).await, [2]);
             assert_eq!(produce(&w, &shard, key(1), &pair(5)).await, Offset(2));
         });
+
+        world.crash();
+        world.run(async move |w| {
+            salvage(&w).await;
+            let (shard, _) = start(&w, flush_messages).await;
+            assert_eq!(produce(&w, &shard, key(0), &pair(6)).await, Offset(4));
+        });
     }
+}
+
+#[test]
+fn journal_files_are_not_erased_while_salvage_may_need_them() {
+    let world = World::new(1);
+    world.run(async |w| {
+        let (shard, _) = start(&w, 1).await;
+        produce(&w, &shard, key(0), &pair(1)).await;
+        produce(&w, &shard, key(0), &pair(2)).await;
+    });
+    world.crash();
+    corrupt_value(&world, 1);
+
+    world.run(async |w| {
+        let (shard, report) = start(&w, 1).await;
+        assert_eq!(report.partitions_quarantined, [key(0)]);
+        produce(&w, &shard, key(1), &pair(3)).await;
+
+        let journal_files = || w.file_names(|name| name.contains("/journal-"));
+        let before = journal_files();
+        w.sleep(Duration::from_secs(10 * 60)).await;
+        assert_eq!(journal_files(), before);
+    });
 }
 
 #[test]

@@ -21,9 +21,11 @@ use base::io::Disk;
 use futures_util::FutureExt;
 
 use super::retention::state::Retention;
+use crate::partition::hosted::Partition;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
+use crate::shard::context::table::state::PartitionTable;
 use crate::shard::disk::recycler::state::FileRecycler;
 use crate::shard::write::backlog::state::Backlog;
 use crate::shard::write::buffer::state::WriteBuffer;
@@ -35,6 +37,7 @@ pub(in crate::shard) struct Eraser<D: Disk> {
     env: Rc<ShardEnv<D>>,
     clock: Rc<ShardClock<D>>,
     health: Rc<Health<D>>,
+    table: Rc<PartitionTable<D>>,
     buffer: Rc<WriteBuffer<D>>,
     journal: Rc<Journal<D>>,
     backlog: Rc<Backlog<D>>,
@@ -56,6 +59,7 @@ impl<D: Disk> Eraser<D> {
         env: &Rc<ShardEnv<D>>,
         clock: &Rc<ShardClock<D>>,
         health: &Rc<Health<D>>,
+        table: &Rc<PartitionTable<D>>,
         buffer: &Rc<WriteBuffer<D>>,
         journal: &Rc<Journal<D>>,
         backlog: &Rc<Backlog<D>>,
@@ -67,6 +71,7 @@ impl<D: Disk> Eraser<D> {
             env: Rc::clone(env),
             clock: Rc::clone(clock),
             health: Rc::clone(health),
+            table: Rc::clone(table),
             buffer: Rc::clone(buffer),
             journal: Rc::clone(journal),
             backlog: Rc::clone(backlog),
@@ -108,6 +113,11 @@ impl<D: Disk> Eraser<D> {
     }
 
     async fn erase_due(&self, deadlines: &mut ErasureDeadlines) {
+        // Old frames may be the only copy of the records that such a partition lacks, and salvage reads them.
+        if self.table.borrow().iter().any(Partition::lacks_records) {
+            return;
+        }
+
         let now = self.clock.now().mono;
         let delay = self.env.settings().erasure_delay;
         let is_due = |deadline: Option<Instant>| deadline.is_some_and(|deadline| deadline <= now);

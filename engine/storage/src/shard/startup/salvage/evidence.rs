@@ -9,7 +9,7 @@ use rustc_hash::FxHashMap;
 
 use super::files::FileReader;
 use crate::journal::{
-    BatchPlacement, EntryKind, FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView, Lane, PerLane,
+    BatchPlacement, EntryKind, FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView, Lane, LogEnd, PerLane,
     file_number,
 };
 use crate::partition::stored::PartitionState;
@@ -184,6 +184,18 @@ impl Evidence {
         Ok(())
     }
 
+    /// The checkpoint of a quarantined partition covers the frames that it lost, so only the journal knows its log end.
+    fn add_covered_log_end(&mut self, end: &LogEnd) {
+        let Some(partition) = self.partitions.get_mut(&end.key()) else { return };
+        if partition
+            .state
+            .as_ref()
+            .is_some_and(|state| state.quarantined && state.generation == end.generation())
+        {
+            partition.observe(end.generation(), partition.log_start, end.end());
+        }
+    }
+
     fn add_frame(&mut self, frame: &FrameView<'_>, (file, position): (&Rc<FileName>, u64), is_covered: bool) {
         self.sequence = self.sequence.max(frame.header.sequence());
         for entry in frame.entries() {
@@ -203,7 +215,7 @@ impl Evidence {
                         incarnation: frame.header.incarnation(),
                     });
                 }
-                _ if is_covered => {}
+                _ if is_covered => entry.log_ends().iter().for_each(|end| self.add_covered_log_end(end)),
                 EntryKind::State => {
                     if let Some(state) = decode_state(entry.payload) {
                         self.partitions.entry(place.key).or_default().add_state(state);
