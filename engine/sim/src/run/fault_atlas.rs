@@ -8,9 +8,9 @@
 //! | retained journal file | frames with deferred batches | the same as corruption of those batches in their segments |
 //! | index or map | any | none |
 //!
-//! The last flushed journal frame is never corrupted, because no later frame records that it was flushed. Recovery
-//! could not distinguish its corruption from an unacknowledged frame torn by a power loss. A broker that treated torn
-//! frames as corrupt would often fail to start after a power loss.
+//! The last durable frame with a batch is corrupted too, whatever the flush marks say, if the machine was idle before it
+//! stopped. Without that pause, recovery could not distinguish its corruption from an unacknowledged frame torn by a
+//! power loss. A broker that treated torn frames as corrupt would often fail to start after a power loss.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ impl FaultAtlas {
     pub(super) fn damage(&mut self, world: &World, rot: &OfflineCorruption) -> Option<String> {
         let mut random = Random::new(rot.draw);
         let place = match rot.part {
-            CorruptionTarget::Journal => journal_page(world, &mut random)?,
+            CorruptionTarget::Journal => journal_page(world, &mut random, false)?,
             CorruptionTarget::Checkpoint => {
                 any_page(world, &mut random, |name| name.contains("/checkpoint-"))?
             }
@@ -71,6 +71,15 @@ impl FaultAtlas {
                     || [".index", ".timeindex", ".snapshot"].iter().any(|end| name.ends_with(end))
             })?,
         };
+        self.corrupt(world, rot, place)
+    }
+
+    /// Like [`Self::damage`], for the last durable frame with a batch. The machine must have been idle before it stopped.
+    pub(super) fn damage_last_frame(&mut self, world: &World, rot: &OfflineCorruption) -> Option<String> {
+        self.corrupt(world, rot, journal_page(world, &mut Random::new(rot.draw), true)?)
+    }
+
+    fn corrupt(&mut self, world: &World, rot: &OfflineCorruption, place: PageLocation) -> Option<String> {
         if !world.harm(&place.file, place.page, rot.harm) {
             return None;
         }
@@ -161,13 +170,19 @@ fn backlog_page(world: &World, random: &mut Random) -> Option<PageLocation> {
     choose(places, random)
 }
 
-/// Picks a page of the durable or the relaxed journal whose loss recovery can detect.
-fn journal_page(world: &World, random: &mut Random) -> Option<PageLocation> {
+/// Picks a page of the durable or the relaxed journal whose loss recovery must detect. With `is_last_frame`, it is a
+/// page of the last durable frame with a batch.
+fn journal_page(world: &World, random: &mut Random, is_last_frame: bool) -> Option<PageLocation> {
     let dir = choose(core_dirs(world), random)?;
     let lane_of = |name: &str| file_number(name.strip_prefix(&dir)?).map(Lane::of_file);
-    let lane = lane_of(&choose(world.file_names(|name| lane_of(name).is_some()), random)?);
+    let lane = match is_last_frame {
+        true => Some(Lane::Durable),
+        false => lane_of(&choose(world.file_names(|name| lane_of(name).is_some()), random)?),
+    };
     let (files, backlog) = (world.files(|name| lane_of(name) == lane), StoredBacklog::read(world, &dir));
     let (mut framed, mut unread, mut mark, mut headers) = (Vec::new(), Vec::new(), 0, Vec::new());
+    let mut last_with_batch = 0;
+
     for (file, bytes) in &files {
         let place = |page| PageLocation::new(file, page);
         let Some(header) = FileHeader::read(bytes) else { continue };
@@ -181,12 +196,21 @@ fn journal_page(world: &World, random: &mut Random) -> Option<PageLocation> {
         unread.extend(held.map(|(page, _)| page).filter(|page| !read.contains(page)).map(place));
         for (pages, view) in frames(bytes) {
             mark = mark.max(view.header.flush_mark());
+            if view.entries().any(|entry| entry.header().is_some()) {
+                last_with_batch = last_with_batch.max(view.header.sequence());
+            }
             let keys: BTreeSet<PartitionKey> = view.entries().map(|entry| entry.place.key).collect();
             let place =
                 |page| PageLocation { keys: keys.clone(), deferred: backlog.pages_in(&view), ..place(page) };
             framed.extend(pages.map(|page| (view.header.sequence(), place(page))));
         }
     }
+
+    if is_last_frame {
+        framed.retain(|(sequence, _)| *sequence == last_with_batch);
+        return choose(framed, random).map(|(_, place)| place);
+    }
+
     let promised = |sequence| sequence <= mark && !headers.iter().any(|h| h.was_unflushed(sequence));
     let all: BTreeSet<u64> = framed.iter().map(|(sequence, _)| *sequence).collect();
     framed.retain(|(sequence, _)| promised(*sequence) && all.contains(&(sequence + 1)));

@@ -7,7 +7,7 @@ use sim_machine::disk::SimDisk;
 use sim_machine::faults::{Buggify, CrashPoint};
 use sim_machine::start::{Recovered, recover_each};
 use storage::partition::HostedPartition;
-use storage::shard::{KnownCorruption, RecoveryReport, Shard};
+use storage::shard::{KnownCorruption, RecoveryReport, Shard, SharedDirectory};
 
 use super::io_limits::IoLimitPlan;
 use super::machine::{BEAT, Machine, NO_ERRORS};
@@ -150,6 +150,9 @@ impl Machine {
         });
         self.scene.backlog.draw_limit(&self.world).apply_to_shard(&mut self.scene.settings);
         self.scene.settings.scheduler = IoLimitPlan::of_seed(self.scene.world_seed).apply(&self.world);
+        // The removal queue does not outlive the process. A step that a crash interrupted would block it forever.
+        self.scene.settings.directory = SharedDirectory::default();
+
         let hosted: Vec<HostedPartition> = self.topics.iter().map(|t| t.hosted.borrow().clone()).collect();
         let (world, cores, settings) = (self.world.clone(), self.cores, self.scene.settings.clone());
         let cleaner = self.scene.cleaner;

@@ -15,6 +15,7 @@ use storage::shard::Shard;
 use super::act_selection::ActSelection;
 use super::backlog::{DrawnLimit, has_left_backlog};
 use super::durability::awaits_checkpoint;
+use super::erasure::{DeletedBatches, has_short_delay};
 use super::event_counts::EventCounts;
 use super::fault_atlas::FaultAtlas;
 use super::incarnation::MachineIncarnation;
@@ -38,6 +39,9 @@ const ROUNDS_AFTER_JUMP: u32 = 4;
 
 /// The time allowed for compacting the last batches of a run.
 const LAST_ROUND: Duration = Duration::from_millis(200);
+
+/// The time within which an idle journal must record that its last frame was flushed.
+const CONFIRMED_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// The first failure that a client detected.
 type Verdict = Rc<RefCell<Option<String>>>;
@@ -137,6 +141,11 @@ impl Machine {
     /// The final phase: ends all faults, restarts the machine, verifies its data and checks that it accepts appends.
     fn at_last(&mut self, life: MachineIncarnation) -> CheckResult {
         self.heal();
+        // After a disk fault, some files are cleaned up only by the next start.
+        if self.scene.weather == FaultProfile::Fair {
+            self.check_erasure(&life)?;
+        }
+
         self.world.kill();
         self.stopped(false);
         drop(life);
@@ -155,11 +164,42 @@ impl Machine {
             self.judge()?;
         }
         self.world.pass(LAST_ROUND);
+        self.check_erasure(&life)?;
         self.judge()?;
+
         self.world.kill();
         self.stopped(false);
         drop(life);
         self.start(None).map(drop)
+    }
+
+    /// Waits until the batches of deleted segments have left the disk. Corruption and misdirected writes exempt a run.
+    fn check_erasure(&self, life: &MachineIncarnation) -> CheckResult {
+        if !has_short_delay(&self.scene.settings) || self.scene.weather == FaultProfile::Damage {
+            return Ok(());
+        }
+
+        self.world.set_crash_point(None);
+        let mut deleted = DeletedBatches::default();
+        for topic in &self.topics {
+            deleted.add(&self.world, self.shard_of(life, topic), topic.key(), &topic.history.borrow());
+        }
+        deleted.await_erasure(&self.world, &life.shards)
+    }
+
+    /// Runs the machine until no batch has been appended or committed for [`CONFIRMED_WITHIN`].
+    fn await_idle(&self, life: &MachineIncarnation) {
+        let batches = || life.shards.iter().map(|shard| shard.stats().batches).sum::<u64>();
+        while !self.world.is_at_crash_point() {
+            let is_committed =
+                life.shards.iter().all(|shard| shard.durable().covers(shard.journal().last_ticket()));
+            let before = batches();
+
+            self.world.pass(CONFIRMED_WITHIN);
+            if is_committed && batches() == before {
+                return;
+            }
+        }
     }
 
     pub(super) fn heal(&mut self) {
@@ -269,6 +309,10 @@ impl Machine {
 
     /// Stops the running machine in the way that `crash` specifies.
     fn stop(&mut self, life: &MachineIncarnation, crash: &Crash) -> CheckResult {
+        if crash.rot.is_some_and(|rot| rot.hits_last_frame()) {
+            self.await_idle(life);
+        }
+
         if let Some((steps, side)) = crash.stop {
             let step = self.world.persist_steps() + steps;
             self.world.set_crash_point(Some(CrashPoint { step, side }));
@@ -344,7 +388,12 @@ impl Machine {
 
     fn rot(&mut self, rot: Option<&OfflineCorruption>) {
         let Some(rot) = rot else { return };
-        if let Some(place) = self.atlas.damage(&self.world, rot) {
+        let place = match rot.hits_last_frame() {
+            true => self.atlas.damage_last_frame(&self.world, rot),
+            false => self.atlas.damage(&self.world, rot),
+        };
+
+        if let Some(place) = place {
             self.world.note(&[8], || format!("{place} is damaged: {:?}", rot.harm));
         }
     }

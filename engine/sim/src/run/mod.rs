@@ -17,6 +17,7 @@
 //! | `cache` | the limits of the record cache |
 //! | `stored_journal` | finds frames and deferred ranges on a stopped machine's disk |
 //! | `durability` | changes of `flush.messages`, and the records that a power loss may take |
+//! | `erasure` | checks that deleted batches leave the disk |
 //! | `fault_atlas` | injected disk corruption and the data loss that it may cause |
 //! | `maintenance` | checks of a shard's background work |
 //! | [`event_counts`] | coverage counters, which detect runs that exercised too little |
@@ -31,7 +32,7 @@
 //! - Retries of idempotent producers are not duplicated.
 //! - Log start offsets and committed offsets never decrease.
 //! - Corruption may lose data, but the loss is always reported.
-//! - Once faults stop, the machine accepts new records.
+//! - Once faults stop, the machine accepts new records, and no file keeps a batch of a deleted segment.
 
 pub mod act_selection;
 mod backlog;
@@ -40,6 +41,7 @@ mod cache;
 pub mod cluster;
 mod compaction_model;
 mod durability;
+mod erasure;
 pub mod event_counts;
 mod fault_atlas;
 mod incarnation;

@@ -143,6 +143,13 @@ pub struct OfflineCorruption {
     pub draw: u64,
 }
 
+impl OfflineCorruption {
+    /// Whether the machine is idle before it stops, and the corruption hits the last durable frame with a batch.
+    pub(super) fn hits_last_frame(&self) -> bool {
+        self.part == CorruptionTarget::Journal && self.draw.is_multiple_of(3)
+    }
+}
+
 /// One workload step or fault. Log positions are given in parts per million of the log's length at that time.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the field names are self-explanatory")]
@@ -443,6 +450,7 @@ impl MachineSetup {
             drift_ppm,
         };
         scene.draw_upkeep(&mut random.split());
+        super::erasure::shorten_delay_by_seed(&mut scene.settings, world_seed);
         scene
     }
 

@@ -16,6 +16,7 @@ use storage::shard::{
     AppendError, DeleteRecords, DeleteRecordsError, FetchError, Shard, Ticket, TruncateError,
 };
 
+use super::erasure::BatchHistory;
 use super::fault_atlas;
 use super::ledger::{Ledger, joined};
 use super::topic_plan::{BIG_BYTES, TopicPlan, alter};
@@ -66,6 +67,7 @@ enum ProducerCommand {
 pub(super) struct Topic {
     pub(super) hosted: RefCell<HostedPartition>,
     pub(super) ledger: RefCell<Ledger>,
+    pub(super) history: RefCell<BatchHistory>,
     pub(super) duplicates: Cell<u64>,
     /// Whether recovery reported corruption of this partition, so that its contents are no longer checked.
     pub(super) given_up: Cell<bool>,
@@ -99,6 +101,7 @@ impl Topic {
         Topic {
             ledger: RefCell::new(Ledger::new(settings)),
             hosted: RefCell::new(plan.hosted.clone()),
+            history: RefCell::default(),
             duplicates: Cell::new(0),
             given_up: Cell::new(false),
             fenced: Cell::new(0),
@@ -249,6 +252,7 @@ impl Topic {
             let epoch = self.hosted.borrow().leader_epoch;
             let mut bytes = sent.bytes.clone();
             BatchHeader::peek_mut(&mut bytes).expect("a batch has a header").stamp(base, epoch);
+            self.history.borrow_mut().add(&bytes);
             ledger.observe_time(world.trusted_time_range());
             ledger.give(base, sent.records, bytes, epoch, sent.time).map_err(|e| format!("{key}: {e}"))?;
             sent.base = Some(base);

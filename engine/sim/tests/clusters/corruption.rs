@@ -134,6 +134,21 @@ fn replica_recovers_from_corrupt_journals_and_checkpoints() {
 }
 
 #[test]
+fn replica_recovers_from_corruption_of_its_last_frame_with_a_batch() {
+    let mut baseline = Baseline::new(|cluster, victim| {
+        cluster.universe.pass(SETTLED);
+        cluster.kill(victim);
+    });
+    let find = |bytes: &[u8]| bytes.windows(5).rposition(|window| window == b"plain");
+    let journals =
+        baseline.disk().files(|name| name.starts_with(&baseline.core_dir) && name.contains("journal-"));
+    let (file, at) = journals.iter().find_map(|(name, bytes)| Some((name, find(bytes)?))).unwrap();
+
+    baseline.check_heals("last frame", |disk| disk.edit_file(file, |bytes| bytes[at] ^= 1));
+    assert!(baseline.disk().has_file(|name| name.contains("/damaged-journal-")));
+}
+
+#[test]
 fn cluster_member_recovers_from_corruption_that_stops_a_standalone_broker() {
     let mut baseline = Baseline::new(Cluster::kill);
     let [checkpoints, journals] =

@@ -16,6 +16,7 @@ mod deleted_topics;
 mod directory_failures;
 mod directory_mistakes;
 mod directory_moves;
+mod erasure;
 mod failure_detection;
 mod follower_inbox;
 mod follower_reads;
