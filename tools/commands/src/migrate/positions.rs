@@ -58,10 +58,9 @@ pub fn source_groups(migration: &mut Migration, ignored: &[Pattern]) -> anyhow::
     Ok(groups)
 }
 
-/// Returns whether the source may have groups although it lists none. ListGroups omits unauthorized groups without an
-/// error.
+/// Returns whether the source may have more groups than it lists. ListGroups omits unauthorized groups without an error.
 pub fn are_groups_hidden(source: &mut Cluster, ignored: &[Pattern]) -> anyhow::Result<bool> {
-    if is_ignored(ANY_GROUP, ignored) || !group::list(source, &[])?.is_empty() {
+    if is_ignored(ANY_GROUP, ignored) {
         return Ok(false);
     }
 

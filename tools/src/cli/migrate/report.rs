@@ -14,12 +14,11 @@ use super::batches::CodecSet;
 use super::partition::{CopyFault, PartitionResult, TargetOffset};
 use super::sorted::{GroupCounts, RecordCounts};
 
-/// The user may be allowed to describe only some groups, so the reason cannot be determined.
-const NO_GROUPS: &str = "no group was compared: the source's user may lack Describe on the groups, no group has \
-    committed offsets for these topics, or all such groups are ignored";
+const NO_GROUPS: &str =
+    "no group was compared: none has offsets for these topics, or all such groups are ignored";
 
-const HIDDEN_GROUPS: &str = "the source lists no groups, and its user lacks Describe on them; grant it, or pass \
-    --ignore-group '*' if no group reads these topics";
+const HIDDEN_GROUPS: &str = "the source shows no group for these topics, but its user lacks Describe on all groups; \
+    grant it, or pass --ignore-group '*' if no group reads these topics";
 
 #[derive(Default)]
 struct GroupTotals {
@@ -173,7 +172,10 @@ impl VerifyReport {
 
     /// Describes the risks that do not fail the verification.
     fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::from_iter(self.groups.is_empty().then(|| NO_GROUPS.to_owned()));
+        let mut warnings = Vec::new();
+        if self.groups.is_empty() && !self.are_groups_hidden {
+            warnings.push(NO_GROUPS.to_owned());
+        }
 
         for topic in &self.without_initial_start {
             warnings.push(format!(

@@ -65,8 +65,12 @@ pub(super) fn run(args: &VerifyArgs, format: OutputFormat) -> anyhow::Result<u8>
     let groups = source_groups(&mut migration, &args.ignore_group)?;
     let mut positions = group_positions(&mut migration, &groups)?;
     report.share_groups.extend(groups.into_iter().filter(|group| group.is_share).map(|group| group.name));
-    report.are_groups_hidden =
-        are_groups_hidden(&mut migration.source, &args.ignore_group).context("source")?;
+
+    // A user who sees some groups of these topics may be confined to them on purpose, as on a shared cluster.
+    if positions.is_empty() {
+        report.are_groups_hidden =
+            are_groups_hidden(&mut migration.source, &args.ignore_group).context("source")?;
+    }
 
     let mut file = ProgressFile::open(&args.temp_dir);
     let mut jobs = Vec::new();
