@@ -57,15 +57,16 @@ impl RecoverArgs {
             env: super::serve::environment(),
             flags: vec![("log.dirs".to_owned(), self.data.to_string_lossy().into_owned())],
         });
-        if self.config.is_some() || !self.set.is_empty() {
-            return Ok(Some(loaded?.broker));
-        }
+        let broker = match loaded {
+            Ok(config) => config.broker,
+            // The environment alone may hold only a part of the settings, which must not prevent a recovery.
+            Err(_) if self.config.is_none() && self.set.is_empty() => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
 
-        // The environment alone may hold only a part of the settings, which must not prevent a recovery.
-        let Ok(Config { broker, .. }) = loaded else { return Ok(None) };
-        let has_credentials =
-            broker.given("interbroker.secret").is_some() || broker.security.interbroker.is_some();
-        Ok((has_credentials || broker.peers.is_some()).then_some(broker))
+        let has_secret = broker.given("interbroker.secret").is_some_and(|secret| !secret.value.is_empty());
+        let is_of_cluster = has_secret || broker.security.interbroker.is_some() || broker.peers.is_some();
+        Ok(is_of_cluster.then_some(broker))
     }
 }
 
