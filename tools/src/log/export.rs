@@ -47,7 +47,8 @@ pub(super) fn export(args: &ExportArgs, to: impl Write) -> anyhow::Result<u64> {
     let mut exported = 0;
     let mut aborted = 0;
     let mut undecided = 0;
-    let corruptions = scan(&segments, |batch| {
+    let mut replaced = 0;
+    let corruptions = scan(&segments, |segment, batch| {
         let header = batch.header();
         end = end.max(header.next_offset());
         if header.attributes().is_control() {
@@ -58,8 +59,9 @@ pub(super) fn export(args: &ExportArgs, to: impl Write) -> anyhow::Result<u64> {
         let records = payload(&batch.bytes, INFLATE_BYTES_MAX)?;
         for record in Records::of(header, &records) {
             let record = &record?;
-            // The partition still has the earlier records of the first segment.
+            // The partition still has the earlier records, unless an interrupted compaction took their segment.
             if record.offset < manifest.first {
+                replaced += u64::from(segment.is_replaced);
                 continue;
             }
 
@@ -86,22 +88,36 @@ pub(super) fn export(args: &ExportArgs, to: impl Write) -> anyhow::Result<u64> {
     if is_short {
         eprintln!("the export is incomplete: offsets {end} to {} are missing", manifest.end.0 - 1);
     }
+    if replaced > 0 {
+        eprintln!(
+            "the export is incomplete: the partition may lack {replaced} of the records before offset {}, which are in \
+             the entry's {DELETED_SUFFIX} files; inspect them with `log dump`",
+            manifest.first
+        );
+    }
     anyhow::ensure!(
         undecided == 0,
         "left out {} of transactions whose outcome is not in the entry; pass --include-undecided to export them too",
         counted(undecided, "record")
     );
-    Ok(corruptions.len() as u64 + u64::from(is_short))
+    Ok(corruptions.len() as u64 + u64::from(is_short) + u64::from(replaced > 0))
 }
 
-/// Returns the base offset and path of each segment, in order.
-fn segments(entry: &Path) -> anyhow::Result<Vec<(Offset, PathBuf)>> {
+struct EntrySegment {
+    base: Offset,
+    path: PathBuf,
+    /// Whether an interrupted compaction was replacing it. It may have the only copy of its records.
+    is_replaced: bool,
+}
+
+/// Returns the segments in order. A compacted segment precedes those that it replaces.
+fn segments(entry: &Path) -> anyhow::Result<Vec<EntrySegment>> {
     let mut segments = Vec::new();
     for path in files(entry)? {
-        // An interrupted compaction may have left records only in the segments that it was replacing.
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if let Some((base, SegmentFile::Log)) = SegmentFile::parse(name.trim_end_matches(DELETED_SUFFIX)) {
-            segments.push((base, path));
+            let is_replaced = name.ends_with(DELETED_SUFFIX);
+            segments.push(EntrySegment { base, path, is_replaced });
         }
     }
     Ok(segments)
@@ -116,14 +132,16 @@ struct Corruption {
 
 /// Calls `visit` for each valid batch, and returns what it had to skip.
 fn scan(
-    segments: &[(Offset, PathBuf)],
-    mut visit: impl FnMut(&StoredBatch) -> anyhow::Result<()>,
+    segments: &[EntrySegment],
+    mut visit: impl FnMut(&EntrySegment, &StoredBatch) -> anyhow::Result<()>,
 ) -> anyhow::Result<Vec<Corruption>> {
     let mut corruptions = Vec::new();
-    for (base, path) in segments {
+    let mut visited_end = Offset::ZERO;
+    for segment in segments {
+        let path = &segment.path;
         let file = File::open(path).with_context(|| path.display().to_string())?;
         let bytes = file.metadata()?.len();
-        let mut batches = BatchScanner::new(BufReader::with_capacity(1 << 20, file), bytes, *base);
+        let mut batches = BatchScanner::new(BufReader::with_capacity(1 << 20, file), bytes, segment.base);
 
         loop {
             let offset = batches.next_offset();
@@ -132,7 +150,13 @@ fn scan(
             let corruption = |what| Corruption { offset, description: format!("{}: {what}", place()) };
 
             match batches.next().with_context(place)? {
-                SegmentItem::Batch(batch) if batch.is_valid() => visit(&batch).with_context(place)?,
+                // After their compacted segment, these batches would be duplicates or bring outdated values back.
+                SegmentItem::Batch(batch)
+                    if segment.is_replaced && batch.header().base_offset() < visited_end => {}
+                SegmentItem::Batch(batch) if batch.is_valid() => {
+                    visit(segment, &batch).with_context(place)?;
+                    visited_end = batch.header().next_offset();
+                }
                 SegmentItem::Batch(_) => corruptions.push(corruption("the batch's checksum is wrong")),
                 SegmentItem::Broken(what) => {
                     corruptions.push(corruption(what));
@@ -154,9 +178,9 @@ struct TransactionOutcomes {
 }
 
 impl TransactionOutcomes {
-    fn read(segments: &[(Offset, PathBuf)]) -> anyhow::Result<TransactionOutcomes> {
+    fn read(segments: &[EntrySegment]) -> anyhow::Result<TransactionOutcomes> {
         let mut markers = BTreeMap::new();
-        let corruptions = scan(segments, |batch| {
+        let corruptions = scan(segments, |_, batch| {
             let header = batch.header();
             if header.attributes().is_control()
                 && let Some(marker) = EndMarker::read(header, &batch.bytes[HEADER_BYTES..])

@@ -113,6 +113,27 @@ fn a_corrupt_abort_marker_does_not_commit_its_transaction() {
 }
 
 #[test]
+fn the_segments_of_an_interrupted_compaction_are_neither_repeated_nor_overlooked() {
+    let interrupted = |first| {
+        let entry = entry(first, ["outdated", "latest", "active"].map(|value| record(value, None)).to_vec());
+        for base in [0, 1].map(Offset) {
+            let [log, replaced] = [SegmentFile::Log.name(base), SegmentFile::Log.deleted_name(base)];
+            fs::rename(entry.path().join(log), entry.path().join(replaced)).expect("renamed");
+        }
+        entry
+    };
+
+    let entry = interrupted(0);
+    assert_exported(&export(&entry, &[]), 0, &["outdated", "latest", "active"]);
+
+    let compacted = entry.path().join(SegmentFile::Log.name(Offset(0)));
+    fs::copy(entry.path().join(SegmentFile::Log.deleted_name(Offset(1))), compacted).expect("copied");
+    assert_exported(&export(&entry, &[]), 0, &["latest", "active"]);
+
+    assert_exported(&export(&interrupted(2), &[]), 5, &["active"]);
+}
+
+#[test]
 fn an_incomplete_entry_fails_the_export() {
     let entry = entry(0, vec![record("first", None), record("second", None)]);
 
