@@ -17,19 +17,21 @@ const SECRET_WORDS: [&str; 10] =
 const PUBLIC_ENDINGS: [&str; 5] = [".location", ".filename", ".type", ".algorithm", ".ms"];
 
 /// Secrets that are recognizable in any text. Each pattern captures its secret in the group `secret`.
-static PATTERNS: LazyLock<[Regex; 9]> = LazyLock::new(|| {
+static PATTERNS: LazyLock<[Regex; 11]> = LazyLock::new(|| {
     [
         r"(?s)(?<secret>-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|\z))",
         // A URL's user name can be a token. That of an SSH destination cannot, and is needed to repeat a command.
         r"ssh://([^/\s,:@]+@)?[^/\s,@]+([,\s]|\z)|://(?<secret>[^/\s]+)@",
         r#"://[^\s"?]*\?(?<secret>[^\s"]+)"#,
         r"(?-u:\b)(Bearer|Basic) (?<secret>\S+)",
+        r"(?i-u:authorization: *[a-z]+ |(api-key|-token): *)(?<secret>\S+)",
         r"(?<secret>eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_.-]+)",
         r"LoginModule\s+(?i-u:required|requisite|sufficient|optional)(?<secret>.*)",
         // These hide the rest of the line, because the end of the secret depends on quoting, which varies.
         r#"(?i-u:pass(words?|phrase)?|secret([._]access)?([._]key)?|token)(\\?"\s*:| ?=)(?<secret>.*)"#,
         r"--([a-z]+-)*(pass(word|phrase)?|secret|token) (?<secret>.*)",
         r"\s(-u ?|--user[ =])[^\s:]+:(?<secret>.*)",
+        r"sshpass -p ?(?<secret>.*)",
     ]
     .map(|pattern| Regex::new(pattern).expect("the pattern is valid"))
 });
@@ -42,7 +44,7 @@ pub fn may_be_secret(name: &str) -> bool {
         && !PUBLIC_ENDINGS.iter().any(|end| name.ends_with(end))
 }
 
-/// Hides private keys, tokens, the credentials and queries of URLs, and passwords in assignments and flags.
+/// Hides private keys, tokens, the credentials and queries of URLs, and passwords in assignments, flags and HTTP headers.
 #[must_use]
 pub fn text(text: &str) -> String {
     PATTERNS
@@ -79,6 +81,10 @@ mod tests {
             "--set tiering.secret_access_key=hunter2",
             "restart --api-token 'a hunter2'",
             "curl -u bob:hunter2 idp",
+            "curl -H 'X-Api-Key: hunter2' idp",
+            "curl -H X-Vault-Token:hunter2 idp",
+            "curl -H 'authorization: token hunter2' idp",
+            "sshpass -p 'a hunter2' ssh host",
         ] {
             let redacted = text(&format!("before\n{line}\nafter"));
             assert!(!redacted.contains("hunter2"), "{redacted}");
