@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use crate::bench_dir::directory;
 use crate::brokers::{Broker, ports};
 
-fn bench(dir: &Path, flags: &str) -> (Broker, Command) {
+fn bench(dir: &Path, duration: &str, flags: &str) -> (Broker, Command) {
     let [port] = ports();
     let broker = Broker::start_with(dir, 1, port, &[]);
     broker.until_said("ready BROKERS", 1);
     let line = format!(
-        "bench -b 127.0.0.1:{port} --unpinned --rate 100 --warmup 0 --duration 300ms --out run {flags}"
+        "bench -b 127.0.0.1:{port} --unpinned --rate 100 --warmup 0 --duration {duration} --out run {flags}"
     );
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     command.current_dir(dir).args(line.split(' '));
@@ -28,7 +28,7 @@ fn the_report_has_applied_properties_but_no_secrets_or_internal_references() {
     let dir = directory();
     let flags =
         "--json --command-config /dev/stdin --apply-properties -X linger.ms=7 -X user=me -X pass=s3cret";
-    let (_broker, mut command) = bench(dir.path(), flags);
+    let (_broker, mut command) = bench(dir.path(), "300ms", flags);
     // The connection must also use this piped `security.protocol`. Otherwise `-X user=me` would enable SASL.
     let (reader, mut writer) = std::io::pipe().unwrap();
     writer.write_all(b"security.protocol=PLAINTEXT\nacks=1\n").unwrap();
@@ -49,11 +49,11 @@ fn the_report_has_applied_properties_but_no_secrets_or_internal_references() {
 fn a_workload_cannot_control_the_terminal_and_the_password_of_a_url_is_not_published() {
     let dir = directory();
     fs::write(dir.path().join("w.toml"), r#"name = "a\u001b]0;title\u0007\u009b2J""#).unwrap();
-    let (_broker, mut command) = bench(dir.path(), "--workload w.toml --at");
-    let output = command.arg("100ms=true http://ops:s3cret@127.0.0.1:1/restart").output().unwrap();
+    let (_broker, mut command) = bench(dir.path(), "2s", "--workload w.toml --at");
+    let output = command.arg("1s=true http://ops:s3cret@127.0.0.1:1/restart").output().unwrap();
     let compare = ["report", "compare", "run", "run", "--overlay", "--json"];
     let compared =
-        Command::new(env!("CARGO_BIN_EXE_ringlog")).current_dir(&dir).args(compare).output().unwrap();
+        Command::new(env!("CARGO_BIN_EXE_ringlog")).current_dir(dir.path()).args(compare).output().unwrap();
 
     let printed = String::from_utf8([output.stdout, output.stderr, compared.stdout].concat()).unwrap();
     assert!(printed.contains("]0;title") && !printed.contains(['\x1b', '\x07', '\u{9b}']), "{printed:?}");
@@ -70,7 +70,7 @@ fn a_missing_omb_payload_file_is_refused_unless_a_flag_replaces_it() {
         subscriptionsPerTopic: 1\nconsumerPerSubscription: 1\nproducersPerTopic: 1\nproducerRate: 100\n\
         testDurationMinutes: 1\n";
     fs::write(dir.path().join("w.yaml"), workload).unwrap();
-    let (_broker, mut command) = bench(dir.path(), "--workload w.yaml");
+    let (_broker, mut command) = bench(dir.path(), "300ms", "--workload w.yaml");
 
     let refused = command.output().unwrap();
     assert_eq!(refused.status.code(), Some(2), "{refused:?}");
