@@ -87,7 +87,7 @@ fn all_ssh_hosts_are_tried_with_fewer_than_ten_logins_pending_at_once() {
     fs::write(&ssh, "#!/bin/sh\necho 1 >>logins; sleep 0.5; echo -1 >>logins; exit 255\n").unwrap();
     fs::set_permissions(&ssh, fs::Permissions::from_mode(0o755)).unwrap();
     let (_broker, mut command) =
-        bench(dir.path(), &format!("--producers 16 --hosts {}", ["127.0.0.1"; 16].join(",")));
+        bench(dir.path(), "300ms", &format!("--producers 16 --hosts {}", ["127.0.0.1"; 16].join(",")));
     let output = command.env("PATH", format!("{}:/usr/bin:/bin", dir.path().display())).output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(
