@@ -126,7 +126,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             }
             self.context.runtime.sleep(DRAIN_ROUND).await;
 
-            self.release_ended_drains().await;
+            self.release_ended_drains();
             if self.void_report_records(self.context.catalog().image()).is_empty() {
                 continue;
             }
@@ -145,20 +145,16 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    async fn release_ended_drains(&self) {
-        // A core that has not applied the leader change yet would acknowledge records again.
+    fn release_ended_drains(&self) {
         let catalog = self.context.catalog();
-        while self.quorum.applied_index() < catalog.image().position().index
-            && self.hung_cores.borrow().is_empty()
-        {
-            self.context.runtime.sleep(DRAIN_ROUND).await;
-        }
+        let is_applied = self.quorum.applied_index() >= catalog.image().position().index;
 
-        let has_ended = |key: &PartitionKey, drain: &mut Drain| {
-            catalog.image().partition(*key).is_none_or(|state| {
-                state.leader_epoch > drain.request.leader_epoch
-                    || self.is_abandoned(drain) && !reports_hold(drain, state)
-            })
+        let has_ended = |key: &PartitionKey, drain: &mut Drain| match catalog.image().partition(*key) {
+            Some(state) if state.leader_epoch <= drain.request.leader_epoch => {
+                self.is_abandoned(drain) && !reports_hold(drain, state)
+            }
+            // A core that has not applied the leader change yet would acknowledge records again.
+            _ => is_applied,
         };
         let mut drains = self.drains.partitions.borrow_mut();
         let ended: Vec<PartitionKey> = drains.extract_if(.., has_ended).map(|(key, _)| key).collect();

@@ -17,7 +17,7 @@ use super::state::BrokerLiveness;
 use crate::node::quorum::change_log::ChangeCause;
 
 /// How long a shutdown waits for followers. With the other steps, this stays below the packaged service's stop timeout.
-const DRAIN_TIME_MAX: Duration = Duration::from_secs(30);
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// How long a shutdown waits for missing reports and for the metadata quorum.
 const GIVE_UP_AFTER: Duration = DRAIN_TIME_MAX.saturating_add(Duration::from_secs(4));

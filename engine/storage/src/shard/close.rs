@@ -19,7 +19,7 @@ use crate::partition::hosted::Partition;
 const FINISH_GROUP: usize = 1024;
 
 /// A shutdown starts no further group after this time. The packaged service is killed after 120 s, and the wait for
-/// followers and requests can take 48 s before.
+/// followers and requests can take 38 s before.
 const FINISH_DEADLINE: Duration = Duration::from_secs(70);
 
 /// How often a long shutdown logs its progress.

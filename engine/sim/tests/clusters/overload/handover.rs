@@ -158,7 +158,7 @@ pub(super) fn shutdown_that_cannot_drain_keeps_the_partition_for_its_return() {
         cluster.limit(0, Limit::Link(MIB / 4));
         let began = cluster.universe().now();
         cluster.shut_down(0);
-        ensure(cluster.universe().now() - began < 46 * SECOND, "the shutdown took too long")?;
+        ensure(cluster.universe().now() - began < 36 * SECOND, "the shutdown took too long")?;
         cluster.pass(10 * SECOND)?;
         ensure(first_partition(cluster).leader.is_none(), "a follower took over without the records")?;
 
