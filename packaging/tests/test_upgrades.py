@@ -12,7 +12,7 @@ from control_plane import ControlPlane
 
 PACKAGING = Path(__file__).resolve().parents[1]
 CHART = PACKAGING / "helm/ringlog"
-PREVIOUS_RELEASE = "cf4fd1f"
+PREVIOUS_RELEASE = "bad76b0"
 
 
 class Upgrades(unittest.TestCase):
