@@ -97,7 +97,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: OutputFormat) -
     let coordinator = cluster.coordinator(args.group())?;
     let is_share = check_group(cluster, coordinator, args)? == membership::SHARE;
     let current = if is_share {
-        view::share_offsets(cluster, coordinator, args.group())?.0
+        view::share_offsets(cluster, coordinator, args.group())?.starts
     } else {
         view::committed(cluster, coordinator, args.group())?
     };

@@ -8,7 +8,7 @@ use client::retry::until_ready;
 use client::share::offsets::{progress, progress_request};
 use client::{ClientError, refused};
 use load::clock::wall_ms;
-use wire::{ErrorCode, offset_fetch};
+use wire::{ErrorCode, describe_share_group_offsets, offset_fetch};
 
 use super::dead_letters::{self, DeadLetterStall};
 use super::membership::{self, Member, Membership, SHARE};
@@ -66,7 +66,8 @@ pub(super) fn view(cluster: &mut Cluster, group: &str) -> Result<GroupDescriptio
         membership::fetch(cluster, coordinator, group)?
             .ok_or_else(|| refused(format!("describe group {group}"), ErrorCode::GroupIdNotFound, None))?;
     let (offsets, share_lags) = if kind == SHARE {
-        share_offsets(cluster, coordinator, group)?
+        let ShareOffsets { starts, lags, .. } = share_offsets(cluster, coordinator, group)?;
+        (starts, lags)
     } else {
         (committed(cluster, coordinator, group)?, BTreeMap::new())
     };
@@ -171,22 +172,49 @@ fn rows(
     Ok(list.into_iter().map(row).collect())
 }
 
-type ByPartition = BTreeMap<NamedPartition, i64>;
+/// A share group's progress.
+#[derive(Default)]
+pub(crate) struct ShareOffsets {
+    /// The topics that the group reads, including those in which it has no start offset.
+    pub(crate) topics: BTreeSet<String>,
+    /// The start offset of each partition that has one.
+    pub(crate) starts: BTreeMap<NamedPartition, i64>,
+    /// The lag of those partitions, if the broker reports it.
+    pub(crate) lags: BTreeMap<NamedPartition, i64>,
+}
 
-/// Returns a share group's start offset in each partition, and its lag if the broker reports it.
+/// Returns a share group's progress in all its topics.
 pub(crate) fn share_offsets(
     cluster: &mut Cluster,
     coordinator: i32,
     group: &str,
-) -> Result<(ByPartition, ByPartition), ClientError> {
-    let (_, found) = until_ready(|| {
-        let found = progress(&cluster.node(coordinator)?.call(&progress_request(group))?);
-        Ok((found.as_ref().err().copied().unwrap_or_default(), found))
+) -> Result<ShareOffsets, ClientError> {
+    let (code, offsets) = until_ready(|| {
+        let response: describe_share_group_offsets::Response<'_> =
+            cluster.node(coordinator)?.call(&progress_request(group))?;
+
+        let mut offsets = ShareOffsets::default();
+        let partitions = match progress(&response) {
+            Ok(partitions) => partitions,
+            Err(code) => return Ok((code, offsets)),
+        };
+
+        for topic in response.groups.iter().flat_map(|group| &group.topics) {
+            offsets.topics.insert(topic.topic_name.to_string());
+        }
+        for (partition, progress) in partitions {
+            if progress.lag >= 0 {
+                offsets.lags.insert(partition.clone(), progress.lag);
+            }
+            offsets.starts.insert(partition, progress.start_offset);
+        }
+        Ok((ErrorCode::None, offsets))
     })?;
-    let found =
-        found.map_err(|code| refused(format!("fetch the offsets of share group {group}"), code, None))?;
-    let starts = found.iter().map(|(key, p)| (key.clone(), p.start_offset)).collect();
-    Ok((starts, found.into_iter().filter(|(_, p)| p.lag >= 0).map(|(key, p)| (key, p.lag)).collect()))
+
+    if code.is_err() {
+        return Err(refused(format!("fetch the offsets of share group {group}"), code, None));
+    }
+    Ok(offsets)
 }
 
 /// A group's committed offsets. Partitions without one are absent.

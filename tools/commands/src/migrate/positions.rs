@@ -10,7 +10,8 @@ use wire::{ErrorCode, describe_groups};
 
 use super::clusters::Migration;
 use crate::cluster::Cluster;
-use crate::group::{self, view};
+use crate::group;
+use crate::group::view::{self, ShareOffsets};
 use crate::pattern::Pattern;
 
 /// A group ID for which no ACL is likely to exist, other than one for all groups.
@@ -112,7 +113,7 @@ pub fn group_positions(
 fn target_offsets(target: &mut Cluster, group: &SourceGroup) -> Result<GroupOffsets, ClientError> {
     let coordinator = target.coordinator(&group.name)?;
     if group.is_share {
-        return Ok(view::share_offsets(target, coordinator, &group.name)?.0);
+        return Ok(view::share_offsets(target, coordinator, &group.name)?.starts);
     }
     view::committed(target, coordinator, &group.name)
 }
@@ -126,13 +127,16 @@ fn first_unfinished(
     // The ends come first, so that a lag of 0 covers every record before them.
     let partitions: Vec<_> = topics.iter().flat_map(TopicInfo::places).collect();
     let ends = source.offsets(topics, &partitions, LATEST)?;
-    let (starts, lags) = view::share_offsets(source, group.coordinator, &group.name)?;
-    let read_topics: HashSet<&String> = starts.keys().map(|(topic, _)| topic).collect();
+    let ShareOffsets { topics: read_topics, starts, lags } =
+        view::share_offsets(source, group.coordinator, &group.name)?;
 
     let mut offsets = GroupOffsets::new();
     for partition in partitions.into_iter().filter(|(topic, _)| read_topics.contains(topic)) {
-        // Kafka reports no start offset before the first acknowledgement, and advances it only with the next one.
+        // Kafka reports no start offset before the first acknowledgement, or if it cannot read the group's state. The
+        // group may have begun at any offset, even with `share.auto.offset.reset=latest`, so every record counts.
         let start = starts.get(&partition).copied().unwrap_or(0);
+
+        // Kafka stores an advanced start offset only with the next acknowledgement.
         let offset = if lags.get(&partition) == Some(&0) { start.max(ends.of(&partition)?) } else { start };
         offsets.insert(partition, offset);
     }

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
+use wire::{Message, Reader, share_group_heartbeat};
 
 use crate::commands::secured::Secured;
 use crate::commands::{Said, World, said};
@@ -181,6 +182,42 @@ fn verify_fails_if_a_share_group_would_miss_unfinished_records() {
     assert!(clusters.migrate(&["verify"], 5).out.contains("share group workers would miss 3"));
 
     work("3");
+    assert_eq!(clusters.verify(0)["groups"][0]["missed"], 0);
+}
+
+#[test]
+fn verify_counts_every_record_for_a_share_group_without_a_start_offset() {
+    let clusters = Clusters::start();
+    clusters.migrate(&["prepare"], 0);
+    produce(&clusters.source, "abcde");
+    produce(&clusters.target, "abcde");
+    clusters.source.ok(&["topic", "create", "other", "-p", "1"]);
+
+    // A member that has not fetched leaves the start offset at -1, as Kafka does until the first acknowledgement.
+    let mut client = clusters.source.broker.client();
+    for (group_id, topic) in [("workers", "orders"), ("unrelated", "other")] {
+        let request = share_group_heartbeat::Request {
+            group_id,
+            member_id: "worker",
+            member_epoch: 0,
+            rack_id: None,
+            subscribed_topic_names: Some(vec![topic]),
+        };
+        crate::harness::until("the member has joined", || {
+            let bytes = client.call(1, &request);
+            let response = share_group_heartbeat::Response::decode(1, &mut Reader::new(&bytes));
+            response.expect("a response").error_code == wire::ErrorCode::None
+        });
+    }
+
+    let report = clusters.verify(5);
+    assert_eq!(report["groups"].as_array().expect("a list").len(), 1);
+    assert_eq!(report["groups"][0]["group"], "workers");
+    assert_eq!(report["groups"][0]["missed"], 5);
+
+    let reset =
+        ["group", "reset-offsets", "workers", "--share", "-t", "orders", "--to-earliest", "--execute"];
+    clusters.target.ok(&reset);
     assert_eq!(clusters.verify(0)["groups"][0]["missed"], 0);
 }
 
