@@ -17,11 +17,14 @@ const SECRET_WORDS: [&str; 10] =
 const PUBLIC_ENDINGS: [&str; 5] = [".location", ".filename", ".type", ".algorithm", ".ms"];
 
 /// Secrets that are recognizable in any text. Each pattern captures its secret in the group `secret`.
-static PATTERNS: LazyLock<[Regex; 11]> = LazyLock::new(|| {
+static PATTERNS: LazyLock<[Regex; 12]> = LazyLock::new(|| {
     [
         r"(?s)(?<secret>-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|\z))",
+        // An `@` after a `?` may end a password or belong to a query, so the rest of the URL is hidden too.
+        r"://(?<secret>[^/\s@]*:[^\s@]*\?[^\s@]*@\S*)",
         // A URL's user name can be a token. That of an SSH destination cannot, and is needed to repeat a command.
-        r"ssh://([^/\s,:@]+@)?[^/\s,@]+([,\s]|\z)|://(?<secret>[^/\s]+)@",
+        // A password may contain `/`, so a port and a path that precede an `@` are taken for one.
+        r"ssh://([^/\s,:@]+@)?[^/\s,@]+([,\s]|\z)|://(?<secret>[^/\s]*:[^/\s]*/[^\s?]*|[^/\s]+)@",
         r#"://[^\s"?]*\?(?<secret>[^\s"]+)"#,
         r"(?-u:\b)(Bearer|Basic) (?<secret>\S+)",
         r"(?i-u:authorization: *[a-z]+ |(api-key|-token): *)(?<secret>\S+)",
@@ -72,6 +75,13 @@ mod tests {
             "-----BEGIN EC PRIVATE KEY-----\nhunter2\n-----END EC PRIVATE KEY-----",
             "https://bob:a@hunter2@idp/keys",
             "https://bob:hunter2,b@idp/keys",
+            "https://bob:hunter2/hunter2@idp/keys",
+            "https://bob:a@hunter2//hunter2@idp",
+            "https://bob:hunter2/a?hunter2@idp",
+            "https://bob:hunter2?a/hunter2@idp",
+            "https://bob:a/b@idp/keys?mail=a@b&sig=hunter2",
+            "https://idp:8443/keys?mail=a@b&sig=hunter2",
+            "ssh://bob:hunter2/a@host",
             "ssh://bob:hunter2@host",
             "bearer eyJhbGci.hunter2.c2ln",
             r#"PlainLoginModule required user_bob="hunter2";"#,
@@ -89,6 +99,15 @@ mod tests {
             let redacted = text(&format!("before\n{line}\nafter"));
             assert!(!redacted.contains("hunter2"), "{redacted}");
             assert!(redacted.starts_with("before\n") && redacted.ends_with("\nafter"), "{redacted}");
+        }
+    }
+
+    #[test]
+    fn keeps_the_host_and_path_of_a_url() {
+        assert_eq!(text("s3://id:a/b+c@bucket/prefix"), "s3://[hidden]@bucket/prefix");
+
+        for url in ["https://idp:8443/keys a@b", "https://idp/users/a@b", "A://a:9092,B://b:9093"] {
+            assert_eq!(text(url), url);
         }
     }
 }
