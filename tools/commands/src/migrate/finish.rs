@@ -1,19 +1,21 @@
-//! `ringlog migrate prepare --finish`: applies the last settings, and gives groups a position in empty partitions.
+//! `ringlog migrate prepare --finish`: applies the last settings, and gives groups the offsets that MirrorMaker cannot.
 //!
 //! MirrorMaker translates an offset only through a copied record, so it leaves groups without an offset in an empty
 //! partition. With `auto.offset.reset=latest`, they would skip the records that arrive before they next start.
+//! MirrorMaker copies no start offsets of share groups, which by default skip those records in every partition.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, bail, ensure};
 use client::metadata::{NamedPartition, TopicInfo};
+use client::share::offsets::set_start_offsets;
 use serde_json::{Value, json};
 use wire::describe_configs::RESOURCE_TOPIC;
 use wire::list_offsets::{EARLIEST, LATEST};
 
 use super::clusters::{MigratedTopic, Migration};
-use super::positions::{group_positions, source_groups};
+use super::positions::{GroupPosition, SourceGroup, group_positions, source_groups};
 use crate::cluster::Cluster;
 use crate::config::change::apply;
 use crate::config::settings::Resource;
@@ -43,9 +45,14 @@ pub(super) fn run(migration: &mut Migration, format: OutputFormat) -> anyhow::Re
         finished.push(resource.name);
     }
 
-    let (mut committed, mut failed) = (GroupOffsets::new(), 0);
-    for (group, offsets) in missing_offsets(migration)? {
-        match commit_if_idle(&mut migration.target, &group, &offsets) {
+    let groups = source_groups(migration, &[])?;
+    let share_groups: HashSet<&String> =
+        groups.iter().filter(|group| group.is_share).map(|group| &group.name).collect();
+
+    let mut committed = GroupOffsets::new();
+    let mut failed = 0;
+    for (group, offsets) in missing_offsets(migration, &groups)? {
+        match commit_if_idle(&mut migration.target, &group, share_groups.contains(&group), &offsets) {
             Ok(()) => _ = committed.insert(group, offsets),
             Err(error) => {
                 eprintln!("error: {}", printable(&format!("{error:#}")));
@@ -57,7 +64,7 @@ pub(super) fn run(migration: &mut Migration, format: OutputFormat) -> anyhow::Re
     print_result(finished, &committed, format);
     ensure!(
         failed == 0,
-        "{} got no offset in empty partitions, and may skip new records; correct this and repeat --finish",
+        "{} got no offset in some partitions, and may skip new records; correct this and repeat --finish",
         counted(failed, "group")
     );
     Ok(())
@@ -75,12 +82,9 @@ fn check_direction(topic: &MigratedTopic) -> Result<(), UsageError> {
     Ok(())
 }
 
-/// Returns the target's start offset of each partition that is empty on either cluster, for each of its groups that has no valid
-/// offset on the target. The end offset would skip the records that were produced after an earlier, incomplete run.
-fn missing_offsets(migration: &mut Migration) -> anyhow::Result<GroupOffsets> {
-    let mut groups = source_groups(migration, &[])?;
-    groups.retain(|group| !group.is_share);
-    let positions = group_positions(migration, &groups)?;
+/// Returns the offsets to commit on the target.
+fn missing_offsets(migration: &mut Migration, groups: &[SourceGroup]) -> anyhow::Result<GroupOffsets> {
+    let positions = group_positions(migration, groups)?;
     let Migration { source, target, topics } = migration;
 
     let mut missing = GroupOffsets::new();
@@ -92,22 +96,37 @@ fn missing_offsets(migration: &mut Migration) -> anyhow::Result<GroupOffsets> {
         let copies = valid_offsets(target, copy, &partitions).context("target")?;
 
         for partition in partitions {
-            let (original, valid) = (&originals[&partition], &copies[&partition]);
-            if original.start() < original.end() && valid.start() < valid.end() {
-                continue;
-            }
-
-            // A consumer treats an offset that is out of range like a missing offset.
             for position in &positions[&partition] {
-                if !position.target.is_some_and(|offset| valid.contains(&offset)) {
-                    let reset =
-                        OffsetReset { place: partition.clone(), from: position.target, to: *valid.start() };
+                if let Some(to) = missing_offset(position, &originals[&partition], &copies[&partition]) {
+                    let reset = OffsetReset { place: partition.clone(), from: position.target, to };
                     missing.entry(position.group.clone()).or_default().push(reset);
                 }
             }
         }
     }
     Ok(missing)
+}
+
+/// Returns the offset that a group needs on the target, given the valid offsets of the partition and of its copy.
+fn missing_offset(
+    position: &GroupPosition,
+    original: &RangeInclusive<i64>,
+    copy: &RangeInclusive<i64>,
+) -> Option<i64> {
+    // A share group with unfinished records fails `verify`, and its start is left to the operator.
+    if position.is_share {
+        let has_finished = position.source.max(*original.start()) >= *original.end();
+        return (has_finished && position.target.is_none()).then_some(*copy.end());
+    }
+
+    // A consumer treats an offset that is out of range like a missing offset.
+    if position.target.is_some_and(|offset| copy.contains(&offset)) {
+        return None;
+    }
+
+    // The end offset would skip the records that were produced after an earlier, incomplete run.
+    let is_empty = original.start() >= original.end() || copy.start() >= copy.end();
+    is_empty.then_some(*copy.start())
 }
 
 /// Returns the range from the log start offset to the last stable offset of each partition.
@@ -126,12 +145,21 @@ fn valid_offsets(
         .collect()
 }
 
-fn commit_if_idle(target: &mut Cluster, group: &str, offsets: &[OffsetReset]) -> anyhow::Result<()> {
+fn commit_if_idle(
+    target: &mut Cluster,
+    group: &str,
+    is_share: bool,
+    offsets: &[OffsetReset],
+) -> anyhow::Result<()> {
     let coordinator = target.coordinator(group)?;
     let is_active =
         membership::fetch(target, coordinator, group)?.is_some_and(|found| !found.members.is_empty());
     ensure!(!is_active, "group {group} is active on the target; stop its consumers");
 
+    if is_share {
+        let starts = offsets.iter().map(|reset| (reset.place.0.as_str(), reset.place.1, reset.to));
+        return Ok(set_start_offsets(target.node(coordinator)?, group, starts)?);
+    }
     commit(target, coordinator, group, offsets)
 }
 
@@ -160,7 +188,7 @@ fn print_result(finished: Vec<String>, committed: &GroupOffsets, format: OutputF
         })
         .collect();
     if !rows.is_empty() {
-        println!("\nCommitted {} in empty partitions:", counted(rows.len(), "offset"));
+        println!("\nCommitted {} that MirrorMaker cannot copy:", counted(rows.len(), "offset"));
         print!("{}", table(&["GROUP", "TOPIC", "PARTITION", "OFFSET"], &rows));
     }
 }

@@ -37,7 +37,7 @@ pub struct PrepareArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// The last step, after MirrorMaker has stopped: apply the source's timestamp settings and max.message.bytes, and
-    /// commit the offsets of groups in empty partitions
+    /// commit the offsets of share groups, and of other groups in empty partitions
     #[arg(long)]
     finish: bool,
 }

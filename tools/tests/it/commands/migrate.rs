@@ -222,6 +222,31 @@ fn verify_counts_every_record_for_a_share_group_without_a_start_offset() {
 }
 
 #[test]
+fn finish_keeps_a_finished_share_group_from_skipping_new_records() {
+    let clusters = Clusters::start();
+    clusters.migrate(&["prepare"], 0);
+    produce(&clusters.source, "abc");
+    produce(&clusters.target, "aabc");
+    clusters.source.ok(&["consume", "orders", "--share", "-g", "workers", "-n", "3"]);
+    clusters.source.ok(&["consume", "orders", "--share", "-g", "unfinished", "-n", "1"]);
+
+    let finish = || {
+        let report: Value =
+            serde_json::from_str(&clusters.migrate(&["prepare", "--finish", "--json"], 0).out)
+                .expect("one JSON object");
+        report["committed"].clone()
+    };
+    assert_eq!(finish(), json!([{"group": "workers", "topic": "orders", "partition": 0, "offset": 4}]));
+
+    produce(&clusters.target, "d");
+    assert_eq!(finish(), json!([]));
+
+    // Like Kafka's consumer, this command would start at the end if the group had no start offset.
+    let work = ["consume", "orders", "--share", "-g", "workers", "-e", "-o", "end"];
+    assert_eq!(clusters.target.ok(&work), "d\n");
+}
+
+#[test]
 fn verify_fails_while_a_transaction_hides_records_on_the_target() {
     let clusters = Clusters::start();
     clusters.migrate(&["prepare"], 0);
