@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use base::io::{Disk, FileName};
+use base::io::{Disk, DiskOp, FileName};
 use base::record::{BatchBuilder, Codec};
 use base::{CoreId, Offset, PartitionKey, TopicId};
+use futures_util::future::join;
 use metadata::config::{CleanerSettings, Cleanup, TopicSettings};
 use sim_machine::faults::{CrashPoint, StepSide};
 use sim_machine::script::{batch, fills, journals, on_core, open, produce};
@@ -245,6 +246,34 @@ fn segment_in_a_reused_file_is_rolled_only_if_it_has_not_overwritten_the_file() 
         assert_eq!(shard.stats().segments_trimmed, rolls);
         assert_eq!(world.run_until(async move { fills(&shard, key(1)).await }), vec![2; batches]);
     }
+}
+
+#[test]
+fn segment_whose_reused_file_failed_to_open_keeps_its_records_when_leftovers_are_deleted() {
+    let world = World::new(1);
+    world.run(async |w| {
+        let shard = start(&w, &[0], &topic()).await;
+        expire_a_segment(&w, &shard).await;
+        shard.create(on_core(0, key(1), &topic()));
+        send(&w, &shard, 1, 2, 1).await;
+
+        // Opening a reused file flushes it.
+        w.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Flush]));
+        let delete_leftovers = async {
+            let deadline = w.now().mono.after(Duration::from_secs(1));
+            while shard.stats().segment_errors == 0 {
+                assert!(w.now().mono < deadline, "the segment was opened without an error");
+                w.sleep(Duration::from_millis(1)).await;
+            }
+
+            w.faults(|f| f.eio_ppm = 0);
+            shard.retention().apply_retention(w.now()).await;
+        };
+        join(checkpoint(&shard), delete_leftovers).await;
+    });
+    world.crash();
+
+    world.run(async |w| assert_eq!(fills(&start(&w, &[0, 1], &topic()).await, key(1)).await, [2]));
 }
 
 #[test]

@@ -58,6 +58,11 @@ impl<D: Disk> Retention<D> {
             });
         }
 
+        // A failed attempt to open the active segment leaves its handle cached. The retry would write to a deleted file.
+        if !unlisted.is_empty() {
+            self.segment_reader.invalidate_read_caches(key);
+        }
+
         for entry in &unlisted {
             self.recycler.remover.delete_before_reuse(&entry.name, entry.len).await?;
             self.recycler.forget_timeout(&entry.name);
