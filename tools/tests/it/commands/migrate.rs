@@ -193,6 +193,9 @@ fn verify_counts_every_record_for_a_share_group_without_a_start_offset() {
     produce(&clusters.target, "abcde");
     clusters.source.ok(&["topic", "create", "other", "-p", "1"]);
 
+    // This dry run looks up the coordinator, which creates the offsets topic.
+    clusters.source.ok(&["group", "reset-offsets", "workers", "--share", "-t", "orders", "--to-latest"]);
+
     // A member that has not fetched leaves the start offset at -1, as Kafka does until the first acknowledgement.
     let mut client = clusters.source.broker.client();
     for (group_id, topic) in [("workers", "orders"), ("unrelated", "other")] {
