@@ -148,8 +148,14 @@ impl AdminEndpoint {
         let address = self.at.strip_prefix(HTTPS).unwrap_or(&self.at);
         let stream = connect(address, TIMEOUT).map_err(|error| self.unreachable(error))?;
         stream.set_read_timeout(Some(TIMEOUT))?;
+
+        // A plaintext endpoint on loopback refuses domain names, even the machine's own.
+        let host = match stream.peer_addr() {
+            Ok(peer) if self.tls.is_none() && peer.ip().to_canonical().is_loopback() => peer.to_string(),
+            _ => address.to_owned(),
+        };
         let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {address}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+            "{method} {path} HTTP/1.1\r\nHost: {host}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
         );
         let response = match &self.tls {
             None => exchange(stream, &request),

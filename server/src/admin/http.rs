@@ -18,6 +18,8 @@ pub(super) struct HttpRequest {
     pub(super) query: String,
     /// Whether a browser sent the request on behalf of another site.
     pub(super) has_foreign_origin: bool,
+    /// Whether `Host` is a domain name that a web site could own.
+    pub(super) has_domain_host: bool,
 }
 
 pub(super) const OK: &str = "200 OK";
@@ -103,22 +105,40 @@ fn parse(mut head: Vec<u8>) -> Option<HttpRequest> {
         path: path.to_owned(),
         query: query.to_owned(),
         has_foreign_origin: has_foreign_origin(request.headers),
+        has_domain_host: header(request.headers, "Host").is_some_and(is_domain),
     })
+}
+
+fn header<'a>(headers: &[httparse::Header<'a>], name: &str) -> Option<&'a [u8]> {
+    headers.iter().find(|header| header.name.eq_ignore_ascii_case(name)).map(|header| header.value)
+}
+
+/// Returns whether the value of `Host` is a DNS name with a dot, other than the names that are reserved for loopback.
+fn is_domain(host: &[u8]) -> bool {
+    let host = String::from_utf8_lossy(host).to_ascii_lowercase();
+    // An IPv6 address has no dot before its first colon.
+    let name = host.split(':').next().unwrap_or_default();
+    if !name.contains('.') {
+        return false;
+    }
+
+    let name = name.trim_end_matches('.');
+    let is_ipv4 = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    let is_localhost = matches!(name, "localhost" | "localhost.localdomain") || name.ends_with(".localhost");
+    !is_ipv4 && !is_localhost
 }
 
 /// Returns whether a browser sent the request on behalf of another site. Browsers send `Origin` with every POST. It
 /// must equal `Host` and also be `localhost` or an IP address, because any site can point its own DNS name at this
-/// port (DNS rebinding). The admin pages still work under any host name, because their same-origin GET requests carry
-/// no `Origin`.
+/// port (DNS rebinding). The admin pages pass this check under any host name, because their same-origin GET requests
+/// carry no `Origin`.
 fn has_foreign_origin(headers: &[httparse::Header<'_>]) -> bool {
-    let header = |name: &str| {
-        headers.iter().find(|header| header.name.eq_ignore_ascii_case(name)).map(|header| header.value)
-    };
-    let Some(origin) = header("Origin") else { return false };
+    let Some(origin) = header(headers, "Origin") else { return false };
     let Ok(origin) = ureq::http::Uri::try_from(origin) else { return true };
     let host = origin.host().unwrap_or_default().trim_matches(['[', ']']);
     let can_be_rebound = host != "localhost" && host.parse::<IpAddr>().is_err();
-    can_be_rebound || origin.authority().map(|authority| authority.as_str().as_bytes()) != header("Host")
+    can_be_rebound
+        || origin.authority().map(|authority| authority.as_str().as_bytes()) != header(headers, "Host")
 }
 
 /// A stream whose reads fail after a deadline. A socket timeout is not enough, because a client can stretch one TLS

@@ -8,7 +8,7 @@ use std::time::Duration;
 use auth::rustls::{ServerConnection, StreamOwned};
 use socket2::{Domain, SockRef, Socket, Type};
 
-use super::http;
+use super::http::{self, FORBIDDEN, HttpResponse};
 use super::routes::Routes;
 use crate::tls::ReloadableTls;
 
@@ -24,6 +24,9 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The connections that may wait for a thread.
 const BACKLOG: i32 = 128;
+
+const DOMAIN_ON_LOOPBACK: &str = "admin.listen is a loopback address without TLS, so it refuses domain names to prevent \
+    DNS rebinding: use localhost or the IP address, or let your proxy send `Host: localhost`\n";
 
 /// A listening admin endpoint. Dropping it closes the port and ends the threads.
 #[derive(Debug)]
@@ -62,12 +65,13 @@ impl AdminListener {
     ) -> io::Result<SocketAddr> {
         let socket = Arc::new(listen(address)?);
         self.sockets.push(socket.clone());
+        let is_loopback_only = address.ip().to_canonical().is_loopback();
 
         for _ in 0..THREADS {
             let (socket, keys, routes) = (Arc::downgrade(&socket), keys.cloned(), routes.clone());
             std::thread::Builder::new()
                 .name("admin".to_owned())
-                .spawn(move || accept(&socket, keys.as_deref(), &routes))?;
+                .spawn(move || accept(&socket, keys.as_deref(), &routes, is_loopback_only))?;
         }
         socket.local_addr()
     }
@@ -101,23 +105,34 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-fn accept(socket: &Weak<TcpListener>, keys: Option<&ReloadableTls>, routes: &Routes) {
+fn accept(socket: &Weak<TcpListener>, keys: Option<&ReloadableTls>, routes: &Routes, is_loopback_only: bool) {
     while let Some(accepted) = socket.upgrade().map(|socket| socket.accept()) {
         match accepted {
             // Ignore errors from `serve`, because they affect only that client.
-            Ok((client, _)) => drop(serve(client, keys, routes)),
+            Ok((client, _)) => drop(serve(client, keys, routes, is_loopback_only)),
             Err(_) => std::thread::sleep(ACCEPT_BACKOFF),
         }
     }
 }
 
-fn serve(mut client: TcpStream, keys: Option<&ReloadableTls>, routes: &Routes) -> io::Result<()> {
+fn serve(
+    mut client: TcpStream,
+    keys: Option<&ReloadableTls>,
+    routes: &Routes,
+    is_loopback_only: bool,
+) -> io::Result<()> {
     client.set_read_timeout(Some(CLIENT_TIMEOUT))?;
     client.set_write_timeout(Some(CLIENT_TIMEOUT))?;
     let is_local = is_same_host(client.peer_addr()?.ip(), client.local_addr()?.ip());
 
     let Some(keys) = keys else {
         let request = http::read(&mut client, CLIENT_TIMEOUT)?;
+
+        // A web page can point its own domain at loopback and then read the responses as its own. With TLS, the
+        // browser rejects the certificate instead.
+        if is_loopback_only && request.has_domain_host {
+            return HttpResponse::text(FORBIDDEN, DOMAIN_ON_LOOPBACK).write(&mut client, &request);
+        }
         return routes.respond(&request, is_local)?.write(&mut client, &request);
     };
 

@@ -1,6 +1,7 @@
 //! Tests the admin HTTP endpoint, as used by operators, browsers and Prometheus.
 
 use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use wire::ErrorCode;
@@ -8,11 +9,16 @@ use wire::ErrorCode;
 use crate::harness::{self, Broker, batch, until};
 
 fn ask(broker: &Broker, pieces: &[&str]) -> String {
-    harness::ask(broker.admin().expect("admin.listen is set"), pieces)
+    let port = broker.admin().expect("admin.listen is set").port();
+    harness::ask(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), pieces)
 }
 
 fn broker() -> Broker {
-    let (broker, mut client) = Broker::with_topic(&["admin.listen=127.0.0.1:0"], "orders", 2);
+    broker_on("127.0.0.1")
+}
+
+fn broker_on(admin_ip: &str) -> Broker {
+    let (broker, mut client) = Broker::with_topic(&[&format!("admin.listen={admin_ip}:0")], "orders", 2);
     client.produce("orders", 1, -1, &batch(&[b"one", b"two"]));
     broker
 }
@@ -32,8 +38,35 @@ fn http_request_with_a_query_or_in_fragments_is_served() {
 }
 
 #[test]
+fn only_a_loopback_port_refuses_domain_names() {
+    let loopback = broker();
+    let wildcard = broker_on("0.0.0.0");
+    for (host, status) in [
+        ("rebound.example:1", "403"),
+        ("rebound.example.", "403"),
+        ("localhost.rebound.example:1", "403"),
+        ("127.0.0.1.rebound.example:1", "403"),
+        ("127.0.0.1:1", "200"),
+        ("[::ffff:127.0.0.1]:1", "200"),
+        ("broker:1", "200"),
+        ("LocalHost.:1", "200"),
+        ("broker.localhost:1", "200"),
+        ("localhost.localdomain", "200"),
+    ] {
+        let request = format!("GET /topics HTTP/1.1\r\nhost: {host}\r\n\r\n");
+        let response = ask(&loopback, &[&request]);
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{host}: {response}");
+        assert_eq!(response.contains("`Host: localhost`"), status == "403", "{host}: {response}");
+
+        let response = ask(&wildcard, &[&request]);
+        assert!(response.starts_with("HTTP/1.1 200"), "{host}: {response}");
+    }
+}
+
+#[test]
 fn a_browser_request_from_another_site_is_refused() {
-    let broker = broker();
+    // A loopback port would refuse the domain names whatever their origin.
+    let broker = broker_on("0.0.0.0");
     for (headers, status) in [
         ("Host: 127.0.0.1:1\r\nOrigin: https://site.example", "403"),
         ("Host: 127.0.0.1:1\r\norigin: null", "403"),
