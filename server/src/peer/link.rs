@@ -5,14 +5,17 @@ use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use base::io::{Link, LinkError, Pieces};
 use cluster::peer::{PART_BYTES_MAX, PART_HEADER_BYTES};
 use smallvec::SmallVec;
 
+use super::trust::PeerTrust;
 use crate::net::socket::{AnySocket, Socket};
 use crate::runtime::{MovingSocket, connection_log};
+use crate::tls::ReloadableTls;
 
 const LENGTH_BYTES: usize = 4;
 
@@ -33,6 +36,8 @@ const AHEAD_BYTES: usize = 4096;
 pub struct PeerLink {
     socket: AnySocket,
     peer: SocketAddr,
+    /// Set if the connection uses TLS.
+    trust: Option<PeerTrust>,
     arriving: RefCell<(PartialFrame, ReadAhead)>,
 }
 
@@ -58,24 +63,34 @@ struct PartialFrame {
 pub struct MovingLink {
     socket: MovingSocket,
     peer: SocketAddr,
+    trust: Option<PeerTrust>,
     arriving: (PartialFrame, ReadAhead),
 }
 
 impl PeerLink {
-    pub(super) fn new(socket: AnySocket, peer: SocketAddr) -> PeerLink {
-        PeerLink { socket, peer, arriving: RefCell::default() }
+    pub(super) fn new(socket: AnySocket, peer: SocketAddr, keys: Option<Arc<ReloadableTls>>) -> PeerLink {
+        PeerLink { socket, peer, trust: keys.map(PeerTrust::new), arriving: RefCell::default() }
     }
 
     /// Completes the TLS handshake if necessary. The handshake runs as part of the first send or receive, under that
-    /// call's deadline, so that it cannot block the accept loop.
+    /// call's deadline, so that it cannot block the accept loop. Closes the connection if the peer's certificate has
+    /// been revoked since.
     async fn greeted(&self) -> Result<(), LinkError> {
-        match &self.socket {
-            AnySocket::Tls(socket) if socket.is_new() => socket.greet().await.map_err(|error| {
+        let (AnySocket::Tls(socket), Some(trust)) = (&self.socket, &self.trust) else { return Ok(()) };
+
+        if socket.is_new() {
+            socket.greet().await.map_err(|error| {
                 connection_log::tls_handshake_failed(self.peer, &error);
                 LinkError::Ended
-            }),
-            _ => Ok(()),
+            })?;
         }
+
+        if let Err(error) = trust.verify(&self.socket) {
+            connection_log::certificate_revoked(self.peer, &error);
+            self.socket.close();
+            return Err(LinkError::Ended);
+        }
+        Ok(())
     }
 
     /// Sends `prefix` and `body`. Each send first calls `try_zero_copy` with the number of bytes sent so far.
@@ -144,13 +159,13 @@ impl Link for PeerLink {
     type Moving = MovingLink;
 
     fn adopt(moving: MovingLink) -> PeerLink {
-        let MovingLink { socket, peer, arriving } = moving;
-        PeerLink { socket: AnySocket::adopt(socket), peer, arriving: RefCell::new(arriving) }
+        let MovingLink { socket, peer, trust, arriving } = moving;
+        PeerLink { socket: AnySocket::adopt(socket), peer, trust, arriving: RefCell::new(arriving) }
     }
 
     fn hand_over(self) -> Result<MovingLink, LinkError> {
         let socket = self.socket.hand_over().map_err(|_| LinkError::Ended)?;
-        Ok(MovingLink { socket, peer: self.peer, arriving: self.arriving.into_inner() })
+        Ok(MovingLink { socket, peer: self.peer, trust: self.trust, arriving: self.arriving.into_inner() })
     }
 
     fn peer(&self) -> String {

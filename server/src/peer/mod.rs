@@ -5,12 +5,14 @@
 //! | `addresses` | Accepts on, and connects to, the addresses of one host name |
 //! | `link` | One connection, with a four-byte length before each frame |
 //! | `resolver` | Resolves host names without blocking the core |
+//! | `trust` | Verifies a connected broker's certificate again after a reload |
 //!
 //! `server/tests/it/peers.rs` runs the contract tests in `sim_machine::contract::links`, which the simulated network also passes.
 
 mod addresses;
 mod link;
 mod resolver;
+mod trust;
 
 use std::io;
 use std::net::SocketAddr;
@@ -56,11 +58,11 @@ impl PeerNetwork {
     }
 
     async fn dialled(&self, socket: RingSocket, addr: SocketAddr) -> io::Result<PeerLink> {
-        let Some(keys) = &self.keys else { return Ok(PeerLink::new(AnySocket::Plain(socket), addr)) };
+        let Some(keys) = &self.keys else { return Ok(PeerLink::new(AnySocket::Plain(socket), addr, None)) };
         let config = keys.dialling().ok_or_else(|| io::Error::other("no trusted CA is configured"))?;
         let socket = TlsSocket::new(socket, TlsSession::client(config, &addr.ip().to_string())?);
         socket.greet().await?;
-        Ok(PeerLink::new(AnySocket::Tls(socket), addr))
+        Ok(PeerLink::new(AnySocket::Tls(socket), addr, Some(keys.clone())))
     }
 }
 
@@ -83,7 +85,7 @@ impl Network for PeerNetwork {
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     // This should not fail, because the TLS configuration was validated when it was loaded.
                     if let Ok(socket) = AnySocket::accepted(socket, self.keys.as_deref()) {
-                        return PeerLink::new(socket, peer);
+                        return PeerLink::new(socket, peer, self.keys.clone());
                     }
                 }
                 // An aborted connection needs no backoff.

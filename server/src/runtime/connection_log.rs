@@ -40,11 +40,11 @@ pub(crate) fn tls_handshake_failed(peer: SocketAddr, error: &std::io::Error) {
     }
 }
 
-/// Logs that a connection was closed because its client certificate is no longer accepted.
+/// Logs that a connection was closed because the peer's certificate is no longer accepted.
 pub(crate) fn certificate_revoked(peer: SocketAddr, error: &dyn std::fmt::Display) {
     static LAST: AtomicU64 = AtomicU64::new(0);
     if may(&LAST) {
-        tracing::warn!(%peer, %error, "closed a connection whose client certificate is revoked or no longer trusted");
+        tracing::warn!(%peer, %error, "closed a connection because the peer's certificate is revoked or no longer trusted");
     }
 }
 

@@ -68,8 +68,6 @@ pub(super) struct TlsConfigs {
     pub(super) client: Option<Arc<ClientConfig>>,
     /// Set only if clients are asked for certificates.
     pub(super) verifier: Option<Arc<dyn ClientCertVerifier>>,
-    /// How often the files have been reloaded.
-    pub(super) generation: u64,
 }
 
 pub(super) fn read_stores(settings: &TlsSettings) -> Result<ServerTlsOptions, KeyLoadError> {
@@ -97,7 +95,7 @@ pub(super) fn configs(side: ServerTlsOptions) -> Result<TlsConfigs, KeyLoadError
         ClientTlsOptions { identity: identities.first().cloned(), trusted, checks_names: false, ciphers };
     let client =
         (client_auth == ClientAuth::Required).then(|| dialling.build_refusing(&revoked)).transpose()?;
-    Ok(TlsConfigs { identities, server, client, verifier, generation: 0 })
+    Ok(TlsConfigs { identities, server, client, verifier })
 }
 
 /// Returns the paths of all files that `settings` refers to.

@@ -2,7 +2,7 @@
 //! restart. Existing connections keep the certificate that the broker presented to them.
 
 use std::os::unix::fs::MetadataExt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -74,6 +74,8 @@ pub struct ReloadableTls {
     settings: TlsSettings,
     peers: TlsPeers,
     current: Mutex<files::TlsConfigs>,
+    /// How often the files have been reloaded. It changes only while `current` is locked.
+    generation: AtomicU64,
 }
 
 impl ReloadableTls {
@@ -92,7 +94,12 @@ impl ReloadableTls {
             // starting.
             tracing::warn!(%error, "clients will reject this broker's certificate");
         }
-        Ok(ReloadableTls { settings: settings.clone(), peers, current: Mutex::new(files::configs(side)?) })
+        Ok(ReloadableTls {
+            settings: settings.clone(),
+            peers,
+            current: Mutex::new(files::configs(side)?),
+            generation: AtomicU64::new(0),
+        })
     }
 
     /// Returns the server configuration for a new connection.
@@ -113,7 +120,12 @@ impl ReloadableTls {
     /// Returns the current trust in client certificates, or `None` if clients are not asked for any.
     pub(crate) fn client_trust(&self) -> Option<ClientTrust> {
         let current = self.current.lock().expect("the lock is never poisoned");
-        Some(ClientTrust { generation: current.generation, verifier: current.verifier.clone()? })
+        Some(ClientTrust { generation: self.generation(), verifier: current.verifier.clone()? })
+    }
+
+    /// Returns how often the files have been reloaded, without taking the lock.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Relaxed)
     }
 
     /// Returns the paths of the files that the configuration is loaded from.
@@ -147,7 +159,8 @@ impl ReloadableTls {
         }
         let renewed = files::configs(side)?;
         let mut current = self.current.lock().expect("the lock is never poisoned");
-        *current = files::TlsConfigs { generation: current.generation + 1, ..renewed };
+        *current = renewed;
+        self.generation.fetch_add(1, Ordering::Relaxed);
         result
     }
 }

@@ -16,15 +16,15 @@ use crate::harness::directory;
 
 const EXPIRED: Range<SystemTime> = UNIX_EPOCH..UNIX_EPOCH;
 
-fn valid() -> Range<SystemTime> {
+pub(crate) fn valid() -> Range<SystemTime> {
     UNIX_EPOCH..SystemTime::now() + Duration::from_secs(86_400)
 }
 
-fn issue(ca: &Authority, validity: &Range<SystemTime>) -> String {
+pub(crate) fn issue(ca: &Authority, validity: &Range<SystemTime>) -> String {
     ca.issue_pem("broker", &["localhost".to_owned()], validity).unwrap()
 }
 
-fn write_stores(dir: &tempfile::TempDir, key_store: &str, trusted: &Authority) -> TlsSettings {
+pub(crate) fn write_stores(dir: &tempfile::TempDir, key_store: &str, trusted: &Authority) -> TlsSettings {
     let store = |name: &str, text: &str| {
         std::fs::write(dir.path().join(name), text).unwrap();
         StoreSource::File { path: dir.path().join(name).display().to_string(), password: None }
