@@ -357,6 +357,29 @@ fn unreadable_extent_keeps_its_offsets_and_does_not_block_startup() {
     });
 }
 
+/// The read that follows a short one would not be aligned.
+#[test]
+fn extent_is_torn_if_its_segment_ends_within_one_of_its_blocks() {
+    let world = World::new(1);
+    let hosted = hosted(1, &TopicSettings::default());
+    let (inner, parts) = (world.clone(), hosted.clone());
+    let given = world.run_until(async move {
+        let (shard, _) = open(&inner, &parts).await;
+        warm(&inner, &shard, 0).await
+    });
+
+    world.kill();
+    let segment = format!("topics/{}/0/{:020}.log", key(0).topic, 0);
+    let middle_of_last = given.len() * VALUE_BYTES - VALUE_BYTES / 2;
+    world.edit_file(&segment, |bytes| bytes.truncate(middle_of_last | 1));
+
+    world.run(|inner| async move {
+        let (shard, report) = open(&inner, &hosted).await;
+        assert_eq!((report.extents_read, report.extents_torn), (1, 1));
+        assert_eq!(read_all(&shard, 0).await, bare(&given[..given.len() - 1]));
+    });
+}
+
 /// After a kill, recovery may read an extent that is only in the disk's cache. Consumers can then see it, so it must
 /// survive a later power loss.
 #[test]

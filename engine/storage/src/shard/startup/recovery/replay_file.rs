@@ -265,10 +265,11 @@ async fn first_frame<D: Disk>(disk: &D, handle: &D::File) -> DiskResult<FirstFra
             ChunkRead::Full(chunk) | ChunkRead::Partial(chunk) => chunk,
             ChunkRead::Unreadable(error) => return Ok(FirstFrame::Unreadable(error)),
         };
-        if chunk.is_empty() {
+        bytes.extend_from_slice(&chunk);
+        if chunk.is_empty() || !chunk.len().is_multiple_of(BLOCK) {
             break;
         }
-        bytes.extend_from_slice(&chunk);
+
         wanted = FrameHeader::peek(&bytes).map_or(0, |header| header.disk_bytes());
     }
     Ok(FirstFrame::Bytes(bytes))

@@ -244,7 +244,7 @@ pub async fn read_extent_blocks<D: Disk>(
     while middle.len() < extent.middle {
         let bytes = (extent.middle - middle.len()).min(IO_BYTES_MAX);
         let chunk = read_with_retries(disk, &file, extent.at + middle.len() as u64, bytes).await?;
-        if chunk.is_empty() {
+        if chunk.len() < bytes {
             return Ok(None);
         }
         middle.extend_from_slice(&chunk);
