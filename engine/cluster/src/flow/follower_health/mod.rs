@@ -308,8 +308,17 @@ impl Follower {
 
         // Silence counts half, so that a follower stays if it or one of its cores stalls for less than its lag time.
         let weight = if own.has_responded { 1.0 } else { 0.5 };
-        self.slower_periods = if is_slower { self.slower_periods + weight } else { 0.0 };
-        let begins = self.slower_periods >= LASTING_PERIODS.into() && !planted(Bug::KeepFarSlowerFollower);
+
+        // A narrow link releases producers in bursts too, each of which gives the faster follower a brief queue.
+        let is_still_stalled = !own.has_responded && others.iter().any(|other| other.outperforms(&own));
+        if is_slower {
+            self.slower_periods += weight;
+        } else if !is_still_stalled {
+            self.slower_periods = 0.0;
+        }
+
+        let has_lasted = is_slower && self.slower_periods >= LASTING_PERIODS.into();
+        let begins = has_lasted && !planted(Bug::KeepFarSlowerFollower);
         let persists = (is_slower || self.verdict.is_outgrown) && !planted(Bug::ForgetFarSlowerFollower);
         let is_on_probation = self.probation.observe(now, begins, persists);
         self.on_probation_since = is_on_probation.then(|| self.on_probation_since.unwrap_or(now));
