@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
-use base::{CoreId, NodeId, PartitionKey};
+use base::{CoreId, LeaderEpoch, NodeId, PartitionKey};
+use cluster::controller::may_truncate_acknowledged;
 use coordinator::budget::StateBudget;
 use metadata::config::{BrokerSettings, Listener};
 use metadata::{Image, MoveIntent, Partition, ProgressFile, ReplicaKey, StartHistory};
@@ -18,6 +19,7 @@ use crate::node::core_ownership::CoreOwnership;
 use crate::node::directory_status::DirectoryStatus;
 use crate::node::held_partitions::HeldPartitions;
 use crate::node::last_heard::LastHeard;
+use crate::node::liveness::undrained::UndrainedEpochs;
 use crate::node::log_dirs::LogDirs;
 use crate::node::share_sessions::ShareSessions;
 use crate::node::successors::Successors;
@@ -86,6 +88,8 @@ pub struct Node {
     pub incomplete_at_start: OnceLock<BTreeSet<PartitionKey>>,
     /// The stray replicas that recovery had no space to set aside, each with the core that hosts it.
     pub strays_at_start: OnceLock<BTreeSet<(PartitionKey, CoreId)>>,
+    /// The leader epochs that earlier shutdowns could not hand over. Set before the broker registers.
+    pub(super) undrained: OnceLock<UndrainedEpochs>,
     /// The windows that hold back producers. They change at run time.
     pub(super) admission: SharedAdmission,
     /// For each core, whether in-sync followers lack records that it has acknowledged with `acks=1`.
@@ -124,6 +128,18 @@ impl Node {
     /// Whether files of this broker's replica were missing or too short at startup.
     pub(super) fn was_incomplete(&self, key: PartitionKey) -> bool {
         self.incomplete_at_start.get().is_some_and(|keys| keys.contains(&key))
+    }
+
+    /// Whether the end of this broker's log, which is in `last_epoch`, may be the only copy of acknowledged records.
+    pub(super) fn may_hold_last_copy(
+        &self,
+        image: &Image,
+        key: PartitionKey,
+        last_epoch: LeaderEpoch,
+    ) -> bool {
+        let undrained_epoch = self.undrained.get().and_then(|epochs| epochs.get(&key));
+        undrained_epoch.is_some_and(|epoch| last_epoch <= *epoch)
+            || image.partition(key).is_some_and(|state| may_truncate_acknowledged(image, state, last_epoch))
     }
 
     /// Returns whether a standalone broker keeps the partition offline because files are missing. The metadata does

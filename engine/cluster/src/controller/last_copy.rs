@@ -2,9 +2,7 @@
 //!
 //! An ordinary failover elects a running ISR member, which has every acknowledged record. An unclean election may
 //! lose some. An election is *doubtful* if the ISR and ELR members that took part are not a majority of the replicas,
-//! and each of them is recovering from an unclean shutdown. Its winner may have lost records without noticing. So
-//! is an election without any ISR member, or without all of them after a clean shutdown, because its winner may lack
-//! records that were acknowledged with `acks=1`.
+//! and each of them is recovering from an unclean shutdown. Its winner may have lost records without noticing.
 
 use std::collections::BTreeSet;
 

@@ -197,12 +197,7 @@ pub fn elect_longest_log(
     let has_intact = complete
         .iter()
         .any(|(node, log)| known.is_eligible(*node) && log.is_writable && !image.has_unchecked_logs(*node));
-    // A leader that stops without a quorum stays in the ISR, and may be the only replica with its last `acks=1` records.
-    let took_part = |member: &NodeId| complete.iter().any(|(node, _)| node == member);
-    let skips_isr = !known.isr.is_empty() && !known.isr.iter().any(took_part);
-    let follows_clean_stop = has_intact && old.leader.is_none();
-    let may_skip_leader = skips_isr || follows_clean_stop && !known.isr.iter().all(took_part);
-    if !is_certain && !has_intact || may_skip_leader {
+    if !is_certain && !has_intact {
         mark_doubtful(image, &mut state);
     }
     Some(MetadataRecord::PartitionChanged { key, state })

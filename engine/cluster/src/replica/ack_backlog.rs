@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 use super::leader_acks::BacklogSample;
 use super::leader_state::LeaderState;
 
-/// How long the best successor may need to catch up. A stop waits six times as long, in case replication slows down.
+/// How long the best successor may need to catch up. A stop waits four times as long, in case replication slows down.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A backlog below one full batch is never limited, because a rate measured under so little load says nothing.

@@ -67,6 +67,27 @@ fn an_uncommitted_tail_is_set_aside_only_if_the_elected_replica_had_crashed() {
 }
 
 #[test]
+fn leader_that_stopped_without_a_quorum_sets_its_acks_1_records_aside() {
+    let mut cluster = Cluster::start(1);
+    create(&cluster, TOPIC, &[0, 1, 2], &[]);
+    assert_eq!(cluster.produce(TOPIC, "replicated"), Some(0));
+
+    [1, 2].into_iter().for_each(|follower| stop_cleanly(&mut cluster, follower));
+    assert_eq!(cluster.send_at(0, TOPIC, 0, "only copy", (1, 1_000)), Some((ErrorCode::None, 1)));
+    let core = cluster.nodes[0].as_ref().expect("the broker runs").cores[0].clone();
+    cluster.universe.run_until(0, async move { core.controlled_shutdown().await });
+    stop_cleanly(&mut cluster, 0);
+
+    cluster.start_some(vec![1, 2]);
+    cluster.universe.pass(WHOLE);
+    assert_eq!(cluster.produce(TOPIC, "next"), Some(1));
+
+    start_cleanly(&mut cluster, 0);
+    cluster.universe.pass(WHOLE);
+    assert_eq!((cluster.in_sync(TOPIC), set_aside(&cluster, 0)), (3, vec!["only copy".to_owned()]));
+}
+
+#[test]
 fn a_clean_shutdown_does_not_vouch_for_logs_that_were_rolled_back() {
     let mut cluster = Cluster::start(2);
     create(&cluster, TOPIC, &[0, 1], &[]);

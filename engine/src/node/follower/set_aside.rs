@@ -7,7 +7,6 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::{Bug, LeaderEpoch, Offset, planted};
-use cluster::controller::may_truncate_acknowledged;
 use cluster::replica::{LeaderProducers, ReplicateMode, ReplicatePartition};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 use storage::shard::{QuiesceError, SetAsideError};
@@ -37,7 +36,7 @@ impl<R: Runtime> Follower<R> {
         let catalog = self.context.catalog();
         let state = catalog.image().partition(key)?;
         let log = self.shard.set_aside().describe(key, SetAsideReason::Truncated)?;
-        if !may_truncate_acknowledged(catalog.image(), state, log.last_epoch)
+        if !self.context.node.may_hold_last_copy(catalog.image(), key, log.last_epoch)
             || planted(Bug::TruncateLastCopy)
         {
             return None;

@@ -17,6 +17,7 @@
 //! | `planned_change`, `drain` | replacing a working leader without a loss: the requester's side and the leader's |
 //! | `handover` | moving leadership off a degraded broker, and back to preferred leaders |
 //! | `shutdown` | giving up all leaderships in a controlled shutdown |
+//! | `undrained` | remembering the partitions that a shutdown could not hand over |
 //! | `log_dirs` | publishing the health of each log directory |
 
 mod ack_backlog;
@@ -35,4 +36,5 @@ mod sessions;
 mod shutdown;
 mod slowdowns;
 pub(crate) mod state;
+pub(crate) mod undrained;
 mod unflushed;

@@ -32,6 +32,7 @@ use uuid::Uuid;
 
 use super::disk_health::DISK_CHECK_INTERVAL;
 use super::state::{BrokerLiveness, BrokerStanding};
+use super::undrained::read_undrained;
 use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
 
@@ -62,6 +63,9 @@ impl<R: Runtime> BrokerLiveness<R> {
         registration: BrokerRegistration,
         stored: Rc<Catalog>,
     ) {
+        let undrained = read_undrained(&self.disk).await.unwrap_or_default();
+        self.context.node.undrained.get_or_init(|| undrained);
+
         let incomplete = self.possibly_incomplete_partitions().await;
         let mut quarantined = Vec::new();
         for core in (0..self.context.node.cores).map(CoreId) {

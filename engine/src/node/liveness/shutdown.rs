@@ -14,6 +14,7 @@ use metadata::{Image, PartitionState};
 
 use super::sessions::RETRY_BACKOFF;
 use super::state::BrokerLiveness;
+use super::undrained::{UndrainedEpochs, write_undrained};
 use crate::node::quorum::change_log::ChangeCause;
 
 /// How long a shutdown waits for followers. With the other steps, this stays below the packaged service's stop timeout.
@@ -65,27 +66,43 @@ impl<R: Runtime> BrokerLiveness<R> {
             self.drain_own_partitions(began).await;
             match self.leave_cluster(began).await {
                 Fencing::Ended => return,
-                Fencing::Failed if !self.failover_could_lose_records() => return,
+                Fencing::Failed if self.undrained_epochs().is_empty() => return,
                 Fencing::Failed if !self.may_retry_fencing(began) => break,
                 Fencing::Failed => self.context.runtime.sleep(RETRY_BACKOFF).await,
                 Fencing::HasMoreBatches | Fencing::NeedsDrain => {}
             }
         }
 
+        self.record_undrained().await;
+    }
+
+    /// The partitions in which a failover could lose records. The active controller knows nothing of the drain, and could
+    /// elect any eligible replica.
+    fn undrained_epochs(&self) -> UndrainedEpochs {
+        let catalog = self.context.catalog();
+        let reports = self.drains.reports.borrow();
+
+        let undrained = self.replicated_leaderships(catalog.image()).filter(|(key, state)| {
+            reports
+                .lacking(*key, state)
+                .is_none_or(|lacking| lacking.iter().any(|node| state.is_eligible(*node)))
+        });
+        undrained.map(|(key, state)| (key, state.leader_epoch)).collect()
+    }
+
+    async fn record_undrained(&self) {
         tracing::warn!(
             "stopping without the metadata quorum, although other replicas lack records that were acknowledged with \
              acks=1; start this broker before the others"
         );
-    }
 
-    /// The active controller knows nothing of the drain, and could elect any eligible replica.
-    fn failover_could_lose_records(&self) -> bool {
-        let (catalog, reports) = (self.context.catalog(), self.drains.reports.borrow());
-        self.replicated_leaderships(catalog.image()).any(|(key, state)| {
-            reports
-                .lacking(key, state)
-                .is_none_or(|lacking| lacking.iter().any(|node| state.is_eligible(*node)))
-        })
+        let mut epochs = self.context.node.undrained.get().cloned().unwrap_or_default();
+        epochs.retain(|key, _| self.context.catalog().image().partition(*key).is_some());
+        epochs.extend(self.undrained_epochs());
+
+        if let Err(error) = write_undrained(&self.disk, epochs).await {
+            tracing::error!(%error, "failed to record which partitions have those records; an election may truncate them");
+        }
     }
 
     /// The last broker of a cluster that is being stopped cannot get a quorum.

@@ -89,7 +89,7 @@ impl<R: Runtime> PartitionMover<R> {
         let is_at_risk = is_recovery
             || new.replaces(old)
             || (!is_replaced || may_be_blocked) && !is_partial && new.records_history()
-            || !was_following && may_truncate_acknowledged(new, after, log.last_epoch);
+            || !was_following && self.context.node.may_hold_last_copy(new, key, log.last_epoch);
         is_at_risk.then_some(SetAsideReason::Reassigned)
     }
 

@@ -16,7 +16,7 @@ use std::rc::Rc;
 use base::io::{DiskError, DiskFault, Runtime};
 use base::record::{BatchHeader, HEADER_BYTES};
 use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
-use cluster::controller::{ReplicaRebuild, may_truncate_acknowledged, metadata_version};
+use cluster::controller::{ReplicaRebuild, metadata_version};
 use cluster::peer::ProtocolVersions;
 use cluster::replica::{
     Continuity, LogCondition, OFFSET_MAX, ReplicatePartition, ReplicateResult, VerifyLogRequest,
@@ -354,7 +354,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         let replica = self.shard.replica_log();
         let compared_end = if replica.is_incomplete(key) { log.first } else { replica.committed_end(key) };
         let first = compared_end.max(state.log_start);
-        (first < log.end && may_truncate_acknowledged(catalog.image(), state, log.last_epoch))
+        (first < log.end && self.context.node.may_hold_last_copy(catalog.image(), key, log.last_epoch))
             .then_some(SetAsideManifest { first, ..log })
     }
 

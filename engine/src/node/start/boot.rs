@@ -127,6 +127,7 @@ pub(super) async fn boot<D: Disk>(
         telemetry: Arc::default(),
         incomplete_at_start: Default::default(),
         strays_at_start: Default::default(),
+        undrained: Default::default(),
         admission: Default::default(),
         has_unreplicated_acks: (0..setup.cores).map(|_| false.into()).collect(),
         draining: Default::default(),

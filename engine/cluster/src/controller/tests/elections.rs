@@ -184,28 +184,6 @@ fn a_follower_is_rebuilt_only_from_the_leader_and_only_in_the_verified_leader_ep
 }
 
 #[test]
-fn election_after_a_clean_stop_is_doubtful_unless_the_whole_isr_takes_part() {
-    let logs = [(2, 0, 5, 5), (3, 0, 5, 5), (1, 0, 9, 5)];
-    for (returned, is_doubtful) in [(&logs[..2], true), (&logs[..], false)] {
-        let (mut cluster, key) = with_elr(2);
-        returned.iter().for_each(|log| cluster.register(&registration(log.0, 2), false));
-
-        assert!(elect(&mut cluster, key, returned, false).is_some());
-        assert_eq!(cluster.state(key).doubtful_epoch.is_some(), is_doubtful, "{returned:?}");
-    }
-}
-
-#[test]
-fn election_without_any_isr_member_is_doubtful() {
-    let (mut cluster, key) = with_elr(3);
-    stop_in_turn(&mut cluster);
-    [2, 3].into_iter().for_each(|node| cluster.register(&registration(node, 2), false));
-
-    assert_eq!(elect(&mut cluster, key, &[(2, 0, 5, 5), (3, 0, 5, 5)], true), Some(2));
-    assert!(cluster.state(key).doubtful_epoch.is_some());
-}
-
-#[test]
 fn an_upgrade_does_not_make_a_restarted_replica_trusted() {
     let (mut cluster, key) = Cluster::with_three_brokers();
     cluster.min_isr = 2;

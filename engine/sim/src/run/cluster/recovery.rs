@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cluster::replica::put_key;
 use metadata::storage::decode_snapshot;
 use storage::log::set_aside::SET_ASIDE_DIR;
 
@@ -86,6 +87,9 @@ impl Run<'_> {
             }
         }
 
+        // So must a broker that stopped without a quorum while it had unreplicated records with `acks=1`.
+        entries.retain(|(broker, entry)| !self.was_undrained(*broker, entry));
+
         // An existing entry is renamed once its comparison with the leader's log has found a difference.
         entries.retain(|(broker, entry)| {
             !known.contains(&(*broker, entry.replace("-orphaned-", "-reassigned-")))
@@ -96,6 +100,19 @@ impl Run<'_> {
             }
             None => Ok(()),
         }
+    }
+
+    fn was_undrained(&self, broker: usize, entry: &str) -> bool {
+        let disks = self.machines.disks(broker).into_iter();
+        let files: Vec<_> = disks.flat_map(|disk| disk.files(|name| name == "meta/undrained")).collect();
+
+        let mut keys = self.workload.partitions().filter_map(|partition| self.brokers.partition(partition));
+        keys.any(|(key, _)| {
+            let mut encoded = Vec::new();
+            put_key(&mut encoded, key);
+            entry.starts_with(&format!("{}-{}-", key.topic, key.index))
+                && files.iter().any(|(_, bytes)| bytes.windows(encoded.len()).any(|window| window == encoded))
+        })
     }
 
     fn set_aside_entries(&self) -> SetAsideEntries {
