@@ -139,7 +139,8 @@ fn replica_recovers_from_corruption_of_its_last_frame_with_a_batch() {
         cluster.universe.pass(SETTLED);
         cluster.kill(victim);
     });
-    let find = |bytes: &[u8]| bytes.windows(5).rposition(|window| window == b"plain");
+    // The journal file was reused, so any later match is in a frame from before the restart.
+    let find = |bytes: &[u8]| bytes.windows(5).position(|window| window == b"plain");
     let journals =
         baseline.disk().files(|name| name.starts_with(&baseline.core_dir) && name.contains("journal-"));
     let (file, at) = journals.iter().find_map(|(name, bytes)| Some((name, find(bytes)?))).unwrap();

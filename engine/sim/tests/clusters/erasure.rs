@@ -24,9 +24,12 @@ fn assert_no_writes(cluster: &Cluster) {
 
 #[test]
 fn deleted_topic_leaves_every_replica_and_idle_brokers_stop_writing() {
-    let mut cluster = Cluster::start(1);
+    // The other tests scrub every second, and the scrubber records its progress.
+    let mut cluster =
+        Cluster::with_cores(1, BROKERS, vec![2; BROKERS], &[("log.scrub.interval.ms", "86400000")]);
     for (topic, value) in [("deleted", "card-number"), ("kept", "other")] {
         cluster.create_replicated(topic, 1, 3);
+        cluster.universe.pass(SETTLED);
         assert_eq!(cluster.produce(topic, value), Some(0));
     }
 

@@ -13,7 +13,7 @@ use metadata::Image;
 use wire::{ErrorCode, create_topics};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
-use crate::transactions::elect_first;
+use crate::transactions::{elect_first, elect_first_via};
 use crate::txn_client::{create, replica};
 
 const OBSERVER: usize = BROKERS;
@@ -55,14 +55,14 @@ fn depose_with_a_record_in_flight(cluster: &Cluster) -> (usize, usize) {
     cluster.universe.net().block(old, new, true);
     cluster.universe.net().block(old, follower, true);
     cluster.send("orders", 0, "never committed", 100);
-    elect_first(cluster, "orders", [new, old, follower]);
+    elect_first_via(cluster, OBSERVER, "orders", [new, old, follower]);
     (old, follower)
 }
 
 #[test]
 fn a_follower_refuses_a_late_request_of_a_deposed_leader() {
     holds_only_without(Bug::FollowOlderLeader, || {
-        let cluster = Cluster::start(1);
+        let cluster = with_observer();
         let (_, follower) = depose_with_a_record_in_flight(&cluster);
         cluster.universe.net().heal();
         cluster.universe.pass(Duration::from_millis(300));
@@ -73,7 +73,7 @@ fn a_follower_refuses_a_late_request_of_a_deposed_leader() {
 #[test]
 fn a_diverged_log_is_truncated_even_if_it_is_as_long_as_the_leaders() {
     holds_only_without(Bug::CompareEndsAlone, || {
-        let mut cluster = Cluster::start(1);
+        let mut cluster = with_observer();
         let (old, follower) = depose_with_a_record_in_flight(&cluster);
         cluster.crash(old);
         cluster.universe.pass(SETTLED);

@@ -21,7 +21,7 @@ use crate::shard_requests::{PAUSE, REPLICATED, SINGLE, ShardClient, batch};
 type Cost = [u64; 4];
 
 /// Periodic work adds to some repetitions of a request, so each count is the lowest of this many.
-const REPETITIONS: usize = 7;
+const REPETITIONS: usize = 11;
 
 fn total_cost(client: &ShardClient) -> Cost {
     let [mut messages, mut wakeups, mut flushes, mut copied] = [0; 4];

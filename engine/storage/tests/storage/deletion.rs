@@ -132,7 +132,8 @@ fn deletion_resumes_after_a_power_loss() {
             let shard = open(&inner, 0).await;
             assert_eq!(shard.bounds(key(0)).expect("hosted").log_start, Offset(192));
             // Retention removes any segments below the log start offset that reappeared after the power loss.
-            for _ in 0..100 {
+            // The files that were kept for reuse are freed too, so this may take a step for every part of the log.
+            for _ in 0..2 * SEGMENTS as u64 * SEGMENT / STEP {
                 shard.tick(inner.now());
                 shard.retention().apply_retention(inner.now()).await;
                 inner.sleep(TICK).await;

@@ -5,7 +5,9 @@ use std::time::Duration;
 use base::NodeId;
 use sim::run::cluster::overload::{Limit, LoadShape, Pace, Scenario, script};
 
-use super::{DISK, HEAVY, IOPS, LIGHT, Outcome, PARTITIONS, SECOND, ensure, overload, reaches, run, times};
+use super::{
+    DISK, HEAVY, IOPS, LIGHT, Outcome, PARTITIONS, SECOND, ensure, overload, reaches, run, run_seed, times,
+};
 use crate::cluster::{BROKERS, id};
 
 fn delay_writes(cluster: &Scenario<'_, '_>, broker: usize, delay: Duration) {
@@ -190,7 +192,12 @@ pub(super) fn disk_that_works_through_large_batches_is_not_slow() {
 
 #[test]
 pub(super) fn disk_of_a_broker_that_waits_for_its_cpus_is_not_slow() {
-    run(|cluster| {
+    (1..=3).for_each(pause_broker_repeatedly);
+}
+
+/// Whether a pause looks like a slow disk depends on its timing, and so on the seed.
+fn pause_broker_repeatedly(seed: u64) {
+    run_seed(seed, |cluster| {
         cluster.create(HEAVY.topic, PARTITIONS)?;
         (0..BROKERS).for_each(|broker| delay_writes(cluster, broker, SECOND / 10));
         cluster.produce(LoadShape { acks: 1, request_bytes: 1_000, ..HEAVY });

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base::NodeId;
 use cluster::flow::{Slowdown, SlowdownCause};
+use metadata::PartitionState;
 use sim::run::cluster::overload::{Limit, LoadShape, Pace, Scenario, Sickness, check_recovered, script};
 
 use super::{HEAVY, MIB, Outcome, PARTITIONS, SECOND, ensure, run, run_seed};
@@ -113,8 +114,24 @@ pub(super) fn leader_is_replaced_after_a_drain_that_outlasts_the_lag_limit() {
     run(|cluster| {
         cluster
             .create_on(HEAVY.topic, [vec![vec![0, 1, 2]; 4], vec![vec![1, 2, 0], vec![2, 1, 0]]].concat())?;
-        let shape = LoadShape { pace: Pace::Open(2 * MIB), ..HEAVY };
-        replace_leader(cluster, (0, MIB * 3 / 10), shape, 120 * SECOND)
+
+        // The backlog is bounded by the rate of replication, so it must form before the link narrows.
+        cluster.limit(0, Limit::Link(4 * MIB));
+        let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(9 * MIB), ..HEAVY });
+        cluster.pass(2 * SECOND)?;
+        cluster.limit(0, Limit::Link(MIB * 3 / 10));
+
+        let is_led_by_sick = |state: &PartitionState| state.leader == Some(NodeId(id(0)));
+        let is_handed_over_or_shrunk =
+            |state: &PartitionState| !is_led_by_sick(state) || state.isr.len() < BROKERS;
+        let time = cluster.wait_for(HEAVY.topic, 120 * SECOND, &is_handed_over_or_shrunk)?;
+        ensure(time > 30 * SECOND, "the drain did not outlast the lag limit")?;
+
+        // Fails at once if a partition has lost a successor instead of its leader.
+        cluster.wait_for(HEAVY.topic, Duration::ZERO, &|state| !is_led_by_sick(state))?;
+        cluster.pass(SECOND)?;
+        ensure(cluster.measure(&load)? >= MIB * 9 / 10, "producers still wait for the replaced leader")?;
+        ensure(!load.has_lost_records(), "acknowledged records were lost")
     });
 }
 

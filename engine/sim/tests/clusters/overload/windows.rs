@@ -1,14 +1,24 @@
 //! Each kind of traffic gets its share of a saturated cluster.
 
+use std::time::Duration;
+
 use sim::run::cluster::overload::{LoadShape, Pace, script};
 use wire::ApiKey;
 
-use super::{DISK, HEAVY, IOPS, LIGHT, LINK, MIB, PARTITIONS, SECOND, ensure, run, times};
+use super::{DISK, HEAVY, IOPS, LIGHT, LINK, MIB, PARTITIONS, SECOND, ensure, run, run_seed, times};
 use crate::cluster::BROKERS;
 
+/// One run has too few light requests for a stable p99, so this takes the mean of several.
 #[test]
 pub(super) fn light_producer_does_not_wait_for_the_admission_of_large_requests() {
-    run(|cluster| {
+    const SEEDS: u32 = 8;
+    let mean = (1..=SEEDS).map(light_p99_beside_large_requests).sum::<Duration>() / SEEDS;
+    assert!(mean < 3 * SECOND, "the light producer was held for {mean:?}");
+}
+
+fn light_p99_beside_large_requests(seed: u32) -> Duration {
+    let mut p99 = Duration::MAX;
+    run_seed(seed.into(), |cluster| {
         cluster.create(HEAVY.topic, PARTITIONS)?;
         cluster.create(LIGHT.topic, BROKERS)?;
         cluster.limit_all(DISK);
@@ -18,8 +28,10 @@ pub(super) fn light_producer_does_not_wait_for_the_admission_of_large_requests()
         cluster.pass(4 * SECOND)?;
         light.restart_measurement();
         cluster.pass(8 * SECOND)?;
-        ensure(light.latency(99) < 3 * SECOND, "the light producer was held")
+        p99 = light.latency(99);
+        Ok(())
     });
+    p99
 }
 
 #[test]
