@@ -57,7 +57,7 @@ pub(crate) mod probes;
 pub(crate) mod quiescence;
 mod replay;
 mod replication;
-pub(crate) mod residue;
+mod residue;
 pub(crate) mod revision;
 pub(crate) mod schedule;
 pub(crate) mod segment_file;

@@ -5,24 +5,10 @@ use base::Instant;
 use base::io::Disk;
 
 use super::hosted::Partition;
+use super::segment_writer::SegmentResidue;
 
 /// The end of a residue whose file has not been measured.
 const UNMEASURED: u64 = u64::MAX;
-
-/// The old contents of an active segment's file.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SegmentResidue {
-    /// The file position at which they end.
-    end: u64,
-    /// When they must be erased.
-    deadline: Instant,
-}
-
-impl SegmentResidue {
-    pub(crate) fn new(end: u64, deadline: Instant) -> SegmentResidue {
-        SegmentResidue { end, deadline }
-    }
-}
 
 impl<D: Disk> Partition<D> {
     /// The part of the residue that is not overwritten yet. The partial last block is only in memory, so it does not

@@ -6,8 +6,22 @@ use std::time::Duration;
 use base::io::Disk;
 use base::{Instant, Offset};
 
-use super::residue::SegmentResidue;
 use crate::log::IndexTail;
+
+/// The old contents of an active segment's file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SegmentResidue {
+    /// The file position at which they end.
+    pub(super) end: u64,
+    /// When they must be erased.
+    pub(super) deadline: Instant,
+}
+
+impl SegmentResidue {
+    pub(crate) fn new(end: u64, deadline: Instant) -> SegmentResidue {
+        SegmentResidue { end, deadline }
+    }
+}
 
 /// Tracks how much of the active segment is allocated, written and flushed.
 pub(crate) struct ActiveSegment<D: Disk> {

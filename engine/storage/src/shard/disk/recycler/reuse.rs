@@ -21,8 +21,8 @@ use super::candidates::{CandidateOrigin, ReuseCandidate};
 use super::state::FileRecycler;
 use crate::journal::Lane;
 use crate::log::names::{DELETED_SUFFIX, SegmentFile};
-use crate::partition::residue::SegmentResidue;
 use crate::partition::segment_file::FileKey;
+use crate::partition::segment_writer::SegmentResidue;
 
 /// A core keeps up to this many segment files for reuse, or one per partition if that is more.
 const KEPT_FILES_MIN: usize = 4;
