@@ -30,9 +30,8 @@ pub struct ClockArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum ClockCommand {
-    /// Accept the wall clock after a jump; retention then deletes the data that has expired by the new time
-    ///
-    /// Run it on the broker's host or in its container, unless the admin endpoint requires client certificates.
+    /// Accept the wall clock after a jump; retention then deletes the data that has expired by the new time.
+    /// Run it on the broker's host or in its container, unless the admin endpoint requires client certificates
     Accept,
 }
 
