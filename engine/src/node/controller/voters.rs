@@ -39,6 +39,9 @@ impl<R: Runtime> ClusterController<R> {
         let mut last_seen: BTreeMap<NodeId, Instant> = BTreeMap::new();
         let mut registered: BTreeSet<NodeId> = BTreeSet::new();
         loop {
+            // On every broker, because a new controller may unregister its predecessor before its first round.
+            registered.extend(self.context.catalog().image().brokers().map(|(node, _)| node));
+
             self.context.runtime.sleep(POLL_INTERVAL).await;
             let now = self.context.monotonic();
             let (may_vote, end) = (self.may_vote(), self.quorum.applied_index());
@@ -48,11 +51,9 @@ impl<R: Runtime> ClusterController<R> {
             }
             if self.quorum.leader() != Some(self.context.node.id) || self.context.node.read_only {
                 last_seen.clear();
-                registered.clear();
                 continue;
             }
             let catalog = self.context.catalog();
-            registered.extend(catalog.image().brokers().map(|(node, _)| node));
             let voters = self.quorum.voter_status().1;
             for voter in &voters {
                 let at = last_seen.entry(voter.node).or_insert(now);
