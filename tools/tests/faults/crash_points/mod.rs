@@ -130,7 +130,7 @@ impl Place {
         let mut command = self.command(case.phase);
         // Disable deferred segment writes, which a busy machine can trigger. Segments with deferred blocks are
         // neither reused nor preallocated, so these steps would not be reached.
-        if ["rename free", "allocate log"].iter().any(|step| case.step.ends_with(step)) {
+        if ["rename dead", "allocate log"].iter().any(|step| case.step.ends_with(step)) {
             command.args(["--set", "journal.backlog_bytes=0"]);
         }
         command.env("FAILPOINT", &case.step).env("FAILPOINT_HIT", case.hit.to_string());
@@ -446,7 +446,13 @@ fn crash_at_any_io_step_loses_and_duplicates_no_acknowledged_records() {
 fn step_table_covers_every_io_step_of_the_broker() {
     let place = Place::new();
     let trace = place.dir.path().join("trace");
-    let traced = |phase| Process::run(place.command(phase).env("FAILPOINT_TRACE", &trace)).expect("a broker");
+    let traced = |phase| {
+        // Only a busy machine would form a backlog here. The `backlog` tests crash at its steps.
+        let mut command = place.command(phase);
+        command.args(["--set", "journal.backlog_bytes=0"]).env("FAILPOINT_TRACE", &trace);
+        Process::run(&mut command).expect("a broker")
+    };
+
     let mut process = traced(Phase::First);
     let mut history = History::begin(&process);
     history.run(process.addr, |acknowledged| killed_after(&mut process, acknowledged, 10 * WARM));
