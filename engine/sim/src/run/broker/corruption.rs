@@ -122,6 +122,17 @@ impl Clients {
         Ok(())
     }
 
+    /// Whether a partition is offline because corruption took its first frame. Only its segment file then has its records,
+    /// and no state describes that file. Like a refused start, this needs an operator.
+    pub(super) fn awaits_salvage(&self, partition: &Partition) -> bool {
+        let mut logs = self.node.cores.iter().map(|core| core.shard.replica_log());
+        partition.is_given_up.get()
+            && logs.any(|log| {
+                log.is_incomplete(partition.key)
+                    && log.replica_offsets(partition.key).is_some_and(|ends| ends.log_end.0 == 0)
+            })
+    }
+
     /// Returns whether the broker reports a corrupt journal to the operator.
     fn is_told(&self) -> bool {
         self.world.has_file(|name| name.contains("/damaged-journal-"))

@@ -396,6 +396,11 @@ impl Machine {
         let clients =
             Clients::new(self.world.clone(), node, is_rough, self.damage.clone(), self.verdict.clone());
         clients.hear_of_journals(&self.topics.all())?;
+        if self.topics.all().iter().any(|partition| clients.awaits_salvage(partition)) {
+            self.world.note(&[9], || "a quarantined partition is offline until it is salvaged".to_owned());
+            return Ok(None);
+        }
+
         let groups =
             self.world.run_until(compare(clients.clone(), self.topics.clone(), self.commits.clone()))?;
         self.judge()?;
