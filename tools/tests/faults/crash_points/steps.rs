@@ -73,7 +73,6 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("replace journal", &[(First, 1)]),
     ("replace map", &[(Backfill, 1)]),
     ("rename map", &[(Backfill, 1)]),
-    ("rename journal", &[(Backfill, 1)]),
     ("open checkpoint", &[(First, 2)]),
     ("write checkpoint", &[(Load, 3), (Start, 2), (Stop, 2)]),
     ("flush checkpoint", &[(Load, 3), (Start, 2), (Stop, 2)]),
