@@ -141,6 +141,7 @@ impl<R: Runtime> Core<R> {
             | RpcMessage::UnreplicatedAcks { .. }
             | RpcMessage::RequestDrain
             | RpcMessage::Drain(_)
+            | RpcMessage::RelayDrain(_)
             | RpcMessage::DrainReports(_)
             | RpcMessage::SaturatedRate { .. }
             | RpcMessage::DiskFull
@@ -254,6 +255,9 @@ impl<R: Runtime> Core<R> {
             RpcMessage::RequestDrain => {}
             RpcMessage::Drain(requests) => {
                 self.runtime.spawn(self.liveness().clone().handle_drain(from, requests))
+            }
+            RpcMessage::RelayDrain(requests) => {
+                self.runtime.spawn(self.liveness().clone().relay_drain(from, requests))
             }
             RpcMessage::DrainReports(reports) => self.liveness().record_drain_reports(from, reports),
             RpcMessage::SaturatedRate { broker, rate } => {

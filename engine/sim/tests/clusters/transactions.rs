@@ -23,7 +23,7 @@ pub(crate) fn elect_first(cluster: &Cluster, name: &'static str, machines: [usiz
     elect_first_via(cluster, machines[0], name, machines);
 }
 
-/// Like [`elect_first`], with the requests sent to `asked`. The drain needs that broker to reach the current leader.
+/// Like [`elect_first`], with the requests sent to `asked`.
 pub(crate) fn elect_first_via(cluster: &Cluster, asked: usize, name: &'static str, machines: [usize; 3]) {
     cluster.ask(asked, async move |connection| {
         let partitions =
@@ -61,7 +61,7 @@ fn a_truncated_marker_is_not_reported_as_written() {
     let mut connection = cluster.connect(old);
     connection.send(1, &markers(ProducerIdAndEpoch { id: 7, epoch: 0 }, false, &["stalled", moved]));
     cluster.universe.pass(Duration::from_millis(100));
-    elect_first_via(&cluster, controller, moved, [new, old, controller]);
+    elect_first(&cluster, moved, [new, old, controller]);
     assert_eq!(cluster.send(moved, 0, "replaces the marker", 30_000), Some((ErrorCode::None, 0)));
     elect_first(&cluster, moved, [controller, old, new]);
     cluster.universe.pass(SETTLED);

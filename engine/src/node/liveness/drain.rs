@@ -73,7 +73,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    fn send_drain_reports(&self, to: NodeId, reports: Vec<DrainReport>) {
+    pub(super) fn send_drain_reports(&self, to: NodeId, reports: Vec<DrainReport>) {
         if to == self.context.node.id {
             self.record_drain_reports(to, reports);
         } else {

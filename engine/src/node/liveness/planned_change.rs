@@ -94,16 +94,57 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
         self.drains.last_round.set(self.context.monotonic());
 
+        let by_leader = self.requests_by_leader(&keys);
+        for (leader, requests) in &by_leader {
+            if self.drains.awaited.borrow().contains(leader) {
+                self.request_relay(*leader, requests);
+            }
+        }
+        self.ask_leaders(by_leader).await;
+    }
+
+    /// Asks another broker to reach a leader that has not responded, because only the link to it may have failed.
+    fn request_relay(&self, leader: NodeId, requests: &[DrainRequest]) {
+        let own = self.context.node.id;
+        let can_relay = |node: &NodeId| {
+            ![own, leader].contains(node) && self.peers.protocol_of(*node) >= Some(ProtocolVersions::DRAINS)
+        };
+
+        let relay = self.quorum.leader().into_iter().chain(self.peers.connected()).find(can_relay);
+        if let Some(relay) = relay.filter(|_| leader != own) {
+            // Ignore a send error, because the next round repeats the request.
+            let _ = self.peers.send(relay, RpcMessage::RelayDrain(requests.to_vec()).encode());
+        }
+    }
+
+    /// Runs one round on behalf of a broker that cannot reach the leader.
+    pub(in crate::node) async fn relay_drain(self: Rc<Self>, from: NodeId, requests: Vec<DrainRequest>) {
+        let keys: Vec<PartitionKey> = requests.iter().map(|request| request.key).collect();
+        self.ask_leaders(self.requests_by_leader(&keys)).await;
+
+        let catalog = self.context.catalog();
+        let report = |key: PartitionKey| {
+            let state = catalog.image().partition(key)?;
+            let lacking = self.drains.reports.borrow().lacking(key, state)?.to_vec();
+            Some(DrainRequest::new(key, state).report(lacking))
+        };
+        self.send_drain_reports(from, keys.into_iter().filter_map(report).collect());
+    }
+
+    fn requests_by_leader(&self, keys: &[PartitionKey]) -> BTreeMap<NodeId, Vec<DrainRequest>> {
         let catalog = self.context.catalog();
         let mut by_leader: BTreeMap<NodeId, Vec<DrainRequest>> = BTreeMap::new();
-        for key in keys {
+        for &key in keys {
             if let Some(state) = catalog.image().partition(key)
                 && let Some(leader) = state.leader
             {
                 by_leader.entry(leader).or_default().push(DrainRequest::new(key, state));
             }
         }
+        by_leader
+    }
 
+    async fn ask_leaders(self: &Rc<Self>, by_leader: BTreeMap<NodeId, Vec<DrainRequest>>) {
         let leaders: Vec<NodeId> = by_leader.keys().copied().collect();
         self.drains.awaited.borrow_mut().extend(&leaders);
         for (leader, requests) in by_leader {

@@ -155,6 +155,10 @@ impl RpcMessage {
                 put(68, &[]);
                 put_drain_requests(&mut out, requests);
             }
+            RpcMessage::RelayDrain(requests) => {
+                put(70, &[]);
+                put_drain_requests(&mut out, requests);
+            }
             RpcMessage::DrainReports(reports) => {
                 put(69, &[]);
                 put_drain_reports(&mut out, reports);
@@ -320,6 +324,7 @@ impl RpcMessage {
             67 => r.end().map(|()| RpcMessage::RequestDrain),
             68 => take_drain_requests(r).map(RpcMessage::Drain),
             69 => take_drain_reports(r).map(RpcMessage::DrainReports),
+            70 => take_drain_requests(r).map(RpcMessage::RelayDrain),
             66 => {
                 let rate = SaturatedRate { bytes_per_second: r.u64()?, ack_millis: r.u64()? };
                 let broker = NodeId(r.i32()?);

@@ -43,6 +43,7 @@
 //! | 67 | `RequestDrain` | none; from protocol version 13 |
 //! | 68 | `Drain` | list of {topic uuid, i32 partition, i32 leader epoch, i32 partition epoch}; from protocol version 14 |
 //! | 69 | `DrainReports` | list of {topic uuid, i32 partition, i32 partition epoch, list of i32 lacking replicas}; from protocol version 14 |
+//! | 70 | `RelayDrain` | as `Drain`; from protocol version 14 |
 //!
 //! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
 //!
@@ -116,7 +117,9 @@ pub enum RpcMessage {
     RequestDrain,
     /// Asks the leader of these partitions for one round of their drain.
     Drain(Vec<DrainRequest>),
-    /// The response to a `Drain`.
+    /// Asks the receiver to send a `Drain` to a leader that the sender cannot reach.
+    RelayDrain(Vec<DrainRequest>),
+    /// The response to a `Drain` or a `RelayDrain`.
     DrainReports(Vec<DrainReport>),
     /// Reports a follower of the sender that is saturated, and the rate that the sender gets from it.
     SaturatedRate { broker: NodeId, rate: SaturatedRate },

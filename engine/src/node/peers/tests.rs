@@ -24,7 +24,7 @@ use super::lag_query::{FirstUnread, LagQuery, LagResult};
 use super::quorum_description::{FetchTimes, QuorumContact, QuorumDescription};
 use super::rpc_message::{ProposalResult, RpcMessage, VerifyTxnRequest, VerifyTxnResponse};
 
-fn share_messages(key: PartitionKey) -> [RpcMessage; 14] {
+fn share_messages(key: PartitionKey) -> [RpcMessage; 15] {
     let (snapshot, leader_epoch) = (ShareSnapshot::starting_at(Offset(300)), LeaderEpoch(4));
     let stored = |leader_epoch| Ok(Some(StoredShareState { snapshot: snapshot.clone(), leader_epoch }));
     let mut results = vec![Ok(None), stored(None), stored(Some(leader_epoch))];
@@ -42,6 +42,7 @@ fn share_messages(key: PartitionKey) -> [RpcMessage; 14] {
         RpcMessage::UnreplicatedAcks { has_any: true },
         RpcMessage::RequestDrain,
         RpcMessage::Drain(vec![DrainRequest { key, leader_epoch, partition_epoch: 9 }]),
+        RpcMessage::RelayDrain(vec![DrainRequest { key, leader_epoch, partition_epoch: 9 }]),
         RpcMessage::DrainReports(vec![
             DrainReport { key, partition_epoch: 9, lacking: vec![NodeId(2), NodeId(3)] },
             DrainReport { key, partition_epoch: 10, lacking: Vec::new() },
