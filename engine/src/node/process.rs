@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use base::{CoreId, LeaderEpoch, NodeId, PartitionKey};
 use cluster::controller::may_truncate_acknowledged;
@@ -90,6 +90,8 @@ pub struct Node {
     pub strays_at_start: OnceLock<BTreeSet<(PartitionKey, CoreId)>>,
     /// The leader epochs that earlier shutdowns could not hand over. Set before the broker registers.
     pub(super) undrained: OnceLock<UndrainedEpochs>,
+    /// The voters of the metadata quorum, which core 0 publishes every second. The metadata does not list the initial ones.
+    pub(super) voters: RwLock<Vec<NodeId>>,
     /// The windows that hold back producers. They change at run time.
     pub(super) admission: SharedAdmission,
     /// For each core, whether in-sync followers lack records that it has acknowledged with `acks=1`.
@@ -140,6 +142,13 @@ impl Node {
         let undrained_epoch = self.undrained.get().and_then(|epochs| epochs.get(&key));
         undrained_epoch.is_some_and(|epoch| last_epoch <= *epoch)
             || image.partition(key).is_some_and(|state| may_truncate_acknowledged(image, state, last_epoch))
+    }
+
+    /// Whether the voters for which `is_up` holds are too few for a quorum.
+    pub(super) fn lacks_quorum(&self, is_up: impl Fn(NodeId) -> bool) -> bool {
+        let voters = self.voters.read().unwrap_or_else(PoisonError::into_inner);
+        let up = voters.iter().filter(|voter| is_up(**voter)).count();
+        !voters.is_empty() && 2 * up <= voters.len()
     }
 
     /// Returns whether a standalone broker keeps the partition offline because files are missing. The metadata does

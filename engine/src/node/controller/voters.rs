@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use base::io::Runtime;
@@ -41,6 +42,9 @@ impl<R: Runtime> ClusterController<R> {
         loop {
             // On every broker, because a new controller may unregister its predecessor before its first round.
             registered.extend(self.context.catalog().image().brokers().map(|(node, _)| node));
+
+            *self.context.node.voters.write().unwrap_or_else(PoisonError::into_inner) =
+                self.quorum.voter_nodes();
 
             self.context.runtime.sleep(POLL_INTERVAL).await;
             let now = self.context.monotonic();

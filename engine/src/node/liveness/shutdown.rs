@@ -2,6 +2,9 @@
 //!
 //! Only a replica that has every acknowledged record takes over. If there is none, the partition stays offline until this
 //! broker returns.
+//!
+//! A broker whose shutdown leaves no quorum also drains the partitions that it follows. Their leaders can no longer record
+//! what it lacks, and it may be elected when the cluster starts again.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -113,8 +116,11 @@ impl<R: Runtime> BrokerLiveness<R> {
     async fn drain_own_partitions(self: &Rc<Self>, began: Instant) {
         let mut has_logged = false;
         loop {
-            let keys =
-                self.replicated_leaderships(self.context.catalog().image()).map(|(key, _)| key).collect();
+            let catalog = self.context.catalog();
+            let led = self.replicated_leaderships(catalog.image());
+            let keys = led.chain(self.followed_without_quorum(catalog.image())).map(|(key, _)| key).collect();
+            drop(catalog);
+
             self.drain_round(keys).await;
             if !self.must_drain(self.context.catalog().image(), began) {
                 return;
@@ -138,9 +144,31 @@ impl<R: Runtime> BrokerLiveness<R> {
         partitions.filter(move |(_, state)| state.leader == own && state.replicas.len() > 1)
     }
 
+    /// The partitions that this broker follows in sync, if its shutdown leaves no quorum.
+    fn followed_without_quorum<'a>(&self, image: &'a Image) -> Vec<(PartitionKey, &'a PartitionState)> {
+        let own = self.context.node.id;
+        if !self.context.node.lacks_quorum(|voter| voter != own && image.is_live(voter)) {
+            return Vec::new();
+        }
+
+        let is_followed = |state: &PartitionState| {
+            state.isr.contains(&own)
+                && state.leader.is_some_and(|leader| leader != own && self.is_broker_available(leader))
+        };
+        image.topics().flat_map(|topic| topic.keyed()).filter(|(_, state)| is_followed(state)).collect()
+    }
+
     /// A missing report gets some more time than the followers, because without one any follower may take over.
     fn must_drain(&self, image: &Image, began: Instant) -> bool {
         let waited = self.context.monotonic().since(began);
+        let lacks_records = |(key, state): (PartitionKey, &PartitionState)| {
+            let reports = self.drains.reports.borrow();
+            reports.lacking(key, state).is_none_or(|lacking| lacking.contains(&self.context.node.id))
+        };
+        if waited < DRAIN_TIME_MAX && self.followed_without_quorum(image).into_iter().any(lacks_records) {
+            return true;
+        }
+
         self.replicated_leaderships(image).any(|(key, state)| match self.drain_state(image, key, state) {
             DrainState::Unreported => waited < GIVE_UP_AFTER,
             DrainState::Lagging => waited < DRAIN_TIME_MAX,

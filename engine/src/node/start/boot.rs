@@ -128,6 +128,7 @@ pub(super) async fn boot<D: Disk>(
         incomplete_at_start: Default::default(),
         strays_at_start: Default::default(),
         undrained: Default::default(),
+        voters: Default::default(),
         admission: Default::default(),
         has_unreplicated_acks: (0..setup.cores).map(|_| false.into()).collect(),
         draining: Default::default(),

@@ -29,7 +29,8 @@ pub(super) fn log_recovery(core: Option<CoreId>, report: &RecoveryReport, image:
             core,
             files = report.journals_set_aside,
             "keeping journal files that an earlier start found corrupt or unreadable; list them with `ringlog log \
-             damage`"
+             damage`. A quarantined partition without an intact replica rejects writes until you stop the broker and \
+             run `ringlog log salvage DIR`"
         );
     }
     if report.frames_corrupt > 0 || !report.partitions_quarantined.is_empty() {

@@ -186,6 +186,29 @@ pub(super) fn shutdown_of_the_last_in_sync_replica_elects_no_shorter_log() {
     });
 }
 
+/// The first two brokers to return have a quorum, and elect one of themselves.
+#[test]
+fn restart_of_the_whole_cluster_loses_nothing_although_the_last_broker_is_late() {
+    run(|cluster| {
+        cluster.min_isr = 2;
+        cluster.create(HEAVY.topic, 6)?;
+        cluster.limit(2, Limit::Link(2 * MIB));
+        let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(6 * MIB), ..HEAVY });
+        cluster.pass(3 * SECOND)?;
+
+        for broker in 0..3 {
+            cluster.shut_down(broker);
+            cluster.pass(3 * SECOND)?;
+        }
+        cluster.limit(2, Limit::Link(40 * MIB));
+        for broker in 0..3 {
+            cluster.start(broker);
+            cluster.pass(12 * SECOND)?;
+        }
+        cluster.check_nothing_is_lost(&load)
+    });
+}
+
 /// Only the stopping broker knows which follower has the records, so it must outlast the election of a new controller.
 #[test]
 fn shutdown_hands_over_although_the_controller_is_being_replaced() {

@@ -26,7 +26,10 @@ pub(super) async fn admit<R: Runtime>(
     session: &mut ConnectionState<R>,
 ) -> Result<Option<ProducePermit>, HoldAbandoned> {
     let is_written = |key| writes_to(core, request, key);
-    let is_draining = || !held_partitions(core, version, request, &core.node.draining).is_empty();
+    let is_draining = || {
+        !held_partitions(core, version, request, &core.node.draining).is_empty()
+            || awaits_stopped_replicas(core, version, request)
+    };
     let is_closed = || out.is_closed();
     let mut has_waited = false;
 
@@ -105,6 +108,28 @@ fn held_partitions<R: Runtime>(
         keys.extend(written.filter(|key| is_held(core, &catalog, *key, held)));
     }
     keys
+}
+
+/// Whether an `acks=1` request must wait because most voters have stopped, and one of its partitions has an ELR. Without a
+/// quorum, the ELR stays electable whatever this broker acknowledges, and may be the first to return after a restart.
+fn awaits_stopped_replicas<R: Runtime>(core: &Core<R>, version: i16, request: &Request<'_>) -> bool {
+    if request.acks != 1 {
+        return false;
+    }
+
+    let catalog = core.catalog();
+    let image = catalog.image();
+    let has_fenced = image.sessions().any(|(_, session)| session.is_fenced);
+    if !has_fenced || !core.node.lacks_quorum(|voter| image.is_live(voter)) {
+        return false;
+    }
+
+    request.topic_data.iter().any(|topic| {
+        let Some(entry) = find_topic(&catalog, version, &topic) else { return false };
+        let state_of = |index| image.partition(PartitionKey { topic: entry.topic.id, index });
+        let mut states = topic.partition_data.iter().filter_map(|data| state_of(data.index));
+        states.any(|state| core.node.leads(state) && !state.elr.is_empty())
+    })
 }
 
 /// A hold ends as soon as this broker knows that it no longer leads the partition.
