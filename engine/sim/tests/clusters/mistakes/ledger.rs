@@ -1,6 +1,7 @@
 //! Writes records, and compares the replicas with the records that were acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use base::PartitionKey;
 use base::record::{BatchBuilder, BatchHeader, Codec, Records as Walk, payload};
@@ -26,6 +27,8 @@ const TIERED: [(&str, &str); 2] = [("remote.storage.enable", "true"), ("local.re
 
 /// How long a fetch waits for the broker to load records from the bucket.
 const LOADED_WITHIN_MS: i32 = 500;
+
+const FIRST_RESPONSES_WITHIN: Duration = Duration::from_millis(20);
 
 /// The key of each record by offset.
 pub(super) type Log = BTreeMap<i64, String>;
@@ -59,6 +62,9 @@ impl Ledger {
 
     /// Returns the topics that are offline or under-replicated, or an error if a leader or an ISR member lacks records.
     pub(super) fn check(&self, deployment: &Deployment) -> Result<Vec<&'static str>, String> {
+        // A leader that was elected just now learns its high watermark from its followers' first responses.
+        deployment.cluster.universe.pass(FIRST_RESPONSES_WITHIN);
+
         let mut degraded = Vec::new();
         for (&topic, expected) in &self.acknowledged {
             let mut is_served = deployment.is_replicated(topic);
