@@ -86,6 +86,10 @@ impl DeletedBatches {
                 .map_or(Offset::ZERO, |log| log.start),
         };
 
+        // The first file may be a leftover of a truncation, while the live segment before it has no file yet.
+        let log_start = shard.table().log_stats(key).map_or(first_segment, |log| log.start);
+        let first_segment = first_segment.min(log_start);
+
         for &(base, fingerprint) in &history.0 {
             if base < first_segment {
                 self.deleted.insert(fingerprint, (key, base));
