@@ -89,7 +89,7 @@ pub struct Node {
     /// The stray replicas that recovery had no space to set aside, each with the core that hosts it.
     pub strays_at_start: OnceLock<BTreeSet<(PartitionKey, CoreId)>>,
     /// The leader epochs that earlier shutdowns could not hand over. Set before the broker registers.
-    pub(super) undrained: OnceLock<UndrainedEpochs>,
+    pub(super) undrained: UndrainedEpochs,
     /// The voters of the metadata quorum, which core 0 publishes every second. The metadata does not list the initial ones.
     pub(super) voters: RwLock<Vec<NodeId>>,
     /// The windows that hold back producers. They change at run time.
@@ -132,6 +132,11 @@ impl Node {
         self.incomplete_at_start.get().is_some_and(|keys| keys.contains(&key))
     }
 
+    /// Whether this broker stopped as the leader of `epoch` or a later one, with records that no other replica had.
+    pub(super) fn is_undrained(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
+        self.undrained.get(&key).is_some_and(|undrained| epoch <= *undrained)
+    }
+
     /// Whether the end of this broker's log, which is in `last_epoch`, may be the only copy of acknowledged records.
     pub(super) fn may_hold_last_copy(
         &self,
@@ -139,8 +144,7 @@ impl Node {
         key: PartitionKey,
         last_epoch: LeaderEpoch,
     ) -> bool {
-        let undrained_epoch = self.undrained.get().and_then(|epochs| epochs.get(&key));
-        undrained_epoch.is_some_and(|epoch| last_epoch <= *epoch)
+        self.is_undrained(key, last_epoch)
             || image.partition(key).is_some_and(|state| may_truncate_acknowledged(image, state, last_epoch))
     }
 

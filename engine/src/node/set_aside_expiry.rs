@@ -15,12 +15,13 @@ use std::time::Duration;
 use base::io::{DiskResult, FileName, Runtime};
 use base::record::BatchHeader;
 use base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
-use cluster::controller::{LogReport, may_truncate_acknowledged, spans_quorum_recovery};
+use cluster::controller::{LogReport, spans_quorum_recovery};
 use cluster::replica::OFFSET_MAX;
 use metadata::{Image, PartitionState};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 
 use super::core::Core;
+use super::process::Node;
 
 /// How often the `set-aside/` directory is scanned. It is polled because operators remove entries while the broker
 /// runs.
@@ -94,7 +95,7 @@ impl<R: Runtime> Core<R> {
 
             let has_copy = image.partition(manifest.key).is_some_and(|state| {
                 let log = state.leader.and_then(|leader| logs.get(&(manifest.key, leader)));
-                log.is_some_and(|log| leader_has_copy(&image, &manifest, state, log))
+                log.is_some_and(|log| leader_has_copy(&self.node, &image, &manifest, state, log))
             });
             if has_copy && self.shard.set_aside().has_segments(&directory).await? {
                 let Some(is_redundant) = self.is_redundant(&image, &directory, &manifest, progress).await
@@ -316,6 +317,7 @@ fn is_same_or_compacted(local: &BatchHeader, leader: &BatchHeader) -> bool {
 }
 
 fn leader_has_copy(
+    node: &Node,
     image: &Image,
     manifest: &SetAsideManifest,
     state: &PartitionState,
@@ -332,7 +334,7 @@ fn leader_has_copy(
     let is_same_history = match manifest.reason {
         SetAsideReason::Truncated => is_same_epoch,
         SetAsideReason::Reassigned => {
-            is_same_epoch || !may_truncate_acknowledged(image, state, manifest.last_epoch)
+            is_same_epoch || !node.may_hold_last_copy(image, manifest.key, manifest.last_epoch)
         }
         // Matching leader epochs prove nothing here. A partition that is created again reuses the epochs of the
         // orphaned partition.

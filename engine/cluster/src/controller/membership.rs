@@ -188,6 +188,7 @@ pub fn fence_records(
 
 /// Like [`fence_records`], for a broker that has drained its partitions. Where no reachable ISR member has all
 /// acknowledged records, the replicas that lack them stop being eligible, so that no later election loses the records.
+/// So do the members of any ELR that lack them, because there may be no quorum left when their leader stops.
 #[must_use]
 pub fn shutdown_records(
     image: &Image,
@@ -203,24 +204,42 @@ pub fn shutdown_records(
     let mut successors = Successors::default();
     let moved = partitions(image).filter_map(|(key, old)| {
         let leads = old.leader == Some(node);
-        let lacking = reports.lacking(key, old).filter(|_| leads).unwrap_or_default();
-        let may_lead = |other| is_reachable(other) && !lacking.contains(&other);
+        let lacking = reports.lacking(key, old).unwrap_or_default();
+        let may_lead = |other| is_reachable(other) && !(leads && lacking.contains(&other));
         let next = successor(image, (key.topic, old), node, may_lead, &mut successors);
         assert_ne!(next, Some(node), "{key}: a fenced broker succeeds itself");
 
         let stays = next.is_none();
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&other| stays || other != node).collect();
-        if !leads && isr == old.isr {
+        if !leads && isr == old.isr && !old.elr.iter().any(|other| lacking.contains(other)) {
             return None;
         }
 
         let mut state = next_state(old, isr, if leads { next } else { old.leader });
-        if stays {
-            lacking.iter().for_each(|other| demote(image, &mut state, *other));
+        for other in lacking {
+            if leads && stays || state.elr.contains(other) {
+                demote(image, &mut state, *other);
+            }
         }
         Some(MetadataRecord::PartitionChanged { key, state })
     });
     fencing_batch(moved, node, session)
+}
+
+/// The next batch of records that leave partitions without a leader, if `node` stopped as their leader without a drain.
+/// Commit them before it registers again, so that an election compares the logs instead of taking any running follower.
+#[must_use]
+pub fn undrained_leader_records(
+    image: &Image,
+    node: NodeId,
+    is_undrained: impl Fn(PartitionKey, LeaderEpoch) -> bool,
+) -> Vec<MetadataRecord> {
+    let undrained = partitions(image)
+        .filter(|(key, old)| old.leader == Some(node) && is_undrained(*key, old.leader_epoch));
+    undrained
+        .map(|(key, old)| change_record(key, old, old.isr.clone(), None))
+        .take(PARTITIONS_AT_ONCE)
+        .collect()
 }
 
 /// Whether `records` is the last batch from [`fence_records`]. The caller must stop after that batch. Another call

@@ -104,7 +104,7 @@ pub use maintenance::is_in_maintenance;
 pub use membership::{
     BrokerRegistration, PARTITIONS_AT_ONCE, completes_fencing, fence_records, handover_records,
     preferred_leader_records, register_records, returning_leader_records, shutdown_records,
-    unwritable_leader_records,
+    undrained_leader_records, unwritable_leader_records,
 };
 use metadata::config::{BrokerSettings, ConfigError};
 use metadata::{Image, MetadataRecord};

@@ -14,13 +14,13 @@ use crate::txn_client::{create, replica};
 const TOPIC: &str = "orders";
 const MIN_ISR_1: (&str, &str) = ("min.insync.replicas", "1");
 
-fn stop_cleanly(cluster: &mut Cluster, machine: usize) {
+pub(crate) fn stop_cleanly(cluster: &mut Cluster, machine: usize) {
     let node = cluster.nodes[machine].take().expect("the broker runs");
     cluster.universe.run_until(machine, async move { node.stop().await }).expect("a clean shutdown");
     cluster.crash(machine);
 }
 
-fn start_cleanly(cluster: &mut Cluster, machine: usize) {
+pub(crate) fn start_cleanly(cluster: &mut Cluster, machine: usize) {
     let mut setup = setup(2, &[("node.id", id(machine).to_string().as_str())]);
     setup.directory = cluster.directories[machine].expect("a directory");
     setup.advertised[0].host = format!("machine-{machine}");
@@ -64,27 +64,6 @@ fn an_uncommitted_tail_is_set_aside_only_if_the_elected_replica_had_crashed() {
         cluster.universe.pass(WHOLE);
         assert_eq!((cluster.in_sync(TOPIC), set_aside(&cluster, 0).len()), (2, usize::from(has_crashed)));
     }
-}
-
-#[test]
-fn leader_that_stopped_without_a_quorum_sets_its_acks_1_records_aside() {
-    let mut cluster = Cluster::start(1);
-    create(&cluster, TOPIC, &[0, 1, 2], &[]);
-    assert_eq!(cluster.produce(TOPIC, "replicated"), Some(0));
-
-    [1, 2].into_iter().for_each(|follower| stop_cleanly(&mut cluster, follower));
-    assert_eq!(cluster.send_at(0, TOPIC, 0, "only copy", (1, 1_000)), Some((ErrorCode::None, 1)));
-    let core = cluster.nodes[0].as_ref().expect("the broker runs").cores[0].clone();
-    cluster.universe.run_until(0, async move { core.controlled_shutdown().await });
-    stop_cleanly(&mut cluster, 0);
-
-    cluster.start_some(vec![1, 2]);
-    cluster.universe.pass(WHOLE);
-    assert_eq!(cluster.produce(TOPIC, "next"), Some(1));
-
-    start_cleanly(&mut cluster, 0);
-    cluster.universe.pass(WHOLE);
-    assert_eq!((cluster.in_sync(TOPIC), set_aside(&cluster, 0)), (3, vec!["only copy".to_owned()]));
 }
 
 #[test]

@@ -62,4 +62,5 @@ mod tiering;
 mod transactions;
 mod txn_client;
 mod unclean;
+mod undrained;
 mod voters;

@@ -53,13 +53,14 @@ impl<R: Runtime> Follower<R> {
             ReplicateMode::Reset => log.first,
             _ => self.shard.replica_log().follower_truncation_offset(key, previous_epoch, from),
         };
-        // After an unclean election, ignore the leader's log start offset. The leader's retention may have deleted
+        // If the histories may differ, ignore the leader's log start offset. The leader's retention may have deleted
         // different records at the same offsets.
         let is_unclean = state.unclean_epoch > Some(log.last_epoch);
-        let redundant_end = match (is_tiered, is_unclean) {
+        let may_differ = is_unclean || self.context.node.is_undrained(key, log.last_epoch);
+        let redundant_end = match (is_tiered, may_differ) {
             // Local retention moves the leader's log start offset, so only the uploaded records are redundant.
             (true, _) => {
-                let remote = catalog.image().remote().log(key).filter(|_| !is_unclean);
+                let remote = catalog.image().remote().log(key).filter(|_| !may_differ);
                 let expired_end = remote.map_or(Offset::ZERO, |remote| remote.expired_below);
                 state.log_start.max(expired_end).max(self.replicas.known_uploaded_end(catalog.image(), key))
             }

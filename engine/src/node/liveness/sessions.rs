@@ -24,7 +24,7 @@ use base::{Bug, CoreId, Instant, NodeId, PartitionKey, planted};
 use cluster::controller::{
     BrokerRegistration, absent_replica_records, checked_logs_record, completes_fencing,
     controller_default_records, fence_records, quarantine_records, register_records,
-    returned_replica_records, unchecked_logs_record, withhold_leadership,
+    returned_replica_records, unchecked_logs_record, undrained_leader_records, withhold_leadership,
 };
 use cluster::quorum::ELECTION_TIMEOUT_MAX;
 use metadata::{AbsentReplica, read_unflushed};
@@ -32,7 +32,6 @@ use uuid::Uuid;
 
 use super::disk_health::DISK_CHECK_INTERVAL;
 use super::state::{BrokerLiveness, BrokerStanding};
-use super::undrained::read_undrained;
 use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
 
@@ -63,9 +62,6 @@ impl<R: Runtime> BrokerLiveness<R> {
         registration: BrokerRegistration,
         stored: Rc<Catalog>,
     ) {
-        let undrained = read_undrained(&self.disk).await.unwrap_or_default();
-        self.context.node.undrained.get_or_init(|| undrained);
-
         let incomplete = self.possibly_incomplete_partitions().await;
         let mut quarantined = Vec::new();
         for core in (0..self.context.node.cores).map(CoreId) {
@@ -111,6 +107,13 @@ impl<R: Runtime> BrokerLiveness<R> {
                     let offline = quarantine_records(catalog.image(), registration.node, &quarantined);
                     if !offline.is_empty() {
                         return offline;
+                    }
+                    let leaderless =
+                        undrained_leader_records(catalog.image(), registration.node, |key, epoch| {
+                            self.context.node.is_undrained(key, epoch)
+                        });
+                    if !leaderless.is_empty() {
+                        return leaderless;
                     }
                     // A clean shutdown vouches only for the logs that it closed, and not for an older copy.
                     let previous = catalog.image().incarnation(registration.node);

@@ -3,8 +3,8 @@
 //! Only a replica that has every acknowledged record takes over. If there is none, the partition stays offline until this
 //! broker returns.
 //!
-//! A broker whose shutdown leaves no quorum also drains the partitions that it follows. Their leaders can no longer record
-//! what it lacks, and it may be elected when the cluster starts again.
+//! A broker whose shutdown leaves no quorum also drains the partitions that it follows, and those with an ELR. Their
+//! leaders can no longer record what a stopped replica lacks, and it may be elected when the cluster starts again.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -99,7 +99,7 @@ impl<R: Runtime> BrokerLiveness<R> {
              acks=1; start this broker before the others"
         );
 
-        let mut epochs = self.context.node.undrained.get().cloned().unwrap_or_default();
+        let mut epochs = self.context.node.undrained.clone();
         epochs.retain(|key, _| self.context.catalog().image().partition(*key).is_some());
         epochs.extend(self.undrained_epochs());
 
@@ -118,7 +118,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         loop {
             let catalog = self.context.catalog();
             let led = self.replicated_leaderships(catalog.image());
-            let keys = led.chain(self.followed_without_quorum(catalog.image())).map(|(key, _)| key).collect();
+            let keys = led.chain(self.left_without_quorum(catalog.image())).map(|(key, _)| key).collect();
             drop(catalog);
 
             self.drain_round(keys).await;
@@ -144,18 +144,18 @@ impl<R: Runtime> BrokerLiveness<R> {
         partitions.filter(move |(_, state)| state.leader == own && state.replicas.len() > 1)
     }
 
-    /// The partitions that this broker follows in sync, if its shutdown leaves no quorum.
-    fn followed_without_quorum<'a>(&self, image: &'a Image) -> Vec<(PartitionKey, &'a PartitionState)> {
+    /// If this shutdown leaves no quorum, the other brokers' partitions that will have a stopped replica to elect.
+    fn left_without_quorum<'a>(&self, image: &'a Image) -> Vec<(PartitionKey, &'a PartitionState)> {
         let own = self.context.node.id;
-        if !self.context.node.lacks_quorum(|voter| voter != own && image.is_live(voter)) {
+        let stays_up = |node| node != own && image.is_live(node) && self.is_broker_available(node);
+        if !self.context.node.lacks_quorum(stays_up) {
             return Vec::new();
         }
 
-        let is_followed = |state: &PartitionState| {
-            state.isr.contains(&own)
-                && state.leader.is_some_and(|leader| leader != own && self.is_broker_available(leader))
+        let is_affected = |state: &PartitionState| {
+            (state.isr.contains(&own) || !state.elr.is_empty()) && state.leader.is_some_and(stays_up)
         };
-        image.topics().flat_map(|topic| topic.keyed()).filter(|(_, state)| is_followed(state)).collect()
+        image.topics().flat_map(|topic| topic.keyed()).filter(|(_, state)| is_affected(state)).collect()
     }
 
     /// A missing report gets some more time than the followers, because without one any follower may take over.
@@ -163,9 +163,10 @@ impl<R: Runtime> BrokerLiveness<R> {
         let waited = self.context.monotonic().since(began);
         let lacks_records = |(key, state): (PartitionKey, &PartitionState)| {
             let reports = self.drains.reports.borrow();
-            reports.lacking(key, state).is_none_or(|lacking| lacking.contains(&self.context.node.id))
+            let own = &self.context.node.id;
+            reports.lacking(key, state).is_none_or(|lacking| lacking.contains(own) && state.isr.contains(own))
         };
-        if waited < DRAIN_TIME_MAX && self.followed_without_quorum(image).into_iter().any(lacks_records) {
+        if waited < DRAIN_TIME_MAX && self.left_without_quorum(image).into_iter().any(lacks_records) {
             return true;
         }
 

@@ -14,8 +14,9 @@
 use std::collections::BTreeMap;
 
 use base::io::{Disk, DiskResult, FileName};
-use base::{LeaderEpoch, PartitionKey};
+use base::{LeaderEpoch, NodeId, PartitionKey};
 use cluster::replica::{put_key, take_key};
+use metadata::Image;
 use metadata::bytes::{Reader, put_list};
 
 const FILE: &str = "meta/undrained";
@@ -24,10 +25,29 @@ const ENTRY_BYTES: usize = 24;
 /// The latest undrained leader epoch of each partition.
 pub(in crate::node) type UndrainedEpochs = BTreeMap<PartitionKey, LeaderEpoch>;
 
-/// Returns `None` if the file is missing, unreadable or corrupt.
-pub(super) async fn read_undrained<D: Disk>(disk: &D) -> Option<UndrainedEpochs> {
-    let bytes = disk.read_small(&FileName::new(FILE), isize::MAX as usize).await.ok()??;
-    let mut reader = Reader(&bytes);
+/// Reads the file. If it is corrupt or unreadable, every replica of this broker counts as undrained up to its epoch in
+/// `stored`, which costs at most some copies that were not needed.
+pub(in crate::node) async fn read_undrained<D: Disk>(
+    disk: &D,
+    stored: &Image,
+    node: NodeId,
+) -> UndrainedEpochs {
+    let epochs = match disk.read_small(&FileName::new(FILE), isize::MAX as usize).await {
+        Ok(None) => Some(UndrainedEpochs::new()),
+        Ok(Some(bytes)) => decode(&bytes),
+        Err(_) => None,
+    };
+
+    epochs.unwrap_or_else(|| {
+        tracing::warn!("{FILE} is corrupt or unreadable, so records are set aside instead of truncated");
+        let partitions = stored.topics().flat_map(|topic| topic.keyed());
+        let hosted = partitions.filter(|(_, state)| state.replicas.contains(&node));
+        hosted.map(|(key, state)| (key, state.leader_epoch)).collect()
+    })
+}
+
+fn decode(bytes: &[u8]) -> Option<UndrainedEpochs> {
+    let mut reader = Reader(bytes);
     if reader.u32().ok()? != crc32c::crc32c(reader.0) {
         return None;
     }

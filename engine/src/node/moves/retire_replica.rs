@@ -88,6 +88,7 @@ impl<R: Runtime> PartitionMover<R> {
         // A snapshot does not show whether the replica was moved away, or was never assigned in its history.
         let is_at_risk = is_recovery
             || new.replaces(old)
+            || self.context.node.is_undrained(key, log.last_epoch)
             || (!is_replaced || may_be_blocked) && !is_partial && new.records_history()
             || !was_following && self.context.node.may_hold_last_copy(new, key, log.last_epoch);
         is_at_risk.then_some(SetAsideReason::Reassigned)

@@ -209,6 +209,26 @@ fn restart_of_the_whole_cluster_loses_nothing_although_the_last_broker_is_late()
     });
 }
 
+/// The first broker to stop enters the ELR while the quorum lasts, so the leader goes on without it.
+#[test]
+fn restart_of_the_whole_cluster_elects_no_replica_that_stopped_early() {
+    run(|cluster| {
+        cluster.create_on(HEAVY.topic, vec![vec![2, 0]])?;
+        let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(MIB / 4), ..HEAVY });
+        cluster.pass(2 * SECOND)?;
+
+        for broker in 0..3 {
+            cluster.shut_down(broker);
+            cluster.pass(3 * SECOND)?;
+        }
+        for broker in 0..3 {
+            cluster.start(broker);
+            cluster.pass(12 * SECOND)?;
+        }
+        cluster.check_nothing_is_lost(&load)
+    });
+}
+
 /// Only the stopping broker knows which follower has the records, so it must outlast the election of a new controller.
 #[test]
 fn shutdown_hands_over_although_the_controller_is_being_replaced() {
