@@ -70,6 +70,7 @@ pub(crate) fn from_fetch_error(error: &FetchError) -> ErrorCode {
         FetchError::Remote(_) | FetchError::RemoteTimeout => ErrorCode::KafkaStorageError,
         FetchError::Quarantined(range) if !range.cause.is_lasting() => ErrorCode::KafkaStorageError,
         FetchError::Corrupt(_) | FetchError::Quarantined(_) => ErrorCode::CorruptMessage,
+        FetchError::EndLost(_) => ErrorCode::CorruptMessage,
     }
 }
 

@@ -2,12 +2,15 @@
 //!
 //! If no other broker can supply a quarantined replica's missing records, the replica stays offline until an unclean
 //! election accepts the loss. A replica that lacks files stays offline until the files are restored or salvaged.
+//!
+//! A broker without peers keeps serving a quarantined partition's remaining records, so that they can be exported.
+//! Fetches at its end fail, and `ringlog cluster status` reports it.
 
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::PartitionKey;
 use base::io::Runtime;
+use base::{CoreId, PartitionKey};
 use cluster::controller::decline_leadership;
 use metadata::BrokerSession;
 use storage::shard::DISCREPANCY_REMEDY;
@@ -18,7 +21,40 @@ use super::quorum::change_log::ChangeCause;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The maximum number of partitions that the status names. A lost journal can quarantine thousands.
+const PARTITIONS_NAMED_MAX: usize = 20;
+
 impl<R: Runtime> Core<R> {
+    /// Describes this broker's quarantined partitions that still have it as their leader, if there are any. The
+    /// metadata does not show their loss.
+    pub(in crate::node) async fn quarantine_problem(&self) -> Option<String> {
+        let mut names = Vec::new();
+        for core in (0..self.node.cores).map(CoreId) {
+            let keys = self
+                .context
+                .call_shard(core, |shard| async move { shard.replica_log().quarantined_sole_replicas() })
+                .await;
+            for key in keys {
+                names.extend(self.context.topic_name(key).map(|topic| format!("{topic}/{}", key.index)));
+            }
+        }
+        if names.is_empty() {
+            return None;
+        }
+
+        names.sort_unstable();
+        if names.len() > PARTITIONS_NAMED_MAX {
+            let unnamed = names.split_off(PARTITIONS_NAMED_MAX).len();
+            names.push(format!("and {unnamed} more"));
+        }
+        Some(format!(
+            "broker {} has quarantined partitions that may have lost records and reject writes: {}. Stop the broker, \
+             back up its data directory and run `ringlog log salvage DIR`",
+            self.node.id.0,
+            names.join(", ")
+        ))
+    }
+
     /// Runs until every replica that recovery quarantined on this core is back in service or deleted.
     pub(in crate::node) async fn resolve_quarantine(self: Rc<Self>, session: BrokerSession) {
         let mut keys = self.shard.replica_log().quarantined_followers();

@@ -24,7 +24,8 @@ pub(super) struct Quorum {
     /// If there is no active controller, the listed brokers that did not respond. The metadata still lists them,
     /// because it cannot change without a quorum.
     pub(super) silent: Vec<i32>,
-    /// The quorum's problems, each of which makes it unsafe to stop another node.
+    /// The quorum's problems, each of which makes it unsafe to stop another node, and the responding broker's
+    /// quarantined partitions.
     pub(super) problems: Vec<String>,
     /// The brokers that slow producers down, each with the cause.
     pub(super) slowdowns: Vec<String>,

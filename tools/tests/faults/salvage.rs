@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use wire::ErrorCode;
 
-use crate::harness::until;
+use crate::harness::{Want, batch, until};
 use crate::process::Process;
 
 const SETTINGS: [&str; 3] =
@@ -95,4 +95,83 @@ fn a_compacted_topic_is_rebuilt_from_its_segments_alone() {
     let (report, records) = salvage_and_read(data.path());
     assert!(report.contains("WARNING") && !report.contains("LOST"), "{report}");
     assert_eq!(records, "0a 4b 5c 6d 7z ");
+}
+
+/// Runs a client command, and returns its exit code, standard output and standard error.
+fn run_client(broker: &Process, command: &str) -> (Option<i32>, String, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+        .args(command.split(' '))
+        .args(["-b", &broker.addr.to_string()])
+        .output()
+        .expect("it runs");
+
+    let text = |bytes| String::from_utf8(bytes).expect("text");
+    (output.status.code(), text(output.stdout), text(output.stderr))
+}
+
+/// Flips one bit of `value` in the journal of a stopped broker.
+fn corrupt_journal(data: &Path, value: &[u8]) {
+    for file in std::fs::read_dir(data.join("cores/0")).expect("it exists").flatten() {
+        if !file.file_name().to_string_lossy().starts_with("journal-") {
+            continue;
+        }
+
+        let mut bytes = std::fs::read(file.path()).expect("it is readable");
+        if let Some(position) = bytes.windows(value.len()).position(|window| window == value) {
+            bytes[position] ^= 1;
+            return std::fs::write(file.path(), bytes).expect("it is writable");
+        }
+    }
+    panic!("the record is not in the journal");
+}
+
+/// Regression test: `cluster status` reported a healthy cluster, and `consume --exit` succeeded without the lost record.
+#[test]
+fn a_quarantined_only_replica_fails_the_status_and_its_consumers_until_it_is_salvaged() {
+    let data = crate::harness::directory();
+    let settings =
+        [&SETTINGS[..], &["journal.first_file_bytes=4194304", "offsets.topic.num.partitions=1"]].concat();
+    let broker = Process::start(data.path(), "0", &settings);
+    let mut client = broker.client();
+    assert_eq!(client.create_topic("events", 2, &[]), ErrorCode::None);
+    // The last frame proves that the corrupt one was durable.
+    for (partition, value) in [(0, "a"), (0, "b"), (1, "c"), (0, "the lost record"), (1, "d")] {
+        assert_eq!(client.produce("events", partition, -1, &batch(&[value.as_bytes()])).0, ErrorCode::None);
+    }
+    broker.kill();
+    corrupt_journal(data.path(), b"the lost record");
+
+    let broker = Process::start(data.path(), "0", &settings);
+    let (code, status, _) = run_client(&broker, "cluster status");
+    assert_eq!(code, Some(5), "{status}");
+    assert!(status.contains("events/0") && !status.contains("events/1"), "{status}");
+    assert!(status.contains("ringlog log salvage"), "{status}");
+
+    for (options, expected) in [
+        ("--exit", &["a", "b", "c", "d"][..]),
+        ("--exit --offset end", &[]),
+        ("--exit --group audit", &["a", "b", "c", "d"]),
+        ("--exit --group workers --share --offset start", &["a", "b", "c", "d"]),
+        ("--offset start", &["a", "b", "c", "d"]),
+    ] {
+        let (code, records, error) = run_client(&broker, &format!("consume -t events {options}"));
+        let mut records: Vec<&str> = records.lines().collect();
+        records.sort_unstable();
+        assert_eq!((code, &records[..]), (Some(1), expected), "{options}: {error}");
+        assert!(error.contains("events/0 from offset 2"), "{options}: {error}");
+        assert!(error.contains("ringlog log salvage"), "{options}: {error}");
+    }
+    assert_eq!(run_client(&broker, "consume -t events --exit --partition 1").0, Some(0));
+
+    // A consumer that has read the lost record must not reset its offset either.
+    for from in [2, 3] {
+        assert_eq!(broker.client().fetch("events", 0, from, Want::default()).0, ErrorCode::CorruptMessage);
+    }
+
+    broker.stop();
+    assert_eq!(log("salvage", data.path()).0, Some(0));
+    let broker = Process::start(data.path(), "0", &settings);
+    assert_eq!(run_client(&broker, "cluster status").0, Some(0));
+    let (code, records, error) = run_client(&broker, "consume -t events --exit --partition 0");
+    assert_eq!((code, records.as_str()), (Some(0), "a\nb\n"), "{error}");
 }

@@ -47,7 +47,11 @@ pub(crate) struct LogEnd {
 impl LogEnd {
     /// Returns the log's bounds and the bytes available at `position`, or `None` if only the log itself can tell.
     pub(super) fn peek(&self, position: PeekPosition) -> Option<(LogBounds, usize)> {
-        let LogSummary { bounds, last_batch_epoch, has_transactions } = self.summary.get()?;
+        let LogSummary { bounds, last_batch_epoch, has_transactions, is_end_lost } = self.summary.get()?;
+        if is_end_lost {
+            return None;
+        }
+
         let PeekPosition { from, last_epoch, isolation, .. } = position;
         let cannot_diverge = last_epoch.0 < 0
             || last_epoch == bounds.leader_epoch

@@ -134,6 +134,12 @@ impl<D: Disk> Partition<D> {
         self.health.is_quarantined() && self.role == Role::Follower
     }
 
+    /// Whether this is a quarantined only replica. It serves the records that remain, but acknowledged records may
+    /// have followed them.
+    pub(crate) fn is_end_lost(&self) -> bool {
+        self.health.is_quarantined() && self.role == Role::SoleReplica
+    }
+
     /// Whether recovery found that records may be missing, so that the partition rejects appends.
     pub(crate) fn lacks_records(&self) -> bool {
         self.health.is_quarantined() || self.health.is_incomplete()

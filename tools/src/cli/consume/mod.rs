@@ -213,7 +213,7 @@ fn first_place(
 
 /// The reason why a group member stops reading its partitions.
 enum ReadOutcome {
-    /// All requested records have been read, or an open transaction hides the rest.
+    /// All requested records have been read, or an open transaction or corruption hides the rest.
     Done,
     /// The process received a stop signal.
     Stopped,

@@ -40,6 +40,17 @@ const LOOK_SHARE: u32 = 100;
 /// one stays open until its timeout, or forever on a read-only broker.
 const TRANSACTION_WAIT: Duration = Duration::from_secs(5);
 
+/// What fetches have shown about a partition's records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ReadProgress {
+    /// No fetch has started at the initial end yet. Only such a fetch reveals that records are missing there.
+    Reading,
+    /// The leader has accepted a fetch at or beyond the initial end.
+    EndConfirmed,
+    /// The records at the cursor are corrupt or lost, so the partition is not fetched again.
+    Corrupt,
+}
+
 /// The read position in one partition.
 #[derive(Clone, Debug)]
 pub(super) struct Cursor {
@@ -54,6 +65,18 @@ pub(super) struct Cursor {
     pub(super) committed: i64,
     /// Whether `next` has reached the first offset of an open transaction, and must wait for its outcome.
     pub(super) is_behind_transaction: bool,
+    pub(super) progress: ReadProgress,
+}
+
+impl Cursor {
+    fn is_at_end(&self) -> bool {
+        self.next >= self.end
+    }
+
+    fn position(&self) -> String {
+        let (topic, partition) = &self.place;
+        format!("{topic}/{partition} from offset {}", self.next)
+    }
 }
 
 /// The consumer's state: its topics, its positions and how much it has printed.
@@ -109,31 +132,65 @@ impl<'a> Reader<'a> {
     /// Returns whether to stop reading. [`Self::check_complete`] then tells whether that is a success.
     pub(super) fn is_done(&self) -> bool {
         let has_given_up = self.blocked_since.is_some_and(|since| since.elapsed() >= TRANSACTION_WAIT);
-        self.left == 0 || (self.args.exit && (has_given_up || self.unfinished().next().is_none()))
+        let stops_at_end = self.args.exit || self.corrupt().next().is_some();
+        self.left == 0 || (stops_at_end && (has_given_up || self.unfinished().next().is_none()))
     }
 
-    /// Fails if an open transaction has kept a finished reader from printing all requested records.
+    /// Fails if corruption or an open transaction has kept a finished reader from printing all requested records.
     pub(super) fn check_complete(&self) -> anyhow::Result<()> {
-        let describe = |Cursor { place: (topic, partition), next, .. }: &Cursor| {
-            format!("\n  {topic}/{partition} from offset {next}")
-        };
-        let hidden: Vec<String> = self.unfinished().map(describe).collect();
-        if self.left == 0 || hidden.is_empty() {
+        if self.left == 0 {
             return Ok(());
         }
 
-        anyhow::bail!(
-            "the output is incomplete, because open transactions hide records in {}; repeat the command when they \
-             have ended (see `ringlog txn list`), or pass --isolation-level uncommitted to read open and aborted \
-             transactions too:{}",
-            counted(hidden.len(), "partition"),
-            hidden.concat()
-        )
+        let mut causes = Vec::new();
+        let corrupt: Vec<String> =
+            self.corrupt().map(|cursor| format!("\n  {}", cursor.position())).collect();
+        if !corrupt.is_empty() {
+            causes.push(format!(
+                "the output is incomplete, because records are corrupt or lost in {} (CORRUPT_MESSAGE); see `ringlog \
+                 log damage`. To continue without them, stop the broker, back up its data directory and run `ringlog \
+                 log salvage DIR`:{}",
+                counted(corrupt.len(), "partition"),
+                corrupt.concat()
+            ));
+        }
+
+        let hidden: Vec<String> =
+            self.unfinished().map(|cursor| format!("\n  {}", cursor.position())).collect();
+        if !hidden.is_empty() {
+            causes.push(format!(
+                "the output is incomplete, because open transactions hide records in {}; repeat the command when they \
+                 have ended (see `ringlog txn list`), or pass --isolation-level uncommitted to read open and aborted \
+                 transactions too:{}",
+                counted(hidden.len(), "partition"),
+                hidden.concat()
+            ));
+        }
+
+        anyhow::ensure!(causes.is_empty(), causes.join("\n"));
+        Ok(())
     }
 
-    /// Returns the cursors that have not reached the initial end of their partitions.
+    /// Returns the cursors that have neither confirmed the initial end of their partitions nor met corruption.
     fn unfinished(&self) -> impl Iterator<Item = &Cursor> {
-        self.cursors.iter().filter(|cursor| cursor.next < cursor.end)
+        self.cursors.iter().filter(|cursor| cursor.progress == ReadProgress::Reading)
+    }
+
+    fn corrupt(&self) -> impl Iterator<Item = &Cursor> {
+        self.cursors.iter().filter(|cursor| cursor.progress == ReadProgress::Corrupt)
+    }
+
+    fn needs_fetch(&self, cursor: &Cursor) -> bool {
+        match cursor.progress {
+            ReadProgress::Reading => true,
+            ReadProgress::EndConfirmed => !self.args.exit,
+            ReadProgress::Corrupt => false,
+        }
+    }
+
+    /// Returns whether a cursor's next fetch only confirms the end of its partition, and prints nothing.
+    fn is_end_check(&self, at: usize) -> bool {
+        self.args.exit && self.cursors[at].is_at_end()
     }
 
     /// Returns the sorted topic names.
@@ -216,7 +273,9 @@ impl<'a> Reader<'a> {
         let mut by_leader: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
         let count = self.cursors.len();
         for at in (0..count).map(|at| (at + self.turn) % count) {
-            by_leader.entry(self.cursors[at].leader).or_default().push(at);
+            if self.needs_fetch(&self.cursors[at]) {
+                by_leader.entry(self.cursors[at].leader).or_default().push(at);
+            }
         }
         self.turn = self.turn.wrapping_add(1);
         if by_leader.is_empty() {
@@ -232,6 +291,8 @@ impl<'a> Reader<'a> {
                 has_moved = true;
                 continue;
             }
+
+            let wait_ms = if cursors.iter().all(|at| self.is_end_check(*at)) { 0 } else { wait_ms };
             match self.fetch(cluster, leader, &cursors, wait_ms) {
                 Ok(is_led) => {
                     has_moved |= !is_led;
@@ -321,13 +382,17 @@ impl<'a> Reader<'a> {
                     let Some(at) = asked.get(&(named, data.partition_index)).copied() else { continue };
                     let what = || format!("fetch {}/{}", wanted[named].0, data.partition_index);
                     match data.error_code {
+                        ErrorCode::None | ErrorCode::OffsetOutOfRange if self.is_end_check(at) => {
+                            self.cursors[at].progress = ReadProgress::EndConfirmed;
+                            continue;
+                        }
+                        ErrorCode::None if self.cursors[at].is_at_end() => {
+                            self.cursors[at].progress = ReadProgress::EndConfirmed;
+                        }
                         ErrorCode::None => {}
                         ErrorCode::OffsetOutOfRange => gone.push(at),
                         // This error is nominally retriable, but corruption is permanent.
-                        ErrorCode::CorruptMessage => {
-                            let what = format!("{} from offset {}", what(), self.cursors[at].next);
-                            return Err(refused(what, data.error_code, None).into());
-                        }
+                        ErrorCode::CorruptMessage => self.cursors[at].progress = ReadProgress::Corrupt,
                         code if code.is_retriable() => is_led = false,
                         code => return Err(refused(what(), code, None).into()),
                     }

@@ -1,7 +1,7 @@
 //! `ringlog consume --share`: fetches records as a share group member, prints them and then acknowledges them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -84,7 +84,7 @@ impl ShareConsumer<'_> {
                 return Ok(INTERRUPTED);
             }
             match self.poll(std::mem::take(&mut failed)) {
-                Ok(true) => return Ok(0),
+                Ok(true) => return self.confirm_ends(&stop),
                 Ok(false) => self.reader.clear_outage(),
                 Err(error) if can_retry(&error) && self.reader.tolerates_outage(&error) => {
                     (failed, self.idle_since) = (true, Instant::now());
@@ -97,6 +97,20 @@ impl ShareConsumer<'_> {
         }
         ensure!(!self.unconfirmed, "the final acknowledgement failed; some records may be delivered again");
         Ok(0)
+    }
+
+    /// Fails if records are missing at the end of a partition, which share fetches do not reveal.
+    fn confirm_ends(&mut self, stop: &AtomicBool) -> anyhow::Result<u8> {
+        let bounds = self.bounds.take().unwrap_or_default();
+        self.reader.read_on(bounds.into_iter().map(|cursor| Cursor { next: cursor.end, ..cursor }).collect());
+
+        while !self.reader.is_done() {
+            if stop.load(Ordering::Relaxed) {
+                return Ok(INTERRUPTED);
+            }
+            self.reader.round(self.cluster)?;
+        }
+        self.reader.check_complete().map(|()| 0)
     }
 
     /// Fetches once from each leader. Returns true if `--exit` is set and the group has finished the existing

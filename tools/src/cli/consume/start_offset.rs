@@ -10,7 +10,7 @@ use commands::time_args::{TimeAgoArg, TimestampArg};
 use wire::list_offsets::{EARLIEST, LATEST};
 
 use super::Isolation;
-use super::reader::{Cursor, Reader};
+use super::reader::{Cursor, ReadProgress, Reader};
 
 /// The starting position in each partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,7 +101,15 @@ pub(super) fn place(
                 place.0, place.1
             );
         }
-        cursors.push(Cursor { place, leader: -1, next, end, committed: next, is_behind_transaction: false });
+        cursors.push(Cursor {
+            place,
+            leader: -1,
+            next,
+            end,
+            committed: next,
+            is_behind_transaction: false,
+            progress: ReadProgress::Reading,
+        });
     }
     Ok(cursors)
 }

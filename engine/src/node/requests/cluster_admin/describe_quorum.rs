@@ -35,6 +35,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             }
             _ => Vec::new(),
         };
+
+        let mut problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
+        if checks_health {
+            problems.extend(core.quarantine_problem().await);
+        }
         (quorum, problems, if checks_health { core.slowdowns() } else { Vec::new() })
     };
     let (quorum, problems, slowdowns) = call.core.clone().call(CoreId(0), query).await;
@@ -126,7 +131,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         topics: topics.collect(),
         nodes,
         ringlog_metadata_version: if checks_health { metadata_version(catalog.image()).into() } else { 0 },
-        ringlog_problems: problems.iter().map(|problem| problem.to_string().into()).collect(),
+        ringlog_problems: problems.into_iter().map(Cow::Owned).collect(),
         ringlog_slowdowns: slowdowns.iter().map(|slowdown| slowdown.to_string().into()).collect(),
         ..Response::default()
     };

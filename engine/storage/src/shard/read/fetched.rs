@@ -132,6 +132,9 @@ pub enum FetchError {
     /// The offset lies in a corrupt range that another replica is expected to supply, so the reader should retry.
     #[error("offsets {} to {} are corrupt and await repair from another replica", .0.first, .0.end.plus(-1))]
     Repairing(CorruptRange),
+    /// The offset is at or beyond the end of a quarantined log that has no other replica.
+    #[error("records from offset {0} on may have been lost to corruption")]
+    EndLost(Offset),
     /// The records are only in the bucket of tiered storage, and could not be read from there.
     #[error("{0}")]
     Remote(String),
@@ -157,7 +160,7 @@ impl FetchError {
     pub fn is_data_lost(&self) -> bool {
         match self {
             FetchError::Quarantined(range) => range.cause.is_lasting(),
-            FetchError::Corrupt(_) => true,
+            FetchError::Corrupt(_) | FetchError::EndLost(_) => true,
             // An I/O error without an errno means that the file is too short.
             FetchError::Disk(error) => {
                 matches!((error.fault, error.errno), (DiskFault::NotFound, _) | (DiskFault::Io, 0))

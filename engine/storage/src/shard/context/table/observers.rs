@@ -20,6 +20,8 @@ pub struct LogSummary {
     pub last_batch_epoch: Option<LeaderEpoch>,
     /// Whether the log may contain transactions.
     pub has_transactions: bool,
+    /// Whether acknowledged records may be missing at the end of the log, so that a fetch there fails.
+    pub is_end_lost: bool,
 }
 
 impl LogSummary {
@@ -28,6 +30,7 @@ impl LogSummary {
             bounds: LogBounds::of(partition),
             last_batch_epoch: partition.epochs().latest(),
             has_transactions: partition.producers().has_transactions(),
+            is_end_lost: partition.is_end_lost(),
         }
     }
 }

@@ -39,13 +39,19 @@ impl<D: Disk> LogReader<D> {
     /// Reports how much data is available at a fetch position, without reading it.
     ///
     /// # Errors
-    /// The shard does not host the partition, or the position is out of range.
+    /// The shard does not host the partition, the position is out of range, or its records may be lost.
     pub fn peek(&self, position: PeekPosition) -> Result<PeekResult, FetchError> {
         let table = self.table.borrow();
         let partition = table.by_key(position.key).ok_or_else(|| table.not_hosted_error(position.key))?;
         let bounds = LogBounds::of(partition);
         let empty = PeekResult { bounds, bytes: 0, is_in_memory: true, diverging: None };
         let PeekPosition { from, last_epoch, isolation, .. } = position;
+
+        // An empty response would hide the loss, and a divergence or `OutOfRange` would make the consumer move its offset.
+        if partition.is_end_lost() && from >= partition.log_end() {
+            return Err(FetchError::EndLost(partition.log_end()));
+        }
+
         if last_epoch.0 >= 0 {
             let end = epoch_end_in(partition, last_epoch).ok_or(FetchError::OutOfRange(bounds))?;
             if end.epoch < last_epoch || end.end < from {

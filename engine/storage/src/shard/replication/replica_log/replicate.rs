@@ -134,6 +134,13 @@ impl<D: Disk> ReplicaLog<D> {
         table.iter().filter(|p| p.is_quarantined_follower()).map(|p| p.key()).collect()
     }
 
+    /// The quarantined partitions that have no other replica, and serve the records that remain.
+    #[must_use]
+    pub fn quarantined_sole_replicas(&self) -> Vec<PartitionKey> {
+        let table = self.table.borrow();
+        table.unhealthy_partitions().filter(|p| p.is_end_lost()).map(|p| p.key()).collect()
+    }
+
     /// Whether a write to one of the partition's files failed. The partition rejects appends until a retry succeeds.
     #[must_use]
     pub fn has_failed_file(&self, key: PartitionKey) -> bool {
