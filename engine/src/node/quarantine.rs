@@ -17,6 +17,7 @@ use storage::shard::DISCREPANCY_REMEDY;
 
 use super::catalog::Catalog;
 use super::core::Core;
+use super::limits::STATUS_TIMEOUT;
 use super::quorum::change_log::ChangeCause;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -30,10 +31,12 @@ impl<R: Runtime> Core<R> {
     pub(in crate::node) async fn quarantine_problem(&self) -> Option<String> {
         let mut names = Vec::new();
         for core in (0..self.node.cores).map(CoreId) {
-            let keys = self
+            let query = self
                 .context
-                .call_shard(core, |shard| async move { shard.replica_log().quarantined_sole_replicas() })
-                .await;
+                .call_shard(core, |shard| async move { shard.replica_log().quarantined_sole_replicas() });
+
+            // A hung core must not keep the operator from seeing the rest of the status.
+            let keys = self.runtime.run_with_timeout(STATUS_TIMEOUT, query).await.unwrap_or_default();
             for key in keys {
                 names.extend(self.context.topic_name(key).map(|topic| format!("{topic}/{}", key.index)));
             }
