@@ -32,11 +32,16 @@ use uuid::Uuid;
 
 use super::disk_health::DISK_CHECK_INTERVAL;
 use super::state::{BrokerLiveness, BrokerStanding};
+use super::undrained::UndrainedFile;
 use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
 
 /// A broker that reports a failed disk for this long is fenced, whatever its session timeout.
 const FAILED_DISK_GRACE: Duration = Duration::from_millis(500);
+
+/// How long a restarted broker has to end its previous session itself. Only that broker knows whether its followers lack
+/// `acks=1` records.
+const REGISTRATION_GRACE: Duration = Duration::from_secs(3);
 
 /// How often the active controller checks broker liveness.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -62,7 +67,9 @@ impl<R: Runtime> BrokerLiveness<R> {
         registration: BrokerRegistration,
         stored: Rc<Catalog>,
     ) {
-        let incomplete = self.possibly_incomplete_partitions().await;
+        let lagging = UndrainedFile::Followed.read(&self.disk, stored.image(), registration.node).await;
+        let mut incomplete = self.possibly_incomplete_partitions().await;
+        incomplete.extend(lagging.keys());
         let mut quarantined = Vec::new();
         for core in (0..self.context.node.cores).map(CoreId) {
             quarantined.extend(
@@ -162,6 +169,10 @@ impl<R: Runtime> BrokerLiveness<R> {
             let is_registered = next(&self.context.catalog()).is_empty();
             if is_registered && !std::mem::replace(&mut has_logged, true) {
                 self.log_partitions_without_candidate(self.context.catalog().image());
+                if !lagging.is_empty() {
+                    // A file that stays only makes the next start more cautious.
+                    let _ = UndrainedFile::Followed.remove(&self.disk).await;
+                }
             }
             if is_registered || self.is_shutting_down.get() || self.has_failed_disk(self.context.node.id) {
                 metadata_applied.await;
@@ -251,11 +262,9 @@ impl<R: Runtime> BrokerLiveness<R> {
 
             let mut expired = Vec::new();
             for (&(node, incarnation), (_, last)) in &mut sessions {
-                let session_timeout = self.context.node.settings.liveness.session_timeout;
-                let timeout = if self.has_failed_disk(node) { FAILED_DISK_GRACE } else { session_timeout };
                 if self.is_broker_available(node) {
                     *last = now;
-                } else if now.since(*last) > timeout {
+                } else if now.since(*last) > self.fencing_delay(node, incarnation) {
                     expired.push((node, incarnation));
                 }
             }
@@ -279,6 +288,17 @@ impl<R: Runtime> BrokerLiveness<R> {
                 sessions.remove(&(node, incarnation));
             }
         }
+    }
+
+    /// How long an incarnation of a broker may be unavailable.
+    fn fencing_delay(&self, node: NodeId, incarnation: Uuid) -> Duration {
+        if self.has_failed_disk(node) {
+            return FAILED_DISK_GRACE;
+        }
+
+        let session_timeout = self.context.node.settings.liveness.session_timeout;
+        let has_restarted = self.peers.find_incoming(node, |peer| peer.incarnation != incarnation).is_some();
+        if has_restarted { session_timeout.max(REGISTRATION_GRACE) } else { session_timeout }
     }
 
     /// Whether a broker is reachable from this one and has not reported a failed disk.

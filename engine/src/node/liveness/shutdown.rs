@@ -17,7 +17,7 @@ use metadata::{Image, PartitionState};
 
 use super::sessions::RETRY_BACKOFF;
 use super::state::BrokerLiveness;
-use super::undrained::{UndrainedEpochs, write_undrained};
+use super::undrained::{UndrainedEpochs, UndrainedFile};
 use crate::node::quorum::change_log::ChangeCause;
 
 /// How long a shutdown waits for followers. With the other steps, this stays below the packaged service's stop timeout.
@@ -69,7 +69,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             self.drain_own_partitions(began).await;
             match self.leave_cluster(began).await {
                 Fencing::Ended => return,
-                Fencing::Failed if self.undrained_epochs().is_empty() => return,
+                Fencing::Failed if !self.has_records_at_risk() => return,
                 Fencing::Failed if !self.may_retry_fencing(began) => break,
                 Fencing::Failed => self.context.runtime.sleep(RETRY_BACKOFF).await,
                 Fencing::HasMoreBatches | Fencing::NeedsDrain => {}
@@ -79,32 +79,54 @@ impl<R: Runtime> BrokerLiveness<R> {
         self.record_undrained().await;
     }
 
-    /// The partitions in which a failover could lose records. The active controller knows nothing of the drain, and could
-    /// elect any eligible replica.
-    fn undrained_epochs(&self) -> UndrainedEpochs {
+    /// Whether an election could lose records if this broker exits without being fenced.
+    fn has_records_at_risk(&self) -> bool {
         let catalog = self.context.catalog();
-        let reports = self.drains.reports.borrow();
+        let led = self.replicated_leaderships(catalog.image());
+        let mut partitions = led.chain(self.left_without_quorum(catalog.image()));
+        partitions.any(|(key, state)| self.may_elect_shorter_log(key, state))
+    }
 
-        let undrained = self.replicated_leaderships(catalog.image()).filter(|(key, state)| {
-            reports
-                .lacking(*key, state)
-                .is_none_or(|lacking| lacking.iter().any(|node| state.is_eligible(*node)))
-        });
-        undrained.map(|(key, state)| (key, state.leader_epoch)).collect()
+    /// The active controller knows nothing of the drain, and could elect any eligible replica.
+    fn may_elect_shorter_log(&self, key: PartitionKey, state: &PartitionState) -> bool {
+        let reports = self.drains.reports.borrow();
+        reports.lacking(key, state).is_none_or(|lacking| lacking.iter().any(|node| state.is_eligible(*node)))
     }
 
     async fn record_undrained(&self) {
-        tracing::warn!(
-            "stopping without the metadata quorum, although other replicas lack records that were acknowledged with \
-             acks=1; start this broker before the others"
-        );
+        let catalog = self.context.catalog();
+        let image = catalog.image();
+        let epoch_of = |(key, state): (PartitionKey, &PartitionState)| (key, state.leader_epoch);
 
-        let mut epochs = self.context.node.undrained.clone();
-        epochs.retain(|key, _| self.context.catalog().image().partition(*key).is_some());
-        epochs.extend(self.undrained_epochs());
+        let led =
+            self.replicated_leaderships(image).filter(|(key, state)| self.may_elect_shorter_log(*key, state));
+        let led: UndrainedEpochs = led.map(epoch_of).collect();
+        if !led.is_empty() {
+            tracing::warn!(
+                "stopping without the metadata quorum, although other replicas may lack records that were acknowledged \
+                 with acks=1; start this broker before the others"
+            );
 
-        if let Err(error) = write_undrained(&self.disk, epochs).await {
-            tracing::error!(%error, "failed to record which partitions have those records; an election may truncate them");
+            let mut epochs = self.context.node.undrained.clone();
+            epochs.retain(|key, _| image.partition(*key).is_some());
+            epochs.extend(led);
+            self.save_undrained(UndrainedFile::Led, epochs).await;
+        }
+
+        let is_lagging = |(key, state): &(PartitionKey, &PartitionState)| {
+            let reports = self.drains.reports.borrow();
+            reports.lacking(*key, state).is_some_and(|lacking| lacking.contains(&self.context.node.id))
+        };
+        let partitions = image.topics().flat_map(|topic| topic.keyed());
+        let followed: UndrainedEpochs = partitions.filter(is_lagging).map(epoch_of).collect();
+        if !followed.is_empty() {
+            self.save_undrained(UndrainedFile::Followed, followed).await;
+        }
+    }
+
+    async fn save_undrained(&self, file: UndrainedFile, epochs: UndrainedEpochs) {
+        if let Err(error) = file.write(&self.disk, epochs).await {
+            tracing::error!(%error, "failed to record the undrained partitions; an election may truncate acks=1 records");
         }
     }
 

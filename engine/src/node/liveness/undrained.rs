@@ -1,10 +1,9 @@
-//! The leader epochs that a clean shutdown ended without a metadata quorum, while other replicas lacked records that
-//! were acknowledged with `acks=1`.
+//! The drains that a clean shutdown could neither finish nor report, because there was no metadata quorum.
 //!
-//! The other brokers cannot tell such a shutdown from a crash, and may elect one of those replicas. This broker then sets
-//! the records aside instead of truncating them. An entry applies only to its own and earlier epochs, so it can stay.
+//! The other brokers cannot tell such a shutdown from a crash, so this broker remembers the partitions and their leader
+//! epochs for its next start.
 //!
-//! **File** `meta/undrained`, replaced atomically:
+//! **Files** `meta/undrained` and `meta/lagging`, replaced atomically:
 //!
 //! | bytes | field |
 //! |---|---|
@@ -19,31 +18,70 @@ use cluster::replica::{put_key, take_key};
 use metadata::Image;
 use metadata::bytes::{Reader, put_list};
 
-const FILE: &str = "meta/undrained";
 const ENTRY_BYTES: usize = 24;
 
 /// The latest undrained leader epoch of each partition.
 pub(in crate::node) type UndrainedEpochs = BTreeMap<PartitionKey, LeaderEpoch>;
 
-/// Reads the file. If it is corrupt or unreadable, every replica of this broker counts as undrained up to its epoch in
-/// `stored`, which costs at most some copies that were not needed.
-pub(in crate::node) async fn read_undrained<D: Disk>(
-    disk: &D,
-    stored: &Image,
-    node: NodeId,
-) -> UndrainedEpochs {
-    let epochs = match disk.read_small(&FileName::new(FILE), isize::MAX as usize).await {
-        Ok(None) => Some(UndrainedEpochs::new()),
-        Ok(Some(bytes)) => decode(&bytes),
-        Err(_) => None,
-    };
+/// One list of undrained partitions.
+#[derive(Clone, Copy)]
+pub(in crate::node) enum UndrainedFile {
+    /// Other replicas lacked this leader's `acks=1` records. If one of them is elected, this broker sets the records aside
+    /// instead of truncating them. An entry applies only to its own and earlier epochs, so it can stay.
+    Led,
+    /// This follower lacked its leader's `acks=1` records, so it gives up its eligibility when it registers again.
+    Followed,
+}
 
-    epochs.unwrap_or_else(|| {
-        tracing::warn!("{FILE} is corrupt or unreadable, so records are set aside instead of truncated");
+impl UndrainedFile {
+    fn name(self) -> FileName {
+        FileName::new(match self {
+            UndrainedFile::Led => "meta/undrained",
+            UndrainedFile::Followed => "meta/lagging",
+        })
+    }
+
+    /// Reads the list. If the file is corrupt or unreadable, it is replaced by all of `node`'s replicas in `stored`.
+    pub(in crate::node) async fn read<D: Disk>(
+        self,
+        disk: &D,
+        stored: &Image,
+        node: NodeId,
+    ) -> UndrainedEpochs {
+        match disk
+            .read_small(&self.name(), isize::MAX as usize)
+            .await
+            .map(|file| file.map(|bytes| decode(&bytes)))
+        {
+            Ok(None) => return UndrainedEpochs::new(),
+            Ok(Some(Some(epochs))) => return epochs,
+            Ok(Some(None)) | Err(_) => {}
+        }
+
+        tracing::warn!("{} is corrupt or unreadable; assuming that it listed every partition", self.name());
         let partitions = stored.topics().flat_map(|topic| topic.keyed());
         let hosted = partitions.filter(|(_, state)| state.replicas.contains(&node));
-        hosted.map(|(key, state)| (key, state.leader_epoch)).collect()
-    })
+        let epochs: UndrainedEpochs = hosted.map(|(key, state)| (key, state.leader_epoch)).collect();
+
+        // If this fails, the next start makes the same assumption.
+        let _ = self.write(disk, epochs.clone()).await;
+        epochs
+    }
+
+    /// Replaces the file durably.
+    pub(super) async fn write<D: Disk>(self, disk: &D, epochs: UndrainedEpochs) -> DiskResult<()> {
+        let mut body = Vec::new();
+        put_list(&mut body, &Vec::from_iter(epochs), |out, (key, epoch)| {
+            put_key(out, *key);
+            out.extend_from_slice(&epoch.0.to_be_bytes());
+        });
+
+        disk.replace(&self.name(), [&crc32c::crc32c(&body).to_be_bytes()[..], &body].concat()).await
+    }
+
+    pub(super) async fn remove<D: Disk>(self, disk: &D) -> DiskResult<()> {
+        disk.remove(&self.name()).await
+    }
 }
 
 fn decode(bytes: &[u8]) -> Option<UndrainedEpochs> {
@@ -54,15 +92,4 @@ fn decode(bytes: &[u8]) -> Option<UndrainedEpochs> {
 
     let entries = reader.list(ENTRY_BYTES, |entry| Ok((take_key(entry)?, LeaderEpoch(entry.i32()?))));
     Some(entries.ok()?.into_iter().collect())
-}
-
-/// Replaces the file durably.
-pub(super) async fn write_undrained<D: Disk>(disk: &D, epochs: UndrainedEpochs) -> DiskResult<()> {
-    let mut body = Vec::new();
-    put_list(&mut body, &Vec::from_iter(epochs), |out, (key, epoch)| {
-        put_key(out, *key);
-        out.extend_from_slice(&epoch.0.to_be_bytes());
-    });
-
-    disk.replace(&FileName::new(FILE), [&crc32c::crc32c(&body).to_be_bytes()[..], &body].concat()).await
 }

@@ -32,7 +32,7 @@ use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::keep_replicas::{keep_backlogs_on_their_cores, keep_stored_replicas};
-use crate::node::liveness::undrained::read_undrained;
+use crate::node::liveness::undrained::UndrainedFile;
 use crate::node::log_dirs::{LogDir, LogDirFailure};
 use crate::node::process::Node;
 
@@ -128,7 +128,7 @@ pub(super) async fn boot<D: Disk>(
         telemetry: Arc::default(),
         incomplete_at_start: Default::default(),
         strays_at_start: Default::default(),
-        undrained: read_undrained(disk, &image, own.node).await,
+        undrained: UndrainedFile::Led.read(disk, &image, own.node).await,
         voters: Default::default(),
         admission: Default::default(),
         has_unreplicated_acks: (0..setup.cores).map(|_| false.into()).collect(),

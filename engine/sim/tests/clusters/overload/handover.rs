@@ -229,6 +229,28 @@ fn restart_of_the_whole_cluster_elects_no_replica_that_stopped_early() {
     });
 }
 
+/// Without a quorum, the slow follower can neither leave the ISR nor report that it lacks records.
+#[test]
+fn follower_that_stopped_far_behind_without_a_quorum_is_not_elected() {
+    script(1, 5, 2, &mut |cluster| {
+        let [slow, leader, fast] = [2, 3, 4];
+        cluster.min_isr = 3;
+        cluster.create_on(HEAVY.topic, vec![vec![leader, fast, slow]])?;
+        [0, 1].into_iter().for_each(|voter| cluster.shut_down(voter));
+
+        cluster.limit(slow, Limit::Link(MIB / 8));
+        let load = cluster.produce(LoadShape { acks: 1, pace: Pace::Open(MIB), ..HEAVY });
+        cluster.pass(10 * SECOND)?;
+        [slow, fast, leader].into_iter().for_each(|broker| cluster.shut_down(broker));
+
+        cluster.limit(slow, Limit::Link(40 * MIB));
+        [0, 1, slow].into_iter().for_each(|broker| cluster.start(broker));
+        cluster.pass(20 * SECOND)?;
+        [fast, leader].into_iter().for_each(|broker| cluster.start(broker));
+        cluster.check_nothing_is_lost(&load)
+    });
+}
+
 /// Only the stopping broker knows which follower has the records, so it must outlast the election of a new controller.
 #[test]
 fn shutdown_hands_over_although_the_controller_is_being_replaced() {
