@@ -11,7 +11,6 @@
 //! The `runtime` and `server` crates implement them for a real machine. The `sim-machine` crate implements them with
 //! seeded fault injection.
 
-pub mod fetch;
 pub mod memory;
 pub mod node;
 pub mod shard_count;

@@ -7,10 +7,10 @@ use base::{Bug, CoreId, PartitionKey, planted};
 use metadata::Image;
 use metadata::config::TopicSettings;
 
-use super::catalog::TopicEntry;
+use super::context::catalog::TopicEntry;
+use super::control::quorum::publisher::MetadataListener;
 use super::core::Core;
-use super::keep_replicas::keep_hosted_replicas;
-use super::quorum::publisher::MetadataListener;
+use super::replication::keep_replicas::keep_hosted_replicas;
 
 impl<R: Runtime> Core<R> {
     /// Applies a newer metadata image: creates new local partitions, updates settings and roles, drops partitions

@@ -14,50 +14,50 @@ use metadata::security::Audit;
 use storage::shard::Shard;
 use tiering::Bucket;
 
-use super::admission::state::ProduceAdmission;
-use super::catalog::Catalog;
-use super::connection::buffers::Buffers;
-use super::connection::client::MigratingConnection;
-use super::connection::copy_budget::CopyBudget;
-use super::connection::leases::LeaseBudget;
-use super::connection::piece::RecordBytes;
-use super::connection::revocable::RevocableConnections;
-use super::context::CoreContext;
-use super::controller::state::ClusterController;
-use super::coordinators::state::{CoordinatorRuntime, TaskSpawner};
-use super::dead_letters::writer::DeadLetterWriter;
-use super::fetch::state::FetchPlanner;
-use super::follower::state::Follower;
-use super::groups::run::Groups;
-use super::limits::FETCH_SESSION_BYTES_MAX;
-use super::liveness::membership_fault::MembershipFault;
-use super::liveness::state::BrokerLiveness;
-use super::measure::counters::Counters;
-use super::measure::stages::StageClocks;
-use super::moves::directory_move::DirectoryMover;
-use super::moves::state::PartitionMover;
-use super::peers::queues::PeerRpc;
-use super::process::Node;
-use super::purgatory::state::Purgatory;
-use super::quorum::client::QuorumClient;
-use super::quorum::publisher::MetadataPublisher;
-use super::quorum::state::MetadataQuorum;
-use super::remote_reads::state::RemoteReads;
-use super::repair::state::ReplicaRepair;
-use super::replicas::state::ReplicaManager;
-use super::request_items::InFlightItems;
-use super::share::state::ShareLeader;
-use super::share_state::client::ShareStateClient;
+use super::client::admission::state::ProduceAdmission;
+use super::client::connection::buffers::Buffers;
+use super::client::connection::client::MigratingConnection;
+use super::client::connection::copy_budget::CopyBudget;
+use super::client::connection::leases::LeaseBudget;
+use super::client::connection::piece::RecordBytes;
+use super::client::connection::revocable::RevocableConnections;
+use super::client::fetch::planner::state::FetchPlanner;
+use super::client::purgatory::state::Purgatory;
+use super::client::request_items::InFlightItems;
+use super::context::catalog::Catalog;
+use super::context::core_context::CoreContext;
+use super::context::limits::FETCH_SESSION_BYTES_MAX;
+use super::context::measure::counters::Counters;
+use super::context::measure::stages::StageClocks;
+use super::context::peers::queues::PeerRpc;
+use super::context::process::Node;
+use super::context::sync::local_lock::LocalLock;
+use super::context::sync::offload::OffloadLimiter;
+use super::control::controller::state::ClusterController;
+use super::control::liveness::membership_fault::MembershipFault;
+use super::control::liveness::state::BrokerLiveness;
+use super::control::quorum::client::QuorumClient;
+use super::control::quorum::publisher::MetadataPublisher;
+use super::control::quorum::state::MetadataQuorum;
+use super::control::start_counter::StartCounterWriter;
+use super::control::status::StatusExchange;
+use super::coordination::coordinators::state::{CoordinatorRuntime, TaskSpawner};
+use super::coordination::dead_letters::writer::DeadLetterWriter;
+use super::coordination::groups::run::Groups;
+use super::coordination::share_leader::state::ShareLeader;
+use super::coordination::share_state_client::client::ShareStateClient;
+use super::coordination::transactions::markers::MarkerWriter;
+use super::coordination::transactions::run::Transactions;
+use super::replication::follower::state::Follower;
+use super::replication::moves::directory_move::DirectoryMover;
+use super::replication::moves::state::PartitionMover;
+use super::replication::repair::state::ReplicaRepair;
+use super::replication::replicas::state::ReplicaManager;
 use super::start::core_args::{ApplySettings, CoreArgs};
 use super::start::setup::Setup;
-use super::start_counter::StartCounterWriter;
-use super::status::StatusExchange;
-use super::sync::local_lock::LocalLock;
-use super::sync::offload::OffloadLimiter;
-use super::tiering::state::RemoteLogManager;
-use super::transactions::markers::MarkerWriter;
-use super::transactions::run::Transactions;
-use crate::fetch::{SessionCache, SessionLimits};
+use super::tiering::log_manager::state::RemoteLogManager;
+use super::tiering::remote_reads::state::RemoteReads;
+use crate::node::client::fetch::session::{SessionCache, SessionLimits};
 
 /// All state owned by one core. Only that core's thread accesses it.
 pub struct Core<R: Runtime> {
@@ -114,7 +114,7 @@ pub struct Core<R: Runtime> {
     /// The budget for records copied into unsent responses.
     pub copy_budget: Rc<CopyBudget>,
     /// Incremental fetch sessions that were opened on this core.
-    pub fetch_sessions: RefCell<SessionCache>,
+    pub(super) fetch_sessions: RefCell<SessionCache>,
     /// Validates produced batches.
     pub inspector: RefCell<BatchValidator>,
     /// Limits how much slow work this core offloads to worker threads at a time.

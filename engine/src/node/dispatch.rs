@@ -8,12 +8,12 @@ use cluster::peer::{ConnectingBroker, PeerChannel};
 use metadata::METADATA_DIRECTORY;
 use uuid::Uuid;
 
-use super::controller::state::VoterCandidacy;
+use super::context::mailbox::message::CoreMessage;
+use super::context::peers::accept::DirectConnectionHandler;
+use super::context::peers::queues::PeerMessage;
+use super::context::peers::rpc_message::RpcMessage;
+use super::control::controller::state::VoterCandidacy;
 use super::core::Core;
-use super::mailbox::message::CoreMessage;
-use super::peers::accept::DirectConnectionHandler;
-use super::peers::queues::PeerMessage;
-use super::peers::rpc_message::RpcMessage;
 
 /// The messages that a core handles before it offers to yield.
 const MESSAGES_PER_TURN: usize = 256;

@@ -4,69 +4,27 @@
 //! reaches tasks, clocks and threads through [`base::io::Runtime`], files through [`base::io::Disk`], and each client
 //! through its [`Outbox`].
 //!
-//! # Components
+//! # Modules
 //!
-//! `Core` constructs the components in this order. Each keeps its state private to its folder and calls only components
-//! in earlier rows. Those marked * exist only on core 0.
-//!
-//! | module | component | responsibility |
-//! |---|---|---|
-//! | `context` | `CoreContext` | clocks, applied metadata, counters and cross-core calls |
-//! | `peers` | `PeerRpc` | inter-broker connections, messages and request correlation |
-//! | `status` | `StatusExchange` | status reports for the admin pages of other brokers |
-//! | `quorum` | `MetadataQuorum`*, `QuorumClient` | Raft voter or observer; metadata changes |
-//! | `admission` | `ProduceAdmission` | holding back produce requests while replication is congested |
-//! | `purgatory` | `Purgatory` | delayed produce and fetch requests |
-//! | `remote_reads` | `RemoteReads` | reading offsets below the local log start from the bucket |
-//! | `repair` | `ReplicaRepair` | repairing and rebuilding replicas |
-//! | `tiering` | `RemoteLogManager` | uploads, retention in both tiers, and deleting objects |
-//! | `replicas` | `ReplicaManager` | replica roles, leader appends, replication streams and the ISR |
-//! | `follower` | `Follower` | appending batches from leaders |
-//! | `moves` | `PartitionMover` | moves between cores; removal of reassigned replicas |
-//! | `fetch` | `FetchPlanner` | the byte budget and the reads of a fetch |
-//! | `coordinators` | `CoordinatorRuntime` | coordinator state machines on internal topic partitions |
-//! | `groups` | `Groups` | consumer groups |
-//! | `share_state` | `ShareStateClient` | routing share state to group coordinators |
-//! | `dead_letters` | `DeadLetterWriter` | the dead-letter topics of share groups |
-//! | `share` | `ShareLeader` | record locks and acknowledgements of share groups |
-//! | `transactions` | `MarkerWriter`, `Transactions` | transaction markers, routing and verification |
-//! | `liveness` | `BrokerLiveness`* | registration, fencing, disk health and planned leader changes |
-//! | `controller` | `ClusterController`* | leader elections, reassignments and the voter set |
-//! | `start_counter` | `StartCounterWriter`* | advancing the counter that reveals stale log directories |
-//!
-//! The transactions' `CoordinatorRuntime` is created after the `MarkerWriter` that it calls. Two traits carry events up
-//! to `Core`: `MetadataListener` for committed metadata, and `DirectConnectionHandler` for metadata copies.
-//!
-//! # Other modules
-//!
-//! | module | responsibility |
+//! | Module | Purpose |
 //! |---|---|
-//! | `core`, `start`, `bootstrap` | construction, startup and shutdown; finding the cluster |
-//! | `requests`, `errors` | one handler per API key; Kafka error codes |
-//! | `dispatch` | routing messages from other cores and brokers to components |
-//! | `commits`, `apply_image` | notifying components of journal commits and new metadata |
-//! | `deleted_topics` | removing the files of deleted topics |
-//! | `quarantine` | returning a quarantined replica and its coordinator to service |
-//! | `replaced_leader` | giving up partitions before a slow disk has stored their leader change |
-//! | `audit_topic`, `sessions` | writing audit events; fetch session ids (KIP-227) |
-//! | `share_sessions` | the share sessions of the broker (KIP-932) |
-//! | `partition_route` | the metadata that each batch needs, in compact form |
-//! | `process`, `clients`, `last_write` | broker-wide state; authentication and quotas; idle detection |
-//! | `set_aside_expiry` | counting set-aside records, and deleting those that are redundant |
-//! | `log_dirs`, `keep_replicas` | the log directories and their cores; keeping replicas where their files are |
-//! | `core_ownership` | keeping replicas on their cores until a move is ready |
-//! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
-//! | `last_heard` | when any core last heard from each broker |
-//! | `successors` | the new leaders that this broker's metadata does not have yet |
-//! | `held_partitions` | the partitions whose `acks=1` requests must wait |
-//! | `mailbox`, `connection` | cross-core messages; response ordering and memory of client connections |
-//! | `sync`, `limits` | locks and queues; fixed limits |
-//! | `request_items` | bounding the working memory of request handlers |
-//! | `measure`, `topic_logs`, `directory_status` | data for the metrics and admin pages |
+//! | `context` | The state and services that all components use, including messages to other cores and brokers |
+//! | `client` | Client connections and request handlers, including the Produce and Fetch paths |
+//! | `replication` | Leading, following, repairing and moving the local replicas |
+//! | `control` | The metadata quorum, the controller and the liveness of brokers |
+//! | `coordination` | Consumer groups, share groups and transactions |
+//! | `tiering` | Uploads to the bucket, and reads from it |
+//! | `core`, `start` | Constructing the components; startup and shutdown |
+//! | `dispatch` | Routes messages from other cores and brokers to the components |
+//! | `commits`, `apply_image` | Notify the components of journal commits and of new metadata |
+//! | `topic_logs` | Collects the log statistics of each topic from the components |
+//!
+//! Each component keeps its state private to its folder, and calls only those that `core` constructs before it. Two traits
+//! carry events up to `Core`: `MetadataListener` for committed metadata, and `DirectConnectionHandler` for metadata copies.
 //!
 //! # A replicated produce
 //!
-//! 1. `requests/produce` validates the batch, and `ReplicaManager::append_produced` appends it to the shard.
+//! 1. `client/requests/records/produce` validates the batch, and `ReplicaManager::append_produced` appends it to the shard.
 //! 2. `ReplicaManager::acknowledge` delays the response in the `Purgatory`.
 //! 3. While the journal writes the batch, `ReplicaManager::drive_replication` streams it out through `PeerRpc`.
 //! 4. On each follower, `dispatch` passes it to `Follower::handle_replicate_request`, which appends it.
@@ -79,124 +37,81 @@
 //! - Only a core's own thread accesses its state.
 //! - Messages from one core to another are handled in the order sent, and appends keep their relative order.
 //! - A lent buffer stays alive until the borrowing core releases it.
-//! - An acknowledgement is sent only once its durability guarantee holds. See `purgatory`.
+//! - An acknowledgement is sent only once its durability guarantee holds. See `client::purgatory`.
 
-mod admission;
 mod apply_image;
-mod audit_topic;
-mod bootstrap;
-mod catalog;
-mod clients;
+mod client;
 mod commits;
-mod connection;
 mod context;
-mod controller;
-mod coordinators;
+mod control;
+mod coordination;
 mod core;
-mod core_ownership;
-mod dead_letters;
-mod deleted_topics;
-mod directory_status;
 mod dispatch;
-mod error_versions;
-mod errors;
-mod fetch;
-mod follower;
-mod groups;
-mod held_partitions;
-mod keep_replicas;
-mod last_heard;
-mod last_write;
-pub mod limits;
-mod liveness;
-mod log_dirs;
-mod mailbox;
-mod measure;
-mod moves;
-mod partition_route;
-mod peers;
-mod process;
-mod purgatory;
-mod quarantine;
-mod quorum;
-mod remote_reads;
-mod repair;
-mod replaced_leader;
-mod replicas;
-mod request_items;
-mod requests;
-mod sessions;
-mod set_aside_expiry;
-mod share;
-mod share_sessions;
-mod share_state;
+mod replication;
 mod start;
-mod start_counter;
-mod status;
-mod successors;
-mod sync;
 mod tiering;
 mod topic_logs;
-mod transactions;
-mod view;
 
 pub use ::tiering::{BucketStats, TieringSizes};
-pub use bootstrap::membership::MembershipError;
-pub use bootstrap::quorum_recovery::request_quorum_recovery;
-pub use bootstrap::voter_probe::{VoterProbe, VoterRunning};
-pub use catalog::{Catalog, OFFSETS_TOPIC, TopicEntry};
-pub use clients::ClientSecurity;
-pub use connection::buffers::{Buffers, RECEIVE_BYTES_MIN};
-pub use connection::client::{AuthenticatedClient, Client, FrameOutcome, MigratingConnection, Service};
-pub use connection::copy_budget::CopyBudget;
-pub use connection::copy_grant::CopyGrant;
-pub use connection::inbox::{Inbox, InboxSocket};
-pub use connection::leases::{LeaseBudget, LeaseGuard, ReadMemoryPressure, ResponseLeases};
-pub use connection::memory_share::{Contention, ContentionProbe};
-pub use connection::outbox::{Outbox, ResponseSlot};
-pub use connection::piece::RecordBytes;
-pub use connection::reply::Reply;
-pub use connection::slots::ConnectionSlot;
-pub use connection::socket::OutboxSocket;
-pub use connection::timeouts::{
+pub use client::connection::buffers::{Buffers, RECEIVE_BYTES_MIN};
+pub use client::connection::client::{
+    AuthenticatedClient, Client, FrameOutcome, MigratingConnection, Service,
+};
+pub use client::connection::copy_budget::CopyBudget;
+pub use client::connection::copy_grant::CopyGrant;
+pub use client::connection::inbox::{Inbox, InboxSocket};
+pub use client::connection::leases::{LeaseBudget, LeaseGuard, ReadMemoryPressure, ResponseLeases};
+pub use client::connection::memory_share::{Contention, ContentionProbe};
+pub use client::connection::outbox::{Outbox, ResponseSlot};
+pub use client::connection::piece::RecordBytes;
+pub use client::connection::reply::Reply;
+pub use client::connection::slots::ConnectionSlot;
+pub use client::connection::socket::OutboxSocket;
+pub use client::connection::timeouts::{
     ConnectionStatus, ConnectionTimeout, ConnectionWait, ConnectionWatchdog, TIMEOUT_CHECK_INTERVAL,
     TimeoutSettings, TransferProgress,
 };
-pub use context::CoreContext;
+pub use client::purgatory::state::Purgatory;
+pub use client::requests::handler::RequestHandler;
+pub use context::catalog::{Catalog, OFFSETS_TOPIC, TopicEntry};
+pub use context::client_security::ClientSecurity;
+pub use context::core_context::CoreContext;
+pub use context::directory_status::DirectoryStatus;
+pub use context::last_write::LastWrite;
+pub use context::limits;
+pub use context::log_dirs::{LogDir, LogDirFailure, LogDirs};
+pub use context::mailbox::message::CoreMessage;
+pub use context::measure::counters::{CloseReason, Counter, Counters};
+pub use context::measure::refusal::RefusalCause;
+pub use context::measure::snapshot::{HistogramSnapshot, HistogramSnapshots};
+pub use context::measure::stages::{Histograms, ResponseTiming, Stage, StageClocks};
+pub use context::measure::topic_traffic::ClientTraffic;
+pub use context::peers::queues::{PeerMessage, PeerRpc, PeerSetup};
+pub use context::peers::rpc_message::RpcMessage;
+pub use context::peers::startup_status::StartupStatus;
+pub use context::process::{CoreDirect, Node};
+pub use control::bootstrap::membership::MembershipError;
+pub use control::bootstrap::quorum_recovery::request_quorum_recovery;
+pub use control::bootstrap::voter_probe::{VoterProbe, VoterRunning};
+pub use control::liveness::membership_fault::MembershipFault;
+pub use control::quorum::client::QuorumClient;
+pub use control::quorum::error::ControlError;
+pub use control::status::StatusExchange;
+pub use coordination::groups::lag::LagTimestampCache;
+pub use coordination::groups::lag_report::{CommitLag, GroupLag, TopicLag};
+pub use coordination::groups::members::GroupMember;
+pub use coordination::groups::run::Groups;
+pub use coordination::share_fetch_sessions::ShareFetchSessions;
 pub use core::Core;
-pub use directory_status::DirectoryStatus;
-pub use groups::lag::LagTimestampCache;
-pub use groups::lag_report::{CommitLag, GroupLag, TopicLag};
-pub use groups::members::GroupMember;
-pub use groups::run::Groups;
-pub use last_write::LastWrite;
-pub use liveness::membership_fault::MembershipFault;
-pub use log_dirs::{LogDir, LogDirFailure, LogDirs};
-pub use mailbox::message::CoreMessage;
-pub use measure::counters::{CloseReason, Counter, Counters};
-pub use measure::refusal::RefusalCause;
-pub use measure::snapshot::{HistogramSnapshot, HistogramSnapshots};
-pub use measure::stages::{Histograms, ResponseTiming, Stage, StageClocks};
-pub use measure::topic_traffic::ClientTraffic;
-pub use moves::state::PartitionMover;
-pub use peers::queues::{PeerMessage, PeerRpc, PeerSetup};
-pub use peers::rpc_message::RpcMessage;
-pub use peers::startup_status::StartupStatus;
-pub use process::{CoreDirect, Node};
-pub use purgatory::state::Purgatory;
-pub use quorum::client::QuorumClient;
-pub use quorum::error::ControlError;
-pub use replicas::counts::PartitionCounts;
-pub use replicas::state::ReplicaManager;
-pub use requests::handler::RequestHandler;
-pub use share_sessions::ShareSessions;
+pub use replication::moves::state::PartitionMover;
+pub use replication::replicas::counts::PartitionCounts;
+pub use replication::replicas::state::ReplicaManager;
 pub use start::boot::Booted;
 pub use start::boot_error::BootError;
 pub use start::core_args::{CoreArgs, CoreSeed};
 pub use start::lifecycle::{CoreError, open_core};
 pub use start::sequence::{ClusterArgs, StartupError, boot_broker, start_cores};
 pub use start::setup::{CoreSizes, Setup, space_limits};
-pub use status::StatusExchange;
-pub use tiering::state::RemoteLogManager;
-pub use tiering::status::{TieringStatus, UploadLag};
+pub use tiering::log_manager::state::RemoteLogManager;
+pub use tiering::log_manager::status::{TieringStatus, UploadLag};
 pub use topic_logs::{TierStats, TopicLogs};

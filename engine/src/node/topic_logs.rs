@@ -8,9 +8,9 @@ use base::{Offset, PartitionKey, TopicId};
 use metadata::Image;
 use storage::shard::LogStats;
 
+use super::context::measure::topic_traffic::ClientTraffic;
 use super::core::Core;
-use super::measure::topic_traffic::ClientTraffic;
-use super::tiering::status::UploadLag;
+use super::tiering::log_manager::status::UploadLag;
 
 /// Log statistics for the partitions of one topic on one core.
 #[derive(Clone, Debug)]

@@ -36,16 +36,7 @@ const IMPORT_TABLES: &[(&str, ImportTable)] = &[
         "engine/cluster/src",
         &[("controller", &[]), ("flow", &[]), ("peer", &[]), ("quorum", &[]), ("replica", &["peer"])],
     ),
-    (
-        "engine/src",
-        &[
-            ("fetch", &[]),
-            ("memory", &[]),
-            ("shard_count", &[]),
-            ("telemetry", &[]),
-            ("node", &["fetch", "telemetry"]),
-        ],
-    ),
+    ("engine/src", &[("memory", &[]), ("shard_count", &[]), ("telemetry", &[]), ("node", &["telemetry"])]),
     (
         "server/src",
         &[

@@ -88,9 +88,9 @@ fn imports_must_follow_the_module_order() {
         "`peer` may not import `replica`",
     );
     assert_rejected(
-        "engine/src/fetch/session.rs",
+        "engine/src/memory/plan.rs",
         "fn f() { crate::node::wait() }",
-        "`fetch` may not import `node`",
+        "`memory` may not import `node`",
     );
     assert_rejected("server/src/net/send.rs", "use crate::admin::Board;", "`net` may not import `admin`");
     assert_rejected(

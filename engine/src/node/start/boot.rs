@@ -27,14 +27,14 @@ use super::core_args::CoreSeed;
 use super::directories::CheckedDirectories;
 use super::recovery_log::log_recovery;
 use super::setup::Setup;
-use crate::node::bootstrap::confirm_copies::LostFiles;
-use crate::node::bootstrap::membership::Membership;
-use crate::node::catalog::Catalog;
-use crate::node::connection::slots::ConnectionSlots;
-use crate::node::keep_replicas::{keep_backlogs_on_their_cores, keep_stored_replicas};
-use crate::node::liveness::undrained::UndrainedFile;
-use crate::node::log_dirs::{LogDir, LogDirFailure};
-use crate::node::process::Node;
+use crate::node::client::connection::slots::ConnectionSlots;
+use crate::node::context::catalog::Catalog;
+use crate::node::context::log_dirs::{LogDir, LogDirFailure};
+use crate::node::context::process::Node;
+use crate::node::control::bootstrap::confirm_copies::LostFiles;
+use crate::node::control::bootstrap::membership::Membership;
+use crate::node::control::liveness::undrained::UndrainedFile;
+use crate::node::replication::keep_replicas::{keep_backlogs_on_their_cores, keep_stored_replicas};
 
 /// The most startup records in one append to the metadata log. Each takes about 60 bytes.
 const RECORDS_PER_APPEND: usize = 8192;

@@ -3,7 +3,7 @@
 use metadata::{AppendError, OpenError};
 use storage::shard::RecoveryError;
 
-use crate::node::log_dirs::LogDirFailure;
+use crate::node::context::log_dirs::LogDirFailure;
 
 /// The reason that a broker failed to boot.
 #[derive(Debug, thiserror::Error)]

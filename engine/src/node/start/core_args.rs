@@ -10,7 +10,7 @@ use metadata::Image;
 use metadata::config::BrokerSettings;
 use storage::shard::CoreJournal;
 
-use crate::node::process::Node;
+use crate::node::context::process::Node;
 
 /// A callback that puts dynamic broker settings into effect. Topic settings are applied separately.
 pub(crate) type ApplySettings = Box<dyn Fn(&BrokerSettings)>;

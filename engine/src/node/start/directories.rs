@@ -6,8 +6,8 @@ use storage::shard::{StaleStorage, StartCounter, StartCounters};
 
 use super::boot_error::BootError;
 use super::setup::Setup;
-use crate::node::bootstrap::metadata_repair::RequiredMetadata;
-use crate::node::log_dirs::{LogDir, LogDirFailure};
+use crate::node::context::log_dirs::{LogDir, LogDirFailure};
+use crate::node::control::bootstrap::metadata_repair::RequiredMetadata;
 
 /// The open log directories, after checking that none was restored from an older copy than the others.
 pub(super) struct CheckedDirectories {

@@ -12,9 +12,9 @@ use storage::shard::{RecoveryError, recover};
 use super::core_args::{CoreArgs, CoreSeed};
 use super::recovery_log::log_recovery;
 use super::setup::{Setup, scrub_limits, space_limits};
-use crate::node::catalog::Catalog;
+use crate::node::context::catalog::Catalog;
+use crate::node::context::log_dirs::LogDirFailure;
 use crate::node::core::Core;
-use crate::node::log_dirs::LogDirFailure;
 
 /// How long a stopping core waits for other cores to release the record buffers that they borrowed from it.
 const LOANS_WAIT: Duration = Duration::from_secs(2);

@@ -23,11 +23,13 @@ use super::boot::{Booted, boot};
 use super::boot_error::BootError;
 use super::directories::CheckedDirectories;
 use super::setup::Setup;
-use crate::node::bootstrap::confirm_copies::{LostFiles, confirm_copies};
-use crate::node::bootstrap::membership::{Membership, MembershipError, find_cluster, handshake_identity};
+use crate::node::context::peers::queues::PeerSetup;
+use crate::node::control::bootstrap::confirm_copies::{LostFiles, confirm_copies};
+use crate::node::control::bootstrap::membership::{
+    Membership, MembershipError, find_cluster, handshake_identity,
+};
+use crate::node::control::quorum::error::ControlError;
 use crate::node::core::Core;
-use crate::node::peers::queues::PeerSetup;
-use crate::node::quorum::error::ControlError;
 
 /// The reason that a broker did not start.
 #[derive(Debug, thiserror::Error)]

@@ -13,12 +13,12 @@ use storage::shard::{
 use tiering::TieringSizes;
 use uuid::Uuid;
 
-use crate::node::clients::ClientSecurity;
-use crate::node::connection::leases::ReadMemoryPressure;
-use crate::node::directory_status::DirectoryStatus;
-use crate::node::last_write::LastWrite;
-use crate::node::log_dirs::{LogDir, LogDirs};
-use crate::node::process::CoreDirect;
+use crate::node::client::connection::leases::ReadMemoryPressure;
+use crate::node::context::client_security::ClientSecurity;
+use crate::node::context::directory_status::DirectoryStatus;
+use crate::node::context::last_write::LastWrite;
+use crate::node::context::log_dirs::{LogDir, LogDirs};
+use crate::node::context::process::CoreDirect;
 
 /// The startup configuration and shared state that every core of a broker receives.
 #[derive(Clone, Debug)]

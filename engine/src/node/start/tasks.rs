@@ -8,9 +8,9 @@ use cluster::controller::BrokerRegistration;
 use cluster::peer::PeerChannel;
 
 use super::setup::Setup;
+use crate::node::context::peers::queues::PeerSetup;
+use crate::node::context::peers::rpc_message::RpcMessage;
 use crate::node::core::Core;
-use crate::node::peers::queues::PeerSetup;
-use crate::node::peers::rpc_message::RpcMessage;
 
 impl<R: Runtime> Core<R> {
     /// Starts the core's background tasks. Pass the returned tasks to [`Core::shut_down`].

@@ -1,0 +1,138 @@
+//! Shares what slows producers down with all brokers, so that any of them can show it to the operator.
+//!
+//! A leader's verdict that a follower is far slower also takes effect everywhere. Otherwise that broker would keep its
+//! leaderships, and its place in the ISRs of leaders that have too little load to notice. If several brokers are accused,
+//! the fault is more likely in a link, and each verdict applies only to its leader's ISRs.
+
+use std::rc::Rc;
+
+use base::io::Runtime;
+use base::{Bug, CoreId, NodeId, planted};
+use cluster::flow::{FollowerVerdict, SaturatedRate, Slowdown, SlowdownCause};
+use cluster::peer::ProtocolVersions;
+use metadata::config::LivenessSettings;
+
+use super::disk_health::REPORT_TTL;
+use super::state::BrokerLiveness;
+use crate::node::context::peers::rpc_message::RpcMessage;
+
+impl<R: Runtime> BrokerLiveness<R> {
+    /// The brokers that currently slow producers down, each with its most serious cause.
+    pub(in crate::node) fn slowdowns(&self) -> Vec<Slowdown> {
+        let (now, reported) = (self.context.monotonic(), self.slowdowns.reported.borrow());
+        let current = reported.iter().filter(|(_, until)| now < **until);
+
+        let mut slowdowns: Vec<_> = current.map(|(slowdown, _)| *slowdown).collect();
+        slowdowns.dedup_by_key(|slowdown| slowdown.broker);
+        slowdowns
+    }
+
+    /// Whether a broker reports a slow disk, or is the only one that leaders find far slower than others.
+    pub(super) fn is_slow(&self, node: NodeId) -> bool {
+        let (now, reported) = (self.context.monotonic(), self.slowdowns.reported.borrow());
+        let brokers_with = |cause| {
+            let current =
+                reported.iter().filter(move |(slowdown, until)| slowdown.cause == cause && now < **until);
+            current.map(|(slowdown, _)| slowdown.broker)
+        };
+
+        brokers_with(SlowdownCause::SlowDisk).any(|broker| broker == node)
+            || brokers_with(SlowdownCause::FarSlower).eq([node])
+    }
+
+    /// Reports this broker's findings as a leader. Call this with each disk check.
+    pub(super) fn report_slowdowns(self: &Rc<Self>) {
+        for slowdown in self.find_slowdowns() {
+            self.record_slowdown(slowdown);
+            if slowdown.cause == SlowdownCause::FarSlower && !self.is_slow(slowdown.broker) {
+                self.mark_slow(slowdown.broker);
+            }
+            self.broadcast_report(&RpcMessage::Slowdown(slowdown));
+        }
+
+        for (broker, verdict) in self.context.node.admission.verdicts() {
+            if let Some(rate) = verdict.saturated_rate {
+                self.broadcast_report(&RpcMessage::SaturatedRate { broker, rate });
+            }
+        }
+    }
+
+    /// Records the rate at which another leader has saturated a follower.
+    pub(in crate::node) fn record_saturated_rate(&self, leader: NodeId, broker: NodeId, rate: SaturatedRate) {
+        let until = self.context.monotonic().after(REPORT_TTL);
+        self.context.node.admission.record_rate(broker, leader, rate, until);
+        if self.has_unreplicated_acks(leader) {
+            self.context.node.admission.record_sent_rate(leader, broker, rate, until);
+        }
+    }
+
+    /// Sends a periodic report to the brokers that understand [`ProtocolVersions::SLOWDOWNS`].
+    pub(super) fn broadcast_report(&self, report: &RpcMessage) {
+        for other in self.peers.connected() {
+            self.send_report(other, report);
+        }
+    }
+
+    pub(super) fn send_report(&self, other: NodeId, report: &RpcMessage) {
+        if self.peers.protocol_to((other, CoreId(0))) >= ProtocolVersions::SLOWDOWNS {
+            // Ignore a send error, because the report is repeated with the next check.
+            let _ = self.peers.send(other, report.encode());
+        }
+    }
+
+    fn find_slowdowns(&self) -> Vec<Slowdown> {
+        let (node, now) = (&self.context.node, self.context.monotonic());
+        let since =
+            node.admission.is_overloaded(now).then(|| self.slowdowns.holding_since.get().unwrap_or(now));
+        self.slowdowns.holding_since.set(since);
+        let is_holding = since.is_some_and(|since| now.since(since) >= LivenessSettings::REPLICA_LAG_DEFAULT);
+
+        let blame = |(broker, verdict)| Some(Slowdown { broker, cause: cause_of(verdict, is_holding)? });
+        let mut found: Vec<_> = node.admission.verdicts().into_iter().filter_map(blame).collect();
+
+        // Producers that wait for this broker stop loading the other leaders, whose verdict then lapses.
+        let own = Slowdown { broker: node.id, cause: SlowdownCause::FarSlower };
+        if node.draining.has_any()
+            && self.slowdowns().contains(&own)
+            && self.is_slow(node.id)
+            && !planted(Bug::AbandonDrain)
+        {
+            found.push(own);
+        }
+
+        if is_holding && found.is_empty() {
+            found.push(Slowdown { broker: node.id, cause: SlowdownCause::Overloaded });
+        }
+        found
+    }
+
+    /// Records a report from any broker, and logs it if it is new. A failed disk also looks slow, so it hides other causes.
+    pub(in crate::node) fn record_slowdown(self: &Rc<Self>, slowdown: Slowdown) {
+        let now = self.context.monotonic();
+        let before = self.slowdowns.reported.borrow_mut().insert(slowdown, now.after(REPORT_TTL));
+        let is_new = before.is_none_or(|until| until <= now);
+        let is_hidden = slowdown.cause != SlowdownCause::FailedDisk && self.has_failed_disk(slowdown.broker);
+        if is_new && !is_hidden && self.context.node.has_peers(self.context.catalog().image()) {
+            tracing::warn!(broker = slowdown.broker.0, "{slowdown}");
+        }
+
+        if matches!(slowdown.cause, SlowdownCause::SlowDisk | SlowdownCause::FarSlower)
+            && self.is_slow(slowdown.broker)
+        {
+            self.mark_slow(slowdown.broker);
+            if is_new && slowdown.broker == self.context.node.id {
+                self.resign_as_controller();
+            }
+        }
+    }
+}
+
+fn cause_of(verdict: FollowerVerdict, is_holding: bool) -> Option<SlowdownCause> {
+    if verdict.is_far_slower {
+        Some(SlowdownCause::FarSlower)
+    } else if verdict.is_queueing && (is_holding || verdict.is_slowest) {
+        Some(SlowdownCause::Saturated)
+    } else {
+        (is_holding && verdict.pace.is_some()).then_some(SlowdownCause::CatchingUp)
+    }
+}

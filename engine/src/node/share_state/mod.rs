@@ -1,3 +1,0 @@
-//! Carries a partition leader's share state requests to the group's coordinator, on any core or broker.
-
-pub(super) mod client;
