@@ -1,15 +1,13 @@
-//! Shared support for benchmarks and allocation tests: batches, a heap profiler, and a core on a real disk.
+//! Shared support for benchmarks and allocation tests: batches and a heap profiler.
 //!
 //! | File in `benches/` | Measures |
 //! |---|---|
 //! | `replicated_path` | instructions to produce, replicate and fetch a batch, by function (requires valgrind) |
 //! | `cluster_scale` | the load on one broker in a cluster of 1,000,000 partitions |
-//! | `timers` | timer delay on a loaded core, compared with the OS's timers, and where the time went |
 //!
 //! Run one with `cargo bench -p benches --bench NAME`.
 
 pub mod heap;
-pub mod on_core;
 
 use base::record::{BatchBuilder, Codec};
 

@@ -11,7 +11,6 @@ const PARTITIONS_LOGGED_MAX: usize = 20;
 pub(super) fn log_recovery(core: Option<CoreId>, report: &RecoveryReport, image: &Image) {
     let core = core.map(|core| core.0);
     if report.frames > 0 {
-        // Do not reword this log message, because `perf/recovery` searches for its exact text.
         tracing::info!(
             core,
             journals = report.journals,

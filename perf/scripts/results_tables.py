@@ -1,4 +1,4 @@
-"""Formats the runs of perf/results as the tables of the README and of docs/performance.md."""
+"""Formats the runs of perf/scripts/results as the tables of the README and of docs/performance.md."""
 
 import math
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""The loads of perf/results, as suites for `ringlog bench versus`."""
+"""The loads of perf/scripts/results, as suites for `ringlog bench versus`."""
 
 import json
 from dataclasses import dataclass

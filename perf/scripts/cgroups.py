@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -59,16 +58,6 @@ class Group:
                 with contextlib.suppress(ProcessLookupError):
                     (self._homes[parent] / "cgroup.procs").write_text(str(pid))
 
-    def reads(self) -> tuple[int, int]:
-        """The number and the total size of the group's reads from its capped disks so far."""
-        if hierarchy() == ROOT:
-            fields = [word.split("=") for word in (self._directories[ROOT] / "io.stat").read_text().split()]
-            count, size = (sum(int(field[1]) for field in fields if field[0] == name) for name in ("rios", "rbytes"))
-        else:
-            files = (self._directories[ROOT / "blkio"] / f"blkio.throttle.{name}" for name in ("io_serviced", "io_service_bytes"))
-            count, size = (sum(int(line.split()[2]) for line in file.read_text().splitlines() if " Read " in line) for file in files)
-        return count, size
-
     def close(self) -> None:
         for directory in self._directories.values():
             directory.rmdir()
@@ -106,30 +95,10 @@ def iops_cap(directories: str, direction: Literal["read", "write"], iops: int) -
 
 
 @contextlib.contextmanager
-def volume(directories: str, memory_bytes: int | None = None) -> Iterator[Group]:
-    """Like `disk_cap`, with the bandwidth and IOPS of a default gp3 volume in each direction, and an optional memory limit."""
+def volume(directories: str) -> Iterator[Group]:
+    """Like `disk_cap`, with the bandwidth and IOPS of a default gp3 volume in each direction."""
     with contextlib.closing(Group()) as group:
         for direction in ("read", "write"):
             _cap(group, directories, direction, "bps", VOLUME_MB_PER_S * 10**6)
             _cap(group, directories, direction, "iops", VOLUME_IOPS)
-        if memory_bytes and hierarchy() == ROOT:
-            group.limit(ROOT, "memory.max", memory_bytes)
-        elif memory_bytes:
-            group.limit(ROOT / "memory", "memory.limit_in_bytes", memory_bytes)
         yield group
-
-
-@contextlib.contextmanager
-def loop_disk(mount_point: str, size_bytes: int) -> Iterator[str]:
-    """Mounts a new ext4 file system on a loop device, which can be capped on its own. Its image is next to the mount point."""
-    image = f"{mount_point}.img"
-    os.mkdir(mount_point)
-    with open(image, "xb") as file:
-        file.truncate(size_bytes)
-    subprocess.run(["mkfs.ext4", "-q", "-b", "4096", image], check=True)
-    device = subprocess.check_output(["losetup", "--find", "--show", "--direct-io=on", image], text=True).strip()
-    with contextlib.ExitStack() as cleanup:
-        cleanup.callback(subprocess.run, ["losetup", "--detach", device], check=True)
-        subprocess.run(["mount", "-o", "noinit_itable", device, mount_point], check=True)
-        cleanup.callback(subprocess.run, ["umount", mount_point], check=True)
-        yield mount_point

@@ -1,4 +1,4 @@
-"""Reads the runs of perf/results. The tables and the picture take every figure from here, as a median over all runs."""
+"""Reads the runs of perf/scripts/results. The tables and the picture take every figure from here, as a median over all runs."""
 
 import json
 import math

@@ -1,4 +1,4 @@
-"""librdkafka's producer on the schedule of `ringlog bench`, for perf/calibrate. ReferenceProducer.java is its Java twin.
+"""librdkafka's producer on the schedule of `ringlog bench`, for perf/scripts/calibrate. ReferenceProducer.java is its Java twin.
 
 Arguments: TOPIC PARTITIONS RATE VALUE_BYTES NAME=VALUE...
 

@@ -1,4 +1,4 @@
-"""Draws the README's picture from the flushed latency runs of perf/results."""
+"""Draws the README's picture from the flushed latency runs of perf/scripts/results."""
 
 from pathlib import Path
 from typing import Any
