@@ -31,9 +31,9 @@ pub(super) struct BrokerEventSampler {
 }
 
 impl BrokerEventSampler {
-    /// Starts sampling the admin endpoint at `address`. Returns `None` if it does not respond.
+    /// Starts sampling the admin endpoint at `address`. Returns `None` if it does not respond or lacks a counter.
     pub(super) fn start(address: &str) -> Option<BrokerEventSampler> {
-        let counts = counts(&admin::get(address, "/metrics").ok()?);
+        let counts = counts(&admin::get(address, "/metrics").ok()?)?;
         let began = Instant::now();
         Some(BrokerEventSampler {
             address: address.to_string(),
@@ -61,7 +61,8 @@ impl BrokerEventSampler {
     fn look(&mut self) {
         // Skip a failed poll. The counters are cumulative, so the next poll sees the missed events.
         let Ok(page) = admin::get(&self.address, "/metrics") else { return };
-        self.take(self.began.elapsed(), counts(&page));
+        let Some(counts) = counts(&page) else { return };
+        self.take(self.began.elapsed(), counts);
     }
 
     fn take(&mut self, now: Duration, counts: Counts) {
@@ -96,39 +97,60 @@ impl BrokerEventSampler {
     }
 }
 
-/// Extracts the event counters from a metrics page.
-fn counts(page: &str) -> Counts {
-    let sum = |name: &str, with: &str| -> f64 {
+/// Extracts the event counters from a metrics page. Returns `None` if the page lacks one of them.
+fn counts(page: &str) -> Option<Counts> {
+    let mut counts = Counts::default();
+    for (count, kind) in counts.iter_mut().zip(BrokerEventKind::ALL) {
+        *count = count_of(kind, page)?;
+    }
+    Some(counts)
+}
+
+fn count_of(kind: BrokerEventKind, page: &str) -> Option<f64> {
+    let sum = |name: &str, with: &str| {
         let samples =
             admin::samples(page).filter(|(found, labels, _)| *found == name && labels.contains(with));
-        samples.map(|(.., value)| value).sum()
+        samples.map(|(.., value)| value).reduce(|sum, value| sum + value)
     };
-    BrokerEventKind::ALL.map(|kind| match kind {
-        BrokerEventKind::SegmentRolled => sum("ringlog_segments_rolled", ""),
-        BrokerEventKind::Checkpoint => sum("ringlog_checkpoints", ""),
-        BrokerEventKind::Retention => sum("ringlog_segments_dropped", ""),
-        BrokerEventKind::Compaction => sum("ringlog_compactions", ""),
+
+    match kind {
+        BrokerEventKind::SegmentRolled => sum("ringlog_segments_rolled_total", ""),
+        BrokerEventKind::Checkpoint => sum("ringlog_checkpoints_total", ""),
+        BrokerEventKind::Retention => sum("ringlog_segments_deleted_total", ""),
+        BrokerEventKind::Compaction => sum("ringlog_compactions_total", ""),
         BrokerEventKind::SlowFlush => {
-            let flushes = sum("ringlog_request_seconds_count", "stage=\"flush\"");
-            flushes - sum("ringlog_request_seconds_bucket", "stage=\"flush\",le=\"0.01\"")
+            let flushes = sum("ringlog_request_seconds_count", "stage=\"flush\"")?;
+            let fast = sum("ringlog_request_seconds_bucket", "stage=\"flush\",le=\"0.01\"")?;
+            Some(flushes - fast)
         }
-    })
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const PAGE: &str = "# TYPE ringlog_checkpoints counter\nringlog_checkpoints{core=\"0\"} 3\n\
-        ringlog_checkpoints{core=\"1\"} 4\nringlog_checkpoints_failed{core=\"0\"} 9\nringlog_segments_rolled{core=\"0\"} 5\n\
+    const PAGE: &str = "# TYPE ringlog_checkpoints_total counter\nringlog_checkpoints_total{core=\"0\"} 3\n\
+        ringlog_checkpoints_total{core=\"1\"} 4\nringlog_checkpoints_failed_total{core=\"0\"} 9\nringlog_segments_rolled_total{core=\"0\"} 5\n\
+        ringlog_segments_deleted_total{core=\"0\"} 1\nringlog_compactions_total{core=\"0\"} 0\n\
         ringlog_request_seconds_bucket{core=\"0\",api=\"produce\",stage=\"flush\",le=\"0.01\"} 90\n\
         ringlog_request_seconds_bucket{core=\"0\",api=\"produce\",stage=\"flush\",le=\"+Inf\"} 92\n\
         ringlog_request_seconds_count{core=\"0\",api=\"produce\",stage=\"flush\"} 92\n";
 
+    /// The test of `ringlog bench` with a real broker relies on this to notice a metric that is no longer exported.
+    #[test]
+    fn a_missing_counter_is_not_read_as_zero() {
+        for name in
+            ["rolled_total", "checkpoints_total", "deleted_total", "compactions_total", "_count", "_bucket"]
+        {
+            assert_eq!(counts(&PAGE.replace(name, "other")), None, "{name}");
+        }
+    }
+
     #[test]
     fn counters_are_summed_over_cores_and_an_increase_records_an_event() {
-        let before = counts(PAGE);
-        assert_eq!(before, [5.0, 7.0, 0.0, 0.0, 2.0]);
+        let before = counts(PAGE).unwrap();
+        assert_eq!(before, [5.0, 7.0, 1.0, 0.0, 2.0]);
         let mut marking = BrokerEventSampler {
             address: String::new(),
             began: Instant::now(),
@@ -139,7 +161,8 @@ mod tests {
         };
         marking.take(Duration::from_secs(1), before);
         assert!(marking.found.is_empty(), "nothing happened");
-        marking.take(Duration::from_secs(2), counts(&PAGE.replace("core=\"1\"} 4", "core=\"1\"} 6")));
+        marking
+            .take(Duration::from_secs(2), counts(&PAGE.replace("core=\"1\"} 4", "core=\"1\"} 6")).unwrap());
         let mark = BrokerEvent { kind: BrokerEventKind::Checkpoint, start_s: 1.0, length_s: 1.0, count: 2 };
         assert_eq!(marking.found, [mark]);
 

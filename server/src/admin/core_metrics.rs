@@ -116,12 +116,6 @@ const SHARD: &[ShardMetric] = &[
     ("duplicates", "counter", "Duplicate batches received from idempotent producers.", |r| {
         r.shard.duplicates
     }),
-    (
-        "segments_dropped",
-        "counter",
-        "Segments deleted by retention or DeleteRecords. Equals ringlog_segments_deleted_total.",
-        |r| r.shard.segments_dropped,
-    ),
     ("segment_errors", "counter", "Failed operations on segment files.", |r| r.shard.segment_errors),
     ("offline", "gauge", "1 while the core's journal cannot be written.", |r| r.shard.offline),
     (
@@ -347,18 +341,10 @@ const NANOS_PER_SECOND: f64 = 1e9;
 pub(super) fn render(cores: &[CoreReport]) -> String {
     let mut out = String::new();
     for (name, kind, doc, value) in SHARD {
-        let mut each = |name: &str, kind: &str, doc: &str| {
-            family(&mut out, name, kind, doc);
-            for (id, report) in cores.iter().enumerate() {
-                line(&mut out, name, &format!("core=\"{id}\""), value(report));
-            }
-        };
-        if *kind == "counter" {
-            each(&format!("{name}_total"), kind, doc);
-            // Also export the original name without the `_total` suffix, because dashboards may still use it.
-            each(name, "untyped", &format!("Alias of ringlog_{name}_total."));
-        } else {
-            each(name, kind, doc);
+        let name = if *kind == "counter" { &format!("{name}_total") } else { *name };
+        family(&mut out, name, kind, doc);
+        for (id, report) in cores.iter().enumerate() {
+            line(&mut out, name, &format!("core=\"{id}\""), value(report));
         }
     }
     let counters = cores.first().map(|r| r.counters.as_slice()).unwrap_or_default();

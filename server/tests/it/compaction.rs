@@ -130,12 +130,14 @@ fn compaction_keeps_the_latest_value_of_each_key_across_a_restart() {
             latest.insert((*key).to_owned(), (base + i as i64, value.map(<[u8]>::to_vec)));
         }
     }
-    until("both topics are compacted", || metric(&broker, "compactions") >= 2);
+    until("both topics are compacted", || metric(&broker, "compactions_total") >= 2);
     until("nothing is dirty", || metric(&broker, "compaction_dirty_percent_max") == 0);
-    let dropped = metric(&broker, "compaction_records_dropped");
+    let dropped = metric(&broker, "compaction_records_dropped_total");
     assert!(dropped > 500, "{dropped} of 960 records dropped");
-    assert!(metric(&broker, "compaction_bytes_read") > metric(&broker, "compaction_bytes_written"));
-    assert_eq!(metric(&broker, "compaction_errors"), 0);
+    assert!(
+        metric(&broker, "compaction_bytes_read_total") > metric(&broker, "compaction_bytes_written_total")
+    );
+    assert_eq!(metric(&broker, "compaction_errors_total"), 0);
 
     let check = |left: &[(i64, String, Option<Vec<u8>>)]| {
         assert!(left.windows(2).all(|two| two[0].0 < two[1].0), "offsets rise");
@@ -176,13 +178,13 @@ fn cleaner_and_scrubber_limits_can_be_changed_at_runtime() {
     // At one byte per second, the first read uses up days of budget, so the compaction cannot finish.
     set(&mut client, "log.cleaner.io.max.bytes.per.second", "1");
     set(&mut client, "log.cleaner.enable", "true");
-    until("compaction begins", || metric(&broker, "compaction_bytes_read") > 0);
+    until("compaction begins", || metric(&broker, "compaction_bytes_read_total") > 0);
     std::thread::sleep(Duration::from_millis(200));
-    let read = metric(&broker, "compaction_bytes_read");
+    let read = metric(&broker, "compaction_bytes_read_total");
     assert!(read <= 600_000, "{read} bytes at one byte a second");
-    assert_eq!(metric(&broker, "compactions"), 0);
+    assert_eq!(metric(&broker, "compactions_total"), 0);
     set(&mut client, "log.cleaner.io.max.bytes.per.second", "1e12");
-    until("a round ends", || metric(&broker, "compactions") > 0);
+    until("a round ends", || metric(&broker, "compactions_total") > 0);
     assert_eq!(metric(&broker, "scrub_checked_bytes"), 0, "there is none");
     set(&mut client, "log.scrub.io.max.bytes.per.second", "100000000");
     until("the scrub has read everything", || metric(&broker, "scrub_ended_ms") > 0);
@@ -224,11 +226,11 @@ fn batches_larger_than_the_pool_are_compacted() {
     }
     let kept =
         |offset: i64, key: &str, document: usize| (offset, key.to_owned(), documents[document].clone());
-    until("the older document goes", || metric(&broker, "compaction_records_dropped") >= 2);
+    until("the older document goes", || metric(&broker, "compaction_records_dropped_total") >= 2);
     until("nothing is dirty", || metric(&broker, "compaction_dirty_percent_max") == 0);
     let left = read_all(&mut client, "documents").into_iter();
     let left: Vec<_> = left.map(|(offset, key, value)| (offset, key, value.expect("no tombstone"))).collect();
     let large: Vec<_> = left.into_iter().filter(|(.., value)| value.len() == LARGE).collect();
     assert!(large == [kept(1, "a", 0), kept(5, "b", 2), kept(7, "c", 0)], "{} documents", large.len());
-    assert_eq!(metric(&broker, "compaction_errors"), 0);
+    assert_eq!(metric(&broker, "compaction_errors_total"), 0);
 }

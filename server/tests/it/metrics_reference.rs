@@ -55,20 +55,12 @@ fn render(metrics: &str) -> String {
          Each broker serves these metrics at `/metrics` on its `admin.listen` address, in the Prometheus text format.\n\
          Counters and histograms start at zero when the process starts. See [Monitoring](../monitoring.md) for setup and alerts.\n\n\
          A scrape lists at most {TOPIC_SERIES_MAX} topics, {PARTITION_SERIES_MAX} partitions and {GROUP_SERIES_MAX} committed \
-         offsets (with up to {} KiB of group and topic names).\n\
-         Counters marked with † are also exported as untyped metrics without the `_total` suffix.\n\n\
+         offsets (with up to {} KiB of group and topic names).\n\n\
          | Name | Type | Labels | Description |\n|---|---|---|---|\n",
         GROUP_SERIES_BYTES_MAX / 1024
     );
-    let is_alias = |name: &str| {
-        rows.get(name).is_some_and(|row| row.0 == "untyped")
-            && rows.contains_key(format!("{name}_total").as_str())
-    };
-    for (&name, (kind, labels, description)) in &rows {
-        if !is_alias(name) {
-            let mark = if name.strip_suffix("_total").is_some_and(is_alias) { " †" } else { "" };
-            writeln!(page, "| `{name}`{mark} | {kind} | {labels} | {description} |").unwrap();
-        }
+    for (name, (kind, labels, description)) in &rows {
+        writeln!(page, "| `{name}` | {kind} | {labels} | {description} |").unwrap();
     }
     page
 }

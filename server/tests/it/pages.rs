@@ -149,7 +149,6 @@ fn metrics_include_topic_partition_and_process_series() {
         "ringlog_partition_end_offset{topic=\"orders\",partition=\"1\"} 2",
         "ringlog_partition_end_offset{topic=\"orders\",partition=\"0\"} 0",
         "ringlog_records_appended_total{core=\"0\"} 2",
-        "ringlog_records_appended{core=\"0\"} 2",
         "ringlog_leader_count{core=\"0\"} 2",
         "ringlog_partition_count{core=\"0\"} 2",
         "ringlog_under_replicated_partitions{core=\"0\"} 0",

@@ -128,7 +128,7 @@ fn fail_journal(rig: &Rig, broker: &Process) {
     const ATTEMPTS: usize = 10;
     // Keep the outage well below the producers' read timeout, because a timeout would stop the producers.
     const OUTAGE_MAX: Duration = Duration::from_secs(3);
-    let failures = || broker.metric("ringlog_journals_failed");
+    let failures = || broker.metric("ringlog_journals_failed_total");
     for _ in 0..ATTEMPTS {
         wait_for(broker, "there is a backlog", || backlog_bytes(broker) >= BACKLOG_BYTES);
         // Start failing writes just after a commit, when the next journal write is most likely to be in flight.
@@ -208,7 +208,7 @@ fn assert_nothing_lost(broker: &Process, producers: &mut [Producer]) {
         producer.resume(broker.addr);
         producer.check(&Log::read(&mut broker.client(), producer.shape.topic, producer.shape.partition));
     }
-    assert_eq!(broker.metric("ringlog_damages_found") + broker.metric("ringlog_partitions_fenced"), 0);
+    assert_eq!(broker.metric("ringlog_damages_found_total") + broker.metric("ringlog_partitions_fenced"), 0);
 }
 
 /// The number of batches in the segments under `path`, or `None` if a segment holds anything but intact batches.

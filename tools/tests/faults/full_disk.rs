@@ -185,9 +185,9 @@ fn nearly_full_disk_rejects_produces_but_serves_other_requests() {
         });
     }
     let count = counts[0];
-    assert!(broker.metric("ringlog_produce_refused_no_space") > 0);
+    assert!(broker.metric("ringlog_produce_refused_no_space_total") > 0);
     assert_eq!(
-        broker.metric_of_cores("ringlog_disk_full_errors"),
+        broker.metric_of_cores("ringlog_disk_full_errors_total"),
         [0, 0],
         "the file system itself never refused anything"
     );

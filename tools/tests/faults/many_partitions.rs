@@ -35,7 +35,7 @@ fn start(data: &Path, limit: u32) -> Process {
 
 /// Waits until the metrics, which lag slightly, report at least `records` appended records.
 fn until_appended(broker: &Process, records: u64) {
-    until("the records on the page", || broker.metric("ringlog_records_appended") >= records);
+    until("the records on the page", || broker.metric("ringlog_records_appended_total") >= records);
 }
 
 /// Returns the number of bytes that the broker process has read from storage so far.
@@ -72,7 +72,7 @@ fn three_hundred_partitions_are_written_and_read_with_128_descriptors() {
         write_each(&mut client, "many", PARTITIONS, round, LARGE);
     }
     until_appended(&broker, (PARTITIONS * ROUNDS) as u64);
-    assert_eq!(broker.metric("ringlog_segment_errors"), 0);
+    assert_eq!(broker.metric("ringlog_segment_errors_total"), 0);
     let read_back = |client: &mut Client| {
         for index in 0..PARTITIONS {
             for round in 0..ROUNDS {
@@ -94,7 +94,7 @@ fn three_hundred_partitions_are_written_and_read_with_128_descriptors() {
     let mut client = broker.client();
     read_back(&mut client);
     assert!(broker.metric("ringlog_files_open") <= 32, "half of what is not set aside");
-    assert_eq!(broker.metric("ringlog_segment_errors"), 0);
+    assert_eq!(broker.metric("ringlog_segment_errors_total"), 0);
     broker.kill();
 }
 
@@ -108,12 +108,12 @@ fn startup_with_a_thousand_partitions_opens_no_segment_files() {
     assert_eq!(client.create_topic("many", PARTITIONS, &[]), ErrorCode::None);
     write_each(&mut client, "many", PARTITIONS, 0, SMALL);
     until_appended(&broker, PARTITIONS as u64);
-    assert_eq!(broker.metric("ringlog_files_opened"), 0, "no block is full");
+    assert_eq!(broker.metric("ringlog_files_opened_total"), 0, "no block is full");
     assert!(!data.join("topics").exists(), "and no directory is made for less");
     drop(client);
     broker.kill();
     let broker = start(&data, 1024);
-    assert_eq!(broker.metric("ringlog_files_opened"), 0);
+    assert_eq!(broker.metric("ringlog_files_opened_total"), 0);
     assert_eq!(broker.metric("ringlog_partitions"), PARTITIONS as u64);
     // Startup reads only the journal, the checkpoint and, if it is not in the page cache, the binary itself.
     let read = bytes_read(&broker);
@@ -135,7 +135,7 @@ fn connections_cannot_use_up_the_descriptors_for_segments() {
     write_each(&mut client, "many", 100, 0, LARGE);
     write_each(&mut client, "many", 100, 1, LARGE);
     until_appended(&broker, 200);
-    assert_eq!(broker.metric("ringlog_segment_errors"), 0);
+    assert_eq!(broker.metric("ringlog_segment_errors_total"), 0);
     assert!(broker.metric("ringlog_accepts_refused_total") > 0);
     drop(crowd);
 }

@@ -69,7 +69,7 @@ fn write_errors_lose_no_acknowledged_records_and_the_broker_recovers() {
         let value = format!("after {i}");
         acknowledged.push((try_produce(&broker, "t", &value).expect("online again"), value));
     }
-    assert!(broker.metric("ringlog_journals_failed") > 0);
+    assert!(broker.metric("ringlog_journals_failed_total") > 0);
     assert_eq!(
         broker.client().create_topic("after", 1, &[]),
         ErrorCode::None,

@@ -199,7 +199,7 @@ fn slow_disk_is_not_treated_as_failed() {
     for i in 0..30_u8 {
         assert_eq!(client.produce("t", i32::from(i % 2), -1, &batch(&[&[i]])).0, ErrorCode::None);
     }
-    assert_eq!(process.metric("ringlog_offline") + process.metric("ringlog_journals_failed"), 0);
+    assert_eq!(process.metric("ringlog_offline") + process.metric("ringlog_journals_failed_total"), 0);
     process.kill();
     let process = Process::start(&rig.data(), "0,1", &SETTINGS);
     for partition in [0, 1] {
