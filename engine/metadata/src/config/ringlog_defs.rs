@@ -158,13 +158,6 @@ pub(super) const DEFS: &[Def] = &[
     .fixed()
     .refuse(refuse_tiny_memory),
     Def::new(
-        "memory.page_cache_reads",
-        Kind::Bool,
-        Some("true"),
-        "Ignored: the broker keeps records in its own cache and does not read through the page cache.",
-    )
-    .fixed(),
-    Def::new(
         "memory.pool_bytes",
         Kind::Long(0, BYTES_MAX),
         Some("0"),

@@ -525,6 +525,16 @@ fn unknown_dynamic_settings_are_stored_but_likely_typos_are_rejected() {
 }
 
 #[test]
+fn a_stored_value_of_a_removed_setting_is_kept_without_effect() {
+    let stored = map(&[("memory.page_cache_reads", "false"), ("num.partitions", "4")]);
+    let (settings, skipped) = BrokerSettings::default().with_stored(&stored, &stored);
+
+    assert!(skipped.is_empty(), "{skipped:?}");
+    assert_eq!(settings.given("memory.page_cache_reads"), None);
+    assert_eq!(settings.given("num.partitions").unwrap().value, "4");
+}
+
+#[test]
 fn legacy_aliases_apply_unless_the_current_name_is_set() {
     let settings = broker(&[("broker.id", "7"), ("log.dir", "/older")]).unwrap();
     assert_eq!((settings.node_id.0, settings.log_dirs[0].as_str()), (7, "/older"));
