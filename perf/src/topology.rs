@@ -3,8 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
-use std::process::{Command, Stdio};
 
 use load::cpus::{listed, usable_cpus};
 
@@ -63,23 +61,9 @@ impl CpuTopology {
 }
 
 /// Returns the `server.cores` for CPUs that the benchmark picked. Unlike a user's list, they must not fix the number of
-/// shards. `binary` is the broker, unless it is this build. Earlier releases accept only the plain list.
-pub(crate) fn picked_cores(list: &str, binary: Option<&Path>) -> String {
-    if binary.is_none_or(accepts_auto_prefix) { format!("{AUTO_PREFIX}{list}") } else { list.to_string() }
-}
-
-/// Has `binary` validate such a value, which starts no broker.
-fn accepts_auto_prefix(binary: &Path) -> bool {
-    let mut command = Command::new(binary);
-    command.args(["serve", "--cores", &format!("{AUTO_PREFIX}0"), "--list-settings"]).stdin(Stdio::null());
-
-    // An invalid setting in the environment would give the same exit status.
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"RINGLOG_"))
-    {
-        command.env_remove(name);
-    }
-
-    command.output().is_ok_and(|output| output.status.success())
+/// shards.
+pub(crate) fn picked_cores(list: &str) -> String {
+    format!("{AUTO_PREFIX}{list}")
 }
 
 /// Parses a CPU list such as `0,2-3` or `auto:0,2-3`.
@@ -119,10 +103,8 @@ mod tests {
     }
 
     #[test]
-    fn picked_cpus_leave_the_shard_count_open_if_the_broker_can() {
-        assert_eq!(picked_cores("2-4", None), "auto:2-4");
-        assert_eq!(picked_cores("2-4", Some(Path::new("true"))), "auto:2-4");
-        assert_eq!(picked_cores("2-4", Some(Path::new("false"))), "2-4");
+    fn picked_cpus_leave_the_shard_count_open() {
+        assert_eq!(picked_cores("2-4"), "auto:2-4");
         assert_eq!(parse_cpus("auto:2-4"), [2, 3, 4]);
     }
 }

@@ -1,7 +1,7 @@
 //! Manages the local broker of a benchmark, which runs `ringlog serve` as a child process.
 //!
-//! This does not use the definition in `perf/peers`. `--broker-binary` needs a command line that earlier releases
-//! accept, and settings may have paths that are relative to the user's directory.
+//! This does not use the definition in `perf/peers`, because settings may have paths that are relative to the user's
+//! directory.
 
 use std::collections::BTreeMap;
 use std::fs::File;

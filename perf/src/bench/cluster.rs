@@ -51,7 +51,7 @@ pub(super) fn apply_settings(args: &mut BenchArgs, file: &LoadOptions) -> Result
         Some(count) => {
             let available = flag.map_or_else(load::cpus::usable_cpus, parse_cpus);
             let total = count.saturating_mul(args.knobs.nodes.or(file.nodes).unwrap_or(1));
-            Some(picked_cores(&first_cpus(&available, total)?, args.broker_binary.as_deref()))
+            Some(picked_cores(&first_cpus(&available, total)?))
         }
         None => list.map(str::to_owned),
     };

@@ -4,7 +4,7 @@ use std::sync::Once;
 
 use crate::admin;
 
-/// The backend that a `/metrics` page names. Older releases name none.
+/// The backend that a `/metrics` page names.
 pub(super) fn parse(page: &str) -> Option<String> {
     let (_, labels, _) = admin::samples(page).find(|(name, ..)| *name == "ringlog_io_backend_info")?;
     admin::label(labels, "backend").map(str::to_string)

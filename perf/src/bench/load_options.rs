@@ -31,7 +31,7 @@ pub struct LoadOptions {
     #[arg(long, value_name = "TIME")]
     pub duration: Option<DurationArg>,
     /// Warm-up time; its records are verified but not measured [default: 5s]
-    #[arg(long, value_name = "TIME", visible_alias = "warm-up")]
+    #[arg(long, value_name = "TIME")]
     pub warmup: Option<DurationArg>,
     /// Warm up until two consecutive windows differ by at most this fraction, such as 0.05 for 5 % [default: use only
     /// --warmup]
@@ -228,8 +228,7 @@ pub struct LoadOptions {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub preload_remote: Option<bool>,
     /// Stop early after writing this many bytes of keys and values [default: no limit]
-    #[arg(long, value_name = "SIZE", visible_alias = "disk-budget")]
-    #[serde(alias = "disk-budget")]
+    #[arg(long, value_name = "SIZE")]
     pub bytes: Option<Bytes>,
     /// Topic setting, using Kafka's name; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]

@@ -153,10 +153,9 @@ pub enum BenchCommand {
     /// Measure latency at each of several rates
     Curve(Box<sweep::CurveArgs>),
     /// Repeat a run ten times to measure run-to-run noise, and save it for comparisons
-    #[command(visible_alias = "aa")]
     Noise(Box<noise::NoiseArgs>),
     /// Compare two settings, binaries or brokers, or several values of one parameter, in interleaved runs
-    #[command(visible_aliases = ["pairs", "ab"], after_help = pairs::AFTER)]
+    #[command(after_help = pairs::AFTER)]
     Compare(Box<pairs::CompareArgs>),
     /// List the built-in workloads
     Workloads(workload::WorkloadsArgs),

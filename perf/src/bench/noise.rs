@@ -42,7 +42,7 @@ pub struct NoiseArgs {
 /// # Errors
 /// If a run cannot start or the noise floor cannot be stored.
 pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
-    experiment::note_unused_options(&args.bench, &[&args.bench]);
+    experiment::check_options_apply(&args.bench, &[&args.bench])?;
     let load = ("identical runs".to_owned(), args.bench.clone());
     let mut experiment = Experiment::open(vec![load], Some(args.quiet_max))?;
     let out = experiment.variants[0].session.out().to_path_buf();

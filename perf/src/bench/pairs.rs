@@ -82,7 +82,7 @@ pub struct CompareArgs {
 pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> {
     compare::check_metrics(&args.metric)?;
     let mut loads = variants(args, known)?;
-    experiment::note_unused_options(&args.bench, &loads.iter().map(|(_, load)| load).collect::<Vec<_>>());
+    experiment::check_options_apply(&args.bench, &loads.iter().map(|(_, load)| load).collect::<Vec<_>>())?;
     input_notes::print_for_settings(loads.iter().map(|(_, load)| load), known);
 
     let hardware_id = machine::fingerprint(default_dirs::split(&args.bench.data)[0]).hardware_id;

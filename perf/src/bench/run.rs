@@ -31,7 +31,7 @@ pub fn run_default() -> anyhow::Result<u8> {
 
 /// Runs a benchmark. `conclude` turns the report and its exit code into the final exit code.
 fn run_and_conclude(args: &BenchArgs, conclude: fn(&RunReport, u8) -> u8) -> anyhow::Result<u8> {
-    super::experiment::note_unused_options(args, &[args]);
+    super::experiment::check_options_apply(args, &[args])?;
     let mut session = BenchSession::open(args)?;
     let settled = session.settle(&args.knobs, None)?;
     faults::check(&args.commands, &settled.plan, &settled.slos)?;

@@ -153,7 +153,7 @@ impl SideOverrides {
             }
             Some(count) if args.is_local() => args.core_count = Some(count),
             Some(count) => {
-                let cores = picked_cores(&format!("0-{}", count - 1), args.broker_binary.as_deref());
+                let cores = picked_cores(&format!("0-{}", count - 1));
                 args.set.push(format!("{CORES}{cores}"));
             }
             None if has_list => args.broker_cores = None,

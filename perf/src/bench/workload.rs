@@ -228,10 +228,7 @@ pub fn parse(text: &str) -> anyhow::Result<LoadOptions> {
 #[must_use]
 pub fn keys() -> Vec<String> {
     let command = LoadOptions::augment_args(Command::new("workload"));
-    let flags = command.get_arguments().flat_map(|arg| {
-        let others = arg.get_visible_aliases().unwrap_or_default();
-        arg.get_long().into_iter().chain(others.into_iter().filter(|alias| *alias == "disk-budget"))
-    });
+    let flags = command.get_arguments().filter_map(clap::Arg::get_long);
     flags.chain(FILE_ONLY).map(str::to_string).collect()
 }
 

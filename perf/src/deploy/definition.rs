@@ -13,7 +13,6 @@ use serde::Deserialize;
 use super::probes::find_program;
 use crate::exit::UsageError;
 use crate::quantity::DurationArg;
-use crate::topology::{AUTO_PREFIX, picked_cores};
 
 /// A broker definition from `perf/peers/NAME.toml`.
 #[derive(Deserialize, Debug, Clone)]
@@ -166,11 +165,6 @@ impl BrokerDefinition {
         self.version = version.replacen("ringlog ", "", 1);
         self.name = format!("ringlog-{:08x}", crc32c::crc32c(path.as_bytes()));
         self.start.command.iter_mut().for_each(|word| *word = word.replace("{ringlog}", "{home}/ringlog"));
-        for word in &mut self.start.command {
-            if let Some(cores) = word.strip_prefix(AUTO_PREFIX) {
-                *word = picked_cores(cores, Some(&binary));
-            }
-        }
 
         let proof = "ringlog".to_owned();
         self.fetch = Some(DownloadSpec { program: Some(path), needs: Vec::new(), steps: Vec::new(), proof });

@@ -18,12 +18,12 @@ pub struct IopsShortage {
     pub shards: u64,
     /// The number of log directories, each of which needs a shard.
     pub log_dirs: u64,
-    /// The `server.shards` that the broker advises. Older releases report none.
+    /// The `server.shards` that the broker advises. Reports of earlier releases lack it.
     pub shards_advised: Option<u64>,
 }
 
 impl IopsShortage {
-    /// The worst shortage on a `/metrics` page, if there is one. Older releases report none.
+    /// The worst shortage on a `/metrics` page, if there is one.
     pub(crate) fn parse(page: &str) -> Option<Self> {
         let series = |wanted: &'static str| admin::samples(page).filter(move |(name, ..)| *name == wanted);
         let dirs = || series("ringlog_log_dir_iops_needed");

@@ -6,7 +6,7 @@ use super::json::RunReport;
 use super::saturation::BUSY_SHARE;
 use super::stages::CoreBusy;
 
-/// A broker's shards, as its `/host` page describes them. Older releases describe none.
+/// A broker's shards, as its `/host` page describes them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrokerShards {

@@ -24,8 +24,6 @@ fn key(option: &[String]) -> (&str, Option<&str>) {
     let (name, value) = flag.split_once('=').unwrap_or((flag, option.get(1).map_or("", String::as_str)));
     match name {
         "topic-config" | "command-property" => (name, value.split('=').next()),
-        "disk-budget" => ("bytes", None),
-        "warm-up" => ("warmup", None),
         "connections" => ("producers", None),
         _ if name == "throughput" || PACES.contains(&name) => ("rate", None),
         _ => (name, None),
@@ -39,7 +37,7 @@ mod tests {
     #[test]
     fn a_later_option_replaces_an_earlier_one_with_the_same_effect() {
         let words = |line: &str| line.split(' ').map(str::to_string).collect::<Vec<_>>();
-        let base = words("--mb-rate 5 --tls --acks -1 --topic-config a=1 --topic-config b=1 --disk-budget=9");
+        let base = words("--mb-rate 5 --tls --acks -1 --topic-config a=1 --topic-config b=1 --bytes=9");
         let overrides = "--rate=7 --topic-config b=2 --bytes 3";
         assert_eq!(
             merged(&base, &words(overrides)).join(" "),

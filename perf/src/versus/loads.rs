@@ -19,7 +19,7 @@ use crate::bench::quantity::{DurationArg, SettingArg};
 use crate::bench::resolve::settle;
 use crate::bench::{Bench, BenchArgs, client_config, disk, omb, workload};
 use crate::deploy::Mode;
-use crate::topology::{AUTO_PREFIX, parse_cpus};
+use crate::topology::{parse_cpus, picked_cores};
 
 /// Default measurement duration of a suite's rows.
 const DURATION: DurationArg = DurationArg(Duration::from_secs(10));
@@ -285,11 +285,7 @@ impl RowResolver<'_> {
                 };
                 // By default, Ringlog would leave one of these CPUs unused.
                 if system.definition.name.starts_with("ringlog") {
-                    // Another definition may start an earlier release, which lacks the prefix.
-                    let is_this_build =
-                        system.definition.start.command.iter().any(|word| word == "{ringlog}");
-                    let prefix = if is_this_build { AUTO_PREFIX } else { "" };
-                    set("server.cores", &format!("{prefix}{}", if is_local { "all" } else { &list }));
+                    set("server.cores", &picked_cores(if is_local { "all" } else { &list }));
                 }
                 format!(" on CPU {}", cluster.cores.insert(list))
             }

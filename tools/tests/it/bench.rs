@@ -9,7 +9,7 @@ use crate::bench_dir::directory;
 
 /// Runs a short benchmark that keeps its data and report in `dir`.
 fn bench(dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {
-    let short = ["--warmup", "200ms", "--duration", "1s", "--disk-budget", "100MiB"];
+    let short = ["--warmup", "200ms", "--duration", "1s", "--bytes", "100MiB"];
     bench_with(dir, &[&short[..], args].concat())
 }
 
@@ -39,6 +39,21 @@ pub(crate) fn is_clean(report: &serde_json::Value) {
     assert_eq!(check["sent"], check["read"], "{check}");
     for fault in ["lost", "duplicate", "reordered", "corrupt"] {
         assert_eq!(check[fault], 0, "{check}");
+    }
+}
+
+/// A run records no events at all if the broker lacks one of their metrics, so this checks the names of all kinds.
+#[test]
+fn broker_events_are_read_from_the_metrics_of_a_real_broker() {
+    let dir = directory();
+    let args = "--warmup 0s --duration 4s --rate 2000 --record-size 1KiB --partitions 1 \
+                --topic-config segment.bytes=1048576 --topic-config retention.bytes=1048576 \
+                --set log.retention.check.interval.ms=100";
+    let (_, report) = bench_with(dir.path(), &args.split(' ').collect::<Vec<_>>());
+
+    let events = report["broker"]["stages"]["marks"].as_array().expect("broker events");
+    for kind in ["segment_rolled", "retention"] {
+        assert!(events.iter().any(|event| event["kind"] == kind), "no {kind} in {events:?}");
     }
 }
 
@@ -120,18 +135,7 @@ fn invalid_broker_setting_is_reported_with_the_brokers_error() {
 /// PID.
 fn endless(data: &Path, out: &Path) -> (Child, Pid) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_ringlog"))
-        .args([
-            "bench",
-            "--warmup",
-            "0s",
-            "--duration",
-            "1h",
-            "--rate",
-            "500",
-            "--disk-budget",
-            "100MiB",
-            "--data",
-        ])
+        .args(["bench", "--warmup", "0s", "--duration", "1h", "--rate", "500", "--bytes", "100MiB", "--data"])
         .arg(data)
         .arg("--out")
         .arg(out)
@@ -283,7 +287,7 @@ fn openmessaging_benchmark_files_run_unmodified() {
 #[test]
 fn killing_one_of_three_brokers_is_reported_as_a_failover() {
     let dir = directory();
-    let load = ["--rate", "1000", "--warmup", "200ms", "--duration", "2s", "--disk-budget", "50MiB"];
+    let load = ["--rate", "1000", "--warmup", "200ms", "--duration", "2s", "--bytes", "50MiB"];
     let (_, report) = bench_with(dir.path(), &[&["--nodes", "3", "--kill-one"][..], &load].concat());
     let out = dir.path().join("run");
     let (cluster, failover) = (&report["cluster"], &report["failover"]);

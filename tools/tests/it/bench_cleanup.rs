@@ -9,7 +9,7 @@ use crate::harness::{Broker, directory};
 
 fn bench(dir: &Path, arguments: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
-    command.args("bench --rate 200 --warmup 0s --duration 300ms --disk-budget 100MiB --data data".split(' '));
+    command.args("bench --rate 200 --warmup 0s --duration 300ms --bytes 100MiB --data data".split(' '));
     command.args(arguments.split(' ')).current_dir(dir).output().expect("the binary runs")
 }
 

@@ -72,7 +72,7 @@ fn doctor_names_the_fallback_if_any_io_uring_call_is_denied() {
 #[test]
 fn a_benchmark_warns_once_and_reports_the_backend() {
     let dir = directory();
-    let args = ["--warmup", "200ms", "--duration", "1s", "--disk-budget", "100MiB", "--rate", "500"];
+    let args = ["--warmup", "200ms", "--duration", "1s", "--bytes", "100MiB", "--rate", "500"];
     let (output, report) = filtered(&IO_URING, &[], EPERM, || bench_with(dir.path(), &args));
     is_clean(&report);
     assert_eq!(String::from_utf8_lossy(&output.stderr).matches(SECCOMP_FIX).count(), 1, "{output:?}");

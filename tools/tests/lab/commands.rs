@@ -108,7 +108,7 @@ fn comparing_two_binaries_with_one_pair_gives_no_verdict() {
     fs::hard_link(env!("CARGO_BIN_EXE_ringlog"), &other)
         .or_else(|_| fs::copy(env!("CARGO_BIN_EXE_ringlog"), &other).map(drop))
         .expect("another binary");
-    let command = ["bench", "ab", "./other-ringlog", "--pairs", "1", "--rate", "500", "--bytes", "50MB"];
+    let command = ["bench", "compare", "./other-ringlog", "--pairs", "1", "--rate", "500", "--bytes", "50MB"];
     let output = ringlog(&place, &[&command[..], &SHORT, &["--out", "out"]].concat());
     let said = text(&output.stdout) + &text(&output.stderr);
     assert_eq!(output.status.code(), Some(6), "{said}");
@@ -299,18 +299,30 @@ fn a_failed_run_ends_the_comparison_with_its_reason() {
 }
 
 #[test]
-fn options_that_apply_to_no_broker_are_named() {
+fn options_that_apply_to_no_broker_are_refused() {
     let place = directory();
-    for (line, count) in [
-        ("null --keep-data", 1),
-        ("noise --null --keep-data", 1),
-        ("curve -b 127.0.0.1:1 --profile", 1),
-        ("compare 127.0.0.1:1 127.0.0.1:2 --broker-warmup 1s --min-free 1GiB", 2),
-        ("compare default 127.0.0.1:2 --broker-warmup 1s --keep-data --profile", 0),
-    ] {
-        // The missing workload ends the command before it contacts a broker.
+    let cases: [(&str, &[&str]); 6] = [
+        ("-b 127.0.0.1:1 --keep-data", &["--keep-data"]),
+        ("null --keep-data", &["--keep-data"]),
+        ("noise --null --keep-data", &["--keep-data"]),
+        ("curve -b 127.0.0.1:1 --profile", &["--profile"]),
+        (
+            "compare 127.0.0.1:1 127.0.0.1:2 --broker-warmup 1s --min-free 1GiB",
+            &["--broker-warmup", "--min-free"],
+        ),
+        ("compare default 127.0.0.1:2 --broker-warmup 1s --keep-data --profile", &[]),
+    ];
+    for (line, refused) in cases {
+        // The missing workload ends an accepted command before it contacts a broker.
         let line = format!("bench {line} --workload missing.toml");
-        let said = text(&ringlog(&place, &line.split(' ').collect::<Vec<_>>()).stderr);
-        assert_eq!(said.matches("has no effect").count(), count, "{line}: {said}");
+        let output = ringlog(&place, &line.split(' ').collect::<Vec<_>>());
+        let said = text(&output.stderr);
+
+        assert_eq!(output.status.code(), Some(2), "{line}: {said}");
+        assert_eq!(said.contains("missing.toml"), refused.is_empty(), "{line}: {said}");
+        assert_eq!(said.matches("has no effect").count(), refused.len(), "{line}: {said}");
+        for flag in refused {
+            assert!(said.contains(&format!("remove {flag}, which has no effect without")), "{line}: {said}");
+        }
     }
 }

@@ -88,7 +88,7 @@ fn bench_flag_names_stay_stable_for_scripts() {
     let missing: Vec<&&str> = promised.iter().filter(|flag| !names.contains(*flag)).collect();
     assert!(missing.is_empty(), "{missing:?}");
     let line = "ringlog bench --out d --duration 30s --workload w.toml --json --bootstrap-server h:1 --rate 5 \
-                --record-size 100 --batch-size 16KiB --partitions 2 --connections 3 --consumers 4 --depth 5 --acks 0 --disk-budget 1GiB";
+                --record-size 100 --batch-size 16KiB --partitions 2 --connections 3 --consumers 4 --depth 5 --acks 0 --bytes 1GiB";
     assert!(Cli::try_parse_from(line.split_whitespace()).is_ok());
 }
 
@@ -132,7 +132,7 @@ fn unsuitable_disk_exits_with_3_before_the_run_starts() {
     ends_with(&["bench", "--data", memory.path().to_str().expect("utf-8"), "--out", out], 3, "in memory");
     let dir = crate::harness::directory();
     let data = dir.path().to_str().expect("utf-8");
-    let args = ["bench", "--data", data, "--out", out, "--disk-budget", "900000GiB"];
+    let args = ["bench", "--data", data, "--out", out, "--bytes", "900000GiB"];
     ends_with(&args, 3, "GiB free");
     assert_eq!(
         std::fs::read_dir(dir.path()).expect("readable").count(),

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use load::Phase;
 use load::clock::{CommonClock, now_ns};
 use load::interval::Interval;
@@ -12,7 +12,7 @@ use load::plan::{Acks, Plan};
 use super::diagnosis::{LoadContext, diagnose};
 use super::history::BrokerHistory;
 use super::reading::{StageReading, StagesPage};
-use crate::admin::{AdminEndpoint, AdminStatus, BrokerIdentity};
+use crate::admin::{AdminEndpoint, BrokerIdentity};
 use crate::exit::sentence;
 use crate::report::attribution::{Attribution, LatencyPeak, worst};
 use crate::report::json::RunReport;
@@ -175,12 +175,7 @@ impl StagePollers {
         expected: Option<&BrokerIdentity>,
     ) -> anyhow::Result<StageReading> {
         let requested_s = self.now_s();
-        let body = match endpoint.request("GET", "/stages") {
-            Err(error) if error.downcast_ref().is_some_and(AdminStatus::is_not_found) => {
-                bail!("this Ringlog version has no /stages endpoint")
-            }
-            body => body?,
-        };
+        let body = endpoint.request("GET", "/stages")?;
         let received_s = self.now_s();
         let page: StagesPage = serde_json::from_str(&body).context("invalid response to /stages")?;
         if let Some(expected) = expected {

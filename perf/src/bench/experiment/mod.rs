@@ -208,11 +208,12 @@ impl Experiment {
     }
 }
 
-/// Names each option in `given` that applies to none of the `variants`. Refusing it would break existing scripts.
-pub(super) fn note_unused_options(given: &BenchArgs, variants: &[&BenchArgs]) {
-    let check = |flag: &str, is_given: bool, needs: &str, applies: fn(&BenchArgs) -> bool| {
+/// Fails with a usage error that names each option in `given` that applies to none of the `variants`.
+pub(super) fn check_options_apply(given: &BenchArgs, variants: &[&BenchArgs]) -> Result<(), UsageError> {
+    let mut reasons = Vec::new();
+    let mut check = |flag: &str, is_given: bool, needs: &str, applies: fn(&BenchArgs) -> bool| {
         if is_given && !variants.iter().copied().any(applies) {
-            terminal::note(&format!("note    {flag} has no effect, because it needs {needs}"));
+            reasons.push(format!("remove {flag}, which has no effect without {needs}"));
         }
     };
 
@@ -222,11 +223,13 @@ pub(super) fn note_unused_options(given: &BenchArgs, variants: &[&BenchArgs]) {
         args.is_local() || !args.broker_pid.is_empty()
     });
 
-    let side = "a side without its own HOST:PORT";
+    let side = "a side that has no HOST:PORT of its own";
     check("--broker-hosts", !given.ssh.broker_hosts.is_empty(), side, |args| args.brokers.is_empty());
     check("--broker-warmup", given.broker_warmup.is_some(), side, |args| args.brokers.is_empty());
     check("--broker-pid", !given.broker_pid.is_empty(), side, |args| !args.broker_pid.is_empty());
     check("--monitor-hosts", !given.monitor_hosts.is_empty(), side, |args| !args.monitor_hosts.is_empty());
+
+    if reasons.is_empty() { Ok(()) } else { Err(UsageError::new(reasons.join("; "))) }
 }
 
 /// Fails with the reason and its exit code if a run ends its experiment.

@@ -5,7 +5,7 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 
 use super::host::{HostResponse, HostSnapshot};
-use crate::admin::{self, AdminStatus, BrokerIdentity};
+use crate::admin::{self, BrokerIdentity};
 use crate::bench::backlog::{BacklogReading, BacklogSettings};
 use crate::bench::stages::BrokerMetricsSnapshot;
 use crate::exit::sentence;
@@ -32,7 +32,7 @@ struct Reading {
     backlog: Option<BacklogReading>,
     iops_shortage: Option<IopsShortage>,
     shards: Option<BrokerShards>,
-    /// The broker's `/host` response, or `None` if its version lacks that endpoint.
+    /// `None` for a broker that runs inside a test, without a host probe.
     host: Option<HostSnapshot>,
 }
 
@@ -99,12 +99,7 @@ impl BrokerSampler {
     }
 
     fn read_host(&self, get: Get<'_>) -> anyhow::Result<(Option<HostSnapshot>, Option<BrokerShards>)> {
-        let body = match get("/host") {
-            Err(error) if error.downcast_ref().is_some_and(AdminStatus::is_not_found) => {
-                return Ok((None, None));
-            }
-            body => body?,
-        };
+        let body = get("/host")?;
         let response: HostResponse = serde_json::from_str(&body).context("invalid response to /host")?;
         self.identity.verify(response.node_id, response.cluster_id.as_deref())?;
         Ok((response.host, BrokerShards::parse(&body)))
@@ -114,7 +109,6 @@ impl BrokerSampler {
         let broker = &mut self.broker;
         let gaps = [
             self.missed_start.then_some("metrics omit the start of the run, when the admin endpoint failed"),
-            now.host.is_none().then_some("no hardware or disk figures: this Ringlog version lacks them"),
             now.host
                 .as_ref()
                 .is_some_and(|host| host.disk.is_none())
@@ -222,19 +216,14 @@ mod tests {
     }
 
     #[test]
-    fn an_older_broker_that_responds_late_still_gives_cpu_figures() {
+    fn a_broker_that_responds_late_still_gives_cpu_figures() {
         let mut sampler = sampler(1, "c");
         assert!(!sampler.sample(&|_| anyhow::bail!("connection refused")));
         assert_note(&sampler, "no CPU, disk or stage metrics: connection refused");
         for uptime_s in [100, 104] {
-            assert!(sampler.sample(&|path| match path {
-                "/host" =>
-                    Err(AdminStatus { at: String::new(), line: "HTTP/1.1 404 Not Found".into() }.into()),
-                _ => pages(500, uptime_s)(path),
-            }));
+            assert!(sampler.sample(&pages(500, uptime_s)));
         }
         assert_eq!(sampler.broker.cpu_seconds, Some(1.0));
         assert_note(&sampler, "omit the start");
-        assert_note(&sampler, "this Ringlog version lacks them");
     }
 }

@@ -64,7 +64,7 @@ impl Sweep {
         limit: Option<LatencyLimit>,
         largest: Rate,
     ) -> anyhow::Result<Sweep> {
-        experiment::note_unused_options(args, &[args]);
+        experiment::check_options_apply(args, &[args])?;
         let mut experiment = Experiment::open(vec![(String::new(), args.clone())], None)?;
         let session = &mut experiment.variants[0].session;
         let mut knobs = args.knobs.clone();
