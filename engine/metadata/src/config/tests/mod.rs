@@ -526,11 +526,11 @@ fn unknown_dynamic_settings_are_stored_but_likely_typos_are_rejected() {
 
 #[test]
 fn a_stored_value_of_a_removed_setting_is_kept_without_effect() {
-    let stored = map(&[("memory.page_cache_reads", "false"), ("num.partitions", "4")]);
+    let stored = map(&[("memory.removed_setting", "false"), ("num.partitions", "4")]);
     let (settings, skipped) = BrokerSettings::default().with_stored(&stored, &stored);
 
     assert!(skipped.is_empty(), "{skipped:?}");
-    assert_eq!(settings.given("memory.page_cache_reads"), None);
+    assert_eq!(settings.given("memory.removed_setting"), None);
     assert_eq!(settings.given("num.partitions").unwrap().value, "4");
 }
 
