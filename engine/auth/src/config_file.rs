@@ -2,30 +2,49 @@
 //!
 //! Every error message begins with the file's path. No message quotes the file's contents, which may hold secrets.
 
-use std::borrow::Cow;
 use std::io::Read;
 use std::path::Path;
 
-use encoding_rs::{Encoding, UTF_8, mem::decode_latin1};
+use encoding_rs::UTF_8;
 use java_properties::PropertiesIter;
+
+use crate::text;
 
 /// The maximum file size, which is far above that of any real configuration. It keeps a mistaken path, such as a log
 /// segment's, from filling memory.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// Reads a text file in UTF-8, UTF-16 with a byte-order mark, or Latin-1.
+/// Reads a file without decoding it.
 ///
 /// # Errors
-/// The file is unreadable, too large or in another encoding.
-pub fn read_text(path: &Path) -> Result<String, String> {
-    let (shown, mut bytes) = (path.display(), Vec::new());
+/// The file is unreadable or too large.
+pub fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
+    let shown = path.display();
+    let mut bytes = Vec::new();
     std::fs::File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
         .map_err(|e| format!("{shown} cannot be read: {e}"))?;
+
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(format!("{shown} is larger than {FILE_BYTES_MAX} bytes"));
     }
-    decode(&bytes).map(Cow::into_owned).map_err(|problem| format!("{shown} {problem}: save it as UTF-8"))
+    Ok(bytes)
+}
+
+/// Reads a text file.
+///
+/// # Errors
+/// As [`read_bytes`] and [`text::decode`].
+pub fn read_text(path: &Path) -> Result<String, String> {
+    text::decode(&read_bytes(path)?).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Reads the text of a properties file, which may also be Latin-1.
+///
+/// # Errors
+/// As [`read_bytes`] and [`text::decode_properties`].
+pub fn read_properties_text(path: &Path) -> Result<String, String> {
+    text::decode_properties(&read_bytes(path)?).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Reads a file that holds one value, without the trailing line break.
@@ -48,9 +67,9 @@ pub fn read_property(path: &Path, key: &str) -> Result<String, String> {
 /// Reads the entries of a properties file, in order.
 ///
 /// # Errors
-/// As [`read_text`] and [`parse_properties`].
+/// As [`read_properties_text`] and [`parse_properties`].
 pub fn read_properties(path: &Path) -> Result<Vec<(String, String)>, String> {
-    parse_properties(path, &read_text(path)?)
+    parse_properties(path, &read_properties_text(path)?)
 }
 
 /// Parses the text of the properties file at `path`.
@@ -94,51 +113,9 @@ fn split_surrogate_pair(text: &str) -> Option<(char, &str)> {
     (character.len_utf16() == 2).then(|| (character, &text[12..]))
 }
 
-fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, &'static str> {
-    let text = if let Some((encoding, mark)) = Encoding::for_bom(bytes) {
-        let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
-        text.ok_or("is not in the encoding of its byte-order mark")?
-    } else if let Ok(text) = str::from_utf8(bytes) {
-        text.into()
-    } else if bytes.utf8_chunks().all(|chunk| chunk.valid().is_ascii()) {
-        decode_latin1(bytes)
-    } else {
-        return Err("mixes UTF-8 with another encoding");
-    };
-    // Reject text with NUL characters. It would parse as properties with unknown names, and all its settings would be
-    // ignored.
-    if text.trim_end_matches('\0').contains('\0') {
-        return Err("is binary, UTF-32, or UTF-16 without a byte-order mark");
-    }
-    Ok(text)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const TEXT: &str = "pass=Käse\r\n";
-
-    fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
-        text.encode_utf16().flat_map(order).collect()
-    }
-
-    #[test]
-    fn all_supported_encodings_give_the_same_text() {
-        let marked = format!("\u{feff}{TEXT}");
-        let (little, big) = (utf16(&marked, u16::to_le_bytes), utf16(&marked, u16::to_be_bytes));
-        for bytes in [TEXT.as_bytes(), marked.as_bytes(), &little, &big, b"pass=K\xe4se\r\n"] {
-            assert_eq!(decode(bytes).as_deref(), Ok(TEXT));
-        }
-    }
-
-    #[test]
-    fn other_encodings_are_refused() {
-        let unmarked = utf16(TEXT, u16::to_le_bytes);
-        for bytes in [&unmarked[..], b"\xff\xfe\0\0a\0\0\0", b"\xff\xfea", b"a=\xc3\xa4\nb=\xe4"] {
-            assert!(decode(bytes).is_err(), "{bytes:?}");
-        }
-    }
 
     #[test]
     fn surrogate_pairs_are_decoded() {

@@ -15,6 +15,7 @@
 //! | `subject` | distinguished names and principal mapping rules |
 //! | `java_regex` | regular expressions in Java's syntax |
 //! | `config_provider` | placeholders for secrets in settings |
+//! | `text` | decodes text input by its byte-order mark, or else as UTF-8 |
 //! | `config_file` | reads properties, JAAS and secret files |
 //! | `jvm_options` | the system properties in `KAFKA_OPTS` |
 //! | `jaas` | parses JAAS configuration |
@@ -46,6 +47,7 @@ pub mod scram;
 pub mod subject;
 #[cfg(test)]
 mod tests;
+pub mod text;
 pub mod tls;
 pub mod token;
 mod trust;

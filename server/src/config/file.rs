@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use auth::config_file::{parse_properties, read_text};
+use auth::config_file::{parse_properties, read_bytes};
+use auth::text::{decode, decode_properties};
 
 use super::InvalidConfig;
 
@@ -21,7 +22,10 @@ pub(super) struct ConfigFile {
 pub(super) fn read(path: &Path) -> Result<ConfigFile, InvalidConfig> {
     let shown = path.display();
     let unusable = |reason| InvalidConfig(format!("the configuration file {reason}"));
-    let text = read_text(path).map_err(unusable)?;
+    let undecodable = |error| unusable(format!("{shown}: {error}"));
+
+    let bytes = read_bytes(path).map_err(unusable)?;
+    let text = decode_properties(&bytes).map_err(undecodable)?;
     if let Some(form) = neither(path, &text) {
         return Err(InvalidConfig(format!(
             "the configuration file {shown} is {form}, which is not supported: use a server.properties file, or TOML \
@@ -34,6 +38,8 @@ pub(super) fn read(path: &Path) -> Result<ConfigFile, InvalidConfig> {
         let entries = parse_properties(path, &text).map_err(unusable)?;
         entries.into_iter().map(|(name, value)| (name, unquoted(&value).to_owned())).collect()
     } else {
+        // Unlike a properties file, TOML cannot be Latin-1.
+        decode(&bytes).map_err(undecodable)?;
         let table = table.map_err(|e| {
             let hint = if has_sections(&text) {
                 ""

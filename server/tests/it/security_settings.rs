@@ -93,9 +93,10 @@ fn a_listeners_jaas_section_replaces_the_general_one() {
                 out.KafkaServer { b.PlainLoginModule required user_app=\"${pw}\"; };";
     let marked = format!("\u{feff}{text}");
     let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for bytes in [text.as_bytes(), marked.as_bytes(), &utf16, &[b"// \xe4\n", text.as_bytes()].concat()] {
+    for bytes in [text.as_bytes(), marked.as_bytes(), &utf16] {
         assert_eq!(users(&with(bytes).unwrap()), ["ops=1", "app=2"]);
     }
+    assert_refused(with(&[b"// \xe4\n", text.as_bytes()].concat()), "line 1 is not UTF-8");
     for (from, to, expected) in [
         ("b.Plain", "b.Ldap", "listener OUT has no users"),
         ("out.", "OUT.", "lower case"),

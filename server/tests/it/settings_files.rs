@@ -132,8 +132,11 @@ fn properties_are_parsed_as_in_java() {
         ("/data", 4),
         "as in a shell"
     );
-    let mixed = load("server.properties", b"log.dirs=/k\xc3\xa4se\nbroker.rack=\xe4").unwrap_err();
-    assert!(mixed.contains("save it as UTF-8"), "{mixed}");
+    let marked =
+        load("server.properties", b"\xef\xbb\xbflog.dirs=/k\xc3\xa4se\nbroker.rack=\xe4").unwrap_err();
+    assert!(marked.contains("line 2 is not UTF-8"), "{marked}");
+    let toml = load("ringlog.toml", b"[kafka]\n\"log.dirs\" = \"/k\xe4se\"").unwrap_err();
+    assert!(toml.contains("line 2 is not UTF-8"), "{toml}");
 }
 
 #[test]

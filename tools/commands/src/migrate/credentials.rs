@@ -9,7 +9,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use auth::config_file::{parse_properties, read_text};
+use auth::config_file::{parse_properties, read_properties_text};
 
 use super::java_properties::{escaped, escaped_name};
 use crate::exit::UsageError;
@@ -54,7 +54,7 @@ impl Credentials {
         if !path.is_file() {
             return Ok(Credentials::default());
         }
-        let text = read_text(path).map_err(anyhow::Error::msg)?;
+        let text = read_properties_text(path).map_err(anyhow::Error::msg)?;
         let (settings, is_complete) =
             java_settings(parse_properties(path, &text).map_err(anyhow::Error::msg)?);
 

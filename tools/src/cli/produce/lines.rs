@@ -1,8 +1,8 @@
 //! Splits the input into lines. It buffers only one line at a time, regardless of the input's size.
 
 use anyhow::bail;
+use auth::text::{TextDecoder, TextEncodingError};
 use commands::exit::UsageError;
-use perf::text::{TextDecoder, unmarked_utf16};
 
 /// The maximum line length. No topic accepts a larger record, and input without line endings must not exhaust memory.
 const LINE_BYTES_MAX: usize = 1 << 30;
@@ -20,7 +20,8 @@ pub(super) enum RecordTerminator {
 
 /// An incremental splitter of input bytes into lines.
 pub(super) struct LineSplitter {
-    decoding: TextDecoder,
+    /// `None` if the input is raw bytes.
+    decoder: Option<TextDecoder>,
     ends: RecordTerminator,
     /// The incomplete last line.
     held: Vec<u8>,
@@ -31,8 +32,8 @@ pub(super) struct LineSplitter {
 }
 
 impl LineSplitter {
-    pub(super) fn new(decoding: TextDecoder, ends: RecordTerminator) -> LineSplitter {
-        LineSplitter { decoding, ends, held: Vec::new(), searched: 0, number: 0 }
+    pub(super) fn new(decoder: Option<TextDecoder>, ends: RecordTerminator) -> LineSplitter {
+        LineSplitter { decoder, ends, held: Vec::new(), searched: 0, number: 0 }
     }
 
     /// Consumes the next bytes, and calls `each` with every complete line and its number. `is_end` marks the end of
@@ -46,26 +47,29 @@ impl LineSplitter {
         is_end: bool,
         each: &mut impl FnMut(u64, &[u8]) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let decoded = self.decoding.feed(bytes, is_end, &mut self.held);
+        let decoded = match &mut self.decoder {
+            Some(decoder) => decoder.feed(bytes, is_end, &mut self.held),
+            None => {
+                self.held.extend_from_slice(bytes);
+                Ok(())
+            }
+        };
+
         let mut begin = 0;
         while let Some((end, next)) = self.next_end(begin) {
             self.number += 1;
-            self.check_first(begin, end)?;
             each(self.number, &self.held[begin..end])?;
             (begin, self.searched) = (next, next);
         }
         self.held.drain(..begin);
         self.searched = self.held.len();
-        if let Err(e) = decoded {
-            let says = format!("line {}: {e}; to send the raw bytes, add --format bytes", self.number + 1);
-            return Err(UsageError::new(says).into());
-        }
+
+        decoded.map_err(|cause| undecodable(self.number + 1, cause))?;
         if self.held.len() > LINE_BYTES_MAX {
             bail!("line {} exceeds the limit of {LINE_BYTES_MAX} bytes", self.number + 1);
         }
         if is_end && !self.held.is_empty() {
             self.number += 1;
-            self.check_first(0, self.held.len())?;
             let mut last = std::mem::take(&mut self.held);
             if self.ends == RecordTerminator::Lines {
                 self.check_old_mac(&last)?;
@@ -95,22 +99,6 @@ impl LineSplitter {
         }
     }
 
-    /// Rejects a first line that looks like UTF-16 without a byte-order mark. Such input would otherwise be sent with
-    /// a zero byte next to every character.
-    fn check_first(&self, begin: usize, end: usize) -> anyhow::Result<()> {
-        if self.number > 1 || self.ends != RecordTerminator::Lines {
-            return Ok(());
-        }
-        match unmarked_utf16(&self.held[begin..end]) {
-            None => Ok(()),
-            Some(encoding) => Err(UsageError::new(format!(
-                "line 1 looks like {encoding} without a byte-order mark: add --encoding {encoding}, \
-                 or --format bytes to send the raw bytes"
-            ))
-            .into()),
-        }
-    }
-
     /// Rejects input whose lines end in `\r` alone, which would otherwise be sent as a single record.
     fn check_old_mac(&self, last: &[u8]) -> anyhow::Result<()> {
         let inside = last.iter().take(last.len() - 1).any(|byte| *byte == b'\r');
@@ -123,12 +111,23 @@ impl LineSplitter {
     }
 }
 
+fn undecodable(line: u64, cause: TextEncodingError) -> UsageError {
+    let examples = match cause {
+        TextEncodingError::Malformed(_) => "--encoding windows-1252",
+        TextEncodingError::Nul => "--encoding utf-16le or --encoding utf-16be",
+    };
+    UsageError::new(format!(
+        "line {line} {cause}: name the encoding, as in {examples}, or add --format bytes to send the raw bytes"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn lines(ends: RecordTerminator, input: &[u8], piece: usize) -> anyhow::Result<Vec<(u64, String)>> {
-        let mut lines = LineSplitter::new(TextDecoder::default(), ends);
+        let decoder = TextDecoder::default().allow_nul(ends != RecordTerminator::Lines);
+        let mut lines = LineSplitter::new(Some(decoder), ends);
         let mut found = Vec::new();
         let mut each = |number: u64, bytes: &[u8]| {
             found.push((number, String::from_utf8_lossy(bytes).into_owned()));
@@ -168,6 +167,10 @@ mod tests {
         assert!(says(b"k\x001\0:\0v\0\r\0\n\0").contains("--encoding utf-16le"));
         assert!(says(b"\0k\x001\0:\0v\0\r\0\n").contains("--encoding utf-16be"));
         assert!(says(b"a\rb\rc\r").contains(r"-D '\r'"));
-        assert!(says(b"\xFF\xFEa\0\n\0b").starts_with("line 2: "), "{}", says(b"\xFF\xFEa\0\n\0b"));
+        assert!(
+            says(b"\xFF\xFEa\0\n\0b").starts_with("line 2 is not UTF-16LE: "),
+            "{}",
+            says(b"\xFF\xFEa\0\n\0b")
+        );
     }
 }

@@ -18,14 +18,14 @@ use std::io::{self, BufRead, StdinLock};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use auth::text::TextDecoder;
 use clap::{Args, ValueEnum};
 use client::setup::{await_topic, request_auto_creation};
 use commands::cluster::Cluster;
 use commands::connect::ConnectionArgs;
 use commands::exit::{FAILED, UsageError};
-use encoding_rs::Encoding;
+use encoding_rs::{Encoding, UTF_8};
 use perf::bench::quantity::{AcksArg, CodecArg};
-use perf::text::TextDecoder;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 
@@ -63,7 +63,7 @@ pub struct ProduceArgs {
     /// Input format
     #[arg(long, short, value_enum, ignore_case = true, default_value = "text")]
     format: InputFormat,
-    /// Encoding of input without a byte-order mark, such as windows-1252 or utf-16le [default: no conversion]
+    /// Encoding of input without a byte-order mark, such as windows-1252 or utf-16le [default: utf-8]
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     encoding: Option<&'static Encoding>,
     /// Record delimiter to use instead of a newline; supports the escapes \t \n \0 \xNN
@@ -99,6 +99,16 @@ impl ProduceArgs {
     /// Returns the topic from either the flag or the positional argument.
     fn topic(&self) -> &str {
         self.topic.as_ref().or(self.bare.as_ref()).expect("clap requires one of these arguments")
+    }
+
+    /// Returns the decoder of the input, unless its format is raw bytes.
+    fn decoder(&self) -> Option<TextDecoder> {
+        if matches!(self.format, InputFormat::Bytes | InputFormat::Whole) {
+            return None;
+        }
+        let mut delimiters = self.delimiter.iter().chain(&self.key_delimiter);
+        let has_nul_delimiter = delimiters.any(|delimiter| delimiter.0.contains(&0));
+        Some(TextDecoder::new(self.encoding.unwrap_or(UTF_8)).allow_nul(has_nul_delimiter))
     }
 }
 
@@ -140,18 +150,13 @@ pub fn run(args: &ProduceArgs) -> anyhow::Result<u8> {
     }
     let reading = RecordParser::of(args)?;
     let mut producer = Producer { reading, sender: Sender::new(cluster, args)? };
-    let decoding = match (args.format, args.encoding) {
-        (InputFormat::Bytes | InputFormat::Whole, _) => TextDecoder::none(),
-        (_, Some(encoding)) => TextDecoder::from(encoding),
-        (_, None) => TextDecoder::default(),
-    };
     let ends = match (args.format, &args.delimiter) {
         (InputFormat::Whole, _) => RecordTerminator::Never,
         (_, Some(delimiter)) if !delimiter.0.is_empty() => RecordTerminator::Behind(delimiter.0.clone()),
         (InputFormat::Bytes, _) => RecordTerminator::Behind(vec![b'\n']),
         _ => RecordTerminator::Lines,
     };
-    let mut lines = LineSplitter::new(decoding, ends);
+    let mut lines = LineSplitter::new(args.decoder(), ends);
     let read = producer.read(&mut io::stdin().lock(), &mut lines);
     let (sent, refused) = (producer.sender.sent, producer.sender.refused);
     // Commit the transaction only if every record was read and accepted. Otherwise abort it.

@@ -52,8 +52,6 @@ pub(super) struct RecordParser<'a> {
     lines: u64,
     /// The number of lines that contained the key delimiter.
     split: u64,
-    /// Whether the warning about invalid UTF-8 has been printed.
-    is_told: bool,
 }
 
 /// A record in the format that `consume -f json` prints.
@@ -103,7 +101,7 @@ impl<'a> RecordParser<'a> {
         };
         let headers: Option<Headers> = args.header.iter().map(split).collect();
         let headers = headers.ok_or_else(|| UsageError::new("--header must be NAME=VALUE"))?;
-        Ok(RecordParser { args, headers: Rc::new(headers), lines: 0, split: 0, is_told: false })
+        Ok(RecordParser { args, headers: Rc::new(headers), lines: 0, split: 0 })
     }
 
     /// Parses one line into a record. Returns `None` for a blank line in JSON input.
@@ -114,14 +112,6 @@ impl<'a> RecordParser<'a> {
                 return Ok(None);
             }
             return self.enveloped(number, line).with_context(|| format!("line {number}")).map(Some);
-        }
-        if self.args.format == InputFormat::Text && !self.is_told && std::str::from_utf8(line).is_err() {
-            // Any bytes are a valid value, but consumers would misread text in a legacy code page.
-            eprintln!(
-                "note: line {number} is not UTF-8 and is sent as raw bytes; for text, set --encoding \
-                 (such as windows-1252); for binary data, use --format bytes"
-            );
-            self.is_told = true;
         }
         let delimiter = self.args.key_delimiter.as_ref().map(|d| d.0.as_slice()).filter(|d| !d.is_empty());
         let found = delimiter.and_then(|d| Some((line.windows(d.len()).position(|w| w == d)?, d.len())));

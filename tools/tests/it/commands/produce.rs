@@ -27,7 +27,8 @@ fn lines_are_decoded_from_any_encoding_and_line_ending() {
     );
     world.ok(&["topic", "create", "code-page", "-p", "1"]);
     let said = world.feed(&["produce", "-t", "code-page"], b"Gr\xFC\xDFe\n");
-    assert!(said.code == Some(0) && said.err.contains("line 1 is not UTF-8"), "{}", said.err);
+    assert!(said.code == Some(2) && said.err.contains("line 1 is not UTF-8"), "{}", said.err);
+    assert_eq!(world.feed(&["produce", "-t", "code-page", "-f", "bytes"], b"Gr\xFC\xDFe\n").code, Some(0));
     assert_eq!(world.ok(&["consume", "-t", "code-page", "-e", "-f", "hex"]), "4772fcdf65\n");
     let unmarked = utf16("k1:v1\r\n", u16::to_le_bytes);
     let said = world.feed(&["produce", "-t", "unix"], &unmarked);
@@ -51,6 +52,7 @@ fn delimiters_accept_escape_sequences() {
         world.through("hex", &["-K", r"\x1f", "-D", r"\0"], b"k1\x1fv\n1\0k2\x1fv2\0"),
         "[k1=v\n1][k2=v2]"
     );
+    assert_eq!(world.through("nul", &["-K", r"\0"], b"k1\0v1\n"), "[k1=v1]");
     let said = world.feed(&["produce", "-t", "tab", "-K", ";"], b"k:v\n");
     assert!(said.err.contains("no line has the key delimiter"), "{}", said.err);
     world.refused(&["produce", "-t", "tab", "-K", r"\q"], 2, r"supported escapes are \t");
