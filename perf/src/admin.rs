@@ -1,18 +1,27 @@
 //! A client for a running broker's admin endpoint (`admin.listen`).
 
 use std::io::{self, ErrorKind, Read, Write};
+use std::net::ToSocketAddrs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
+use auth::rustls::pki_types::ServerName;
 use auth::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use client::address::HTTPS;
-use client::connect;
 use client::security::SecurityArgs;
+use ureq::Agent;
+use ureq::http::header::HOST;
+use ureq::http::{Request, StatusCode};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport,
+    TransportAdapter,
+};
 
 use crate::exit::UsageError;
 
-/// Timeout for requests to the admin endpoint.
+/// The timeout for connecting to the admin endpoint, and for each read and write.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of response bytes to read.
@@ -29,16 +38,10 @@ pub struct AdminUnreachable {
 
 /// A response whose status is not 200.
 #[derive(Debug, thiserror::Error)]
-#[error("the admin endpoint at {at} returned {line:.200}")]
-pub(crate) struct AdminStatus {
-    pub(crate) at: String,
-    pub(crate) line: String,
-}
-
-impl AdminStatus {
-    pub(crate) fn is_not_found(&self) -> bool {
-        self.line.starts_with("HTTP/1.1 404")
-    }
+#[error("the admin endpoint at {at} returned HTTP status {status}")]
+struct AdminStatus {
+    at: String,
+    status: StatusCode,
 }
 
 /// Sends a GET request for `path` to the admin endpoint at `at` (`HOST:PORT`), and returns the response body.
@@ -84,11 +87,11 @@ pub fn get_any_status(at: &str, security: &SecurityArgs, path: &str) -> anyhow::
 /// # Errors
 /// As [`ask`], except for status 503.
 pub fn check_health(at: &str, security: &SecurityArgs, path: &str) -> anyhow::Result<(bool, String)> {
-    let (line, report) = AdminEndpoint::new(at, security)?.send("GET", path)?;
-    match line.split(' ').nth(1) {
-        Some("200") => Ok((true, report)),
-        Some("503") => Ok((false, report)),
-        _ => Err(AdminStatus { at: at.to_owned(), line }.into()),
+    let (status, report) = AdminEndpoint::new(at, security)?.send("GET", path)?;
+    match status {
+        StatusCode::OK => Ok((true, report)),
+        StatusCode::SERVICE_UNAVAILABLE => Ok((false, report)),
+        _ => Err(AdminStatus { at: at.to_owned(), status }.into()),
     }
 }
 
@@ -132,63 +135,167 @@ impl AdminEndpoint {
 
     /// Returns the body of a successful response.
     pub(crate) fn request(&self, method: &str, path: &str) -> anyhow::Result<String> {
-        let (line, body) = self.send(method, path)?;
-        if line.starts_with("HTTP/1.1 403") {
+        let (status, body) = self.send(method, path)?;
+        if status == StatusCode::FORBIDDEN {
             let reason = body.lines().next().unwrap_or_default().replace(char::is_control, " ");
             bail!("the admin endpoint at {} refused the request: {reason:.300}", self.at);
         }
-        if !line.starts_with("HTTP/1.1 200") {
-            return Err(AdminStatus { at: self.at.clone(), line }.into());
+        if status != StatusCode::OK {
+            return Err(AdminStatus { at: self.at.clone(), status }.into());
         }
         Ok(body)
     }
 
-    /// Returns the status line and the body of the response.
-    fn send(&self, method: &str, path: &str) -> anyhow::Result<(String, String)> {
-        let address = self.at.strip_prefix(HTTPS).unwrap_or(&self.at);
-        let stream = connect(address, TIMEOUT).map_err(|error| self.unreachable(error))?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-
-        // A plaintext endpoint on loopback refuses domain names, even the machine's own.
-        let host = match stream.peer_addr() {
-            Ok(peer) if self.tls.is_none() && peer.ip().to_canonical().is_loopback() => peer.to_string(),
-            _ => address.to_owned(),
-        };
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {host}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-        );
-        let response = match &self.tls {
-            None => exchange(stream, &request),
-            Some(tls) => {
-                let host =
-                    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-                let connection = ClientConnection::new(tls.clone(), host.to_owned().try_into()?)?;
-                exchange(StreamOwned::new(connection, stream), &request)
-            }
-        };
-        let response = response.map_err(|error| self.unreachable(error))?;
-        let (head, body) =
-            response.split_once("\r\n\r\n").context("the admin endpoint sent an invalid HTTP response")?;
-        Ok((head.lines().next().unwrap_or_default().to_owned(), body.to_owned()))
+    /// Returns the status and the body of the response.
+    fn send(&self, method: &str, path: &str) -> Result<(StatusCode, String), AdminUnreachable> {
+        self.exchange(method, path).map_err(|error| self.unreachable(error))
     }
 
-    fn unreachable(&self, error: io::Error) -> AdminUnreachable {
-        let advice = match error.kind() {
+    fn exchange(&self, method: &str, path: &str) -> Result<(StatusCode, String), ureq::Error> {
+        let scheme = if self.tls.is_some() { "" } else { "http://" };
+        let mut request = Request::builder().method(method).uri(format!("{scheme}{}{path}", self.at));
+
+        // A plaintext endpoint on loopback refuses domain names, even the machine's own.
+        if self.tls.is_none()
+            && let Some(loopback) = self.at.to_socket_addrs()?.find(|at| at.ip().to_canonical().is_loopback())
+        {
+            request = request.header(HOST, loopback.to_string());
+        }
+
+        let mut response = self.agent().run(request.body(())?)?;
+        let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string()?;
+        Ok((response.status(), body))
+    }
+
+    /// Returns a client that talks only to this endpoint: it ignores proxy variables and follows no redirect.
+    fn agent(&self) -> Agent {
+        let config = Agent::config_builder()
+            .proxy(None)
+            .max_redirects(0)
+            .http_status_as_error(false)
+            .timeout_connect(Some(TIMEOUT))
+            .timeout_per_read(Some(TIMEOUT))
+            .timeout_per_write(Some(TIMEOUT))
+            .build();
+
+        let tcp = TcpConnector::default();
+        let resolver = DefaultResolver::default();
+        match &self.tls {
+            None => Agent::with_parts(config, tcp, resolver),
+            Some(tls) => Agent::with_parts(config, ().chain(tcp).chain(TlsConnector(tls.clone())), resolver),
+        }
+    }
+
+    fn unreachable(&self, error: ureq::Error) -> AdminUnreachable {
+        let source = match error {
+            ureq::Error::Timeout(_) => ErrorKind::TimedOut.into(),
+            error => error.into_io(),
+        };
+        let advice = match source.kind() {
             ErrorKind::InvalidData | ErrorKind::ConnectionReset if self.tls.is_some() => {
                 "check the CA and client certificate given with -X or --command-config"
             }
             _ => "check that this is the broker's admin.listen address",
         };
-        // Translate `WouldBlock`, because an expired read timeout would otherwise be shown as "resource temporarily
-        // unavailable".
-        let source = if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error };
         AdminUnreachable { at: self.at.clone(), source, advice }
     }
 }
 
-fn exchange(mut stream: impl Read + Write, request: &str) -> io::Result<String> {
-    stream.write_all(request.as_bytes())?;
-    let mut response = String::new();
-    stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut response)?;
-    Ok(response)
+/// Connects with the TLS configuration of the Kafka client. ureq's own settings cannot express it: it may trust a
+/// broker's certificate directly, or verify the chain without the host name.
+#[derive(Debug)]
+struct TlsConnector(Arc<ClientConfig>);
+
+impl<Tcp: Transport> Connector<Tcp> for TlsConnector {
+    type Out = TlsTransport;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails,
+        tcp: Option<Tcp>,
+    ) -> Result<Option<TlsTransport>, ureq::Error> {
+        let Some(tcp) = tcp else { return Ok(None) };
+        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let connection = ClientConnection::new(self.0.clone(), name).map_err(io::Error::other)?;
+
+        let socket = TransportAdapter::new(tcp.boxed(), details.current_time.clone());
+        let buffers =
+            LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
+        Ok(Some(TlsTransport { stream: StreamOwned::new(connection, socket), buffers }))
+    }
+}
+
+struct TlsTransport {
+    stream: StreamOwned<ClientConnection, TransportAdapter>,
+    buffers: LazyBuffers,
+}
+
+impl std::fmt::Debug for TlsTransport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TlsTransport").finish_non_exhaustive()
+    }
+}
+
+impl Transport for TlsTransport {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), ureq::Error> {
+        self.stream.sock.set_timeout(timeout);
+        Ok(self.stream.write_all(&self.buffers.output()[..amount])?)
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, ureq::Error> {
+        self.stream.sock.set_timeout(timeout);
+        let amount = self.stream.read(self.buffers.input_append_buf())?;
+        self.buffers.input_appended(amount);
+        Ok(amount > 0)
+    }
+
+    // A connection is never reused.
+    fn is_open(&mut self) -> bool {
+        false
+    }
+
+    fn is_tls(&self) -> bool {
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// Returns the result of a GET request to a server that sends `response` and closes its port.
+    fn get_from_mock(response: &'static str) -> anyhow::Result<String> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let at = listener.local_addr().unwrap().to_string();
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+            stream.write_all(response.as_bytes()).unwrap();
+        });
+        get(&at, "/metrics")
+    }
+
+    #[test]
+    fn a_redirect_is_reported_and_not_followed() {
+        let error =
+            get_from_mock("HTTP/1.1 302 Found\r\nLocation: /login\r\nContent-Length: 0\r\n\r\n").unwrap_err();
+        assert!(error.to_string().ends_with("returned HTTP status 302 Found"), "{error}");
+    }
+
+    #[test]
+    fn a_chunked_body_is_decoded_and_a_truncated_body_is_an_error() {
+        let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n";
+        assert_eq!(get_from_mock(chunked).unwrap(), "ok");
+
+        let error = get_from_mock("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok").unwrap_err();
+        assert!(error.is::<AdminUnreachable>(), "{error}");
+    }
 }

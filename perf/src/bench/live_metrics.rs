@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::{Display, Write as _};
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use http_server::{HttpResponse, Method, StatusCode};
 use load::histogram_math;
 use load::interval::{Counts, latency_histogram};
 use load::{Phase, Progress};
@@ -18,7 +19,6 @@ use crate::exit::PreconditionError;
 /// The maximum number of connections. Beyond it, the oldest is closed, so that idle clients cannot lock out a
 /// scraper.
 const CONNECTIONS_MAX: usize = 16;
-const REQUEST_BYTES_MAX: u64 = 16 << 10;
 const IO_TIMEOUT: Duration = Duration::from_secs(10);
 /// Keeps a persistent `accept` error, such as a lack of file descriptors, from using a whole CPU.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -125,24 +125,14 @@ impl LiveMetrics {
     fn respond(&self, mut stream: &TcpStream) -> io::Result<()> {
         stream.set_read_timeout(Some(IO_TIMEOUT))?;
         stream.set_write_timeout(Some(IO_TIMEOUT))?;
-        let mut lines = BufReader::new(stream.take(REQUEST_BYTES_MAX)).lines();
-        let request = lines.next().transpose()?.unwrap_or_default();
-        // Closing a socket with unread headers would reset the connection.
-        while lines.next().transpose()?.is_some_and(|header| !header.is_empty()) {}
-        let mut words = request.split([' ', '?']);
-        let (status, body) = match (words.next(), words.next()) {
-            (Some("GET"), Some("/metrics")) => {
-                let totals = self.totals().clone();
-                ("200 OK", totals.render())
+
+        http_server::serve(&mut stream, &|request| {
+            if request.method != Method::GET || request.uri.path() != "/metrics" {
+                return HttpResponse::text(StatusCode::NOT_FOUND, "use GET /metrics\n");
             }
-            _ => ("404 Not Found", "use GET /metrics\n".to_string()),
-        };
-        let response = format!(
-            "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\n\
-             Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
-            body.len()
-        );
-        stream.write_all(response.as_bytes())
+            let totals = self.totals().clone();
+            HttpResponse::text(StatusCode::OK, totals.render())
+        })
     }
 }
 

@@ -1,14 +1,15 @@
 //! The admin endpoint's socket and threads. Each thread serves one request at a time, with a deadline.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use auth::rustls::{ServerConnection, StreamOwned};
+use http_server::{HttpResponse, StatusCode};
 use socket2::{Domain, SockRef, Socket, Type};
 
-use super::http::{self, FORBIDDEN, HttpResponse};
+use super::http::HttpRequest;
 use super::routes::Routes;
 use crate::tls::ReloadableTls;
 
@@ -116,7 +117,7 @@ fn accept(socket: &Weak<TcpListener>, keys: Option<&ReloadableTls>, routes: &Rou
 }
 
 fn serve(
-    mut client: TcpStream,
+    client: TcpStream,
     keys: Option<&ReloadableTls>,
     routes: &Routes,
     is_loopback_only: bool,
@@ -124,27 +125,56 @@ fn serve(
     client.set_read_timeout(Some(CLIENT_TIMEOUT))?;
     client.set_write_timeout(Some(CLIENT_TIMEOUT))?;
     let is_local = is_same_host(client.peer_addr()?.ip(), client.local_addr()?.ip());
+    let mut client = DeadlineStream { stream: client, deadline: Instant::now() + CLIENT_TIMEOUT };
 
     let Some(keys) = keys else {
-        let request = http::read(&mut client, CLIENT_TIMEOUT)?;
+        return http_server::serve(&mut client, &|head| {
+            let request = HttpRequest::new(head);
 
-        // A web page can point its own domain at loopback and then read the responses as its own. With TLS, the
-        // browser rejects the certificate instead.
-        if is_loopback_only && request.has_domain_host {
-            return HttpResponse::text(FORBIDDEN, DOMAIN_ON_LOOPBACK).write(&mut client, &request);
-        }
-        return routes.respond(&request, is_local)?.write(&mut client, &request);
+            // A web page can point its own domain at loopback and then read the responses as its own. With TLS, the
+            // browser rejects the certificate instead.
+            if is_loopback_only && request.has_domain_host {
+                return HttpResponse::text(StatusCode::FORBIDDEN, DOMAIN_ON_LOOPBACK);
+            }
+            routes.respond(&request, is_local)
+        });
     };
 
-    let tls = ServerConnection::new(keys.current()).map_err(io::Error::other)?;
-    let mut client = StreamOwned::new(tls, http::DeadlineStream::new(client, CLIENT_TIMEOUT));
-    let request = http::read(&mut client, CLIENT_TIMEOUT)?;
+    // The handshake verifies the client's certificate.
+    let mut tls = ServerConnection::new(keys.current()).map_err(io::Error::other)?;
+    tls.complete_io(&mut client)?;
+    let is_trusted = is_local || (!tls.is_handshaking() && tls.peer_certificates().is_some());
 
-    // Reading the request has completed the handshake, which verifies the certificate.
-    let is_trusted = is_local || client.conn.peer_certificates().is_some();
-    routes.respond(&request, is_trusted)?.write(&mut client, &request)?;
+    let mut client = StreamOwned::new(tls, client);
+    http_server::serve(&mut client, &|head| routes.respond(&HttpRequest::new(head), is_trusted))?;
     client.conn.send_close_notify();
     client.flush()
+}
+
+/// A stream whose reads fail after a deadline. A socket timeout is not enough, because a client can stretch its
+/// request over any number of reads.
+struct DeadlineStream {
+    stream: TcpStream,
+    deadline: Instant,
+}
+
+impl Read for DeadlineStream {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if Instant::now() > self.deadline {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        self.stream.read(into)
+    }
+}
+
+impl Write for DeadlineStream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.stream.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.stream.flush()
+    }
 }
 
 /// Returns whether a connection comes from the broker's own network namespace. Loopback alone is not enough, because

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use engine::node::StartupStatus;
+use http_server::{HttpResponse, Method, StatusCode};
 
 use super::host::HostPage;
-use super::http::{FORBIDDEN, HttpRequest, HttpResponse, NOT_FOUND, OK, UNAVAILABLE};
+use super::http::HttpRequest;
 use super::memory::MemoryMetrics;
 use super::state::AdminState;
 use super::{
@@ -33,17 +34,20 @@ pub struct Routes {
 
 impl Routes {
     /// Only a client that `is_trusted` may change the broker's state.
-    pub(super) fn respond(&self, request: &HttpRequest, is_trusted: bool) -> std::io::Result<HttpResponse> {
+    pub(super) fn respond(&self, request: &HttpRequest, is_trusted: bool) -> HttpResponse {
         if request.has_foreign_origin {
-            return Ok(HttpResponse::text(FORBIDDEN, "cross-origin requests are not allowed\n"));
+            return HttpResponse::text(StatusCode::FORBIDDEN, "cross-origin requests are not allowed\n");
         }
+
         let is_page = pages::PATHS.contains(&request.path.as_str());
-        Ok(match self.startup_reason() {
+        match self.startup_reason() {
             Some(reason) if is_page => pages::unavailable("This broker is starting", &reason),
-            Some(reason) => HttpResponse::text(UNAVAILABLE, format!("starting: {reason}\n")),
+            Some(reason) => {
+                HttpResponse::text(StatusCode::SERVICE_UNAVAILABLE, format!("starting: {reason}\n"))
+            }
             None if is_page => pages::render(request, &self.state.status),
-            None => self.respond_with_text(request, is_trusted)?,
-        })
+            None => self.respond_with_text(request, is_trusted),
+        }
     }
 
     fn startup_reason(&self) -> Option<String> {
@@ -51,22 +55,25 @@ impl Routes {
         (!self.state.is_serving()).then(|| self.startup.reason().unwrap_or_else(local))
     }
 
-    fn respond_with_text(&self, request: &HttpRequest, is_trusted: bool) -> std::io::Result<HttpResponse> {
+    fn respond_with_text(&self, request: &HttpRequest, is_trusted: bool) -> HttpResponse {
         let state = &self.state;
-        let status_if = |is_ok: bool| if is_ok { OK } else { UNAVAILABLE };
+        let status_if = |is_ok: bool| if is_ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         let (status, body) = match request.path.as_str() {
-            "/clock/accept" if request.method != "POST" => {
-                ("405 Method Not Allowed", "/clock/accept requires POST\n".to_owned())
+            "/clock/accept" if request.method != Method::POST => {
+                (StatusCode::METHOD_NOT_ALLOWED, "/clock/accept requires POST\n".to_owned())
             }
-            "/clock/accept" if !is_trusted => (FORBIDDEN, UNTRUSTED_CLIENT.to_owned()),
+            "/clock/accept" if !is_trusted => (StatusCode::FORBIDDEN, UNTRUSTED_CLIENT.to_owned()),
             "/clock/accept" => (status_if(state.accept_clock()), clock::lines(&state.read())),
-            "/clock" => (OK, clock::lines(&state.read())),
-            "/histograms" => (OK, histograms::render(&state.refresh().0)?),
-            "/host" => (OK, self.host.render(state.cluster_id(), state.log_dirs())),
-            "/stages" => (OK, stages::render(self.host.node_id, state)),
-            "/metrics" => (OK, metrics(state, &self.memory, self.has_durable_replicas)),
-            "/damage" => (OK, state.read().iter().map(|core| &*core.damage).collect()),
-            "/scrub" => (OK, corruption::scrub_lines(&state.read())),
+            "/clock" => (StatusCode::OK, clock::lines(&state.read())),
+            "/histograms" => match histograms::render(&state.refresh().0) {
+                Ok(page) => (StatusCode::OK, page),
+                Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("cannot encode the histograms: {error}\n")),
+            },
+            "/host" => (StatusCode::OK, self.host.render(state.cluster_id(), state.log_dirs())),
+            "/stages" => (StatusCode::OK, stages::render(self.host.node_id, state)),
+            "/metrics" => (StatusCode::OK, metrics(state, &self.memory, self.has_durable_replicas)),
+            "/damage" => (StatusCode::OK, state.read().iter().map(|core| &*core.damage).collect()),
+            "/scrub" => (StatusCode::OK, corruption::scrub_lines(&state.read())),
             "/health" => {
                 let health = health::of(state.log_dirs(), &state.read());
                 (status_if(health.faults.is_empty()), health.text())
@@ -80,12 +87,12 @@ impl Routes {
                 (status_if(health.faults.is_empty()), health.text())
             }
             _ => (
-                NOT_FOUND,
+                StatusCode::NOT_FOUND,
                 "not found; try /, /metrics, /health, /histograms, /host, /stages, /damage, /scrub or /clock\n"
                     .to_owned(),
             ),
         };
-        Ok(HttpResponse::text(status, body))
+        HttpResponse::text(status, body)
     }
 }
 

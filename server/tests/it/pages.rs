@@ -1,8 +1,10 @@
 //! Tests the admin HTTP endpoint, as used by operators, browsers and Prometheus.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io::Write;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
+use std::time::Duration;
 
 use wire::ErrorCode;
 
@@ -35,6 +37,25 @@ fn http_request_with_a_query_or_in_fragments_is_served() {
     }
     let head = ask(&broker, &["HEAD /health HTTP/1.1\r\n\r\n"]);
     assert!(head.starts_with("HTTP/1.1 200 OK") && head.ends_with("\r\n\r\n"), "no body: {head}");
+}
+
+#[test]
+fn idle_and_slow_clients_are_disconnected() {
+    let broker = broker();
+    let admin = broker.admin().expect("admin.listen is set");
+
+    // These connections occupy every thread until they time out.
+    let _idle: Vec<_> = (0..8).map(|_| TcpStream::connect(admin).unwrap()).collect();
+    assert!(harness::page(admin, "/health").starts_with("HTTP/1.1 200 OK"));
+
+    // This client never pauses for as long as the socket's timeout.
+    let mut slow = TcpStream::connect(admin).unwrap();
+    slow.write_all(b"GET /health HTTP/1.1\r\nCookie: ").unwrap();
+    let is_closed = (0..150).any(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        slow.write_all(b"a").is_err()
+    });
+    assert!(is_closed, "the request has no deadline");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde::Serialize;
 
 /// Escapes text for element content and for double-quoted attributes.
@@ -45,10 +46,8 @@ pub(super) fn address(here: &Path, file: &Path) -> String {
 
 /// Percent-encodes one path component for a URL.
 fn encoded(name: &[u8]) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
-    name.iter()
-        .map(|&byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    percent_encode(name, RESERVED).to_string()
 }
 
 /// Formats a coordinate with one decimal and no trailing `.0`, because coordinates make up most of the page's size.

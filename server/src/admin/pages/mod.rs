@@ -19,9 +19,11 @@ mod problems;
 mod table;
 mod topics;
 
+use http_server::{HttpResponse, StatusCode};
+
 use super::status::report::StatusQuery;
 use super::status::service::StatusService;
-use crate::admin::http::{HttpRequest, HttpResponse, NOT_FOUND, OK, UNAVAILABLE};
+use crate::admin::http::HttpRequest;
 use layout::Page;
 use params::Params;
 
@@ -47,12 +49,12 @@ pub(super) fn render(request: &HttpRequest, service: &StatusService) -> HttpResp
         "/group" => groups::detail(&cluster, &params),
         _ => Some(overview::page(&cluster, &params)),
     };
-    let status = if page.is_some() { OK } else { NOT_FOUND };
+    let status = if page.is_some() { StatusCode::OK } else { StatusCode::NOT_FOUND };
     let missing = || Page::notice("Not found", &format!("No {} named “{name}” was found.", &path[1..]));
     HttpResponse::html(status, page.unwrap_or_else(missing).render(Some(&cluster)))
 }
 
 /// The page of a broker that cannot show the cluster.
 pub(super) fn unavailable(title: &str, reason: &str) -> HttpResponse {
-    HttpResponse::html(UNAVAILABLE, Page::notice(title, reason).render(None))
+    HttpResponse::html(StatusCode::SERVICE_UNAVAILABLE, Page::notice(title, reason).render(None))
 }

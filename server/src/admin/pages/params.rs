@@ -9,8 +9,7 @@ pub(super) struct Params(BTreeMap<String, String>);
 
 impl Params {
     pub(super) fn parse(query: &str) -> Params {
-        let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-        Params(pairs.map(|(name, value)| (decode(name), decode(value))).collect())
+        Params(form_urlencoded::parse(query.as_bytes()).into_owned().collect())
     }
 
     /// A parameter's value, which is empty if it is missing.
@@ -27,32 +26,12 @@ impl Params {
     pub(super) fn with(&self, name: &str, value: &str) -> String {
         let mut all = self.0.clone();
         all.insert(name.to_owned(), value.to_owned());
-        let pairs: Vec<String> =
-            all.iter().map(|(name, value)| format!("{}={}", encode(name), encode(value))).collect();
-        format!("?{}", pairs.join("&"))
+        format!("?{}", form_urlencoded::Serializer::new(String::new()).extend_pairs(all).finish())
     }
 }
 
 pub(super) fn encode(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    text.bytes()
-        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
-}
-
-/// Percent-decodes text. Like a browser, it keeps a percent sign that does not start an escape.
-fn decode(text: &str) -> String {
-    let text = text.replace('+', " ");
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        let escape =
-            part.split_at_checked(2).and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        let (byte, rest) = escape.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
 #[cfg(test)]

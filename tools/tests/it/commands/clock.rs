@@ -85,6 +85,20 @@ fn retention_ignores_a_clock_jump_until_an_operator_accepts_it() {
 }
 
 #[test]
+fn the_admin_client_ignores_proxy_variables() {
+    let world = World::with("0", &["admin.listen=127.0.0.1:0"]);
+    let admin = world.broker.admin().expect("admin.listen is set").to_string();
+    let silent_proxy = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.env("ALL_PROXY", format!("http://{}", silent_proxy.local_addr().expect("an address")));
+    command.env_remove("NO_PROXY").env_remove("no_proxy");
+    let said = said(command.args(["clock", "--admin", &admin]).output().expect("the binary runs"));
+
+    assert_eq!(said.code, Some(0), "{}", said.err);
+}
+
+#[test]
 fn unreachable_admin_endpoint_gives_a_one_line_error() {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ringlog"));
     let said = said(command.args(["clock", "--admin", "127.0.0.1:1"]).output().expect("the binary runs"));
