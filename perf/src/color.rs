@@ -51,7 +51,7 @@ pub fn in_colour(verdict: VerdictStyle, word: impl Display) -> String {
 /// Returns the display width of `text`, ignoring colour escape sequences.
 #[must_use]
 pub fn columns(text: &str) -> usize {
-    anstream::adapter::strip_str(text).map(|part| part.chars().count()).sum()
+    console::measure_text_width(text)
 }
 
 #[cfg(test)]

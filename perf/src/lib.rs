@@ -16,13 +16,14 @@
 //! | `certificate` | A temporary certificate for brokers that a benchmark starts |
 //! | `color` | Coloured terminal output |
 //! | `default_dirs` | Default directories for reports, data and noise floors |
+//! | [`layout`] | Aligned columns and wrapped lines for the terminal |
 //! | [`printable`] | Escaping of untrusted text for the terminal |
 //! | `process` | Signalling and waiting for child processes |
 //! | [`quantity`] | Parsing of durations, sizes and other option values |
 //! | `scratch` | Temporary data directories and their cleanup |
 //! | `stdio` | `println!` and related macros that escape control characters and tolerate a closed terminal |
 //! | [`stop`] | Ctrl-C, SIGTERM and SIGHUP handling |
-//! | [`text`] | Decoding of UTF-8 and UTF-16 input |
+//! | [`text`] | Reading of text files |
 //! | `topology` | The physical core and NUMA node of each CPU |
 //!
 //! This crate is a client: it runs brokers as separate processes and talks to them through the Kafka protocol and the
@@ -49,6 +50,7 @@ pub mod deploy;
 pub mod exit;
 pub mod floors;
 pub mod judge;
+pub mod layout;
 pub mod printable;
 mod process;
 pub mod quantity;

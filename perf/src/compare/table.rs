@@ -3,6 +3,8 @@
 use std::fmt::Write;
 
 use super::metric_comparison::{MetricComparison, RatioKind};
+use crate::color::columns;
+use crate::layout::TableLayout;
 use crate::report::units;
 
 /// Index of the noise floor column. Comparisons with another broker omit it, because that broker's noise is not
@@ -56,15 +58,15 @@ impl Table<'_> {
         let mut rows: Vec<[String; 7]> =
             std::iter::once(self.heads()).chain(self.rows.iter().map(|row| self.cells(row))).collect();
         let noise = (self.says == RatioKind::TimesBetter).then_some(NOISE);
-        let wide = aligned(&rows, |column| Some(column) != noise);
-        let longest = wide.lines().map(|line| line.chars().count()).max().unwrap_or(0);
+        let wide = with_columns(&rows, |column| Some(column) != noise);
+        let longest = wide.lines().map(columns).max().unwrap_or(0);
         if width.is_none_or(|width| longest <= width) {
             return (wide, false);
         }
         for finding in rows.iter_mut().map(|row| &mut row[6]) {
             finding.truncate(finding.find(" (").unwrap_or(finding.len()));
         }
-        (aligned(&rows, |column| !WIDE_ONLY.contains(&column)), true)
+        (with_columns(&rows, |column| !WIDE_ONLY.contains(&column)), true)
     }
 
     /// Renders the table as Markdown, for a pull request.
@@ -79,25 +81,12 @@ impl Table<'_> {
 }
 
 /// Renders the columns that `shown` selects, with text aligned left and numbers aligned right.
-fn aligned(rows: &[[String; 7]], shown: impl Fn(usize) -> bool) -> String {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..7).map(width).collect();
-    let mut out = String::new();
-    for row in rows {
-        let mut line = String::from(" ");
-        for (column, (cell, width)) in
-            row.iter().zip(&widths).enumerate().filter(|(column, _)| shown(*column))
-        {
-            let _ = if matches!(column, 0 | 6) {
-                write!(line, "{cell:width$}  ")
-            } else {
-                write!(line, "{cell:>width$}  ")
-            };
-        }
-        out.push_str(line.trim_end());
-        out.push('\n');
-    }
-    out
+fn with_columns(rows: &[[String; 7]], shown: impl Fn(usize) -> bool) -> String {
+    let selected: Vec<usize> = (0..7).filter(|&column| shown(column)).collect();
+    let select = |row: &[String; 7]| selected.iter().map(|&column| row[column].clone()).collect();
+    let cells: Vec<Vec<String>> = rows.iter().map(select).collect();
+
+    TableLayout { indent: 1, right_aligned: 1..selected.len() - 1, width: None }.render(&cells)
 }
 
 /// Escapes text so that Markdown shows it literally, on one line.

@@ -1,10 +1,7 @@
 //! Writes headings, tables and notes as plain text or as Markdown.
 
-use std::fmt::Write;
-
-use console::{Alignment, measure_text_width, pad_str};
-
 use super::table::in_markdown;
+use crate::layout::TableLayout;
 
 /// The maximum number of notes to print, which keeps a CI comment readable. The JSON output has all notes.
 const NOTES_MAX: usize = 100;
@@ -53,30 +50,20 @@ impl TextFormat {
     ) -> String {
         let mut cells: Vec<Vec<String>> = vec![headings.iter().map(|heading| self.escape(heading)).collect()];
         cells.extend(rows.map(|row| row.iter().map(|cell| self.escape(cell)).collect()));
-        let width =
-            |column: usize| cells.iter().map(|row| measure_text_width(&row[column])).max().unwrap_or(0);
-        let widths: Vec<usize> = (0..headings.len()).map(width).collect();
-        let pad = |(column, cell): (usize, &String)| {
-            let alignment = if column < text_columns { Alignment::Left } else { Alignment::Right };
-            format!("  {}", pad_str(cell, widths[column], alignment, None))
-        };
-        let mut out = String::new();
-        for (index, row) in cells.iter().enumerate() {
-            let _ = match self {
-                Self::Plain => {
-                    writeln!(out, "{}", row.iter().enumerate().map(pad).collect::<String>().trim_end())
-                }
-                Self::Markdown => writeln!(out, "| {} |", row.join(" | ")),
-            };
-            if index == 0 && self == Self::Markdown {
-                let _ = writeln!(
-                    out,
-                    "|{}{}",
-                    "---|".repeat(text_columns),
-                    "--:|".repeat(row.len() - text_columns)
+
+        let right_aligned = text_columns..headings.len();
+        let out = match self {
+            Self::Plain => TableLayout { indent: 2, right_aligned, width: None }.render(&cells),
+            Self::Markdown => {
+                let mut lines: Vec<String> =
+                    cells.iter().map(|row| format!("| {} |\n", row.join(" | "))).collect();
+                lines.insert(
+                    1,
+                    format!("|{}{}\n", "---|".repeat(text_columns), "--:|".repeat(right_aligned.len())),
                 );
+                lines.concat()
             }
-        }
+        };
         out + "\n"
     }
 }

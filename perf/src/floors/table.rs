@@ -1,43 +1,40 @@
 //! Formats the hardware test results for a terminal.
 
-use std::fmt::Write;
-
-use crate::report::data::{FloorGroup, FloorUnit, Floors};
+use crate::layout::TableLayout;
+use crate::report::data::{Floor, FloorGroup, FloorUnit, Floors};
 use crate::report::units;
+
+/// The headings of the columns that follow the group and the test.
+const HEADINGS: [&str; 8] = ["", "p50", "p90", "p99", "p99.9", "p99.99", "max", "(µs)"];
 
 /// Formats one line per test, with its main result and its latency percentiles in microseconds. A percentile with too
 /// few samples is shown as `-`.
 #[must_use]
 pub fn table(floors: &Floors) -> String {
-    let mut out = String::new();
-    let wide = floors.rows.iter().map(|row| row.label.chars().count()).max().unwrap_or(0);
-    let mut last = None;
-    for row in &floors.rows {
-        if last != Some(row.group) {
-            let _ = write!(out, "{:10}{:wide$}  {:>14}", heading(row.group), "", "");
-            for head in ["p50", "p90", "p99", "p99.9", "p99.99", "max"] {
-                let _ = write!(out, "{head:>9}");
-            }
-            out.push_str("   (µs)\n");
-            last = Some(row.group);
-        }
-        let value = match row.unit {
-            FloorUnit::MbPerS => units::grouped(row.value.round() as u64),
-            FloorUnit::P50Us | FloorUnit::Ratio => units::significant(row.value),
-        };
-        let _ = write!(out, "{:10}{:wide$}  {value:>9} {:4}", "", row.label, row.unit.word());
-        if let Some(latency) = &row.latency_us {
-            for value in latency.ladder().into_iter().chain([Some(latency.max)]) {
-                let value = value.map_or_else(|| "-".to_string(), units::significant);
-                let _ = write!(out, "{value:>9}");
-            }
-        }
-        if let Some(tail) = row.tail_ratio {
-            let _ = write!(out, "   p99.99/p50 {}", units::significant(tail));
-        }
-        out.push('\n');
+    let mut rows = Vec::new();
+    for group in floors.rows.chunk_by(|a, b| a.group == b.group) {
+        rows.push([heading(group[0].group), ""].into_iter().chain(HEADINGS).map(str::to_owned).collect());
+        rows.extend(group.iter().map(cells));
     }
-    out
+    TableLayout { right_aligned: 2..9, ..TableLayout::default() }.render(&rows)
+}
+
+fn cells(row: &Floor) -> Vec<String> {
+    let value = match row.unit {
+        FloorUnit::MbPerS => units::grouped(row.value.round() as u64),
+        FloorUnit::P50Us | FloorUnit::Ratio => units::significant(row.value),
+    };
+    let mut cells = vec![String::new(), row.label.clone(), format!("{value} {:4}", row.unit.word())];
+
+    if let Some(latency) = &row.latency_us {
+        let values = latency.ladder().into_iter().chain([Some(latency.max)]);
+        cells.extend(values.map(|value| value.map_or_else(|| "-".to_string(), units::significant)));
+    }
+    if let Some(tail) = row.tail_ratio {
+        cells.resize(9, String::new());
+        cells.push(format!("p99.99/p50 {}", units::significant(tail)));
+    }
+    cells
 }
 
 fn heading(group: FloorGroup) -> &'static str {

@@ -5,7 +5,8 @@ use std::io;
 use anstream::{AutoStream, ColorChoice};
 use console::Term;
 
-use crate::color::{VerdictStyle, in_colour};
+use crate::color::{VerdictStyle, columns, in_colour};
+use crate::layout::wrap;
 
 /// Indentation of continuation lines, unless they align with the line's second column.
 const INDENT: usize = 4;
@@ -80,37 +81,14 @@ pub fn note(line: &str) {
 
 /// Wraps lines longer than `width` at word boundaries.
 fn fitted(text: &str, width: usize) -> String {
-    let mut out = String::with_capacity(text.len());
-    for line in text.split_inclusive('\n') {
-        let (mut rest, end) = line.strip_suffix('\n').map_or((line, ""), |line| (line, "\n"));
+    let fit = |line: &str| {
         // Leave commands to the terminal's soft wrapping, so that they can be copied as one line.
-        if rest.trim_start().starts_with(COMMAND) {
-            out.push_str(line);
-            continue;
+        if columns(line) <= width || line.trim_start().starts_with(COMMAND) {
+            return line.to_owned();
         }
-        let indent = indent(rest).min(width / 2);
-        let mut room = width;
-        while rest.chars().count() > room {
-            let Some(at) = last_gap(rest, room) else { break };
-            out.push_str(rest[..at].trim_end());
-            out.push('\n');
-            out.push_str(&" ".repeat(indent));
-            rest = rest[at..].trim_start();
-            room = width - indent;
-        }
-        out.push_str(rest);
-        out.push_str(end);
-    }
-    out
-}
-
-/// Returns the byte position of the last space within `room` characters, ignoring leading spaces. If no word fits,
-/// returns that of the first space.
-fn last_gap(line: &str, room: usize) -> Option<usize> {
-    let start = line.len() - line.trim_start().len();
-    let gaps = || line.char_indices().enumerate().filter(|(_, (at, c))| *c == ' ' && *at > start);
-    let fits = gaps().take_while(|(characters, _)| *characters <= room).last();
-    fits.or_else(|| gaps().next()).map(|(_, (at, _))| at)
+        wrap(line, width, indent(line).min(width / 2))
+    };
+    text.split('\n').map(fit).collect::<Vec<_>>().join("\n")
 }
 
 fn indent(line: &str) -> usize {

@@ -236,7 +236,7 @@ impl ClusterStatus {
         let mut out = format!("cluster {}\n{}", self.id.as_deref().unwrap_or("-"), self.brokers(room));
         out.push_str(&self.controllers_table(room));
         let mut say = |line: String| {
-            let _ = writeln!(out, "{}", folded(&line, " ", room));
+            let _ = writeln!(out, "{}", folded(&line, room));
         };
         for (node, cores) in self.leads_by_core.iter().filter(|(_, cores)| cores.len() > 1) {
             say(format!("leaders per core on broker {node}: {}", list(cores).replace(',', " + ")));

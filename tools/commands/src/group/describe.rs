@@ -43,7 +43,7 @@ fn print_one(view: &GroupDescription) {
         view.lag_seconds().map(|s| format!(" ({s:.1} s)")).unwrap_or_default(),
     );
     let room = terminal_columns();
-    println!("{}", folded(&printable(&lead), " · ", room));
+    println!("{}", folded(&printable(&lead), room));
     if !view.rows.is_empty() {
         print!("{}", partitions(view, room));
     }

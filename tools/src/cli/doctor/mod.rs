@@ -156,7 +156,7 @@ fn text(findings: &[Finding]) -> String {
         painted_table(terminal_columns(), &["CONDITION", "REQUIRED", "CURRENT", "SEVERITY", "PASSED"], &rows);
     for failed in findings.iter().filter(|f| !f.passed && !f.fix.is_empty()) {
         let fix = format!("{}: {}", failed.condition, failed.fix);
-        out.push_str(&format!("\n{}", folded(&fix, " ", terminal_columns())));
+        out.push_str(&format!("\n{}", folded(&fix, terminal_columns())));
     }
     if findings.iter().any(|f| !f.passed && !f.fix.is_empty()) {
         out.push('\n');
