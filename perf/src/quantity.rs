@@ -8,7 +8,7 @@ use base::record::Codec;
 use load::plan::{Acks, Sizes, Stage, TransactionSize, WeightedSize};
 use serde::de::{Deserialize, Deserializer, Visitor};
 
-/// A duration such as `30s`, `500ms`, `2m` or `1h`. A bare number means seconds.
+/// A duration such as `30s`, `500ms`, `1.5h` or `1m30s`. A bare number means seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DurationArg(pub Duration);
 
@@ -92,9 +92,6 @@ const BYTE_UNITS: [(&str, u64); 11] = [
     ("", 1),
 ];
 
-const TIME_UNITS: [(&str, f64); 6] =
-    [("ms", 1e-3), ("us", 1e-6), ("s", 1.0), ("m", 60.0), ("h", 3600.0), ("", 1.0)];
-
 /// Splits `12.5MiB` into its number and its unit in lower case.
 fn split(text: &str) -> Option<(f64, String)> {
     let text = text.trim();
@@ -103,15 +100,24 @@ fn split(text: &str) -> Option<(f64, String)> {
     Some((number, text[at..].trim().to_ascii_lowercase()))
 }
 
+/// Returns `number` times a unit of time, which defaults to seconds. Unlike humantime, this rounds to nanoseconds,
+/// because scripts compute values such as `0.30000000000000004s`.
+fn scaled(number: f64, unit: &str) -> Option<Duration> {
+    let unit = if unit.is_empty() { "s" } else { unit };
+    let one = humantime::parse_duration(&format!("1{unit}")).ok()?;
+    Duration::try_from_secs_f64(number * one.as_secs_f64()).ok()
+}
+
 impl FromStr for DurationArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<DurationArg, String> {
-        let parsed = split(text).and_then(|(number, unit)| {
-            let (_, seconds) = TIME_UNITS.iter().find(|(name, _)| *name == unit)?;
-            Duration::try_from_secs_f64(number * seconds).ok()
-        });
-        parsed.map(DurationArg).ok_or_else(|| format!("{text:?} is not a time; write 30s, 500ms or 2m"))
+        // Units are read in lower case, because humantime would read `5M` as five months.
+        let duration = match split(text) {
+            Some((number, unit)) if unit.chars().all(char::is_alphabetic) => scaled(number, &unit),
+            _ => humantime::parse_duration(&text.to_ascii_lowercase()).ok(),
+        };
+        duration.map(DurationArg).ok_or_else(|| format!("{text:?} is not a time; write 30s, 500ms or 1m30s"))
     }
 }
 
@@ -451,11 +457,27 @@ mod tests {
 
     #[test]
     fn durations_with_units_are_parsed() {
-        let cases = [("30s", 30_000), ("500ms", 500), ("2m", 120_000), ("1.5s", 1_500), ("7", 7_000)];
+        let cases = [
+            ("30s", 30_000),
+            ("500ms", 500),
+            ("2m", 120_000),
+            ("1.5s", 1_500),
+            ("7", 7_000),
+            ("0.25", 250),
+            (".5s", 500),
+            ("1.5h", 5_400_000),
+            ("2_000us", 2),
+            ("10 S", 10_000),
+            ("5M", 300_000),
+            ("0.30000000000000004s", 300),
+            ("1m30s", 90_000),
+            ("2M30S", 150_000),
+            ("1d 12h", 129_600_000),
+        ];
         for (text, ms) in cases {
             assert_eq!(text.parse::<DurationArg>().map(|s| s.0.as_millis()), Ok(ms), "{text}");
         }
-        for bad in ["", "s", "-3s", "3 weeks", "1e400s"] {
+        for bad in ["", "s", "-3s", "-3", "3 fortnights", "1e400s", "inf", "nan", "1m30", "1,5s"] {
             assert!(bad.parse::<DurationArg>().is_err(), "{bad}");
         }
     }

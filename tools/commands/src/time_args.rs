@@ -4,6 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use load::clock::wall_ms;
+use metadata::config::iso_duration;
 use perf::bench::quantity::DurationArg;
 use perf::report::calendar::{parse_unix_ms, utc};
 
@@ -92,54 +93,12 @@ impl FromStr for TimeAgoArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<TimeAgoArg, String> {
-        let seconds = match text.strip_prefix(['P', 'p']) {
-            Some(iso) => iso_seconds(&iso.to_ascii_uppercase()),
-            // First try the duration syntax of the benchmark commands, which also accepts a plain number.
-            None => match text.parse::<DurationArg>() {
-                Ok(span) => return Ok(TimeAgoArg(span.0)),
-                Err(_) => human_seconds(text),
-            },
-        };
-        seconds.and_then(|s| Duration::try_from_secs_f64(s).ok()).map(TimeAgoArg).ok_or_else(|| {
+        let duration =
+            iso_duration::parse(text).or_else(|| text.parse().ok().map(|DurationArg(short)| short));
+        duration.map(TimeAgoArg).ok_or_else(|| {
             format!("{text:?} is not a valid duration; examples: 90s, 2h, 1h30m, 7d, PT1H30M, P7D")
         })
     }
-}
-
-/// Parses a sequence of numbers with units, such as `1h30m`, `7d` or `1d 12h`, into seconds.
-fn human_seconds(text: &str) -> Option<f64> {
-    const UNITS: [(&str, f64); 6] =
-        [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3_600.0), ("d", 86_400.0), ("w", 604_800.0)];
-    let (mut total, mut rest) = (0.0, text.trim());
-    while !rest.is_empty() {
-        let (count, behind) = rest.split_at(rest.find(|c: char| c.is_ascii_alphabetic())?);
-        let end = behind.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(behind.len());
-        let (_, seconds) = UNITS.iter().find(|(unit, _)| *unit == &behind[..end])?;
-        total += count.trim().parse::<f64>().ok().filter(|n| *n >= 0.0)? * seconds;
-        rest = behind[end..].trim_start();
-    }
-    (total > 0.0).then_some(total)
-}
-
-fn iso_seconds(text: &str) -> Option<f64> {
-    let (date, time) = text.split_once('T').unwrap_or((text, ""));
-    if date.is_empty() && time.is_empty() {
-        return None;
-    }
-    let sum = |text: &str, units: &[(char, f64)]| -> Option<f64> {
-        let (mut total, mut rest) = (0.0, text);
-        while let Some(at) = rest.find(|c: char| c.is_ascii_alphabetic()) {
-            let (_, seconds) = units.iter().find(|(unit, _)| rest[at..].starts_with(*unit))?;
-            let count: f64 = rest[..at].parse().ok()?;
-            total += count * seconds;
-            rest = &rest[at + 1..];
-        }
-        rest.is_empty().then_some(total)
-    };
-    let days = sum(date, &[('W', 604_800.0), ('D', 86_400.0)])?;
-    let clock = sum(time, &[('H', 3_600.0), ('M', 60.0), ('S', 1.0)])?;
-    let total = days + clock;
-    (total.is_finite() && total >= 0.0).then_some(total)
 }
 
 #[cfg(test)]

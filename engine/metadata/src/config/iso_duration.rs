@@ -1,10 +1,11 @@
-//! Parses ISO 8601 durations of the form `PnDTnHnMn.nS`, which Kafka uses for `by_duration`.
+//! Parses ISO 8601 durations of the form `PnDTnHnMn.nS`, which Kafka uses for `by_duration` and `--by-duration`.
 
 use std::time::Duration;
 
 /// Parses a duration. Returns `None` if the text is malformed or negative, or if the duration in milliseconds does
 /// not fit in a timestamp.
-pub(super) fn parse(text: &str) -> Option<Duration> {
+#[must_use]
+pub fn parse(text: &str) -> Option<Duration> {
     let text = text.to_ascii_uppercase();
     let text = text.strip_prefix('P').filter(|rest| !rest.is_empty() && !rest.ends_with('T'))?;
     let (date, time) = text.split_once('T').unwrap_or((text, ""));

@@ -33,7 +33,7 @@ pub mod group_overrides;
 mod ignored_defs;
 mod inherit;
 mod interbroker_security;
-mod iso_duration;
+pub mod iso_duration;
 mod layers;
 mod listener;
 mod liveness;
