@@ -191,7 +191,11 @@ impl AdminEndpoint {
             ureq::Error::Timeout(_) => ErrorKind::TimedOut.into(),
             error => error.into_io(),
         };
+        let tls_error = source.get_ref().and_then(|cause| cause.downcast_ref());
+        let is_plaintext = matches!(tls_error, Some(auth::rustls::Error::InvalidMessage(_)));
+
         let advice = match source.kind() {
+            _ if is_plaintext => "that port does not use TLS, so omit https://",
             ErrorKind::InvalidData | ErrorKind::ConnectionReset if self.tls.is_some() => {
                 "check the CA and client certificate given with -X or --command-config"
             }
