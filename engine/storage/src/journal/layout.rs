@@ -147,8 +147,8 @@ impl FileHeader {
         header
     }
 
-    /// Marks the file as one that may contain state entries (partition snapshots), so that releases without support
-    /// for them reject the file.
+    /// Marks the file as one that may contain state entries (partition snapshots), so that startup can skip the
+    /// other files when it looks for them.
     #[must_use]
     pub fn with_states(mut self) -> FileHeader {
         self.magic = FILE_MAGIC_STATES;
@@ -507,19 +507,8 @@ impl EntryHeader {
     }
 }
 
-/// The name of a guard file that exists while a core has journal files for relaxed topics (the relaxed lane). Older
-/// releases would ignore the records in those files. They take the guard for a journal file in a newer format, and so
-/// refuse to start.
-pub const LANE_GUARD_NAME: &str = "journal-99999999";
-
-/// Returns the contents of the file named [`LANE_GUARD_NAME`].
-#[must_use]
-pub fn lane_guard() -> Vec<u8> {
-    let mut block =
-        b"RLJRNL03\nThis core has a relaxed journal lane. Shut down cleanly before a downgrade.\n".to_vec();
-    block.resize(BLOCK, 0);
-    block
-}
+/// A marker that releases up to 0.3.0 kept beside the relaxed lane. It is not a journal file, and startup removes it.
+pub(crate) const OBSOLETE_MARKER_NAME: &str = "journal-99999999";
 
 fn file_prefix(lane: Lane) -> &'static str {
     match lane {
@@ -541,7 +530,7 @@ pub fn file_number(name: &str) -> Option<u32> {
     Lane::ALL.into_iter().find_map(|lane| {
         let digits = name
             .strip_prefix(file_prefix(lane))
-            .filter(|digits| digits.len() == 8 && name != LANE_GUARD_NAME)
+            .filter(|digits| digits.len() == 8 && name != OBSOLETE_MARKER_NAME)
             .filter(|digits| digits.bytes().all(|digit| digit.is_ascii_digit()))?;
         Some(lane.first_file() + digits.parse::<u32>().ok()?)
     })

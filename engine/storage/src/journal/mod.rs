@@ -38,10 +38,11 @@ pub use builder::{BatchStorage, FrameBuilder, FrameEntry, NoMemory, SealedFrame}
 pub use extent::{BlockSplit, Extent, ExtentView};
 pub use high_watermark::HighWatermarkEntry;
 pub use lane::{Lane, LanePosition, PerLane};
+pub(crate) use layout::OBSOLETE_MARKER_NAME;
 pub use layout::{
     BatchPlacement, ENTRY_BYTES, EntryHeader, EntryKind, FILE_HEADER_BYTES, FRAME_BYTES_MAX,
-    FRAME_HEADER_BYTES, FileHeader, FrameHeader, LANE_GUARD_NAME, file_name, file_number, files_between,
-    lane_guard, may_belong_to_core, next_incarnation,
+    FRAME_HEADER_BYTES, FileHeader, FrameHeader, file_name, file_number, files_between, may_belong_to_core,
+    next_incarnation,
 };
 pub use log_ends::LogEnd;
 pub use reframe::reframe;

@@ -189,9 +189,8 @@ impl<D: Disk> Shard<D> {
         Ok(!self.inner.backlog.needs_checkpoint() || self.inner.checkpointer.checkpoint_both().await?)
     }
 
-    /// Removes the relaxed journal lane and the fully backfilled journal files from both checkpoints, so that older
-    /// releases can open the directory. The latest checkpoint must cover the whole journal. Returns false if a
-    /// segment cannot be written.
+    /// Removes the relaxed journal lane and the fully backfilled journal files from both checkpoints, so that their
+    /// space is freed. The latest checkpoint must cover the whole journal. Returns false if a segment cannot be written.
     async fn release_journal_files(&self) -> DiskResult<bool> {
         if !self.inner.journal.has_relaxed_files() {
             return self.release_backlog_files().await;

@@ -9,7 +9,7 @@ use super::components::Shard;
 use super::context::counters::ShardStats;
 use super::context::settings::ShardSettings;
 use super::maintenance::scrubber::state::ScrubLimits;
-use crate::journal::Lane;
+use crate::journal::{Lane, OBSOLETE_MARKER_NAME};
 
 impl<D: Disk> Shard<D> {
     /// Applies `settings` to a recovered shard and makes it ready to serve. The first journal file is preallocated
@@ -55,6 +55,9 @@ impl<D: Disk> Shard<D> {
         for entry in self.inner.env.disk.list(&dir).await? {
             if self.inner.remover.queue_if_obsolete(&entry) {
                 continue;
+            }
+            if entry.name.base() == OBSOLETE_MARKER_NAME {
+                self.inner.env.disk.remove(&entry.name).await?;
             }
             self.inner.journal.adopt(&entry);
         }

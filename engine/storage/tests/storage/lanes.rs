@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use ::storage::journal::LANE_GUARD_NAME;
 use ::storage::shard::{DeleteRecords, Shard, SpaceLimits};
-use base::io::DiskOp;
+use base::io::{Disk, DiskOp, FileName};
 use base::record::{BatchBuilder, Codec};
 use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use metadata::config::TopicSettings;
@@ -50,7 +49,7 @@ fn recovered(world: &World, index: i32) -> u8 {
 }
 
 fn lane_files(world: &World) -> usize {
-    world.files(|name| name.contains("journal-relaxed-") || name.ends_with(LANE_GUARD_NAME)).len()
+    world.files(|name| name.contains("journal-relaxed-")).len()
 }
 
 #[test]
@@ -291,6 +290,20 @@ fn relaxed_batches_after_a_truncation_survive_a_kill() {
 }
 
 #[test]
+fn marker_of_the_relaxed_lane_is_removed_and_the_lane_is_recovered() {
+    const MARKER: &str = "cores/0/journal-99999999";
+    let world = World::new(1);
+    world.run(async |w| {
+        send(&w, &open(&w).await, RELAXED, 0..2).await;
+        w.disk(1 << 20).replace(&FileName::new(MARKER), b"RLJRNL03\n".to_vec()).await.expect("written");
+    });
+    world.kill();
+
+    assert_eq!(recovered(&world, RELAXED), 2);
+    assert!(world.file_names(|name| name == MARKER).is_empty());
+}
+
+#[test]
 fn relaxed_journal_files_exist_only_from_first_use_until_a_clean_shutdown() {
     let world = World::new(1);
     for fill in 0..2 {
@@ -299,7 +312,7 @@ fn relaxed_journal_files_exist_only_from_first_use_until_a_clean_shutdown() {
             send(&w, &shard, DURABLE, 0..1).await;
             assert_eq!(lane_files(&w), 0);
             send(&w, &shard, RELAXED, fill..fill + 1).await;
-            assert_eq!(lane_files(&w), 2);
+            assert_eq!(lane_files(&w), 1);
         });
         world.kill();
         world.run(async |w| open(&w).await.close(w.now()).await.expect("closed"));

@@ -360,9 +360,8 @@ fn log_can_be_truncated_at_the_start_of_a_corrupt_range() {
     });
 }
 
-/// An older release skips unknown journal entries, so it would ignore the truncation.
 #[test]
-fn journal_uses_the_newer_format_only_after_a_truncation() {
+fn journal_file_is_marked_as_holding_states_only_after_a_truncation() {
     let magics = |world: &World| {
         let journals = world.files(|name| name.contains("/journal-"));
         journals.into_iter().map(|(_, bytes)| bytes[..8].to_vec()).collect::<Vec<_>>()

@@ -69,8 +69,6 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("flush journal", &[(First, 1), (Load, 60)]),
     // A clean shutdown removes the journal files of relaxed topics.
     ("remove journal", &[(Stop, 2)]),
-    // This step writes the guard file that accompanies the journal files of relaxed topics.
-    ("replace journal", &[(First, 1)]),
     ("replace map", &[(Backfill, 1)]),
     ("rename map", &[(Backfill, 1)]),
     ("open checkpoint", &[(First, 2)]),

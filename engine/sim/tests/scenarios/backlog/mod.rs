@@ -8,7 +8,7 @@ mod low_space;
 use std::ops::Range;
 use std::time::Duration;
 
-use ::storage::shard::{Shard, ShardSettings, SpaceLimits};
+use ::storage::shard::{Checkpoint, Shard, ShardSettings, SpaceLimits};
 use base::io::{Disk, FileName, Open};
 use base::record::HEADER_BYTES;
 use base::{LeaderEpoch, Offset, Site, decide};
@@ -87,7 +87,7 @@ fn assert_no_backlog_on_disk(world: &World) {
     assert!(!world.has_file(|name| name.contains("/map-")));
     assert!(world.file_names(|name| name.contains("/journal-")).len() <= 5);
     for (name, bytes) in world.files(|name| name.contains("/checkpoint-")) {
-        assert!(bytes.starts_with(b"RLCHKPT1"), "older releases refuse {name}");
+        assert!(Checkpoint::decode(&bytes).is_some_and(|read| read.retained.is_empty()), "{name}");
     }
 }
 
@@ -141,7 +141,7 @@ fn clean_stop_completes_the_segments_unless_the_backlog_is_unlimited() {
         world
             .files(|name| name.contains("/checkpoint-"))
             .iter()
-            .all(|(_, bytes)| bytes.starts_with(b"RLCHKPT4"))
+            .all(|(_, bytes)| Checkpoint::decode(bytes).is_some_and(|read| !read.retained.is_empty()))
     );
     let served = world.run(async |w| {
         let shard = open(&w).await;

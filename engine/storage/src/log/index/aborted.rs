@@ -101,12 +101,6 @@ impl AbortedIndexes {
         self.0.is_empty()
     }
 
-    /// Returns whether the encoding includes checksums.
-    #[must_use]
-    pub fn has_sums(&self) -> bool {
-        self.0.values().any(|index| index.sums.has_any())
-    }
-
     /// Records the index of the newly closed segment at `base`.
     pub fn close(&mut self, base: Offset, index: AbortedIndex) {
         match index.entries {

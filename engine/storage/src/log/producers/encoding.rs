@@ -38,13 +38,12 @@ use crate::log::cursor::Cursor;
 
 const VERSION: u8 = 1;
 const VERSION_WITH_TRANSACTIONS: u8 = 2;
-/// Releases that support only version 1 reject a table with more producers than this.
+/// Version 1 is the compact form of a table without transactions, and has at most this many producers.
 const PRODUCERS_IN_VERSION_1: usize = 4096;
 const ENTRY_BYTES_MIN: usize = 31;
 const ENDED_BYTES_MIN: usize = 47;
 
-/// Stored instead of a transaction's first offset if no transaction is open. Older releases take any negative value
-/// to mean that.
+/// Stored instead of a transaction's first offset if no transaction is open.
 const NO_TRANSACTION: i64 = -1;
 
 /// Like `NO_TRANSACTION`, but also records that this log has the producer's current epoch from sequence number 0 on.
@@ -62,7 +61,7 @@ const MARKER: u8 = 2;
 const WHAT: &str = "producer table";
 
 impl ProducerTable {
-    /// Returns whether the table needs encoding version 2, which releases without transaction support cannot read.
+    /// Returns whether the table needs encoding version 2.
     #[must_use]
     pub fn is_of_version_2(&self) -> bool {
         self.has_transactions() || self.len() > PRODUCERS_IN_VERSION_1

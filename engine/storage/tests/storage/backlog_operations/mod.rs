@@ -21,7 +21,7 @@ use metadata::config::{CleanerSettings, Cleanup, TopicSettings};
 use sim_machine::script::key;
 use sim_machine::{SimDisk, World};
 use storage::partition::Role;
-use storage::shard::{AppendPurpose, DeleteRecords, Shard};
+use storage::shard::{AppendPurpose, Checkpoint, DeleteRecords, Shard};
 
 async fn delete_before(shard: &Shard<SimDisk>, offset: i64) {
     let request = DeleteRecords { key: key(0), before: Some(Offset(offset)) };
@@ -193,7 +193,7 @@ fn segment_copied_from_the_leader_is_appended_after_deferred_records() {
 }
 
 #[test]
-fn clean_shutdown_backfills_segments_and_writes_version_1_checkpoints() {
+fn clean_shutdown_backfills_segments_and_retains_no_journal_file() {
     let stop = async |w: &World| close(w, &open(w).await).await;
     crash_at_each_step(&with_backlog(0, 1), stop, async |w, _| {
         let shard = open(w).await;
@@ -201,7 +201,7 @@ fn clean_shutdown_backfills_segments_and_writes_version_1_checkpoints() {
         assert_unchanged(&shard, 1).await;
         close(w, &shard).await;
         for (name, bytes) in w.files(|name| name.contains("/checkpoint-")) {
-            assert!(bytes.starts_with(b"RLCHKPT1"), "{name}");
+            assert!(Checkpoint::decode(&bytes).is_some_and(|read| read.retained.is_empty()), "{name}");
         }
     });
 }

@@ -8,7 +8,7 @@ use base::io::{Disk, DiskResult, FileName};
 use base::{CoreId, Now};
 
 use super::numbering::restart_lanes;
-use crate::journal::{LANE_GUARD_NAME, LanePosition, PerLane, file_number};
+use crate::journal::{LanePosition, OBSOLETE_MARKER_NAME, PerLane, file_number};
 use crate::shard::components::Shard;
 use crate::shard::context::settings::CoreState;
 use crate::shard::disk::remover::state::obsolete_number;
@@ -44,7 +44,7 @@ pub(crate) async fn remove_journal<D: Disk>(disk: &D, core: CoreId) -> DiskResul
     let dir = FileName::core_dir(core);
     for entry in disk.list(&dir).await? {
         let name = entry.name.base();
-        if file_number(name).is_some() || name == LANE_GUARD_NAME || obsolete_number(name).is_some() {
+        if file_number(name).is_some() || name == OBSOLETE_MARKER_NAME || obsolete_number(name).is_some() {
             disk.remove(&entry.name).await?;
         }
     }

@@ -171,6 +171,8 @@ async fn replace_checkpoints<D: Disk>(
     let (mut bytes, included, incarnation) = (Vec::new(), evidence.sequence, evidence.incarnation);
     format::begin(&mut bytes);
     states.iter().for_each(|state| format::add(&mut bytes, state));
+    format::add_journal_section(&mut bytes, None, &[]);
+
     for generation in [1, 2].map(|step| evidence.checkpoint_generation + step) {
         let header =
             CheckpointHeader { core, generation, included, next_sequence: included + 1, incarnation };

@@ -5,7 +5,7 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 0–7 | magic: `RLCHKPT1` to `RLCHKPT4` |
+//! | 0–7 | magic: `RLCHKPT4` |
 //! | 8–15 | checkpoint generation; recovery uses the file with the higher one |
 //! | 16–17 | core |
 //! | 18–25 | sequence number of the last journal frame covered |
@@ -14,11 +14,10 @@
 //! | 42–49 | length of the partition data |
 //! | 50–53 | number of partitions |
 //! | 54–57 | CRC-32C of bytes 0–53 followed by the partition data |
-//! | … | partition data; in version 4 it ends with the `journal_section` |
+//! | … | partition data, which ends with the `journal_section` |
 //! | … | high watermarks (see `high_watermarks`), not included in the length above |
 //!
-//! Version 2 is written if a partition has flag 32 or producer state that version 1 cannot represent. Version 3 is
-//! written if a partition has `.txnindex` checksums. Version 4 is written while there is a backlog or a relaxed lane.
+//! Versions 1 to 3 are only read. They have the same layout, without the `journal_section`.
 //!
 //! Each partition is encoded as:
 //!
@@ -60,21 +59,10 @@ use crate::partition::deferred::DeferredRanges;
 use crate::partition::stored::PartitionState;
 use crate::shard::write::backlog::retained::RetainedFile;
 
-pub(crate) const MAGIC: [u8; 8] = *b"RLCHKPT1";
+const MAGIC: [u8; 8] = *b"RLCHKPT4";
 
-/// Marks a checkpoint with transaction state. Releases without transactions must reject it, because they would expose
-/// aborted records.
-const MAGIC_WITH_TRANSACTIONS: [u8; 8] = *b"RLCHKPT2";
-
-/// Marks a checkpoint with `.txnindex` checksums, which older releases would otherwise mistake for corruption.
-const MAGIC_WITH_CHECKSUMS: [u8; 8] = *b"RLCHKPT3";
-
-/// Marks a checkpoint of a core that has a journal backlog or a relaxed journal lane. Older releases must reject it,
-/// because they would lose the records stored there.
-const MAGIC_WITH_JOURNAL_SECTION: [u8; 8] = *b"RLCHKPT4";
-
-const MAGICS: [[u8; 8]; 4] =
-    [MAGIC, MAGIC_WITH_TRANSACTIONS, MAGIC_WITH_CHECKSUMS, MAGIC_WITH_JOURNAL_SECTION];
+/// The versions that can be read.
+const MAGICS: [[u8; 8]; 4] = [*b"RLCHKPT1", *b"RLCHKPT2", *b"RLCHKPT3", MAGIC];
 
 /// The position of the version digit in the magic. The bytes before it are the same in all versions.
 const VERSION_AT: usize = 7;
@@ -271,30 +259,18 @@ pub(crate) fn begin(out: &mut Vec<u8>) {
     out.resize(HEADER_BYTES, 0);
 }
 
-/// Appends a partition's state, raising the format version if the partition requires it.
+/// Appends a partition's state.
 pub(crate) fn add(out: &mut Vec<u8>, partition: &PartitionState) {
-    let has_checksums = partition.aborted.has_sums() || partition.index.aborted.has_sums();
-    let needed = match partition.has_transactions() {
-        _ if !partition.deferred.is_empty() => MAGIC_WITH_JOURNAL_SECTION,
-        true if has_checksums => MAGIC_WITH_CHECKSUMS,
-        true => MAGIC_WITH_TRANSACTIONS,
-        false => MAGIC,
-    };
-    out[VERSION_AT] = out[VERSION_AT].max(needed[VERSION_AT]);
     partition.encode(out);
 }
 
-/// Appends the section that describes the relaxed lane and the retained journal files, after the last partition. The
-/// section is omitted if an older format version suffices.
+/// Appends the section that describes the relaxed lane and the retained journal files. It must follow the last partition.
 pub(crate) fn add_journal_section(
     out: &mut Vec<u8>,
     relaxed: Option<LanePosition>,
     retained: &[RetainedFile],
 ) {
-    if relaxed.is_some() || !retained.is_empty() || out.starts_with(&MAGIC_WITH_JOURNAL_SECTION) {
-        out[VERSION_AT] = MAGIC_WITH_JOURNAL_SECTION[VERSION_AT];
-        journal_section::encode(out, relaxed, retained);
-    }
+    journal_section::encode(out, relaxed, retained);
 }
 
 /// Whether `bytes` starts with the magic of a supported checkpoint version.
@@ -370,7 +346,7 @@ impl Checkpoint {
             at += used;
             checkpoint.partitions.push(partition);
         }
-        if header.starts_with(&MAGIC_WITH_JOURNAL_SECTION) {
+        if header.starts_with(&MAGIC) {
             (checkpoint.relaxed, checkpoint.retained) = journal_section::decode(&body[at..])?;
             return Some(checkpoint);
         }
@@ -385,8 +361,8 @@ mod tests {
 
     #[test]
     fn a_file_that_ends_within_its_magic_is_not_from_a_newer_release() {
-        let (mut checkpoint, journal) = (MAGIC, crate::journal::lane_guard());
-        checkpoint[VERSION_AT..].fill(b'9');
+        let checkpoint = b"RLCHKPT9";
+        let journal = b"RLJRNL99";
 
         for length in 0..=MAGIC.len() {
             let is_whole = length == MAGIC.len();
@@ -411,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn checkpoint_uses_the_highest_format_version_that_any_partition_needs() {
+    fn every_version_of_a_checkpoint_is_read() {
         let head = CheckpointHeader {
             core: CoreId(0),
             generation: 1,
@@ -432,13 +408,17 @@ mod tests {
             ([&plain, &plain], b"RLCHKPT1"),
             ([&active, &plain], b"RLCHKPT2"),
             ([&closed, &active], b"RLCHKPT3"),
-            ([&active, &closed], b"RLCHKPT3"),
+            ([&active, &closed], b"RLCHKPT4"),
         ] {
             let mut out = Vec::new();
             begin(&mut out);
             states.iter().for_each(|state| add(&mut out, state));
+            if *magic == MAGIC {
+                add_journal_section(&mut out, None, &[]);
+            }
+            out[..MAGIC.len()].copy_from_slice(magic);
             seal(&mut out, &head, 2);
-            assert!(out.starts_with(magic));
+
             let read = Checkpoint::decode(&out).expect("the checkpoint is valid").partitions;
             assert!(read.iter().map(|state| &state.aborted).eq(states.map(|state| &state.aborted)));
         }
@@ -459,6 +439,7 @@ mod tests {
             let mut out = Vec::new();
             begin(&mut out);
             add(&mut out, &state);
+            add_journal_section(&mut out, None, &[]);
             seal(&mut out, &head, 1);
             Checkpoint::decode(&out)
         };

@@ -1,5 +1,5 @@
-//! The checkpoint trailer that stores the high watermarks of replicated partitions. Older releases ignore the trailer,
-//! and a checkpoint is valid without one.
+//! The checkpoint trailer that stores the high watermarks of replicated partitions. A checkpoint is valid
+//! without one.
 //!
 //! | bytes | field |
 //! |---|---|

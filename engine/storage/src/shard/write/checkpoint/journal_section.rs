@@ -1,5 +1,5 @@
-//! The checkpoint section for the relaxed lane and the retained journal files. It follows the partitions in version 4,
-//! and counts towards their length and checksum.
+//! The checkpoint section for the relaxed lane and the retained journal files. It follows the partitions, and
+//! counts towards their length and checksum.
 //!
 //! | bytes | field |
 //! |---|---|

@@ -25,8 +25,7 @@ use super::inventory::JournalInventory;
 use super::open_frame::OpenFrame;
 use super::progress::LaneProgress;
 use crate::journal::{
-    FILE_HEADER_BYTES, FileHeader, JournalFile, LANE_GUARD_NAME, Lane, PerLane, file_number, lane_guard,
-    next_incarnation,
+    FILE_HEADER_BYTES, FileHeader, JournalFile, Lane, PerLane, file_number, next_incarnation,
 };
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::causes::OfflineCause;
@@ -55,9 +54,6 @@ pub(crate) struct JournalRotator<D: Disk> {
     allows_state_entries: PerLane<Cell<bool>>,
     /// The relaxed lane's active file and its header block, while the header awaits its deferred flush.
     deferred_header: RefCell<Option<(D::File, D::Chunk)>>,
-    /// Whether the [guard file](crate::journal::LANE_GUARD_NAME) is durable. It keeps releases without a relaxed lane
-    /// from starting.
-    has_guard: Cell<bool>,
 }
 
 impl<D: Disk> JournalRotator<D> {
@@ -83,7 +79,6 @@ impl<D: Disk> JournalRotator<D> {
             incarnations: PerLane([incarnation, Lane::Relaxed.incarnation_base()].map(Cell::new)),
             allows_state_entries: PerLane::default(),
             deferred_header: RefCell::new(None),
-            has_guard: Cell::new(false),
         })
     }
 
@@ -100,16 +95,6 @@ impl<D: Disk> JournalRotator<D> {
     /// Whether the header of the lane's active file awaits its flush.
     pub(super) fn has_deferred_header(&self, lane: Lane) -> bool {
         lane == Lane::Relaxed && self.deferred_header.borrow().is_some()
-    }
-
-    /// Whether the guard file exists, which keeps releases without a relaxed lane from starting.
-    pub(super) fn has_guard(&self) -> bool {
-        self.has_guard.get()
-    }
-
-    /// Records that the relaxed lane's guard file already exists from an earlier run.
-    pub(super) fn adopt_guard(&self) {
-        self.has_guard.set(true);
     }
 
     /// Makes the lane's next journal file use an incarnation above `incarnation`. The lane must have no active file.
@@ -177,13 +162,6 @@ impl<D: Disk> JournalRotator<D> {
 
     /// Starts a journal file at frame sequence `first`. The header is durable on return.
     async fn begin_journal(&self, file: JournalFile, first: u64) -> DiskResult<D::File> {
-        if file.lane() == Lane::Relaxed && !self.has_guard.get() {
-            self.env
-                .disk
-                .replace(&FileName::core_dir(self.env.core).join(LANE_GUARD_NAME), lane_guard())
-                .await?;
-            self.has_guard.set(true);
-        }
         let (handle, block) = self.new_header(file, first).await?;
         match file.lane() {
             Lane::Durable => {
@@ -238,7 +216,6 @@ impl<D: Disk> JournalRotator<D> {
                 first > self.progress[lane].acknowledged(),
                 "header supersedes acknowledged frame {first}"
             );
-            assert!(lane == Lane::Durable || self.has_guard(), "the guard file must precede relaxed frames");
             let mut highest = self.incarnation(lane);
             if lane == Lane::Relaxed && highest <= Lane::Relaxed.incarnation_base() {
                 highest = first_relaxed_incarnation(self.incarnation(Lane::Durable));
@@ -268,7 +245,7 @@ impl<D: Disk> JournalRotator<D> {
         self.env.signals.writer_wakeup.notify();
     }
 
-    /// Deletes the relaxed lane's files, and then the guard file.
+    /// Deletes the relaxed lane's files.
     pub(super) async fn remove_relaxed_files(&self) -> DiskResult<()> {
         let dir = FileName::core_dir(self.env.core);
         for entry in self.env.disk.list(&dir).await? {
@@ -277,9 +254,6 @@ impl<D: Disk> JournalRotator<D> {
             }
         }
         self.env.disk.sync_dir(&dir).await?;
-        self.env.disk.remove(&dir.join(LANE_GUARD_NAME)).await?;
-        self.env.disk.sync_dir(&dir).await?;
-        self.has_guard.set(false);
         self.files.clear(Lane::Relaxed);
         Ok(())
     }

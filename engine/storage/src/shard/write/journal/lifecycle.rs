@@ -6,7 +6,7 @@ use base::{Bug, planted};
 
 use super::state::Journal;
 use super::ticket::Ticket;
-use crate::journal::{LANE_GUARD_NAME, Lane, LanePosition};
+use crate::journal::{Lane, LanePosition};
 
 impl<D: Disk> Journal<D> {
     /// Restarts a lane's numbering while none of its files is in use.
@@ -19,9 +19,6 @@ impl<D: Disk> Journal<D> {
 
     /// Takes over a file that an earlier run left in the core's directory, if it belongs to the journal.
     pub(in crate::shard) fn adopt(&self, entry: &DirEntry) {
-        if entry.name.base() == LANE_GUARD_NAME {
-            self.rotator.adopt_guard();
-        }
         self.files.adopt(entry);
     }
 
@@ -100,10 +97,9 @@ impl<D: Disk> Journal<D> {
         }
     }
 
-    /// Whether there are files or checkpoint fields of the relaxed lane, which older releases without that lane would
-    /// reject.
+    /// Whether there are files or checkpoint fields of the relaxed lane.
     pub(in crate::shard) fn has_relaxed_files(&self) -> bool {
-        self.rotator.has_guard() || self.relaxed_position(self.durable()).is_some()
+        self.files.ring(Lane::Relaxed).files() > 0 || self.relaxed_position(self.durable()).is_some()
     }
 
     /// Deletes the relaxed lane at shutdown. Both checkpoints must cover all its frames.

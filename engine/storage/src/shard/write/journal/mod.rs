@@ -29,8 +29,7 @@
 //!    entry that deletes it are covered in that order.
 //! 5. Transactional batches and markers always go to the durable lane, on leaders and followers. A coordinator's decision
 //!    therefore never outlives the transaction's records, nor its completion the markers.
-//! 6. A [guard file](crate::journal::LANE_GUARD_NAME), which releases without lanes reject, precedes the first relaxed
-//!    frame. A clean shutdown deletes the relaxed files once both checkpoints cover them, and then the guard.
+//! 6. A clean shutdown deletes the relaxed files once both checkpoints cover them.
 //!
 //! # Components
 //!
