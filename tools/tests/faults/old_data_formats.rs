@@ -24,6 +24,8 @@
 //!
 //! The archives of cf4fd1f hold the same topics and groups, on brokers with one, two and three shards. `tiered` was
 //! tiered from its creation. Its first records are only in the bucket, and its last ones only on the brokers.
+//!
+//! The archives of bad76b0 add the topic `relaxed`. After the kill, its only record is in the relaxed journal lane.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -213,6 +215,18 @@ fn tiered_cluster_data_of_format_version_5_opens_without_loss() {
 #[test]
 fn tiered_cluster_data_of_format_version_6_opens_without_loss() {
     open_archives("cf4fd1f", check_tiered_cluster_with_dead_letters);
+}
+
+#[test]
+fn tiered_cluster_data_of_format_version_7_opens_without_loss() {
+    open_archives("bad76b0", |data, case| {
+        check_tiered_cluster_with_dead_letters(data, case);
+
+        let brokers = start_cluster(data, &[format!("tiering.url=file://{}/bucket", data.display())]);
+        until("every ISR is full", || brokers.iter().all(is_healthy));
+        assert_eq!(ringlog(&brokers[0], &["consume", "-t", "relaxed", "-e"]), "unflushed\n", "{case}");
+        brokers.into_iter().for_each(Process::stop);
+    });
 }
 
 fn check_tiered_cluster_with_dead_letters(data: &Path, case: &str) {

@@ -75,6 +75,23 @@ fn a_run_without_a_data_check_is_not_shown_as_passing_and_its_report_names_the_b
 }
 
 #[test]
+fn reports_of_an_earlier_release_open_from_the_first_release_to_the_last() {
+    let dir = directory();
+    let dir = dir.path();
+    for release in ["3bdcc8b", "bad76b0"] {
+        let saved = format!("{}/tests/data/reports-{release}/run", env!("CARGO_MANIFEST_DIR"));
+        assert!(Command::new("cp").args(["-r", &saved]).arg(dir.join(release)).status().unwrap().success());
+
+        let output = ringlog(dir, &format!("report page {release}"));
+        assert!(output.status.success(), "{release}: {output:?}");
+        assert!(fs::read_to_string(dir.join(release).join("index.html")).unwrap().contains("<svg"));
+    }
+
+    let output = ringlog(dir, "report compare 3bdcc8b bad76b0 --overlay --html both.html");
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn reports_of_an_earlier_release_render_and_compare_with_a_new_run() {
     let dir = directory();
     let dir = dir.path();
