@@ -4,7 +4,7 @@
 /// Whether compaction may have removed tombstones or transaction markers from the range that a leader replicates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Tombstones {
-    /// No tombstone or marker is missing. Leaders before protocol version 4 always send this.
+    /// No tombstone or marker is missing.
     Complete = 0,
     /// Compaction may have removed tombstones or markers.
     MayBeMissing = 1,

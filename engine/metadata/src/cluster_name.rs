@@ -13,9 +13,7 @@ use crate::config::BrokerSettings;
 
 const SETTING: &str = "cluster.id";
 
-/// The resource under which `cluster.id` is stored. The ID is written before the cluster has a metadata version, so
-/// it uses an ordinary config record, which every version can read. No broker has node ID -1, so AlterConfigs cannot
-/// change the ID.
+/// The resource under which `cluster.id` is stored. No broker has node ID -1, so AlterConfigs cannot change the ID.
 const RESOURCE: ConfigResource = ConfigResource::Broker(NodeId(-1));
 
 /// The value of `cluster.id`, if it is set.

@@ -43,7 +43,7 @@ mod tests {
 
     use super::*;
     use crate::storage::{decode_snapshot, encode_snapshot};
-    use crate::{DELETIONS_LEVEL, Image, METADATA_VERSION, MetadataRecord, Position};
+    use crate::{Image, MetadataRecord, Position};
 
     fn id(number: usize) -> TopicId {
         TopicId(Uuid::from_u128(number as u128 + 1))
@@ -76,15 +76,11 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_hold_deletions_only_once_every_broker_can_read_them() {
+    fn snapshots_hold_deletions() {
         let mut image = Image::default();
         image.apply(&MetadataRecord::TopicCreated { id: id(0), name: "orders".into() }).unwrap();
         image.apply(&MetadataRecord::TopicDeleted { id: id(0) }).unwrap();
         let reloaded = |image: &Image| decode_snapshot(&encode_snapshot(image)).unwrap();
-        assert!(image.was_deleted(id(0)) && !reloaded(&image).was_deleted(id(0)));
-
-        let (name, level) = (METADATA_VERSION.to_owned(), DELETIONS_LEVEL.into());
-        image.apply(&MetadataRecord::FeatureSet { name, level }).unwrap();
         assert!(reloaded(&image).was_deleted(id(0)) && !reloaded(&image).was_deleted(id(1)));
     }
 }

@@ -19,7 +19,7 @@
 //! | `delegation` | delegation tokens |
 //! | `voters` | the quorum's voter set after membership changes |
 //! | `record` | metadata records and their encoding |
-//! | `versions` | the metadata versions |
+//! | `versions` | the metadata version |
 //! | `bytes` | the encoding of numbers, strings and lists |
 //! | `entry` | a log entry, whose records apply atomically |
 //! | `storage` | the log and snapshot file formats |
@@ -106,8 +106,5 @@ pub use remote_storage::{InitialStart, RemotePartition, RemoteRecord, RemoteStor
 pub use starts::StartHistory;
 pub use topics::{BrokerPartitionCounts, Partition, Topic, folded};
 pub use unflushed::{read_unflushed, write_unflushed};
-pub use versions::{
-    DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, HEALING_LEVEL, METADATA_VERSION, METADATA_VERSION_MAX,
-    RECOVERY_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
-};
+pub use versions::{METADATA_VERSION, METADATA_VERSION_CURRENT};
 pub use voters::{ReplicaKey, VOTERS_MAX, VoterSet};

@@ -79,10 +79,7 @@ use super::directories::{
 use super::history::HistoryRecord;
 use super::partition_state::{PartitionState, Reassignment};
 use super::remote_storage::RemoteRecord;
-use super::versions::{
-    DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, HEALING_LEVEL, METADATA_VERSION, METADATA_VERSION_MAX,
-    RECOVERY_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
-};
+use super::versions::{METADATA_VERSION, METADATA_VERSION_CURRENT};
 use super::voters::{VoterSet, put_replicas, take_replicas};
 
 /// The base version of every record kind.
@@ -117,6 +114,7 @@ const VERSION_OF_CORES: u8 = 8;
 /// The record version for a metadata version of 11 or higher. The releases that lack those versions do not check the
 /// level, but refuse to start on an unknown record version.
 const VERSION_OF_CHECKED_LEVEL: u8 = 2;
+const CHECKED_LEVEL_MIN: u16 = 11;
 
 /// The leader ID that is encoded for a partition without a leader.
 const NO_LEADER: i32 = -1;
@@ -169,35 +167,6 @@ pub enum MetadataRecord {
 }
 
 impl MetadataRecord {
-    /// Returns the lowest metadata version at which all brokers can read this record.
-    #[must_use]
-    pub fn level(&self) -> u8 {
-        match self {
-            MetadataRecord::FeatureSet { name, level } if name == METADATA_VERSION => {
-                u8::try_from(*level).unwrap_or(u8::MAX)
-            }
-            MetadataRecord::BrokerDirectories { .. } => DIRECTORIES_LEVEL,
-            MetadataRecord::History(_) => HEALING_LEVEL,
-            MetadataRecord::EarlierDeletion { .. } => DELETIONS_LEVEL,
-            MetadataRecord::Remote(record) if record.kind() >= 50 => HEALING_LEVEL,
-            MetadataRecord::Remote(_) => TIERING_LEVEL,
-            MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
-                SHARE_GROUPS_LEVEL
-            }
-            _ if self.version() == VERSION_OF_CORES => HEALING_LEVEL,
-            _ if self.version() >= VERSION_OF_ABSENT => RECOVERY_LEVEL,
-            _ if self.version() == VERSION_OF_DIRECTORIES => DIRECTORIES_LEVEL,
-            _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
-            // Older brokers can decode the registration of a dedicated controller, but would place replicas on it, so
-            // the record needs a newer metadata version.
-            MetadataRecord::BrokerRegistered { broker, .. } if broker.is_dedicated_controller() => {
-                DIRECTORIES_LEVEL
-            }
-            _ if self.kind() <= 16 => 1,
-            _ => 2,
-        }
-    }
-
     /// Appends the record's encoding to `out`.
     ///
     /// # Panics
@@ -398,7 +367,7 @@ impl MetadataRecord {
                 _ => VERSION,
             },
             MetadataRecord::FeatureSet { name, level }
-                if name == METADATA_VERSION && *level >= u16::from(HEALING_LEVEL) =>
+                if name == METADATA_VERSION && *level >= CHECKED_LEVEL_MIN =>
             {
                 VERSION_OF_CHECKED_LEVEL
             }
@@ -444,7 +413,7 @@ impl MetadataRecord {
 
 fn take_feature(r: &mut Reader<'_>) -> Result<MetadataRecord, Malformed> {
     let (name, level) = (r.string()?, r.u16()?);
-    if name == METADATA_VERSION && level > u16::from(METADATA_VERSION_MAX) {
+    if name == METADATA_VERSION && level > METADATA_VERSION_CURRENT {
         return Err(Malformed::NewerMetadataVersion(level));
     }
     Ok(MetadataRecord::FeatureSet { name, level })

@@ -228,7 +228,7 @@ impl RemoteStorage {
         self.logs.values().map(|(key, log)| (*key, log))
     }
 
-    /// A partition's initial start, unless it is known to be irrelevant or the metadata version could not store it.
+    /// A partition's initial start, unless it is known to be irrelevant or was not stored.
     #[must_use]
     pub fn initial_start(&self, key: PartitionKey) -> Option<&InitialStart> {
         self.initial_starts.get(&key)

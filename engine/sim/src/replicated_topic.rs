@@ -37,14 +37,11 @@ pub struct TopicLayout {
     pub partitions: i32,
     /// The number of machines that lead partitions, starting with [`LEADER`].
     pub leaders: usize,
-    /// The inter-broker protocol versions of each machine.
-    pub protocols: [ProtocolVersions; BROKERS],
 }
 
 impl Default for TopicLayout {
     fn default() -> Self {
-        let protocols = [ProtocolVersions::SUPPORTED; BROKERS];
-        TopicLayout { seed: 1, shards: 1, partitions: 1, leaders: 1, protocols }
+        TopicLayout { seed: 1, shards: 1, partitions: 1, leaders: 1 }
     }
 }
 
@@ -178,7 +175,7 @@ fn start_broker(
 
     let others = (0..BROKERS).filter(|other| *other != machine);
     let peers = PeerSetup {
-        protocols: layout.protocols[machine],
+        protocols: ProtocolVersions::SUPPORTED,
         status: Default::default(),
         secret: Secret::new("known to all of them"),
         incarnation: Uuid::from_u64_pair(2, machine as u64),

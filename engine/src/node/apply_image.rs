@@ -56,7 +56,6 @@ impl<R: Runtime> Core<R> {
                 Some(before) if Rc::ptr_eq(before, entry) && !sessions_changed => continue,
                 Some(before) if Rc::ptr_eq(before, entry) => {}
                 Some(before) => {
-                    self.tiering.note_initial_starts(entry, old.image(), new.image());
                     let old_partition_count = before.topic.partitions.len() as i32;
                     let owns = |entry: &TopicEntry, key: PartitionKey| {
                         self.node.core_of(&entry.topic.partitions[key.index as usize]) == self.id

@@ -89,8 +89,7 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Decodes and dispatches the messages of one channel's connections until the task is stopped. An older release
-    /// sends every kind of message on the same connection.
+    /// Decodes and dispatches the messages of one channel's connections until the task is stopped.
     pub(super) async fn dispatch_peer_messages(self: Rc<Self>, channel: PeerChannel) {
         self.peers.dispatcher(channel).run(self.clone().handle_peer_messages(channel)).await;
     }
@@ -155,7 +154,6 @@ impl<R: Runtime> Core<R> {
             | RpcMessage::DescribeQuorum { .. }
             | RpcMessage::DescribeQuorumResponse { .. }
             | RpcMessage::QueryLogs { .. }
-            | RpcMessage::LogEnds { .. }
             | RpcMessage::LogReports { .. } => {
                 self.handle_control_rpc(from, incarnation, message, bytes).await
             }
@@ -291,7 +289,6 @@ impl<R: Runtime> Core<R> {
             response @ (RpcMessage::ProposeResponse { request_id, .. }
             | RpcMessage::FetchMetadataResponse { request_id, .. }
             | RpcMessage::DescribeQuorumResponse { request_id, .. }
-            | RpcMessage::LogEnds { request_id, .. }
             | RpcMessage::LogReports { request_id, .. }) => {
                 self.peers.complete_request(request_id, response);
                 // Wake the tasks that sent these requests, because they wait in `MetadataQuorum::wait_until`.

@@ -169,8 +169,21 @@ fn startup_error(shared: &BrokerContext, error: StartupError) -> StartError {
             StartError::precondition(error.to_string())
         }
         StartupError::Boot(BootError::LogDir(failure)) => failure.into(),
+        StartupError::StoppedBeforeRecovery => {
+            restore_clean_markers(shared).err().unwrap_or_else(|| StartError::failed(error.to_string()))
+        }
         error => StartError::failed(error.to_string()),
     }
+}
+
+/// Puts back the clean shutdown markers that this start has removed.
+fn restore_clean_markers(shared: &BrokerContext) -> Result<(), StartError> {
+    if shared.setup.unclean {
+        return Ok(());
+    }
+
+    let mut opened = shared.log_dirs.iter().filter(|dir| dir.cores > 0);
+    opened.try_for_each(|dir| super::node_file::mark_clean(std::path::Path::new(&dir.path)))
 }
 
 fn cannot_listen(core: CoreId, error: std::io::Error) -> StartError {

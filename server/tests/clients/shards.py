@@ -130,7 +130,7 @@ def failover(binary, data):
 
 
 def rolling_upgrade(binary, data, older):
-    """Replaces two-core brokers of an older release, which accept transaction requests only on core 0."""
+    """Replaces two-core brokers of the previous release."""
     cluster = Cluster(binary, data, SETTINGS)
     for broker in cluster.brokers.values():
         broker.binary, broker.cores = older, "0,1"

@@ -27,12 +27,16 @@
 //!
 //! The archives of bad76b0 add the topic `relaxed`. After the kill, its only record is in the relaxed journal lane.
 
+use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::harness::until;
-use crate::process::Process;
+use crate::process::{PATIENCE, Process, serve};
 
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
@@ -109,24 +113,71 @@ fn open_archives(release: &str, open: impl Fn(&Path, &str)) {
     }
 }
 
-/// Starts the three brokers on new ports, concurrently because none is ready without a quorum.
-fn start_cluster(data: &Path, extra_settings: &[String]) -> [Process; 3] {
+/// Returns the settings of the three brokers, with new ports.
+fn cluster_settings(extra_settings: &[String]) -> [Vec<String>; 3] {
     let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let addresses = listeners.map(|listener| listener.local_addr().expect("an address"));
     let voters = [1, 2, 3].map(|id| format!("{id}@{}", addresses[id - 1])).join(",");
-    let start = &|id: usize| {
+
+    [1, 2, 3].map(|id| {
         let own = [
             format!("node.id={id}"),
             format!("interbroker.listen={}", addresses[id - 1]),
             format!("controller.quorum.voters={voters}"),
         ];
-        let settings: Vec<&str> =
-            own.iter().chain(extra_settings).map(String::as_str).chain(SETTINGS).collect();
+        own.into_iter().chain(extra_settings.iter().cloned()).chain(SETTINGS.map(str::to_owned)).collect()
+    })
+}
+
+/// Starts brokers concurrently, because none is ready without a quorum.
+fn start_brokers<const N: usize>(data: &Path, ids: [usize; N], extra_settings: &[String]) -> [Process; N] {
+    let settings = cluster_settings(extra_settings);
+    let start = &|id: usize| {
+        let settings: Vec<&str> = settings[id - 1].iter().map(String::as_str).collect();
         Process::start(&data.join(format!("broker-{id}")), "0", &settings)
     };
+
     std::thread::scope(|scope| {
-        [1, 2, 3].map(|id| scope.spawn(move || start(id))).map(|thread| thread.join().expect("it starts"))
+        ids.map(|id| scope.spawn(move || start(id))).map(|thread| thread.join().expect("it starts"))
     })
+}
+
+fn start_cluster(data: &Path, extra_settings: &[String]) -> [Process; 3] {
+    start_brokers(data, [1, 2, 3], extra_settings)
+}
+
+/// Returns the contents of every file below `directory`.
+fn read_files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = BTreeMap::new();
+    for entry in std::fs::read_dir(directory).expect("a directory") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            files.extend(read_files(&path));
+        } else {
+            files.insert(path.clone(), std::fs::read(&path).expect("a file"));
+        }
+    }
+    files
+}
+
+/// Runs broker 1 alone until it reports that it waits, and stops it with SIGTERM.
+fn run_without_majority(directory: &Path) {
+    let [settings, ..] = cluster_settings(&[]);
+    let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
+    let log = tempfile::NamedTempFile::new().expect("a temporary file");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.args(serve(directory, "0", &settings)).stderr(log.reopen().expect("the same file"));
+    let mut child = command.spawn().expect("the binary runs");
+
+    let said = || std::fs::read_to_string(log.path()).unwrap_or_default();
+    let deadline = Instant::now() + PATIENCE;
+    while !said().contains("waiting for another broker") && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(20));
+    }
+
+    kill_process(Pid::from_child(&child), Signal::TERM).expect("a process");
+    child.wait().expect("its end");
+    assert!(said().contains("Stop all brokers and upgrade them together"), "{}", said());
 }
 
 /// Returns false if the record's lock was lost first, so that the record will be delivered again. That happens when the
@@ -205,6 +256,44 @@ fn tiered_cluster_data_of_format_version_4_opens_without_loss() {
         check_tiered(broker, case);
         brokers.into_iter().for_each(Process::stop);
     });
+}
+
+#[test]
+fn two_of_three_brokers_migrate_an_old_cluster() {
+    for release in ["502ff03", "ba3ef3a"] {
+        open_archives(release, |data, case| {
+            let bucket = format!("tiering.url=file://{}/bucket", data.display());
+            let is_tiered = release == "ba3ef3a";
+            let brokers = start_brokers(data, [1, 2], is_tiered.then_some(bucket).as_slice());
+
+            check(&brokers[0], case);
+            if is_tiered {
+                check_tiered(&brokers[0], case);
+            }
+            brokers.into_iter().for_each(Process::stop);
+        });
+    }
+}
+
+#[test]
+fn one_broker_of_an_old_cluster_leaves_its_files_unchanged() {
+    for release in ["502ff03", "ba3ef3a"] {
+        open_archives(release, |data, case| {
+            let directory = data.join("broker-1");
+            let mut before = read_files(&directory);
+            run_without_majority(&directory);
+            let mut after = read_files(&directory);
+
+            // Startup writes these before it reads the metadata. No release fails on them.
+            for name in ["lock", "meta/identity", "shards.json"] {
+                before.remove(&directory.join(name));
+                after.remove(&directory.join(name));
+            }
+            let differs = |path: &&PathBuf| before.get(*path) != after.get(*path);
+            let changed: Vec<_> = before.keys().chain(after.keys()).filter(differs).collect();
+            assert!(changed.is_empty(), "{case}: {changed:?}");
+        });
+    }
 }
 
 #[test]

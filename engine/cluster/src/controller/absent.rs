@@ -8,14 +8,12 @@
 
 use base::{Bug, NodeId, PartitionKey, planted};
 use metadata::{
-    AbsentReplica, Image, METADATA_DIRECTORY, MetadataProgress, MetadataRecord, PartitionState,
-    RECOVERY_LEVEL, ReplicaKey,
+    AbsentReplica, Image, METADATA_DIRECTORY, MetadataProgress, MetadataRecord, PartitionState, ReplicaKey,
 };
 
 use super::eligible::{demote, exclude};
 use super::membership::{PARTITIONS_AT_ONCE, next_state, state_after_restart};
 use super::successors::Successors;
-use super::version::{has_elr, metadata_version};
 
 /// The maximum number of partition changes per batch. It is lower than usual, because recording an [`AbsentReplica`]
 /// more than doubles the bytes that the replica takes in a change.
@@ -44,10 +42,7 @@ pub fn absent_replica_records(
     let node = start.own.node;
     let Some(before) = image.session(node) else { return Vec::new() };
     let is_replaced = before.directory != start.own.directory && !planted(Bug::IgnoreReplacedDisk);
-    // Older releases without ELR support do not record their starts, so a directory that they used looks rolled back.
-    // Ignore rollbacks until the metadata version has the ELR.
-    let is_rolled_back = start.is_rolled_back && has_elr(image);
-    if !is_replaced && !is_rolled_back {
+    if !is_replaced && !start.is_rolled_back {
         return Vec::new();
     }
     let is_absent = |old: &PartitionState| {
@@ -62,7 +57,6 @@ pub fn absent_replica_records(
         }
     };
     let last_run = MetadataProgress { node, incarnation: before.incarnation, index: start.reported_index };
-    let can_record = metadata_version(image) >= RECOVERY_LEVEL.into();
     let mut successors = Successors::default();
     let absent = image
         .topics()
@@ -72,7 +66,7 @@ pub fn absent_replica_records(
         let mut state = state_after_restart(image, (key.topic, old), node, &is_reachable, &mut successors);
         exclude(&mut state, node);
         state.forget_absent(node);
-        if can_record && state.leader.is_none() {
+        if state.leader.is_none() {
             let was_eligible = old.is_eligible(node);
             state.absent.push(AbsentReplica { directory: before.directory, last_run, was_eligible });
         }
@@ -98,7 +92,7 @@ pub fn returned_replica_records(
         let mut state = next_state(old, isr, None);
         state.forget_absent(node);
         if !returned.was_eligible || may_lack(key) {
-            demote(image, &mut state, node);
+            demote(&mut state, node);
         }
         Some(MetadataRecord::PartitionChanged { key, state })
     });

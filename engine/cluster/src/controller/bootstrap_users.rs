@@ -4,7 +4,7 @@
 use metadata::{Credentials, Image, MetadataRecord};
 
 /// The metadata feature that is set once a broker has processed the initial users, so that they are never created
-/// again. Every metadata version can store a feature of any name, so this marker survives a rollback.
+/// again.
 const INITIAL_USERS: &str = "ringlog.initial.users";
 
 /// The SCRAM users that are waiting to be created when the broker starts.
@@ -95,7 +95,6 @@ mod tests {
         ] {
             let mut image = Image::default();
             image.apply(&record).unwrap();
-            assert!(initial().records(&image).iter().all(|record| record.level() == 1));
             assert!(!can_log_in_after_start(&mut image, &initial()));
         }
     }

@@ -1,7 +1,7 @@
 //! Chooses the cores of new partitions.
 //!
 //! A partition first gets the core number that suits all its brokers best. Each broker's replicas then move to other
-//! cores where that improves its balance, if the metadata version allows replicas to have their own core numbers.
+//! cores where that improves its balance.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,6 @@ use uuid::Uuid;
 use super::ControllerContext;
 use super::core_load::{CoreCost, CoreLoad, PlacedReplica};
 use super::directory_placer::assign_directories;
-use super::version::has_replica_cores;
 
 /// A broker and one of its log directories.
 type DirectoryKey = (NodeId, Uuid);
@@ -58,9 +57,7 @@ impl CorePlacer<'_> {
             load.begin_topic(existing.map(|state| PlacedReplica::of(state, directory.0, cores)));
         }
         states.iter_mut().for_each(|state| self.choose_shared_number(state));
-        if !has_replica_cores(image) {
-            return;
-        }
+
         for (directory, indexes) in members {
             let load = self.load(directory);
             let mut replicas: Vec<_> = indexes

@@ -6,7 +6,6 @@ use metadata::{Image, MetadataRecord};
 use super::eligible::exclude;
 use super::last_copy::mark_doubtful;
 use super::membership::next_state;
-use super::version::{has_elr, has_recovery_records};
 
 /// Returns the record with which the leader of `epoch` resigns, because `follower` has committed records that the
 /// leader lacks. That follower becomes a candidate in the next election.
@@ -23,9 +22,7 @@ pub fn resign_record(
     // Exclude the old leader from the election entirely. As a member of the last known ELR, it would win the log
     // comparison with the uncommitted records of its own epoch.
     exclude(&mut state, old.leader?);
-    if !has_elr(image) && state.isr.is_empty() {
-        state.isr.push(follower);
-    } else if !state.is_eligible(follower) && !state.last_known_elr.contains(&follower) {
+    if !state.is_eligible(follower) && !state.last_known_elr.contains(&follower) {
         state.last_known_elr.push(follower);
     }
     Some(MetadataRecord::PartitionChanged { key, state })
@@ -52,7 +49,7 @@ pub fn doubtful_leader_record(
     let old = image.partition(key).filter(|old| old.leader_epoch == epoch)?;
     let mut state = next_state(old, old.isr.clone(), old.leader);
     state.leader_epoch = LeaderEpoch(epoch.0.checked_add(1)?);
-    mark_doubtful(image, &mut state);
+    mark_doubtful(&mut state);
     Some(MetadataRecord::PartitionChanged { key, state })
 }
 
@@ -65,9 +62,7 @@ pub fn deletion_record(image: &Image, key: PartitionKey, log_start: Offset) -> O
     let old = image.partition(key).filter(|old| old.replicas.len() > 1 || is_tiered)?;
     let mut state = next_state(old, old.isr.clone(), old.leader);
     state.last_known_elr.append(&mut state.elr);
-    if has_recovery_records(image) {
-        state.log_start = log_start.max(old.log_start);
-    }
+    state.log_start = log_start.max(old.log_start);
     let is_changed = !old.elr.is_empty() || state.log_start > old.log_start;
     is_changed.then_some(MetadataRecord::PartitionChanged { key, state })
 }

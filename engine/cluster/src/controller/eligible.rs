@@ -8,14 +8,11 @@
 //! because a leader does not advance the high watermark while the metadata lists any ELR or last known ELR.
 
 use base::{NodeId, TopicId};
-use metadata::{Image, MetadataRecord, PartitionState};
-
-use super::version::has_elr;
+use metadata::{MetadataRecord, PartitionState};
 
 /// Removes the entries that no longer apply from the ELR, the last known ELR and the absent replicas of each changed
 /// partition. Call this on all records before proposing them.
-pub fn prune_elr(image: &Image, records: &mut [MetadataRecord], min_isr: impl Fn(TopicId) -> usize) {
-    let is_enabled = has_elr(image);
+pub fn prune_elr(records: &mut [MetadataRecord], min_isr: impl Fn(TopicId) -> usize) {
     for record in records {
         let MetadataRecord::PartitionChanged { key, state } = record else { continue };
         // Forget the absent replicas once the partition has a leader, because that leader may commit records that
@@ -26,19 +23,15 @@ pub fn prune_elr(image: &Image, records: &mut [MetadataRecord], min_isr: impl Fn
         let min_isr = min_isr(key.topic).min(state.replication_factor());
         let can_commit = state.leader.is_some() && state.isr.len() >= min_isr;
         for list in [&mut state.elr, &mut state.last_known_elr] {
-            list.retain(|node| {
-                is_enabled && !can_commit && state.replicas.contains(node) && !state.isr.contains(node)
-            });
+            list.retain(|node| !can_commit && state.replicas.contains(node) && !state.isr.contains(node));
         }
     }
 }
 
 /// Moves a replica that may have lost records from the ISR or ELR to the last known ELR.
-pub(super) fn demote(image: &Image, state: &mut PartitionState, node: NodeId) {
-    // A sole replica stays in the ISR. So does the last ISR member under older metadata versions, which have no ELR
-    // in which to remember it.
-    let must_stay = state.replicas.len() == 1 || !has_elr(image) && state.isr == [node];
-    if state.is_eligible(node) && !must_stay {
+pub(super) fn demote(state: &mut PartitionState, node: NodeId) {
+    // A sole replica stays in the ISR.
+    if state.is_eligible(node) && state.replicas.len() > 1 {
         exclude(state, node);
         state.last_known_elr.push(node);
     }

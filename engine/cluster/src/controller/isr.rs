@@ -66,7 +66,7 @@ pub fn isr_records(image: &Image, leader: NodeId, changes: &[IsrChange]) -> Vec<
             (old.leader, old.leader_epoch),
             "an ISR change must not elect a leader"
         );
-        change.incomplete.iter().for_each(|&node| demote(image, &mut state, node));
+        change.incomplete.iter().for_each(|&node| demote(&mut state, node));
         Some(MetadataRecord::PartitionChanged { key: change.key, state })
     });
     granted.collect()

@@ -29,7 +29,7 @@ pub struct LogReport {
     pub high_watermark: Offset,
     /// Whether the log accepts appends.
     pub is_writable: bool,
-    /// Whether the log has quarantined ranges. Reported for writable logs, from metadata version 11.
+    /// Whether the log has quarantined ranges. Reported for writable logs.
     pub is_corrupt: bool,
 }
 
@@ -142,7 +142,7 @@ pub fn elect_longest_log(
         .partition(|(_, log)| reports.iter().any(|(_, other)| log.lacks_committed_of(other)));
     complete.retain(|(node, _)| is_available(*node));
     let mut known = old.clone();
-    short.iter().for_each(|(node, _)| demote(image, &mut known, *node));
+    short.iter().for_each(|(node, _)| demote(&mut known, *node));
     if !has_candidates(image, &known, is_available) {
         let state = next_state(&known, known.isr.clone(), None);
         return (known != *old).then_some(MetadataRecord::PartitionChanged { key, state });
@@ -198,7 +198,7 @@ pub fn elect_longest_log(
         .iter()
         .any(|(node, log)| known.is_eligible(*node) && log.is_writable && !image.has_unchecked_logs(*node));
     if !is_certain && !has_intact {
-        mark_doubtful(image, &mut state);
+        mark_doubtful(&mut state);
     }
     Some(MetadataRecord::PartitionChanged { key, state })
 }

@@ -25,6 +25,7 @@ use super::drains::DrainReports;
 use super::eligible::demote;
 use super::has_replicas;
 use super::maintenance::is_in_maintenance;
+use super::migration::version_record;
 use super::successors::Successors;
 
 /// The maximum number of partition changes per batch. A batch must fit in one metadata append of 4 MiB, and each
@@ -76,6 +77,7 @@ pub fn register_records(
     let mut records = Vec::new();
     if image.cluster().is_none() {
         records.push(MetadataRecord::ClusterCreated { cluster: *cluster });
+        records.push(version_record());
     }
     if image.broker(*node) != Some(broker) {
         records.push(MetadataRecord::BrokerRegistered { node: *node, broker: broker.clone() });
@@ -115,7 +117,7 @@ fn fence_previous_incarnation(
     let moved = partitions(image).filter(|(_, old)| old.is_eligible(node)).filter_map(|(key, old)| {
         let mut state = state_after_restart(image, (key.topic, old), node, &is_reachable, &mut successors);
         if may_lack(key) {
-            demote(image, &mut state, node);
+            demote(&mut state, node);
         }
         if_changed(key, old, state)
     });
@@ -218,7 +220,7 @@ pub fn shutdown_records(
         let mut state = next_state(old, isr, if leads { next } else { old.leader });
         for other in lacking {
             if leads && stays || state.elr.contains(other) {
-                demote(image, &mut state, *other);
+                demote(&mut state, *other);
             }
         }
         Some(MetadataRecord::PartitionChanged { key, state })

@@ -24,7 +24,7 @@
 //! | `tiering` | enabling and disabling tiered storage for a topic |
 //! | `data_loss`, `quarantine`, `rebuild` | replicas that are incomplete or corrupt |
 //! | `last_copy` | whether a log may be the last copy of acknowledged records |
-//! | `voters`, `lost_quorum`, `version` | the voter set, quorum recovery and the metadata version |
+//! | `voters`, `lost_quorum`, `migration` | the voter set, quorum recovery and the migration of old metadata |
 //!
 //! Invariants:
 //! - A decision's records apply cleanly, in order, to the image that it was based on.
@@ -55,6 +55,7 @@ mod longest_log;
 mod lost_quorum;
 mod maintenance;
 mod membership;
+mod migration;
 mod move_to_core;
 mod names;
 mod published;
@@ -69,7 +70,6 @@ mod tests;
 mod tiering;
 mod unclean;
 mod unregister;
-mod version;
 mod voters;
 
 use std::collections::BTreeSet;
@@ -91,10 +91,7 @@ pub use drains::{DrainReport, DrainReports, DrainRequest};
 pub use elect::elect_preferred;
 pub use eligible::prune_elr;
 pub use isr::{IsrChange, isr_records};
-pub use last_copy::{
-    checked_logs_record, cluster_upgrade_records, leader_may_lack, may_truncate_acknowledged,
-    unchecked_logs_record,
-};
+pub use last_copy::{checked_logs_record, leader_may_lack, unchecked_logs_record};
 pub use longest_log::{ElectionInput, LogReport, elect_longest_log, pending_elections};
 pub use lost_quorum::{
     QuorumRecovery, RecoveryRefused, dropped_topics, is_quorum_recovery, plan_quorum_recovery,
@@ -108,6 +105,7 @@ pub use membership::{
 };
 use metadata::config::{BrokerSettings, ConfigError};
 use metadata::{Image, MetadataRecord};
+pub use migration::{may_have_unlisted_starts, metadata_version, migration_records, needs_migration};
 pub use move_to_core::{move_to_core, with_core_number};
 pub use names::{TOPIC_NAME_BYTES_MAX, check_topic_name};
 pub use quarantine::{decline_leadership, quarantine_records, withhold_leadership};
@@ -119,10 +117,6 @@ pub use unclean::{
     automatic_unclean_candidates, elect_unclean, requested_unclean_candidates, unclean_records,
 };
 pub use unregister::unregister;
-pub use version::{
-    METADATA_VERSION_MAX, has_dead_letter_rounds, has_deletion_records, has_replica_cores, has_share_groups,
-    has_upload_summaries, metadata_version, required_upgrade, upgrade_record,
-};
 pub use voters::{VoterReadiness, next_voters};
 
 /// The maximum number of partitions in a topic.

@@ -1,9 +1,8 @@
 //! Moving a replica to another core of the same broker.
 
 use base::{CoreId, LeaderEpoch, NodeId, PartitionKey};
-use metadata::{Image, MetadataRecord, PartitionState, locate};
+use metadata::{MetadataRecord, PartitionState, locate};
 
-use super::version::has_replica_cores;
 use super::{ControllerContext, ControllerError, ControllerErrorKind, PARTITIONS_PER_CORE_MAX};
 
 /// Returns the record that assigns a partition to `core` on this broker, or `None` if the partition is already on
@@ -26,9 +25,8 @@ pub fn move_to_core(
         ));
     };
     let is_replicated = old.replicas.len() > 1;
-    if is_replicated && (old.leader.is_none() || !has_replica_cores(cx.image)) {
-        let cause = if old.leader.is_none() { "it has a leader" } else { "the metadata version is raised" };
-        let message = format!("cannot move partition {key} between cores until {cause}");
+    if is_replicated && old.leader.is_none() {
+        let message = format!("cannot move partition {key} between cores until it has a leader");
         return Err(ControllerError::new(ControllerErrorKind::InvalidReplicaAssignment, message));
     }
     let core = number_in_directory(cx, old, core).ok_or_else(|| {
@@ -54,19 +52,14 @@ pub fn move_to_core(
     let partition_epoch = old.partition_epoch.saturating_add(1);
     let leader_epoch =
         LeaderEpoch(old.leader_epoch.0.saturating_add((bump_leader_epoch || is_replicated).into()));
-    let state =
-        PartitionState { leader_epoch, partition_epoch, ..with_core_number(cx.image, old, cx.node(), core) };
+    let state = PartitionState { leader_epoch, partition_epoch, ..with_core_number(old, cx.node(), core) };
     Ok(Some(MetadataRecord::PartitionChanged { key, state }))
 }
 
-/// Returns `old` with another core number for the replica on `node`. The result for a sole replica needs no newer
-/// metadata version than the image has.
+/// Returns `old` with another core number for the replica on `node`.
 #[must_use]
-pub fn with_core_number(image: &Image, old: &PartitionState, node: NodeId, number: CoreId) -> PartitionState {
+pub fn with_core_number(old: &PartitionState, node: NodeId, number: CoreId) -> PartitionState {
     let mut state = old.clone();
-    if state.replicas == [node] && !has_replica_cores(image) {
-        state.core = number;
-    }
     state.set_core_number(node, number);
     state
 }

@@ -3,7 +3,7 @@
 use base::NodeId;
 use metadata::{ConfigResource, Image, MetadataRecord};
 
-/// The config resource that holds the published settings. Every metadata version can store it, and AlterConfigs cannot
+/// The config resource that holds the published settings. AlterConfigs cannot
 /// change it, because no broker has the ID -1. A node ignores the names that it does not know.
 const PUBLISHED: ConfigResource = ConfigResource::Broker(NodeId(-1));
 

@@ -39,7 +39,7 @@ pub fn decline_leadership(image: &Image, node: NodeId, incomplete: &[PartitionKe
     let declined = incomplete.iter().filter_map(|&key| {
         let old = image.partition(key).filter(|old| old.leader == Some(node))?;
         let mut state = next_state(old, old.isr.clone(), None);
-        demote(image, &mut state, node);
+        demote(&mut state, node);
         Some(MetadataRecord::PartitionChanged { key, state })
     });
     declined.take(PARTITIONS_AT_ONCE).collect()

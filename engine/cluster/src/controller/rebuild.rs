@@ -1,12 +1,11 @@
 //! Takes a corrupt replica out of service so that it can be rebuilt from an intact one.
 
 use base::{LeaderEpoch, NodeId, PartitionKey};
-use metadata::{HEALING_LEVEL, Image, MetadataRecord};
+use metadata::{Image, MetadataRecord};
 
 use super::eligible::exclude;
 use super::last_copy::mark_doubtful;
 use super::membership::next_state;
-use super::version::metadata_version;
 
 /// A corrupt replica and the intact replica that is the source of its rebuild.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,13 +55,13 @@ impl ReplicaRebuild {
         let old = image.partition(self.key).filter(|old| old.leader_epoch == self.epoch)?;
         let leads_alone = old.leader == Some(self.corrupt) && old.isr == [self.corrupt];
         let may_lead = old.elr.contains(&self.source) && image.is_replica_online(self.source, old);
-        if !leads_alone || !may_lead || metadata_version(image) < u16::from(HEALING_LEVEL) {
+        if !leads_alone || !may_lead {
             return None;
         }
         let mut state = next_state(old, vec![self.source], Some(self.source));
         state.leader_epoch = self.next_epoch();
         // The shorter log wins, so the other replicas must set aside the records that they truncate.
-        mark_doubtful(image, &mut state);
+        mark_doubtful(&mut state);
         Some(MetadataRecord::PartitionChanged { key: self.key, state })
     }
 }

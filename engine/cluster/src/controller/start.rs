@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::ControllerContext;
 use super::core_rebalance::CoreRebalance;
+use super::migration::version_record;
 use super::move_to_core::with_core_number;
-use super::version::upgrade_record;
 
 /// Describes a starting broker, before it serves clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,11 +39,10 @@ pub fn start_records(cx: ControllerContext<'_>, start: &BrokerStart) -> Vec<Meta
     let mut records = Vec::from_iter(metadata::cluster_name::initial_record(cx.image, cx.settings));
     if cx.image.cluster().is_none() {
         records.push(MetadataRecord::ClusterCreated { cluster: start.cluster });
+        records.push(version_record());
     }
     if cx.image.broker(node) != Some(&start.broker) {
-        let registered = MetadataRecord::BrokerRegistered { node, broker: start.broker.clone() };
-        records.extend(upgrade_record(cx.image, registered.level()));
-        records.push(registered);
+        records.push(MetadataRecord::BrokerRegistered { node, broker: start.broker.clone() });
     }
     let moved = place_orphans(cx);
     for topic in cx.image.topics() {
@@ -55,7 +54,7 @@ pub fn start_records(cx: ControllerContext<'_>, start: &BrokerStart) -> Vec<Meta
             }
             let leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(raise.into()));
             let partition_epoch = old.partition_epoch.saturating_add(1);
-            let placed = core.map_or_else(|| old.clone(), |core| with_core_number(cx.image, old, node, core));
+            let placed = core.map_or_else(|| old.clone(), |core| with_core_number(old, node, core));
             let state = PartitionState { leader_epoch, partition_epoch, ..placed };
             records.push(MetadataRecord::PartitionChanged { key, state });
         }

@@ -6,7 +6,6 @@ use base::{Offset, TopicId};
 use metadata::config::topic;
 use metadata::{InitialStart, MetadataRecord, RemoteRecord, TopicGeneration};
 
-use super::version::has_deletion_records;
 use super::{ControllerContext, ControllerError};
 
 /// Validates the tiering settings among a topic's new overrides, which must be valid individually.
@@ -42,8 +41,7 @@ pub(super) fn initial_start_records(
     overrides: &BTreeMap<String, String>,
 ) -> Vec<MetadataRecord> {
     let is_enabled = cx.image.remote().generation(id).is_none() && topic::is_tiered(overrides);
-    let Some(topic) = cx.image.topic_by_id(id).filter(|_| is_enabled && has_deletion_records(cx.image))
-    else {
+    let Some(topic) = cx.image.topic_by_id(id).filter(|_| is_enabled) else {
         return Vec::new();
     };
     let records = topic.keyed().filter(|(_, state)| state.replicas.len() > 1).map(|(key, state)| {

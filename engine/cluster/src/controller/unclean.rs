@@ -145,7 +145,7 @@ pub fn elect_unclean(
         let eligible = old.eligible().filter(|&node| cx.image.is_replica_online(node, old));
         if let Some(leader) = eligible.min_by_key(|&node| Reverse((survivors.log_end)(key, node))) {
             let mut state = next_state(old, vec![leader], Some(leader));
-            mark_doubtful(cx.image, &mut state);
+            mark_doubtful(&mut state);
             records.push(MetadataRecord::PartitionChanged { key, state });
             return Ok(());
         }

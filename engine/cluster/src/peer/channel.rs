@@ -1,9 +1,7 @@
 //! The two classes of traffic between a pair of cores, and the connections that carry them.
 //!
-//! A core first opens its *primary* connection to a remote core. Before [`ProtocolVersions::CONTROL_CHANNEL`], that
-//! connection carries both channels. From that version, the other channel has a *secondary* connection.
-//!
-//! [`ProtocolVersions::CONTROL_CHANNEL`]: super::ProtocolVersions::CONTROL_CHANNEL
+//! A core first opens its *primary* connection to a remote core. The other channel has a *secondary* connection,
+//! which is opened on demand.
 
 use base::CoreId;
 

@@ -5,8 +5,8 @@
 //! | 16 | Probe | connecting broker | |
 //! | 17 | Part | connecting broker | u64 part number, u8 flag (1 for a message's last part, else 0), payload |
 //! | 18 | Ack | accepting broker | u64 number of the last consumed part |
-//! | 19 | Response | accepting broker | a whole message; from protocol version 12 |
-//! | 20 | Echo | both | u64 that the accepting broker returns unchanged; from protocol version 12 |
+//! | 19 | Response | accepting broker | a whole message |
+//! | 20 | Echo | both | u64 that the accepting broker returns unchanged |
 
 use super::MalformedFrame;
 

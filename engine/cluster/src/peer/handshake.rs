@@ -109,11 +109,6 @@ impl OutboundHandshake {
         let hello = &mut self.initiator;
         hello.protocols = protocols;
         hello.is_secondary = channel != PeerChannel::primary(hello.core, hello.target_core);
-
-        // A broker that was just downgraded must refuse this connection, or it would replace the primary one.
-        if hello.is_secondary {
-            hello.protocols.first = ProtocolVersions::CONTROL_CHANNEL;
-        }
     }
 
     /// Returns the Hello frame that responds to the peer's Challenge.
@@ -242,7 +237,7 @@ impl InboundHandshake {
             return refuse(HandshakeRefusal::NoSuchCore(identity.cores));
         }
 
-        let window = if initiator.is_data_only(protocol) { DATA_WINDOW_BYTES as u32 } else { window };
+        let window = if initiator.is_data_only() { DATA_WINDOW_BYTES as u32 } else { window };
         let LocalBroker { cluster, node, directory, epoch, cores, .. } = *identity;
         let acceptor = AcceptingBroker { protocol, cluster, node, directory, epoch, cores, window };
         let welcome = encode_welcome(&acceptor);
@@ -372,6 +367,19 @@ mod tests {
         };
         Scenario { tamper, ..scenario() }
             .assert_refused(HandshakeRefusal::UnsupportedVersion(ProtocolVersions::SUPPORTED));
+    }
+
+    #[test]
+    fn a_release_before_the_previous_one_is_refused_with_the_remedy() {
+        let tamper: fn(usize, &mut Vec<u8>) = |nth, frame| {
+            if nth == 1 {
+                frame[2 + PROOF_BYTES..][..2].copy_from_slice(&[1, 12]);
+            }
+        };
+        let refusal = HandshakeRefusal::UnsupportedVersion(ProtocolVersions::SUPPORTED);
+
+        Scenario { tamper, ..Scenario::default() }.assert_refused(refusal);
+        assert!(refusal.to_string().contains("stop all brokers and upgrade them together"));
     }
 
     #[test]

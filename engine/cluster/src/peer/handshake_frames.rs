@@ -52,45 +52,19 @@ pub struct ProtocolVersions {
 }
 
 impl ProtocolVersions {
-    /// The versions that this build supports. Version 2 adds metadata for users, ACLs, quotas and delegation tokens.
-    pub const SUPPORTED: ProtocolVersions = ProtocolVersions { first: 1, last: ProtocolVersions::DRAINS };
+    /// The version of the previous release, 0.3.0. An older peer is refused.
+    pub const PREVIOUS: u8 = 13;
 
-    /// The first version in which a follower can copy closed segments as whole files.
-    pub const CLOSED_SEGMENTS: u8 = 3;
+    /// The version of this release, and the only gate for rolling upgrades.
+    ///
+    /// Send a message that the previous release lacks only to a peer with this version: today `Drain`, `DrainReports` and
+    /// `RelayDrain`. A new kind of metadata record also needs a new metadata version, which may be set only once every
+    /// broker has this protocol version. After a release, raise both constants and delete the checks.
+    pub const CURRENT: u8 = 14;
 
-    /// The first version with eligible leader replicas in the metadata, and with the messages that detect and repair a
-    /// replica that lost data.
-    pub const REPLICA_RECOVERY: u8 = 4;
-
-    /// The first version in which every core accepts transaction markers and verification requests.
-    pub const PER_CORE_TRANSACTIONS: u8 = 5;
-
-    /// The first version with several log directories, dedicated controllers, and queries for lag and broker status.
-    pub const CLUSTER_OPERATIONS: u8 = 6;
-
-    /// The first version with messages for share group state and dead letters.
-    pub const SHARE_GROUPS: u8 = 7;
-
-    /// The first version that can read metadata version 8.
-    pub const SAFE_RECOVERY: u8 = 8;
-
-    /// The first version that can read metadata version 10, and in which a leader sends the producer state at its log
-    /// start offset.
-    pub const TIERED_STORAGE: u8 = 10;
-
-    /// The first version that can read metadata version 11.
-    pub const REPLICA_CORES: u8 = 11;
-
-    /// The first version with a connection for each [`PeerChannel`], Response frames, disk latency reports and high
-    /// watermark lists.
-    pub const CONTROL_CHANNEL: u8 = 12;
-
-    /// The first version in which leaders report what slows their producers down.
-    pub const SLOWDOWNS: u8 = 13;
-
-    /// The first version in which leaders drain single partitions on request. Like versions 12 and 13, it adds no metadata
-    /// version, so the next metadata version must be 15.
-    pub const DRAINS: u8 = 14;
+    /// The versions that this build supports.
+    pub const SUPPORTED: ProtocolVersions =
+        ProtocolVersions { first: ProtocolVersions::PREVIOUS, last: ProtocolVersions::CURRENT };
 
     /// Returns the newest version in both ranges, or `None` if they do not overlap.
     pub(super) fn negotiate(self, other: ProtocolVersions) -> Option<u8> {
@@ -136,10 +110,10 @@ impl ConnectingBroker {
         if self.is_secondary { primary.other() } else { primary }
     }
 
-    /// Whether the connection carries no control traffic under the negotiated `protocol`.
+    /// Whether the connection carries no control traffic.
     #[must_use]
-    pub fn is_data_only(&self, protocol: u8) -> bool {
-        protocol >= ProtocolVersions::CONTROL_CHANNEL && self.channel() == PeerChannel::Data
+    pub fn is_data_only(&self) -> bool {
+        self.channel() == PeerChannel::Data
     }
 
     /// Whether this connection supersedes `other`, an existing connection between the same two cores.

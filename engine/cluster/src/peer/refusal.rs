@@ -55,7 +55,7 @@ impl fmt::Display for HandshakeRefusal {
             HandshakeRefusal::UnsupportedVersion(ProtocolVersions { first, last }) => write!(
                 f,
                 "no common inter-broker protocol version (the accepting broker supports {first} to {last}): \
-                 upgrade the older broker"
+                 stop all brokers and upgrade them together, or upgrade them one at a time to 0.3.0 first"
             ),
             HandshakeRefusal::SecretMismatch => f.write_str(
                 "the brokers have different secrets: set the same interbroker.secret on every broker of the cluster",

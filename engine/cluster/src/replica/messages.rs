@@ -8,8 +8,8 @@
 //! | request | u64 request ID · list of {topic uuid, i32 partition, i32 leader epoch, u32 attempt, u8 mode, i64 segment end (mode 3 only), i64 start offset, i32 previous epoch, i64 high watermark, i64 log start, u32 length and producer state (if flagged), u32 length, batches} |
 //! | response | u64 request ID · list of {topic uuid, i32 partition, u32 attempt, u8 result, i32 epoch, i64 offset} |
 //!
-//! From protocol version 4 on, the top two bits of the mode byte hold [`Tombstones`]. From version 10 on, the next
-//! bit flags [`LeaderProducers::TieredStart`], and from version 11 on, the one after it [`LeaderProducers::LastBatches`].
+//! The top two bits of the mode byte hold [`Tombstones`]. The next
+//! bit flags [`LeaderProducers::TieredStart`], and the one after it [`LeaderProducers::LastBatches`].
 //! Both bits together flag [`LeaderProducers::LostRange`].
 
 use base::Tombstones;

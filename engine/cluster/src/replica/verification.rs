@@ -23,7 +23,7 @@ pub struct VerifyLogRequest {
     pub corrupt_offset: Offset,
     /// The sender's high watermark. A peer whose log ends below it cannot be the source of a rebuild.
     pub high_watermark: Offset,
-    /// Whether the sender accepts [`LogCondition::IntactOutside`]. Needs metadata version 11.
+    /// Whether the sender accepts [`LogCondition::IntactOutside`].
     pub accepts_lost: bool,
 }
 
@@ -38,7 +38,7 @@ pub enum LogCondition {
     LacksRange,
     /// The peer leads, and is intact except for these ranges, which no replica can repair.
     IntactOutside(Vec<Range<Offset>>),
-    /// Replaces [`Self::HasRange`] from metadata version 11.
+    /// Like [`Self::HasRange`], which only 0.3.0 sends, with details.
     HasBatch {
         /// The base offset of the peer's first batch that ends after the corrupt offset.
         base: Offset,

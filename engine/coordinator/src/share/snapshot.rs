@@ -8,8 +8,7 @@
 //! state    = 0 available | 1 rejected | 2 delivery limit reached
 //! ```
 //!
-//! The first `finished_before` counts from offset 0, so it is the start offset. A round of dead letters is stored only
-//! from metadata version 11 on.
+//! The first `finished_before` counts from offset 0, so it is the start offset.
 
 use std::ops::Range;
 

@@ -10,23 +10,15 @@ use base::NodeId;
 use super::{Image, Position, State};
 use crate::history::{HistoryMark, HistoryRecord};
 use crate::record::MetadataRecord;
-use crate::versions::{HEALING_LEVEL, METADATA_VERSION};
 
 /// The number of marks that are remembered while no broker is fenced.
 const MARKS_MAX: usize = 1024;
 
 impl Image {
-    /// Returns whether an unclean shutdown may have shortened a broker's logs without any node noticing. Older metadata
-    /// versions do not record this, so it then holds for every broker.
+    /// Returns whether an unclean shutdown may have shortened a broker's logs without any node noticing.
     #[must_use]
     pub fn has_unchecked_logs(&self, node: NodeId) -> bool {
-        !self.records_history() || self.0.unchecked.contains(&node)
-    }
-
-    /// Returns whether the metadata version allows a [`HistoryRecord`].
-    #[must_use]
-    pub fn records_history(&self) -> bool {
-        self.feature(METADATA_VERSION) >= Some(HEALING_LEVEL.into())
+        self.0.unchecked.contains(&node)
     }
 
     /// Returns a checksum of the registered incarnations, which are random.
@@ -53,8 +45,7 @@ impl Image {
 
     /// Returns the records with which a snapshot keeps the marks.
     pub(crate) fn mark_records(&self) -> impl Iterator<Item = MetadataRecord> {
-        let marks = self.0.history.marks.iter().filter(|_| self.records_history());
-        marks.map(|&mark| MetadataRecord::History(HistoryRecord::Mark(mark)))
+        self.0.history.marks.iter().map(|&mark| MetadataRecord::History(HistoryRecord::Mark(mark)))
     }
 }
 

@@ -5,7 +5,6 @@ use base::{NodeId, ProducerId};
 use super::Image;
 use crate::history::HistoryRecord;
 use crate::record::{ConfigResource, MetadataRecord};
-use crate::versions::{DELETIONS_LEVEL, METADATA_VERSION};
 
 impl Image {
     /// Returns the records that rebuild this image from an empty one.
@@ -41,9 +40,7 @@ impl Image {
             }
             out.extend(topic.configs.iter().map(|kv| config(ConfigResource::Topic(topic.id), kv)));
         }
-        if self.feature(METADATA_VERSION) >= Some(DELETIONS_LEVEL.into()) {
-            out.extend(state.history.deleted_topics.iter().map(|id| MetadataRecord::EarlierDeletion { id }));
-        }
+        out.extend(state.history.deleted_topics.iter().map(|id| MetadataRecord::EarlierDeletion { id }));
         out.extend(state.remote.to_records().into_iter().map(MetadataRecord::Remote));
         for (&node, configs) in &state.node_configs {
             out.extend(configs.iter().map(|kv| config(ConfigResource::Broker(node), kv)));

@@ -36,15 +36,12 @@ fn every_record_round_trips_and_truncated_records_are_rejected() {
         let state = PartitionState { doubtful_epoch, log_start: base::Offset(start), ..state(1) };
         MetadataRecord::PartitionChanged { key: key(1, 0), state }
     });
-    assert!(with_log_start.iter().all(|record| record.level() == 8));
     let cores = vec![(NodeId(2), base::CoreId(95))];
     let with_cores =
         MetadataRecord::PartitionChanged { key: key(1, 0), state: PartitionState { cores, ..state(1) } };
-    assert_eq!(with_cores.level(), 11);
     let mut state = state(1);
     state.set_directory(NodeId(2), Uuid::from_u128(80), 7);
     let with_directory = MetadataRecord::PartitionChanged { key: key(1, 0), state };
-    assert_eq!((newer[2].level(), with_elr[0].level(), with_directory.level()), (1, 4, 6));
     for record in every_kind()
         .into_iter()
         .chain(newer)

@@ -11,6 +11,7 @@ use std::time::Duration;
 use base::io::{Link, Network, Runtime};
 use base::{CoreId, LeaderEpoch, NodeId, Offset, Signal};
 use bytes::Bytes;
+use cluster::controller::LogReport;
 use cluster::peer::{
     DialTarget, HANDSHAKE_BYTES_MAX, HandshakeOutcome, InboundHandshake, LocalBroker, OutboundHandshake,
     PART_BYTES_MAX, PART_HEADER_BYTES, PartHeader, PeerChannel, PeerFrame, ProtocolVersions, ReceiveWindow,
@@ -27,9 +28,6 @@ use sim_machine::runtime::SimRuntime;
 /// The interval of heartbeat probes and reconnection attempts, as in a real broker.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 const DIAL_EVERY: Duration = Duration::from_millis(100);
-
-/// A stub has one connection for control traffic and data, as these versions do.
-const PROTOCOLS: ProtocolVersions = ProtocolVersions { first: 1, last: ProtocolVersions::REPLICA_CORES };
 
 /// Counts the traffic between the real broker and all stubs.
 #[derive(Clone, Copy, Default, Debug)]
@@ -61,14 +59,15 @@ impl Shared {
     }
 }
 
-/// The two ends of a connection. They differ for a replica that the real broker has moved to another core.
+/// The two ends of a connection, and its channel. The ends differ for a replica that the real broker has moved to another core.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct CorePair {
     stub: CoreId,
     real: CoreId,
+    channel: PeerChannel,
 }
 
-const METADATA_CORES: CorePair = CorePair { stub: CoreId(0), real: CoreId(0) };
+const METADATA_CORES: CorePair = CorePair { stub: CoreId(0), real: CoreId(0), channel: PeerChannel::Control };
 
 /// The messages queued from one of the stub's cores to one of the real broker's cores.
 #[derive(Default)]
@@ -97,7 +96,7 @@ impl StubBroker {
         let network = net.of(myself.node.0 as usize);
         let this = Rc::new(StubBroker { shared, myself, network, outboxes, known, dialled, tasks });
         for core in (0..myself.cores).map(CoreId) {
-            this.connect(CorePair { stub: core, real: core });
+            this.connect(CorePair { stub: core, real: core, channel: PeerChannel::primary(core, core) });
         }
         let host = this.clone();
         this.spawn(async move {
@@ -173,7 +172,7 @@ impl StubBroker {
             whom,
             runtime.random_id(),
         );
-        dialling.set_channel(PeerChannel::primary(cores.stub, cores.real), PROTOCOLS);
+        dialling.set_channel(cores.channel, ProtocolVersions::SUPPORTED);
         let hello = dialling.hello(&link.receive(HANDSHAKE_BYTES_MAX).await.ok()?).ok()?;
         link.send(&[&hello]).await.ok()?;
         dialling.finish(&link.receive(HANDSHAKE_BYTES_MAX).await.ok()?).ok()?;
@@ -215,7 +214,7 @@ impl StubBroker {
 
     /// Serves one incoming connection from the real broker until it closes.
     async fn hear(self: &Rc<Self>, link: SimLink) -> Option<()> {
-        let answering = InboundHandshake::new(self.shared.runtime.random_id()).with_protocols(PROTOCOLS);
+        let answering = InboundHandshake::new(self.shared.runtime.random_id());
         link.send(&[&answering.challenge()]).await.ok()?;
         let hello = link.receive(HANDSHAKE_BYTES_MAX).await.ok()?;
         let answer = answering.respond(&hello, &self.myself, &self.shared.secret, WINDOW_BYTES as u32);
@@ -229,7 +228,7 @@ impl StubBroker {
             return None;
         }
         self.shared.count(|traffic| traffic.connections += 1);
-        let cores = CorePair { stub: guest.target_core, real: guest.core };
+        let cores = CorePair { stub: guest.target_core, real: guest.core, channel: guest.channel() };
         self.connect(cores);
         let mut intake = ReceiveWindow::default();
         loop {
@@ -266,9 +265,17 @@ impl StubBroker {
                     }),
                 );
             }
-            RpcMessage::QueryLogs { request_id: question, keys } => {
-                let reaches = keys.into_iter().map(|key| (key, (LeaderEpoch(-1), Offset::ZERO))).collect();
-                self.say(cores, RpcMessage::LogEnds { request_id: question, log_ends: reaches });
+            RpcMessage::QueryLogs { request_id, keys } => {
+                let empty = LogReport {
+                    leader_epoch: LeaderEpoch(i32::MAX),
+                    last_epoch: LeaderEpoch(-1),
+                    log_end: Offset::ZERO,
+                    high_watermark: Offset::ZERO,
+                    is_writable: true,
+                    is_corrupt: false,
+                };
+                let reports = keys.into_iter().map(|key| (key, empty)).collect();
+                self.say(cores, RpcMessage::LogReports { request_id, reports });
             }
             RpcMessage::FetchMetadataResponse { committed, .. } => {
                 self.shared.count(|traffic| {

@@ -38,9 +38,9 @@ fn epochs(cluster: &Cluster) -> Vec<i64> {
 }
 
 #[test]
-fn channels_share_a_connection_only_while_the_peer_is_an_older_release() {
+fn a_broker_can_go_back_to_the_previous_protocol_and_forward_again() {
     let mut cluster = with_orders(1, 2);
-    for last in [ProtocolVersions::REPLICA_CORES, ProtocolVersions::CONTROL_CHANNEL] {
+    for last in [ProtocolVersions::PREVIOUS, ProtocolVersions::CURRENT] {
         cluster.kill(2);
         cluster.protocols[2].last = last;
         cluster.start_all();
@@ -51,7 +51,7 @@ fn channels_share_a_connection_only_while_the_peer_is_an_older_release() {
             let (peers, to) = (&node(&cluster, from).cores[0].peers, NodeId(id(to)));
             let (control, data) = (peers.control_connection(to), peers.connection((to, CoreId(0))));
             assert!(control > 0 && data > 0);
-            assert_eq!(control == data, last < ProtocolVersions::CONTROL_CHANNEL);
+            assert_ne!(control, data);
         }
     }
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use base::LeaderEpoch;
 use base::record::{BatchBuilder, Codec};
-use cluster::peer::ProtocolVersions;
 use sim::replicated_topic::{FOLLOWERS, LEADER, ReplicatedTopic, TopicLayout};
 use sim_machine::Random;
 use sim_machine::script::read_all;
@@ -207,20 +206,6 @@ fn a_sparse_batch_costs_one_entry_per_follower() {
 
             // The end of a turn may split the batches, and a tick may split their high watermarks.
             assert!((streams..=2 * streams).contains(&requests), "{requests} requests, {shards} shards");
-            assert!((streams..=2 * streams).contains(&lists), "{lists} lists, {shards} shards");
-        }
-    }
-}
-
-#[test]
-fn an_older_follower_gets_high_watermarks_as_entries() {
-    let mut protocols = [ProtocolVersions::SUPPORTED; BROKERS];
-    protocols[FOLLOWERS[1]].last = ProtocolVersions::REPLICA_CORES;
-
-    for shards in [1, 3, 8] {
-        let streams = u64::from(shards);
-        for [entries, _, lists] in sparse_costs(TopicLayout { shards, protocols, ..Default::default() }) {
-            assert_eq!(entries, 3 * SPARSE_PARTITIONS as u64, "{shards} shards");
             assert!((streams..=2 * streams).contains(&lists), "{lists} lists, {shards} shards");
         }
     }

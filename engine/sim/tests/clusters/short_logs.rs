@@ -336,7 +336,7 @@ fn election_waits_for_out_of_sync_replicas_if_every_candidate_may_have_lost_reco
 }
 
 #[test]
-fn an_operator_can_raise_the_metadata_version_but_not_lower_it() {
+fn an_operator_cannot_change_the_metadata_version() {
     let cluster = Cluster::found(0, 1, 1);
     let update = |max_version_level| {
         cluster.ask(0, async move |connection| {
@@ -351,6 +351,5 @@ fn an_operator_can_raise_the_metadata_version_but_not_lower_it() {
         })
     };
     let (ok, invalid) = (ErrorCode::None, ErrorCode::InvalidUpdateVersion);
-    let unsupported = i16::from(cluster::controller::METADATA_VERSION_MAX) + 1;
-    assert_eq!([2, 4, 4, 2, unsupported, -1].map(update), [ok, ok, ok, invalid, invalid, invalid]);
+    assert_eq!([11, 10, 12, -1].map(update), [ok, invalid, invalid, invalid]);
 }

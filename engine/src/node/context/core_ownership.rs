@@ -80,7 +80,7 @@ impl CoreOwnership {
                 if state.moves.get(&key) == Some(&ready) && after.replicas.contains(&node) {
                     state.moves.insert(key, MoveStage::Published(committed.position().index));
                 } else {
-                    next.override_partition(key, &with_core_number(committed, after, node, kept));
+                    next.override_partition(key, &with_core_number(after, node, kept));
                     state.uncommitted.insert(key);
                 }
             }

@@ -110,7 +110,3 @@ pub const SHARE_STATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum record bytes in a ShareFetch response, unless its first batch is larger. Memory is reserved before the
 /// size of the acquired records is known, so without this limit a few members could reserve all of the memory.
 pub const SHARE_FETCH_BYTES_MAX: usize = 8 * 1024 * 1024;
-
-/// How long the controller waits before raising the metadata version. During this time, an upgraded cluster can still
-/// return to the previous release.
-pub(in crate::node) const ROLLBACK_WINDOW: Duration = Duration::from_mins(10);

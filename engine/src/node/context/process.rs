@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use base::{CoreId, LeaderEpoch, NodeId, PartitionKey};
-use cluster::controller::may_truncate_acknowledged;
+use cluster::controller::leader_may_lack;
 use coordinator::budget::StateBudget;
 use metadata::config::{BrokerSettings, Listener};
 use metadata::{Image, MoveIntent, Partition, ProgressFile, ReplicaKey, StartHistory};
@@ -145,7 +145,7 @@ impl Node {
         last_epoch: LeaderEpoch,
     ) -> bool {
         self.is_undrained(key, last_epoch)
-            || image.partition(key).is_some_and(|state| may_truncate_acknowledged(image, state, last_epoch))
+            || image.partition(key).is_some_and(|state| leader_may_lack(state, last_epoch))
     }
 
     /// Whether the voters for which `is_up` holds are too few for a quorum.

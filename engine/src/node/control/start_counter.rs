@@ -98,8 +98,7 @@ impl<R: Runtime> StartCounterWriter<R> {
         let next = {
             let catalog = self.context.catalog();
             let (ids, image) = (online.iter().map(|&at| dirs[at].id), catalog.image());
-            let history =
-                (image.records_history() && has_replicas(image, self.context.node.id)).then(|| image.mark());
+            let history = has_replicas(image, self.context.node.id).then(|| image.mark());
             self.counter.borrow_mut().advance(ids, image.position().index, history, self.context.now())
         };
         let current = || self.counter.borrow().clone();

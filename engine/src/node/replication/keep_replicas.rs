@@ -99,7 +99,7 @@ pub(in crate::node) async fn keep_backlogs_on_their_cores<D: Disk>(
             let Some(state) = image.partition(key) else { continue };
             let is_elsewhere = state.replicas.contains(&node.id) && node.directory_of(state) != dir.id;
             if !is_elsewhere && core.0 < dir.cores && state.core_number(node.id).0 % dir.cores != core.0 {
-                let state = with_core_number(image, state, node.id, core);
+                let state = with_core_number(state, node.id, core);
                 image.override_partition(key, &state);
             }
         }

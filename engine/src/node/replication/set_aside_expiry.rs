@@ -167,7 +167,7 @@ impl<R: Runtime> Core<R> {
             }
             progress.compared.insert(entry.clone(), state.leader_epoch);
         }
-        if manifest.reason != SetAsideReason::Reassigned || !image.records_history() {
+        if manifest.reason != SetAsideReason::Reassigned {
             return Some(true);
         }
         let (key, leader) = (manifest.key, state.leader?);

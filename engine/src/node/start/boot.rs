@@ -7,8 +7,8 @@ use std::sync::Arc;
 use base::io::Disk;
 use base::{CoreId, Now, TopicId};
 use cluster::controller::{
-    BrokerRegistration, BrokerStart, ControllerContext, DirectoryReport, directory_records, read_only_image,
-    start_records, upgrade_record,
+    BrokerRegistration, BrokerStart, ControllerContext, DirectoryReport, directory_records,
+    may_have_unlisted_starts, migration_records, needs_migration, read_only_image, start_records,
 };
 use cluster::quorum::{QuorumMember, Voter};
 use coordinator::budget::StateBudget;
@@ -34,6 +34,7 @@ use crate::node::context::process::Node;
 use crate::node::control::bootstrap::confirm_copies::LostFiles;
 use crate::node::control::bootstrap::membership::Membership;
 use crate::node::control::liveness::undrained::UndrainedFile;
+use crate::node::control::quorum::change_log::log_migration;
 use crate::node::replication::keep_replicas::{keep_backlogs_on_their_cores, keep_stored_replicas};
 
 /// The most startup records in one append to the metadata log. Each takes about 60 bytes.
@@ -91,6 +92,7 @@ pub(super) async fn boot<D: Disk>(
             return Err(OpenError::Missing.into());
         }
         if !has_others {
+            migrate(setup, voter).await?;
             moves = append_start_records(setup, disk, voter).await?;
         }
     }
@@ -107,7 +109,7 @@ pub(super) async fn boot<D: Disk>(
         starts: record_start(disk, &member, own, membership).await,
         is_diverged: (stored_progress.diverged_at == Some(image.position().index)).into(),
         stored_progress,
-        is_history_unknown: image.records_history() && directories.has_lost_counters(),
+        is_history_unknown: directories.has_lost_counters(),
         start_counter: directories.start_counter(),
         data_dir: setup.data_dir.clone(),
         directory: setup.directory,
@@ -170,6 +172,16 @@ pub(super) async fn boot<D: Disk>(
     Ok(Booted { seeds: (0..).zip(journals).map(seed).collect(), registration, member, deleted })
 }
 
+/// Migrates the metadata of a cluster's only broker. Read-only mode serves the old metadata as it is.
+async fn migrate<D: Disk>(setup: &Setup, voter: &mut Voter<D>) -> Result<(), BootError> {
+    let stored = voter.image().clone();
+    if needs_migration(&stored) && !setup.read_only {
+        voter.append(&migration_records(&stored)).await?;
+        log_migration(&stored);
+    }
+    Ok(())
+}
+
 async fn abandoned_moves<D: Disk>(
     setup: &Setup,
     disk: &D,
@@ -213,8 +225,7 @@ async fn prepare_directories<D: Disk>(
             ))
         };
         let prepared = async {
-            // Brokers of earlier releases cannot confirm a copy.
-            if policy == LossPolicy::Refuse || !image.records_history() {
+            if policy == LossPolicy::Refuse {
                 return prepare(true).await;
             }
             let mut prepared = prepare(false).await;
@@ -279,8 +290,9 @@ async fn register_directories<D: Disk>(node: &Node, voter: &mut Voter<D>) -> Res
     };
     loop {
         let records = directory_records(voter.image(), report);
-        let Some(level) = records.iter().map(MetadataRecord::level).max() else { return Ok(()) };
-        let records: Vec<_> = upgrade_record(voter.image(), level).into_iter().chain(records).collect();
+        if records.is_empty() {
+            return Ok(());
+        }
         append_all(voter, &records).await?;
     }
 }
@@ -318,8 +330,8 @@ async fn record_start<D: Disk>(
     }
     let image = member.durable_image();
     let (cluster, registered) = (image.cluster().unwrap_or(membership.cluster), image.incarnation(own.node));
-    let mut history =
-        StartHistory::read(disk).await.unwrap_or_else(|| StartHistory::assumed(cluster, registered));
+    let stored = StartHistory::read(disk).await.filter(|_| !may_have_unlisted_starts(image));
+    let mut history = stored.unwrap_or_else(|| StartHistory::assumed(cluster, registered));
     history.cluster = cluster;
     history.push(membership.incarnation, registered, member.log_end());
     if let Err(error) = history.write(disk).await {

@@ -123,7 +123,6 @@ impl<R: Runtime> Core<R> {
     fn records_closing(&self) -> bool {
         let (catalog, node) = (self.catalog(), &self.node);
         node.log_dirs.local_core(self.id) == CoreId(0)
-            && catalog.image().records_history()
             && catalog.image().incarnation(node.id) == Some(node.incarnation)
     }
 

@@ -49,6 +49,9 @@ pub enum StartupError {
     /// Shutdown was requested while the broker was waiting for other brokers.
     #[error("the broker was stopped during startup")]
     Stopped,
+    /// Like [`Self::Stopped`], but no log was opened, so an earlier clean shutdown still holds.
+    #[error("the broker was stopped during startup")]
+    StoppedBeforeRecovery,
 }
 
 /// The arguments of [`start_cores`] for a broker that is part of a cluster.
@@ -85,7 +88,8 @@ pub async fn boot_broker<R: Runtime, N: Network>(
                 peers,
                 directories.required_metadata(),
             ));
-            unless(stopped.as_mut(), peers.status.report_during(runtime, find)).await??
+            let found = unless(stopped.as_mut(), peers.status.report_during(runtime, find)).await;
+            found.map_err(|_| StartupError::StoppedBeforeRecovery)??
         }
         None => Membership::standalone(setup),
     };

@@ -87,7 +87,6 @@ impl<R: Runtime> Core<R> {
                 self.liveness().clone().keep_registered(registration, self.catalog()),
             ),
             self.runtime.start_with(Priority::Control, self.controller().clone().run_elections()),
-            self.runtime.start(self.controller().clone().upgrade_metadata()),
             self.runtime.start_with(Priority::Control, self.liveness().clone().watch_brokers()),
             self.runtime.start(self.controller().clone().run_unclean_elections()),
             // This task has the priority of the journal, because it measures how long the journal waits for the CPU.

@@ -83,7 +83,7 @@ impl ObjectBuilder {
     }
 
     /// Like [`Self::push`], for batches whose aborted transactions are unknown. They share no block with other batches.
-    /// Only brokers with metadata version 11 can read the object.
+    ///
     ///
     /// # Errors
     /// See [`Self::push`].
@@ -116,7 +116,7 @@ impl ObjectBuilder {
         (block.crc, block.max_timestamp) = (!block.crc, max_timestamp.max(-1));
     }
 
-    /// Adds the encoded producer state at the base offset. Only brokers with metadata version 11 can read the object.
+    /// Adds the encoded producer state at the base offset.
     pub fn set_producers(&mut self, snapshot: Vec<u8>) {
         self.producers = Some(snapshot);
     }

@@ -30,7 +30,6 @@ from workload import PARTITIONS, TOPIC
 MIB = 1 << 20
 CAPACITIES = 5
 NEW_NODE = 4
-METADATA_VERSION = 11
 WAIT_SECONDS_MAX = 120
 EARLIEST, LATEST, EARLIEST_LOCAL, LATEST_TIERED = "earliest", "latest", "earliest-local", "latest-tiered"
 
@@ -150,7 +149,7 @@ class Scenario:
             wait_until_written(CAPACITIES)
 
     def write_during_upgrade(self):
-        """Upgrades each broker, rolls the first one back on the way, and then raises the metadata version."""
+        """Upgrades each broker, and rolls the first one back on the way."""
         older, newer = self.options.upgrade_from, self.options.binary
         with self.writing() as wait_until_written:
 
@@ -168,9 +167,6 @@ class Scenario:
                 wait_for("a full ISR", self.cluster.is_well)
                 self.ringlog("partition", "elect", TOPIC)
                 wait_for_uploads()
-            feature = f"ringlog.metadata.version={METADATA_VERSION}"
-            jvm.tool(self.options.built, "FeatureCommand", self.cluster.address, "upgrade", "--feature", feature)
-            wait_for_uploads()
 
     def write_some(self):
         while self.writer.produced_bytes < self.disk_bytes // 4:

@@ -32,13 +32,24 @@ fn only_the_expected_features_are_advertised() {
         // implements that bump, so it can advertise the feature.
         let features: Vec<(&str, i16)> =
             response.finalized_features.iter().map(|f| (f.name.as_ref(), f.max_version_level)).collect();
-        assert_eq!(features, [("transaction.version", 2), ("share.version", 2), ("streams.version", 1)]);
+        assert_eq!(
+            features,
+            [
+                ("transaction.version", 2),
+                ("share.version", 2),
+                ("streams.version", 1),
+                ("ringlog.metadata.version", 11)
+            ]
+        );
         let supported: Vec<&str> = response.supported_features.iter().map(|f| f.name.as_ref()).collect();
         if version == 3 {
             // This version omits features whose minimum level is 0.
-            assert_eq!(supported, ["share.version", "streams.version"]);
+            assert_eq!(supported, ["share.version", "streams.version", "ringlog.metadata.version"]);
         } else {
-            assert_eq!(supported, ["transaction.version", "share.version", "streams.version"]);
+            assert_eq!(
+                supported,
+                ["transaction.version", "share.version", "streams.version", "ringlog.metadata.version"]
+            );
         }
     }
     for (max_version_level, expected) in [(2, ErrorCode::None), (0, ErrorCode::InvalidUpdateVersion)] {

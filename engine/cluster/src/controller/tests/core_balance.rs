@@ -13,10 +13,9 @@ fn skew(counts: &[usize]) -> usize {
 }
 
 impl Cluster {
-    fn with_sizes(sizes: &[u16], version: u8) -> Cluster {
+    fn with_sizes(sizes: &[u16]) -> Cluster {
         let mut cluster = Cluster::new(&[("node.id", "1")]);
         (1..).zip(sizes).for_each(|(node, cores)| cluster.resize(node, *cores));
-        cluster.apply(upgrade_record(&cluster.image, version).as_slice());
         cluster
     }
 
@@ -51,7 +50,7 @@ impl Cluster {
         while plan.step() {}
         let moves: Vec<_> = plan.into_moves().flatten().collect();
         for &(key, number) in &moves {
-            self.replace(key, with_core_number(&self.image, self.state(key), node, number));
+            self.replace(key, with_core_number(self.state(key), node, number));
         }
         moves.len()
     }
@@ -99,8 +98,8 @@ impl Cluster {
 
 #[test]
 fn three_equal_brokers_lead_on_every_core_and_use_the_same_core_numbers() {
-    for (cores, version) in [(3, 10), (15, 10), (15, METADATA_VERSION_MAX), (63, METADATA_VERSION_MAX)] {
-        let mut cluster = Cluster::with_sizes(&[cores; 3], version);
+    for cores in [3, 15, 63] {
+        let mut cluster = Cluster::with_sizes(&[cores; 3]);
         for partitions in [50, 1000] {
             let topic = cluster.create_spread(partitions, 3);
             cluster.assert_spread(Some(topic));
@@ -111,18 +110,9 @@ fn three_equal_brokers_lead_on_every_core_and_use_the_same_core_numbers() {
 }
 
 #[test]
-fn placement_needs_no_newer_metadata_version() {
-    let mut cluster = Cluster::with_sizes(&[3, 7, 16], 10);
-    let topic = cluster.create_spread(100, 3);
-    assert!(cluster.image.topic_by_id(topic).unwrap().partitions.iter().all(|state| state.cores.is_empty()));
-    let refused = move_to_core(cluster.cx(), PartitionKey { topic, index: 0 }, CoreId(1), false);
-    assert_eq!(error_kind(refused), ControllerErrorKind::InvalidReplicaAssignment);
-}
-
-#[test]
 fn leaders_on_a_third_of_the_cores_are_spread_whatever_the_topic_size() {
     for partitions in [1, 3, 15, 30, 90] {
-        let mut cluster = Cluster::with_sizes(&[15; 3], METADATA_VERSION_MAX);
+        let mut cluster = Cluster::with_sizes(&[15; 3]);
         for first in (0..90).step_by(partitions as usize) {
             let topic = cluster.create_spread(partitions, 3);
             for key in (0..partitions).map(|index| PartitionKey { topic, index }) {
@@ -140,7 +130,7 @@ fn leaders_on_a_third_of_the_cores_are_spread_whatever_the_topic_size() {
 #[test]
 fn a_deletion_calls_for_moves_only_if_it_leaves_the_cores_uneven() {
     for (sizes, is_even) in [([50, 1000, 1000], true), ([7, 8, 7], false)] {
-        let mut cluster = Cluster::with_sizes(&[15; 3], METADATA_VERSION_MAX);
+        let mut cluster = Cluster::with_sizes(&[15; 3]);
         let topics = sizes.map(|partitions| cluster.create_spread(partitions, 3));
         let before = cluster.image.clone();
         cluster.apply(&[MetadataRecord::TopicDeleted { id: topics[1] }]);
@@ -159,7 +149,7 @@ proptest! {
         steps in prop::collection::vec((0..6, prop_oneof![1..8i32, 1..300i32], 0..1000usize, 1..=96u16), 2..10),
     ) {
         let sizes = if is_uniform { vec![sizes[0]; sizes.len()] } else { sizes };
-        let mut cluster = Cluster::with_sizes(&sizes, METADATA_VERSION_MAX);
+        let mut cluster = Cluster::with_sizes(&sizes);
         let node = |number: usize| NodeId((number % sizes.len()) as i32 + 1);
         for (kind, partitions, draw, cores) in steps {
             let before = cluster.image.clone();

@@ -44,7 +44,6 @@ impl Cluster {
     /// A cluster in which broker 1 has four cores and two directories.
     fn with_directories(brokers: i32) -> Cluster {
         let mut cluster = Cluster { cores: 4, ..Cluster::new(&[("node.id", "1")]) };
-        cluster.apply(upgrade_record(&cluster.image, METADATA_VERSION_MAX).as_slice());
         for node in 1..=brokers {
             let mut broker = registration(node, 1);
             broker.session.cores = 4;

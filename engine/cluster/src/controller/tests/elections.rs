@@ -11,7 +11,6 @@ type Log = (i32, i32, i64, i64);
 fn with_elr(min_isr: usize) -> (Cluster, PartitionKey) {
     let (mut cluster, key) = Cluster::with_three_brokers();
     cluster.min_isr = min_isr;
-    cluster.apply(upgrade_record(&cluster.image, METADATA_VERSION_MAX).as_slice());
     (cluster, key)
 }
 
@@ -119,16 +118,6 @@ fn an_election_waits_for_all_replicas_if_each_may_have_lost_records() {
 }
 
 #[test]
-fn older_metadata_versions_keep_no_elr() {
-    let (mut cluster, key) = Cluster::with_three_brokers();
-    cluster.min_isr = 2;
-    stop_in_turn(&mut cluster);
-    cluster.register(&registration(1, 2), true);
-    assert!(cluster.image.to_records().iter().all(|record| record.level() == 1));
-    assert_eq!(elect(&mut cluster, key, &[(1, 0, 3, 3), (2, 0, 9, 9), (3, 0, 6, 6)], false), Some(2));
-}
-
-#[test]
 fn a_log_from_before_an_unclean_election_does_not_win_against_the_isr() {
     let (mut cluster, key) = with_elr(1);
     [3, 2].into_iter().for_each(|node| cluster.fence(&registration(node, 1), &[1]));
@@ -184,12 +173,12 @@ fn a_follower_is_rebuilt_only_from_the_leader_and_only_in_the_verified_leader_ep
 }
 
 #[test]
-fn an_upgrade_does_not_make_a_restarted_replica_trusted() {
+fn a_migration_does_not_make_a_restarted_replica_trusted() {
     let (mut cluster, key) = Cluster::with_three_brokers();
     cluster.min_isr = 2;
-    cluster.apply(upgrade_record(&cluster.image, metadata::TIERING_LEVEL).as_slice());
+    cluster.apply(&[MetadataRecord::FeatureSet { name: metadata::METADATA_VERSION.to_owned(), level: 10 }]);
     cluster.register(&registration(1, 2), false);
-    cluster.apply(&cluster_upgrade_records(&cluster.image, METADATA_VERSION_MAX));
+    cluster.apply(&migration_records(&cluster.image));
     assert_eq!(elect(&mut cluster, key, &[(1, 0, 5, 5)], true), Some(1));
     assert!(cluster.state(key).doubtful_epoch.is_some());
 }

@@ -114,10 +114,3 @@ fn a_dedicated_controller_never_gets_replicas() {
         "broker 2 has replicas"
     );
 }
-
-#[test]
-fn a_dedicated_controller_cannot_join_brokers_of_an_older_release() {
-    let cluster = with_racks(&["a"]);
-    let records = register_records(&cluster.image, &controller(2), |_| false, |_| true);
-    assert_eq!(required_upgrade(&cluster.image, &records, |_| Some(5)), Err(NodeId(1)));
-}

@@ -49,7 +49,7 @@ impl Cluster {
     /// Applies records to the image, and panics if one is invalid.
     fn apply(&mut self, records: &[MetadataRecord]) {
         let mut records = records.to_vec();
-        prune_elr(&self.image, &mut records, |_| self.min_isr);
+        prune_elr(&mut records, |_| self.min_isr);
         assign_directories(&self.image, &mut records);
         for record in &records {
             self.image.apply(record).unwrap();

@@ -232,8 +232,6 @@ impl Member {
             // The coordinator may fence a member that lost responses and fell more than one epoch behind. The member
             // then rejoins.
             ErrorCode::FencedMemberEpoch => *self = Member::default(),
-            // A new cluster rejects the request until it has raised its metadata version, so the member tries again.
-            ErrorCode::UnsupportedVersion if self.epoch == 0 => {}
             code if code.is_retriable() => {}
             code => return Err(format!("the heartbeat failed with {code:?}: {:?}", response.error_message)),
         }

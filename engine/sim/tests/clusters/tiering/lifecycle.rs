@@ -1,11 +1,8 @@
-//! Enabling, pausing and disabling a topic's tiering (KIP-950), deleting the topic, and the metadata version.
+//! Enabling, pausing and disabling a topic's tiering (KIP-950), and deleting the topic.
 
-use ::cluster::controller::metadata_version;
 use base::{NodeId, Offset, PartitionKey};
-use metadata::{Broker, BrokerSession, Endpoint, HEALING_LEVEL, MetadataRecord, TIERING_LEVEL};
 use sim::bucket::BucketCounters;
 use storage::shard::DeleteRecords;
-use uuid::Uuid;
 use wire::ErrorCode;
 use wire::create_topics::{self, Topic, TopicConfig};
 use wire::list_offsets::{EARLIEST, LATEST_TIERED};
@@ -191,51 +188,4 @@ fn a_deleted_topics_objects_are_removed_after_an_outage_by_another_broker() {
     assert!(released.iter().all(|name| bucket.object(name).is_none()));
     assert_eq!(bucket.counters().segments_deleted, released.len() as u64);
     assert_eq!((read_all(&cluster, TOPIC), read_all(&cluster, "other")), (of_successor, of_other));
-}
-
-#[test]
-fn tiering_is_refused_while_a_broker_may_not_support_its_metadata_version() {
-    let (cluster, bucket) = start(1, (1, 1), &[]);
-    let version = || metadata_version(&image(&cluster));
-    // Register a broker that never connects, so that its version stays unknown.
-    let core = cluster.nodes[0].as_ref().expect("the broker is running").cores[0].clone();
-    let registered = cluster.universe.run_until(0, async move {
-        let register = core.metadata.change_metadata(|_| {
-            let endpoints = vec![Endpoint { name: "PLAINTEXT".into(), host: "absent".into(), port: 9092 }];
-            let broker = Broker { rack: None, endpoints };
-            (vec![MetadataRecord::BrokerRegistered { node: NodeId(2), broker }], ())
-        });
-        register.await
-    });
-    registered.expect("the record is committed");
-    let configs = vec![TopicConfig { name: ENABLE.0, value: Some(ENABLE.1) }];
-    let topic =
-        Topic { name: "new", num_partitions: 1, replication_factor: 1, configs, ..Default::default() };
-    let request = create_topics::Request { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-    let body = call(&cluster, 0, 7, &request);
-    let response: create_topics::Response = decode(7, &body);
-    let message = response.topics[0].error_message.as_deref().unwrap_or_default();
-    assert_eq!(response.topics[0].error_code, ErrorCode::KafkaStorageError, "{message}");
-    assert!(message.contains("newer metadata version") && message.contains("broker 2"), "{message}");
-    create(&cluster, TOPIC, &[0], &[("local.retention.ms", "1000")]);
-    assert_eq!(set_configs(&cluster, TOPIC, &[ENABLE]), ErrorCode::KafkaStorageError);
-    let records = produce(&cluster, TOPIC, 20);
-    cluster.universe.pass(QUIET);
-    assert!(version() < u16::from(TIERING_LEVEL) && bucket.names().is_empty());
-
-    let core = cluster.nodes[0].as_ref().expect("the broker is running").cores[0].clone();
-    // A broker without a session counts as running, and only a fenced broker can be unregistered.
-    let (directory, incarnation) = (Uuid::from_u128(0xd2), Uuid::from_u128(0x12));
-    let session = BrokerSession { directory, incarnation, cores: 1, is_fenced: true };
-    let fenced = cluster.universe.run_until(0, async move {
-        core.metadata
-            .change_metadata(move |_| (vec![MetadataRecord::BrokerSession { node: NodeId(2), session }], ()))
-            .await
-    });
-    fenced.expect("the record is committed");
-    assert_eq!(cluster.remove(0, 2).0, ErrorCode::None);
-    configure(&cluster, &[ENABLE]);
-    assert_eq!(version(), u16::from(HEALING_LEVEL));
-    wait_until_tiered(&cluster, TOPIC);
-    assert_eq!(read_all(&cluster, TOPIC), records);
 }

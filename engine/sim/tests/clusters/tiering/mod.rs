@@ -9,7 +9,6 @@
 //! | `upload_faults` | corrupt and failed PUTs, and archived objects |
 //! | `corrupt_batches` | batches that are corrupt before their upload |
 //! | `producers` | the producers of a leader that lacks uploaded records |
-//! | `upgrade` | uploads before and after metadata version 11 |
 //! | `retention` | local retention, total retention and DeleteRecords |
 //! | `deletion` | retention and the deletion delay during faults, and objects that only look like orphans |
 //! | `lifecycle` | enabling and disabling tiering, and deleting topics |
@@ -30,6 +29,5 @@ mod other_tier;
 mod producers;
 mod reads;
 mod retention;
-mod upgrade;
 mod upload_faults;
 mod uploads;

@@ -33,7 +33,6 @@ use super::security::{
     describe_delegation_token, describe_user_scram_credentials, expire_delegation_token,
     renew_delegation_token,
 };
-use super::served;
 use super::share_groups::{
     alter_share_group_offsets, delete_share_group_offsets, describe_share_group_offsets, share_acknowledge,
     share_fetch, share_group_describe, share_group_heartbeat,
@@ -129,9 +128,6 @@ impl<R: Runtime> RequestHandler<R> {
                 fetch::FastPathOutcome::MigrateTo(owner) => return Ok(FrameOutcome::MigrateTo(owner)),
                 fetch::FastPathOutcome::Pending(pending) => fetch = Some(pending),
             }
-        }
-        if fetch.is_none() && !served::is_enabled(core.catalog().image(), call.header.api_key) {
-            return Err(DecodeError::ApiKey(call.header.api_key.code()).into());
         }
 
         let request_bytes = frame.len();

@@ -124,8 +124,7 @@ impl<R: Runtime> PeerRpc<R> {
                 handshakes.count.set(handshakes.count.get() - 1);
                 handshakes.ended.notify();
                 if let Some(Some(peer)) = peer {
-                    let protocol = peer.protocols.last.min(setup.protocols.last);
-                    peers.route_peer_connection(peer, protocol, link, handler);
+                    peers.route_peer_connection(peer, link, handler);
                 }
             });
         }
@@ -135,12 +134,11 @@ impl<R: Runtime> PeerRpc<R> {
     fn route_peer_connection<L: Link, H: DirectConnectionHandler>(
         self: Rc<Self>,
         peer: ConnectingBroker,
-        protocol: u8,
         link: L,
         handler: Rc<H>,
     ) {
         let serve = move |peers: Rc<Self>, link: L, handler: Rc<H>| {
-            let task = peers.clone().serve_peer_connection(peer, protocol, link, handler);
+            let task = peers.clone().serve_peer_connection(peer, link, handler);
             peers.context.runtime.spawn_with(priority_of(peer.channel()), task);
         };
 
@@ -161,7 +159,6 @@ impl<R: Runtime> PeerRpc<R> {
     async fn serve_peer_connection(
         self: Rc<Self>,
         peer: ConnectingBroker,
-        protocol: u8,
         link: impl Link,
         handler: Rc<impl DirectConnectionHandler>,
     ) {
@@ -170,7 +167,7 @@ impl<R: Runtime> PeerRpc<R> {
             return;
         }
 
-        let incoming = Incoming::new(peer, protocol, self.context.monotonic());
+        let incoming = Incoming::new(peer, self.context.monotonic());
         let Some(incoming) = self.register_incoming(incoming, INCOMING_MAX) else {
             return;
         };

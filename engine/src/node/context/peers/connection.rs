@@ -18,8 +18,6 @@ pub(super) struct Outgoing {
     /// The number of the latest connection, which is unique on this core.
     pub(super) number: Cell<u64>,
     pub(super) opened_at: Cell<Instant>,
-    /// The protocol version negotiated on the latest connection.
-    pub(super) protocol: Cell<u8>,
     pub(super) window: RefCell<SendWindow>,
     /// Writes the window's messages and the heartbeats to the socket.
     pub(super) sender: WorkLoop,
@@ -39,8 +37,6 @@ impl Outgoing {
 /// The receive state of a connection from one core of another broker.
 pub(super) struct Incoming {
     pub(super) peer: ConnectingBroker,
-    /// The negotiated protocol version.
-    pub(super) protocol: u8,
     pub(super) intake: RefCell<ReceiveWindow>,
     /// When the last frame was received.
     pub(super) last_received: Cell<Instant>,
@@ -61,11 +57,10 @@ pub(super) struct Incoming {
 }
 
 impl Incoming {
-    pub(super) fn new(peer: ConnectingBroker, protocol: u8, now: Instant) -> Incoming {
+    pub(super) fn new(peer: ConnectingBroker, now: Instant) -> Incoming {
         Incoming {
             peer,
-            protocol,
-            intake: RefCell::new(ReceiveWindow::new(peer.is_data_only(protocol))),
+            intake: RefCell::new(ReceiveWindow::new(peer.is_data_only())),
             last_received: Cell::new(now),
             sender: WorkLoop::default(),
             must_ack: Cell::new(false),
@@ -92,13 +87,13 @@ impl Incoming {
     /// Whether to stop reading until messages have been processed. A connection with control traffic never pauses,
     /// and has a small window instead.
     pub(super) fn is_paused(&self) -> bool {
-        self.leased_bytes.get() >= WINDOW_BYTES && self.peer.is_data_only(self.protocol)
+        self.leased_bytes.get() >= WINDOW_BYTES && self.peer.is_data_only()
     }
 
     /// Sends or queues a Response frame, or returns the message if this connection cannot carry it.
     pub(super) fn push_response(&self, message: Bytes) -> Result<(), Bytes> {
         let total = self.response_bytes.get() + message.len();
-        if !self.peer.is_data_only(self.protocol) || message.len() > PART_BYTES_MAX || total > WINDOW_BYTES {
+        if !self.peer.is_data_only() || message.len() > PART_BYTES_MAX || total > WINDOW_BYTES {
             return Err(message);
         }
 

@@ -7,7 +7,6 @@ use base::io::{Address, Network, Runtime};
 use base::{CoreId, Instant, NodeId};
 use cluster::peer::{
     DialTarget, HandshakeError, HandshakeRefusal, LocalBroker, OutboundHandshake, PeerChannel,
-    ProtocolVersions,
 };
 
 use super::handshake::{PeerConnectError, initiate_handshake};
@@ -73,11 +72,9 @@ impl<R: Runtime> PeerRpc<R> {
             return false;
         }
 
-        // Only an open primary connection shows that the peer's current release accepts a secondary one.
+        // While a peer is unreachable, only the primary connection is retried.
         let primary = self.primary_channel(peer);
-        channel == primary
-            || self.connection_on(peer, primary) > 0
-                && self.protocol_to(peer) >= ProtocolVersions::CONTROL_CHANNEL
+        channel == primary || self.connection_on(peer, primary) > 0
     }
 
     /// Keeps a connection to a remote core open for as long as that core exists and this core runs.
@@ -180,7 +177,6 @@ impl<R: Runtime> PeerRpc<R> {
         let outgoing = self.outgoing(peer, channel);
         outgoing.number.set(number);
         outgoing.opened_at.set(self.context.monotonic());
-        outgoing.protocol.set(remote.protocol);
         outgoing.must_reconnect.set(false);
         outgoing.is_heartbeat_due.set(false);
         outgoing.window.borrow_mut().open(remote.window);
@@ -189,9 +185,7 @@ impl<R: Runtime> PeerRpc<R> {
             tracing::info!(broker = node.0, %address, "connected to another broker");
             self.update_round_trip(node, outgoing.opened_at.get().since(began) / HANDSHAKE_ROUND_TRIPS);
 
-            if remote.protocol >= ProtocolVersions::REPLICA_RECOVERY
-                && let Some(progress) = self.progress_messages.borrow().get(&node)
-            {
+            if let Some(progress) = self.progress_messages.borrow().get(&node) {
                 outgoing.window.borrow_mut().push_first(progress.clone());
             }
             if let Some(greeting) = self.address_message.get() {

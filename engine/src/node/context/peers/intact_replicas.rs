@@ -2,7 +2,7 @@
 //!
 //! The request is one byte on a probe connection, followed by a frame with the responder's last known
 //! [`MetadataProgress`] and by the partitions in question. The response has those that are intact. Partitions are sent
-//! as frames with a list of {topic uuid, i32 partition}, and an empty list ends them. It needs metadata version 11.
+//! as frames with a list of {topic uuid, i32 partition}, and an empty list ends them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

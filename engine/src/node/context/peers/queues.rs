@@ -37,7 +37,7 @@ pub struct PeerSetup {
     pub address: Address,
     /// Where startup publishes the reason that it is waiting for other nodes.
     pub status: StartupStatus,
-    /// The protocol versions to use. The simulator lowers them to stand in for an older release.
+    /// The protocol versions to use. The simulator lowers them to stand in for the previous release.
     pub protocols: ProtocolVersions,
 }
 
@@ -246,11 +246,6 @@ impl<R: Runtime> PeerRpc<R> {
         self.route(to, channel).filter(|to| to.is_open()).map_or(0, |to| to.number.get())
     }
 
-    /// The protocol version of the latest connection to a remote core, or 0 if there has been none.
-    pub(crate) fn protocol_to(&self, to: PeerCore) -> u8 {
-        self.outgoing.borrow().get(&(to, self.primary_channel(to))).map_or(0, |to| to.protocol.get())
-    }
-
     /// The number of the open data connection from a remote core, or 0 if there is none.
     pub(crate) fn incoming_connection(&self, from: PeerCore) -> u64 {
         self.incoming_on(from, PeerChannel::Data).map_or(0, |incoming| incoming.peer.connection)
@@ -265,21 +260,14 @@ impl<R: Runtime> PeerRpc<R> {
         channel == PeerChannel::Control && channel == self.primary_channel(peer)
     }
 
-    /// The connection that carries a channel to a remote core. For an older release, that is always the primary one.
+    /// The connection that carries a channel to a remote core.
     pub(super) fn route(&self, to: PeerCore, channel: PeerChannel) -> Option<Rc<Outgoing>> {
-        let primary = self.primary_channel(to);
-        let is_secondary = channel != primary && self.protocol_to(to) >= ProtocolVersions::CONTROL_CHANNEL;
-        self.outgoing.borrow().get(&(to, if is_secondary { channel } else { primary })).cloned()
+        self.outgoing.borrow().get(&(to, channel)).cloned()
     }
 
     /// The connection that carries a channel from a remote core.
     fn incoming_on(&self, from: PeerCore, channel: PeerChannel) -> Option<Rc<Incoming>> {
-        let incoming = self.incoming.borrow();
-        let shared = || {
-            let other = incoming.get(&(from, channel.other()));
-            other.filter(|other| other.protocol < ProtocolVersions::CONTROL_CHANNEL)
-        };
-        incoming.get(&(from, channel)).or_else(shared).cloned()
+        self.incoming.borrow().get(&(from, channel)).cloned()
     }
 
     pub(super) fn outgoing(&self, to: PeerCore, channel: PeerChannel) -> Rc<Outgoing> {

@@ -24,9 +24,8 @@ pub struct QuorumDescription {
     pub(crate) voters: Vec<(ReplicaKey, u64)>,
     /// Each observer, with the index of its last entry.
     pub(crate) observers: Vec<(NodeId, u64)>,
-    /// The controller's last contact with each node. `None` if the sender or the receiver is older than inter-broker
-    /// protocol version 8.
-    pub(crate) contact: Option<QuorumContact>,
+    /// The controller's last contact with each node.
+    pub(crate) contact: QuorumContact,
 }
 
 /// When the active controller last heard from the other nodes, and which nodes are unavailable.
@@ -51,7 +50,7 @@ impl FetchTimes {
 
 impl QuorumDescription {
     pub(crate) fn times_of(&self, node: NodeId) -> Option<FetchTimes> {
-        self.contact.as_ref()?.times.iter().find(|(other, _)| *other == node).map(|(_, times)| *times)
+        self.contact.times.iter().find(|(other, _)| *other == node).map(|(_, times)| *times)
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -66,30 +65,30 @@ impl QuorumDescription {
             out.extend_from_slice(&node.0.to_be_bytes());
             out.extend_from_slice(&end.to_be_bytes());
         });
-        let Some(contact) = &self.contact else { return };
-        put_list(out, &contact.times, |out, (node, times)| {
+        put_list(out, &self.contact.times, |out, (node, times)| {
             out.extend_from_slice(&node.0.to_be_bytes());
             out.extend_from_slice(&times.fetched_ms.to_be_bytes());
             out.extend_from_slice(&times.caught_up_ms.to_be_bytes());
         });
-        put_list(out, &contact.unavailable, |out, node| out.extend_from_slice(&node.0.to_be_bytes()));
+        put_list(out, &self.contact.unavailable, |out, node| out.extend_from_slice(&node.0.to_be_bytes()));
     }
 
-    pub(super) fn decode_log_ends(r: &mut Reader<'_>) -> Result<QuorumDescription, Malformed> {
+    pub(super) fn decode(r: &mut Reader<'_>) -> Result<QuorumDescription, Malformed> {
         let (term, committed) = (r.u64()?, r.u64()?);
         let voters = r.list(VOTER_BYTES, |r| {
             Ok((ReplicaKey { node: NodeId(r.i32()?), directory: r.uuid()? }, r.u64()?))
         })?;
         let observers = r.list(OBSERVER_BYTES, |r| Ok((NodeId(r.i32()?), r.u64()?)))?;
-        Ok(QuorumDescription { term, committed, voters, observers, contact: None })
-    }
-
-    pub(super) fn decode_with_contact(r: &mut Reader<'_>) -> Result<QuorumDescription, Malformed> {
-        let log_ends = QuorumDescription::decode_log_ends(r)?;
         let times = r.list(TIMES_BYTES, |r| {
             Ok((NodeId(r.i32()?), FetchTimes { fetched_ms: r.i64()?, caught_up_ms: r.i64()? }))
         })?;
         let unavailable = r.list(size_of::<i32>(), |r| r.i32().map(NodeId))?;
-        Ok(QuorumDescription { contact: Some(QuorumContact { times, unavailable }), ..log_ends })
+        Ok(QuorumDescription {
+            term,
+            committed,
+            voters,
+            observers,
+            contact: QuorumContact { times, unavailable },
+        })
     }
 }

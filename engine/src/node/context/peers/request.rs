@@ -1,12 +1,11 @@
 //! Sends requests to other brokers and waits for their responses.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::Runtime;
 use base::{CoreId, NodeId};
 use bytes::Bytes;
-use cluster::peer::{PeerChannel, ProtocolVersions};
+use cluster::peer::PeerChannel;
 
 use super::dial::HANDSHAKE_ROUND_TRIPS;
 use super::pending::PendingRequest;
@@ -44,24 +43,17 @@ impl<R: Runtime> PeerRpc<R> {
     ///
     /// A core sends all its requests for a broker over one control connection, so a retry cannot overtake the original.
     pub(in crate::node) async fn request(
-        self: &Rc<Self>,
+        &self,
         to: NodeId,
         timeout: Duration,
-        build: impl FnOnce(u64) -> RpcMessage + Send + 'static,
+        build: impl FnOnce(u64) -> RpcMessage,
     ) -> Option<RpcMessage> {
         let (peer, channel) = (self.counterpart(to)?, PeerChannel::Control);
-        if self.connected_protocol(peer, channel).await? >= ProtocolVersions::PER_CORE_TRANSACTIONS {
-            return self.exchange(peer, channel, timeout, build).await;
-        }
-        let relay = move |peers: Rc<Self>| async move {
-            peers.exchange((to, CoreId(0)), channel, timeout, build).await
-        };
-        self.context.call(self, CoreId(0), relay).await
+        self.connect_and_wait(peer, channel).await?;
+        self.exchange(peer, channel, timeout, build).await
     }
 
     /// Like [`Self::request`], for monitoring and share group requests. They can be large, so they use the data channel.
-    /// Also returns `None` if the other broker is too old to support monitoring queries. Share group requests need no
-    /// further check, because the metadata version guarantees that every broker supports them.
     pub(in crate::node) async fn query(
         &self,
         to: NodeId,
@@ -69,16 +61,14 @@ impl<R: Runtime> PeerRpc<R> {
         build: impl FnOnce(u64) -> RpcMessage,
     ) -> Option<RpcMessage> {
         let (peer, channel) = (self.counterpart(to)?, PeerChannel::Data);
-        if self.connected_protocol(peer, channel).await? < ProtocolVersions::CLUSTER_OPERATIONS {
-            return None;
-        }
+        self.connect_and_wait(peer, channel).await?;
         self.exchange(peer, channel, timeout, build).await
     }
 
-    /// Sends a message that has no response, if the broker is reachable and supports the `protocol` version.
-    pub(in crate::node) async fn notify(&self, to: NodeId, protocol: u8, message: Bytes) {
+    /// Sends a message that has no response, if the broker is reachable.
+    pub(in crate::node) async fn notify(&self, to: NodeId, message: Bytes) {
         if let Some(peer) = self.counterpart(to)
-            && self.connected_protocol(peer, PeerChannel::Data).await >= Some(protocol)
+            && self.connect_and_wait(peer, PeerChannel::Data).await.is_some()
         {
             let _ = self.send_to(peer, message);
         }
@@ -90,19 +80,22 @@ impl<R: Runtime> PeerRpc<R> {
         Some((node, CoreId(self.context.id.0 % cores)))
     }
 
-    /// Connects to a remote core if necessary, and returns the protocol version of the open connection.
-    async fn connected_protocol(&self, peer: PeerCore, channel: PeerChannel) -> Option<u8> {
+    /// Connects to a remote core if necessary. Returns `None` if the connection does not open in time.
+    async fn connect_and_wait(&self, peer: PeerCore, channel: PeerChannel) -> Option<()> {
         self.connect_channel(peer, channel);
 
         let handshakes = self.round_trip(peer.0).unwrap_or_default() * 2 * HANDSHAKE_ROUND_TRIPS;
         let deadline = self.context.monotonic().after(FIRST_CONNECTION_WAIT + handshakes);
-        let is_opening =
-            || self.route(peer, channel).is_some_and(|to| to.number.get() == 0 && to.is_maintained.get());
-        while is_opening() && self.context.monotonic() < deadline {
+        let is_opening = |channel| {
+            self.route(peer, channel).is_some_and(|to| to.number.get() == 0 && to.is_maintained.get())
+        };
+        while (is_opening(self.primary_channel(peer)) || is_opening(channel))
+            && self.context.monotonic() < deadline
+        {
             self.context.runtime.sleep(CONNECT_POLL_INTERVAL).await;
         }
 
-        (self.connection_on(peer, channel) > 0).then(|| self.protocol_to(peer))
+        (self.connection_on(peer, channel) > 0).then_some(())
     }
 
     async fn exchange(

@@ -41,8 +41,7 @@ impl RoundTripSamples {
 }
 
 impl<R: Runtime> PeerRpc<R> {
-    /// The network's round trip to a broker, or `None` before the first connection. For an older release, it is
-    /// estimated from the handshake.
+    /// The network's round trip to a broker, or `None` before the first connection.
     #[must_use]
     pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
         self.round_trips.borrow().get(&node).copied().filter(|_| !planted(Bug::IgnoreRoundTrip))

@@ -1,13 +1,13 @@
 //! Encodes and decodes inter-broker messages, in the [format](super::rpc_message) documented with their types.
 
+use base::NodeId;
 use base::io::Address;
-use base::{LeaderEpoch, NodeId};
 use bytes::Bytes;
 use cluster::flow::{SaturatedRate, Slowdown, SlowdownCause};
 use cluster::quorum::{CommittedMetadata, RaftMessage};
 use cluster::replica::{
     HighWatermarkList, RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest,
-    VerifyLogResponse, put_key, take_key, take_offset,
+    VerifyLogResponse, put_key, take_key,
 };
 use coordinator::txn::ProducerIdAndEpoch;
 use metadata::bytes::{Malformed, Reader, put_list, put_string};
@@ -33,7 +33,6 @@ const ENTRY_BYTES_MIN: usize = 20;
 
 /// The encoded size of a partition key, without and with its log end.
 const KEY_BYTES: usize = 20;
-const LOG_END_BYTES: usize = KEY_BYTES + 12;
 
 /// The smallest encoded topic name and partition index, and the size of an error code.
 const TOPIC_PARTITION_BYTES_MIN: usize = 6;
@@ -211,20 +210,12 @@ impl RpcMessage {
             }
             RpcMessage::DescribeQuorum { request_id } => put(13, &[*request_id]),
             RpcMessage::DescribeQuorumResponse { request_id, quorum } => {
-                put(if quorum.contact.is_some() { 56 } else { 14 }, &[*request_id]);
+                put(56, &[*request_id]);
                 quorum.encode(&mut out);
             }
             RpcMessage::QueryLogs { request_id, keys } => {
                 put(15, &[*request_id]);
                 put_list(&mut out, keys, |out, key| put_key(out, *key));
-            }
-            RpcMessage::LogEnds { request_id, log_ends } => {
-                put(16, &[*request_id]);
-                put_list(&mut out, log_ends, |out, (key, (epoch, end))| {
-                    put_key(out, *key);
-                    out.extend_from_slice(&epoch.0.to_be_bytes());
-                    out.extend_from_slice(&end.0.to_be_bytes());
-                });
             }
             RpcMessage::LogReports { request_id, reports } => {
                 put(24, &[*request_id]);
@@ -380,25 +371,14 @@ impl RpcMessage {
                 let request_id = r.u64()?;
                 r.end().map(|()| RpcMessage::DescribeQuorum { request_id })
             }
-            14 => {
-                let (request_id, quorum) = (r.u64()?, QuorumDescription::decode_log_ends(&mut r)?);
-                r.end().map(|()| RpcMessage::DescribeQuorumResponse { request_id, quorum })
-            }
             56 => {
-                let (request_id, quorum) = (r.u64()?, QuorumDescription::decode_with_contact(&mut r)?);
+                let (request_id, quorum) = (r.u64()?, QuorumDescription::decode(&mut r)?);
                 r.end().map(|()| RpcMessage::DescribeQuorumResponse { request_id, quorum })
             }
             15 => {
                 let (request_id, keys) = (r.u64()?, r.list(KEY_BYTES, take_key)?);
                 r.end()?;
                 Ok(RpcMessage::QueryLogs { request_id, keys })
-            }
-            16 => {
-                let request_id = r.u64()?;
-                let log_ends =
-                    r.list(LOG_END_BYTES, |r| Ok((take_key(r)?, (LeaderEpoch(r.i32()?), take_offset(r)?))))?;
-                r.end()?;
-                Ok(RpcMessage::LogEnds { request_id, log_ends })
             }
             24 => Ok(RpcMessage::LogReports { request_id: r.u64()?, reports: take_reports(r)? }),
             17 => {

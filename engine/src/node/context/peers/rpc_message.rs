@@ -13,46 +13,45 @@
 //! | 11 | `FetchMetadataResponse` | u64 request id · i32 active controller or −1 · list of i32 voters · u8 tag · if 0: list of {u64 index, u64 term, u32 length, records} · if 1: snapshot bytes |
 //! | 12 | `Candidacy` | u8 may vote · u64 index of the sender's metadata |
 //! | 13 | `DescribeQuorum` | u64 request id |
-//! | 14, 56 | `DescribeQuorumResponse` | u64 request id · [log ends](super::quorum_description) · in 56, from protocol version 8: contact |
+//! | 56 | `DescribeQuorumResponse` | u64 request id · [description](super::quorum_description) |
 //! | 15 | `QueryLogs` | u64 request id · list of {topic uuid, i32 partition} |
-//! | 16 | `LogEnds` | u64 request id · list of {topic uuid, i32 partition, i32 epoch of the last record, i64 log end} |
 //! | 17 | `VerifyTxn` | u64 request id · string transactional id · u64 producer id, u16 epoch · u8: 0 verify, 1 add · list of {string topic, i32 partition} |
 //! | 18 | `VerifyTxnResponse` | u64 request id · i32 coordinator epoch or −1 · list of i16 error codes, one per partition |
 //! | 19 | `WriteMarkers` | u64 request id · u64 producer id, u16 epoch, i32 coordinator epoch, u8 is committed, u8 transaction.version · list of {topic uuid, i32 partition} |
 //! | 20 | `WriteMarkersResponse` | u64 request id · list of {topic uuid, i32 partition, i16 error code} |
 //! | 21 | `Audit` | list of {i64 Unix time in ms, u32 length, JSON} |
-//! | 24 | `LogReports` | u64 request id · [reports](super::log_report); replaces 16 from protocol version 4 |
-//! | 25 | `Progress` | i32 broker, uuid incarnation, u64 index of its durable metadata; from protocol version 4 |
-//! | 26 | `Diverged` | u64 index of the receiver's last committed entry; from protocol version 4 |
-//! | 32 | `DiskFull` | none; from protocol version 4 |
-//! | 33 | `DirectoryFull` | uuid of the log directory; from metadata version 11 |
-//! | 35, 36 | `VerifyLog`, `LogVerified` | see [`VerifyLogRequest`]; between any cores, from protocol version 4 |
-//! | 40, 41 | `QueryLag`, `LagResults` | u64 request id · list of [queries or results](super::lag_query); between any cores, from protocol version 6 |
-//! | 42, 43 | `QueryStatus`, `StatusReport` | u64 request id · u32 length, bytes; from protocol version 6 |
+//! | 24 | `LogReports` | u64 request id · [reports](super::log_report) |
+//! | 25 | `Progress` | i32 broker, uuid incarnation, u64 index of its durable metadata |
+//! | 26 | `Diverged` | u64 index of the receiver's last committed entry |
+//! | 32 | `DiskFull` | none |
+//! | 33 | `DirectoryFull` | uuid of the log directory |
+//! | 35, 36 | `VerifyLog`, `LogVerified` | see [`VerifyLogRequest`]; between any cores |
+//! | 40, 41 | `QueryLag`, `LagResults` | u64 request id · list of [queries or results](super::lag_query); between any cores |
+//! | 42, 43 | `QueryStatus`, `StatusReport` | u64 request id · u32 length, bytes |
 //! | 44 | `ShareState` | u64 request id · i32 `__consumer_offsets` partition · list of [requests](super::share_codec) |
 //! | 45 | `ShareStateResponse` | u64 request id · list of [results](super::share_codec) |
 //! | 46 | `AppendDeadLetters` | u64 request id · topic uuid, i32 partition · one record batch |
 //! | 47 | `AppendDeadLettersResponse` | u64 request id · i16 error code |
-//! | 48 | `ResumeDeadLetters` | string group · topic uuid, i32 partition; between any cores, from protocol version 11 |
-//! | 60, 61 | `QueryAborted`, `AbortedResponse` | u64 request id · [query or result](super::aborted_query); between any cores, from metadata version 11 |
-//! | 62 | `DiskLatency` | u64 milliseconds; from protocol version 12 |
-//! | 63 | `HighWatermarks` | see [`HighWatermarkList`]; between any cores, from protocol version 12 |
-//! | 64 | `Slowdown` | i32 broker, u8 [cause](cluster::flow::SlowdownCause); from protocol version 13 |
-//! | 65 | `UnreplicatedAcks` | u8 flag; from protocol version 13 |
-//! | 66 | `SaturatedRate` | u64 bytes per second, u64 milliseconds, i32 broker; from protocol version 13 |
-//! | 67 | `RequestDrain` | none; from protocol version 13 |
+//! | 48 | `ResumeDeadLetters` | string group · topic uuid, i32 partition; between any cores |
+//! | 60, 61 | `QueryAborted`, `AbortedResponse` | u64 request id · [query or result](super::aborted_query); between any cores |
+//! | 62 | `DiskLatency` | u64 milliseconds |
+//! | 63 | `HighWatermarks` | see [`HighWatermarkList`]; between any cores |
+//! | 64 | `Slowdown` | i32 broker, u8 [cause](cluster::flow::SlowdownCause) |
+//! | 65 | `UnreplicatedAcks` | u8 flag |
+//! | 66 | `SaturatedRate` | u64 bytes per second, u64 milliseconds, i32 broker |
+//! | 67 | `RequestDrain` | none |
 //! | 68 | `Drain` | list of {topic uuid, i32 partition, i32 leader epoch, i32 partition epoch}; from protocol version 14 |
 //! | 69 | `DrainReports` | list of {topic uuid, i32 partition, i32 partition epoch, list of i32 lacking replicas}; from protocol version 14 |
 //! | 70 | `RelayDrain` | as `Drain`; from protocol version 14 |
 //!
-//! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
+//! Messages 17 to 20 and 44 to 47 go between any cores. Kinds 14 and 16 are retired.
 //!
 //! Proposal results: 1 committed, 2 stale, 3 not the leader, 4 in doubt, 5 refused.
 
 use base::io::Address;
 use base::{NodeId, PartitionKey};
 use bytes::Bytes;
-use cluster::controller::{DrainReport, DrainRequest, EpochAndLogEnd};
+use cluster::controller::{DrainReport, DrainRequest};
 use cluster::flow::{SaturatedRate, Slowdown};
 use cluster::peer::PeerChannel;
 use cluster::quorum::{CommittedMetadata, RaftMessage};
@@ -160,9 +159,7 @@ pub enum RpcMessage {
     DescribeQuorumResponse { request_id: u64, quorum: QuorumDescription },
     /// Requests the state of the receiver's replicas of these partitions, before a leader election.
     QueryLogs { request_id: u64, keys: Vec<PartitionKey> },
-    /// The response to a `QueryLogs` before protocol version 4. It covers only writable replicas.
-    LogEnds { request_id: u64, log_ends: PartitionLogEnds },
-    /// The response to a `QueryLogs` from protocol version 4, which includes high watermarks.
+    /// The response to a `QueryLogs`.
     LogReports { request_id: u64, reports: LogReports },
     /// Asks a transaction coordinator to verify or add partitions of a transaction.
     VerifyTxn { request_id: u64, request: VerifyTxnRequest },
@@ -230,9 +227,6 @@ impl VerifyTxnResponse {
 
 /// The result of writing a transaction marker to each partition.
 pub(crate) type MarkerResults = Vec<(PartitionKey, ErrorCode)>;
-
-/// The last leader epoch and log end offset of each replica.
-pub(crate) type PartitionLogEnds = Vec<(PartitionKey, EpochAndLogEnd)>;
 
 pub(super) const REPLICATE: u8 = 4;
 pub(super) const VERIFY_TXN_RESPONSE: u8 = 18;

@@ -85,10 +85,10 @@ fn messages_round_trip_and_truncated_ones_are_rejected() {
         committed: 9,
         voters: voters_ends,
         observers: vec![(NodeId(4), 8)],
-        contact: None,
+        contact: QuorumContact { times: Vec::new(), unavailable: Vec::new() },
     };
     let times = vec![(NodeId(4), FetchTimes { fetched_ms: 5, caught_up_ms: -1 })];
-    let contact = Some(QuorumContact { times, unavailable: vec![NodeId(3)] });
+    let contact = QuorumContact { times, unavailable: vec![NodeId(3)] };
     let producer = ProducerIdAndEpoch { id: 70, epoch: 3 };
     let partitions = vec![("t".to_owned(), 4)];
     let request = VerifyTxnRequest { transactional_id: "x".into(), producer, adds: true, partitions };
@@ -123,7 +123,6 @@ fn messages_round_trip_and_truncated_ones_are_rejected() {
         RpcMessage::Propose { request_id: 3, base, records },
         RpcMessage::Repair(repair),
         RpcMessage::QueryLogs { request_id: 8, keys: vec![key, key] },
-        RpcMessage::LogEnds { request_id: 8, log_ends: vec![(key, (LeaderEpoch(3), Offset(9)))] },
         RpcMessage::AnnounceAddress(Address { host: "one".into(), port: 9094 }),
         RpcMessage::VerifyTxn { request_id: 9, request },
         RpcMessage::VerifyTxnResponse {

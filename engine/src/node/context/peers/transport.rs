@@ -16,8 +16,8 @@ use base::{Bug, Instant, NodeId, planted};
 use bytes::Bytes;
 use cluster::flow::SAMPLE_INTERVAL;
 use cluster::peer::{
-    MalformedFrame, PART_BYTES_MAX, PART_HEADER_BYTES, PeerChannel, PeerFrame, ProtocolVersions,
-    RESPONSE_HEADER, encode_part_header,
+    MalformedFrame, PART_BYTES_MAX, PART_HEADER_BYTES, PeerChannel, PeerFrame, RESPONSE_HEADER,
+    encode_part_header,
 };
 
 use super::connection::{Incoming, Outgoing};
@@ -82,8 +82,7 @@ impl<R: Runtime> PeerRpc<R> {
         link: impl Link,
     ) -> DisconnectReason {
         let outgoing = self.outgoing(peer, channel);
-        let is_timed = self.is_quorum_connection(peer, channel)
-            && outgoing.protocol.get() >= ProtocolVersions::CONTROL_CHANNEL;
+        let is_timed = self.is_quorum_connection(peer, channel);
         let last_received = Cell::new(self.context.monotonic());
 
         let link = Rc::new(link);

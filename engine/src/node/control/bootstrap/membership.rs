@@ -39,6 +39,7 @@ use uuid::Uuid;
 use super::metadata_repair::{RequiredMetadata, repair_metadata};
 use super::quorum_recovery::recover_if_requested;
 use super::sole_voter::catch_up_sole_voter;
+use super::upgraded_voters::until_voters_are_upgraded;
 use crate::node::context::peers::dial::{HANDSHAKE_TIMEOUT, RECONNECT_BACKOFF};
 use crate::node::context::peers::handshake::{PeerConnectError, accept_handshake, initiate_handshake};
 use crate::node::context::peers::queues::PeerSetup;
@@ -137,6 +138,7 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
     recover_if_requested(runtime, disk, network, peers, own).await?;
     repair_metadata(runtime, disks, network, (setup, peers), handshake_identity(setup, peers), required)
         .await?;
+    until_voters_are_upgraded(runtime, disk, network, peers, handshake_identity(setup, peers)).await?;
     catch_up_sole_voter(runtime, disk, network, peers, handshake_identity(setup, peers)).await?;
 
     if !setup.settings.roles.is_broker() && has_replicas(&StoredMetadata::read(disk).await?.newest, own.node)

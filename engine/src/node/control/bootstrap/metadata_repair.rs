@@ -14,7 +14,7 @@ use bytes::Bytes;
 use cluster::controller::is_quorum_recovery;
 use cluster::peer::{
     ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
-    PeerChannel, PeerFrame, ProtocolVersions,
+    PeerChannel, PeerFrame,
 };
 use cluster::quorum::QuorumMember;
 use futures_util::future::{Either, select};
@@ -215,14 +215,11 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
         let (target, secret) = (DialTarget { node: None, core: CoreId(0) }, self.peers.secret.clone());
         let initiator =
             OutboundHandshake::new(myself, secret, CoreId(0), 0, target, self.runtime.random_id());
-        let (link, remote) = self
+        let (link, _) = self
             .runtime
             .run_with_timeout(HANDSHAKE_TIMEOUT, initiate_handshake(self.network, address, initiator))
             .await?
             .ok()?;
-        if remote.protocol < ProtocolVersions::REPLICA_RECOVERY {
-            return None;
-        }
         request_copy(self.runtime, &link).await
     }
 

@@ -7,7 +7,7 @@
 use base::io::{Disk, DiskError, Network, Runtime, join_all_boxed};
 use base::{CoreId, NodeId};
 use cluster::controller::{is_quorum_recovery, prepare_adoption};
-use cluster::peer::{DialTarget, LocalBroker, OutboundHandshake, ProtocolVersions};
+use cluster::peer::{DialTarget, LocalBroker, OutboundHandshake};
 use metadata::{
     Image, MetadataProgress, OpenError, ProgressFile, QuorumMembership, ReplicaKey, StartHistory,
     StoredMetadata, read_quorum_membership,
@@ -68,7 +68,7 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
             }
         };
         let (link, remote) = runtime.run_with_timeout(PEER_WAIT, connect).await?;
-        if remote.protocol < ProtocolVersions::REPLICA_RECOVERY || remote.cluster != local.cluster() {
+        if remote.cluster != local.cluster() {
             return None;
         }
         request_newer(runtime, &link, local.position().index).await

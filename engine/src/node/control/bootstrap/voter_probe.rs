@@ -1,6 +1,6 @@
 //! Finds out whether the voters that a quorum recovery would replace are running.
 //!
-//! A probe uses only the handshake and the request for newer metadata, which every release serves.
+//! A probe uses only the handshake and the request for newer metadata.
 
 use std::time::Duration;
 

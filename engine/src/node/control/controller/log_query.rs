@@ -5,9 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
+use base::{NodeId, PartitionKey};
 use cluster::controller::{LogReport, UncleanCandidates};
-use cluster::peer::ProtocolVersions;
 
 use super::state::ClusterController;
 use crate::node::context::peers::log_report::LogReports;
@@ -50,13 +49,7 @@ impl<R: Runtime> ClusterController<R> {
         keys: Vec<PartitionKey>,
     ) {
         let reports = self.report_logs(keys).await;
-        let response = if self.peers.protocol_to((to, CoreId(0))) >= ProtocolVersions::REPLICA_RECOVERY {
-            RpcMessage::LogReports { request_id, reports }
-        } else {
-            let writable = reports.into_iter().filter(|(_, log)| log.is_writable);
-            let log_ends = writable.map(|(key, log)| (key, (log.last_epoch, log.log_end))).collect();
-            RpcMessage::LogEnds { request_id, log_ends }
-        };
+        let response = RpcMessage::LogReports { request_id, reports };
         // Ignore a send error. If the connection is down, the requester times out.
         let _ = self.peers.send(to, response.encode());
     }
@@ -98,25 +91,6 @@ impl<R: Runtime> ClusterController<R> {
 fn reports_in(response: RpcMessage) -> Option<LogReports> {
     match response {
         RpcMessage::LogReports { reports, .. } => Some(reports),
-        // A broker on an older release reports only the log end of each writable replica, so use defaults for the
-        // other fields.
-        RpcMessage::LogEnds { log_ends, .. } => {
-            let (leader_epoch, high_watermark) = (LeaderEpoch(i32::MAX), Offset::ZERO);
-            let reports = log_ends.into_iter().map(|(key, (last_epoch, log_end))| {
-                (
-                    key,
-                    LogReport {
-                        leader_epoch,
-                        last_epoch,
-                        log_end,
-                        high_watermark,
-                        is_writable: true,
-                        is_corrupt: false,
-                    },
-                )
-            });
-            Some(reports.collect())
-        }
         _ => None,
     }
 }

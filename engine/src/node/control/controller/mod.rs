@@ -7,7 +7,6 @@
 //! | `reassignments` | completing a reassignment once its new replicas are in the ISR |
 //! | `voters` | adding and replacing voters |
 //! | `elections` | electing leaders for leaderless partitions |
-//! | `upgrade` | raising the metadata version |
 //! | `unclean` | unclean leader election |
 //! | `log_query` | querying replica logs before an election |
 
@@ -16,5 +15,4 @@ pub(crate) mod log_query;
 mod reassignments;
 pub(crate) mod state;
 pub(crate) mod unclean;
-pub(crate) mod upgrade;
 pub(crate) mod voters;

@@ -20,11 +20,10 @@ use std::time::Duration;
 
 use base::io::{Runtime, join_all_boxed};
 use base::{Bug, CoreId, Instant, NodeId, PartitionKey, planted};
-use cluster::controller::{metadata_version, unwritable_leader_records};
+use cluster::controller::unwritable_leader_records;
 use cluster::flow::{Probation, Slowdown, SlowdownCause};
-use cluster::peer::ProtocolVersions;
+use metadata::METADATA_DIRECTORY;
 use metadata::config::LivenessSettings;
-use metadata::{HEALING_LEVEL, METADATA_DIRECTORY};
 use storage::shard::Shard;
 use uuid::Uuid;
 
@@ -171,10 +170,8 @@ impl<R: Runtime> BrokerLiveness<R> {
     fn report_disk_latency(&self, latency: Duration) {
         let report = RpcMessage::DiskLatency { millis: latency.as_millis() as u64 }.encode();
         for other in self.peers.connected() {
-            if self.peers.protocol_to((other, CoreId(0))) >= ProtocolVersions::CONTROL_CHANNEL {
-                // Ignore a send error, because the report is repeated with the next check.
-                let _ = self.peers.send(other, report.clone());
-            }
+            // Ignore a send error, because the report is repeated with the next check.
+            let _ = self.peers.send(other, report.clone());
         }
     }
 
@@ -339,21 +336,17 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
         self.record_full_disk(self.context.node.id, METADATA_DIRECTORY);
         for other in others {
-            if self.peers.protocol_to((other, CoreId(0))) >= ProtocolVersions::REPLICA_RECOVERY {
-                // Ignore a send error, because the report is repeated with the next check.
-                let _ = self.peers.send(other, RpcMessage::DiskFull.encode());
-            }
+            // Ignore a send error, because the report is repeated with the next check.
+            let _ = self.peers.send(other, RpcMessage::DiskFull.encode());
         }
     }
 
     /// Reports that another log directory than the metadata directory is full. Its health in the metadata does not
     /// distinguish a full disk from a slow one.
     pub(super) fn report_full_directory(&self, directory: Uuid) {
-        if metadata_version(self.context.catalog().image()) >= HEALING_LEVEL.into() {
-            for other in self.peers.connected() {
-                // Ignore a send error, because the report is repeated with the next check.
-                let _ = self.peers.send(other, RpcMessage::DirectoryFull(directory).encode());
-            }
+        for other in self.peers.connected() {
+            // Ignore a send error, because the report is repeated with the next check.
+            let _ = self.peers.send(other, RpcMessage::DirectoryFull(directory).encode());
         }
     }
 

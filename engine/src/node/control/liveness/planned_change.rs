@@ -107,7 +107,7 @@ impl<R: Runtime> BrokerLiveness<R> {
     fn request_relay(&self, leader: NodeId, requests: &[DrainRequest]) {
         let own = self.context.node.id;
         let can_relay = |node: &NodeId| {
-            ![own, leader].contains(node) && self.peers.protocol_of(*node) >= Some(ProtocolVersions::DRAINS)
+            ![own, leader].contains(node) && self.peers.protocol_of(*node) >= Some(ProtocolVersions::CURRENT)
         };
 
         let relay = self.quorum.leader().into_iter().chain(self.peers.connected()).find(can_relay);
@@ -165,7 +165,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
 
         match self.peers.protocol_of(leader) {
-            Some(ProtocolVersions::DRAINS..) => {
+            Some(ProtocolVersions::CURRENT..) => {
                 // Ignore a send error, because the next round repeats the request.
                 let _ = self.peers.send(leader, RpcMessage::Drain(requests).encode());
             }

@@ -62,7 +62,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             partitions,
             "partition {topic}/{partition} is offline because neither {} nor another broker is known to have all its \
              records. If a disk was not mounted, or the directory or its meta/ was restored from a copy, restart the broker \
-             with the current files (this needs metadata version 8). To accept the loss instead, run `ringlog partition elect {topic} --partition {partition} --unclean`",
+             with the current files. To accept the loss instead, run `ringlog partition elect {topic} --partition {partition} --unclean`",
             node.data_dir
         );
     }

@@ -7,9 +7,8 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{Bug, CoreId, NodeId, planted};
+use base::{Bug, NodeId, planted};
 use cluster::flow::{FollowerVerdict, SaturatedRate, Slowdown, SlowdownCause};
-use cluster::peer::ProtocolVersions;
 use metadata::config::LivenessSettings;
 
 use super::disk_health::REPORT_TTL;
@@ -66,7 +65,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    /// Sends a periodic report to the brokers that understand [`ProtocolVersions::SLOWDOWNS`].
+    /// Sends a periodic report to the connected brokers.
     pub(super) fn broadcast_report(&self, report: &RpcMessage) {
         for other in self.peers.connected() {
             self.send_report(other, report);
@@ -74,10 +73,8 @@ impl<R: Runtime> BrokerLiveness<R> {
     }
 
     pub(super) fn send_report(&self, other: NodeId, report: &RpcMessage) {
-        if self.peers.protocol_to((other, CoreId(0))) >= ProtocolVersions::SLOWDOWNS {
-            // Ignore a send error, because the report is repeated with the next check.
-            let _ = self.peers.send(other, report.encode());
-        }
+        // Ignore a send error, because the report is repeated with the next check.
+        let _ = self.peers.send(other, report.encode());
     }
 
     fn find_slowdowns(&self) -> Vec<Slowdown> {

@@ -1,7 +1,8 @@
 //! Logs each leader or ISR change with its cause. The broker that initiated a change logs it.
 
 use base::NodeId;
-use metadata::{Image, MetadataRecord};
+use cluster::controller::metadata_version;
+use metadata::{Image, METADATA_VERSION_CURRENT, MetadataRecord};
 
 /// The most partitions logged per metadata change; the rest are only counted. Logging delays the next change on core 0.
 const LINES_MAX: usize = 1000;
@@ -70,4 +71,13 @@ pub(in crate::node) fn log_partition_changes(before: &Image, records: &[Metadata
     if more > 0 {
         tracing::info!(more, %cause, "leader or ISR changed for more partitions, which are not logged individually");
     }
+}
+
+/// Logs that the metadata `before` has been migrated.
+pub(in crate::node) fn log_migration(before: &Image) {
+    tracing::info!(
+        from = metadata_version(before),
+        to = METADATA_VERSION_CURRENT,
+        "migrated the metadata; releases before 0.3.0 may no longer open it"
+    );
 }

@@ -8,8 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::Runtime;
-use cluster::controller::{assign_directories, prune_elr, required_upgrade};
-use cluster::peer::ProtocolVersions;
+use cluster::controller::{assign_directories, migration_records, needs_migration, prune_elr};
 use futures_util::FutureExt;
 use metadata::MetadataRecord;
 
@@ -28,10 +27,6 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 /// about three seconds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a metadata change waits for a live broker to connect and reveal its protocol version. A live broker tries
-/// to connect to every other broker at least once within this time.
-const PEER_CONNECT_WAIT: Duration = Duration::from_millis(1500);
-
 /// The guarantee that a successful metadata change gives its caller.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ChangeGuarantee {
@@ -47,7 +42,7 @@ pub(super) enum ChangeGuarantee {
 /// and assigns log directories.
 pub(super) fn normalize(catalog: &Catalog, records: &mut [MetadataRecord]) {
     let min_isr = |id| catalog.topic_by_id(id).map_or(1, |entry| entry.settings.min_insync_replicas.into());
-    prune_elr(catalog.image(), records, min_isr);
+    prune_elr(records, min_isr);
     assign_directories(catalog.image(), records);
 }
 
@@ -86,34 +81,16 @@ impl<R: Runtime> MetadataQuorum<R> {
     ) -> Result<(), ControlError> {
         let deadline = self.change_deadline(CHANGE_TIMEOUT);
         let mut guard = self.change_lock.lock().await;
-        let connect_deadline = self.context.monotonic().after(PEER_CONNECT_WAIT);
 
         loop {
             let catalog = self.context.catalog();
             let mut records = decide(&catalog);
             normalize(&catalog, &mut records);
 
-            let version_of = |node| {
-                if node == self.context.node.id {
-                    Some(ProtocolVersions::SUPPORTED.last)
-                } else {
-                    self.peers.protocol_of(node)
-                }
-            };
-            match required_upgrade(catalog.image(), &records, version_of) {
-                Ok(None) => {}
-                Ok(Some(raised)) => records.insert(0, raised),
-                // A broker that has just started may not have connected yet, so its protocol version is unknown. Wait
-                // for it instead of failing the change.
-                Err(node)
-                    if version_of(node).is_none()
-                        && catalog.image().is_live(node)
-                        && self.context.monotonic() < connect_deadline =>
-                {
-                    self.context.runtime.sleep(RETRY_BACKOFF).await;
-                    continue;
-                }
-                Err(node) => return Err(ControlError::UnsupportedByBroker(node)),
+            // Old metadata is migrated before any other change, which is then decided again.
+            let is_migration = !records.is_empty() && needs_migration(catalog.image());
+            if is_migration {
+                records = migration_records(catalog.image());
             }
 
             let class = ProposalClass::of_local(cause, catalog.image(), &records);
@@ -143,6 +120,8 @@ impl<R: Runtime> MetadataQuorum<R> {
 
             let can_retry = self.context.monotonic() < deadline;
             match result {
+                Ok(()) if is_migration => change_log::log_migration(catalog.image()),
+                Err(ProposalError::NotYetApplied) if is_migration => return Err(ControlError::InDoubt),
                 Ok(()) => {
                     change_log::log_partition_changes(catalog.image(), &records, cause);
                     return Ok(());

@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, Instant, NodeId, VoterId};
-use cluster::peer::ProtocolVersions;
+use base::{Instant, NodeId, VoterId};
 use cluster::quorum::RaftRole;
 use metadata::{ReplicaKey, VoterSet};
 
@@ -14,8 +13,7 @@ use super::state::MetadataQuorum;
 use crate::node::context::peers::quorum_description::{FetchTimes, QuorumContact, QuorumDescription};
 use crate::node::context::peers::rpc_message::RpcMessage;
 
-/// How long to wait for the active controller's description of the quorum. A controller that takes longer is down, or
-/// too old to support the request.
+/// How long to wait for the active controller's description of the quorum. A controller that takes longer is down.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> MetadataQuorum<R> {
@@ -45,10 +43,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         request_id: u64,
         is_available: impl Fn(NodeId) -> bool,
     ) {
-        let Some(mut quorum) = self.local_quorum_description(is_available) else { return };
-        if self.peers.protocol_to((from, CoreId(0))) < ProtocolVersions::SAFE_RECOVERY {
-            quorum.contact = None;
-        }
+        let Some(quorum) = self.local_quorum_description(is_available) else { return };
         // Ignore a failed send. The requester times out if the connection is down.
         let _ = self.peers.send(from, RpcMessage::DescribeQuorumResponse { request_id, quorum }.encode());
     }
@@ -95,7 +90,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             committed: status.committed,
             voters: voters.iter().map(|voter| (*voter, end(voter.voter()))).collect(),
             observers: self.observers(),
-            contact: Some(QuorumContact { times: self.fetch_times(&voters), unavailable }),
+            contact: QuorumContact { times: self.fetch_times(&voters), unavailable },
         })
     }
 

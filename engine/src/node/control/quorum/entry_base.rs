@@ -10,9 +10,7 @@ use metadata::{EncodedEntry, HistoryRecord, Image, MetadataRecord, Position};
 /// Returns the records of the entry that proposes `records` after `image`.
 pub(super) fn with_base(image: &Image, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     // A voter change must be the only record of its entry.
-    let has_base = image.records_history()
-        && image.sessions().len() > 1
-        && !matches!(records, [MetadataRecord::VotersChanged { .. }]);
+    let has_base = image.sessions().len() > 1 && !matches!(records, [MetadataRecord::VotersChanged { .. }]);
     let base =
         has_base.then(|| MetadataRecord::History(HistoryRecord::Base { fingerprint: image.fingerprint() }));
     base.into_iter().chain(records.iter().cloned()).collect()

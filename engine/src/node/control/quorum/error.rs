@@ -37,7 +37,4 @@ pub enum ControlError {
     /// The active controller failed to write the change, and has logged the cause.
     #[error("metadata change failed: the active controller, broker {}, could not write it; check its log", .0.0)]
     ControllerWriteFailed(NodeId),
-    /// The change needs a newer metadata version, which the given broker may not support.
-    #[error("metadata change failed: it needs a newer metadata version, and broker {} is offline or too old to read it; start or upgrade that broker", .0.0)]
-    UnsupportedByBroker(NodeId),
 }

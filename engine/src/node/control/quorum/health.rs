@@ -46,7 +46,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         is_available: impl Fn(NodeId) -> bool,
     ) -> Vec<QuorumProblem> {
         let deadline = self.context.monotonic().after(CHECK_TIMEOUT);
-        let started_ms = quorum.times_of(leader).map(|times| times.caught_up_ms);
+        let started_ms = quorum.times_of(leader).map_or(i64::MAX, |times| times.caught_up_ms);
         loop {
             if !self.context.node.read_only && !self.wait_for_metadata_index(quorum.committed, deadline).await
             {
@@ -71,20 +71,15 @@ fn find_problems(
     image: &Image,
     leader: NodeId,
     quorum: &QuorumDescription,
-    started_ms: Option<i64>,
+    started_ms: i64,
 ) -> Vec<QuorumProblem> {
-    let unavailable = quorum.contact.iter().flat_map(|contact| &contact.unavailable);
+    let unavailable = quorum.contact.unavailable.iter();
     let mut problems: Vec<_> = unavailable.copied().map(QuorumProblem::Unavailable).collect();
     if image.voters().is_some_and(VoterSet::is_joint) {
         problems.push(QuorumProblem::VotersChanging);
     }
-    for (voter, end) in quorum.voters.iter().filter(|(voter, _)| voter.node != leader) {
-        let is_caught_up = match started_ms {
-            Some(ms) => quorum.times_of(voter.node).is_some_and(|times| times.caught_up_ms > ms),
-            // The active controller runs an older release that reports no catch-up times, so compare log positions
-            // instead.
-            None => *end >= quorum.committed,
-        };
+    for (voter, _) in quorum.voters.iter().filter(|(voter, _)| voter.node != leader) {
+        let is_caught_up = quorum.times_of(voter.node).is_some_and(|times| times.caught_up_ms > started_ms);
         if image.session(voter.node).is_some_and(|session| session.directory != voter.directory) {
             problems.push(QuorumProblem::DirectoryReplaced(voter.node));
         } else if !is_caught_up {

@@ -147,7 +147,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         let entries = self.with_member(|member| member.committed_after(proposal.base)).await;
         let entry =
             entries.and_then(|entries| entries.first()?.decode().ok()).ok_or(ControlError::InDoubt)?;
-        // A record that raises the metadata version may precede the proposed records.
+        // The fingerprint of the base may precede the proposed records.
         Ok(entry.records.ends_with(&proposal.records))
     }
 }

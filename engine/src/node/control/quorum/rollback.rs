@@ -17,10 +17,9 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::NodeId;
 use base::io::Runtime;
-use base::{CoreId, NodeId};
 use cluster::controller::{dropped_topics, has_replicas, is_quorum_recovery};
-use cluster::peer::ProtocolVersions;
 use metadata::{Image, MetadataProgress};
 
 use super::state::MetadataQuorum;
@@ -65,7 +64,7 @@ impl<R: Runtime> MetadataQuorum<R> {
                 for peer in peers {
                     let state = (self.peers.control_connection(peer), report.index);
                     if sent.get(&peer) != Some(&state)
-                        && self.send_if_supported(peer, &RpcMessage::Progress(report))
+                        && self.peers.send(peer, RpcMessage::Progress(report).encode()).is_ok()
                     {
                         sent.insert(peer, state);
                     }
@@ -113,7 +112,8 @@ impl<R: Runtime> MetadataQuorum<R> {
     /// On the active controller: notifies a broker that its committed entry at `index` is not in the quorum's log.
     pub(super) fn notify_diverged(&self, to: NodeId, index: u64) {
         if self.leader() == Some(self.context.node.id) {
-            self.send_if_supported(to, &RpcMessage::Diverged { index });
+            // Ignore a send error, because the broker's next request is refused in the same way.
+            let _ = self.peers.send(to, RpcMessage::Diverged { index }.encode());
             if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
                 tracing::error!(
                     suppressed,
@@ -257,10 +257,5 @@ impl<R: Runtime> MetadataQuorum<R> {
             );
         }
         self.notify_diverged(from, index);
-    }
-
-    fn send_if_supported(&self, to: NodeId, message: &RpcMessage) -> bool {
-        self.peers.protocol_to((to, CoreId(0))) >= ProtocolVersions::REPLICA_RECOVERY
-            && self.peers.send(to, message.encode()).is_ok()
     }
 }

@@ -6,15 +6,13 @@ use std::time::Duration;
 
 use base::io::{Runtime, Slice};
 use base::record::{Stamp, TimestampType, restamp, stamp_append_time};
-use base::{Instant, Offset, PartitionKey, ProducerEpoch, ProducerId};
+use base::{Offset, PartitionKey, ProducerEpoch, ProducerId};
 use bytes::Bytes;
-use cluster::controller::{has_dead_letter_rounds, upgrade_record};
 use coordinator::group::partition_of;
 use coordinator::share::{
     DeadLetterBatch, DeadLetterBatchError, DeadLetterContext, DeadLetterProducer, DeadLetterRange,
     dead_letters_after,
 };
-use metadata::HEALING_LEVEL;
 use storage::log::producers::ProducerError;
 use storage::shard::{AppendError, FetchError, Isolation, Shard};
 use tiering::ConsumerId;
@@ -23,9 +21,7 @@ use wire::ErrorCode;
 use super::stall::{DeadLetterError, DeadLetterStall};
 use super::topic::find_or_create;
 use crate::node::client::errors;
-use crate::node::context::catalog::Catalog;
 use crate::node::context::core_context::CoreContext;
-use crate::node::context::limits::ROLLBACK_WINDOW;
 use crate::node::context::mailbox::message::BatchChecks;
 use crate::node::context::peers::queues::{PeerCore, PeerRpc};
 use crate::node::context::peers::rpc_message::RpcMessage;
@@ -72,7 +68,6 @@ pub(in crate::node) struct DeadLetterWriter<R: Runtime> {
     /// A lock that allows only one write at a time to hold original records in memory, because a batch can be very
     /// large once decompressed.
     copying: LocalLock,
-    started: Instant,
 }
 
 impl<R: Runtime> DeadLetterWriter<R> {
@@ -95,7 +90,6 @@ impl<R: Runtime> DeadLetterWriter<R> {
             remote_reads: remote_reads.clone(),
             writing: Default::default(),
             copying: LocalLock::default(),
-            started: context.monotonic(),
         })
     }
 
@@ -190,9 +184,10 @@ impl<R: Runtime> DeadLetterWriter<R> {
         let entry = find_or_create(&self.context, &self.metadata, dead_letter_topic).await?;
         let index = position.map_or(source.index, |(producer, _)| producer.partition)
             % entry.topic.partitions.len() as i32;
-        if position.is_none() && self.may_store_rounds().await? {
+        let Some((producer, sequence)) = position else {
             return self.next_round(last_producer, index).await;
-        }
+        };
+
         let retriable = |code: ErrorCode| DeadLetterError::Retriable(code.name().to_owned());
         let context = DeadLetterContext {
             group: group.to_owned(),
@@ -212,10 +207,8 @@ impl<R: Runtime> DeadLetterWriter<R> {
         };
         let mut batch = batch.map_err(|error| DeadLetterError::Misconfigured(error.to_string()))?;
 
-        if let Some((producer, sequence)) = position {
-            let producer = Some((producer.id, producer.epoch, sequence));
-            restamp(&mut batch.bytes, &Stamp { base_timestamp: self.context.now().wall.0, producer });
-        }
+        let producer = Some((producer.id, producer.epoch, sequence));
+        restamp(&mut batch.bytes, &Stamp { base_timestamp: self.context.now().wall.0, producer });
         if entry.settings.timestamp_type == TimestampType::LogAppendTime {
             stamp_append_time(&mut batch.bytes, self.context.now().wall);
         }
@@ -231,30 +224,6 @@ impl<R: Runtime> DeadLetterWriter<R> {
             }
             code => Err(retriable(code)),
         }
-    }
-
-    /// Returns whether the metadata version allows rounds. The controller raises only a cluster's version, so this
-    /// raises a single broker's once the time for a rollback has passed.
-    async fn may_store_rounds(&self) -> Result<bool, DeadLetterError> {
-        let catalog = self.context.catalog();
-        if has_dead_letter_rounds(catalog.image()) {
-            return Ok(true);
-        }
-        if catalog.image().brokers().len() > 1
-            || self.context.monotonic().since(self.started) < ROLLBACK_WINDOW
-        {
-            return Ok(false);
-        }
-        let raise = |catalog: &Catalog| (Vec::from_iter(upgrade_record(catalog.image(), HEALING_LEVEL)), ());
-        self.metadata
-            .change_metadata(raise)
-            .await
-            .map_err(|error| DeadLetterError::Retriable(error.to_string()))?;
-        tracing::info!(
-            version = HEALING_LEVEL,
-            "raised the metadata version; the broker can no longer be downgraded"
-        );
-        Ok(true)
     }
 
     /// Chooses an unused producer ID and epoch for a round.

@@ -1,7 +1,7 @@
 //! Consumer group lag: committed offsets compared with the high watermarks of the partition leaders.
 //!
 //! The coordinator computes lag on request, in small steps that yield to clients, so commits and appends do no extra
-//! work. If a leader does not respond or runs an older release, a local in-sync replica stands in for it.
+//! work. If a leader does not respond, a local in-sync replica stands in for it.
 //!
 //! The age of the first unread record comes from its batch header. Headers that are not in memory are read from disk
 //! for at most [`LAG_COLD_READS_MAX`] partitions per request, and cached until the committed offset changes.

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use base::PartitionKey;
 use base::io::Runtime;
-use cluster::peer::ProtocolVersions;
 use coordinator::group::Coordinator;
 
 use super::state::ShareLeader;
@@ -39,7 +38,7 @@ impl<R: Runtime> ShareLeader<R> {
                         self.clone().resume_dead_letters(group, key).await;
                     } else if let Some(leader) = leader {
                         let message = RpcMessage::ResumeDeadLetters { group, key }.encode();
-                        peers.notify(leader, ProtocolVersions::REPLICA_CORES, message).await;
+                        peers.notify(leader, message).await;
                     }
                 }
             }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::{Bug, Offset, planted};
 use bytes::Bytes;
-use cluster::peer::ProtocolVersions;
 use cluster::replica::{ReplicateResponse, ReplicateResult};
 use storage::journal::Lane;
 use storage::shard::{DeleteRecords, Ticket};
@@ -102,11 +101,8 @@ impl<R: Runtime> Follower<R> {
             }
         }
         for entry in
-            response.partitions.iter_mut().filter(|entry| matches!(entry.result, ReplicateResult::Ahead(_)))
+            response.partitions.iter().filter(|entry| matches!(entry.result, ReplicateResult::Ahead(_)))
         {
-            if self.peers.protocol_to(peer) < ProtocolVersions::REPLICA_RECOVERY {
-                entry.result = ReplicateResult::Refused;
-            }
             if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
                 tracing::warn!(
                     topic = self.context.topic_name(entry.key),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{CoreId, PartitionKey};
-use cluster::controller::{CoreRebalance, has_replica_cores, is_even_after_deletions, may_unbalance_cores};
+use cluster::controller::{CoreRebalance, is_even_after_deletions, may_unbalance_cores};
 use metadata::{Image, Partition};
 use storage::shard::SpaceLevel;
 
@@ -67,10 +67,6 @@ impl<R: Runtime> PartitionMover<R> {
                 return;
             }
             let image = self.context.catalog().image().clone();
-            if node.has_peers(&image) && !has_replica_cores(&image) {
-                balanced = None;
-                continue;
-            }
             let is_balanced = balanced.take().is_some_and(|old| {
                 let directories = node.log_dirs.iter().map(|dir| (dir.id, dir.cores));
                 !may_unbalance_cores(&old, &image, node.id)

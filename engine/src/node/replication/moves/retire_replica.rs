@@ -7,9 +7,7 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::{CoreId, LeaderEpoch, Offset, PartitionKey};
-use cluster::controller::{
-    is_quorum_recovery, leader_may_lack, may_truncate_acknowledged, spans_quorum_recovery,
-};
+use cluster::controller::{is_quorum_recovery, leader_may_lack, spans_quorum_recovery};
 use metadata::Image;
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 use storage::shard::{QuiesceError, QuiescedPartition, SetAsideError};
@@ -70,7 +68,7 @@ impl<R: Runtime> PartitionMover<R> {
             && (before.leader == Some(node) || before.last_risky_election() <= Some(log.last_epoch));
         // A new replica may have led the partition and lost an unclean election since, without truncating yet.
         let source = self.shard.replica_log().source_epoch(key).filter(|_| adding.contains(&node));
-        let is_copying = source.is_some_and(|epoch| !may_truncate_acknowledged(old, before, epoch));
+        let is_copying = source.is_some_and(|epoch| !leader_may_lack(before, epoch));
         // A replica that was following the leader is safe to delete, because its log is a prefix of the leader's log.
         let was_following =
             (is_in_sync || is_copying) && before.last_risky_election() == after.last_risky_election();
@@ -89,7 +87,7 @@ impl<R: Runtime> PartitionMover<R> {
         let is_at_risk = is_recovery
             || new.replaces(old)
             || self.context.node.is_undrained(key, log.last_epoch)
-            || (!is_replaced || may_be_blocked) && !is_partial && new.records_history()
+            || (!is_replaced || may_be_blocked) && !is_partial
             || !was_following && self.context.node.may_hold_last_copy(new, key, log.last_epoch);
         is_at_risk.then_some(SetAsideReason::Reassigned)
     }

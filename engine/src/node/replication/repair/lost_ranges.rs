@@ -9,9 +9,8 @@ use std::rc::Rc;
 
 use base::io::{DiskError, DiskFault, Runtime};
 use base::{NodeId, Offset, PartitionKey};
-use cluster::controller::{ReplicaRebuild, metadata_version};
+use cluster::controller::ReplicaRebuild;
 use cluster::replica::{LogCondition, ReplicatePartition, ReplicateResult, VerifyLogRequest};
-use metadata::HEALING_LEVEL;
 use storage::log::CorruptRange;
 use storage::log::lost_range::LostRange;
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
@@ -21,10 +20,6 @@ use super::rebuild::RebuildCause;
 use super::state::ReplicaRepair;
 
 impl<R: Runtime> ReplicaRepair<R> {
-    pub(super) fn supports_lost_ranges(&self) -> bool {
-        metadata_version(self.context.catalog().image()) >= u16::from(HEALING_LEVEL)
-    }
-
     /// Whether `follower` may continue without a range. It waits while an intact copy may exist, because a reassignment
     /// would otherwise finish and delete that copy.
     pub(in crate::node) fn may_replicate_as_lost(
@@ -41,9 +36,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         // cases a removal keeps the copy.
         let must_await =
             |peer| repairs.may_repair(key, range.first, peer) && !(is_blocked(peer) && is_blocked(follower));
-        self.supports_lost_ranges()
-            && range.cause.is_lasting()
-            && (is_deleted || !self.any_peer(key, must_await))
+        range.cause.is_lasting() && (is_deleted || !self.any_peer(key, must_await))
     }
 
     /// Whether only a rebuild can make this replica intact.
@@ -127,8 +120,7 @@ impl<R: Runtime> ReplicaRepair<R> {
     /// Whether this follower may be rebuilt from a leader that has lost ranges. After a read error, it may still have
     /// the only intact copy.
     pub(super) fn accepts_lost_ranges(&self, key: PartitionKey) -> bool {
-        self.supports_lost_ranges()
-            && self.shard.scrubber().corrupt_ranges(key).iter().all(|range| range.cause.is_lasting())
+        self.shard.scrubber().corrupt_ranges(key).iter().all(|range| range.cause.is_lasting())
     }
 
     /// Verifies a leader's log around its corrupt ranges, if it has some and all of them are lost.

@@ -72,7 +72,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
         let mut comparisons = self.comparisons.borrow_mut();
         let is_running = comparisons.get(&key) == Some(&(epoch, BatchComparison::Running));
-        if differs.is_none() && is_running && self.context.catalog().image().records_history() {
+        if differs.is_none() && is_running {
             // The leader has not responded, so its next request repeats the comparison.
             comparisons.remove(&key);
             return;

@@ -137,7 +137,7 @@ impl<R: Runtime> ReplicaRepair<R> {
     }
 
     /// Responds to a peer's repair request with the first batches of the requested range. The response is empty if
-    /// this replica lacks them too, and earlier releases then get none.
+    /// this replica lacks them too.
     pub(in crate::node) async fn handle_repair_request(
         self: Rc<Self>,
         peer: PeerCore,
@@ -164,11 +164,10 @@ impl<R: Runtime> ReplicaRepair<R> {
             length = records.len().min(length + bytes);
         }
         records.truncate(length);
-        if length > 0 || self.context.catalog().image().records_history() {
-            self.peers.connect_to_peer(peer);
-            let response = RepairResponse { key: request.key, records: Bytes::from(records) };
-            let _ = self.peers.send_to(peer, RpcMessage::RepairResponse(response).encode());
-        }
+
+        self.peers.connect_to_peer(peer);
+        let response = RepairResponse { key: request.key, records: Bytes::from(records) };
+        let _ = self.peers.send_to(peer, RpcMessage::RepairResponse(response).encode());
     }
 
     /// Overwrites a corrupt range with the batches that a peer sent, and requests the next range.

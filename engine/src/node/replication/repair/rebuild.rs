@@ -16,13 +16,12 @@ use std::rc::Rc;
 use base::io::{DiskError, DiskFault, Runtime};
 use base::record::{BatchHeader, HEADER_BYTES};
 use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
-use cluster::controller::{ReplicaRebuild, metadata_version};
-use cluster::peer::ProtocolVersions;
+use cluster::controller::ReplicaRebuild;
 use cluster::replica::{
     Continuity, LogCondition, OFFSET_MAX, ReplicatePartition, ReplicateResult, VerifyLogRequest,
     VerifyLogResponse,
 };
-use metadata::{HEALING_LEVEL, MetadataRecord};
+use metadata::MetadataRecord;
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 use storage::shard::{FetchError, ReplicaOffsets, SetAsideError, TruncateError};
 
@@ -101,8 +100,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             truncator.encode_producers_at(*key, *from).await?
         } else {
             let (known, mut bytes) = (truncator.last_batches_below(*key, base), Vec::new());
-            let version = metadata_version(self.context.catalog().image());
-            if known.is_empty() || version < HEALING_LEVEL.into() {
+            if known.is_empty() {
                 return truncator.reset_log(*key, base, *epoch).await;
             }
             known.encode(&mut bytes);
@@ -168,7 +166,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             let rebuild = ReplicaRebuild { key, epoch, corrupt: self.context.node.id, source: peer.0 };
             if self.context.node.leads(state) || rebuild_record(&catalog, &rebuild).is_some() {
                 self.request_verification(peer, key, epoch, corrupt_offset);
-            } else if self.supports_lost_ranges() {
+            } else {
                 // No log reaches the largest valid offset, so the peer reads one batch instead of its whole log.
                 let high_watermark = OFFSET_MAX;
                 let request =
@@ -197,9 +195,7 @@ impl<R: Runtime> ReplicaRepair<R> {
     /// request is repeated.
     pub(super) fn send_verification_message(&self, peer: PeerCore, message: &RpcMessage) {
         self.peers.connect_to_peer(peer);
-        if self.peers.protocol_to(peer) >= ProtocolVersions::REPLICA_RECOVERY {
-            let _ = self.peers.send_to(peer, message.encode());
-        }
+        let _ = self.peers.send_to(peer, message.encode());
     }
 
     /// Checks the local replica for a peer that needs a rebuild.
@@ -249,13 +245,12 @@ impl<R: Runtime> ReplicaRepair<R> {
             return Some(LogCondition::LacksRange);
         }
         match self.shard.replica_log().read_for_replica(key, from, 0).await {
-            Ok(fetched) if self.supports_lost_ranges() => {
+            Ok(fetched) => {
                 let bytes = fetched.slices.iter().flat_map(|slice| slice.iter().copied());
                 let header: Vec<u8> = bytes.take(HEADER_BYTES).collect();
                 let base = BatchHeader::peek(&header).map_or(fetched.next, BatchHeader::base_offset);
                 Some(LogCondition::HasBatch { base, is_beyond_repair: self.is_beyond_repair(key) })
             }
-            Ok(_) => Some(LogCondition::HasRange),
             // The read may succeed later, so uploads and loading coordinators must not give up the range.
             Err(FetchError::Quarantined(range)) if !range.cause.is_lasting() => None,
             Err(FetchError::Quarantined(_)) => Some(LogCondition::LacksRange),

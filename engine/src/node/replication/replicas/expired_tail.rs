@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{Instant, LeaderEpoch, Offset, PartitionKey};
-use cluster::controller::has_deletion_records;
 use metadata::{MetadataRecord, Partition};
 use storage::log::retention::RetentionLimits;
 use uuid::Uuid;
@@ -102,8 +101,7 @@ impl ExpiredTail {
 /// Returns the total retention limits, if the metadata allows applying them above the high watermark.
 fn tail_limits(catalog: &Catalog, key: PartitionKey) -> Option<RetentionLimits> {
     let (image, entry) = (catalog.image(), catalog.topic_by_id(key.topic)?);
-    let is_allowed = has_deletion_records(image)
-        && !entry.internal
+    let is_allowed = !entry.internal
         && entry.settings.cleanup.deletes()
         && !entry.has_enough_in_sync(image.partition(key)?)
         // The new log start offset would also hide uploaded records that have not expired.

@@ -8,10 +8,7 @@
 use base::io::Runtime;
 use base::{Offset, PartitionKey};
 use bytes::Bytes;
-use cluster::controller::metadata_version;
-use cluster::peer::ProtocolVersions;
 use cluster::replica::{LeaderProducers, ReplicateMode, ReplicatePlan};
-use metadata::HEALING_LEVEL;
 
 use super::state::ReplicaManager;
 use crate::node::context::peers::queues::PeerCore;
@@ -36,8 +33,7 @@ impl<R: Runtime> ReplicaManager<R> {
         key: PartitionKey,
         at: Offset,
     ) -> Option<LeaderProducers> {
-        // A cluster has tiered topics only if all its brokers support this version, so the connection is down.
-        if self.peers.protocol_to(peer) < ProtocolVersions::TIERED_STORAGE {
+        if self.peers.connection(peer) == 0 {
             return None;
         }
         let producers = self.shard.truncator().encode_producers_at(key, at).await;
@@ -76,7 +72,7 @@ impl<R: Runtime> ReplicaManager<R> {
         let may_be_blocked = !catalog.image().partition(key)?.isr.contains(&peer.0)
             && !self.shard.scrubber().corrupt_ranges(key).is_empty();
         let is_needed = may_be_blocked || plan.mode == ReplicateMode::Reset;
-        if !is_needed || metadata_version(catalog.image()) < HEALING_LEVEL.into() {
+        if !is_needed {
             return None;
         }
         let producers = self.shard.truncator().last_batches_below(key, plan.from);

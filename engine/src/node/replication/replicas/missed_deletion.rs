@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::PartitionKey;
 use base::io::Runtime;
-use cluster::controller::{has_deletion_records, leader_may_lack};
+use cluster::controller::leader_may_lack;
 use metadata::{Image, Partition};
 
 use super::state::ReplicaManager;
@@ -93,9 +93,7 @@ impl<R: Runtime> ReplicaManager<R> {
         let truncator = self.shard.truncator();
         let producers = truncator.last_batches_below(key, ends.log_end);
         // A cleanly elected log lacks only an expired tail, so it can still detect the retries of committed batches.
-        let keeps_producers = !producers.is_empty()
-            && !leader_may_lack(state, ends.last_epoch)
-            && has_deletion_records(self.context.catalog().image());
+        let keeps_producers = !producers.is_empty() && !leader_may_lack(state, ends.last_epoch);
         let restarted = if keeps_producers {
             let mut bytes = Vec::new();
             producers.encode(&mut bytes);

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use base::io::{Disk, Runtime, Slice};
-use base::{Instant, LeaderEpoch, Offset, PartitionKey, Tombstones};
+use base::{Instant, LeaderEpoch, Offset, PartitionKey};
 use cluster::flow::{QueueCursor, Traffic};
-use cluster::peer::{PART_BYTES_MAX, ProtocolVersions};
+use cluster::peer::PART_BYTES_MAX;
 use cluster::replica::{
     ENTRY_HEADER_BYTES_MAX, LeaderProducers, LeaderState, ReplicateMode, ReplicatePartition, ReplicatePlan,
     ReplicateRequestBuilder,
@@ -120,7 +120,7 @@ impl<R: Runtime> ReplicaManager<R> {
         // If there is nothing to send, the partition is queued again when its log grows.
         let (next, bytes) = replica.measure_in_flight(plan.from, capacity);
         if bytes > 0 {
-            let entry = self.entry_header(draft.peer, (key, leader.epoch()), &plan, &replica);
+            let entry = Self::entry_header((key, leader.epoch()), &plan, &replica);
             draft.builder.push_header(&entry, bytes);
             replica.read_in_flight(plan.from..next, |piece| match piece {
                 BatchPiece::Open(bytes) => draft.builder.push_copy(bytes),
@@ -153,9 +153,7 @@ impl<R: Runtime> ReplicaManager<R> {
             return None;
         }
 
-        let sends_closed = traffic == Traffic::CatchUp
-            && plan.has_batches
-            && self.peers.protocol_to(peer) >= ProtocolVersions::CLOSED_SEGMENTS;
+        let sends_closed = traffic == Traffic::CatchUp && plan.has_batches;
         let closed = sends_closed.then(|| self.shard.copier().copyable_segment_end(key, plan.from)).flatten();
         let mode = closed.map_or(plan.mode, ReplicateMode::ClosedSegment);
         stream.try_admit(key, closed.is_some(), now).then_some(ReplicatePlan { mode, ..plan })
@@ -163,18 +161,11 @@ impl<R: Runtime> ReplicaManager<R> {
 
     #[inline]
     fn entry_header(
-        &self,
-        peer: PeerCore,
         (key, epoch): (PartitionKey, LeaderEpoch),
         plan: &ReplicatePlan,
         replica: &ReplicaView<'_, R::Disk>,
     ) -> ReplicatePartition<()> {
-        let (ends, mut tombstones) = (replica.offsets(), replica.tombstones_from(plan.from));
-        if tombstones != Tombstones::Complete
-            && self.peers.protocol_to(peer) < ProtocolVersions::REPLICA_RECOVERY
-        {
-            tombstones = Tombstones::Complete;
-        }
+        let ends = replica.offsets();
 
         ReplicatePartition {
             key,
@@ -185,7 +176,7 @@ impl<R: Runtime> ReplicaManager<R> {
             previous_epoch: replica.epoch_before(plan.from),
             high_watermark: ends.high_watermark,
             log_start: ends.log_start,
-            tombstones,
+            tombstones: replica.tombstones_from(plan.from),
             producers: None,
             records: (),
         }
@@ -231,7 +222,7 @@ impl<R: Runtime> ReplicaManager<R> {
         let (mut leaders, replica) = (self.leaders.borrow_mut(), self.shard.replica_log().view(key)?);
         let leader = leaders.get_mut(&key).filter(|leader| leader.epoch() == epoch)?;
         let entry =
-            ReplicatePartition { mode, producers, ..self.entry_header(peer, (key, epoch), &plan, &replica) };
+            ReplicatePartition { mode, producers, ..Self::entry_header((key, epoch), &plan, &replica) };
         let bytes = draft.builder.push(&entry, &records);
 
         leader.record_sent(peer.0, &plan, next);

@@ -79,8 +79,7 @@ impl<R: Runtime> ReplicaManager<R> {
             high_watermark: self.shard.replica_log().committed_end(key),
             is_writable: !self.shard.replica_log().is_quarantined(key)
                 && !self.shard.replica_log().has_failed_file(key),
-            is_corrupt: catalog.image().records_history()
-                && !self.shard.scrubber().corrupt_ranges(key).is_empty(),
+            is_corrupt: !self.shard.scrubber().corrupt_ranges(key).is_empty(),
         })
     }
 }

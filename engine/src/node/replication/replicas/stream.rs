@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::Instant;
 use base::io::Runtime;
 use cluster::flow::Traffic;
-use cluster::peer::{OutboundMessage, PeerSendError, ProtocolVersions};
+use cluster::peer::{OutboundMessage, PeerSendError};
 use cluster::replica::{HighWatermarkList, ReplicatePartitionResponse, ReplicateResponse, ReplicateResult};
 use futures_util::FutureExt;
 use storage::shard::PREFETCH_PARTITIONS;
@@ -166,9 +166,6 @@ impl<R: Runtime> ReplicaManager<R> {
 
         let connections = self.connections_with(peer);
         if may_have_lost_requests(stream, connections, now) {
-            stream
-                .accepts_lists
-                .set(connections.0 != 0 && self.peers.protocol_to(peer) >= ProtocolVersions::CONTROL_CHANNEL);
             stream.high_watermarks.take();
             stream.connections.set(connections);
             stream.last_progress.set(now);

@@ -58,9 +58,7 @@ pub(super) struct ReplicationStream {
     last_request_id: Cell<u64>,
     /// The size of the previous request without its lent batches. It predicts the next, whose buffer need not grow.
     pub(super) last_encoded_bytes: Cell<usize>,
-    /// Whether the stream is connected to a release that understands lists of high watermarks.
-    pub(super) accepts_lists: Cell<bool>,
-    /// The entries of the next such list.
+    /// The entries of the next list of high watermarks.
     pub(super) high_watermarks: RefCell<Vec<(PartitionKey, LeaderEpoch, Offset)>>,
     /// The IDs of the outbound connection that carries the requests and the inbound one that carries the responses.
     pub(super) connections: Cell<(u64, u64)>,
@@ -105,10 +103,11 @@ impl ReplicationStream {
 
     /// Adds a high watermark to the next list. Returns false if the follower must get it in a request.
     pub(super) fn announce(&self, key: PartitionKey, epoch: LeaderEpoch, high_watermark: Offset) -> bool {
-        if self.accepts_lists.get() {
+        let is_connected = self.connections.get().0 != 0;
+        if is_connected {
             self.high_watermarks.borrow_mut().push((key, epoch, high_watermark));
         }
-        self.accepts_lists.get()
+        is_connected
     }
 
     #[inline]

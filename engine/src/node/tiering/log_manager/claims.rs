@@ -10,7 +10,6 @@ use std::time::Duration;
 use base::io::{Runtime, StoreError};
 use base::{Bug, CoreId, Instant, NodeId, planted};
 use bytes::Bytes;
-use cluster::controller::has_deletion_records;
 use metadata::{DelayChange, DeletionDelay, Image, MetadataRecord, RemoteRecord, RemoteStore};
 use tiering::{RemoteError, names};
 use uuid::Uuid;
@@ -160,20 +159,11 @@ impl<R: Runtime> RemoteLogManager<R> {
     }
 
     fn deletion_delay(&self) -> DeletionDelay {
-        let catalog = self.context.catalog();
-        match has_deletion_records(catalog.image()) {
-            true => catalog.image().remote().delay().clone(),
-            false => self.claims.unstored_delay.borrow().clone(),
-        }
+        self.context.catalog().image().remote().delay().clone()
     }
 
     /// Applies a change to the delay, unless another janitor has committed a claim after `claim`.
     async fn change_delay(&self, claim: Uuid, change: DelayChange) -> Result<(), JanitorError> {
-        let catalog = self.context.catalog();
-        if !has_deletion_records(catalog.image()) {
-            self.claims.unstored_delay.borrow_mut().apply(&change, || catalog.image().remote().releases());
-            return Ok(());
-        }
         let decide = move |catalog: &Catalog| {
             let is_latest =
                 catalog.image().remote().store().and_then(|store| store.claims.last()) == Some(&claim);

@@ -6,13 +6,13 @@
 //!
 //! Lost metadata leaves a similar gap, whose records must not be skipped. A leader therefore closes a gap only with
 //! proof that its records had expired: each replica reports its log start offset to the metadata once, when it learns
-//! that tiering is enabled. Below metadata version 11, a replica can only remember its own until it restarts.
+//! that tiering is enabled.
 
 use std::rc::Rc;
 
 use base::PartitionKey;
 use base::io::Runtime;
-use cluster::controller::{has_deletion_records, leader_may_lack, spans_quorum_recovery};
+use cluster::controller::{leader_may_lack, spans_quorum_recovery};
 use metadata::{Image, RemoteLog};
 use storage::log::retention::RetentionLimits;
 use storage::shard::UploadBacklog;
@@ -20,25 +20,9 @@ use storage::shard::UploadBacklog;
 use super::log_change::{LogChange, LogFence};
 use super::report::{PartitionReport, ReplicaStart};
 use super::state::{PartitionJobs, RemoteLogManager};
-use crate::node::context::catalog::{Catalog, TopicEntry};
+use crate::node::context::catalog::Catalog;
 
 impl<R: Runtime> RemoteLogManager<R> {
-    /// Remembers where a topic's local logs start, if its tiering was enabled between `old` and `new`.
-    pub(in crate::node) fn note_initial_starts(&self, entry: &TopicEntry, old: &Image, new: &Image) {
-        let Some(generation) = new.remote().generation(entry.topic.id) else { return };
-        if old.remote().generation(entry.topic.id) == Some(generation) || has_deletion_records(new) {
-            return;
-        }
-        for key in self.context.own_partitions(entry).filter(|&key| new.remote().log(key).is_none()) {
-            self.partitions
-                .borrow_mut()
-                .entry(key)
-                .or_default()
-                .initial_start
-                .set(self.replica_start(new, key));
-        }
-    }
-
     /// Reports where the local log starts, if the metadata asks for that.
     pub(super) fn report_initial_start(&self, image: &Image, key: PartitionKey) {
         if self.is_start_unreported(image, key)
@@ -85,10 +69,8 @@ impl<R: Runtime> RemoteLogManager<R> {
         if remote.offsets().is_empty() || local_start <= log.end() {
             return false;
         }
-        let recorded =
+        let initial =
             catalog.image().remote().initial_start(key).map(|start| (start.offset, start.leader_epoch));
-        let remembered = jobs.initial_start.get().filter(|start| start.generation == fence.generation);
-        let initial = recorded.or(remembered.map(|start| (start.offset, start.leader_epoch)));
         let has_expired = initial.is_some_and(|(offset, epoch)| {
             // After an unclean or doubtful election, uploads of a later epoch may hold newer records at expired offsets.
             let may_be_newer =

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Instant, Offset, PartitionKey};
-use metadata::{DeletionDelay, Release};
+use metadata::Release;
 use uuid::Uuid;
 
 use super::job::RepeatedJob;
@@ -25,8 +25,6 @@ pub(super) struct ClaimState {
     pub(super) clean_round: Cell<Option<(Uuid, Instant)>>,
     /// The releases whose objects may be deleted now.
     pub(super) released: RefCell<Option<Arc<Vec<Release>>>>,
-    /// The progress of the delay while the metadata version cannot store it.
-    pub(super) unstored_delay: RefCell<DeletionDelay>,
 }
 
 /// The janitor's progress in deleting objects.
@@ -55,7 +53,6 @@ impl ClaimState {
         self.store.set(None);
         self.unfinished.set(None);
         self.is_blocked.set(false);
-        self.unstored_delay.take();
         self.pause();
     }
 }

@@ -9,7 +9,6 @@ use std::ops::Range;
 
 use base::io::Runtime;
 use base::{Offset, PartitionKey};
-use cluster::controller::has_upload_summaries;
 use storage::log::CorruptRange;
 use tiering::{ObjectBuilder, RemoteAborted};
 
@@ -30,11 +29,6 @@ pub(super) enum RepairWait {
          stop the broker and replace the file with a copy that has zeros in place of its unreadable blocks"
     )]
     Disk(Offset, Offset),
-    #[error(
-        "a transaction index is unreadable, and the corrupt offsets {0} to {1} prevent rebuilding it; uploads \
-         continue once the cluster has metadata version 11"
-    )]
-    MetadataVersion(Offset, Offset),
     #[error(
         "a transaction index is unreadable, and broker {0} has not supplied its copy; if that lasts, start that broker \
          or reassign the partition without it"
@@ -73,7 +67,7 @@ impl<R: Runtime> RemoteLogManager<R> {
     /// Returns `None` if they are lost on every replica.
     ///
     /// # Errors
-    /// If they may become readable, or the metadata version allows neither asking for them nor recording their loss.
+    /// If they may become readable.
     pub(super) async fn recover_outcomes(
         &self,
         fence: &LogFence,
@@ -81,10 +75,6 @@ impl<R: Runtime> RemoteLogManager<R> {
         offsets: Range<Offset>,
         batches: &[u8],
     ) -> Result<Option<Vec<RemoteAborted>>, RepairWait> {
-        if !has_upload_summaries(self.context.catalog().image()) {
-            self.require_lost(fence.key, &range)?;
-            return Err(RepairWait::MetadataVersion(range.first, range.end.plus(-1)));
-        }
         let query = AbortedQuery {
             key: fence.key,
             epoch: fence.leader_epoch,

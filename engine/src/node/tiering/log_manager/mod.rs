@@ -21,7 +21,6 @@
 //! | `janitor_state` | the state of the janitor, the one core in the cluster that deletes objects |
 //! | `claims` | the janitor's claims, which reveal copies of the cluster |
 //! | `sweep` | the janitor's deletion of released objects |
-//! | `upgrade` | raising the metadata version of a single broker |
 //! | `job` | the backoff of repeated work |
 //!
 //! No task exists while tiered storage is unused. Otherwise the tick inspects memory only, and spawns a task for each
@@ -55,5 +54,4 @@ pub(crate) mod state;
 pub(crate) mod status;
 mod sweep;
 mod tick;
-mod upgrade;
 mod upload;

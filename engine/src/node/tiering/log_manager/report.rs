@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
-use cluster::controller::{deletion_record, has_deletion_records, leader_may_lack, spans_quorum_recovery};
+use cluster::controller::{deletion_record, leader_may_lack, spans_quorum_recovery};
 use metadata::{AbandonedUploads, MetadataRecord, RemoteLog, RemoteRecord};
 use storage::log::retention::RetentionLimits;
 
@@ -106,8 +106,7 @@ impl PartitionReport {
                 let is_valid = !leader_may_lack(image.partition(uploads.key)?, epoch)
                     && remote.generation(uploads.key.topic) == Some(uploads.generation)
                     && !is_reported
-                    && remote.abandoned().len() < ABANDONED_MAX
-                    && has_deletion_records(image);
+                    && remote.abandoned().len() < ABANDONED_MAX;
                 is_valid.then_some(MetadataRecord::Remote(RemoteRecord::UploadsAbandoned(uploads)))
             }
         }

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::janitor_state::{ClaimState, SweepState};
 use super::job::RepeatedJob;
 use super::log_change::{LogChange, LogFence, is_registered};
-use super::report::{ReplicaStart, ReportQueue};
+use super::report::ReportQueue;
 use super::status::UploadLag;
 use crate::node::context::core_context::CoreContext;
 use crate::node::context::peers::queues::PeerRpc;
@@ -73,7 +73,6 @@ pub(super) struct PartitionJobs {
     pub(super) total_retention: RepeatedJob,
     /// Whether the reader has probably found the oldest object, so that the next plan needs no request.
     pub(super) has_planned_retention: Cell<bool>,
-    pub(super) initial_start: Cell<Option<ReplicaStart>>,
     pub(super) uploader: Cell<Option<WitnessedUploader>>,
     /// The epoch of a leader whose log is known to continue this follower's.
     pub(super) matched_epoch: Cell<Option<LeaderEpoch>>,

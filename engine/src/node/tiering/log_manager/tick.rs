@@ -67,9 +67,7 @@ impl<R: Runtime> RemoteLogManager<R> {
     }
 
     async fn run_ticks(self: Rc<Self>) {
-        let began = self.context.monotonic();
         while self.is_needed() {
-            self.upgrade_single_broker(began).await;
             self.tick().await;
             self.context.runtime.sleep_until_tick(self.task_interval()).await;
         }

@@ -12,7 +12,6 @@ use std::rc::Rc;
 use base::io::Runtime;
 use base::record::BatchHeader;
 use base::{Bug, Offset, Signal, WallMs, planted};
-use cluster::controller::has_upload_summaries;
 use futures_util::future::join;
 use metadata::RemotePartition;
 use storage::shard::{FetchError, UploadBacklog};
@@ -141,11 +140,9 @@ impl<R: Runtime> RemoteLogManager<R> {
                 *start = log.start.max(*start);
                 spine.prune(log.start);
             }
-            let has_summaries = has_upload_summaries(self.context.catalog().image());
             let positions = position..position + builder.bytes() as u64;
-            if has_summaries
-                && let Some(snapshot) =
-                    self.shard.retention().producers_for_upload(run.fence.key, current.start, positions)
+            if let Some(snapshot) =
+                self.shard.retention().producers_for_upload(run.fence.key, current.start, positions)
             {
                 permit.grow_to(builder.bytes() + snapshot.len());
                 builder.set_producers(snapshot);
@@ -154,7 +151,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             assert!(end <= built.object.base, "{}: an object overlaps the one before it", run.fence.key);
             assert!(run.uncommitted.borrow().len() < UNCOMMITTED_MAX, "too many objects await their commit");
             (end, position) = (built.object.end, built.object.end_position());
-            let max_timestamp = has_summaries.then(|| spine.max_timestamp(*start));
+            let max_timestamp = Some(spine.max_timestamp(*start));
             let uploaded =
                 UploadedObject { object: built.object, last_epoch: built.last_epoch, max_timestamp };
             run.uncommitted.borrow_mut().push_back((uploaded, None));

@@ -47,8 +47,6 @@ impl GroupMember {
             ErrorCode::FencedMemberEpoch | ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress => {
                 (self.epoch, self.assigned) = (0, Vec::new());
             }
-            // A new cluster rejects the request until it has raised its metadata version, so the member tries again.
-            ErrorCode::UnsupportedVersion if self.epoch == 0 => {}
             code if code == ErrorCode::None || code.is_retriable() => {}
             code => client.brokers.fail(format!("{:?} group: {self:?} got {code:?}", client.group_type)),
         }

@@ -340,8 +340,7 @@ impl ShareConsumer {
     /// Returns the partitions that the member should fetch from this broker. Leadership is taken from the broker's
     /// own metadata, which may be stale.
     fn wanted_partitions(&self) -> Vec<(TopicPartition, Rc<SharePartition>)> {
-        let Some(image) = self.brokers.image(self.broker).filter(cluster::controller::has_share_groups)
-        else {
+        let Some(image) = self.brokers.image(self.broker) else {
             return Vec::new();
         };
         let wanted = |shared: &Rc<SharePartition>| {

@@ -80,8 +80,6 @@ impl ShareMember {
             // The coordinator may fence a member that lost responses and fell more than one epoch behind. The member
             // then rejoins.
             ErrorCode::FencedMemberEpoch => self.reset(),
-            // A new cluster rejects the request until it has raised its metadata version, so the member tries again.
-            ErrorCode::UnsupportedVersion if self.epoch.get() == 0 => {}
             code if code.is_retriable() => {}
             code => return Err(format!("the heartbeat failed with {code:?}")),
         }

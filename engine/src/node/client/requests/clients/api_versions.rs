@@ -9,7 +9,7 @@ use wire::ErrorCode;
 use wire::api_versions::{ANY_NODE, FinalizedFeatureKey, Request, Response, SupportedFeatureKey};
 
 use crate::node::client::requests::common::call::{ApiCall, RequestError};
-use crate::node::client::requests::served::{advertised_keys, fixed_features};
+use crate::node::client::requests::served::{FIXED_FEATURES, advertised_keys};
 use crate::telemetry::ClientSoftware;
 
 pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -61,7 +61,7 @@ fn add_features(image: &Image, response: &mut Response<'_>) {
         let feature = FinalizedFeatureKey { name, max_version_level: level, min_version_level: level };
         response.finalized_features = vec![feature];
     }
-    for &(name, level) in fixed_features(image) {
+    for (name, level) in FIXED_FEATURES {
         let supported = SupportedFeatureKey { name: name.into(), min_version: level, max_version: level };
         let finalized =
             FinalizedFeatureKey { name: name.into(), max_version_level: level, min_version_level: level };

@@ -1,18 +1,15 @@
-//! UpdateFeatures (57): sets `transaction.version` (KIP-584, KIP-890) or `ringlog.metadata.version`. A change to any
+//! UpdateFeatures (57): sets `transaction.version` (KIP-584, KIP-890). A change to any
 //! other feature is rejected with the error that Kafka uses for an unknown feature.
 
 use base::io::Runtime;
-use cluster::controller::{METADATA_VERSION_MAX, cluster_upgrade_records, metadata_version};
-use metadata::{
-    Image, METADATA_VERSION, MetadataRecord, Operation, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX,
-};
+use metadata::{Image, MetadataRecord, Operation, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
 use wire::ErrorCode;
 use wire::update_features::{FeatureResult, FeatureUpdate, Request, Response};
 
 use crate::node::client::errors;
 use crate::node::client::errors::{ApiError, error_fields};
 use crate::node::client::requests::common::call::{ApiCall, RequestError};
-use crate::node::client::requests::served::fixed_features;
+use crate::node::client::requests::served::FIXED_FEATURES;
 use crate::node::control::quorum::requested_change::ChangeTimeout;
 
 /// The upgrade type that does not allow a downgrade.
@@ -57,29 +54,19 @@ async fn update<R: Runtime>(
     for update in &request.feature_updates {
         check(call.core.catalog().image(), update, version)?;
     }
-    if request.validate_only || request.feature_updates.is_empty() {
+    if request.validate_only {
         return Ok(());
     }
-    let level_of = |name| {
-        request
-            .feature_updates
-            .iter()
-            .rfind(|update| update.feature == name)
-            .map(|update| update.max_version_level)
-    };
-    let (transactions, metadata) = (level_of(TRANSACTION_VERSION), level_of(METADATA_VERSION));
-    let change = call.core.metadata.change_metadata_within(
-        ChangeTimeout::from_millis(request.timeout_ms),
-        move |catalog| {
-            let transactions =
-                transactions.filter(|level| *level != catalog.image().transaction_version()).map(|level| {
-                    MetadataRecord::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: level as u16 }
-                });
-            let metadata =
-                metadata.map_or_else(Vec::new, |level| cluster_upgrade_records(catalog.image(), level as u8));
-            (transactions.into_iter().chain(metadata).collect(), ())
-        },
-    );
+
+    let requested = request.feature_updates.iter().rfind(|update| update.feature == TRANSACTION_VERSION);
+    let Some(level) = requested.map(|update| update.max_version_level) else { return Ok(()) };
+
+    let timeout = ChangeTimeout::from_millis(request.timeout_ms);
+    let change = call.core.metadata.change_metadata_within(timeout, move |catalog| {
+        let record = MetadataRecord::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: level as u16 };
+        let is_changed = level != catalog.image().transaction_version();
+        (Vec::from_iter(is_changed.then_some(record)), ())
+    });
     change.await.map_err(|error| errors::from_control_error(&error))
 }
 
@@ -88,20 +75,11 @@ fn check(image: &Image, update: &FeatureUpdate<'_>, version: i16) -> Result<(), 
     let invalid = |reason: String| {
         Err((ErrorCode::InvalidUpdateVersion, format!("{name:.249} cannot be set to {level}: {reason}")))
     };
-    if name == METADATA_VERSION {
-        let current = metadata_version(image);
-        if !u16::try_from(level).is_ok_and(|level| (current..=METADATA_VERSION_MAX.into()).contains(&level)) {
-            return invalid(format!(
-                "the current level is {current} and can only be raised, up to {METADATA_VERSION_MAX}"
-            ));
-        }
-        return Ok(());
-    }
-    if let Some(&(_, fixed)) = fixed_features(image).iter().find(|(feature, _)| *feature == name) {
+    if let Some(&(_, fixed)) = FIXED_FEATURES.iter().find(|(feature, _)| *feature == name) {
         return if level == fixed { Ok(()) } else { invalid(format!("the only supported level is {fixed}")) };
     }
     if name != TRANSACTION_VERSION {
-        return invalid(format!("the adjustable features are {TRANSACTION_VERSION} and {METADATA_VERSION}"));
+        return invalid(format!("the only adjustable feature is {TRANSACTION_VERSION}"));
     }
     if !(0..=TRANSACTION_VERSION_MAX as i16).contains(&level) {
         return invalid(format!("the supported levels are 0 to {TRANSACTION_VERSION_MAX}"));

@@ -6,9 +6,8 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::{CoreId, TopicId};
-use cluster::controller::{metadata_version, upgrade_record};
 use coordinator::group::{Coordinator, GroupRejection, GroupRequest, GroupResponse};
-use metadata::{Image, Operation, Partition, SHARE_GROUPS_LEVEL};
+use metadata::{Image, Operation, Partition};
 use wire::ErrorCode;
 
 use crate::node::client::errors;
@@ -88,26 +87,10 @@ pub(crate) async fn call_coordinator<R: Runtime>(
     }
     let CoordinatorLocation { partition, core: owner } =
         coordinator_of(core, group).map_err(errors::from_unavailable)?;
-    if matches!(
-        command,
-        GroupRequest::ShareHeartbeat(_)
-            | GroupRequest::StreamsHeartbeat(_)
-            | GroupRequest::AlterShareOffsets { .. }
-    ) && metadata_version(core.catalog().image()) < u16::from(SHARE_GROUPS_LEVEL)
-        && !core.node.read_only
-    {
-        Box::pin(raise_metadata_version(core)).await?;
-    }
     let result = core
         .call(owner, move |core| async move { core.group_coordinators.submit(partition, command).await })
         .await;
     result.map_err(errors::from_unavailable)
-}
-
-/// Raises a single broker's metadata version before it stores its first share or streams group.
-async fn raise_metadata_version<R: Runtime>(core: &Core<R>) -> Result<(), ErrorCode> {
-    let raise = |catalog: &Catalog| (Vec::from_iter(upgrade_record(catalog.image(), SHARE_GROUPS_LEVEL)), ());
-    core.metadata.change_metadata(raise).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)
 }
 
 /// Calls `inspect` with the group's coordinator and the group ID, on the coordinator's core.
