@@ -6,7 +6,7 @@ use ::cluster::controller::metadata_version;
 use ::cluster::peer::ProtocolVersions;
 use metadata::bytes::Malformed;
 use metadata::{METADATA_VERSION, METADATA_VERSION_CURRENT, MetadataRecord};
-use sim_machine::{CrashPoint, StepSide};
+use sim_machine::faults::{CrashPoint, StepSide};
 use wire::ErrorCode;
 
 use crate::cluster::{Cluster, SETTLED, WHOLE, id};

@@ -1,15 +1,13 @@
 //! Enabling, pausing and disabling a topic's tiering (KIP-950), and deleting the topic.
 
-use base::{NodeId, Offset, PartitionKey};
+use base::{Offset, PartitionKey};
 use sim::bucket::BucketCounters;
 use storage::shard::DeleteRecords;
 use wire::ErrorCode;
-use wire::create_topics::{self, Topic, TopicConfig};
 use wire::list_offsets::{EARLIEST, LATEST_TIERED};
 
 use super::fixture::*;
 use crate::cluster::{BROKERS, Cluster, SETTLED};
-use crate::share_client::{call, decode};
 use crate::txn_client::create;
 
 const ENABLE: (&str, &str) = ("remote.storage.enable", "true");
