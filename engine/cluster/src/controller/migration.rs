@@ -12,6 +12,9 @@ use super::last_copy::awaits_check;
 /// The first metadata version at which every broker lists its starts in `meta/starts`.
 const COMPLETE_STARTS_VERSION: u16 = 4;
 
+/// The first metadata version that records doubtful elections.
+const DOUBTFUL_ELECTIONS_VERSION: u16 = 8;
+
 /// The cluster's metadata version.
 #[must_use]
 pub fn metadata_version(image: &Image) -> u16 {
@@ -29,6 +32,13 @@ pub fn needs_migration(image: &Image) -> bool {
 #[must_use]
 pub fn may_have_unlisted_starts(image: &Image) -> bool {
     needs_migration(image) && metadata_version(image) < COMPLETE_STARTS_VERSION
+}
+
+/// Whether a replica may have lost a doubtful election that this stored `image` does not record. Its log may then be the
+/// last copy of acknowledged records.
+#[must_use]
+pub fn may_have_unrecorded_elections(image: &Image) -> bool {
+    needs_migration(image) && metadata_version(image) < DOUBTFUL_ELECTIONS_VERSION
 }
 
 /// Returns the records that migrate `image`, or none if it is current. Older versions do not record unclean shutdowns,

@@ -105,7 +105,10 @@ pub use membership::{
 };
 use metadata::config::{BrokerSettings, ConfigError};
 use metadata::{Image, MetadataRecord};
-pub use migration::{may_have_unlisted_starts, metadata_version, migration_records, needs_migration};
+pub use migration::{
+    may_have_unlisted_starts, may_have_unrecorded_elections, metadata_version, migration_records,
+    needs_migration,
+};
 pub use move_to_core::{move_to_core, with_core_number};
 pub use names::{TOPIC_NAME_BYTES_MAX, check_topic_name};
 pub use quarantine::{decline_leadership, quarantine_records, withhold_leadership};

@@ -46,7 +46,7 @@ pub(crate) fn start(cluster: &mut Cluster, machines: &[usize]) {
     finish_start(cluster, starting);
 }
 
-fn start_standalone(cluster: &mut Cluster, read_only: bool) -> Result<(), String> {
+pub(crate) fn start_standalone(cluster: &mut Cluster, read_only: bool) -> Result<(), String> {
     let (world, mut setup) = (cluster.universe.machine(0).clone(), setup(2, &[("node.id", "1")]));
     (setup.directory, setup.read_only) = (cluster.directories[0].expect("it has one"), read_only);
     cluster.nodes[0] =

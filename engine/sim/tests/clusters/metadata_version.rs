@@ -10,12 +10,25 @@ use sim_machine::faults::{CrashPoint, StepSide};
 use wire::ErrorCode;
 
 use crate::cluster::{Cluster, SETTLED, WHOLE, id};
+use crate::late_replicas::{start_cleanly, stop_cleanly};
+use crate::metadata_faults::{create_on, recover, start_standalone, values};
+use crate::set_aside::set_aside;
 
 /// The protocol versions of the last release before 0.3.0.
 const TOO_OLD: ProtocolVersions = ProtocolVersions { first: 1, last: 12 };
 
 fn version_on(cluster: &Cluster, machine: usize) -> u16 {
     metadata_version(cluster.nodes[machine].as_ref().expect("it runs").cores[0].catalog().image())
+}
+
+/// The next change of the metadata migrates it again.
+fn lower_version(cluster: &Cluster) {
+    let core = cluster.nodes[0].as_ref().expect("it runs").cores[0].clone();
+    let lower =
+        |_: &_| (vec![MetadataRecord::FeatureSet { name: METADATA_VERSION.to_owned(), level: 2 }], ());
+    let lowered = cluster.universe.run_until(0, async move { core.metadata.change_metadata(lower).await });
+    lowered.expect("the record is committed");
+    cluster.universe.pass(Duration::from_secs(1));
 }
 
 /// Returns a crashed cluster at metadata version 2, whose topic `orders` has one record.
@@ -31,13 +44,7 @@ fn old_cluster(seed: u64, voters: usize, machines: usize) -> Cluster {
     cluster.universe.pass(SETTLED);
     assert_eq!(cluster.produce("orders", "old"), Some(0));
 
-    let core = cluster.nodes[0].as_ref().expect("it runs").cores[0].clone();
-    let lower =
-        |_: &_| (vec![MetadataRecord::FeatureSet { name: METADATA_VERSION.to_owned(), level: 2 }], ());
-    let lowered = cluster.universe.run_until(0, async move { core.metadata.change_metadata(lower).await });
-    lowered.expect("the record is committed");
-    cluster.universe.pass(Duration::from_secs(1));
-
+    lower_version(&cluster);
     for machine in 0..machines {
         assert_eq!(version_on(&cluster, machine), 2);
         cluster.crash(machine);
@@ -154,6 +161,69 @@ fn voters_that_are_too_old_do_not_count_as_upgraded() {
     cluster.protocols[1..].fill(TOO_OLD);
     cluster.start_some(vec![1, 2]);
     assert_waits_unchanged(&mut cluster, 0);
+}
+
+#[test]
+fn quorum_recovery_does_not_override_voters_that_are_too_old() {
+    let mut cluster = old_cluster(1, 3, 3);
+    cluster.protocols[1..].fill(TOO_OLD);
+    cluster.start_some(vec![1, 2]);
+    recover(&cluster, 0, &[]);
+
+    let starting = cluster.starts_as(0, id(0));
+    cluster.universe.pass(WHOLE);
+    assert!(!starting.is_ready(), "it runs as a second cluster");
+    assert!(!cluster.universe.machine(0).has_file(|name| name == "meta/recovery"));
+}
+
+#[test]
+fn a_standalone_broker_migrates_when_it_gets_an_inter_broker_listener() {
+    let mut cluster = Cluster::unstarted(1, 1, vec![2], 1, &[]);
+    start_standalone(&mut cluster, false).expect("it starts");
+    lower_version(&cluster);
+    cluster.crash(0);
+
+    let starting = cluster.starts_as(0, id(0));
+    cluster.universe.pass(WHOLE);
+    assert!(starting.is_ready());
+}
+
+#[test]
+fn a_restored_sole_voter_adopts_the_metadata_of_a_waiting_observer() {
+    let mut cluster = Cluster::found(12, 1, 2);
+    cluster.give_directory(1);
+    cluster.start_all();
+    let backup = cluster.universe.machine(0).snapshot_disk();
+    create_on(&cluster, "late", &[0, 1]);
+    lower_version(&cluster);
+
+    (0..2).for_each(|machine| cluster.kill(machine));
+    cluster.universe.machine(0).restore_disk(&backup);
+    let _observer = cluster.starts_as(1, id(1));
+    cluster.start_some(vec![0]);
+    cluster.universe.pass(WHOLE);
+    assert_eq!(values(&cluster, "late"), ["first"]);
+}
+
+/// Version 2 does not record whether the election that replaced this broker was doubtful.
+#[test]
+fn a_broker_that_returns_with_old_metadata_sets_its_tail_aside() {
+    let mut cluster = Cluster::start(1);
+    create_on(&cluster, "orders", &[0, 1]);
+    lower_version(&cluster);
+    cluster.universe.net().block(0, 1, true);
+    assert_eq!(cluster.send_at(0, "orders", 0, "tail", (1, 1_000)), Some((ErrorCode::None, 1)));
+
+    [0, 2].into_iter().for_each(|machine| cluster.crash(machine));
+    stop_cleanly(&mut cluster, 1);
+    cluster.universe.net().heal();
+    let _voter = cluster.starts_as(2, id(2));
+    start_cleanly(&mut cluster, 1);
+    cluster.universe.pass(WHOLE);
+
+    cluster.start_some(vec![0]);
+    cluster.universe.pass(WHOLE);
+    assert_eq!(set_aside(&cluster, 0), ["tail"]);
 }
 
 #[test]

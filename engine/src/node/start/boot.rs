@@ -33,7 +33,7 @@ use crate::node::context::log_dirs::{LogDir, LogDirFailure};
 use crate::node::context::process::Node;
 use crate::node::control::bootstrap::confirm_copies::LostFiles;
 use crate::node::control::bootstrap::membership::Membership;
-use crate::node::control::liveness::undrained::UndrainedFile;
+use crate::node::control::liveness::undrained::load_undrained;
 use crate::node::control::quorum::change_log::log_migration;
 use crate::node::replication::keep_replicas::{keep_backlogs_on_their_cores, keep_stored_replicas};
 
@@ -130,7 +130,7 @@ pub(super) async fn boot<D: Disk>(
         telemetry: Arc::default(),
         incomplete_at_start: Default::default(),
         strays_at_start: Default::default(),
-        undrained: UndrainedFile::Led.read(disk, &image, own.node).await,
+        undrained: load_undrained(disk, &image, own.node, setup.read_only).await.map_err(OpenError::from)?,
         voters: Default::default(),
         admission: Default::default(),
         has_unreplicated_acks: (0..setup.cores).map(|_| false.into()).collect(),
@@ -330,7 +330,10 @@ async fn record_start<D: Disk>(
     }
     let image = member.durable_image();
     let (cluster, registered) = (image.cluster().unwrap_or(membership.cluster), image.incarnation(own.node));
-    let stored = StartHistory::read(disk).await.filter(|_| !may_have_unlisted_starts(image));
+    let is_complete = |history: &StartHistory| {
+        !may_have_unlisted_starts(image) || registered.is_none_or(|start| history.log_end(start).is_some())
+    };
+    let stored = StartHistory::read(disk).await.filter(is_complete);
     let mut history = stored.unwrap_or_else(|| StartHistory::assumed(cluster, registered));
     history.cluster = cluster;
     history.push(membership.incarnation, registered, member.log_end());

@@ -87,7 +87,9 @@ fn assert_no_backlog_on_disk(world: &World) {
     assert!(!world.has_file(|name| name.contains("/map-")));
     assert!(world.file_names(|name| name.contains("/journal-")).len() <= 5);
     for (name, bytes) in world.files(|name| name.contains("/checkpoint-")) {
-        assert!(Checkpoint::decode(&bytes).is_some_and(|read| read.retained.is_empty()), "{name}");
+        let checkpoint = Checkpoint::decode(&bytes).expect("a valid checkpoint");
+        assert!(checkpoint.retained.is_empty() && checkpoint.relaxed.is_none(), "{name}");
+        assert!(checkpoint.partitions.iter().all(|state| state.deferred.is_empty()), "{name}");
     }
 }
 

@@ -4,6 +4,7 @@
 //! brokers. An operator who upgrades only one broker must be able to go back, so that broker waits here. Any completed
 //! handshake proves a supported release. Waiting brokers respond to each other, so a majority of them continues.
 
+use std::cell::RefCell;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -15,12 +16,14 @@ use cluster::peer::{
     PeerChannel,
 };
 use futures_util::future::select;
-use metadata::{Image, OpenError, ReplicaKey, StoredMetadata, VoterSet};
+use metadata::{
+    Image, OpenError, QuorumMembership, ReplicaKey, StoredMetadata, VoterSet, read_quorum_membership,
+};
 
 use crate::node::context::peers::dial::HANDSHAKE_TIMEOUT;
 use crate::node::context::peers::handshake::{PeerConnectError, accept_handshake, initiate_handshake};
 use crate::node::context::peers::queues::PeerSetup;
-use crate::node::control::quorum::metadata_copy::{CopyResponse, MetadataCopy, request_copy};
+use crate::node::control::quorum::metadata_copy::{CopyResponse, MetadataCopy, request_copy, serve_newer};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -40,21 +43,25 @@ pub(super) async fn until_voters_are_upgraded<R: Runtime, N: Network>(
     myself: LocalBroker,
 ) -> Result<(), OpenError> {
     let StoredMetadata { newest: image, ballot, .. } = StoredMetadata::read(disk).await?;
-    if !needs_migration(&image) {
+    let membership = read_quorum_membership(disk).await?;
+    if !needs_migration(&image) || membership == QuorumMembership::Alone {
         return Ok(());
     }
 
     let initial_voters = ballot.map(|(_, voters)| voters).unwrap_or_default();
     let voters = voter_set(&image, initial_voters);
     let myself = LocalBroker { cluster: image.cluster(), ..myself };
-    let wait = UpgradeWait { runtime, network, peers, myself };
+    let wait = UpgradeWait { runtime, network, peers, myself, callers: RefCell::default() };
     if has_majority(&voters, &[wait.own_key()]) {
         return Ok(());
     }
 
     tracing::warn!("{WAIT_REASON}");
     peers.status.set(WAIT_REASON);
-    select(pin!(wait.until_majority(image, voters)), pin!(wait.respond_forever())).await;
+
+    // Only an observer's log holds nothing but committed entries.
+    let committed = (membership == QuorumMembership::Observes).then(|| image.clone());
+    select(pin!(wait.until_majority(image, voters)), pin!(wait.respond_forever(committed))).await;
     Ok(())
 }
 
@@ -74,6 +81,8 @@ struct UpgradeWait<'a, R, N> {
     network: &'a N,
     peers: &'a PeerSetup,
     myself: LocalBroker,
+    /// The members that have connected since the last round of probes. Their stored addresses may be outdated.
+    callers: RefCell<Vec<ReplicaKey>>,
 }
 
 impl<R: Runtime, N: Network> UpgradeWait<'_, R, N> {
@@ -83,6 +92,7 @@ impl<R: Runtime, N: Network> UpgradeWait<'_, R, N> {
             let probes = join_all_boxed(addresses.iter().map(|address| self.probe(address))).await;
             let (links, mut upgraded): (Vec<_>, Vec<_>) = probes.into_iter().flatten().unzip();
             upgraded.push(self.own_key());
+            upgraded.extend(self.callers.take());
             if has_majority(&voters, &upgraded) {
                 return;
             }
@@ -154,10 +164,15 @@ impl<R: Runtime, N: Network> UpgradeWait<'_, R, N> {
     }
 
     /// Completes the handshakes of probes, and refuses regular connections.
-    async fn respond_forever(&self) {
+    async fn respond_forever(&self, committed: Option<Image>) {
         let log_limiter = LogRateLimiter::default();
-        let screen =
-            async |peer: &ConnectingBroker| (peer.connection != 0).then_some(HandshakeRefusal::Starting);
+        let screen = async |peer: &ConnectingBroker| {
+            if peer.connection == 0 {
+                return None;
+            }
+            self.record_caller(peer);
+            Some(HandshakeRefusal::Starting)
+        };
 
         loop {
             let link = self.network.accept().await;
@@ -166,7 +181,21 @@ impl<R: Runtime, N: Network> UpgradeWait<'_, R, N> {
             let own = (&self.myself, &self.peers.secret);
             let respond =
                 accept_handshake(&link, acceptor, own, &screen, &log_limiter, self.runtime.monotonic());
-            self.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, respond).await;
+            let Some(Some(peer)) = self.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, respond).await else {
+                continue;
+            };
+
+            // A sole voter asks each broker by its ID for newer metadata, in case it was restored from a backup.
+            if let Some(image) = committed.as_ref().filter(|_| peer.target_node.is_some()) {
+                serve_newer(self.runtime, &link, image).await;
+            }
+            self.record_caller(&peer);
+        }
+    }
+
+    fn record_caller(&self, peer: &ConnectingBroker) {
+        if peer.cluster == self.myself.cluster {
+            self.callers.borrow_mut().push(ReplicaKey { node: peer.node, directory: peer.directory });
         }
     }
 }

@@ -38,6 +38,13 @@ pub enum VoterRunning {
         .0.0, .1
     )]
     Member(NodeId, Address),
+    /// A broker at a voter's address shares no protocol version with this one, so it cannot be identified.
+    #[error(
+        "broker {} is running at {} with an incompatible release, and a recovery would discard its newer records and \
+         metadata. Stop all brokers, upgrade them together, and start them as usual",
+        .0.0, .1
+    )]
+    OtherRelease(NodeId, Address),
     /// A server at a voter's address requires credentials, and none were given.
     #[error(
         "broker {} may be running: the server at {} requires the inter-broker secret or TLS. Pass this broker's \
@@ -57,7 +64,9 @@ pub(super) struct RunningMember {
 /// What a probe found at a voter's address.
 enum ProbeOutcome {
     Member(RunningMember),
-    /// A broker that did not accept the probe's secret or protocol versions.
+    /// A broker that shares no protocol version with this one. It may be a member.
+    OtherRelease,
+    /// A broker that did not accept the probe's secret.
     Refused,
     /// No handshake took place. A broker that uses TLS looks like this to a probe that does not.
     NoHandshake,
@@ -91,6 +100,7 @@ impl<R: Runtime, N: Network> VoterProbe<'_, R, N> {
         for (node, address, outcome) in self.probe_all(plan).await {
             match outcome {
                 ProbeOutcome::Member(member) => return Err(VoterRunning::Member(member.node, address)),
+                ProbeOutcome::OtherRelease => return Err(VoterRunning::OtherRelease(node, address)),
                 ProbeOutcome::Refused if has_settings => tracing::warn!(
                     broker = node.0,
                     %address,
@@ -107,12 +117,14 @@ impl<R: Runtime, N: Network> VoterProbe<'_, R, N> {
         Ok(())
     }
 
-    /// Returns the brokers that `plan` replaces and that respond as members of this cluster.
+    /// Returns the brokers that `plan` replaces and that respond as members of this cluster, or may be members.
     pub(super) async fn running_members(&self, plan: &QuorumRecovery) -> Vec<RunningMember> {
         let mut members = Vec::new();
-        for (_, _, outcome) in self.probe_all(plan).await {
-            if let ProbeOutcome::Member(member) = outcome {
-                members.push(member);
+        for (node, _, outcome) in self.probe_all(plan).await {
+            match outcome {
+                ProbeOutcome::Member(member) => members.push(member),
+                ProbeOutcome::OtherRelease => members.push(RunningMember { node, metadata: None }),
+                ProbeOutcome::Refused | ProbeOutcome::NoHandshake | ProbeOutcome::Absent => {}
             }
         }
         members
@@ -132,9 +144,13 @@ impl<R: Runtime, N: Network> VoterProbe<'_, R, N> {
         let handshake = initiate_handshake(self.network, address, self.begin_handshake());
         let (link, remote) = match self.runtime.run_with_timeout(PROBE_TIMEOUT, handshake).await {
             Some(Ok(connected)) => connected,
-            Some(Err(PeerConnectError::Handshake(HandshakeError::Refused(
-                HandshakeRefusal::SecretMismatch | HandshakeRefusal::UnsupportedVersion(_),
-            )))) => return ProbeOutcome::Refused,
+            Some(Err(PeerConnectError::Handshake(HandshakeError::Refused(refusal)))) => {
+                return match refusal {
+                    HandshakeRefusal::UnsupportedVersion(_) => ProbeOutcome::OtherRelease,
+                    HandshakeRefusal::SecretMismatch => ProbeOutcome::Refused,
+                    _ => ProbeOutcome::Absent,
+                };
+            }
             None | Some(Err(PeerConnectError::Handshake(HandshakeError::NotABroker))) => {
                 return ProbeOutcome::NoHandshake;
             }

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 use base::io::{Disk, DiskResult, FileName};
 use base::{LeaderEpoch, NodeId, PartitionKey};
+use cluster::controller::may_have_unrecorded_elections;
 use cluster::replica::{put_key, take_key};
 use metadata::Image;
 use metadata::bytes::{Reader, put_list};
@@ -25,7 +26,7 @@ pub(in crate::node) type UndrainedEpochs = BTreeMap<PartitionKey, LeaderEpoch>;
 
 /// One list of undrained partitions.
 #[derive(Clone, Copy)]
-pub(in crate::node) enum UndrainedFile {
+pub(super) enum UndrainedFile {
     /// Other replicas lacked this leader's `acks=1` records. If one of them is elected, this broker sets the records aside
     /// instead of truncating them. An entry applies only to its own and earlier epochs, so it can stay.
     Led,
@@ -42,12 +43,7 @@ impl UndrainedFile {
     }
 
     /// Reads the list. If the file is corrupt or unreadable, it is replaced by all of `node`'s replicas in `stored`.
-    pub(in crate::node) async fn read<D: Disk>(
-        self,
-        disk: &D,
-        stored: &Image,
-        node: NodeId,
-    ) -> UndrainedEpochs {
+    pub(super) async fn read<D: Disk>(self, disk: &D, stored: &Image, node: NodeId) -> UndrainedEpochs {
         match disk
             .read_small(&self.name(), isize::MAX as usize)
             .await
@@ -59,9 +55,7 @@ impl UndrainedFile {
         }
 
         tracing::warn!("{} is corrupt or unreadable; assuming that it listed every partition", self.name());
-        let partitions = stored.topics().flat_map(|topic| topic.keyed());
-        let hosted = partitions.filter(|(_, state)| state.replicas.contains(&node));
-        let epochs: UndrainedEpochs = hosted.map(|(key, state)| (key, state.leader_epoch)).collect();
+        let epochs = replicated_partitions(stored, node);
 
         // If this fails, the next start makes the same assumption.
         let _ = self.write(disk, epochs.clone()).await;
@@ -82,6 +76,29 @@ impl UndrainedFile {
     pub(super) async fn remove<D: Disk>(self, disk: &D) -> DiskResult<()> {
         disk.remove(&self.name()).await
     }
+}
+
+/// Reads [`UndrainedFile::Led`] at startup. Metadata that does not record doubtful elections cannot tell which logs are the
+/// last copy, so all of them are added before it is migrated.
+pub(in crate::node) async fn load_undrained<D: Disk>(
+    disk: &D,
+    stored: &Image,
+    node: NodeId,
+    is_read_only: bool,
+) -> DiskResult<UndrainedEpochs> {
+    let mut epochs = UndrainedFile::Led.read(disk, stored, node).await;
+    if may_have_unrecorded_elections(stored) && !is_read_only {
+        epochs.extend(replicated_partitions(stored, node));
+        UndrainedFile::Led.write(disk, epochs.clone()).await?;
+    }
+    Ok(epochs)
+}
+
+fn replicated_partitions(image: &Image, node: NodeId) -> UndrainedEpochs {
+    let partitions = image.topics().flat_map(|topic| topic.keyed());
+    let replicated =
+        partitions.filter(|(_, state)| state.replicas.len() > 1 && state.replicas.contains(&node));
+    replicated.map(|(key, state)| (key, state.leader_epoch)).collect()
 }
 
 fn decode(bytes: &[u8]) -> Option<UndrainedEpochs> {

@@ -73,7 +73,7 @@ pub(in crate::node) async fn request_newer(
 }
 
 async fn exchange(runtime: &impl Runtime, link: &impl Link, request: &[&[u8]]) -> Option<CopyResponse> {
-    runtime.run_with_timeout(FRAME_TIMEOUT, link.send(request)).await?.ok()?;
+    send(runtime, link, request).await?;
     let head = runtime.run_with_timeout(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
     let mut r = Reader(&head);
     match r.u8().ok()? {
@@ -93,6 +93,45 @@ async fn exchange(runtime: &impl Runtime, link: &impl Link, request: &[&[u8]]) -
     }
 }
 
+/// Serves [`request_newer`] on a broker that has not started yet. `committed` is its stored metadata.
+pub(in crate::node) async fn serve_newer(
+    runtime: &impl Runtime,
+    link: &impl Link,
+    committed: &Image,
+) -> Option<()> {
+    let request = runtime.run_with_timeout(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
+    let index = Reader(request.strip_prefix(&[REQUEST_NEWER])?).u64().ok()?;
+    send_copy(runtime, link, &newer_copy(committed.clone(), index)?).await
+}
+
+fn newer_copy(image: Image, index: u64) -> Option<MetadataCopy> {
+    (image.position().index > index).then(|| MetadataCopy {
+        image,
+        ballot: Ballot::default(),
+        voters: Vec::new(),
+    })
+}
+
+async fn send_copy(runtime: &impl Runtime, link: &impl Link, copy: &MetadataCopy) -> Option<()> {
+    let snapshot = encode_snapshot(&copy.image);
+    let len = u32::try_from(snapshot.len()).ok()?.to_be_bytes();
+
+    send(runtime, link, &[&[COPY], &len, &encode_ballot(&copy.ballot, &copy.voters)]).await?;
+    for part in snapshot.chunks(PART_BYTES_MAX) {
+        send(runtime, link, &[part]).await?;
+    }
+    until_closed(runtime, link).await
+}
+
+async fn send(runtime: &impl Runtime, link: &impl Link, frame: &[&[u8]]) -> Option<()> {
+    runtime.run_with_timeout(FRAME_TIMEOUT, link.send(frame)).await?.ok()
+}
+
+/// The requester closes the connection once it has read everything.
+async fn until_closed(runtime: &impl Runtime, link: &impl Link) -> Option<()> {
+    runtime.run_with_timeout(FRAME_TIMEOUT, link.receive(0)).await.map(drop)
+}
+
 impl<R: Runtime> MetadataQuorum<R> {
     /// Serves a starting broker's request for a copy of the metadata, or for the `intact` replicas. Most probe
     /// connections send no request, and close right after the handshake.
@@ -109,10 +148,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             REQUEST => self.metadata_copy(ReplicaKey { node: peer.node, directory: peer.directory }).await,
             REQUEST_NEWER => {
                 let image = self.with_member(|member| member.durable_image().clone()).await;
-                if image.position().index <= r.u64().ok()? {
-                    return None;
-                }
-                Some(MetadataCopy { image, ballot: Ballot::default(), voters: Vec::new() })
+                Some(newer_copy(image, r.u64().ok()?)?)
             }
             REQUEST_INTACT => {
                 return self
@@ -126,25 +162,17 @@ impl<R: Runtime> MetadataQuorum<R> {
             }
             _ => return None,
         };
-        let send = async |frame: &[&[u8]]| {
-            self.context.runtime.run_with_timeout(FRAME_TIMEOUT, link.send(frame)).await?.ok()
-        };
+        let runtime = &self.context.runtime;
         if let Some(copy) = copy {
-            let snapshot = encode_snapshot(&copy.image);
-            let len = u32::try_from(snapshot.len()).ok()?.to_be_bytes();
-            send(&[&[COPY], &len, &encode_ballot(&copy.ballot, &copy.voters)]).await?;
-            for part in snapshot.chunks(PART_BYTES_MAX) {
-                send(&[part]).await?;
-            }
-        } else {
-            let leader = self.leader().filter(|leader| *leader != peer.node)?;
-            let address = self.context.catalog().image().address(leader)?.clone();
-            let mut frame = vec![REDIRECT];
-            put_string(&mut frame, &address.host);
-            send(&[&frame, &address.port.to_be_bytes()]).await?;
+            return send_copy(runtime, link, &copy).await;
         }
-        // The requester closes the connection once it has read everything.
-        self.context.runtime.run_with_timeout(FRAME_TIMEOUT, link.receive(0)).await.map(drop)
+
+        let leader = self.leader().filter(|leader| *leader != peer.node)?;
+        let address = self.context.catalog().image().address(leader)?.clone();
+        let mut frame = vec![REDIRECT];
+        put_string(&mut frame, &address.host);
+        send(runtime, link, &[&frame, &address.port.to_be_bytes()]).await?;
+        until_closed(runtime, link).await
     }
 
     /// Returns a copy of the metadata for `requester`, or `None` if this broker cannot prove that it has every

@@ -201,7 +201,9 @@ fn clean_shutdown_backfills_segments_and_retains_no_journal_file() {
         assert_unchanged(&shard, 1).await;
         close(w, &shard).await;
         for (name, bytes) in w.files(|name| name.contains("/checkpoint-")) {
-            assert!(Checkpoint::decode(&bytes).is_some_and(|read| read.retained.is_empty()), "{name}");
+            let checkpoint = Checkpoint::decode(&bytes).expect("a valid checkpoint");
+            assert!(checkpoint.retained.is_empty() && checkpoint.relaxed.is_none(), "{name}");
+            assert!(checkpoint.partitions.iter().all(|state| state.deferred.is_empty()), "{name}");
         }
     });
 }
