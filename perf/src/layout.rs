@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_narrow_terminal_keeps_short_cells_whole_and_loses_no_text() {
-        let red = in_colour(VerdictStyle::Bad, &"界".repeat(30));
+        let red = in_colour(VerdictStyle::Bad, "界".repeat(30));
         let rows = rows(&[["1234567890", &red, "", &"é".repeat(40)]]);
 
         for width in 0..100 {

@@ -94,9 +94,11 @@ pub fn decode(bytes: &[u8]) -> Result<String, InvalidTextFile> {
 /// Decodes the contents of a properties file. As in Java, a file that is not UTF-8 is Latin-1.
 ///
 /// # Errors
-/// The contents contradict their byte-order mark, or contain a NUL character.
+/// The contents contradict their byte-order mark, mix both encodings, or contain a NUL character.
 pub fn decode_properties(bytes: &[u8]) -> Result<String, InvalidTextFile> {
-    if Encoding::for_bom(bytes).is_none() && str::from_utf8(bytes).is_err() {
+    // One stray byte must not change the meaning of a UTF-8 path or password elsewhere in the file.
+    let has_utf8 = bytes.utf8_chunks().any(|chunk| !chunk.valid().is_ascii());
+    if Encoding::for_bom(bytes).is_none() && !has_utf8 {
         return decode(decode_latin1(bytes).as_bytes());
     }
     decode(bytes)

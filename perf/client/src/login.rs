@@ -133,7 +133,7 @@ impl SaslSession {
         }
         let secret = match &self.sasl.credentials {
             Credentials::Given(secret) => secret.clone(),
-            Credentials::TokenFile(path) => match std::fs::read_to_string(path) {
+            Credentials::TokenFile(path) => match read_token_file(path) {
                 Ok(token) => Secret::Token(token.trim().to_owned()),
                 Err(source) => return Err(LoginError::TokenFile { path: path.clone(), source }),
             },
@@ -152,4 +152,8 @@ impl SaslSession {
         header.frame(request, &mut out);
         out.head().to_vec()
     }
+}
+
+fn read_token_file(path: &std::path::Path) -> std::io::Result<String> {
+    auth::text::decode(&std::fs::read(path)?).map_err(std::io::Error::other)
 }

@@ -25,7 +25,10 @@ pub fn issuer_keys(source: &KeySource) -> Result<KeySet, KeyLoadError> {
         KeySource::File(path) => (path, files::read(path)?),
         KeySource::Url { url, trusted, .. } => (url, fetch(url, trusted.as_ref())?),
     };
-    KeySet::parse(&String::from_utf8_lossy(&bytes)).map_err(|why| KeyLoadError::Text(name.clone(), why))
+
+    let invalid = |why| KeyLoadError::Text(name.clone(), why);
+    let text = auth::text::decode(&bytes).map_err(|error| invalid(error.to_string()))?;
+    KeySet::parse(&text).map_err(invalid)
 }
 
 /// The trust anchors for the issuer's server. As in Kafka, a configured trust store replaces the system's CAs.

@@ -132,6 +132,8 @@ fn properties_are_parsed_as_in_java() {
         ("/data", 4),
         "as in a shell"
     );
+    let mixed = load("server.properties", b"log.dirs=/k\xc3\xa4se\nbroker.rack=\xe4").unwrap_err();
+    assert!(mixed.contains("line 2 is not UTF-8"), "{mixed}");
     let marked =
         load("server.properties", b"\xef\xbb\xbflog.dirs=/k\xc3\xa4se\nbroker.rack=\xe4").unwrap_err();
     assert!(marked.contains("line 2 is not UTF-8"), "{marked}");

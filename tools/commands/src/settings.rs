@@ -52,17 +52,6 @@ fn line(out: &mut String, config: &Config, def: &Def) {
 
 /// Appends `text` as indented lines of at most [`WIDTH`] columns.
 fn wrap(out: &mut String, text: &str) {
-    let mut column = 0;
-    for word in text.split_whitespace() {
-        let width = word.chars().count();
-        if column == 0 || column + 1 + width > WIDTH {
-            out.push_str(if column == 0 { "    " } else { "\n    " });
-            column = 4 + width;
-        } else {
-            out.push(' ');
-            column += 1 + width;
-        }
-        out.push_str(word);
-    }
+    out.push_str(&perf::layout::wrap(&format!("    {text}"), WIDTH, 4));
     out.push('\n');
 }

@@ -106,8 +106,14 @@ impl ProduceArgs {
         if matches!(self.format, InputFormat::Bytes | InputFormat::Whole) {
             return None;
         }
-        let mut delimiters = self.delimiter.iter().chain(&self.key_delimiter);
-        let has_nul_delimiter = delimiters.any(|delimiter| delimiter.0.contains(&0));
+
+        // Input with a delimiter that is not text cannot be text either.
+        let delimiters = || self.delimiter.iter().chain(&self.key_delimiter);
+        if self.encoding.is_none() && delimiters().any(|delimiter| str::from_utf8(&delimiter.0).is_err()) {
+            return None;
+        }
+
+        let has_nul_delimiter = delimiters().any(|delimiter| delimiter.0.contains(&0));
         Some(TextDecoder::new(self.encoding.unwrap_or(UTF_8)).allow_nul(has_nul_delimiter))
     }
 }
