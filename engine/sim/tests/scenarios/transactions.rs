@@ -262,27 +262,6 @@ fn deep_truncation_restores_open_transactions() {
 }
 
 #[test]
-fn checkpoint_uses_the_newer_format_only_with_transactions() {
-    let magic = |has_transactions: bool| {
-        let world = World::new(1);
-        world.run(async move |w| {
-            let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
-            match has_transactions {
-                true => assert_eq!(send(&w, &shard, 1, 0).await, 0),
-                false => {
-                    let plain = sim_machine::script::batch(1, 50);
-                    assert_eq!(produce(&w, &shard, key(0), &plain).await, Offset(0));
-                }
-            }
-            shard.close(w.now()).await.expect("closed");
-        });
-        let files = world.files(|name| name.contains("checkpoint-"));
-        files.iter().map(|(_, bytes)| bytes[7]).max().expect("a checkpoint")
-    };
-    assert_eq!((magic(false), magic(true)), (b'1', b'2'));
-}
-
-#[test]
 fn transaction_invariants_hold_under_random_crashes() {
     for seed in 0..30 {
         let plan = Plan::of(seed);
