@@ -48,7 +48,9 @@ fn queue_reset(cluster: &Cluster, sender: usize, follower: usize, record_bytes: 
     cluster.universe.machine(follower).limit_cpu(Some(CPU_BYTES_PER_SECOND));
     for partitions in [busy.clone(), reset, busy] {
         let message = RpcMessage::Replicate(ReplicateRequest { request_id: 0, partitions }).encode();
-        core.peers.send_to((NodeId(id(follower)), CoreId(0)), message).expect("it is connected");
+        // The first send after a reconnect fails, in order to report the disconnect.
+        let send = || core.peers.send_to((NodeId(id(follower)), CoreId(0)), message.clone());
+        send().or_else(|_| send()).expect("it is connected");
     }
     cluster.universe.pass(SETTLED);
 }

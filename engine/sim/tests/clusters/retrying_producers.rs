@@ -140,7 +140,13 @@ fn end_fault(cluster: &Cluster, fault: Fault) {
         Fault::FlippedBit(_) => {}
         Fault::UnknownTopic => create(cluster, TOPIC, &[0, 1, 2], &[]),
         Fault::NotLeader => elect_first(cluster, TOPIC, [0, 1, 2]),
-        Fault::FullDisk => set_free_space(cluster, None),
+        Fault::FullDisk => {
+            set_free_space(cluster, None);
+            // The producer stays on its connection, but leadership moves if that broker's disk is the last full one.
+            if cluster.leader(TOPIC) != Some(0) {
+                elect_first(cluster, TOPIC, [0, 1, 2]);
+            }
+        }
     }
 }
 

@@ -97,7 +97,7 @@ pub(super) fn metadata_changes_overtake_records_on_saturated_disks() {
 
         let time = cluster.universe().now() - began;
         println!("30 topics took {time:?}");
-        ensure(time < 28 * SECOND, "the metadata log waited behind records")
+        ensure(time < 27 * SECOND, "the metadata log waited behind records")
     });
 }
 

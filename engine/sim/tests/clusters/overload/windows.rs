@@ -51,7 +51,12 @@ pub(super) fn congested_path_does_not_hold_back_another() {
 
 #[test]
 pub(super) fn offset_commits_do_not_queue_behind_records() {
-    run(|cluster| {
+    // Only some seeds place the coordinator's partition on a congested path.
+    (1..=4).for_each(check_offset_commits);
+}
+
+fn check_offset_commits(seed: u64) {
+    run_seed(seed, |cluster| {
         cluster.create(HEAVY.topic, PARTITIONS)?;
         cluster.limit_all(LINK);
         cluster.produce(LoadShape { request_bytes: 100_000, ..times(5, LINK) });
