@@ -264,7 +264,8 @@ fn two_of_three_brokers_migrate_an_old_cluster() {
         open_archives(release, |data, case| {
             let bucket = format!("tiering.url=file://{}/bucket", data.display());
             let is_tiered = release == "ba3ef3a";
-            let brokers = start_brokers(data, [1, 2], is_tiered.then_some(bucket).as_slice());
+            // Broker 3 stopped last, and is the only in-sync replica in one archive.
+            let brokers = start_brokers(data, [1, 3], is_tiered.then_some(bucket).as_slice());
 
             check(&brokers[0], case);
             if is_tiered {

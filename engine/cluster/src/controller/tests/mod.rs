@@ -79,7 +79,7 @@ impl Cluster {
     fn partitions_per_core(&self) -> Vec<usize> {
         let mut counts = BTreeMap::new();
         for partition in self.image.topics().flat_map(|t| &t.partitions) {
-            *counts.entry(partition.core.0).or_default() += 1;
+            *counts.entry(partition.core_number(self.settings.node_id).0).or_default() += 1;
         }
         (0..self.cores).map(|c| counts.get(&c).copied().unwrap_or(0)).collect()
     }

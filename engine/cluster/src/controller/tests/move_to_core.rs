@@ -15,7 +15,10 @@ fn a_partition_moves_only_to_an_existing_core_and_keeps_its_leader_epoch_and_isr
         "the partition is already on core 1"
     );
     let after = cluster.image.partition(key).unwrap();
-    assert_eq!((after.core, after.partition_epoch), (CoreId(1), before.partition_epoch + 1));
+    assert_eq!(
+        (after.core_number(NodeId(1)), after.partition_epoch),
+        (CoreId(1), before.partition_epoch + 1)
+    );
     assert_eq!((after.leader_epoch, &after.isr), (before.leader_epoch, &before.isr));
     assert_eq!(cluster.partitions_per_core(), [0, 2]);
     assert_eq!(

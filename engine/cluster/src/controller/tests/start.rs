@@ -22,8 +22,9 @@ fn started(cluster: &mut Cluster, start: &BrokerStart) -> usize {
 #[test]
 fn the_first_start_creates_the_cluster_and_an_unchanged_restart_writes_nothing() {
     let mut cluster = Cluster::new(&[]);
-    assert_eq!(started(&mut cluster, &a_start()), 2);
+    assert_eq!(started(&mut cluster, &a_start()), 3);
     assert_eq!(cluster.image.cluster(), Some(Uuid::from_u128(5)));
+    assert!(!needs_migration(&cluster.image));
     cluster.create_named("t", 4);
     assert_eq!(started(&mut cluster, &BrokerStart { cluster: Uuid::from_u128(6), ..a_start() }), 0);
     let mut moved = a_start();
@@ -43,8 +44,8 @@ fn only_partitions_of_removed_cores_move() {
     assert_eq!(started(&mut cluster, &a_start()), 2);
     assert_eq!(cluster.partitions_per_core(), [3, 3, 2]);
     for (old, new) in before.iter().zip(&cluster.image.topic("t").unwrap().partitions) {
-        let orphan = old.core == CoreId(3);
-        assert_eq!(old.core == new.core, !orphan);
+        let orphan = old.core_number(NodeId(1)) == CoreId(3);
+        assert_eq!(old.core_number(NodeId(1)) == new.core_number(NodeId(1)), !orphan);
         assert_eq!(new.partition_epoch, i32::from(orphan));
         assert_eq!(new.leader_epoch, old.leader_epoch);
     }
