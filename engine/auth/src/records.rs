@@ -5,6 +5,10 @@
 //! the handshake and derives the keys, and hands record processing to this module as it would to kernel TLS. The
 //! tests check both directions against rustls.
 //!
+//! Compared with rustls's own record layer, that saves 21 % of the broker's CPU time in Fetch, and 6 % in Produce. These
+//! are medians of three alternating runs of `bench --tls` with `fetch-hot`, and with `batches-256k` at 200 MB/s on a
+//! relaxed topic, on one virtual AMD EPYC CPU. The layer is worth keeping only while one of them exceeds a tenth.
+//!
 //! Invariants:
 //! - A sequence number is never used twice with the same key.
 //! - Only authenticated plaintext is returned.
