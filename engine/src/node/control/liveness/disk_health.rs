@@ -281,10 +281,8 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Resigns as active controller, because every metadata change waits for the active controller's disk.
     pub(super) fn resign_as_controller(self: &Rc<Self>) {
         if self.quorum.leader() == Some(self.context.node.id) {
-            let liveness = self.clone();
-            self.context.runtime.spawn(async move {
-                let _ = liveness.quorum.with_voter(|voter| voter.transfer_leadership()).await;
-            });
+            let quorum = self.quorum.clone();
+            self.context.runtime.spawn(async move { quorum.resign().await });
         }
     }
 

@@ -7,7 +7,9 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use base::{Bug, Instant, planted};
-use cluster::quorum::{HEARTBEAT_INTERVAL, QuorumStatus, RaftMessage, RaftMessageBody, RaftRole};
+use cluster::quorum::{
+    ELECTION_TIMEOUT_MAX, HEARTBEAT_INTERVAL, QuorumStatus, RaftMessage, RaftMessageBody, RaftRole,
+};
 
 /// Tracks for how long the voter has been blocked.
 #[derive(Default)]
@@ -50,6 +52,24 @@ impl KeepAlive {
         others
             .map(|to| RaftMessage { from, to, term, body: RaftMessageBody::Heartbeat { committed: 0 } })
             .collect()
+    }
+
+    /// Asks the most up-to-date voter to start an election, on behalf of a blocked active controller that wants to resign.
+    /// An ordinary transfer would wait for the blocked voter.
+    pub(super) fn resignation(&self, now: Instant) -> Option<RaftMessage> {
+        let status = self.status.borrow().clone().filter(|status| status.role == RaftRole::Leader)?;
+        if now.since(self.ticked_at.get()) < ELECTION_TIMEOUT_MAX {
+            return None;
+        }
+
+        let others = status.voters.iter().filter(|voter| voter.id != status.id);
+        let successor = others.max_by_key(|voter| voter.end)?;
+        Some(RaftMessage {
+            from: status.id,
+            to: successor.id,
+            term: status.term,
+            body: RaftMessageBody::TimeoutNow,
+        })
     }
 
     /// The response to send on behalf of a blocked follower. The voter still processes the message later.

@@ -177,6 +177,14 @@ impl<R: Runtime> MetadataQuorum<R> {
         }
     }
 
+    /// Transfers the leadership of the quorum to another voter, even if this one waits for a hung disk.
+    pub(in crate::node) async fn resign(self: &Rc<Self>) {
+        if let Some(message) = self.keep_alive.resignation(self.context.monotonic()) {
+            self.send_raft_message(message);
+        }
+        let _ = self.with_voter(|voter| voter.transfer_leadership()).await;
+    }
+
     /// Feeds queued Raft messages to the voter, in order, until the task is stopped.
     pub(in crate::node) async fn process_raft_messages(self: Rc<Self>) {
         loop {
