@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ::cluster::controller::metadata_version;
 use ::cluster::peer::ProtocolVersions;
+use base::NodeId;
 use metadata::bytes::Malformed;
 use metadata::{METADATA_VERSION, METADATA_VERSION_CURRENT, MetadataRecord};
 use sim_machine::faults::{CrashPoint, StepSide};
@@ -168,7 +169,8 @@ fn quorum_recovery_does_not_override_voters_that_are_too_old() {
     let mut cluster = old_cluster(1, 3, 3);
     cluster.protocols[1..].fill(TOO_OLD);
     cluster.start_some(vec![1, 2]);
-    recover(&cluster, 0, &[]);
+    cluster.kill(1);
+    recover(&cluster, 0, &[NodeId(2)]);
 
     let starting = cluster.starts_as(0, id(0));
     cluster.universe.pass(WHOLE);

@@ -143,8 +143,9 @@ fn prevents_recovery<D: Disk>(
     plan: &QuorumRecovery,
 ) -> bool {
     let is_restored = member.metadata.as_ref().is_some_and(|image| has_other_history(stored, image));
-    let is_unexpected =
-        plan.lost.contains(&member.node) || is_newer(member.metadata.as_ref(), &stored.newest);
+    let is_unexpected = member.is_other_release
+        || plan.lost.contains(&member.node)
+        || is_newer(member.metadata.as_ref(), &stored.newest);
     is_unexpected && !is_restored
 }
 

@@ -59,6 +59,8 @@ pub(super) struct RunningMember {
     pub(super) node: NodeId,
     /// Its committed metadata, unless the transfer failed.
     pub(super) metadata: Option<Image>,
+    /// Whether it runs an incompatible release, so that its metadata cannot be compared.
+    pub(super) is_other_release: bool,
 }
 
 /// What a probe found at a voter's address.
@@ -123,7 +125,9 @@ impl<R: Runtime, N: Network> VoterProbe<'_, R, N> {
         for (node, _, outcome) in self.probe_all(plan).await {
             match outcome {
                 ProbeOutcome::Member(member) => members.push(member),
-                ProbeOutcome::OtherRelease => members.push(RunningMember { node, metadata: None }),
+                ProbeOutcome::OtherRelease => {
+                    members.push(RunningMember { node, metadata: None, is_other_release: true })
+                }
                 ProbeOutcome::Refused | ProbeOutcome::NoHandshake | ProbeOutcome::Absent => {}
             }
         }
@@ -168,7 +172,7 @@ impl<R: Runtime, N: Network> VoterProbe<'_, R, N> {
             return ProbeOutcome::Absent;
         }
 
-        ProbeOutcome::Member(RunningMember { node: remote.node, metadata })
+        ProbeOutcome::Member(RunningMember { node: remote.node, metadata, is_other_release: false })
     }
 
     fn begin_handshake(&self) -> OutboundHandshake {

@@ -88,8 +88,11 @@ pub(in crate::node) async fn load_undrained<D: Disk>(
 ) -> DiskResult<UndrainedEpochs> {
     let mut epochs = UndrainedFile::Led.read(disk, stored, node).await;
     if may_have_unrecorded_elections(stored) && !is_read_only {
+        let listed = epochs.clone();
         epochs.extend(replicated_partitions(stored, node));
-        UndrainedFile::Led.write(disk, epochs.clone()).await?;
+        if epochs != listed {
+            UndrainedFile::Led.write(disk, epochs.clone()).await?;
+        }
     }
     Ok(epochs)
 }
