@@ -201,8 +201,7 @@ fn a_restored_sole_voter_adopts_the_metadata_of_a_waiting_observer() {
 
     (0..2).for_each(|machine| cluster.kill(machine));
     cluster.universe.machine(0).restore_disk(&backup);
-    let _observer = cluster.starts_as(1, id(1));
-    cluster.start_some(vec![0]);
+    cluster.start_some(vec![1, 0]);
     cluster.universe.pass(WHOLE);
     assert_eq!(values(&cluster, "late"), ["first"]);
 }

@@ -10,7 +10,7 @@ use metadata::config::TopicSettings;
 use sim::run::SimulationPlan;
 use sim::run::search::try_plan;
 use sim::run::transactions::Plan;
-use sim_machine::script::{hosted, journals, key, open, produce};
+use sim_machine::script::{hosted, journals, key, open};
 use sim_machine::{SimDisk, World};
 use storage::log::producers::{OPEN_MAX, ProducerError};
 use storage::shard::{AppendError, DeleteRecords, FetchError, Isolation, Marker, PeekPosition, Shard};
