@@ -33,8 +33,12 @@ mod tests {
         let server = b"KafkaServer { PlainLoginModule required username=admin password=\"${unset}\"; };";
         std::fs::write(&file, server).unwrap();
         assert!(format!("{:#}", client_login(&options).unwrap_err()).contains("no KafkaClient section"));
-        let client = b"KafkaClient { PlainLoginModule required username=\"j\xf6rg\" password=\"${pw}\"; };";
-        std::fs::write(&file, [&server[..], client].concat()).unwrap();
+
+        std::fs::write(&file, b"KafkaClient { PlainLoginModule required username=\"j\xf6rg\"; };").unwrap();
+        assert!(format!("{:#}", client_login(&options).unwrap_err()).contains("line 1 is not UTF-8"));
+
+        let client = "KafkaClient { PlainLoginModule required username=\"jörg\" password=\"${pw}\"; };";
+        std::fs::write(&file, [&server[..], client.as_bytes()].concat()).unwrap();
         let module = LoginModule::parse(&client_login(&options).unwrap().unwrap()).unwrap();
         assert_eq!((module.option("username"), module.option("password")), (Some("jörg"), Some("hush")));
     }
