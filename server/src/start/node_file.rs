@@ -2,10 +2,10 @@
 //!
 //! | field | value |
 //! |---|---|
-//! | `version` | 1, or 2 once the broker has had several directories, so that older releases refuse them |
+//! | `version` | 2; version 1 has the same fields, without the last two |
 //! | `cluster_id`, `directory_id` | random uuids |
 //! | `node_id` | `node.id` at the first start |
-//! | `metadata_directory_id` | the ID of the broker's metadata directory; absent in that directory itself |
+//! | `metadata_directory_id` | the ID of the metadata directory at the time of formatting; absent in that directory itself |
 //! | `origin_id` | shared by all directories of one broker, even if its metadata directory was replaced; `cluster_id` if absent |
 //!
 //! A cluster member, or a broker with several directories, keeps a copy in `meta/identity`: a CRC-32C,
@@ -53,8 +53,7 @@ pub(super) struct StoredIdentity {
     pub(super) metadata_directory: Option<Uuid>,
 }
 
-const VERSION: u32 = 1;
-const VERSION_SEVERAL_DIRS: u32 = 2;
+const VERSION: u32 = 2;
 const NODE_FILE: &str = "node.json";
 const COPY_FILE: &str = "meta/identity";
 const CLEAN_FILE: &str = "clean";
@@ -106,9 +105,9 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartEr
         }
         Err(e) => return Err(failed(e)),
     };
-    if !(VERSION..=VERSION_SEVERAL_DIRS).contains(&file.version) {
+    if !(1..=VERSION).contains(&file.version) {
         return Err(StartError::precondition(format!(
-            "{shown} has format version {}, but this build supports only up to {VERSION_SEVERAL_DIRS}: use the Ringlog version that wrote it",
+            "{shown} has format version {}, but this build supports only up to {VERSION}: use the Ringlog version that wrote it",
             file.version
         )));
     }
@@ -125,12 +124,15 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartEr
 
 /// Opens an additional log directory, and formats it if it is empty. The metadata directory must already be open.
 pub(super) fn open_extra(data: &Path, metadata_dir: &Path) -> Result<DataDirIdentity, StartError> {
-    let owner = upgrade(metadata_dir).map_err(|e| unusable(metadata_dir, e))?;
+    let owner = read(metadata_dir).map_err(|e| unusable(metadata_dir, e))?;
     keep_copy_with_metadata(metadata_dir)?;
     if matches!(inspect(data), DirContents::Empty) {
         let metadata_directory_id = Some(owner.directory_id);
-        write(data, &NodeFile { directory_id: Uuid::new_v4(), metadata_directory_id, ..owner })
-            .map_err(|e| unusable(data, e))?;
+        write(
+            data,
+            &NodeFile { version: VERSION, directory_id: Uuid::new_v4(), metadata_directory_id, ..owner },
+        )
+        .map_err(|e| unusable(data, e))?;
         mark_clean(data)?;
     }
     let identity = open(data, NodeId(owner.node_id))?;
@@ -138,23 +140,12 @@ pub(super) fn open_extra(data: &Path, metadata_dir: &Path) -> Result<DataDirIden
     Ok(identity)
 }
 
-/// Raises the format version of the metadata directory, so that older releases refuse to open it. They would serve
-/// the replicas in the other directories as empty logs.
-fn upgrade(data: &Path) -> io::Result<NodeFile> {
-    let mut file = read(data)?;
-    if file.version < VERSION_SEVERAL_DIRS {
-        file.version = VERSION_SEVERAL_DIRS;
-        rewrite(data, &file)?;
-    }
-    Ok(file)
-}
-
 /// Formats `data` to replace a lost metadata directory, for the broker that owns the data directory `survivor`. The
 /// next startup treats the previous shutdown as unclean. The replacement gets a new directory ID, so that it does not
 /// inherit the lost directory's quorum vote and replicas.
 pub(super) fn format_replacement(data: &Path, survivor: StoredIdentity) -> Result<(), StartError> {
     let file = NodeFile {
-        version: VERSION_SEVERAL_DIRS,
+        version: VERSION,
         cluster_id: Uuid::new_v4(),
         origin_id: Some(survivor.origin),
         node_id: survivor.node.0,
@@ -162,22 +153,6 @@ pub(super) fn format_replacement(data: &Path, survivor: StoredIdentity) -> Resul
         metadata_directory_id: None,
     };
     write(data, &file).map_err(|e| unusable(data, e))
-}
-
-/// Stores the ID of a new metadata directory in a data directory's `node.json`. Older releases use a data directory
-/// only with the metadata directory that it names.
-pub(super) fn set_metadata_directory(data: &Path, id: Uuid) -> Result<(), StartError> {
-    let change = |file| rewrite(data, &NodeFile { metadata_directory_id: Some(id), ..file });
-    read(data).and_then(change).map_err(|e| unusable(data, e))?;
-    keep_copy(data)
-}
-
-fn rewrite(data: &Path, file: &NodeFile) -> io::Result<()> {
-    // Clear the backup copy of `node.json` first. Otherwise the old contents would be restored from that copy.
-    if read_copy(data).is_some() {
-        replace(&data.join(COPY_FILE), &[])?;
-    }
-    write(data, file)
 }
 
 fn unusable(data: &Path, error: impl std::fmt::Display) -> StartError {
@@ -204,11 +179,7 @@ pub(super) fn inspect(data: &Path) -> DirContents {
 fn read(data: &Path) -> io::Result<NodeFile> {
     let file: NodeFile =
         serde_json::from_slice(&read_copy(data).map_or_else(|| fs::read(data.join(NODE_FILE)), Ok)?)?;
-    if file.version <= VERSION_SEVERAL_DIRS {
-        Ok(file)
-    } else {
-        Err(io::Error::other("it has a newer format"))
-    }
+    if file.version <= VERSION { Ok(file) } else { Err(io::Error::other("it has a newer format")) }
 }
 
 /// Rejects a directory that has data but no `node.json`. Giving a new cluster ID to old data, or to another program's

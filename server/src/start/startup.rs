@@ -184,7 +184,6 @@ fn try_start(
         // The broker may have replaced a lost `meta/` with a copy from the active controller.
         node_file::keep_copy(&data)?;
     }
-    dirs.adopt_extras(origin.directory);
     let monitors = DataDirMonitor::start_all(&log_dirs, shared.config.disk_limit)?;
     board.set_serving();
     let stop = shared.config.stop;

@@ -59,7 +59,7 @@ fn broker_problems(cluster: &ClusterStatus, node: NodeId, broker: &Broker) -> Ve
         (false, Some(_)) => problems.push((Tone::Bad, format!("{name} is running but fenced."))),
         (true, None) => problems.push((
             Tone::Warn,
-            format!("{name} sent no report, so its traffic, logs and groups are missing here. It is unreachable, overloaded or runs an older release."),
+            format!("{name} sent no report, so its traffic, logs and groups are missing here. It is unreachable or overloaded."),
         )),
         (true, Some(_)) => {}
     }

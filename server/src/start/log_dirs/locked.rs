@@ -115,18 +115,6 @@ impl LockedDirs {
         Ok(*self.identity.insert(node_file::open(path, node)?))
     }
 
-    /// Records the ID of a replacement metadata directory in each online data directory. Call this once the broker
-    /// has started with the replacement.
-    pub(in crate::start) fn adopt_extras(&self, metadata_directory: Uuid) {
-        for ExtraDir { dir, .. } in self.extras.iter().filter(|extra| extra.lock.is_ok()) {
-            if dir.identity().is_some_and(|stored| stored.metadata_directory != Some(metadata_directory))
-                && let Err(error) = node_file::set_metadata_directory(&dir.path, metadata_directory)
-            {
-                tracing::warn!(%error, "failed to record the new metadata directory; retrying at the next start");
-            }
-        }
-    }
-
     /// Opens the directories other than the metadata directory, which must already be open. `shards` has the shard
     /// count of each online directory. Returns the directories, and whether any of them was shut down uncleanly.
     pub(in crate::start) fn open_extras(

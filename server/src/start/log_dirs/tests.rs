@@ -33,10 +33,9 @@ impl Host {
         config.broker.metadata_dir = metadata_dir.map(path);
         let mut dirs = LockedDirs::lock(&config).map_err(|error| error.to_string())?;
         let metadata = dirs.online()[0].to_owned();
-        let identity = dirs.open_metadata(config.broker.node_id).unwrap();
+        dirs.open_metadata(config.broker.node_id).unwrap();
         node_file::keep_copy(&metadata).unwrap();
         let (extras, _) = dirs.open_extras(&vec![1; dirs.online().len()], false).unwrap();
-        dirs.adopt_extras(identity.directory);
         Ok(Opened { metadata, is_metadata_only: dirs.is_metadata_only, extras })
     }
 
@@ -56,12 +55,12 @@ fn directory_identity_survives_reordering_renaming_and_a_corrupt_node_file() {
 }
 
 #[test]
-fn only_a_second_directory_raises_the_format_version() {
+fn new_directories_get_the_current_format_version() {
     let host = Host::new();
-    for (list, version) in [("a", 1), ("a,b", 2), ("a", 2)] {
+    for list in ["a", "a,b", "a"] {
         host.open(list);
         let text = fs::read_to_string(host.path("a/node.json")).unwrap();
-        assert!(text.contains(&format!("\"version\": {version}")), "{list}: {text}");
+        assert!(text.contains("\"version\": 2"), "{list}: {text}");
     }
 }
 
