@@ -19,11 +19,20 @@ fn record_that_the_leader_cannot_flush_stays_above_the_high_watermark() {
         let leader = cluster.leader("orders").expect("somebody leads");
         cluster.universe.machine(leader).faults(|faults| faults.eio_ppm = 1_000_000);
         assert_eq!(cluster.produce("orders", "behind"), None, "seed {seed}: it is on two disks of three");
-        cluster.universe.pass(Duration::from_millis(50));
-        let ends = cluster.ends("orders");
-        let has = |machine: &usize| ends[*machine].durable == Offset(2);
-        assert_eq!((0..BROKERS).filter(has).count(), 2, "seed {seed}: {ends:?}");
-        assert!(ends.iter().all(|ends| ends.high_watermark <= Offset(1)), "seed {seed}: {ends:?}");
+
+        // A follower's flush can be late, but the leader is not replaced this soon.
+        let mut copies = 0;
+        for _ in 0..6 {
+            cluster.universe.pass(Duration::from_millis(50));
+            let ends = cluster.ends("orders");
+            assert!(ends.iter().all(|ends| ends.high_watermark <= Offset(1)), "seed {seed}: {ends:?}");
+            copies = (0..BROKERS).filter(|machine| ends[*machine].durable == Offset(2)).count();
+            if copies == 2 {
+                break;
+            }
+        }
+        assert_eq!(copies, 2, "seed {seed}: {:?}", cluster.ends("orders"));
+
         cluster.universe.machine(leader).faults(|faults| faults.eio_ppm = 0);
         cluster.universe.pass(WHOLE);
         assert_eq!(cluster.consume("orders").len(), 2, "seed {seed}: another broker led with it");

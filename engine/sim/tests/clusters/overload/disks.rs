@@ -179,7 +179,7 @@ pub(super) fn no_disk_is_slow_if_all_stall_together() {
 #[test]
 pub(super) fn disk_that_works_through_large_batches_is_not_slow() {
     // Only some interleavings give the slowest disk the whole queue.
-    for seed in 1..=4 {
+    for seed in 1..=12 {
         super::run_seed(seed, |cluster| {
             cluster.create(HEAVY.topic, PARTITIONS)?;
             cluster.limit_all(Limit::DiskBandwidth(3 << 20));
