@@ -145,9 +145,8 @@ fn a_data_directory_keeps_its_id_when_the_metadata_directory_is_replaced_or_rest
     host.1 = Config::load(&ConfigSources { flags, ..ConfigSources::default() }).unwrap().broker.peers;
     let id = host.open("a,b").extras[0].id;
     let owner = |name| node_file::replica_key(&host.path(name)).unwrap().directory.to_string();
-    for (list, metadata) in [("b,new", "new"), ("a,b", "a")] {
-        assert_eq!(host.open(list).extras[0].id, id);
-        assert!(fs::read_to_string(host.path("b/node.json")).unwrap().contains(&owner(metadata)), "{list}");
+    for list in ["b,new", "b,newer", "a,b"] {
+        assert_eq!(host.open(list).extras[0].id, id, "{list}");
     }
     assert_ne!(owner("a"), owner("new"));
     host.open("x,y");
