@@ -289,7 +289,8 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
             let place = Place::copy_of(&killed.place);
             let process = place.start();
             let (mut client, batch) = (process.client(), crate::harness::batch(&[&[7; 700_000]]));
-            assert_eq!(client.create_topic("large", 1, &[]), ErrorCode::None);
+            // Without a delay, the segment is never kept for reuse, so its deletion always truncates it.
+            assert_eq!(client.create_topic("large", 1, &[("file.delete.delay.ms", "0")]), ErrorCode::None);
             for _ in 0..LARGE_FILE_BYTES.div_ceil(batch.len() as u64) {
                 assert_eq!(client.produce("large", 0, -1, &batch).0, ErrorCode::None);
             }
