@@ -4,10 +4,15 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use base::io::{SLAB_BYTES, SpliceBudget};
 use rustix::process::getpid;
 use rustix::thread::sched_getaffinity;
 
 use crate::cache_pacer::GrowthPacer;
+
+/// Sockets may hold spliced slabs of 1/N of the caches' limit. Those that are evicted meanwhile take memory outside the
+/// caches, and an automatic limit leaves as much memory spare as the caches take.
+const SPLICED_SHARE: usize = 2;
 
 /// The limit and the current size of a process's record caches.
 ///
@@ -19,6 +24,7 @@ pub struct CacheBudget {
     joined: AtomicUsize,
     limit: AtomicUsize,
     used: AtomicUsize,
+    splices: Arc<SpliceBudget>,
     /// Only the suppliers take this lock, never a shard.
     pacer: Option<Mutex<GrowthPacer>>,
 }
@@ -47,8 +53,14 @@ impl CacheBudget {
     #[must_use]
     pub fn new(limit: usize, shards: usize) -> CacheBudget {
         let shares = (0..shards.max(1)).map(|_| Arc::default()).collect();
-        let budget =
-            CacheBudget { shares, joined: 0.into(), limit: limit.into(), used: 0.into(), pacer: None };
+        let budget = CacheBudget {
+            shares,
+            joined: 0.into(),
+            limit: limit.into(),
+            used: 0.into(),
+            splices: Arc::default(),
+            pacer: None,
+        };
         budget.set_limit(limit, std::iter::repeat(budget.equal_share()));
         budget
     }
@@ -97,7 +109,14 @@ impl CacheBudget {
     /// its new part shrinks at its next tick.
     pub fn set_limit(&self, bytes: usize, parts: impl IntoIterator<Item = usize>) {
         self.limit.store(bytes, Relaxed);
+        self.splices.set_limit(bytes / SPLICED_SHARE / SLAB_BYTES);
         self.shares.iter().zip(parts).for_each(|(share, part)| share.limit.store(part, Relaxed));
+    }
+
+    /// Returns the account of the slabs that sockets hold.
+    #[must_use]
+    pub fn splices(&self) -> &Arc<SpliceBudget> {
+        &self.splices
     }
 
     /// Returns the resident memory of all caches, in bytes.

@@ -1,51 +1,63 @@
 //! The memory of one shard's record cache.
 //!
-//! The shard's thread never takes a page fault for this memory, which would delay commits. It uses only frames that
-//! the [`Supplier`] has made resident, and orders more ahead of need.
+//! The shard's thread never takes a page fault for this memory, which would delay commits. It uses only slabs that the
+//! [`Supplier`] has made resident, and orders more ahead of need.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::ptr::NonNull;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use base::io::{FramePacker, IO_BYTES_MAX};
+use base::io::{CacheUse, SLAB_BYTES, SlabPacker};
 
 use crate::cache_budget::{CacheBudget, CacheShare};
-use crate::cache_supplier::{FRAMES_PER_ORDER, Supplier};
+use crate::cache_slab::{FilledSlab, FreshSlab, SplicedSlab, UnusedSlab};
+use crate::cache_supplier::Supplier;
 use crate::memory::Memory;
 
-/// The most free frames that are kept for writes and reads that have not been announced. 64 MiB last for 60 ms at
+/// The most fresh slabs that are kept for writes and reads that have not been announced. 64 MiB last for 60 ms at
 /// 1 GB/s, in case the supplier has to wait for a CPU. A smaller cache keeps at most its own size.
-const SPARE_FRAMES_MAX: usize = (64 << 20) / IO_BYTES_MAX;
+const SPARE_SLABS_MAX: usize = (64 << 20) / SLAB_BYTES;
 
-/// [`IO_BYTES_MAX`] bytes of cache memory that are in use.
+/// A slab that has buffers. Dropping it returns it to the stock.
 #[derive(Debug)]
-pub(crate) struct Frame {
-    start: NonNull<u8>,
-    /// Also keeps the memory mapped.
-    stock: Rc<Stock>,
+pub(crate) struct UsedSlab {
+    slab: Option<FilledSlab>,
+    stock: Rc<RefCell<Stock>>,
 }
 
-impl Frame {
-    pub(crate) fn start(&self) -> NonNull<u8> {
-        self.start
+impl UsedSlab {
+    pub(crate) fn filled(&self) -> &FilledSlab {
+        self.slab.as_ref().expect("the slab is taken only on drop")
     }
 }
 
-impl Drop for Frame {
+impl Drop for UsedSlab {
     fn drop(&mut self) {
-        self.stock.used.update(|used| used - 1);
-        self.stock.free.borrow_mut().push(self.start.as_ptr().expose_provenance());
+        let mut stock = self.stock.borrow_mut();
+        match self.slab.take().map(FilledSlab::retire) {
+            Some(UnusedSlab::Fresh(slab)) => stock.fresh.push(slab),
+            Some(UnusedSlab::Spliced(slab)) => stock.spliced.push(slab),
+            None => {}
+        }
     }
 }
 
-/// The resident frames.
-#[derive(Debug)]
+/// The resident slabs without buffers.
+#[derive(Default, Debug)]
 struct Stock {
-    /// The addresses of the free frames.
-    free: RefCell<Vec<usize>>,
-    used: Cell<usize>,
-    supplier: Supplier,
+    fresh: Vec<FreshSlab>,
+    /// These are renewed only on demand, so that a surplus is released without being zeroed first.
+    spliced: Vec<SplicedSlab>,
+}
+
+impl Stock {
+    fn len(&self) -> usize {
+        self.fresh.len() + self.spliced.len()
+    }
+
+    fn take_for_release(&mut self) -> Option<UnusedSlab> {
+        self.spliced.pop().map(UnusedSlab::Spliced).or_else(|| self.fresh.pop().map(UnusedSlab::Fresh))
+    }
 }
 
 /// Allocates cache buffers within the shard's share of a [`CacheBudget`].
@@ -54,21 +66,22 @@ pub(crate) struct CacheMemory {
     budget: Arc<CacheBudget>,
     /// Assigned at the first report, because a disk that is opened only for startup needs no share.
     share: OnceCell<Arc<CacheShare>>,
-    stock: Rc<Stock>,
-    packer: RefCell<FramePacker<Frame>>,
+    supplier: Supplier,
+    stock: Rc<RefCell<Stock>>,
+    /// One for each [`CacheUse`].
+    packers: [RefCell<SlabPacker<UsedSlab>>; 2],
     /// The bytes requested recently. Each tick forgets a quarter, so a steady load gives about four ticks' worth.
     recent_bytes: Cell<usize>,
 }
 
 impl CacheMemory {
     pub(crate) fn new(budget: Arc<CacheBudget>) -> CacheMemory {
-        let supplier = Supplier::new(Arc::clone(&budget));
-        let stock = Rc::new(Stock { free: RefCell::default(), used: Cell::new(0), supplier });
         CacheMemory {
+            supplier: Supplier::new(Arc::clone(&budget)),
             budget,
             share: OnceCell::new(),
-            stock,
-            packer: RefCell::default(),
+            stock: Rc::default(),
+            packers: Default::default(),
             recent_bytes: Cell::new(0),
         }
     }
@@ -82,73 +95,97 @@ impl CacheMemory {
         self.share.get_or_init(|| self.budget.join()).report(needs, written);
     }
 
-    pub(crate) fn used(&self) -> usize {
-        self.stock.used.get() * IO_BYTES_MAX
+    pub(crate) fn used_for(&self, purpose: CacheUse) -> usize {
+        self.packers[purpose as usize].borrow().slabs() * SLAB_BYTES
+    }
+
+    pub(crate) fn needs_slab(&self, purpose: CacheUse) -> bool {
+        self.packers[purpose as usize].borrow().needs_slab()
     }
 
     pub(crate) fn resident(&self) -> usize {
-        self.used() + self.stock.free.borrow().len() * IO_BYTES_MAX
+        (self.used_slabs() + self.stock.borrow().len() + self.supplier.renewing()) * SLAB_BYTES
     }
 
     /// See [`base::io::Disk::take_cache_buffer`].
-    pub(crate) fn take(&self, len: usize) -> Option<Memory> {
+    pub(crate) fn take(&self, purpose: CacheUse, len: usize) -> Option<Memory> {
         self.recent_bytes.update(|bytes| bytes + len);
-        let (frame, place) = self.packer.borrow_mut().take(len, || self.take_frame())?;
-        Some(Memory::from_cache(frame, place))
+        let fresh = if self.needs_slab(purpose) { Some(self.take_slab()?) } else { None };
+
+        let taken = self.packers[purpose as usize].borrow_mut().take(len, SLAB_BYTES, || fresh);
+        let (slab, place) = taken?;
+        if place.start == 0 {
+            self.restock(self.spare_slabs());
+        }
+        Some(Memory::from_cache(slab, place))
     }
 
-    fn take_frame(&self) -> Option<Frame> {
-        self.restock(self.spare_frames());
-        if self.used() + IO_BYTES_MAX > self.limit() {
+    fn take_slab(&self) -> Option<UsedSlab> {
+        self.restock(self.spare_slabs());
+        if self.allowed_slabs() == 0 {
             return None;
         }
-        let start = NonNull::new(std::ptr::with_exposed_provenance_mut(self.stock.free.borrow_mut().pop()?))?;
-        self.stock.used.update(|used| used + 1);
-        Some(Frame { start, stock: Rc::clone(&self.stock) })
+
+        let slab = self.stock.borrow_mut().fresh.pop()?.fill(self.budget.splices());
+        Some(UsedSlab { slab: Some(slab), stock: Rc::clone(&self.stock) })
     }
 
     /// See [`base::io::Disk::resize_cache`].
     pub(crate) fn resize(&self, expected: usize) {
-        let expected = expected.div_ceil(IO_BYTES_MAX);
-        let wanted = self.spare_frames() + expected;
+        let expected = expected.div_ceil(SLAB_BYTES);
+        let wanted = self.spare_slabs() + expected;
         self.recent_bytes.update(|bytes| bytes / 4 * 3);
-        self.stock.supplier.resume();
+        self.supplier.resume();
         self.restock(wanted);
 
         // Paced orders can outlast the demand, or the limit that allowed them.
-        let mut free = self.stock.free.borrow_mut();
-        let allowed = (self.limit() / IO_BYTES_MAX).saturating_sub(self.stock.used.get());
-        if free.len() >= wanted || free.len() + self.stock.supplier.ordered() > allowed {
-            self.stock.supplier.cancel();
+        let mut stock = self.stock.borrow_mut();
+        let allowed = self.allowed_slabs().saturating_sub(self.supplier.renewing());
+        if stock.len() >= wanted || stock.len() + self.supplier.ordered() > allowed {
+            self.supplier.cancel();
         }
 
         // Return a surplus gradually, because retention frees memory that new records soon need again.
-        let has_surplus = free.len() >= self.spare_frames_max() + expected + 2 * FRAMES_PER_ORDER;
-        let kept = allowed.min(free.len() - if has_surplus { FRAMES_PER_ORDER } else { 0 });
-        if kept < free.len() {
-            self.stock.supplier.release(free.split_off(kept));
+        let has_surplus = stock.len() >= self.spare_slabs_max() + expected + 2;
+        let kept = allowed.min(stock.len() - usize::from(has_surplus));
+        while stock.len() > kept
+            && let Some(slab) = stock.take_for_release()
+        {
+            self.supplier.release(slab);
         }
     }
 
-    /// Returns the number of free frames that the recent demand calls for.
-    fn spare_frames(&self) -> usize {
-        self.recent_bytes.get().div_ceil(IO_BYTES_MAX).min(self.spare_frames_max().max(1))
+    fn used_slabs(&self) -> usize {
+        self.packers.iter().map(|packer| packer.borrow().slabs()).sum()
     }
 
-    fn spare_frames_max(&self) -> usize {
-        self.stock.used.get().min(SPARE_FRAMES_MAX)
+    /// Returns the number of slabs that the limit allows besides those in use.
+    fn allowed_slabs(&self) -> usize {
+        (self.limit() / SLAB_BYTES).saturating_sub(self.used_slabs())
     }
 
-    /// Accepts the delivered frames, and orders more until `wanted` are free or the limit is reached.
+    /// Returns the number of fresh slabs that the recent demand calls for.
+    fn spare_slabs(&self) -> usize {
+        self.recent_bytes.get().div_ceil(SLAB_BYTES).min(self.spare_slabs_max().max(1))
+    }
+
+    fn spare_slabs_max(&self) -> usize {
+        self.used_slabs().min(SPARE_SLABS_MAX)
+    }
+
+    /// Accepts the delivered slabs, and asks for more until `wanted` are fresh or the limit is reached.
     fn restock(&self, wanted: usize) {
-        let (mut free, supplier) = (self.stock.free.borrow_mut(), &self.stock.supplier);
-        supplier.accept(&mut free);
-        let allowed = (self.limit() / IO_BYTES_MAX).saturating_sub(self.stock.used.get());
-        loop {
-            let coming = free.len() + supplier.ordered();
-            if coming >= wanted.min(allowed) || !supplier.order(FRAMES_PER_ORDER.min(allowed - coming)) {
-                return;
-            }
+        let stock = &mut *self.stock.borrow_mut();
+        let supplier = &self.supplier;
+        supplier.accept(&mut stock.fresh);
+        let wanted = wanted.min(self.allowed_slabs());
+
+        // Renewals do not wait for the orders, which are paced.
+        while stock.fresh.len() + supplier.renewing() < wanted
+            && let Some(slab) = stock.spliced.pop()
+        {
+            supplier.renew(slab);
         }
+        while stock.len() + supplier.renewing() + supplier.ordered() < wanted && supplier.order() {}
     }
 }

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 use std::thread::LocalKey;
 
-use base::io::Credit;
+use base::io::{AsPiece, Credit, Piece};
 
 use crate::memory::Memory;
 use crate::pooled_rc::{BoxPool, Boxed, PooledRc};
@@ -69,5 +69,12 @@ impl Deref for Chunk {
     #[inline]
     fn deref(&self) -> &[u8] {
         &self.0.buf.memory[..self.0.len]
+    }
+}
+
+impl AsPiece for Chunk {
+    #[inline]
+    fn piece(&self) -> Piece<'_> {
+        Piece::new(self, self.memory().slab())
     }
 }

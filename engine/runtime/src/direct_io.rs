@@ -153,7 +153,7 @@ impl File {
                 Ok(Chunk::sealed(buf, read))
             }
             // glommio reads only into its own buffers, which are too few to stay in the cache.
-            DirectFile::Glommio(file) if buf.memory.cache_frame().is_some() => {
+            DirectFile::Glommio(file) if buf.memory.slab().is_some() => {
                 let file = file.clone();
                 by_glommio(async move {
                     let read = file.read_at_aligned(at, len).await?;

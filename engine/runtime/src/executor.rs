@@ -90,6 +90,8 @@ pub struct ExecutorSettings {
     pub busy_poll: Duration,
     /// When the executor's connections use zero-copy sends.
     pub zero_copy: ZeroCopyMode,
+    /// The locked memory that the executor's zero-copy sends can count on. See [`RingPlan`].
+    pub locked_send_bytes: usize,
     /// The I/O backend. The default depends on what the kernel supports.
     pub ring: RingKind,
     /// The size of the submission queue. See [`RingPlan`].
@@ -106,6 +108,7 @@ impl Default for ExecutorSettings {
             pool_bytes: 32 * 1024 * 1024,
             busy_poll: Duration::ZERO,
             zero_copy: ZeroCopyMode::Auto,
+            locked_send_bytes: usize::MAX,
             ring: RingKind::of_kernel(),
             ring_entries: ENTRIES_MAX,
             registers_pool: true,
@@ -294,7 +297,7 @@ fn prepare_thread(
     settings: &ExecutorSettings,
 ) -> Result<(Option<LocalExecutor>, Rc<Ring>, ExecutorInfo), StartError> {
     let pool_bytes = rounded_pool_bytes(settings.pool_bytes);
-    let pinned = PinnedSends::new(settings.zero_copy, pool_bytes);
+    let pinned = PinnedSends::new(settings.zero_copy, pool_bytes, settings.locked_send_bytes);
     let open = || Ring::open(settings.ring, settings.ring_entries, settings.busy_poll, pinned);
     let (glommio, ring) = if settings.ring == RingKind::Epoll {
         pin_thread(settings.cpu)?;
@@ -303,6 +306,12 @@ fn prepare_thread(
         (Some(start_glommio(settings, pool_bytes)?), open().map_err(io_uring_error)?)
     };
     let registered = Pool::make(pool_bytes, &ring, settings.registers_pool).map_err(other)?;
+
+    // Splicing needs non-blocking sockets, which glommio does not promise.
+    if settings.zero_copy != ZeroCopyMode::Never && settings.ring != RingKind::Glommio {
+        crate::send::enable_splicing();
+    }
+
     let info = ExecutorInfo { pool_bytes, registered, ring: ring.kind() };
     Ok((glommio, ring, info))
 }

@@ -16,7 +16,7 @@ use std::sync::{Mutex, PoisonError};
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 
 /// The huge page size on x86-64, and on ARM64 with 4 KiB base pages.
-pub(crate) const LARGE_PAGE: usize = 2 * 1024 * 1024;
+const LARGE_PAGE: usize = base::io::SLAB_BYTES;
 
 /// The number of threads that need `PR_SET_THP_DISABLE` to stay cleared. That flag applies to the whole process.
 static ALLOWING: Mutex<usize> = Mutex::new(0);

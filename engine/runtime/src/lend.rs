@@ -7,7 +7,10 @@
 //! 2. The borrower immediately wraps them in a [`Loan`].
 //! 3. When the loan is dropped, its `release` callback notifies the owner, which drops the slices.
 
-use base::io::Slice;
+use std::ptr::NonNull;
+use std::sync::Arc;
+
+use base::io::{AsPiece, Piece, SlabPages, Slice};
 
 use crate::Chunk;
 
@@ -16,17 +19,19 @@ use crate::Chunk;
 pub struct LentSlice {
     at: *const u8,
     len: usize,
+    /// Points into the chunk's slab, which the chunk keeps alive.
+    slab: Option<NonNull<Arc<SlabPages>>>,
 }
 
-// SAFETY: the pointer is dereferenced only by a `Loan`, whose contract requires the owner to keep the chunk alive. A
-// sealed chunk is immutable, so reads from another thread cannot race with a write.
+// SAFETY: the pointers are dereferenced only by a `Loan`, whose contract requires the owner to keep the chunk alive. A
+// sealed chunk is immutable, so reads from another thread cannot race with a write, and `SlabPages` is `Sync`.
 unsafe impl Send for LentSlice {}
 
 impl LentSlice {
     /// Lends the bytes of a slice. The owner must keep the slice alive until the loan is released.
     #[must_use]
     pub fn new(slice: &Slice<Chunk>) -> LentSlice {
-        LentSlice { at: slice.as_ptr(), len: slice.len() }
+        LentSlice { at: slice.as_ptr(), len: slice.len(), slab: slice.piece().slab().map(NonNull::from) }
     }
 
     /// Returns the length in bytes.
@@ -55,11 +60,13 @@ impl Loan {
     /// # Panics
     /// If there is no such slice.
     #[must_use]
-    pub fn bytes(&self, index: usize) -> &[u8] {
+    pub fn piece(&self, index: usize) -> Piece<'_> {
         let lent = &self.slices[index];
         // SAFETY: the owner keeps the chunk alive and immutable until `release` runs, which happens when `self` is
         // dropped. The returned borrow cannot outlive `self`.
-        unsafe { std::slice::from_raw_parts(lent.at, lent.len) }
+        unsafe {
+            Piece::new(std::slice::from_raw_parts(lent.at, lent.len), lent.slab.map(|slab| slab.as_ref()))
+        }
     }
 }
 
@@ -74,8 +81,8 @@ impl base::io::Loan<Chunk> for Loan {
         Loan::new(slices, release)
     }
 
-    fn bytes(&self, index: usize) -> &[u8] {
-        Loan::bytes(self, index)
+    fn piece(&self, index: usize) -> Piece<'_> {
+        Loan::piece(self, index)
     }
 }
 

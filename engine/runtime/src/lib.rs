@@ -10,6 +10,7 @@
 //! | [`fairness`] | makes busy tasks yield, so that the ring is polled |
 //! | [`offload`] | background threads for work that would stall an executor |
 //! | [`heap`] | returns unused heap memory to the OS |
+//! | [`send`] | chooses how to send bytes to a socket, and splices them |
 //! | [`lend`] | lends record bytes to another core |
 //! | `memory` | each executor's registered buffer region |
 //! | `glommio_region` | the buffer region when a core uses glommio's rings |
@@ -18,6 +19,7 @@
 //! | `cache_budget` | the memory that the record caches may use |
 //! | `cache_memory` | the memory of one shard's record cache |
 //! | `cache_pacer` | limits the CPU time that the record caches spend on growing |
+//! | `cache_slab` | the states of a slab of cache memory, which keep spliced pages from being reused |
 //! | `cache_supplier` | the thread that takes cache memory from the system and returns it |
 //! | `chunk` | writable buffers and their immutable, shared form |
 //! | `pooled_rc` | reusable reference-counted allocations |
@@ -58,11 +60,13 @@ pub mod huge_pages;
 pub mod lend;
 pub mod offload;
 pub mod private_files;
+pub mod send;
 
 mod blocking_fs;
 mod cache_budget;
 mod cache_memory;
 mod cache_pacer;
+mod cache_slab;
 mod cache_supplier;
 mod chunk;
 mod dir_watch;

@@ -82,6 +82,12 @@ impl RingPlan {
         self.ring_bytes(ENTRIES_MIN).max(MEMLOCK_MIN)
     }
 
+    /// Returns each executor's part of the locked memory that is left for zero-copy sends.
+    #[must_use]
+    pub fn send_bytes_per_executor(self) -> usize {
+        self.limit.map_or(usize::MAX, |limit| (limit / LIMIT_SHARES) as usize / self.executors.max(1))
+    }
+
     /// Returns the locked memory for rings of full size and registered pools.
     #[must_use]
     pub fn bytes_wanted(self) -> u64 {

@@ -6,12 +6,13 @@ use std::fmt;
 use std::ops::{Deref, DerefMut, Range};
 use std::ptr::NonNull;
 use std::rc::Rc;
+use std::sync::Arc;
 
-use base::io::BLOCK;
+use base::io::{BLOCK, PackedSlab, SlabPages};
 use buddy_alloc::buddy_alloc::{BuddyAlloc, BuddyAllocParam};
 use glommio::io::{DmaBuffer, ReadResult};
 
-use crate::cache_memory::Frame;
+use crate::cache_memory::UsedSlab;
 use crate::glommio_region::GlommioRegion;
 use crate::huge_pages;
 
@@ -104,10 +105,8 @@ pub(crate) struct Memory {
 enum BufferOrigin {
     Region(Rc<Region>),
     Heap,
-    /// A part of a frame of cache memory.
-    Cache {
-        frame: Rc<Frame>,
-    },
+    /// A part of a slab of cache memory.
+    Cache(Rc<PackedSlab<UsedSlab>>),
     /// A buffer allocated by glommio. glommio's writes accept only such buffers.
     Glommio(Rc<DmaBuffer>),
     /// The result of a glommio read, which always uses glommio's own buffer. The buffer is made immutable as soon as
@@ -127,16 +126,18 @@ impl Memory {
         Memory { at, bytes, home: BufferOrigin::Heap }
     }
 
-    /// Wraps the bytes at `place` in a frame of cache memory, which no other buffer may use.
-    pub(crate) fn from_cache(frame: Rc<Frame>, place: Range<usize>) -> Memory {
-        // SAFETY: `FramePacker` returns only places inside the frame.
-        let at = unsafe { frame.start().add(place.start) };
-        Memory { at, bytes: place.len(), home: BufferOrigin::Cache { frame } }
+    /// Wraps the bytes at `place` in a slab of cache memory, which no other buffer may use.
+    pub(crate) fn from_cache(packed: Rc<PackedSlab<UsedSlab>>, place: Range<usize>) -> Memory {
+        // SAFETY: `SlabPacker` returns only places inside the slab.
+        let at = unsafe { packed.slab.filled().start().add(place.start) };
+        Memory { at, bytes: place.len(), home: BufferOrigin::Cache(packed) }
     }
 
-    pub(crate) fn cache_frame(&self) -> Option<usize> {
-        let BufferOrigin::Cache { frame } = &self.home else { return None };
-        Some(Rc::as_ptr(frame).addr())
+    /// Returns the slab of cache memory that holds this buffer, if any.
+    #[inline]
+    pub(crate) fn slab(&self) -> Option<&Arc<SlabPages>> {
+        let BufferOrigin::Cache(packed) = &self.home else { return None };
+        Some(packed.slab.filled().pages())
     }
 
     /// Allocates a buffer of `bytes` from glommio's region. Returns `None` if the region has no space.
@@ -203,7 +204,7 @@ impl Drop for Memory {
             BufferOrigin::Region(region) => region.blocks.borrow_mut().free(self.at.as_ptr()),
             // SAFETY: allocated with this layout.
             BufferOrigin::Heap => unsafe { dealloc(self.at.as_ptr(), Memory::layout(self.bytes)) },
-            BufferOrigin::Cache { .. } | BufferOrigin::Glommio(_) | BufferOrigin::Read { .. } => {}
+            BufferOrigin::Cache(_) | BufferOrigin::Glommio(_) | BufferOrigin::Read { .. } => {}
         }
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use base::{Instant, Signal};
 use runtime::executor::spawn;
+use runtime::send::{Offer, SPLICE_STEP_BYTES};
 
 use super::Net;
 use super::socket::{AnySocket, Socket};
@@ -221,8 +222,9 @@ impl Conn {
     }
 
     fn try_send_zero_copy(&self) -> Option<usize> {
-        let socket = self.socket.plaintext().filter(|_| self.out.allows_zero_copy())?;
-        socket.try_send_zero_copy(self.out.queued_bytes(), || self.out.share(SEND_STEP_BYTES))
+        let socket = self.socket.plaintext().filter(|_| self.out.is_sending())?;
+        let offer = Offer { bytes_max: self.out.queued_bytes(), may_pin: self.out.may_stay_pinned() };
+        socket.try_send_zero_copy(offer, || self.out.share(SPLICE_STEP_BYTES))
     }
 
     fn note_sent(&self, n: usize) {

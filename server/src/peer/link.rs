@@ -8,8 +8,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use base::io::{Link, LinkError, Pieces};
+use base::io::{Link, LinkError, Piece, Pieces};
 use cluster::peer::{PART_BYTES_MAX, PART_HEADER_BYTES};
+use runtime::send::Offer;
 use smallvec::SmallVec;
 
 use super::trust::PeerTrust;
@@ -144,13 +145,14 @@ struct UnsentFrame<B> {
 }
 
 impl<B: Pieces> Pieces for UnsentFrame<B> {
-    fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
+    fn pieces(&self) -> SmallVec<[Piece<'_>; 32]> {
         let mut skip = self.sent;
-        let pieces = std::iter::once(&self.prefix[..]).chain(self.body.pieces()).map(|piece| {
-            let skipped = skip.min(piece.len());
-            skip -= skipped;
-            &piece[skipped..]
-        });
+        let pieces =
+            std::iter::once(self.prefix[..].into()).chain(self.body.pieces()).map(|piece: Piece<'_>| {
+                let skipped = skip.min(piece.len());
+                skip -= skipped;
+                piece.slice(skipped..piece.len())
+            });
         pieces.filter(|piece| !piece.is_empty()).collect()
     }
 }
@@ -182,13 +184,14 @@ impl Link for PeerLink {
     }
 
     async fn send_shared(&self, header: &[u8], body: impl Pieces + Clone + 'static) -> Result<(), LinkError> {
-        let pieces = body.pieces();
+        let pieces: SmallVec<[&[u8]; 32]> = body.pieces().into_iter().map(Piece::bytes).collect();
         let bytes = header.len() + pieces.iter().map(|piece| piece.len()).sum::<usize>();
         let mut prefix = FramePrefix::from_slice(&encode_length(bytes));
         prefix.extend_from_slice(header);
         let try_zero_copy = |sent| {
             let unsent = || UnsentFrame { prefix: prefix.clone(), body: body.clone(), sent };
-            self.socket.plaintext()?.try_send_zero_copy(LENGTH_BYTES + bytes - sent, unsent)
+            let offer = Offer { bytes_max: LENGTH_BYTES + bytes - sent, may_pin: true };
+            self.socket.plaintext()?.try_send_zero_copy(offer, unsent)
         };
         self.send_all(&prefix, &pieces, try_zero_copy).await
     }

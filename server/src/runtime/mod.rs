@@ -26,19 +26,19 @@ pub use moving::MovingSocket;
 pub use runtime::fairness::{SEND_STEP_BYTES, WorkSlice, begin as begin_work};
 
 /// The record bytes of a response.
-pub type Piece = engine::node::RecordBytes<CoreRuntime>;
+pub type RecordBytes = engine::node::RecordBytes<CoreRuntime>;
 
 /// The buffer pool for client connections.
-pub type Buffers = engine::node::Buffers<Piece>;
+pub type Buffers = engine::node::Buffers<RecordBytes>;
 
 /// A connection that is migrating to another core.
 pub type Moving = engine::node::MigratingConnection<CoreRuntime>;
 
 /// A connection's receive buffer.
-pub type Inbox = engine::node::Inbox<Piece>;
+pub type Inbox = engine::node::Inbox<RecordBytes>;
 
 /// A connection's response queue.
-pub type Outbox = engine::node::Outbox<Piece>;
+pub type Outbox = engine::node::Outbox<RecordBytes>;
 
 /// A broker core that uses the real runtime.
 pub type Core = engine::node::Core<CoreRuntime>;

@@ -8,30 +8,36 @@
 //! Sequential tasks, such as the commit loop, segment writing and recovery, are `async` and use [`Disk`]. State
 //! machines are synchronous and never use it.
 
-mod cache_frames;
 mod credit;
 mod join;
 mod network;
 mod object_store;
 mod path_loss;
+mod piece;
 mod rewrite;
 mod run_queue;
 mod runtime;
+mod slab_pages;
+mod slabs;
+mod slice;
 mod work_loop;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
-pub use cache_frames::FramePacker;
 pub use credit::{Credit, Credits};
 pub use join::{join_all_boxed, join_bounded};
-pub use network::{Address, Link, LinkError, Network, Pieces};
+pub use network::{Address, Link, LinkError, Network};
 pub use object_store::{ObjectStore, StoreError, StoreFuture};
 pub use path_loss::{FileId, PathLoss, PathState, loss};
+pub use piece::{AsPiece, Piece, Pieces};
 pub use rewrite::{rewrite_and_flush, write_whole_file};
 pub use run_queue::{Priority, RunQueue};
 pub use runtime::{Chunk, Loan, Runtime};
+pub use slab_pages::{FrozenBytes, SOCKET_BUFFERS_BYTES, SlabHold, SlabPages, SpliceBudget};
+pub use slabs::{CacheUse, PackedSlab, SLAB_BYTES, SlabPacker};
+pub use slice::Slice;
 pub use work_loop::WorkLoop;
 
 use crate::{CoreId, Instant, PartitionKey, TopicId};
@@ -273,7 +279,7 @@ pub trait Disk: Clone + 'static {
     /// so the caller must fill or zero every byte that will be written.
     type Buf: DerefMut<Target = [u8]> + 'static;
     /// An immutable buffer that is cheap to clone. Its memory returns to the pool when the last clone is dropped.
-    type Chunk: Clone + Deref<Target = [u8]> + 'static;
+    type Chunk: Clone + Deref<Target = [u8]> + AsPiece + 'static;
     /// An open file. Dropping the last clone closes it.
     type File: Clone + 'static;
 
@@ -312,32 +318,42 @@ pub trait Disk: Clone + 'static {
         0
     }
 
-    /// Returns the cache memory that buffers keep in use, a multiple of [`IO_BYTES_MAX`]. Small buffers share memory
-    /// with those taken just before and after them.
-    fn cache_used(&self) -> usize {
+    /// Returns the size of a slab, the unit in which cache memory is reused. It is a multiple of [`IO_BYTES_MAX`].
+    fn cache_slab_bytes(&self) -> usize {
+        SLAB_BYTES
+    }
+
+    /// Returns the size of the slabs that buffers for `purpose` keep in use.
+    fn cache_used_for(&self, _purpose: CacheUse) -> usize {
         0
     }
 
-    /// Returns the cache memory that is in use or ready for use. It grows towards the limit as buffers are requested.
+    /// Returns the size of all slabs in use.
+    fn cache_used(&self) -> usize {
+        self.cache_used_for(CacheUse::Written) + self.cache_used_for(CacheUse::Pages)
+    }
+
+    /// Returns the size of all slabs, in use or not. It grows towards the limit as buffers are requested. An unused slab
+    /// that was spliced needs a moment to get new pages.
     fn cache_resident(&self) -> usize {
         0
     }
 
+    /// Returns whether the next buffer for `purpose` takes another slab into use.
+    fn needs_cache_slab(&self, _purpose: CacheUse) -> bool {
+        true
+    }
+
     /// Takes a buffer of cache memory, which can be used like a pool buffer. `len` must be a multiple of [`BLOCK`] and
-    /// at most [`IO_BYTES_MAX`]. A buffer of the maximum size has exactly `len` bytes, and a smaller one may have fewer
-    /// blocks than requested. Returns `None` at the limit, or if no memory is ready yet.
-    fn take_cache_buffer(&self, _len: usize) -> Option<Self::Buf> {
+    /// at most [`IO_BYTES_MAX`]. The last buffer of a slab may have fewer blocks than requested. Returns `None` at the
+    /// limit, or if no memory is ready yet.
+    fn take_cache_buffer(&self, _purpose: CacheUse, _len: usize) -> Option<Self::Buf> {
         None
     }
 
     /// Returns whether a chunk is in cache memory.
     fn is_cache_memory(chunk: &Self::Chunk) -> bool {
-        Self::cache_frame(chunk).is_some()
-    }
-
-    /// Identifies the [`IO_BYTES_MAX`] bytes of cache memory that a chunk keeps in use, if any.
-    fn cache_frame(_chunk: &Self::Chunk) -> Option<usize> {
-        None
+        chunk.piece().slab().is_some()
     }
 
     /// Starts to prepare cache memory for `expected` more bytes, and to return unused memory to the system. Call it
@@ -522,70 +538,4 @@ pub trait Disk: Clone + 'static {
     async fn read_small(&self, name: &FileName, max: usize) -> DiskResult<Option<Vec<u8>>>;
     /// Returns the file system's total and free space.
     async fn space(&self) -> DiskResult<DiskSpace>;
-}
-
-/// A reference-counted byte range of an I/O buffer. Fetch responses and the in-memory end of each log hold their
-/// record data in this form.
-pub struct Slice<C> {
-    chunk: C,
-    start: u32,
-    len: u32,
-}
-
-impl<C: Clone> Clone for Slice<C> {
-    fn clone(&self) -> Self {
-        Slice { chunk: self.chunk.clone(), start: self.start, len: self.len }
-    }
-}
-
-impl<C: Deref<Target = [u8]>> Slice<C> {
-    /// Creates a slice of the bytes `start..start + len` of `chunk`.
-    ///
-    /// # Panics
-    /// If the range is out of bounds.
-    #[must_use]
-    pub fn new(chunk: C, start: usize, len: usize) -> Slice<C> {
-        assert!(start + len <= chunk.len(), "slice {start}+{len} of a chunk of {}", chunk.len());
-        Slice { chunk, start: start as u32, len: len as u32 }
-    }
-
-    /// Returns the underlying chunk.
-    #[must_use]
-    pub fn chunk(&self) -> &C {
-        &self.chunk
-    }
-
-    /// Returns the start address of the underlying chunk. Slices that pin the same pool buffer return the same
-    /// address.
-    #[must_use]
-    pub fn buffer(&self) -> *const u8 {
-        self.chunk.as_ptr()
-    }
-
-    /// Returns the bytes `start..start + len` of this slice.
-    ///
-    /// # Panics
-    /// If the range is out of bounds.
-    #[must_use]
-    pub fn slice(&self, start: usize, len: usize) -> Slice<C>
-    where
-        C: Clone,
-    {
-        assert!(start + len <= self.len as usize, "slice {start}+{len} of {}", self.len);
-        Slice { chunk: self.chunk.clone(), start: self.start + start as u32, len: len as u32 }
-    }
-}
-
-impl<C: Deref<Target = [u8]>> Deref for Slice<C> {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        &self.chunk[self.start as usize..(self.start + self.len) as usize]
-    }
-}
-
-impl<C: Deref<Target = [u8]>> fmt::Debug for Slice<C> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Slice({}+{})", self.start, self.len)
-    }
 }

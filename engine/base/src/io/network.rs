@@ -7,11 +7,7 @@ use std::fmt;
 
 use smallvec::SmallVec;
 
-/// A payload spread over several buffers, which stay valid for the lifetime of this value.
-pub trait Pieces {
-    /// Returns the buffers in order. Every call must return the same ones.
-    fn pieces(&self) -> SmallVec<[&[u8]; 32]>;
-}
+use super::{Piece, Pieces};
 
 /// Opens and accepts inter-broker connections on one core.
 #[expect(async_fn_in_trait, reason = "every implementation runs on one thread; no future needs Send")]
@@ -66,7 +62,7 @@ pub trait Link: 'static {
     /// # Errors
     /// [`LinkError::Ended`].
     async fn send_shared(&self, header: &[u8], body: impl Pieces + Clone + 'static) -> Result<(), LinkError> {
-        let mut frame = body.pieces();
+        let mut frame: SmallVec<[&[u8]; 32]> = body.pieces().into_iter().map(Piece::bytes).collect();
         frame.insert(0, header);
         self.send(&frame).await
     }

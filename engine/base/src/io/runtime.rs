@@ -12,7 +12,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::run_queue::Priority;
-use super::{Disk, Slice};
+use super::{Disk, Piece, Slice};
 use crate::{Instant, Now};
 
 /// Runs the tasks of one core on a single thread.
@@ -110,5 +110,5 @@ pub trait Loan<C>: Sized + 'static {
     ///
     /// # Panics
     /// If there is no such slice.
-    fn bytes(&self, index: usize) -> &[u8];
+    fn piece(&self, index: usize) -> Piece<'_>;
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 
+use base::io::Piece;
 pub use base::io::Pieces;
 use bytes::Bytes;
 use smallvec::{SmallVec, smallvec};
@@ -63,15 +64,15 @@ impl OutboundMessage {
 
     /// Returns the slices that make up the message, in order.
     #[must_use]
-    pub fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
+    pub fn pieces(&self) -> SmallVec<[Piece<'_>; 32]> {
         let (mut pieces, range) = match &self.0 {
-            Payload::Owned(bytes) => return smallvec![&bytes[..]],
+            Payload::Owned(bytes) => return smallvec![bytes[..].into()],
             Payload::Shared(pieces, range) => (pieces.pieces(), range),
         };
         let mut at = 0;
         for piece in &mut pieces {
             let within = |position: usize| position.saturating_sub(at).min(piece.len());
-            let kept = &piece[within(range.start)..within(range.end)];
+            let kept = piece.slice(within(range.start)..within(range.end));
             at += piece.len();
             *piece = kept;
         }
@@ -81,7 +82,7 @@ impl OutboundMessage {
 }
 
 impl Pieces for OutboundMessage {
-    fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
+    fn pieces(&self) -> SmallVec<[Piece<'_>; 32]> {
         OutboundMessage::pieces(self)
     }
 }
@@ -99,8 +100,8 @@ mod tests {
     struct Words([&'static str; 4]);
 
     impl Pieces for Words {
-        fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
-            self.0.iter().map(|text| text.as_bytes()).collect()
+        fn pieces(&self) -> SmallVec<[Piece<'_>; 32]> {
+            self.0.iter().map(|text| text.as_bytes().into()).collect()
         }
     }
 

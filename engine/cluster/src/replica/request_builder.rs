@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::ops::Deref;
 use std::rc::Rc;
 
-use base::io::{IO_BYTES_MAX, Slice};
+use base::io::{AsPiece, IO_BYTES_MAX, Piece, Slice};
 use smallvec::SmallVec;
 
 use super::messages::ReplicatePartition;
@@ -22,7 +22,7 @@ const LENT_SHARE: usize = 8;
 const LENT_BYTES_MIN: usize = 1024;
 
 /// A shared count of the pool buffers that replication requests keep pinned. A buffer counts once for each request
-/// that references it, and is assumed to have the maximum size.
+/// that references it, and is assumed to have the maximum size. A slab of the record cache counts as one buffer.
 #[derive(Clone, Default, Debug)]
 pub struct LentBuffers(Rc<Cell<usize>>);
 
@@ -44,13 +44,13 @@ pub struct ReplicateRequestBuilder<C> {
     count_at: usize,
     count: u32,
     batch_bytes: ReplicatedBytes,
-    /// The start addresses of the pool buffers that this request keeps pinned.
-    buffers: SmallVec<[*const u8; 8]>,
+    /// The pool buffers and cache slabs that this request keeps pinned.
+    buffers: SmallVec<[usize; 8]>,
     /// The number of pinned pool buffers for the whole core and for this follower, each with its limit.
     accounts: [(LentBuffers, usize); 2],
 }
 
-impl<C: Clone + Deref<Target = [u8]> + 'static> ReplicateRequestBuilder<C> {
+impl<C: Clone + Deref<Target = [u8]> + AsPiece + 'static> ReplicateRequestBuilder<C> {
     /// Starts an empty request after the bytes already in `encoded`. `pool_bytes` is the size of the
     /// core's buffer pool.
     #[must_use]
@@ -103,7 +103,7 @@ impl<C: Clone + Deref<Target = [u8]> + 'static> ReplicateRequestBuilder<C> {
 
     /// Adds bytes of the current entry's batches, without copying them if possible.
     pub fn push_slice(&mut self, slice: &Slice<C>) {
-        if slice.len() >= LENT_BYTES_MIN && self.try_hold(slice.buffer()) {
+        if slice.len() >= LENT_BYTES_MIN && self.try_hold(slice.allocation()) {
             self.slices.push((self.encoded.len(), slice.clone()));
             self.batch_bytes.lent += slice.len() as u64;
         } else {
@@ -119,7 +119,7 @@ impl<C: Clone + Deref<Target = [u8]> + 'static> ReplicateRequestBuilder<C> {
 
     /// Counts a pool buffer as pinned by this request. Returns false if that would exceed the core's or the
     /// follower's limit.
-    fn try_hold(&mut self, buffer: *const u8) -> bool {
+    fn try_hold(&mut self, buffer: usize) -> bool {
         if self.buffers.contains(&buffer) {
             return true;
         }
@@ -143,14 +143,14 @@ impl<C: Clone + Deref<Target = [u8]> + 'static> ReplicateRequestBuilder<C> {
     }
 }
 
-impl<C: Deref<Target = [u8]>> Pieces for ReplicateRequestBuilder<C> {
-    fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
+impl<C: AsPiece> Pieces for ReplicateRequestBuilder<C> {
+    fn pieces(&self) -> SmallVec<[Piece<'_>; 32]> {
         let (mut pieces, mut at) = (SmallVec::new(), 0);
         for (before, slice) in &self.slices {
-            pieces.extend([&self.encoded[at..*before], &slice[..]]);
+            pieces.extend([self.encoded[at..*before].into(), slice.piece()]);
             at = *before;
         }
-        pieces.push(&self.encoded[at..]);
+        pieces.push(self.encoded[at..].into());
         pieces
     }
 }

@@ -218,10 +218,9 @@ pub(super) const DEFS: &[Def] = &[
         "net.zero_copy",
         Kind::Choice(&["auto", "always", "never"]),
         Some("auto"),
-        "Whether large fetch responses and replication requests use zero-copy sends, which need Linux 6.2 \
-         and a connection without TLS. With `auto`, a connection switches to plain sends once the kernel \
-         reports that it copied the data, as it does on loopback. `always` ignores that report and is \
-         meant for testing. Both use plain sends when locked memory runs out.",
+        "Whether large fetch responses and replication requests without TLS are sent without copying. With `auto`, a \
+         connection uses `SENDMSG_ZC` (Linux 6.2) until the kernel reports that it copied the data, as it does on \
+         loopback, and otherwise splices from the record cache. `always` ignores that report and is meant for testing.",
     )
     .fixed(),
     text("ringlog.audit.topic", None, "Topic that receives the audit log, with one JSON object per record. The topic is created if it \

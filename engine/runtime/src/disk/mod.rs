@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use base::Instant;
 use base::io::{
-    BLOCK, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
+    BLOCK, CacheUse, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
     IO_BYTES_MAX, Open,
 };
 
@@ -285,21 +285,21 @@ impl Disk for RingDisk {
         self.inner.cache.get().map_or(0, CacheMemory::limit)
     }
 
-    fn cache_used(&self) -> usize {
-        self.inner.cache.get().map_or(0, CacheMemory::used)
+    fn cache_used_for(&self, purpose: CacheUse) -> usize {
+        self.inner.cache.get().map_or(0, |cache| cache.used_for(purpose))
     }
 
     fn cache_resident(&self) -> usize {
         self.inner.cache.get().map_or(0, CacheMemory::resident)
     }
 
-    fn take_cache_buffer(&self, len: usize) -> Option<Buf> {
-        let memory = self.inner.cache.get()?.take(len)?;
-        Some(Buf { _credit: self.inner.pool.credits.take_outside_pool(memory.len()), memory })
+    fn needs_cache_slab(&self, purpose: CacheUse) -> bool {
+        self.inner.cache.get().is_none_or(|cache| cache.needs_slab(purpose))
     }
 
-    fn cache_frame(chunk: &Chunk) -> Option<usize> {
-        chunk.memory().cache_frame()
+    fn take_cache_buffer(&self, purpose: CacheUse, len: usize) -> Option<Buf> {
+        let memory = self.inner.cache.get()?.take(purpose, len)?;
+        Some(Buf { _credit: self.inner.pool.credits.take_outside_pool(memory.len()), memory })
     }
 
     fn resize_cache(&self, expected: usize) {

@@ -8,6 +8,9 @@
 //! Whenever a zero-copy send is not possible, the caller sends the same bytes by copying. A send therefore never
 //! waits because a limit on pinned bytes is reached.
 //!
+//! A stalled peer would pin its unacknowledged bytes indefinitely, and use up the core's limit and the locked memory. Beyond
+//! a small allowance, a core therefore pins only bytes that fit into the peer's receive window.
+//!
 //! Linux charges all offered bytes to the user's locked memory, often 8 MiB for all processes, however few the socket
 //! accepts. A connection that finds memory short therefore halves its *step*, until all connections fit.
 
@@ -18,7 +21,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::Signal;
-use base::io::Pieces;
+use base::io::{Piece, Pieces};
 use io_uring::opcode::SendMsgZc;
 use io_uring::types::Fd;
 use slab::Slab;
@@ -26,6 +29,7 @@ use slab::Slab;
 use super::counters::IoCounter;
 use super::{Ring, RingKind};
 use crate::fairness::SEND_STEP_BYTES;
+use crate::send::socket_state::window_space;
 
 /// The minimum size of a zero-copy send. Smaller sends are copied, because pinning pages and the kernel's release
 /// notification have a fixed cost.
@@ -64,6 +68,8 @@ pub enum ZeroCopyMode {
 pub(crate) struct PinnedSends {
     mode: ZeroCopyMode,
     bytes_max: usize,
+    /// The core may pin this many bytes regardless of the peers' receive windows.
+    allowance: usize,
     bytes: Cell<usize>,
     sends: RefCell<Slab<PinnedSend>>,
 }
@@ -85,10 +91,13 @@ struct ConnectionState {
 }
 
 impl PinnedSends {
-    pub(crate) fn new(mode: ZeroCopyMode, pool_bytes: usize) -> PinnedSends {
+    /// `locked_bytes` is the core's part of the locked memory that is left for sends.
+    pub(crate) fn new(mode: ZeroCopyMode, pool_bytes: usize, locked_bytes: usize) -> PinnedSends {
+        let bytes_max = pool_bytes / CORE_SHARE;
         PinnedSends {
             mode,
-            bytes_max: pool_bytes / CORE_SHARE,
+            bytes_max,
+            allowance: bytes_max.min(locked_bytes) / 2,
             bytes: Cell::new(0),
             sends: RefCell::default(),
         }
@@ -155,35 +164,36 @@ impl ZeroCopySender {
     ///
     /// # Panics
     /// On a thread that [`crate::executor`] did not start.
-    #[must_use]
-    pub fn on_this_core() -> ZeroCopySender {
+    pub(crate) fn on_this_core() -> ZeroCopySender {
         let (ring, state) = (Ring::here(), ConnectionState::default());
         state.is_disabled.set(ring.kind() != RingKind::Own || ring.pinned.mode == ZeroCopyMode::Never);
         ZeroCopySender { ring, state: Rc::new(state), step: Cell::new(SEND_STEP_BYTES) }
     }
 
-    /// Sends a prefix of the buffers without copying or waiting, and returns the number of bytes sent. `bytes_max` is
-    /// an upper bound on the total size of the buffers, so that `buffers` need not be called for a send that is too
-    /// small.
-    ///
-    /// Returns `None` if nothing was sent. The caller must then use an ordinary copying send, which also reports a
-    /// full or failed socket.
-    pub fn try_send<P: Pieces + 'static>(
-        &self,
-        socket: BorrowedFd<'_>,
-        bytes_max: usize,
-        buffers: impl FnOnce() -> P,
-    ) -> Option<usize> {
-        if bytes_max < SEND_BYTES_MIN || self.state.is_disabled.get() {
-            return None;
-        }
-        if !self.ring.pinned.has_capacity(&self.state) {
+    /// Returns whether a send of up to `bytes_max` bytes is worth trying.
+    pub(crate) fn accepts(&self, bytes_max: usize) -> bool {
+        bytes_max >= SEND_BYTES_MIN && !self.state.is_disabled.get()
+    }
+
+    /// Sends a prefix of the buffers without copying or waiting. Returns its size, or `None` if nothing was sent.
+    pub(crate) fn try_send(&self, socket: BorrowedFd<'_>, buffers: Rc<dyn Pieces>) -> Option<usize> {
+        let pinned = &self.ring.pinned;
+        if !pinned.has_capacity(&self.state) {
             IoCounter::ZeroCopyLimitHits.add(1);
             self.pin_less(socket);
             return None;
         }
 
-        let result = self.submit(socket, Rc::new(buffers()))?;
+        let mut bytes_max = pinned.allowance.saturating_sub(pinned.bytes.get());
+        if bytes_max < self.step.get() + SEND_BYTES_MIN {
+            bytes_max = bytes_max.max(window_space(socket));
+        }
+        if bytes_max < SEND_BYTES_MIN {
+            IoCounter::ZeroCopyLimitHits.add(1);
+            return None;
+        }
+
+        let result = self.submit(socket, buffers, bytes_max)?;
         if result < 0 {
             self.handle_error(socket, -result);
         } else {
@@ -210,10 +220,12 @@ impl ZeroCopySender {
     }
 
     /// Returns the first step of the buffers, or all of them if the rest would be too small for a zero-copy send.
-    fn first_step<'a>(&self, buffers: &'a dyn Pieces) -> Vec<IoSlice<'a>> {
+    /// The result has at most `bytes_max` bytes.
+    fn first_step<'a>(&self, buffers: &'a dyn Pieces, bytes_max: usize) -> Vec<IoSlice<'a>> {
         let pieces = buffers.pieces();
         let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
-        let mut left = if bytes < self.step.get() + SEND_BYTES_MIN { bytes } else { self.step.get() };
+        let step = if bytes < self.step.get() + SEND_BYTES_MIN { bytes } else { self.step.get() };
+        let mut left = step.min(bytes_max);
 
         let take = |piece: &'a [u8]| {
             let taken = (left > 0).then(|| &piece[..piece.len().min(left)])?;
@@ -221,7 +233,7 @@ impl ZeroCopySender {
             Some(IoSlice::new(taken))
         };
         let mut slices = Vec::with_capacity(pieces.len());
-        slices.extend(pieces.into_iter().take(libc::UIO_MAXIOV as usize).map_while(take));
+        slices.extend(pieces.into_iter().take(libc::UIO_MAXIOV as usize).map(Piece::bytes).map_while(take));
         slices
     }
 
@@ -233,8 +245,8 @@ impl ZeroCopySender {
 
     /// Submits a zero-copy send. Returns the number of bytes sent or a negated errno, or `None` if the buffers are
     /// cheaper to copy.
-    fn submit(&self, socket: BorrowedFd<'_>, buffers: Rc<dyn Pieces>) -> Option<i32> {
-        let mut slices = self.first_step(&*buffers);
+    fn submit(&self, socket: BorrowedFd<'_>, buffers: Rc<dyn Pieces>, bytes_max: usize) -> Option<i32> {
+        let mut slices = self.first_step(&*buffers, bytes_max);
         if !self.is_worthwhile(&slices) {
             return None;
         }

@@ -49,6 +49,10 @@ pub struct Faults {
     pub cache_bytes_unready: usize,
     /// The values to which `cache_bytes` and its ready part occasionally change.
     pub cache_limits: &'static [usize],
+    /// The size of a slab, if it is smaller than a real one. It must not change while the cache has memory.
+    pub cache_slab_bytes: Option<usize>,
+    /// Whether every slab counts as spliced, so that it can be reused only after the shard's next tick.
+    pub cache_is_spliced: bool,
     /// Whether reads into cache memory return a corrupt byte.
     pub cache_rots: bool,
     /// The extra latency of each flush.
@@ -74,6 +78,16 @@ pub struct Faults {
     pub descriptors: Option<usize>,
     /// The rare but legal behaviours, such as slow flushes, that this simulation run makes frequent.
     pub buggify: Buggify,
+}
+
+impl Faults {
+    pub(crate) fn slab_bytes(&self) -> usize {
+        self.cache_slab_bytes.unwrap_or(base::io::SLAB_BYTES)
+    }
+
+    pub(crate) fn cache_resident(&self) -> usize {
+        self.cache_bytes.saturating_sub(self.cache_bytes_unready) / self.slab_bytes() * self.slab_bytes()
+    }
 }
 
 /// Returns the typical and the occasional long latency of an operation, in microseconds.

@@ -1,12 +1,16 @@
 //! The mutable and immutable I/O buffers of a simulated core. Each holds a reservation (credit) in the buffer pool.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::fmt;
 use std::ops::{Deref, DerefMut, Range};
 use std::rc::Rc;
+use std::sync::Arc;
 
-use base::io::{BLOCK, Credit, Credits, FramePacker, IO_BYTES_MAX, Slice};
+use base::io::{
+    AsPiece, BLOCK, CacheUse, Credit, Credits, IO_BYTES_MAX, PackedSlab, Piece, SlabPacker, SlabPages, Slice,
+};
 
+use crate::faults::Faults;
 use crate::inode::Memory;
 
 /// A mutable buffer with a single owner.
@@ -18,46 +22,64 @@ pub struct Buf {
 /// The memory that a buffer counts against.
 pub(crate) struct Charge {
     _credit: Credit,
-    frame: Option<Rc<Frame>>,
+    slab: Option<Rc<PackedSlab<Slab>>>,
 }
 
 impl From<Credit> for Charge {
     fn from(credit: Credit) -> Charge {
-        Charge { _credit: credit, frame: None }
+        Charge { _credit: credit, slab: None }
     }
 }
 
-/// A frame of cache memory that is in use. It holds the counter of used bytes.
-struct Frame(Rc<Cell<usize>>);
+/// A slab of cache memory that is in use.
+pub(crate) struct Slab {
+    pages: Arc<SlabPages>,
+    /// The cache's count of slabs that await renewal, if this slab behaves as if it had been spliced.
+    renewing: Option<Rc<Cell<usize>>>,
+}
 
-impl Drop for Frame {
+impl Drop for Slab {
     fn drop(&mut self) {
-        self.0.update(|used| used - IO_BYTES_MAX);
+        self.renewing.iter().for_each(|renewing| renewing.update(|slabs| slabs + 1));
     }
 }
 
 /// The cache memory of a simulated core.
 #[derive(Default)]
 pub(crate) struct CacheMemory {
-    used: Rc<Cell<usize>>,
-    packer: RefCell<FramePacker<Frame>>,
+    /// One for each [`CacheUse`].
+    packers: [RefCell<SlabPacker<Slab>>; 2],
+    renewing: Rc<Cell<usize>>,
 }
 
 impl CacheMemory {
-    pub(crate) fn used(&self) -> usize {
-        self.used.get()
+    pub(crate) fn packer(&self, purpose: CacheUse) -> Ref<'_, SlabPacker<Slab>> {
+        self.packers[purpose as usize].borrow()
     }
 
-    pub(crate) fn take(&self, len: usize, limit: usize, pool: &Rc<Credits>) -> Option<Buf> {
-        let new_frame = || {
-            (self.used() + IO_BYTES_MAX <= limit).then(|| {
-                self.used.update(|used| used + IO_BYTES_MAX);
-                Frame(Rc::clone(&self.used))
-            })
+    /// Makes the slabs that await renewal usable.
+    pub(crate) fn renew(&self) {
+        self.renewing.set(0);
+    }
+
+    pub(crate) fn take(
+        &self,
+        purpose: CacheUse,
+        len: usize,
+        faults: &Faults,
+        pool: &Rc<Credits>,
+    ) -> Option<Buf> {
+        let used: usize = self.packers.iter().map(|packer| packer.borrow().slabs()).sum();
+        let is_ready = (used + self.renewing.get()) * faults.slab_bytes() < faults.cache_resident();
+        let new_slab = || {
+            let renewing = faults.cache_is_spliced.then(|| Rc::clone(&self.renewing));
+            is_ready.then(|| Slab { pages: SlabPages::new(None), renewing })
         };
-        let (frame, place) = self.packer.borrow_mut().take(len, new_frame)?;
+
+        let (slab, place) =
+            self.packers[purpose as usize].borrow_mut().take(len, faults.slab_bytes(), new_slab)?;
         let mut buf = Buf::new(pool.take_outside_pool(place.len()), 0x5A);
-        buf.charge.frame = Some(frame);
+        buf.charge.slab = Some(slab);
         Some(buf)
     }
 }
@@ -105,6 +127,12 @@ impl Deref for Chunk {
     }
 }
 
+impl AsPiece for Chunk {
+    fn piece(&self) -> Piece<'_> {
+        Piece::new(self, self.charge.slab.as_ref().map(|packed| &packed.slab.pages))
+    }
+}
+
 impl fmt::Debug for Chunk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Chunk({} bytes)", self.range.len())
@@ -122,10 +150,6 @@ impl Chunk {
         assert!(len <= bytes.len(), "{len} bytes of a buffer of {}", bytes.len());
         bytes.truncate(len);
         Chunk { bytes: Rc::new(bytes), range: 0..len, charge: Rc::new(charge) }
-    }
-
-    pub(crate) fn cache_frame(&self) -> Option<usize> {
-        self.charge.frame.as_ref().map(|frame| Rc::as_ptr(frame).addr())
     }
 
     /// Returns a copy with one bit flipped in the middle.

@@ -8,7 +8,8 @@ use std::rc::Rc;
 
 use base::Instant;
 use base::io::{
-    BLOCK, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName, IO_BYTES_MAX, Open,
+    AsPiece, BLOCK, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
+    IO_BYTES_MAX, Open, Piece,
 };
 
 /// The number of buffer size classes: one per power of two from [`BLOCK`] to [`IO_BYTES_MAX`].
@@ -99,6 +100,12 @@ impl Deref for NullChunk {
 
     fn deref(&self) -> &[u8] {
         &self.memory[..self.len]
+    }
+}
+
+impl AsPiece for NullChunk {
+    fn piece(&self) -> Piece<'_> {
+        self[..].into()
     }
 }
 

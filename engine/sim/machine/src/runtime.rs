@@ -4,7 +4,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use base::io::{Loan, Priority, Runtime, Slice};
+use base::io::{Loan, Piece, Priority, Runtime, Slice};
 use base::{CoreId, Instant, Now};
 use storage::shard::Shard;
 use uuid::Uuid;
@@ -174,8 +174,8 @@ impl Loan<Chunk> for CopiedLoan {
         CopiedLoan { slices, release: Some(Box::new(release)) }
     }
 
-    fn bytes(&self, index: usize) -> &[u8] {
-        &self.slices[index]
+    fn piece(&self, index: usize) -> Piece<'_> {
+        self.slices[index][..].into()
     }
 }
 

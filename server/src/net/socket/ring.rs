@@ -5,11 +5,12 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use runtime::executor::{IoCounter, Readiness, RingKind, ZeroCopySender, ring_kind};
+use runtime::executor::{IoCounter, Readiness, RingKind, ring_kind};
+use runtime::send::{self, Offer, Sender};
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, SocketFlags};
 use socket2::{Domain, Protocol, Type};
 
@@ -30,7 +31,7 @@ enum Port {
 #[derive(Debug)]
 pub struct RingSocket {
     stream: Stream,
-    zero_copy: ZeroCopySender,
+    sender: Sender,
     /// The number of bytes that have been written to the socket on this core.
     sent: Cell<u64>,
     /// The number of bytes that have been read from the socket on this core.
@@ -104,49 +105,41 @@ impl Listener for RingListener {
 
 impl RingSocket {
     fn new(stream: Stream) -> RingSocket {
-        RingSocket {
-            stream,
-            zero_copy: ZeroCopySender::on_this_core(),
-            sent: Cell::new(0),
-            received: Cell::new(0),
-        }
+        RingSocket { stream, sender: Sender::on_this_core(), sent: Cell::new(0), received: Cell::new(0) }
     }
 
-    /// Tries a zero-copy send; see [`ZeroCopySender::try_send`]. Dropping the socket before
+    /// Tries a zero-copy send; see [`Sender::try_send`]. Dropping the socket before
     /// [`RingSocket::until_released`] completes resets the connection.
     pub fn try_send_zero_copy<P: Pieces + 'static>(
         &self,
-        bytes_max: usize,
+        offer: Offer,
         buffers: impl FnOnce() -> P,
     ) -> Option<usize> {
-        let bytes = self.zero_copy.try_send(self.fd(), bytes_max, buffers)?;
+        let bytes = self.sender.try_send(self.fd(), self.sent.get(), offer, buffers)?;
         self.sent.update(|sent| sent + bytes as u64);
         Some(bytes)
     }
 
     /// Waits until the kernel has released the buffers of all zero-copy sends, or the connection is reset.
     pub async fn until_released(&self) {
-        self.zero_copy.until_released().await;
+        self.sender.zero_copy().until_released().await;
     }
 
     /// Resets the connection if zero-copy sends have pinned buffers, so that the kernel releases them.
     pub fn reset_if_pinned(&self) {
-        self.zero_copy.reset_if_pinned(self.fd());
+        self.sender.zero_copy().reset_if_pinned(self.fd());
     }
 
     /// Returns whether zero-copy sends pin buffers until the peer acknowledges them.
     pub fn is_pinned(&self) -> bool {
-        self.zero_copy.is_pinned()
+        self.sender.zero_copy().is_pinned()
     }
 
     /// Returns a count of the bytes that the peer has acknowledged. Only its changes are meaningful.
     pub fn acknowledged_bytes(&self) -> u64 {
-        let mut unacknowledged: libc::c_int = 0;
-        // SAFETY: TIOCOUTQ writes one `c_int`. It cannot fail on a socket that is not listening.
-        unsafe { libc::ioctl(self.fd().as_raw_fd(), libc::TIOCOUTQ, &raw mut unacknowledged) };
         // The subtraction can wrap, because the send queue may include bytes that another core sent before the
         // connection migrated.
-        self.sent.get().wrapping_sub(unacknowledged as u64)
+        self.sent.get().wrapping_sub(send::unacknowledged_bytes(self.fd()) as u64)
     }
 
     /// Returns a count of the bytes that have arrived, whether read or not. Only its changes are meaningful.
@@ -156,14 +149,7 @@ impl RingSocket {
 
     /// Returns the kernel's smoothed round-trip time.
     pub fn round_trip_time(&self) -> Option<Duration> {
-        // SAFETY: a `tcp_info` consists of integers.
-        let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
-        let (fd, mut len) = (self.fd().as_raw_fd(), size_of::<libc::tcp_info>() as libc::socklen_t);
-        // SAFETY: the kernel writes at most `len` bytes to `info`.
-        let result = unsafe {
-            libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, (&raw mut info).cast(), &raw mut len)
-        };
-        (result == 0).then(|| Duration::from_micros(info.tcpi_rtt.into()))
+        send::round_trip_time(self.fd())
     }
 
     pub(super) fn unread_bytes(&self) -> usize {
@@ -196,6 +182,7 @@ impl RingSocket {
     }
 
     fn count_received(&self, bytes: usize) -> usize {
+        self.sender.note_received(self.fd(), self.sent.get());
         self.received.update(|received| received + bytes as u64);
         bytes
     }
@@ -257,7 +244,7 @@ impl Socket for RingSocket {
     }
 
     fn hand_over(&self) -> io::Result<OwnedFd> {
-        if self.zero_copy.is_pinned() {
+        if self.sender.zero_copy().is_pinned() {
             return Err(io::ErrorKind::ResourceBusy.into());
         }
         self.fd().try_clone_to_owned()

@@ -16,7 +16,7 @@ use base::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
 pub const POOL_BYTES: usize = 8 * IO_BYTES_MAX;
 
 /// The limit of cache memory that the scenarios require, in bytes.
-pub const CACHE_BYTES: usize = 11 * IO_BYTES_MAX;
+pub const CACHE_BYTES: usize = 3 * base::io::SLAB_BYTES;
 
 /// Calls a macro with the list of all scenarios.
 #[macro_export]
@@ -54,7 +54,7 @@ macro_rules! for_each_scenario {
             reads_use_at_most_half_of_the_pool,
             cancelled_read_releases_its_buffer,
             cache_memory_is_limited_and_separate_from_the_pool,
-            small_cache_buffers_share_memory_without_overlapping,
+            cache_memory_is_freed_by_slab,
             cache_memory_can_be_written_and_read_into,
         }
     };

@@ -18,7 +18,8 @@ use std::time::Duration;
 
 use base::Instant;
 use base::io::{
-    BLOCK, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName, Open,
+    BLOCK, CacheUse, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
+    Open,
 };
 
 use crate::bandwidth::Direction;
@@ -165,24 +166,29 @@ impl Disk for SimDisk {
         self.world().volume.faults.borrow().cache_bytes
     }
 
-    fn cache_used(&self) -> usize {
-        self.inner.cache.used()
+    fn cache_slab_bytes(&self) -> usize {
+        self.world().volume.faults.borrow().slab_bytes()
+    }
+
+    fn cache_used_for(&self, purpose: CacheUse) -> usize {
+        self.inner.cache.packer(purpose).slabs() * self.cache_slab_bytes()
     }
 
     fn cache_resident(&self) -> usize {
-        let unready = self.world().volume.faults.borrow().cache_bytes_unready;
-        self.cache_limit().saturating_sub(unready) / base::io::IO_BYTES_MAX * base::io::IO_BYTES_MAX
+        self.world().volume.faults.borrow().cache_resident()
     }
 
-    fn take_cache_buffer(&self, len: usize) -> Option<Buf> {
-        self.inner.cache.take(len, self.cache_resident(), &self.inner.pool)
+    fn needs_cache_slab(&self, purpose: CacheUse) -> bool {
+        self.inner.cache.packer(purpose).needs_slab()
     }
 
-    fn cache_frame(chunk: &Chunk) -> Option<usize> {
-        chunk.cache_frame()
+    fn take_cache_buffer(&self, purpose: CacheUse, len: usize) -> Option<Buf> {
+        self.inner.cache.take(purpose, len, &self.world().volume.faults.borrow(), &self.inner.pool)
     }
 
     fn resize_cache(&self, _expected: usize) {
+        self.inner.cache.renew();
+
         let limits = self.world().volume.faults.borrow().cache_limits;
         if !limits.is_empty() && self.world().random(|r| r.chance(CACHE_RESIZE_PPM)) {
             let limit = limits[self.world().random(|r| r.index(limits.len()))];
@@ -263,7 +269,7 @@ impl Disk for SimDisk {
 
     async fn read_into(&self, file: &File, at: u64, len: usize, buf: Buf) -> DiskResult<Chunk> {
         let chunk = self.read_blocks(buf.charge, file, at, len).await?;
-        if chunk.cache_frame().is_none() {
+        if !Self::is_cache_memory(&chunk) {
             return Ok(chunk);
         }
         Ok(if self.world().volume.faults.borrow().cache_rots { chunk.rotten() } else { chunk })

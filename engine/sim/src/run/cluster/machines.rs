@@ -197,7 +197,7 @@ impl<'a> Machines<'a> {
             let disk = self.universe.machine(broker).log_dir(number);
             disk.faults(|faults| faults.write_cap = plan.backlog.write_cap);
             if plan.has(Feature::RecordCache) {
-                crate::run::cache::enable(&disk);
+                crate::run::cache::enable(&disk, plan.seed % 2 == 0);
             }
             if machine.missing_disk == Some(number) {
                 disk.fail_disk();

@@ -17,6 +17,7 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use base::SharedBudget;
+use base::io::AsPiece;
 
 use super::copy_grant::{CopyGrant, UNCHARGED_BYTES};
 use super::memory_share::{MemoryGrant, MemoryShare, MemoryWaiter, QueueRank};
@@ -89,7 +90,7 @@ impl CopyBudget {
     }
 
     /// Reserves memory for the next response of `out`, if that needs no waiting.
-    pub(crate) fn try_reserve<P: AsRef<[u8]> + Clone + 'static>(
+    pub(crate) fn try_reserve<P: AsPiece + Clone + 'static>(
         &self,
         demand: CopyDemand,
         out: &Outbox<P>,
@@ -117,7 +118,7 @@ impl CopyBudget {
 
     /// Waits for memory for the next response of `out`. If the wait is cancelled, the connection's next fetch resumes
     /// at the same place in the queue, so that deadlines do not starve it.
-    pub(crate) async fn reserve<P: AsRef<[u8]> + Clone + 'static>(
+    pub(crate) async fn reserve<P: AsPiece + Clone + 'static>(
         &self,
         demand: CopyDemand,
         out: &Outbox<P>,
@@ -149,7 +150,7 @@ impl CopyBudget {
     }
 
     /// Returns the fast share and the trial share, as far as `out` may use them for `demand`.
-    fn short_term_options<P: AsRef<[u8]> + Clone + 'static>(
+    fn short_term_options<P: AsPiece + Clone + 'static>(
         &self,
         demand: CopyDemand,
         out: &Outbox<P>,

@@ -44,4 +44,4 @@ mod shared_reply;
 pub(crate) mod slots;
 pub(crate) mod socket;
 pub(crate) mod timeouts;
-mod transfer_rate;
+pub(in crate::node) mod transfer_rate;

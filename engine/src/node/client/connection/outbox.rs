@@ -11,7 +11,7 @@ use std::rc::{Rc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
-use base::io::Pieces;
+use base::io::{AsPiece, Pieces};
 use base::{Instant, Signal};
 use smallvec::SmallVec;
 use wire::ErrorCode;
@@ -84,14 +84,14 @@ impl<P> Default for ResponseQueue<P> {
     }
 }
 
-impl<P: AsRef<[u8]> + Clone + 'static> ResponseQueue<P> {
+impl<P: AsPiece + Clone + 'static> ResponseQueue<P> {
     /// Visits the slices of the next send, up to [`PARTS_MAX`] slices and `bytes_max` bytes.
     fn visit_ready<'a>(&'a self, bytes_max: usize, mut visit: impl FnMut(ReplySlice, &'a [u8])) {
         let (mut slices_left, mut bytes_left) = (PARTS_MAX, bytes_max);
         let (mut first_part, mut offset) = (self.part, self.offset);
         for (index, reply) in self.slots.iter().map_while(Option::as_ref).enumerate() {
             for part in first_part..reply.parts() {
-                let rest = &reply.part(part)[offset..];
+                let rest = &reply.part(part).bytes()[offset..];
                 let len = rest.len().min(bytes_left);
                 visit(ReplySlice { reply: index, part, range: offset..offset + len }, &rest[..len]);
                 offset = 0;
@@ -106,7 +106,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> ResponseQueue<P> {
     }
 }
 
-impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
+impl<P: AsPiece + Clone + 'static> Outbox<P> {
     /// Creates an empty outbox that is not yet attached to a socket.
     #[must_use]
     pub fn new(buffers: Rc<Buffers<P>>) -> Outbox<P> {
@@ -326,7 +326,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         self.socket.get()?.upgrade()?.round_trip_time()
     }
 
-    pub(super) fn send_rate(&self) -> TransferRate {
+    pub(crate) fn send_rate(&self) -> TransferRate {
         self.send_rate.get()
     }
 
@@ -349,10 +349,10 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         self.queue.borrow().slots.iter().flatten().find_map(|reply| reply.copies()?.contention())
     }
 
-    /// Returns whether the responses that are ready may be sent without copying. A zero-copy send holds their memory
-    /// until the client acknowledges them, which is too long for the memory that is set aside for fast clients.
+    /// Returns whether the responses that are ready may keep their memory until the client acknowledges them.
+    /// That is too long for the memory that is set aside for fast clients.
     #[must_use]
-    pub fn allows_zero_copy(&self) -> bool {
+    pub fn may_stay_pinned(&self) -> bool {
         let queue = self.queue.borrow();
         let mut ready = queue.slots.iter().map_while(Option::as_ref);
         !ready.any(|reply| reply.copies().is_some_and(|grant| grant.is_short_term))

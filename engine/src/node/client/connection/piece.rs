@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use base::io::{Chunk, Loan, Runtime, Slice};
+use base::io::{AsPiece, Chunk, Loan, Piece, Runtime, Slice};
 use bytes::Bytes;
 
 /// A contiguous run of record bytes, usually sent directly from log memory without copying.
@@ -24,17 +24,17 @@ impl<R: Runtime> RecordBytes<R> {
     /// Returns the record bytes.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
-        match self {
-            RecordBytes::Local(slice) => slice,
-            RecordBytes::Lent { loan, index } => loan.bytes(*index),
-            RecordBytes::Copied(bytes) => bytes,
-        }
+        self.piece().bytes()
     }
 }
 
-impl<R: Runtime> AsRef<[u8]> for RecordBytes<R> {
-    fn as_ref(&self) -> &[u8] {
-        self.bytes()
+impl<R: Runtime> AsPiece for RecordBytes<R> {
+    fn piece(&self) -> Piece<'_> {
+        match self {
+            RecordBytes::Local(slice) => slice.piece(),
+            RecordBytes::Lent { loan, index } => loan.piece(*index),
+            RecordBytes::Copied(bytes) => bytes[..].into(),
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! log memory on this core or another, or in a separate heap copy.
 
 use base::Instant;
+use base::io::{AsPiece, Piece};
 use wire::{Segment, Writer};
 
 use super::buffers::Buffers;
@@ -19,7 +20,7 @@ pub struct Reply<P> {
     timed: Option<ResponseTiming>,
 }
 
-impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
+impl<P: AsPiece + Clone + 'static> Reply<P> {
     /// Creates a response without record bytes.
     ///
     /// # Panics
@@ -50,7 +51,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
                     let mut left = bytes;
                     for piece in fill(index) {
                         left = left
-                            .checked_sub(piece.as_ref().len())
+                            .checked_sub(piece.piece().len())
                             .expect("record bytes exceed the splice length");
                         parts.push(ReplyPart::Records(piece.clone()));
                     }
@@ -115,11 +116,11 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
 
     /// Returns the bytes of the part at `index`, which must be less than [`Reply::parts`].
     #[must_use]
-    pub fn part(&self, index: usize) -> &[u8] {
+    pub fn part(&self, index: usize) -> Piece<'_> {
         match self.parts.get(index) {
-            None => self.writer.head(),
-            Some(ReplyPart::Encoded(range)) => &self.writer.head()[range.clone()],
-            Some(ReplyPart::Records(piece)) => piece.as_ref(),
+            None => self.writer.head().into(),
+            Some(ReplyPart::Encoded(range)) => self.writer.head()[range.clone()].into(),
+            Some(ReplyPart::Records(records)) => records.piece(),
         }
     }
 

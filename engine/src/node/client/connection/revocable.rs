@@ -9,6 +9,8 @@ use std::rc::{Rc, Weak};
 
 use metadata::security::ClientIdentity;
 
+use base::io::AsPiece;
+
 use super::outbox::Outbox;
 
 /// The client of a connection, and the index of its listener.
@@ -28,7 +30,7 @@ pub(crate) struct RevocableConnections<P> {
     next_ticket: Cell<u64>,
 }
 
-impl<P: AsRef<[u8]> + Clone + 'static> RevocableConnections<P> {
+impl<P: AsPiece + Clone + 'static> RevocableConnections<P> {
     pub(crate) fn new() -> Self {
         RevocableConnections { connections: RefCell::default(), next_ticket: Cell::new(0) }
     }

@@ -4,7 +4,7 @@
 use std::ops::{Deref, Range};
 use std::rc::Rc;
 
-use base::io::Pieces;
+use base::io::{AsPiece, Piece, Pieces};
 use smallvec::SmallVec;
 
 use super::reply::Reply;
@@ -59,11 +59,11 @@ pub(super) struct SharedReplies<P> {
     pub(super) slices: Vec<ReplySlice>,
 }
 
-impl<P: AsRef<[u8]> + Clone + 'static> Pieces for SharedReplies<P> {
-    fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
+impl<P: AsPiece + Clone + 'static> Pieces for SharedReplies<P> {
+    fn pieces(&self) -> SmallVec<[Piece<'_>; 32]> {
         self.slices
             .iter()
-            .map(|slice| &self.replies[slice.reply].part(slice.part)[slice.range.clone()])
+            .map(|slice| self.replies[slice.reply].part(slice.part).slice(slice.range.clone()))
             .collect()
     }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use base::io::SOCKET_BUFFERS_BYTES;
+
 /// A client is fast if a MiB of its data occupies memory for at most this long. The average number of slow clients that
 /// pass for fast is then at most their total bandwidth divided by 4 MiB/s, however many they are.
 const FAST_TIME_PER_MIB: Duration = Duration::from_millis(250);
@@ -15,6 +17,15 @@ const HISTORY_BYTES: u64 = 64 * 1024 * 1024;
 /// A longer round trip shows a congested or distant link. The limit exceeds the 40 ms that delayed acknowledgements
 /// can add.
 const NEAR_ROUND_TRIP_MAX: Duration = Duration::from_millis(50);
+
+/// What is known about the speed at which a consumer receives its responses.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ConsumerSpeed {
+    Slow,
+    /// The socket buffers could hold everything that was sent so far, so the consumer may not read at all.
+    Unproven,
+    Fast,
+}
 
 /// The recent transfers of one connection in one direction.
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,6 +57,16 @@ impl TransferRate {
 
     pub(crate) fn is_slow(&self) -> bool {
         Duration::from_nanos(self.nanos_per_mib()) > FAST_TIME_PER_MIB
+    }
+
+    pub(crate) fn speed(&self) -> ConsumerSpeed {
+        if self.is_slow() {
+            ConsumerSpeed::Slow
+        } else if self.bytes > SOCKET_BUFFERS_BYTES {
+            ConsumerSpeed::Fast
+        } else {
+            ConsumerSpeed::Unproven
+        }
     }
 
     /// Returns whether the connection may be as fast as it appears, given its round-trip time. Socket buffers hide a

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use base::NodeId;
+use base::io::Piece;
 use bytes::Bytes;
 use cluster::peer::{OutboundMessage, Pieces};
 use cluster::quorum::CommittedMetadata;
@@ -71,8 +72,8 @@ impl EncodedMetadataResponse {
 }
 
 impl Pieces for EncodedMetadataResponse {
-    fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
-        self.0.iter().map(|piece| &piece[..]).collect()
+    fn pieces(&self) -> SmallVec<[Piece<'_>; 32]> {
+        self.0.iter().map(|piece| piece[..].into()).collect()
     }
 }
 

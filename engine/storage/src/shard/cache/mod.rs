@@ -12,6 +12,8 @@
 //! the last queue is used. The shares refer to the memory that the cache has, so a cache that is still growing behaves
 //! like a full one of its current size.
 //!
+//! Memory is reused in whole slabs, so making space evicts entries until a slab has none left.
+//!
 //! Invariants:
 //! - An entry holds the bytes that its file has, or will have after backfill, at that position. A component that
 //!   replaces or removes such bytes invalidates the entries before its next await.

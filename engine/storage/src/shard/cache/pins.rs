@@ -5,25 +5,25 @@
 
 use std::rc::Rc;
 
-use base::io::{Disk, IO_BYTES_MAX, Slice};
+use base::io::{Disk, Slice};
 
-use super::state::{PinnedFrames, RecordCache};
+use super::state::{PinnedSlabs, RecordCache};
 
 /// Responses may hold 1/N of the cache's limit, and half of the memory that it has so far.
-const PINNED_SHARE: usize = 8;
+const PINNED_SHARE: usize = 4;
 
 /// A response's charge for one slice of cache memory, released on drop.
 #[derive(Debug)]
 pub struct CachePin {
-    pinned: Rc<PinnedFrames>,
-    frame: usize,
+    pinned: Rc<PinnedSlabs>,
+    slab: usize,
 }
 
 impl Drop for CachePin {
     fn drop(&mut self) {
         let mut pinned = self.pinned.borrow_mut();
-        match pinned.get_mut(&self.frame).expect("the pin was charged") {
-            1 => drop(pinned.remove(&self.frame)),
+        match pinned.get_mut(&self.slab).expect("the pin was charged") {
+            1 => drop(pinned.remove(&self.slab)),
             pins => *pins -= 1,
         }
     }
@@ -32,15 +32,25 @@ impl Drop for CachePin {
 impl<D: Disk> RecordCache<D> {
     /// Allows a response to hold `slice` until the result is dropped. No read waits for its memory meanwhile.
     /// Returns `None` if the slice is not in cache memory, or if responses hold too much of it.
+    ///
+    /// Half of the limit is reserved for consumers that are known to be reading, so that any number of consumers that
+    /// never read cannot make the others copy.
     #[must_use]
-    pub fn pin(&self, slice: &Slice<D::Chunk>) -> Option<CachePin> {
-        let (frame, mut pinned) = (D::cache_frame(slice.chunk())?, self.pinned.borrow_mut());
-        let frames = pinned.len() + usize::from(!pinned.contains_key(&frame));
-        if frames * IO_BYTES_MAX > (self.env.disk.cache_limit() / PINNED_SHARE).min(self.size() / 2) {
+    pub fn pin(&self, slice: &Slice<D::Chunk>, is_reading: bool) -> Option<CachePin> {
+        if !D::is_cache_memory(slice.chunk()) {
             return None;
         }
 
-        *pinned.entry(frame).or_default() += 1;
-        Some(CachePin { pinned: Rc::clone(&self.pinned), frame })
+        let slab = slice.allocation();
+        let mut pinned = self.pinned.borrow_mut();
+        let bytes_max = (self.env.disk.cache_limit() / PINNED_SHARE).min(self.size() / 2);
+        let slabs_max = bytes_max / self.env.disk.cache_slab_bytes();
+        let slabs_max = if is_reading { slabs_max } else { slabs_max.div_ceil(2) };
+        if pinned.len() + usize::from(!pinned.contains_key(&slab)) > slabs_max {
+            return None;
+        }
+
+        *pinned.entry(slab).or_default() += 1;
+        Some(CachePin { pinned: Rc::clone(&self.pinned), slab })
     }
 }

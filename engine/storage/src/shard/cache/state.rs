@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::io::{Disk, IO_BYTES_MAX};
+use base::io::{CacheUse, Disk, IO_BYTES_MAX};
 use base::{Instant, Offset, PartitionKey, Signal};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -22,8 +22,11 @@ pub(crate) const POOL_PAGES_SHARE: usize = 4;
 /// The approximate heap memory of one entry, which counts against the limit. It is 7 % of the smallest entry.
 const ENTRY_HEAP_BYTES: usize = 288;
 
-/// The most entries that one allocation evicts. Freeing a frame takes up to 64.
-const EVICTIONS_PER_BUFFER_MAX: usize = 256;
+/// The most entries that one allocation evicts. Freeing a slab takes up to 512.
+const EVICTIONS_PER_BUFFER_MAX: usize = 1024;
+
+/// A full cache evicts 1/N of its memory ahead of need, because a slab that was spliced takes a moment to become usable.
+const RESERVE_SHARE: usize = 32;
 
 /// The most entries that one tick evicts after the limit has fallen, so that commits are not delayed for long. This
 /// frees between 32 MiB and 2 GiB.
@@ -33,15 +36,15 @@ const EVICTIONS_PER_TICK_MAX: usize = 8192;
 /// others. Otherwise the pages of departed consumers would leave no capacity for read-ahead.
 const AWAIT_TIME: Duration = Duration::from_secs(30);
 
-/// The number of pins on each frame. A slice keeps its whole frame in use, but small slices share frames.
-pub(super) type PinnedFrames = RefCell<FxHashMap<usize, usize>>;
+/// The number of pins on each slab. A slice keeps its whole slab in use.
+pub(super) type PinnedSlabs = RefCell<FxHashMap<usize, usize>>;
 
 /// Keeps recently written and recently read bytes of a shard's files in memory.
 pub struct RecordCache<D: Disk> {
     pub(super) env: Rc<ShardEnv<D>>,
     /// Notified when a page's load ends.
     pub(super) loaded: Signal,
-    pub(super) pinned: Rc<PinnedFrames>,
+    pub(super) pinned: Rc<PinnedSlabs>,
     /// The bytes that the segment writer has offered since the last tick.
     pub(super) written: Cell<usize>,
     pub(super) state: RefCell<CacheState<D::Chunk>>,
@@ -80,7 +83,9 @@ impl<D: Disk> RecordCache<D> {
     /// writer.
     pub(in crate::shard) fn tick(&self, now: Instant, unwritten: usize) {
         let mut state = self.state.borrow_mut();
-        self.evict_until(&mut state, EVICTIONS_PER_TICK_MAX, |state| self.has_space(state, 0));
+        self.evict_until(&mut state, EVICTIONS_PER_TICK_MAX, CacheUse::Written, |state| {
+            self.has_space(state, 0)
+        });
         self.env.disk.resize_cache(unwritten);
         self.env.disk.report_cache_demand(self.used(&state) + unwritten, self.written.take());
 
@@ -93,13 +98,13 @@ impl<D: Disk> RecordCache<D> {
 
     /// Whether the cache may have memory of its own.
     pub(in crate::shard) fn has_memory(&self) -> bool {
-        self.env.disk.cache_limit() >= IO_BYTES_MAX
+        self.env.disk.cache_limit() >= self.env.disk.cache_slab_bytes()
     }
 
     /// Returns how many bytes of pages the cache can hold now.
     pub(in crate::shard) fn page_capacity(&self) -> usize {
         let state = self.state.borrow();
-        let unused = self.size().saturating_sub(self.used(&state));
+        let unused = self.size().saturating_sub(self.used(&state) + self.reserve());
         let held = state.entries.count_in(Queue::Pages) * IO_BYTES_MAX;
         (held + unused).max(self.pages_share()).max(self.pool_pages_share())
     }
@@ -126,40 +131,68 @@ impl<D: Disk> RecordCache<D> {
         (self.env.disk.pool_size() / POOL_PAGES_SHARE).max(IO_BYTES_MAX)
     }
 
+    /// Returns the memory that is evicted ahead of need, rounded to whole slabs.
+    fn reserve(&self) -> usize {
+        let slab = self.env.disk.cache_slab_bytes();
+        (self.size() / RESERVE_SHARE + slab / 2) / slab * slab
+    }
+
     /// Takes a buffer of up to `len` bytes of cache memory, evicting entries if necessary.
     pub(super) fn take_buffer(&self, len: usize) -> Option<D::Buf> {
-        self.take_buffer_evicting(len, |_| true)
+        self.take_buffer_evicting(CacheUse::Written, len, |_| true)
     }
 
     /// Takes cache memory for a page. Beyond their share, pages replace only pages that no reader awaits.
     pub(in crate::shard) fn take_page_buffer(&self) -> Option<D::Buf> {
-        self.take_buffer_evicting(IO_BYTES_MAX, |state| {
-            !self.are_pages_over_share(state) || state.entries.has_consumed_page()
+        self.take_buffer_evicting(CacheUse::Pages, IO_BYTES_MAX, |state| {
+            !self.are_pages_over_share(CacheUse::Pages) || state.entries.has_consumed_page()
         })
     }
 
     fn take_buffer_evicting(
         &self,
+        purpose: CacheUse,
         len: usize,
         may_evict: impl Fn(&CacheState<D::Chunk>) -> bool,
     ) -> Option<D::Buf> {
-        let (state, disk) = (&mut *self.state.borrow_mut(), &self.env.disk);
-
-        // Asking also makes the cache grow, so it comes before any eviction.
-        if self.has_space(state, IO_BYTES_MAX)
-            && let Some(buffer) = disk.take_cache_buffer(len)
-        {
-            return Some(buffer);
+        let disk = &self.env.disk;
+        if !disk.needs_cache_slab(purpose) {
+            return disk.take_cache_buffer(purpose, len);
         }
 
-        let is_free =
-            |state: &_| self.has_space(state, IO_BYTES_MAX) && disk.cache_used() < disk.cache_resident();
-        self.evict_until(state, EVICTIONS_PER_BUFFER_MAX, |state| is_free(state) || !may_evict(state));
-        is_free(state).then(|| disk.take_cache_buffer(len)).flatten()
+        let state = &mut *self.state.borrow_mut();
+        let slab = disk.cache_slab_bytes();
+        let reserve = self.reserve();
+        let evict_until = |state: &mut _, is_done: &dyn Fn(&CacheState<D::Chunk>) -> bool| {
+            self.evict_until(state, EVICTIONS_PER_BUFFER_MAX, purpose, |state| {
+                is_done(state) || !may_evict(state)
+            });
+        };
+
+        // Pages can be read into the buffer pool instead, so only written blocks may use up the reserve.
+        evict_until(state, &|state| self.has_space(state, slab + reserve));
+        let kept = if purpose == CacheUse::Pages { reserve } else { 0 };
+        if !self.has_space(state, slab + kept) {
+            return None;
+        }
+
+        // Asking also makes the cache grow. While it grows too slowly, it behaves like a full cache of its size.
+        disk.take_cache_buffer(purpose, len).or_else(|| {
+            let used = disk.cache_used();
+            evict_until(state, &|_| {
+                disk.cache_used() < used || disk.cache_resident().saturating_sub(used) >= reserve.max(slab)
+            });
+            disk.take_cache_buffer(purpose, len)
+        })
     }
 
-    fn are_pages_over_share(&self, state: &CacheState<D::Chunk>) -> bool {
-        (state.entries.count_in(Queue::Pages) + state.loading.len()) * IO_BYTES_MAX > self.pages_share()
+    /// Returns whether pages exceed their share, once the next slab is in use for `purpose`.
+    fn are_pages_over_share(&self, purpose: CacheUse) -> bool {
+        let used = self.env.disk.cache_used_for(CacheUse::Pages);
+        match purpose {
+            CacheUse::Written => used > self.pages_share(),
+            CacheUse::Pages => used >= self.pages_share(),
+        }
     }
 
     fn has_space(&self, state: &CacheState<D::Chunk>, bytes: usize) -> bool {
@@ -171,11 +204,12 @@ impl<D: Disk> RecordCache<D> {
         self.env.disk.cache_used() + entries * ENTRY_HEAP_BYTES
     }
 
-    /// Evicts up to `count` entries.
+    /// Evicts up to `count` entries, to make space for `purpose`.
     fn evict_until(
         &self,
         state: &mut CacheState<D::Chunk>,
         count: usize,
+        purpose: CacheUse,
         is_done: impl Fn(&CacheState<D::Chunk>) -> bool,
     ) {
         for _ in 0..count {
@@ -183,7 +217,7 @@ impl<D: Disk> RecordCache<D> {
                 return;
             }
 
-            let order = match self.are_pages_over_share(state) {
+            let order = match self.are_pages_over_share(purpose) {
                 true => [Queue::Pages, Queue::Written],
                 false => [Queue::Written, Queue::Pages],
             };

@@ -15,7 +15,7 @@ use std::cell::{Cell, RefCell};
 use std::ops::Deref;
 
 use base::Offset;
-use base::io::{Chunk, IO_BYTES_MAX, Runtime, Slice};
+use base::io::{Chunk, Disk, IO_BYTES_MAX, Runtime, Slice};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use smallvec::SmallVec;
@@ -26,6 +26,7 @@ use super::state::FetchPlanner;
 use super::types::{PartitionReadRequest, PartitionReadResult};
 use crate::node::client::connection::leases::LeaseGuard;
 use crate::node::client::connection::piece::RecordBytes;
+use crate::node::client::connection::transfer_rate::ConsumerSpeed;
 use crate::node::tiering::remote_reads::read::RemoteSpan;
 
 /// The number of partitions that one fetch reads from disk concurrently on one core.
@@ -48,9 +49,9 @@ pub(crate) struct FetchReadOptions {
     /// Whether this is the fetch's only read before it sends or copies the records. If so, the fetch can keep the
     /// disk read buffers without risking a deadlock.
     pub(crate) is_only_read: bool,
-    /// Whether the consumer is slow. Its records are then copied, because even a short slice keeps a whole buffer from
-    /// producers and other consumers.
-    pub(crate) is_slow: bool,
+    /// A slow consumer's records are copied, because even a short slice keeps a whole buffer from producers and other
+    /// consumers.
+    pub(crate) speed: ConsumerSpeed,
 }
 
 impl<R: Runtime> FetchPlanner<R> {
@@ -62,7 +63,7 @@ impl<R: Runtime> FetchPlanner<R> {
         options: FetchReadOptions,
         lease: &mut LeaseGuard,
     ) -> Vec<Result<PartitionReadResult<R>, FetchError>> {
-        let mut allowed = if options.is_slow { 0 } else { self.leases.allowance() };
+        let mut allowed = if options.speed == ConsumerSpeed::Slow { 0 } else { self.leases.allowance() };
         let mut results = Vec::with_capacity(requests.len());
         for (index, request) in requests.iter().enumerate() {
             results.push(
@@ -252,13 +253,18 @@ impl<R: Runtime> FetchPlanner<R> {
                 || fetched.bytes == 0
                 || next >= fetched.bounds.end_for(request.isolation);
 
-            let may_pin = !options.is_slow && fetched.bytes >= fetched.slices.len() * SLICE_BYTES_MIN;
-            let pin = |slice| may_pin.then(|| self.shard.cache().pin(slice)).flatten();
+            let is_slow = options.speed == ConsumerSpeed::Slow;
+            let may_pin = !is_slow && fetched.bytes >= fetched.slices.len() * SLICE_BYTES_MIN;
+            let is_reading = options.speed == ConsumerSpeed::Fast;
+            let pin = |slice| may_pin.then(|| self.shard.cache().pin(slice, is_reading)).flatten();
             let pins: SmallVec<[_; 8]> = fetched.slices.iter().map(pin).collect();
-            let unpinned_bytes = pins.iter().filter(|pin| pin.is_none()).count() * IO_BYTES_MAX;
+            let unpinned = || fetched.slices.iter().zip(&pins).filter(|(_, pin)| pin.is_none());
+            let unpinned_bytes = unpinned().count() * IO_BYTES_MAX;
 
-            // Check the budget only now, because concurrent reads would all have seen the same allowance.
-            let may_keep = options.is_only_read && !options.is_slow && last;
+            // Check the budget only now, because concurrent reads would all have seen the same allowance. It does not
+            // cover cache memory, of which a slice keeps a whole slab in use.
+            let is_pool_memory = unpinned().all(|(slice, _)| !R::Disk::is_cache_memory(slice.chunk()));
+            let may_keep = options.is_only_read && !is_slow && last && is_pool_memory;
             let keeps_all = is_first
                 && (may_keep && unpinned_bytes <= self.leases.allowance_from_disk()
                     || fetched.bytes > request.bytes_max);

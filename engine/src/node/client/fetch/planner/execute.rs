@@ -18,6 +18,7 @@ use crate::node::client::connection::copy_budget::CopyDemand;
 use crate::node::client::connection::leases::{LeaseGuard, ResponseLeases};
 use crate::node::client::connection::outbox::Outbox;
 use crate::node::client::connection::piece::RecordBytes;
+use crate::node::client::connection::transfer_rate::ConsumerSpeed;
 use crate::node::context::limits::FETCH_MEMORY_WAIT_MAX;
 
 /// The largest response that is assembled synchronously, without yielding, in bytes.
@@ -128,7 +129,7 @@ impl<R: Runtime> FetchPlanner<R> {
             let bytes = if out.awaited_batch.take().is_some() { 0 } else { grant.memory.bytes() };
             let is_oversized;
             (is_oversized, any_cold) =
-                self.read_rounds(scratch, (bytes, first_index), out.is_slow(), &mut log).await;
+                self.read_rounds(scratch, (bytes, first_index), out.send_rate().speed(), &mut log).await;
             let total = scratch.pieces.iter().map(|piece| piece.bytes().len()).sum();
             if total > grant.memory.bytes() {
                 drop(grant);
@@ -160,7 +161,7 @@ impl<R: Runtime> FetchPlanner<R> {
         self: &Rc<Self>,
         scratch: &mut FetchScratch<R>,
         (bytes, first_index): (usize, usize),
-        is_slow: bool,
+        speed: ConsumerSpeed,
         log: &mut LeaseGuard,
     ) -> (bool, bool) {
         let FetchScratch { targets, pieces, .. } = scratch;
@@ -176,7 +177,7 @@ impl<R: Runtime> FetchPlanner<R> {
             any_cold |= round.iter().any(|&(index, _)| is_cold(&targets[index]));
             let alone = round.len() == 1;
             let options =
-                FetchReadOptions { at_least_one: std::mem::take(&mut whole), is_only_read: alone, is_slow };
+                FetchReadOptions { at_least_one: std::mem::take(&mut whole), is_only_read: alone, speed };
             for (index, result) in self.read_round(targets, &round, options, log).await {
                 budget.spend(targets[index].apply_read_into(pieces, result));
             }
@@ -194,7 +195,7 @@ impl<R: Runtime> FetchPlanner<R> {
         // In a read of several partitions, the first partition returns nothing if its first batch exceeds the size
         // limit. Read that partition again on its own, because it must return at least one batch.
         if targets[first_index].bytes == 0 && targets[first_index].is_readable() {
-            let options = FetchReadOptions { at_least_one: true, is_only_read: true, is_slow };
+            let options = FetchReadOptions { at_least_one: true, is_only_read: true, speed };
             first_limit = 0;
             for (index, result) in self.read_round(targets, &[(first_index, 0)], options, log).await {
                 targets[index].apply_read_into(pieces, result);
