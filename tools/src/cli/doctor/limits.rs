@@ -5,7 +5,7 @@ use runtime::executor::{IoUringUnavailable, RingKind, RingPlan, probe_io_uring};
 use rustix::process::{Resource, getrlimit};
 use server::{Config, Preflight, StartError, ThreadBudget};
 
-use super::{Finding, Severity};
+use super::{Finding, Severity, splice};
 
 /// The recommended file descriptor limit for connections and segments.
 const NOFILE_WANTED: u64 = 65_536;
@@ -26,10 +26,14 @@ pub(super) fn findings(config: &Config, preflight: &Result<Preflight, StartError
             }
         }
     }
+
+    let memory_plan = preflight.as_ref().ok().map(|preflight| &preflight.memory);
+    let shard_cache_bytes = memory_plan.map(|plan| plan.per_shard(plan.cache.bytes_max()) as u64);
     let files_error = preflight.as_ref().ok().and_then(|preflight| preflight.open_files_error.as_ref());
     // The broker raises its soft limit to the hard limit.
     all.extend([
         io_backend(backend),
+        splice::check(config.zero_copy, backend, shard_cache_bytes),
         memory(preflight),
         nofile(getrlimit(Resource::Nofile).maximum, files_error),
     ]);

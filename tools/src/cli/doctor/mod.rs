@@ -4,6 +4,7 @@ mod limits;
 mod owners;
 mod refusals;
 mod shards;
+mod splice;
 
 use std::fs;
 use std::os::fd::OwnedFd;
