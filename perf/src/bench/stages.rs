@@ -10,6 +10,7 @@ use load::histogram_math;
 use crate::admin;
 use crate::report::hlog;
 use crate::report::json::Percentiles;
+use crate::report::sent_bytes::SentBytes;
 use crate::report::stages::{BrokerStages, COMMIT_STAGES, CoreBusy, StageTime};
 
 /// A snapshot of the broker's cumulative metrics.
@@ -27,6 +28,10 @@ pub(super) struct BrokerMetricsSnapshot {
     /// How often an append waited for journal capacity.
     journal_waits: f64,
     throttled_requests: Option<f64>,
+    copied_bytes: Option<u64>,
+    /// Includes `spliced_bytes`.
+    zero_copy_bytes: Option<u64>,
+    spliced_bytes: Option<u64>,
     /// Total size of all cores' buffer pools, in bytes.
     pub(super) pool_bytes: u64,
 }
@@ -96,6 +101,11 @@ impl BrokerMetricsSnapshot {
                 "ringlog_produce_held_seconds_total" => *self.held_s.get_or_insert(0.0) += value,
                 "ringlog_throttled_total" => *self.throttled_requests.get_or_insert(0.0) += value,
                 "ringlog_produce_waits_total" => self.journal_waits += value,
+                "ringlog_socket_copied_bytes_total" => *self.copied_bytes.get_or_insert(0) += value as u64,
+                "ringlog_zero_copy_bytes_total" => *self.zero_copy_bytes.get_or_insert(0) += value as u64,
+                "ringlog_zero_copy_spliced_bytes_total" => {
+                    *self.spliced_bytes.get_or_insert(0) += value as u64
+                }
                 "ringlog_pool_bytes" => self.pool_bytes += value as u64,
                 // The metrics page lists the stages in the order in which a request passes through them.
                 "ringlog_request_seconds_count" => {
@@ -144,6 +154,15 @@ impl BrokerMetricsSnapshot {
         Some(COMMIT_STAGES.into_iter().filter_map(mean_us).sum::<f64>().min(total_us))
     }
 
+    /// The bytes sent since `start`. Returns `None` if a counter is missing or was reset.
+    fn sent_bytes(&self, start: &BrokerMetricsSnapshot) -> Option<SentBytes> {
+        let copied = self.copied_bytes?.checked_sub(start.copied_bytes?)?;
+        let zero_copy = self.zero_copy_bytes?.checked_sub(start.zero_copy_bytes?)?;
+        let spliced = self.spliced_bytes?.checked_sub(start.spliced_bytes?)?;
+
+        Some(SentBytes { copied, sendmsg_zc: zero_copy.saturating_sub(spliced), spliced })
+    }
+
     /// Returns the difference from `start`, an earlier snapshot of the same broker.
     pub(super) fn since(&self, start: &BrokerMetricsSnapshot) -> anyhow::Result<BrokerStages> {
         let mut window_s: f64 = 0.0;
@@ -174,6 +193,7 @@ impl BrokerMetricsSnapshot {
             cores,
             marks: Vec::new(),
             held_us: self.held_us(start),
+            sent_bytes: self.sent_bytes(start),
             throttled_requests: (self.throttled_requests.zip(start.throttled_requests))
                 .map(|(now, before)| (now - before) as u64),
         };
@@ -243,6 +263,28 @@ mod tests {
             );
             assert_eq!(looked(&[], &page).held_us(&start), Some(held_us));
         }
+    }
+
+    #[test]
+    fn sent_bytes_are_summed_over_cores_and_count_each_byte_once() {
+        let page = |copied: u64, zero_copy: u64, spliced: u64| {
+            let core = |id| {
+                format!(
+                    "ringlog_socket_copied_bytes_total{{core=\"{id}\"}} {copied}\n\
+                     ringlog_zero_copy_bytes_total{{core=\"{id}\"}} {zero_copy}\n\
+                     ringlog_zero_copy_spliced_bytes_total{{core=\"{id}\"}} {spliced}\n"
+                )
+            };
+            [0, 1].map(core).concat()
+        };
+        let start = looked(&[], &page(1, 20, 10));
+        let end = looked(&[], &page(2, 70, 40));
+
+        assert_eq!(end.sent_bytes(&start), Some(SentBytes { copied: 2, sendmsg_zc: 40, spliced: 60 }));
+        assert_eq!(start.sent_bytes(&end), None, "the broker restarted");
+
+        let without_splice_counter = looked(&[], &page(2, 70, 40).replace("spliced", "other"));
+        assert_eq!(without_splice_counter.sent_bytes(&start), None);
     }
 
     #[test]

@@ -116,11 +116,12 @@ impl LocalObserver {
         let nodes = readings.filter_map(|(id, (start, end))| {
             // The counters of a restarted broker do not cover the measurement.
             let ((_, start), (_, end)) = start.zip(end).filter(|(start, end)| start.0 == end.0)?;
-            let BrokerStages { cores, held_us, .. } = end.since(&start).ok()?;
+            let BrokerStages { cores, held_us, sent_bytes, .. } = end.since(&start).ok()?;
             Some(NodeCores {
                 id,
                 cores,
                 held_us,
+                sent_bytes,
                 acknowledge_us: end.stage_us(&start, "acknowledge"),
                 commit_wait_us: end.commit_wait_us(&start),
             })

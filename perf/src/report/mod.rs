@@ -56,6 +56,7 @@ pub mod sample_hosts;
 pub mod sample_sweep;
 mod saturation;
 pub mod send_delay;
+pub mod sent_bytes;
 pub mod shards;
 mod slowest_leader;
 pub mod stages;

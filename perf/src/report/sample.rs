@@ -24,6 +24,7 @@ use super::placement::ProcessPlacement;
 use super::profile::{HotFunction, Profile};
 use super::replicas::{ReplicaHealth, ReplicaPoint};
 use super::send_delay::{LatencyBounds, SendDelay};
+use super::sent_bytes::SentBytes;
 use super::shards::BrokerShards;
 use super::stages::{BrokerEvent, BrokerEventKind, BrokerStages, CoreBusy, NodeCores, StageTime};
 use super::{Run, calendar, data};
@@ -80,6 +81,7 @@ fn stages() -> BrokerStages {
         window_s: 30.0,
         held_us: Some(0.0),
         throttled_requests: Some(0),
+        sent_bytes: Some(SentBytes { copied: 600 << 20, sendmsg_zc: 0, spliced: 0 }),
         time_us: vec![
             time("produce", "parse", 2.1),
             time("produce", "append", 3.4),
@@ -210,7 +212,12 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             io_backend: Some("io_uring".to_string()),
             ready_ms: Some(38.2),
             stages: Some(stages()),
-            nodes: vec![NodeCores { id: 2, cores: stages().cores, ..NodeCores::default() }],
+            nodes: vec![NodeCores {
+                id: 2,
+                cores: stages().cores,
+                sent_bytes: stages().sent_bytes,
+                ..NodeCores::default()
+            }],
             backlog: Some(JournalBacklog::default()),
             shards: vec![BrokerShards {
                 broker: 1,

@@ -4,6 +4,7 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use super::json::Percentiles;
+use super::sent_bytes::SentBytes;
 use super::units;
 
 /// The stages in which a Produce request waits for the disk. The `commit` stage counts, because it waits for the
@@ -33,6 +34,9 @@ pub struct BrokerStages {
     /// The requests that a client quota throttled.
     #[serde(default)]
     pub throttled_requests: Option<u64>,
+    /// The bytes that took each way to a socket. `None` if the broker lacks one of the counters.
+    #[serde(default)]
+    pub sent_bytes: Option<SentBytes>,
 }
 
 impl BrokerStages {
@@ -132,6 +136,9 @@ pub struct NodeCores {
     /// As in [`BrokerStages`].
     #[serde(default)]
     pub held_us: Option<f64>,
+    /// As in [`BrokerStages`].
+    #[serde(default)]
+    pub sent_bytes: Option<SentBytes>,
 }
 
 /// Describes how evenly a broker's cores were loaded. Returns `None` unless it has several.

@@ -10,6 +10,7 @@ use super::groups::{ConsumerGroups, share_sentence};
 use super::json::{Percentiles, RunReport, Transactions, Validity};
 use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::{RemoteBroker, RemoteCluster};
+use super::sent_bytes::SentBytes;
 use super::{terminal, units, validity};
 
 /// The maximum number of brokers that the summary lists. The HTML page lists more.
@@ -78,6 +79,7 @@ pub fn figures(run: &Run) -> String {
     if let Some(stats) = &document.share_groups {
         line(&mut out, &format!("queue: {}", share_sentence(stats)));
     }
+    sent_bytes(&mut out, document);
     disk(&mut out, document);
     line(&mut out, &document.limited_by().to_string());
     check(&mut out, document);
@@ -193,6 +195,14 @@ fn throughput(out: &mut String, document: &RunReport) {
         let records = units::grouped(rates.records_per_s.round() as u64);
         let (mb, seconds) = (units::significant(rates.mb_per_s), rates.wall_s);
         line(out, &format!("{name:3} {mb} MB/s · {records} records/s over {seconds:.1} s{suffix}"));
+    }
+}
+
+/// Appends how the brokers sent their bytes, unless they copied all of them.
+fn sent_bytes(out: &mut String, document: &RunReport) {
+    let sent = SentBytes::total(document);
+    if sent.sendmsg_zc > 0 || sent.spliced > 0 {
+        line(out, &format!("broker sends: {}", sent.sentence()));
     }
 }
 

@@ -98,6 +98,9 @@ fn page_values_match_report_json() {
         "broker.stages.flush_bytes.p50",
         "broker.stages.cores.0.busy_share",
         "broker.nodes.0.cores.0.leaders",
+        "broker.stages.sent_bytes.spliced",
+        "broker.nodes.0.sent_bytes.copied",
+        "remote.brokers.2.stages.sent_bytes.sendmsg_zc",
     ] {
         assert!(keys.contains(key), "{key} is not on the page");
     }
@@ -133,6 +136,17 @@ fn an_unfinished_drain_and_a_busy_generator_are_stated() {
         assert!(text.contains("The drain is unfinished") && !text.contains("Drained"));
         assert!(text.contains("99 % of the backlog") && text.contains("busy during the drain"));
     }
+}
+
+#[test]
+fn the_summary_lists_the_ways_to_send_unless_everything_was_copied() {
+    let mut run = SAMPLE.clone();
+    assert!(!summary::summary(&run).contains("broker sends"));
+
+    let stages = run.document.broker.stages.as_mut().expect("the sample has stages");
+    stages.sent_bytes.as_mut().expect("the sample has sent bytes").spliced = 1 << 30;
+    let text = summary::summary(&run);
+    assert!(text.contains("broker sends: ") && text.contains("by SENDMSG_ZC · 1 GiB spliced"), "{text}");
 }
 
 #[test]

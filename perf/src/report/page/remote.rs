@@ -58,9 +58,11 @@ fn overview_row(broker: &RemoteBroker) -> String {
 fn details((index, broker): (usize, &RemoteBroker)) -> Option<String> {
     let key = format!("remote.brokers.{index}");
     let measured = broker.stages.as_ref();
+    let sent = measured.and_then(|measured| measured.sent_bytes);
     let parts = [
         ("Stages", measured.map(|measured| stages::times(&key, measured))),
         ("CPU per core", measured.map(|measured| stages::cores(&key, measured))),
+        ("Bytes sent", sent.map(|sent| stages::sends(&format!("{key}.stages"), sent))),
         (
             "Disk",
             broker

@@ -1,10 +1,11 @@
-//! Renders the broker's internal metrics: stage latencies, flush sizes and CPU use per core.
+//! Renders the broker's internal metrics: stage latencies, flush sizes, CPU use per core and bytes sent.
 
 use std::fmt::Write;
 
 use super::html::{escaped, figure};
 use super::spread::{Spread, latency, spreads};
 use crate::report::json::{Percentiles, RunReport};
+use crate::report::sent_bytes::SentBytes;
 use crate::report::stages::{BrokerStages, CoreBusy, StageTime, core_balance};
 use crate::report::units;
 
@@ -13,7 +14,7 @@ const STAGES_SHOWN_MAX: usize = 40;
 /// Maximum number of cores to show.
 const CORES_SHOWN_MAX: usize = 128;
 
-/// Renders the stage and CPU sections. Empty if the metrics of the local brokers are unavailable.
+/// Renders the sections on stages, CPU and bytes sent. Empty if the metrics of the local brokers are unavailable.
 pub(super) fn stages(document: &RunReport) -> String {
     let single = document.broker.stages.as_ref();
     let mut load = single.map(|stages| core_table("broker.stages", &stages.cores)).unwrap_or_default();
@@ -22,11 +23,37 @@ pub(super) fn stages(document: &RunReport) -> String {
         let _ = write!(load, "<h3>Broker {}</h3>\n{table}", node.id);
     }
     let times = single.map(|stages| times("broker", stages)).unwrap_or_default();
-    [("Stages in the broker", times), ("CPU per core", with_core_legend(load))]
-        .into_iter()
-        .filter(|(_, body)| !body.is_empty())
-        .map(|(title, body)| format!("<section>\n<h2>{title}</h2>\n{body}</section>\n"))
-        .collect()
+    [
+        ("Stages in the broker", times),
+        ("CPU per core", with_core_legend(load)),
+        ("Bytes sent", local_sends(document)),
+    ]
+    .into_iter()
+    .filter(|(_, body)| !body.is_empty())
+    .map(|(title, body)| format!("<section>\n<h2>{title}</h2>\n{body}</section>\n"))
+    .collect()
+}
+
+fn local_sends(document: &RunReport) -> String {
+    let mut out = String::new();
+    if let Some(sent) = document.broker.stages.as_ref().and_then(|stages| stages.sent_bytes) {
+        out.push_str(&sends("broker.stages", sent));
+    }
+
+    for (index, node) in document.broker.nodes.iter().enumerate() {
+        let Some(sent) = node.sent_bytes else { continue };
+        let _ = write!(out, "<h3>Broker {}</h3>\n{}", node.id, sends(&format!("broker.nodes.{index}"), sent));
+    }
+    out
+}
+
+/// Renders the `sent_bytes` of the object whose key in `report.json` is `parent`.
+pub(super) fn sends(parent: &str, sent: SentBytes) -> String {
+    let parts = sent.parts().map(|(key, label, bytes)| {
+        let shown = figure(&format!("{parent}.sent_bytes.{key}"), bytes, &units::bytes(bytes));
+        format!("{shown} {label}")
+    });
+    format!("<p class=\"lead\">To clients and other brokers: {}</p>\n", parts.join(" · "))
 }
 
 /// The stage latencies of the broker whose key in `report.json` is `broker`.
