@@ -23,6 +23,7 @@ DISKS = [
     ("xfs", "hidden write cache"),
 ]
 MANY_SHARDS = 96
+FAILED_PRECONDITION = 3
 INVALID_RUN = 6
 
 
@@ -36,6 +37,28 @@ def benchmark(guest):
     result = json.loads(guest.run("tr -d ' \\n' <run/report.json"))["check"]
     assert result["verdict"] == "passed" and result["read"] > 0, result
     print(f"  {result['read']} records verified")
+
+
+def reread(guest, huge_pages):
+    """Rereads cached records on loopback. They must be spliced, unless transparent huge pages are off."""
+    guest.run(f"echo {huge_pages} >/sys/kernel/mm/transparent_hugepage/enabled")
+    # The records exceed the buffer pool, so most of them are read from the cache.
+    guest.run(
+        "as_user 2000 ringlog bench --workload fetch-hot --preload 32MiB --warmup 200ms --duration 1s"
+        f" --set memory.pool_bytes={16 << 20} --set server.ring=io_uring --data bench --out reread-{huge_pages}",
+        accepted=(0, INVALID_RUN),
+    )
+    report = json.loads(guest.run(f"tr -d ' \\n' <reread-{huge_pages}/report.json"))
+    assert report["check"]["verdict"] == "passed" and report["check"]["read"] > 0, report["check"]
+
+    can_splice = huge_pages != "never"
+    sent = report["broker"]["stages"]["sent_bytes"]
+    print(f"  bytes sent: {sent}")
+    same("whether bytes were spliced", sent["spliced"] > 0, can_splice)
+
+    findings = json.loads(guest.run("as_user 2000 ringlog doctor --json 2>/dev/null", accepted=(0, FAILED_PRECONDITION)))["findings"]
+    finding = next(finding for finding in findings if finding["condition"] == "spliced fetches")
+    same(f"the verdict in {finding}", finding["passed"], can_splice)
 
 
 def many_shards(guest, index):
@@ -68,6 +91,9 @@ def check_kernel(name, arguments):
     checks = {f"power cut on {cut.name}": cut.verify for cut in cuts} | {"unprivileged benchmark": benchmark}
     if name == "newer":
         checks[f"{MANY_SHARDS} shards with 8 MiB of locked memory"] = partial(many_shards, index=len(cuts))
+    # These change a setting of the guest, so they come last.
+    for huge_pages in ("madvise", "never"):
+        checks[f"reread with transparent huge pages set to {huge_pages}"] = partial(reread, huge_pages=huge_pages)
     results = []
     with Guest(kernel, scratch, [(cut.image.name, cut.write_cache) for cut in cuts], brokers=len(cuts) + 1) as guest:
         for title, run in checks.items():
