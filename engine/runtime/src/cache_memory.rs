@@ -13,10 +13,14 @@ use crate::cache_budget::{CacheBudget, CacheShare};
 use crate::cache_slab::{FilledSlab, FreshSlab, SplicedSlab, UnusedSlab};
 use crate::cache_supplier::Supplier;
 use crate::memory::Memory;
+use crate::ring::IoCounter;
 
 /// The most fresh slabs that are kept for writes and reads that have not been announced. 64 MiB last for 60 ms at
 /// 1 GB/s, in case the supplier has to wait for a CPU. A smaller cache keeps at most its own size.
 const SPARE_SLABS_MAX: usize = (64 << 20) / SLAB_BYTES;
+
+/// While the system has no huge pages, a busy cache asks for one after this many slabs, which adds little to their cost.
+const HUGE_PAGE_RETRY_SLABS: usize = 256;
 
 /// A slab that has buffers. Dropping it returns it to the stock.
 #[derive(Debug)]
@@ -72,6 +76,8 @@ pub(crate) struct CacheMemory {
     packers: [RefCell<SlabPacker<UsedSlab>>; 2],
     /// The bytes requested recently. Each tick forgets a quarter, so a steady load gives about four ticks' worth.
     recent_bytes: Cell<usize>,
+    /// The number of slabs with small pages that were used since one was last sent for renewal.
+    small_slabs_used: Cell<usize>,
 }
 
 impl CacheMemory {
@@ -83,6 +89,7 @@ impl CacheMemory {
             stock: Rc::default(),
             packers: Default::default(),
             recent_bytes: Cell::new(0),
+            small_slabs_used: Cell::new(0),
         }
     }
 
@@ -110,7 +117,7 @@ impl CacheMemory {
     /// See [`base::io::Disk::take_cache_buffer`].
     pub(crate) fn take(&self, purpose: CacheUse, len: usize) -> Option<Memory> {
         self.recent_bytes.update(|bytes| bytes + len);
-        let fresh = if self.needs_slab(purpose) { Some(self.take_slab()?) } else { None };
+        let fresh = if self.needs_slab(purpose) { Some(self.take_slab(purpose)?) } else { None };
 
         let taken = self.packers[purpose as usize].borrow_mut().take(len, SLAB_BYTES, || fresh);
         let (slab, place) = taken?;
@@ -120,14 +127,35 @@ impl CacheMemory {
         Some(Memory::from_cache(slab, place))
     }
 
-    fn take_slab(&self) -> Option<UsedSlab> {
+    fn take_slab(&self, purpose: CacheUse) -> Option<UsedSlab> {
         self.restock(self.spare_slabs());
         if self.allowed_slabs() == 0 {
             return None;
         }
 
-        let slab = self.stock.borrow_mut().fresh.pop()?.fill(self.budget.splices());
-        Some(UsedSlab { slab: Some(slab), stock: Rc::clone(&self.stock) })
+        let slab = self.stock.borrow_mut().fresh.pop()?;
+        if !slab.is_huge_page() {
+            self.retry_huge_page();
+        }
+        Some(UsedSlab {
+            slab: Some(slab.fill(purpose, self.budget.splices())),
+            stock: Rc::clone(&self.stock),
+        })
+    }
+
+    /// Renews a spare slab with small pages. Such slabs are never spliced, so they would otherwise stay as they are, and
+    /// each moment of fragmentation would add more.
+    fn retry_huge_page(&self) {
+        self.small_slabs_used.update(|slabs| slabs + 1);
+        if !self.supplier.gets_huge_pages() && self.small_slabs_used.get() < HUGE_PAGE_RETRY_SLABS {
+            return;
+        }
+
+        let fresh = &mut self.stock.borrow_mut().fresh;
+        if let Some(index) = fresh.iter().position(|slab| !slab.is_huge_page()) {
+            self.supplier.renew(UnusedSlab::Fresh(fresh.swap_remove(index)));
+            self.small_slabs_used.set(0);
+        }
     }
 
     /// See [`base::io::Disk::resize_cache`].
@@ -184,7 +212,8 @@ impl CacheMemory {
         while stock.fresh.len() + supplier.renewing() < wanted
             && let Some(slab) = stock.spliced.pop()
         {
-            supplier.renew(slab);
+            IoCounter::SlabRenewals.add(1);
+            supplier.renew(UnusedSlab::Spliced(slab));
         }
         while stock.len() + supplier.renewing() + supplier.ordered() < wanted && supplier.order() {}
     }

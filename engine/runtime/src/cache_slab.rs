@@ -11,7 +11,7 @@
 use std::ptr::{NonNull, with_exposed_provenance_mut};
 use std::sync::Arc;
 
-use base::io::{BLOCK, SLAB_BYTES, SlabPages, SpliceBudget};
+use base::io::{BLOCK, CacheUse, SLAB_BYTES, SlabPages, SpliceBudget};
 
 use crate::huge_pages;
 
@@ -61,17 +61,29 @@ pub(crate) enum UnusedSlab {
     Spliced(SplicedSlab),
 }
 
+/// Maps empty memory that prefers huge pages. With a `start`, it replaces the mapping there.
+///
+/// # Safety
+/// Nothing may refer to the memory that is replaced.
+unsafe fn map(start: Option<usize>, bytes: usize) -> Option<*mut libc::c_void> {
+    let access = libc::PROT_READ | libc::PROT_WRITE;
+    let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | start.map_or(0, |_| libc::MAP_FIXED);
+    // SAFETY: the mapping is private, and replaces only what the caller has given up.
+    let mapping =
+        unsafe { libc::mmap(with_exposed_provenance_mut(start.unwrap_or(0)), bytes, access, flags, -1, 0) };
+    if mapping == libc::MAP_FAILED {
+        return None;
+    }
+
+    // SAFETY: the hint does not change the contents. If the kernel rejects it, the slabs get small pages.
+    unsafe { libc::madvise(mapping, bytes, libc::MADV_HUGEPAGE) };
+    Some(mapping)
+}
+
 /// Maps more address space. The result is empty if the system refuses.
 pub(crate) fn map_slabs() -> Vec<VacantSlab> {
-    let access = libc::PROT_READ | libc::PROT_WRITE;
-    let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
-    // SAFETY: this creates a new private mapping at an address that the kernel chooses.
-    let mapping = unsafe { libc::mmap(std::ptr::null_mut(), MAPPING_BYTES, access, flags, -1, 0) };
-    if mapping == libc::MAP_FAILED {
-        return Vec::new();
-    }
-    // SAFETY: the hint does not change the contents. If the kernel rejects it, the slabs get small pages.
-    unsafe { libc::madvise(mapping, MAPPING_BYTES, libc::MADV_HUGEPAGE) };
+    // SAFETY: nothing is replaced.
+    let Some(mapping) = (unsafe { map(None, MAPPING_BYTES) }) else { return Vec::new() };
 
     let arena = Arc::new(Arena(mapping.expose_provenance()));
     let first = arena.0.next_multiple_of(SLAB_BYTES);
@@ -118,14 +130,9 @@ impl FreshSlab {
         self.is_huge_page
     }
 
-    #[cfg(test)]
-    pub(crate) fn assume_spliced(self) -> SplicedSlab {
-        SplicedSlab(self.address)
-    }
-
     /// Only a huge page may be spliced, because replacing small pages costs more than copying them.
-    pub(crate) fn fill(self, budget: &Arc<SpliceBudget>) -> FilledSlab {
-        let pages = SlabPages::new(self.is_huge_page.then(|| Arc::clone(budget)));
+    pub(crate) fn fill(self, purpose: CacheUse, budget: &Arc<SpliceBudget>) -> FilledSlab {
+        let pages = SlabPages::new(purpose, self.is_huge_page.then(|| Arc::clone(budget)));
         FilledSlab { slab: self, pages }
     }
 }
@@ -151,7 +158,17 @@ impl FilledSlab {
 impl UnusedSlab {
     /// Gives up the slab's pages.
     pub(crate) fn discard(self) -> VacantSlab {
-        let (UnusedSlab::Fresh(FreshSlab { address, .. }) | UnusedSlab::Spliced(SplicedSlab(address))) = self;
+        let address = match self {
+            // Before Linux 6.14, `MADV_DONTNEED` keeps the table of the small pages, which rules out a huge page.
+            UnusedSlab::Fresh(FreshSlab { address, is_huge_page: false }) => {
+                // SAFETY: the range is one slab, which has no buffers.
+                unsafe { map(Some(address.start), SLAB_BYTES) };
+                address
+            }
+            UnusedSlab::Fresh(FreshSlab { address, .. }) | UnusedSlab::Spliced(SplicedSlab(address)) => {
+                address
+            }
+        };
 
         // SAFETY: the range is one slab, which has no buffers.
         let result = unsafe {

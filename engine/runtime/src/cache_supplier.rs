@@ -17,8 +17,7 @@ use rustix::time::ClockId;
 
 use crate::cache_budget::CacheBudget;
 use crate::cache_pacer::cpu_time;
-use crate::cache_slab::{FreshSlab, SplicedSlab, UnusedSlab, VacantSlab, map_slabs};
-use crate::ring::IoCounter;
+use crate::cache_slab::{FreshSlab, UnusedSlab, VacantSlab, map_slabs};
 
 enum Request {
     /// Make one more slab resident.
@@ -26,7 +25,7 @@ enum Request {
     /// Drop the orders that have not been filled.
     Cancel,
     /// Give a slab new pages.
-    Renew(SplicedSlab),
+    Renew(UnusedSlab),
     /// Return a slab's pages to the system.
     Release(UnusedSlab),
 }
@@ -47,6 +46,8 @@ pub(crate) struct Supplier {
     thread: OnceCell<(Sender<Request>, Receiver<Delivery>)>,
     ordered: Cell<usize>,
     renewing: Cell<usize>,
+    /// Whether the latest slab that was delivered is a huge page.
+    gets_huge_pages: Cell<bool>,
     /// Set after a failure, so that every write does not repeat the attempt.
     is_paused: Cell<bool>,
 }
@@ -58,6 +59,7 @@ impl Supplier {
             thread: OnceCell::new(),
             ordered: Cell::new(0),
             renewing: Cell::new(0),
+            gets_huge_pages: Cell::new(false),
             is_paused: Cell::new(false),
         }
     }
@@ -70,6 +72,10 @@ impl Supplier {
     /// Returns the number of slabs that were sent for renewal but not accepted yet.
     pub(crate) fn renewing(&self) -> usize {
         self.renewing.get()
+    }
+
+    pub(crate) fn gets_huge_pages(&self) -> bool {
+        self.gets_huge_pages.get()
     }
 
     /// Orders a slab. Returns false if that is not possible now.
@@ -101,8 +107,7 @@ impl Supplier {
         self.is_paused.set(false);
     }
 
-    pub(crate) fn renew(&self, slab: SplicedSlab) {
-        IoCounter::SlabRenewals.add(1);
+    pub(crate) fn renew(&self, slab: UnusedSlab) {
         let is_sent = self.send(Request::Renew(slab));
         self.renewing.update(|renewing| renewing + usize::from(is_sent));
     }
@@ -115,6 +120,10 @@ impl Supplier {
     pub(crate) fn accept(&self, fresh: &mut Vec<FreshSlab>) {
         let Some((_, deliveries)) = self.thread.get() else { return };
         for delivery in deliveries.try_iter() {
+            if let Delivery::Filled(slab) | Delivery::Renewed(slab) = &delivery {
+                self.gets_huge_pages.set(slab.is_huge_page());
+            }
+
             match delivery {
                 Delivery::Filled(slab) => {
                     self.ordered.update(|ordered| ordered - 1);
@@ -170,7 +179,7 @@ fn serve(budget: &CacheBudget, inbox: &Receiver<Request>, outbox: &Sender<Delive
             Ok(Request::Order) => orders += 1,
             Ok(Request::Cancel) => deliver(Delivery::Cancelled(std::mem::take(&mut orders))),
             Ok(Request::Renew(slab)) => {
-                deliver(Delivery::Renewed(UnusedSlab::Spliced(slab).discard().populate()));
+                deliver(Delivery::Renewed(slab.discard().populate()));
             }
             Ok(Request::Release(slab)) => {
                 vacant.push(slab.discard());
@@ -241,7 +250,7 @@ mod tests {
         let Ok(Delivery::Filled(slab)) = deliveries.recv() else { panic!("the first order is not paced") };
         assert_eq!(budget.used(), SLAB_BYTES);
 
-        requests.send(Request::Renew(slab.assume_spliced())).unwrap();
+        requests.send(Request::Renew(UnusedSlab::Fresh(slab))).unwrap();
         let Ok(Delivery::Renewed(slab)) = deliveries.recv() else { panic!("an order came first") };
 
         requests.send(Request::Release(UnusedSlab::Fresh(slab))).unwrap();

@@ -90,8 +90,8 @@ pub struct ExecutorSettings {
     pub busy_poll: Duration,
     /// When the executor's connections use zero-copy sends.
     pub zero_copy: ZeroCopyMode,
-    /// The locked memory that the executor's zero-copy sends can count on. See [`RingPlan`].
-    pub locked_send_bytes: usize,
+    /// The locked memory that the zero-copy sends of all executors share, if it is limited. See [`RingPlan`].
+    pub locked_send_bytes: Option<usize>,
     /// The I/O backend. The default depends on what the kernel supports.
     pub ring: RingKind,
     /// The size of the submission queue. See [`RingPlan`].
@@ -108,7 +108,7 @@ impl Default for ExecutorSettings {
             pool_bytes: 32 * 1024 * 1024,
             busy_poll: Duration::ZERO,
             zero_copy: ZeroCopyMode::Auto,
-            locked_send_bytes: usize::MAX,
+            locked_send_bytes: None,
             ring: RingKind::of_kernel(),
             ring_entries: ENTRIES_MAX,
             registers_pool: true,

@@ -82,10 +82,11 @@ impl RingPlan {
         self.ring_bytes(ENTRIES_MIN).max(MEMLOCK_MIN)
     }
 
-    /// Returns each executor's part of the locked memory that is left for zero-copy sends.
+    /// Returns the locked memory that the rings and pools leave for zero-copy sends, if it is limited.
     #[must_use]
-    pub fn send_bytes_per_executor(self) -> usize {
-        self.limit.map_or(usize::MAX, |limit| (limit / LIMIT_SHARES) as usize / self.executors.max(1))
+    pub fn send_bytes(self) -> Option<usize> {
+        let taken = if self.registers_pools { self.bytes_wanted() } else { self.ring_bytes(self.entries) };
+        self.limit.map(|limit| limit.saturating_sub(taken) as usize)
     }
 
     /// Returns the locked memory for rings of full size and registered pools.

@@ -157,7 +157,7 @@ impl Conn {
 
     /// Closes the connection and frees its responses without waiting for the client.
     pub(super) fn close_now(&self, reason: CloseReason) {
-        self.socket.tcp().reset_if_pinned();
+        self.socket.tcp().reset_if_holding();
         self.close_gracefully(reason);
     }
 

@@ -27,7 +27,7 @@ pub(super) fn prepare(config: &Config, memory: &MemoryPlan, cpus: &[Cpu]) -> Res
             pool_bytes: memory.per_shard(memory.pool),
             busy_poll: config.busy_poll,
             zero_copy: config.zero_copy,
-            locked_send_bytes: plan.send_bytes_per_executor(),
+            locked_send_bytes: plan.send_bytes(),
             ring,
             ring_entries: plan.entries,
             registers_pool: plan.registers_pools,

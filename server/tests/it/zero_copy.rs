@@ -7,13 +7,14 @@ use std::os::unix::net::UnixStream;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
-use base::io::{Address, Link, Network, Pieces};
+use base::io::{Address, Link, Network, Piece, Pieces};
 use futures_util::FutureExt;
 use futures_util::future::join;
 use runtime::executor::{
     ExecutorSettings, IoCounter, RingKind, StartError, ZeroCopyMode, ring_kind, sleep, start,
     zero_copy_pinned_bytes,
 };
+use runtime::send::Offer;
 use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_size};
 use server::net::socket::{RingSocket, Socket, bind};
 use server::peer::{PeerLink, PeerNetwork};
@@ -37,8 +38,8 @@ impl Payload {
 }
 
 impl Pieces for Payload {
-    fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
-        self.0.chunks(self.0.len().div_ceil(3)).collect()
+    fn pieces(&self) -> SmallVec<[Piece<'_>; 32]> {
+        self.0.chunks(self.0.len().div_ceil(3)).map(Piece::from).collect()
     }
 }
 
@@ -67,8 +68,12 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
 
 /// Returns a sender, and a reader whose receive buffer is smaller than one send.
 fn connect() -> (RingSocket, TcpStream) {
+    connect_with_buffer(SEND_BYTES / 4)
+}
+
+fn connect_with_buffer(receive_bytes: usize) -> (RingSocket, TcpStream) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    set_socket_recv_buffer_size(&listener, SEND_BYTES / 4).unwrap();
+    set_socket_recv_buffer_size(&listener, receive_bytes).unwrap();
     let sender = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     set_socket_send_buffer_size(&sender, POOL_BYTES).unwrap();
     let (reader, _) = listener.accept().unwrap();
@@ -76,11 +81,15 @@ fn connect() -> (RingSocket, TcpStream) {
     (RingSocket::adopt(sender.into()), reader)
 }
 
+fn offer(bytes_max: usize) -> Offer {
+    Offer { bytes_max, may_pin: true }
+}
+
 /// Tries one zero-copy send, and returns a handle that shows whether its buffer is still alive.
 fn send(socket: &RingSocket) -> Option<Weak<Vec<u8>>> {
     let payload = Payload::new(SEND_BYTES);
     let buffer = Rc::downgrade(&payload.0);
-    assert_eq!(socket.try_send_zero_copy(SEND_BYTES, || payload)?, SEND_BYTES);
+    assert_eq!(socket.try_send_zero_copy(offer(SEND_BYTES), || payload)?, SEND_BYTES);
     Some(buffer)
 }
 
@@ -115,29 +124,34 @@ fn a_zero_copy_buffer_is_pinned_until_delivery_even_after_close() {
 #[test]
 fn a_connection_that_finds_memory_short_pins_less() {
     forced(|| async {
-        let [first, second, (socket, _reader)] = [connect(), connect(), connect()];
-        while send(&first.0).or_else(|| send(&second.0)).is_some() {}
-        assert!((0..3).all(|_| send(&socket).is_none()));
-        drop((first, second));
+        let (socket, mut reader) = connect();
+        let sends = std::iter::from_fn(|| send(&socket)).count();
+        assert!((0..2).all(|_| send(&socket).is_none()));
+        (0..sends).for_each(|_| receive(&mut reader));
         until("the buffers are released", || zero_copy_pinned_bytes() == 0).await;
 
-        let offer = || socket.try_send_zero_copy(POOL_BYTES, || Payload::new(POOL_BYTES));
-        assert_eq!(offer(), Some(SEND_BYTES / 2));
-        while offer().is_some() {}
+        let send_all = || socket.try_send_zero_copy(offer(POOL_BYTES), || Payload::new(POOL_BYTES));
+        assert_eq!(send_all(), Some(SEND_BYTES / 2));
+        while send_all().is_some() {}
         assert!(zero_copy_pinned_bytes() < 3 * SEND_BYTES, "the socket accepts few unsent bytes");
     });
 }
 
 #[test]
-fn memory_pinned_by_stalled_readers_is_limited_per_connection_and_per_core() {
+fn stalled_readers_share_one_allowance_and_do_not_make_others_copy() {
     forced(|| async {
         let [first, second, third] = [connect(), connect(), connect()];
         let fill = |socket| std::iter::from_fn(|| send(socket)).count() * SEND_BYTES;
-        assert_eq!([&first.0, &second.0, &third.0].map(fill), [POOL_BYTES / 8, POOL_BYTES / 8, 0]);
+        assert_eq!([&first.0, &second.0, &third.0].map(fill), [POOL_BYTES / 8, 0, 0]);
         assert_eq!(IoCounter::ZeroCopyLimitHits.get(), 3);
+
+        // A new connection's receive window is at most 64 KiB.
+        let (healthy, _reader) = connect_with_buffer(POOL_BYTES);
+        let half = || Payload::new(SEND_BYTES / 2);
+        assert_eq!(healthy.try_send_zero_copy(offer(SEND_BYTES / 2), half), Some(SEND_BYTES / 2));
+
         drop(first.0);
-        until("the dropped socket's buffers are released", || zero_copy_pinned_bytes() == POOL_BYTES / 8)
-            .await;
+        until("the buffers are released", || zero_copy_pinned_bytes() == 0).await;
         assert!(send(&third.0).is_some());
     });
 }
@@ -176,7 +190,7 @@ fn zero_copy_is_not_tried_again_on_a_socket_that_rejects_it() {
         let (sender, _reader) = UnixStream::pair().unwrap();
         let (socket, payload) = (RingSocket::adopt(sender.into()), Payload::new(SEND_BYTES));
         for _ in 0..2 {
-            assert_eq!(socket.try_send_zero_copy(SEND_BYTES, || payload.clone()), None);
+            assert_eq!(socket.try_send_zero_copy(offer(SEND_BYTES), || payload.clone()), None);
         }
         assert_eq!(IoCounter::ZeroCopyUnsupported.get(), 1);
         until("the buffer is released", || Rc::strong_count(&payload.0) == 1).await;

@@ -21,3 +21,5 @@ mod relaxed;
 mod resource_limits;
 mod salvage;
 mod several_disks;
+#[path = "../../../engine/runtime/tests/common/splicing.rs"]
+mod splicing;

@@ -32,5 +32,8 @@ mod seccomp;
 mod secured_brokers;
 mod serve;
 mod serve_settings;
+mod splice;
+#[path = "../../../engine/runtime/tests/common/splicing.rs"]
+mod splicing;
 mod without_io_uring;
 mod zero_copy;

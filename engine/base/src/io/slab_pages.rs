@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use super::Piece;
+use super::{CacheUse, Piece};
 
 /// The most unread bytes that the socket buffers of both ends are assumed to hold. Linux's default limits are 4 MiB for
 /// sending and, in most versions, 6 MiB for receiving. A peer that has taken more than this is known to read.
@@ -17,6 +17,7 @@ pub const SOCKET_BUFFERS_BYTES: u64 = 10 * 1024 * 1024;
 /// The pages of one slab, from its first buffer to its last. Other cores share them while they send those buffers.
 #[derive(Debug)]
 pub struct SlabPages {
+    purpose: CacheUse,
     /// `None` if the slab is not worth splicing.
     budget: Option<Arc<SpliceBudget>>,
     is_spliced: AtomicBool,
@@ -41,8 +42,19 @@ pub struct SlabHold(Arc<SlabPages>);
 impl SlabPages {
     /// Describes unmarked pages, which may be spliced if they have a `budget`.
     #[must_use]
-    pub fn new(budget: Option<Arc<SpliceBudget>>) -> Arc<SlabPages> {
-        Arc::new(SlabPages { budget, is_spliced: AtomicBool::new(false), holds: AtomicUsize::new(0) })
+    pub fn new(purpose: CacheUse, budget: Option<Arc<SpliceBudget>>) -> Arc<SlabPages> {
+        Arc::new(SlabPages {
+            purpose,
+            budget,
+            is_spliced: AtomicBool::new(false),
+            holds: AtomicUsize::new(0),
+        })
+    }
+
+    /// Returns what the slab holds.
+    #[must_use]
+    pub fn purpose(&self) -> CacheUse {
+        self.purpose
     }
 
     /// Returns the budget that limits splicing, or `None` if the pages must be copied.

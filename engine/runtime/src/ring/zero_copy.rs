@@ -9,7 +9,7 @@
 //! waits because a limit on pinned bytes is reached.
 //!
 //! A stalled peer would pin its unacknowledged bytes indefinitely, and use up the core's limit and the locked memory. Beyond
-//! a small allowance, a core therefore pins only bytes that fit into the peer's receive window.
+//! half of either limit, a core therefore pins only bytes that fit into the peer's receive window.
 //!
 //! Linux charges all offered bytes to the user's locked memory, often 8 MiB for all processes, however few the socket
 //! accepts. A connection that finds memory short therefore halves its *step*, until all connections fit.
@@ -18,6 +18,7 @@ use std::cell::{Cell, RefCell};
 use std::io::IoSlice;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use base::Signal;
@@ -52,6 +53,9 @@ const REPORT_USAGE: u16 = 1 << 3;
 /// `IORING_NOTIF_USAGE_ZC_COPIED`, a bit in the result of a notification.
 const USAGE_COPIED: i32 = 1 << 31;
 
+/// The pinned bytes of all cores that have a limit on locked memory.
+static LOCKED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
 /// When an executor's connections use zero-copy sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ZeroCopyMode {
@@ -68,8 +72,7 @@ pub enum ZeroCopyMode {
 pub(crate) struct PinnedSends {
     mode: ZeroCopyMode,
     bytes_max: usize,
-    /// The core may pin this many bytes regardless of the peers' receive windows.
-    allowance: usize,
+    locked_bytes_max: Option<usize>,
     bytes: Cell<usize>,
     sends: RefCell<Slab<PinnedSend>>,
 }
@@ -91,16 +94,22 @@ struct ConnectionState {
 }
 
 impl PinnedSends {
-    /// `locked_bytes` is the core's part of the locked memory that is left for sends.
-    pub(crate) fn new(mode: ZeroCopyMode, pool_bytes: usize, locked_bytes: usize) -> PinnedSends {
-        let bytes_max = pool_bytes / CORE_SHARE;
+    pub(crate) fn new(mode: ZeroCopyMode, pool_bytes: usize, locked_bytes_max: Option<usize>) -> PinnedSends {
         PinnedSends {
             mode,
-            bytes_max,
-            allowance: bytes_max.min(locked_bytes) / 2,
+            bytes_max: pool_bytes / CORE_SHARE,
+            locked_bytes_max,
             bytes: Cell::new(0),
             sends: RefCell::default(),
         }
+    }
+
+    /// Returns the bytes that may be pinned regardless of the peer's receive window: what is left of half of each limit.
+    fn allowance(&self) -> usize {
+        let of_core = (self.bytes_max / 2).saturating_sub(self.bytes.get());
+        let of_process =
+            self.locked_bytes_max.map(|limit| (limit / 2).saturating_sub(LOCKED_BYTES.load(Relaxed)));
+        of_core.min(of_process.unwrap_or(usize::MAX))
     }
 
     fn has_capacity(&self, connection: &ConnectionState) -> bool {
@@ -109,6 +118,9 @@ impl PinnedSends {
 
     fn pin(&self, send: PinnedSend) {
         self.bytes.update(|bytes| bytes + send.bytes);
+        if self.locked_bytes_max.is_some() {
+            LOCKED_BYTES.fetch_add(send.bytes, Relaxed);
+        }
         send.connection.pinned_bytes.update(|bytes| bytes + send.bytes);
         self.sends.borrow_mut().insert(send);
     }
@@ -119,6 +131,9 @@ impl PinnedSends {
         let send = self.sends.borrow_mut().remove(slot);
         let connection = &send.connection;
         self.bytes.update(|bytes| bytes - send.bytes);
+        if self.locked_bytes_max.is_some() {
+            LOCKED_BYTES.fetch_sub(send.bytes, Relaxed);
+        }
         connection.pinned_bytes.update(|bytes| bytes - send.bytes);
         if send.bytes > 0 && usage & USAGE_COPIED != 0 {
             IoCounter::ZeroCopyBytesCopied.add(send.bytes);
@@ -184,7 +199,7 @@ impl ZeroCopySender {
             return None;
         }
 
-        let mut bytes_max = pinned.allowance.saturating_sub(pinned.bytes.get());
+        let mut bytes_max = pinned.allowance();
         if bytes_max < self.step.get() + SEND_BYTES_MIN {
             bytes_max = bytes_max.max(window_space(socket));
         }
@@ -299,12 +314,9 @@ impl ZeroCopySender {
         }
     }
 
-    /// Resets the connection if it has pinned zero-copy buffers, which makes the kernel discard the unacknowledged
-    /// data. After an ordinary close, a peer that does not read could keep the buffers pinned.
-    pub fn reset_if_pinned(&self, socket: BorrowedFd<'_>) {
-        if !self.is_pinned() {
-            return;
-        }
+    /// Resets the connection, which makes the kernel discard the unacknowledged data. After an ordinary close, a peer that
+    /// does not read could keep the buffers pinned.
+    pub fn reset(&self, socket: BorrowedFd<'_>) {
         // Prefer disconnecting, which takes effect at once. A zero linger time resets the connection only when the
         // descriptor is closed.
         if rustix::net::connect_unspec(socket).is_err() {

@@ -23,11 +23,11 @@ use std::io;
 use std::os::fd::BorrowedFd;
 use std::rc::Rc;
 
-use base::io::Pieces;
+use base::io::{Pieces, SOCKET_BUFFERS_BYTES};
 
 use self::held_slabs::HeldSlabs;
 use self::pipe::Pipe;
-use self::plan::{BYTES_PER_SLAB_MIN, SplicePlan};
+use self::plan::{BYTES_PER_SLAB_MIN, spliceable_prefix};
 pub use self::socket_state::{round_trip_time, unacknowledged_bytes};
 use crate::cache_slab::map_slabs;
 use crate::fairness::SEND_STEP_BYTES;
@@ -71,7 +71,8 @@ pub fn probe_splice() -> Result<(), SpliceUnavailable> {
 
 /// Lets this thread splice, if the kernel allows it.
 pub(crate) fn enable_splicing() {
-    PIPE.set(Pipe::open().ok());
+    let pipe = Pipe::open().inspect_err(|obstacle| tracing::debug!(?obstacle, "sends are not spliced"));
+    PIPE.set(pipe.ok());
 }
 
 /// The bytes that are ready for a socket.
@@ -128,15 +129,15 @@ impl Sender {
         let pieces = buffers.pieces();
         let mut held = self.held.borrow_mut();
         held.release_read(position);
-        let plan = SplicePlan::new(&pieces, &held, position)?;
+        let prefix = spliceable_prefix(&pieces, &held, position)?;
 
         let bytes = PIPE.with_borrow_mut(|slot| {
-            let (pipe, bytes) = slot.take()?.send(socket, plan.pieces);
+            let (pipe, bytes) = slot.take()?.send(socket, prefix);
             *slot = pipe;
             (bytes > 0).then_some(bytes)
         })?;
 
-        held.hold(&plan.slabs, position + bytes as u64);
+        held.hold(prefix, position, bytes);
         IoCounter::ZeroCopyBytes.add(bytes);
         IoCounter::ZeroCopyBytesSpliced.add(bytes);
         Some(bytes)
@@ -147,8 +148,19 @@ impl Sender {
     #[inline]
     pub fn note_received(&self, socket: BorrowedFd<'_>, position: u64) {
         let mut held = self.held.borrow_mut();
-        if held.count() > 0 {
+
+        // A peer that has taken less may be sending requests without reading any response.
+        if held.count() > 0 && position > SOCKET_BUFFERS_BYTES {
             held.release_until(position.saturating_sub(unacknowledged_bytes(socket) as u64));
+        }
+    }
+
+    /// Resets the connection if its unsent bytes keep buffers or slabs in use, which they would otherwise do long after
+    /// the socket was closed.
+    pub fn reset_if_holding(&self, socket: BorrowedFd<'_>) {
+        if self.zero_copy.is_pinned() || (self.held.borrow().count() > 0 && unacknowledged_bytes(socket) > 0)
+        {
+            self.zero_copy.reset(socket);
         }
     }
 

@@ -9,7 +9,8 @@ use super::SPLICE_STEP_BYTES;
 use super::held_slabs::HeldSlabs;
 use crate::ring::IoCounter;
 
-/// A send that uses less of its slabs on average is copied, because a stalled socket keeps whole slabs allocated.
+/// A smaller send is copied. So is one that has less for each slab that it would be the first to splice, because such a slab
+/// must be renewed.
 pub(super) const BYTES_PER_SLAB_MIN: usize = 64 * 1024;
 
 /// A send with smaller pieces on average is copied, because each piece takes one of a packet's few fragments.
@@ -18,45 +19,40 @@ const PIECE_BYTES_MIN: usize = 8 * 1024;
 /// The most bytes outside slabs, such as response headers, that a spliced send copies.
 pub(super) const COPIED_BYTES_MAX: usize = 16 * 1024;
 
-/// A prefix of a send that may be spliced.
-pub(super) struct SplicePlan<'a> {
-    pub(super) pieces: &'a [Piece<'a>],
-    pub(super) slabs: SmallVec<[&'a Arc<SlabPages>; 16]>,
-}
+/// Returns the longest prefix of `pieces` within the limits, or `None` if that is cheaper to copy. The socket has accepted
+/// `position` bytes.
+pub(super) fn spliceable_prefix<'a>(
+    pieces: &'a [Piece<'a>],
+    held: &HeldSlabs,
+    position: u64,
+) -> Option<&'a [Piece<'a>]> {
+    let mut slabs: SmallVec<[&Arc<SlabPages>; 16]> = SmallVec::new();
+    let mut new_slabs = 0;
+    let mut spliced = 0;
+    let mut copied = 0;
+    let mut count = 0;
 
-impl<'a> SplicePlan<'a> {
-    /// Returns the longest prefix of `pieces` within the limits, or `None` if that is cheaper to copy. The socket has
-    /// accepted `position` bytes.
-    pub(super) fn new(pieces: &'a [Piece<'a>], held: &HeldSlabs, position: u64) -> Option<SplicePlan<'a>> {
-        let mut plan = SplicePlan { pieces: &[], slabs: SmallVec::new() };
-        let mut spliced = 0;
-        let mut copied = 0;
-        let mut new_slabs = 0;
-
-        for piece in pieces {
-            let budget = piece.slab().and_then(|slab| slab.splice_budget());
-            match piece.slab().zip(budget) {
-                None if copied + piece.len() > COPIED_BYTES_MAX => break,
-                None => copied += piece.len(),
-                Some(_) if spliced >= SPLICE_STEP_BYTES => break,
-                Some((slab, _)) if plan.slabs.iter().any(|other| Arc::ptr_eq(other, slab)) => {
-                    spliced += piece.len()
+    for piece in pieces {
+        let budget = piece.slab().and_then(|slab| slab.splice_budget());
+        match piece.slab().zip(budget) {
+            None if copied + piece.len() > COPIED_BYTES_MAX => break,
+            None => copied += piece.len(),
+            Some(_) if spliced >= SPLICE_STEP_BYTES => break,
+            Some((slab, _)) if slabs.iter().any(|other| Arc::ptr_eq(other, slab)) => spliced += piece.len(),
+            Some((slab, budget)) => {
+                new_slabs += usize::from(!held.contains(slab));
+                if new_slabs > held.capacity(budget, position) {
+                    IoCounter::SpliceLimitHits.add(usize::from(spliced == 0));
+                    break;
                 }
-                Some((slab, budget)) => {
-                    new_slabs += usize::from(!held.contains(slab));
-                    if new_slabs > held.capacity(budget, position) {
-                        IoCounter::SpliceLimitHits.add(usize::from(spliced == 0));
-                        break;
-                    }
-                    plan.slabs.push(slab);
-                    spliced += piece.len();
-                }
+                slabs.push(slab);
+                spliced += piece.len();
             }
-            plan.pieces = &pieces[..=plan.pieces.len()];
         }
-
-        let bytes_min =
-            (plan.slabs.len().max(1) * BYTES_PER_SLAB_MIN).max(plan.pieces.len() * PIECE_BYTES_MIN);
-        (spliced >= bytes_min).then_some(plan)
+        count += 1;
     }
+
+    let unmarked = slabs.iter().filter(|slab| !slab.is_spliced()).count();
+    let bytes_min = (unmarked.max(1) * BYTES_PER_SLAB_MIN).max(count * PIECE_BYTES_MIN);
+    (spliced >= bytes_min).then_some(&pieces[..count])
 }

@@ -8,5 +8,8 @@ mod contract;
 mod flushes;
 mod pool;
 mod readiness;
+mod splice;
+#[path = "../common/splicing.rs"]
+mod splicing;
 mod stress;
 mod time_slices;

@@ -73,7 +73,7 @@ impl CacheMemory {
         let is_ready = (used + self.renewing.get()) * faults.slab_bytes() < faults.cache_resident();
         let new_slab = || {
             let renewing = faults.cache_is_spliced.then(|| Rc::clone(&self.renewing));
-            is_ready.then(|| Slab { pages: SlabPages::new(None), renewing })
+            is_ready.then(|| Slab { pages: SlabPages::new(purpose, None), renewing })
         };
 
         let (slab, place) =

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use base::io::{BLOCK, Disk, IO_BYTES_MAX};
+use base::io::{BLOCK, Disk, SLAB_BYTES};
 use base::record::BatchHeader;
 use base::{LeaderEpoch, Offset, Site, decide};
 use metadata::config::{BacklogLimit, TopicSettings};
@@ -17,6 +17,9 @@ use storage::shard::{AppendPurpose, DeleteRecords, ScrubLimits, Shard, ShardSett
 const MIB: usize = 1 << 20;
 const POOL: usize = 4 * MIB;
 const BATCH: usize = 100_000;
+
+/// With these slabs, a cache of 8 MiB behaves like a real one of 64 MiB.
+const SMALL_SLAB_BYTES: usize = SLAB_BYTES / 8;
 
 fn topic() -> TopicSettings {
     TopicSettings { segment_bytes: 3 << 20, retention_ms: None, ..TopicSettings::default() }
@@ -104,7 +107,8 @@ fn scan_reads_each_byte_once_into_a_growing_cache() {
             let (before, mut next, mut pinned) = (rig.world.counters().bytes_read, Offset(0), 0);
             while next.0 < 350 {
                 let fetched = rig.shard.read(key(0), next, MIB / 2, true).await.expect("readable");
-                let pinnable = fetched.slices.iter().filter(|slice| rig.shard.cache().pin(slice).is_some());
+                let pinnable =
+                    fetched.slices.iter().filter(|slice| rig.shard.cache().pin(slice, true).is_some());
                 pinned += pinnable.map(|slice| slice.len()).sum::<usize>();
                 next = fetched.next;
             }
@@ -227,6 +231,7 @@ fn old_contents_of_a_reused_file_are_not_served() {
 #[test]
 fn scan_of_old_records_does_not_evict_recent_ones() {
     World::new(1).run(async |w| {
+        w.faults(|f| f.cache_slab_bytes = Some(SMALL_SLAB_BYTES));
         let rig = Rig::start(w, 8 * MIB, 2, &topic()).await;
         rig.write(0, 0..200, BATCH).await;
         rig.write(1, 0..60, BATCH).await;
@@ -260,13 +265,44 @@ fn small_writes_to_many_partitions_share_cache_memory() {
             append(&rig.world, &rig.shard, key(partition), &batch(0, 2 * BLOCK)).await;
         }
         rig.write(0, 1..2, 1).await;
-        assert_eq!(rig.disk.cache_used(), (200 * 2 * BLOCK).next_multiple_of(IO_BYTES_MAX));
+        assert_eq!(rig.disk.cache_used(), (200 * 2 * BLOCK).next_multiple_of(SLAB_BYTES));
+    });
+}
+
+#[test]
+fn a_small_full_cache_keeps_nine_tenths_of_its_size_even_if_every_slab_is_spliced() {
+    const LIMIT: usize = 64 * MIB;
+    for is_spliced in [false, true] {
+        World::new(1).run(async move |w| {
+            w.faults(|f| f.cache_is_spliced = is_spliced);
+            let rig = Rig::start(w, LIMIT, 1, &TopicSettings { segment_bytes: 1 << 30, ..topic() }).await;
+            let kept = (LIMIT / 10 * 9 / BATCH) as i64;
+            rig.write(0, 0..kept, BATCH).await;
+
+            // Each step writes less than a slab between two ticks.
+            for end in (kept + 7..kept + 200).step_by(7) {
+                rig.write(0, end - 7..end, BATCH).await;
+                rig.world.sleep(Duration::from_millis(100)).await;
+                assert_eq!(rig.read(0, end - kept..end, MIB).await, 0, "{is_spliced} at {end}");
+            }
+        });
+    }
+}
+
+#[test]
+fn writes_that_outpace_renewal_do_not_empty_the_cache() {
+    World::new(1).run(async |w| {
+        w.faults(|f| f.cache_is_spliced = true);
+        let rig = Rig::start(w, 16 * MIB, 1, &topic()).await;
+        rig.write(0, 0..400, BATCH).await;
+        assert!(rig.disk.cache_used() >= 16 * MIB - 2 * SLAB_BYTES, "{} bytes", rig.disk.cache_used());
     });
 }
 
 #[test]
 fn cache_follows_a_falling_limit_and_keeps_the_newest_records() {
     World::new(1).run(async |w| {
+        w.faults(|f| f.cache_slab_bytes = Some(SMALL_SLAB_BYTES));
         let rig = Rig::start(w, 32 * MIB, 1, &topic()).await;
         rig.write(0, 0..150, BATCH).await;
         assert!(rig.disk.cache_used() > 14 * MIB);
@@ -285,20 +321,22 @@ fn responses_hold_a_bounded_share_of_the_cache_and_none_of_the_pool() {
         let rig = Rig::start(w, 16 * MIB, 1, &topic()).await;
         rig.write(0, 0..100, BATCH).await;
         let (free, mut held) = (rig.disk.pool_free(), Vec::new());
-        for offset in 0..40 {
-            let fetched = rig.shard.read(key(0), Offset(offset), 1, true).await.expect("readable");
-            let pins: Option<Vec<_>> =
-                fetched.slices.iter().map(|slice| rig.shard.cache().pin(slice)).collect();
-            held.extend(pins.map(|pins| (pins, fetched)));
+        for (is_reading, slabs_max) in [(false, 1), (true, 2)] {
+            for offset in 0..80 {
+                let fetched = rig.shard.read(key(0), Offset(offset), 1, true).await.expect("readable");
+                let pins: Option<Vec<_>> =
+                    fetched.slices.iter().map(|slice| rig.shard.cache().pin(slice, is_reading)).collect();
+                held.extend(pins.map(|pins| (pins, fetched)));
+            }
+            let slices = held.iter().flat_map(|(_, fetched)| &fetched.slices);
+            let slabs: BTreeSet<_> = slices.map(|slice| slice.allocation()).collect();
+            assert_eq!(slabs.len(), slabs_max, "of 8 slabs");
         }
-        let slices = held.iter().flat_map(|(_, fetched)| &fetched.slices);
-        let frames: BTreeSet<_> = slices.map(|slice| SimDisk::cache_frame(slice.chunk())).collect();
-        assert!((6..=8).contains(&frames.len()), "{} frames of 64", frames.len());
-        assert!(held.len() > 12, "slices of one frame are charged once");
+        assert!(held.len() > 40, "slices of one slab are charged once");
         assert!(rig.disk.pool_free() >= free);
         rig.write(0, 100..300, BATCH).await;
         assert!(rig.disk.cache_used() <= 16 * MIB);
-        assert_eq!(rig.read(0, 180..300, MIB).await, 0);
+        assert_eq!(rig.read(0, 220..300, MIB).await, 0);
         assert_eq!(fill(&batches(&held[0].1)[0].1), 0, "evicted records stay valid");
     });
 }

@@ -125,9 +125,9 @@ impl RingSocket {
         self.sender.zero_copy().until_released().await;
     }
 
-    /// Resets the connection if zero-copy sends have pinned buffers, so that the kernel releases them.
-    pub fn reset_if_pinned(&self) {
-        self.sender.zero_copy().reset_if_pinned(self.fd());
+    /// See [`Sender::reset_if_holding`].
+    pub fn reset_if_holding(&self) {
+        self.sender.reset_if_holding(self.fd());
     }
 
     /// Returns whether zero-copy sends pin buffers until the peer acknowledges them.
@@ -211,7 +211,9 @@ impl RingSocket {
 
 impl Drop for RingSocket {
     fn drop(&mut self) {
-        self.reset_if_pinned();
+        if self.is_pinned() {
+            self.sender.zero_copy().reset(self.fd());
+        }
     }
 }
 

@@ -20,7 +20,11 @@ pub(crate) struct MemoryCgroup {
 
 impl MemoryCgroup {
     pub(crate) fn build(name: &str) -> MemoryCgroup {
-        MemoryCgroup::try_build(name).expect("this test needs root and a writable memory cgroup")
+        MemoryCgroup::with_limit(name, LIMIT)
+    }
+
+    pub(crate) fn with_limit(name: &str, limit: u64) -> MemoryCgroup {
+        MemoryCgroup::try_build(name, limit).expect("this test needs root and a writable memory cgroup")
     }
 
     pub(crate) fn for_cpu(name: &str) -> MemoryCgroup {
@@ -63,13 +67,13 @@ impl MemoryCgroup {
         Ok(MemoryCgroup { dir, is_v2 })
     }
 
-    fn try_build(name: &str) -> Result<MemoryCgroup, String> {
+    fn try_build(name: &str, limit: u64) -> Result<MemoryCgroup, String> {
         let cage = MemoryCgroup::create(name, "memory")?;
         let is_v2 = cage.is_v2;
         let file = if is_v2 { "memory.max" } else { "memory.limit_in_bytes" };
-        fs::write(cage.dir.join(file), LIMIT.to_string()).map_err(|e| format!("{file}: {e}"))?;
+        fs::write(cage.dir.join(file), limit.to_string()).map_err(|e| format!("{file}: {e}"))?;
         // Disable swap, if the machine has any, so that the limit is strict.
-        let swap = if is_v2 { ("memory.swap.max", 0) } else { ("memory.memsw.limit_in_bytes", LIMIT) };
+        let swap = if is_v2 { ("memory.swap.max", 0) } else { ("memory.memsw.limit_in_bytes", limit) };
         let _ = fs::write(cage.dir.join(swap.0), swap.1.to_string());
         Ok(cage)
     }

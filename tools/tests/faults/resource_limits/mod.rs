@@ -7,6 +7,7 @@ pub(crate) mod memory;
 mod memory_pressure;
 mod pause;
 mod seal;
+mod stalled_consumers;
 
 /// Settings of a small broker.
 pub(crate) const SMALL: [&str; 4] = [

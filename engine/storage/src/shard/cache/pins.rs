@@ -3,25 +3,38 @@
 //! Memory that a response refers to cannot be reused or returned to the system. Without a limit, stalled consumers
 //! could leave none for new records.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
-use base::io::{Disk, Slice};
+use base::io::{AsPiece, CacheUse, Disk, Slice};
+use rustc_hash::FxHashMap;
 
-use super::state::{PinnedSlabs, RecordCache};
+use super::state::RecordCache;
 
 /// Responses may hold 1/N of the cache's limit, and half of the memory that it has so far.
 const PINNED_SHARE: usize = 4;
+
+/// The number of pins on each slab, for each [`CacheUse`]. A slice keeps its whole slab in use.
+#[derive(Default, Debug)]
+pub(super) struct PinnedSlabs([RefCell<FxHashMap<usize, usize>>; 2]);
+
+impl PinnedSlabs {
+    pub(super) fn count(&self, purpose: CacheUse) -> usize {
+        self.0[purpose as usize].borrow().len()
+    }
+}
 
 /// A response's charge for one slice of cache memory, released on drop.
 #[derive(Debug)]
 pub struct CachePin {
     pinned: Rc<PinnedSlabs>,
+    purpose: CacheUse,
     slab: usize,
 }
 
 impl Drop for CachePin {
     fn drop(&mut self) {
-        let mut pinned = self.pinned.borrow_mut();
+        let mut pinned = self.pinned.0[self.purpose as usize].borrow_mut();
         match pinned.get_mut(&self.slab).expect("the pin was charged") {
             1 => drop(pinned.remove(&self.slab)),
             pins => *pins -= 1,
@@ -37,20 +50,19 @@ impl<D: Disk> RecordCache<D> {
     /// never read cannot make the others copy.
     #[must_use]
     pub fn pin(&self, slice: &Slice<D::Chunk>, is_reading: bool) -> Option<CachePin> {
-        if !D::is_cache_memory(slice.chunk()) {
-            return None;
-        }
-
+        let purpose = slice.piece().slab()?.purpose();
         let slab = slice.allocation();
-        let mut pinned = self.pinned.borrow_mut();
+        let slabs = self.pinned.count(CacheUse::Written) + self.pinned.count(CacheUse::Pages);
+        let mut pinned = self.pinned.0[purpose as usize].borrow_mut();
+
         let bytes_max = (self.env.disk.cache_limit() / PINNED_SHARE).min(self.size() / 2);
         let slabs_max = bytes_max / self.env.disk.cache_slab_bytes();
         let slabs_max = if is_reading { slabs_max } else { slabs_max.div_ceil(2) };
-        if pinned.len() + usize::from(!pinned.contains_key(&slab)) > slabs_max {
+        if slabs + usize::from(!pinned.contains_key(&slab)) > slabs_max {
             return None;
         }
 
         *pinned.entry(slab).or_default() += 1;
-        Some(CachePin { pinned: Rc::clone(&self.pinned), slab })
+        Some(CachePin { pinned: Rc::clone(&self.pinned), purpose, slab })
     }
 }

@@ -29,7 +29,7 @@ impl<D: Disk> RecordCache<D> {
         self.written.update(|written| written + positions.end.saturating_sub(positions.start) as usize);
 
         let start = positions.start;
-        while !positions.is_empty() && !buggify(Site::SkipCache) {
+        while !positions.is_empty() && self.has_memory() && !buggify(Site::SkipCache) {
             // The end of a slab can shorten a chunk. The later chunks must still match the segment's writes, which use them.
             let step = IO_BYTES_MAX - (positions.start - start) as usize % IO_BYTES_MAX;
             let wanted = step.min((positions.end - positions.start) as usize);

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use base::io::{CacheUse, Disk, IO_BYTES_MAX};
 use base::{Instant, Offset, PartitionKey, Signal};
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashSet;
 
 use super::entries::{Entries, Queue};
 use super::key::{CacheOwner, EntryKey, PageId};
+use super::pins::PinnedSlabs;
 use crate::shard::context::env::ShardEnv;
 
 /// Pages may take 1/N of the cache from written entries.
@@ -28,6 +29,9 @@ const EVICTIONS_PER_BUFFER_MAX: usize = 1024;
 /// A full cache evicts 1/N of its memory ahead of need, because a slab that was spliced takes a moment to become usable.
 const RESERVE_SHARE: usize = 32;
 
+/// This much lasts for 60 ms at 1 GB/s, in case the thread that renews slabs has to wait for a CPU.
+const RESERVE_BYTES_MAX: usize = 64 << 20;
+
 /// The most entries that one tick evicts after the limit has fallen, so that commits are not delayed for long. This
 /// frees between 32 MiB and 2 GiB.
 const EVICTIONS_PER_TICK_MAX: usize = 8192;
@@ -35,9 +39,6 @@ const EVICTIONS_PER_TICK_MAX: usize = 8192;
 /// A page that its reader has not passed after this long, or at most twice as long, is no longer kept in preference to
 /// others. Otherwise the pages of departed consumers would leave no capacity for read-ahead.
 const AWAIT_TIME: Duration = Duration::from_secs(30);
-
-/// The number of pins on each slab. A slice keeps its whole slab in use.
-pub(super) type PinnedSlabs = RefCell<FxHashMap<usize, usize>>;
 
 /// Keeps recently written and recently read bytes of a shard's files in memory.
 pub struct RecordCache<D: Disk> {
@@ -87,7 +88,11 @@ impl<D: Disk> RecordCache<D> {
             self.has_space(state, 0)
         });
         self.env.disk.resize_cache(unwritten);
-        self.env.disk.report_cache_demand(self.used(&state) + unwritten, self.written.take());
+
+        // A share below one slab is useless, so a shard that writes claims two, however little it writes.
+        let written = self.written.take();
+        let needs_min = if written > 0 { 2 * self.env.disk.cache_slab_bytes() } else { 0 };
+        self.env.disk.report_cache_demand((self.used(&state) + unwritten).max(needs_min), written);
 
         let (checked_at, serial) = state.await_check;
         if now.since(checked_at) >= AWAIT_TIME {
@@ -97,7 +102,7 @@ impl<D: Disk> RecordCache<D> {
     }
 
     /// Whether the cache may have memory of its own.
-    pub(in crate::shard) fn has_memory(&self) -> bool {
+    pub(super) fn has_memory(&self) -> bool {
         self.env.disk.cache_limit() >= self.env.disk.cache_slab_bytes()
     }
 
@@ -123,7 +128,8 @@ impl<D: Disk> RecordCache<D> {
 
     /// Returns the cache memory that pages may take from written entries. That is none if the buffer pool offers more.
     fn pages_share(&self) -> usize {
-        let share = self.size() / PAGES_SHARE;
+        let slab = self.env.disk.cache_slab_bytes();
+        let share = self.size() / PAGES_SHARE / slab * slab;
         if share >= self.pool_pages_share() { share } else { 0 }
     }
 
@@ -134,7 +140,7 @@ impl<D: Disk> RecordCache<D> {
     /// Returns the memory that is evicted ahead of need, rounded to whole slabs.
     fn reserve(&self) -> usize {
         let slab = self.env.disk.cache_slab_bytes();
-        (self.size() / RESERVE_SHARE + slab / 2) / slab * slab
+        ((self.size() / RESERVE_SHARE).min(RESERVE_BYTES_MAX) + slab / 2) / slab * slab
     }
 
     /// Takes a buffer of up to `len` bytes of cache memory, evicting entries if necessary.
@@ -186,9 +192,12 @@ impl<D: Disk> RecordCache<D> {
         })
     }
 
-    /// Returns whether pages exceed their share, once the next slab is in use for `purpose`.
+    /// Returns whether pages exceed their share, once the next slab is in use for `purpose`. Pinned slabs have a limit of
+    /// their own, so that stalled consumers do not take the share from other readers.
     fn are_pages_over_share(&self, purpose: CacheUse) -> bool {
-        let used = self.env.disk.cache_used_for(CacheUse::Pages);
+        let disk = &self.env.disk;
+        let pinned = self.pinned.count(CacheUse::Pages) * disk.cache_slab_bytes();
+        let used = disk.cache_used_for(CacheUse::Pages).saturating_sub(pinned);
         match purpose {
             CacheUse::Written => used > self.pages_share(),
             CacheUse::Pages => used >= self.pages_share(),

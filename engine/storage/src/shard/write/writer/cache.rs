@@ -16,7 +16,7 @@ const STEP_BYTES: u64 = 8 * IO_BYTES_MAX as u64;
 impl<D: Disk> SegmentWriter<D> {
     /// Replay would fill the cache with old records and delay the start. It also lacks the bytes of extents.
     fn caches_writes(&self) -> bool {
-        self.cache.has_memory() && !self.env.is_recovering() && !self.health.is_closing()
+        !self.env.is_recovering() && !self.health.is_closing()
     }
 
     /// Caching records that no consumer reads would cost a copy, and evict the records of this shard's leaders.
