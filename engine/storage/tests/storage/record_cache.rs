@@ -271,12 +271,12 @@ fn small_writes_to_many_partitions_share_cache_memory() {
 
 #[test]
 fn a_small_full_cache_keeps_nine_tenths_of_its_size_even_if_every_slab_is_spliced() {
-    const LIMIT: usize = 64 * MIB;
-    for is_spliced in [false, true] {
+    // The entries count against the limit too, so the first cache has a slab that it cannot fill.
+    for (limit, is_spliced) in [(64 * MIB, false), (65 * MIB, true)] {
         World::new(1).run(async move |w| {
             w.faults(|f| f.cache_is_spliced = is_spliced);
-            let rig = Rig::start(w, LIMIT, 1, &TopicSettings { segment_bytes: 1 << 30, ..topic() }).await;
-            let kept = (LIMIT / 10 * 9 / BATCH) as i64;
+            let rig = Rig::start(w, limit, 1, &TopicSettings { segment_bytes: 1 << 30, ..topic() }).await;
+            let kept = (limit / 10 * 9 / BATCH) as i64;
             rig.write(0, 0..kept, BATCH).await;
 
             // Each step writes less than a slab between two ticks.

@@ -79,13 +79,13 @@ fn a_thousand_stalled_consumers_neither_exhaust_memory_nor_make_a_healthy_one_co
     let before = spliced_bytes(&process);
     consume(&mut healthy, end - 3 * LAG, end - LAG);
     if can_check_splicing() {
+        until("most of the healthy consumer's records count as spliced", || {
+            spliced_bytes(&process) - before > LAG as usize * VALUE_BYTES
+        });
         assert!(
             process.metric("ringlog_splice_limit_hits_total") > 0,
             "the stalled consumers reached their limit"
         );
-        until("most of the healthy consumer's records count as spliced", || {
-            spliced_bytes(&process) - before > LAG as usize * VALUE_BYTES
-        });
     }
     assert_eq!((cage.kills(), process.ended_within(std::time::Duration::ZERO)), (0, None));
 }
