@@ -27,7 +27,7 @@ use base::io::{Pieces, SOCKET_BUFFERS_BYTES};
 
 use self::held_slabs::HeldSlabs;
 use self::pipe::Pipe;
-use self::plan::{BYTES_PER_SLAB_MIN, spliceable_prefix};
+use self::plan::{SEND_BYTES_MIN, spliceable_prefix};
 pub use self::socket_state::{round_trip_time, unacknowledged_bytes};
 use crate::cache_slab::map_slabs;
 use crate::fairness::SEND_STEP_BYTES;
@@ -113,7 +113,7 @@ impl Sender {
         buffers: impl FnOnce() -> P,
     ) -> Option<usize> {
         let may_pin = offer.may_pin && self.zero_copy.accepts(offer.bytes_max);
-        let may_splice = offer.bytes_max >= BYTES_PER_SLAB_MIN && PIPE.with_borrow(Option::is_some);
+        let may_splice = offer.bytes_max >= SEND_BYTES_MIN && PIPE.with_borrow(Option::is_some);
         if !may_pin && !may_splice {
             return None;
         }

@@ -9,9 +9,12 @@ use super::SPLICE_STEP_BYTES;
 use super::held_slabs::HeldSlabs;
 use crate::ring::IoCounter;
 
-/// A smaller send is copied. So is one that has less for each slab that it would be the first to splice, because such a slab
-/// must be renewed.
-pub(super) const BYTES_PER_SLAB_MIN: usize = 64 * 1024;
+/// A smaller send is copied. Splicing takes more system calls and packets, which on loopback cost as much as copying
+/// 128 KiB.
+pub(super) const SEND_BYTES_MIN: usize = 160 * 1024;
+
+/// A send is also copied if it has less for each slab that it would be the first to splice, which must then be renewed.
+const BYTES_PER_SLAB_MIN: usize = 64 * 1024;
 
 /// A send with smaller pieces on average is copied, because each piece takes one of a packet's few fragments.
 const PIECE_BYTES_MIN: usize = 8 * 1024;
@@ -53,6 +56,6 @@ pub(super) fn spliceable_prefix<'a>(
     }
 
     let unmarked = slabs.iter().filter(|slab| !slab.is_spliced()).count();
-    let bytes_min = (unmarked.max(1) * BYTES_PER_SLAB_MIN).max(count * PIECE_BYTES_MIN);
+    let bytes_min = SEND_BYTES_MIN.max(unmarked * BYTES_PER_SLAB_MIN).max(count * PIECE_BYTES_MIN);
     (spliced >= bytes_min).then_some(&pieces[..count])
 }

@@ -21,6 +21,7 @@ use smallvec::{SmallVec, smallvec};
 use crate::common::{on, real_dir};
 use crate::splicing::can_check_splicing;
 
+const SEND_BYTES: usize = 160 * 1024;
 const SLABS: usize = 16;
 const CHUNKS_PER_SLAB: usize = SLAB_BYTES / IO_BYTES_MAX;
 
@@ -147,7 +148,7 @@ fn bytes_that_a_full_or_reset_socket_refuses_never_reach_another_connection() {
 #[test]
 fn an_unread_header_stays_intact_while_its_buffer_and_the_pipe_are_reused() {
     with_cache(async |disk, _| {
-        let records = Slice::new(chunks(&disk, 1, 1).await.remove(0), 0, 64 * 1024);
+        let records = Slice::new(chunks(&disk, 1, 1).await.remove(0), 0, SEND_BYTES);
         let mut header = Rc::new(vec![0; 8 * 1024]);
         let (stalled, mut late_reader) = Connection::open(1 << 20);
         stalled.splice(&header, records.clone());
@@ -166,7 +167,7 @@ fn an_unread_header_stays_intact_while_its_buffer_and_the_pipe_are_reused() {
 fn a_slab_that_another_core_spliced_gets_new_pages_before_its_reuse() {
     with_cache(async |disk, _| {
         let mut cached = chunks(&disk, SLABS * CHUNKS_PER_SLAB, 1).await;
-        let lent = LentSlice::new(&Slice::new(cached[0].clone(), 0, 64 * 1024));
+        let lent = LentSlice::new(&Slice::new(cached[0].clone(), 0, SEND_BYTES));
         let borrower = start(settings(), || async {
             let (connection, peer) = Connection::open(1 << 20);
             let sent = connection.splice(&Rc::default(), Borrowed(Loan::new(vec![lent], || ())));
@@ -191,7 +192,7 @@ fn a_slab_that_another_core_spliced_gets_new_pages_before_its_reuse() {
 fn a_connection_holds_few_slabs_until_its_peer_sends_another_request() {
     with_cache(async |disk, budget| {
         let cached = chunks(&disk, 3 * CHUNKS_PER_SLAB, 1).await;
-        let part_of = |slab: usize| Slice::new(cached[slab * CHUNKS_PER_SLAB].clone(), 0, 64 * 1024);
+        let part_of = |slab: usize| Slice::new(cached[slab * CHUNKS_PER_SLAB].clone(), 0, SEND_BYTES);
         let (connection, mut peer) = Connection::open(1 << 20);
         connection.position.set(SOCKET_BUFFERS_BYTES + 1);
 

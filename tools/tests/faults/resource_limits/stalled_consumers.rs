@@ -11,13 +11,13 @@ use crate::splicing::can_check_splicing;
 
 const STALLED: i64 = 1000;
 const LIMIT: u64 = 768 << 20;
-const VALUE_BYTES: usize = 100_000;
+const VALUE_BYTES: usize = 170_000;
 
 /// The records between two stalled consumers. Their slabs would take 1 GB if each consumer could keep its own.
-const RECORDS_PER_CONSUMER: i64 = 10;
+const RECORDS_PER_CONSUMER: i64 = 6;
 
 /// The records that are old enough to have left the buffer pool.
-const LAG: i64 = 100;
+const LAG: i64 = 60;
 
 fn value(offset: i64) -> Vec<u8> {
     vec![offset as u8; VALUE_BYTES]
