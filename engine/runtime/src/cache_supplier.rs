@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use base::io::SLAB_BYTES;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
@@ -155,7 +155,7 @@ fn start(budget: Arc<CacheBudget>) -> io::Result<(Sender<Request>, Receiver<Deli
         if let Some(cpus) = cpus_near(shard_cpu) {
             let _ = sched_setaffinity(None, &cpus);
         }
-        avoid_preempting();
+        yield_to_shards();
         serve(&budget, &inbox, &outbox);
     })?;
     Ok((requests, deliveries))
@@ -208,13 +208,23 @@ fn serve(budget: &CacheBudget, inbox: &Receiver<Request>, outbox: &Sender<Delive
     }
 }
 
-/// Keeps this thread from preempting a shard when an order wakes it, because faulting in a huge page can take
-/// milliseconds on a virtual machine. Unlike a lower priority, this policy still gets its share of a saturated CPU.
-fn avoid_preempting() {
-    // SAFETY: `sched_param` consists of integers, and the policy requires a priority of 0.
-    let parameters: libc::sched_param = unsafe { std::mem::zeroed() };
+/// Keeps this thread from delaying a shard, because faulting in a huge page can take milliseconds on a virtual machine.
+///
+/// The batch policy never preempts a shard. Since Linux 6.12, a waking shard also preempts a thread that has a longer time
+/// slice. Unlike a lower priority, neither takes away this thread's share of a saturated CPU, which it needs to grow,
+/// renew and shrink the cache.
+fn yield_to_shards() {
+    /// Twice the longest default.
+    const SLICE: Duration = Duration::from_millis(6);
+
+    // SAFETY: `sched_attr` consists of integers.
+    let mut attributes: libc::sched_attr = unsafe { std::mem::zeroed() };
+    attributes.size = size_of::<libc::sched_attr>() as u32;
+    attributes.sched_policy = libc::SCHED_BATCH as u32;
+    attributes.sched_nice = rustix::process::getpriority_process(None).unwrap_or(0);
+    attributes.sched_runtime = SLICE.as_nanos() as u64;
     // SAFETY: the call changes only this thread's policy. If it is refused, the thread keeps the default policy.
-    unsafe { libc::syscall(libc::SYS_sched_setscheduler, 0, libc::SCHED_BATCH, &raw const parameters) };
+    unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
 }
 
 /// Returns the process's other CPUs on the NUMA node of `cpu`, if there are any.
@@ -236,8 +246,6 @@ fn cpus_near(cpu: usize) -> Option<CpuSet> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
