@@ -1,8 +1,7 @@
-//! Detects that a shard's appends queue for disk bandwidth.
+//! Detects that a shard's appends queue for the disk.
 //!
-//! Idle time says little, because group commit keeps even a fast disk busy with small frames. Appends that queue for
-//! quick flushes, or for the fixed latency of a network volume, do not count either. Deferring copies would slow those
-//! commits down, because the journal would have to write to new files instead of overwriting its old ones.
+//! Idle time says little, because group commit keeps even a fast disk busy with small frames. Only frames that are large
+//! or slow count.
 
 use std::time::Duration;
 
@@ -17,24 +16,15 @@ const QUEUED_FRAME_BYTES: u64 = 128 * 1024;
 /// Even a hard disk commits faster than this, unless it is throttled or busy.
 const SLOW_FRAME_TIME: Duration = Duration::from_millis(20);
 
-/// A window is congested only if large or slow frames were in flight for more than 1/N of its length.
-const QUEUED_DIVISOR: u32 = 4;
-
-/// Slow frames are ignored as outliers, unless together they take more than 1/N of the window.
-const SLOW_DIVISOR: u32 = 10;
-
-/// A write waited for bandwidth only if it took this many times as long as a write to the unloaded disk.
-const LOADED_FACTOR: u32 = 3;
+/// Waits that take more than 1/N of a window are significant.
+const WAITING_DIVISOR: u32 = 4;
 
 /// The timestamps and size of a flushed journal frame.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Commit {
     pub(super) sealed: Instant,
-    pub(super) written: Instant,
     pub(super) durable: Instant,
     pub(super) bytes: u64,
-    /// The time that a write takes while the disk has no other load.
-    pub(super) unloaded: Duration,
     /// Whether the core was seen waiting for this frame. Otherwise a long commit time may mean that the core had no CPU.
     pub(super) waited_for_disk: bool,
 }
@@ -42,10 +32,6 @@ pub(super) struct Commit {
 impl Commit {
     pub(super) fn time(&self) -> Duration {
         self.durable.since(self.sealed)
-    }
-
-    fn is_write_bound(&self) -> bool {
-        self.written.since(self.sealed) > self.durable.since(self.written).max(self.unloaded * LOADED_FACTOR)
     }
 }
 
@@ -62,10 +48,7 @@ pub(super) struct CommitWindow {
     frames: u64,
     /// Whether an append waited for a frame or for memory, which only the disk frees.
     pub(super) had_backpressure: bool,
-    /// The frames that were large or slow.
-    queued_frames: u64,
-    /// The large or slow frames that waited mainly for bandwidth.
-    write_bound_frames: u64,
+    /// The time for which large or slow frames were in flight.
     queued: Duration,
     /// The part of `queued` that is due to slow frames.
     slow: Duration,
@@ -88,8 +71,6 @@ impl CommitWindow {
             if is_slow {
                 self.slow += time;
             }
-            self.queued_frames += 1;
-            self.write_bound_frames += u64::from(commit.is_write_bound());
             self.counted_to = commit.durable;
         }
     }
@@ -100,19 +81,17 @@ impl CommitWindow {
 
     /// Whether commits were held up without completing. The window then looks idle, however long the disk's queue is.
     pub(super) fn is_stalled(&self, now: Instant, oldest_frame_age: Duration) -> bool {
-        oldest_frame_age + self.yielded > now.since(self.start) / QUEUED_DIVISOR
+        oldest_frame_age + self.yielded > now.since(self.start) / WAITING_DIVISOR
     }
 
-    /// Whether the disk made appends queue. Most frames must show it, because a noisy disk also has a few slow frames,
-    /// each followed by a large one. A queue that the scheduler itself caused says nothing about the disk.
+    /// Whether the disk made appends queue: large frames were in flight for half of the window, or an append had to wait.
+    ///
+    /// Slow frames count twice, because a throttled volume is fast between its stalls. Waits that the scheduler itself
+    /// caused say nothing about the disk.
     pub(super) fn is_congested(&self, now: Instant) -> bool {
         let length = now.since(self.start);
-        let is_queued = self.queued_frames * 2 > self.frames && self.queued > length / QUEUED_DIVISOR;
-        // A journal that writes for less than half of the time leaves enough for the copies.
-        let is_write_bound = self.write_bound_frames * 2 > self.queued_frames && self.queued > length / 2;
-        let lacks_bandwidth = self.slow > length / SLOW_DIVISOR || is_write_bound;
-        self.paced + self.yielded <= length / QUEUED_DIVISOR
-            && (self.had_backpressure || is_queued && lacks_bandwidth)
+        let is_held_back = self.paced + self.yielded > length / WAITING_DIVISOR;
+        self.queued + self.slow > length / 2 || (self.had_backpressure && !is_held_back)
     }
 }
 
@@ -120,41 +99,44 @@ impl CommitWindow {
 mod tests {
     use super::*;
 
-    /// Returns whether a window of back-to-back commits is congested. `write_us` maps a frame's number to its write
-    /// time.
-    fn is_congested(bytes: u64, write_us: impl Fn(u64) -> u64) -> bool {
-        let (mut window, mut now, mut frame) = (CommitWindow::default(), Instant(0), 0);
-        while now.since(Instant(0)) < WINDOW {
-            let written = now.after(Duration::from_micros(write_us(frame)));
-            let durable = written.after(Duration::from_micros(700));
-            let unloaded = Duration::from_micros(500);
-            window.record(&Commit { sealed: now, written, durable, bytes, unloaded, waited_for_disk: true });
-            (now, frame) = (durable, frame + 1);
+    /// Returns a window of commits with `gap_us` between them. `commit_us` maps a frame's number to its duration.
+    fn window(bytes: u64, gap_us: u64, commit_us: impl Fn(u64) -> u64) -> CommitWindow {
+        let mut window = CommitWindow::default();
+        let mut sealed = Instant(0);
+        while sealed.since(Instant(0)) < WINDOW {
+            let durable = sealed.after(Duration::from_micros(commit_us(window.frames)));
+            window.record(&Commit { sealed, durable, bytes, waited_for_disk: true });
+            sealed = durable.after(Duration::from_micros(gap_us));
         }
-        window.is_congested(now)
+        window
+    }
+
+    fn is_congested(window: &CommitWindow) -> bool {
+        window.is_congested(Instant(0).after(WINDOW))
     }
 
     #[test]
-    fn disk_is_not_congested_if_appends_only_wait_for_flushes() {
-        assert!(!is_congested(256 << 10, |_| 300));
-        assert!(!is_congested(256 << 10, |frame| if frame % 5 == 0 { 9_000 } else { 300 }));
-        assert!(!is_congested(256 << 10, |frame| if frame == 7 { 30_000 } else { 300 }));
+    fn disk_is_congested_if_large_frames_keep_it_busy_however_fast_they_are() {
+        assert!(is_congested(&window(256 << 10, 0, |_| 300)));
+        assert!(is_congested(&window(256 << 10, 0, |_| 2_000)));
+        assert!(!is_congested(&window(256 << 10, 1_000, |_| 700)), "the disk has time for the copies");
+        assert!(!is_congested(&window(16 << 10, 0, |_| 300)));
     }
 
     #[test]
-    fn disk_is_not_congested_if_writes_take_little_more_than_without_load() {
-        assert!(!is_congested(256 << 10, |_| 1_200));
+    fn disk_is_congested_by_regular_stalls_but_not_by_a_few() {
+        assert!(!is_congested(&window(16 << 10, 0, |frame| if frame % 200 == 0 { 30_000 } else { 1_000 })));
+        assert!(is_congested(&window(16 << 10, 0, |_| 25_000)));
+
+        // A volume that stalls on its bandwidth, of which the scheduler knows only the limit on operations.
+        let stalling = window(64 << 10, 1_000, |frame| if frame % 50 == 0 { 35_000 } else { 300 });
+        assert!(is_congested(&CommitWindow { paced: WINDOW / 2, ..stalling }));
     }
 
     #[test]
-    fn disk_is_not_congested_if_a_few_small_frames_stall() {
-        assert!(!is_congested(16 << 10, |frame| if frame % 50 == 0 { 40_000 } else { 300 }));
-    }
-
-    #[test]
-    fn disk_is_congested_if_journal_writes_are_slow_or_throttled() {
-        assert!(is_congested(256 << 10, |_| 2_000));
-        assert!(is_congested(256 << 10, |frame| if frame % 80 == 0 { 20_000 } else { 300 }));
-        assert!(is_congested(16 << 10, |_| 25_000));
+    fn waiting_appends_count_unless_the_scheduler_held_their_commits() {
+        let waiting = || CommitWindow { had_backpressure: true, ..CommitWindow::default() };
+        assert!(is_congested(&waiting()));
+        assert!(!is_congested(&CommitWindow { paced: WINDOW / 2, ..waiting() }));
     }
 }
