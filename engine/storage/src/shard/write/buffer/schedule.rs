@@ -37,8 +37,7 @@ impl<D: Disk> WriteBuffer<D> {
 
     /// Whether there is work for a segment worker.
     pub(in crate::shard) fn has_writes(&self) -> bool {
-        let state = self.state.borrow();
-        !state.forced.is_empty() || !state.write_due.is_empty()
+        self.state.borrow().has_writes()
     }
 
     /// Locks the partition that a worker should write next.
@@ -47,6 +46,10 @@ impl<D: Disk> WriteBuffer<D> {
         loop {
             let forced = state.forced.pop_front();
             let slot = forced.or_else(|| state.write_due.pop_front())?;
+            if !state.has_writes() {
+                state.progress.since_caught_up = 0;
+            }
+
             let Some(partition) = table.partition(slot) else { continue };
             if !partition.write_queues_mut().leave_due() && forced.is_none() {
                 continue;
@@ -107,6 +110,10 @@ impl<D: Disk> WriteBuffer<D> {
 }
 
 impl BufferState {
+    pub(super) fn has_writes(&self) -> bool {
+        !self.forced.is_empty() || !self.write_due.is_empty()
+    }
+
     fn mark_dirty<D: Disk>(&mut self, table: &mut Partitions<D>, slot: u32) {
         let Some(partition) = table.partition(slot) else { return };
         let enough = partition.tail().unwritten_bytes() >= WRITE_DUE_BYTES || buggify(Site::WriteAtOnce);

@@ -10,6 +10,7 @@ use base::{BudgetAccount, PartitionKey, SharedBudget};
 use rustc_hash::FxHashSet;
 
 use super::copies::RollCopies;
+use super::spread::AppendProgress;
 use crate::partition::hosted::Partition;
 use crate::partition::tail::TailFrames;
 use crate::shard::context::env::ShardEnv;
@@ -55,6 +56,7 @@ pub(super) struct BufferState {
     /// Partitions that a checkpoint is waiting for. They must be written up to and including frame `force_below`.
     pub(super) forced: VecDeque<u32>,
     pub(super) force_below: u64,
+    pub(super) progress: AppendProgress,
     pub(super) copies: RollCopies,
     /// The partitions that had too many pending rolls when they were last checked.
     pub(super) held_for_rolls: FxHashSet<PartitionKey>,
@@ -100,7 +102,14 @@ impl<D: Disk> WriteBuffer<D> {
         bytes: usize,
         memory_bytes: usize,
     ) {
-        self.state.borrow_mut().tails.push(sequence, slots, bytes, memory_bytes);
+        let mut state = self.state.borrow_mut();
+        state.tails.push(sequence, slots, bytes, memory_bytes);
+        if bytes > 0 {
+            state.progress.committed_at = Some(self.env.disk.now());
+        }
+        if state.has_writes() {
+            state.progress.since_caught_up += memory_bytes as u64;
+        }
     }
 
     /// Records that `bytes` of the partition's batches have reached their segment.
@@ -146,6 +155,7 @@ impl BufferState {
             write_due: VecDeque::new(),
             forced: VecDeque::new(),
             force_below: 0,
+            progress: AppendProgress::default(),
             copies: RollCopies::new(BudgetAccount::fixed(0), 0),
             held_for_rolls: FxHashSet::default(),
         }

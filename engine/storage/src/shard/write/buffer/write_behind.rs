@@ -50,21 +50,10 @@ impl<D: Disk> WriteBuffer<D> {
         }
         state.dirty.credit = 0;
     }
-
-    /// Whether appends are about to wait for the segment writer: the next partition to write has passed its deadline,
-    /// or half of the pool is unwritten.
-    pub(in crate::shard) fn is_lagging(&self, table: &mut Partitions<D>) -> bool {
-        let (state, disk) = (self.state.borrow(), &*self.env.disk);
-        let next = state.forced.front().or(state.write_due.front());
-        let oldest = next.and_then(|slot| table.partition(*slot)?.tail().oldest_unwritten());
-        let (_, deadline) = state.margin_and_deadline(disk);
-        oldest.is_some_and(|sequence| state.tails.age(state.tails.position(sequence)) > deadline)
-            || state.tails.unwritten() > disk.pool_size() / 2
-    }
 }
 
 impl BufferState {
-    fn margin_and_deadline<D: Disk>(&self, disk: &D) -> (u64, u64) {
+    pub(super) fn margin_and_deadline<D: Disk>(&self, disk: &D) -> (u64, u64) {
         // Memory that readers or frames in flight hold is not available. The sum exceeds the pool's size while a large
         // batch is stored outside the pool.
         let available = (disk.pool_free() + self.tails.memory_bytes()).min(disk.pool_size());

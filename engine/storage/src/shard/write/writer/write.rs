@@ -6,6 +6,7 @@
 
 use std::cell::Cell;
 use std::pin::pin;
+use std::time::Duration;
 
 use base::io::{
     BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, join_all_boxed,
@@ -25,6 +26,7 @@ use crate::shard::cache::key::EntryKind;
 use crate::shard::disk::transfer::write_chunks;
 use crate::shard::scheduler::budget::IoClass;
 use crate::shard::scheduler::load::Load;
+use crate::shard::write::buffer::spread::WritePace;
 use crate::shard::write::buffer::write_guard::WriteGuard;
 
 /// The usual number of partitions written concurrently. Segment writes compete with the journal for the device: 8
@@ -34,6 +36,13 @@ const WORKERS: usize = 3;
 /// The number of partitions written concurrently when the writer is lagging. A load spread over many partitions frees
 /// memory through small writes, and three concurrent small writes do not saturate the device.
 const WORKERS_WHEN_LAGGING: usize = 8;
+
+/// While writes are spread, one worker pauses for this multiple of each write's duration. Most commits then meet no
+/// segment write, and none meets two.
+const PAUSE_FACTOR: u32 = 2;
+
+/// A write that took long has met a stall, which says nothing about the next write.
+const PAUSE_MAX: Duration = Duration::from_millis(5);
 
 /// The maximum number of buffers in flight for one partition.
 const BUFFERS_IN_FLIGHT: usize = 4;
@@ -54,16 +63,25 @@ enum WriteEnd {
     NeedsRoll,
 }
 
+fn workers_for(pace: WritePace) -> usize {
+    match pace {
+        WritePace::Spread => 1,
+        WritePace::Normal => WORKERS,
+        WritePace::Lagging => WORKERS_WHEN_LAGGING,
+    }
+}
+
 impl<D: Disk> SegmentWriter<D> {
-    /// Runs one segment worker. An `is_extra` worker is active only while the writer is lagging.
-    async fn run_segment_worker(&self, is_extra: bool, activity: &Activity) {
+    /// Runs the segment worker with this `number`, which is active only while the pace calls for that many.
+    async fn run_segment_worker(&self, number: usize, activity: &Activity) {
         let mut gathered = GatheredWrite::new();
         while !activity.has_ended.get() {
             let wait = self.env.signals.writer_wakeup.wait();
             let guard = {
                 let mut table = self.table.borrow_mut();
-                let is_idle = is_extra && !self.buffer.is_lagging(&mut table);
-                if is_idle { None } else { self.buffer.next_write(&mut table) }
+                let is_active = number == 0
+                    || self.buffer.has_writes() && number < workers_for(self.buffer.write_pace(&mut table));
+                if is_active { self.buffer.next_write(&mut table) } else { None }
             };
             let Some(guard) = guard else {
                 if self.should_exit(activity) {
@@ -74,8 +92,17 @@ impl<D: Disk> SegmentWriter<D> {
             };
 
             activity.busy.update(|count| count + 1);
+            let began = self.env.disk.now();
             self.write_slot(guard, &mut gathered).await;
+            self.pause_if_spreading(self.env.disk.now().since(began)).await;
             activity.busy.update(|count| count - 1);
+        }
+    }
+
+    async fn pause_if_spreading(&self, write_time: Duration) {
+        let has_next = self.buffer.has_writes() && !write_time.is_zero();
+        if has_next && self.buffer.write_pace(&mut self.table.borrow_mut()) == WritePace::Spread {
+            self.env.disk.sleep((write_time * PAUSE_FACTOR).min(PAUSE_MAX)).await;
         }
     }
 
@@ -416,7 +443,7 @@ impl<D: Disk> SegmentWriter<D> {
     /// Runs the segment workers and the roller until the shard closes.
     pub(in crate::shard) async fn run_segment_workers(&self) {
         let activity = Activity::default();
-        let worker = |number: usize| self.run_segment_worker(number >= WORKERS, &activity);
+        let worker = |number: usize| self.run_segment_worker(number, &activity);
         let workers =
             pin!(join(join_all_boxed((0..WORKERS_WHEN_LAGGING).map(worker)), self.run_roller(&activity)));
 
