@@ -9,8 +9,8 @@
 //! | `0,2-3` | the listed CPUs |
 //! | `auto:all`, `auto:0,2-3` | the same CPUs, but a slow disk lowers the number of shards, as with `auto` |
 //!
-//! `auto` leaves one CPU for the kernel's I/O threads and for local clients. On two CPUs shared with a load generator,
-//! one shard is faster than two.
+//! `auto` leaves one CPU for interrupts, helper threads and local clients. On two CPUs shared with a load generator,
+//! one shard is faster than two. io_uring's workers do not use that CPU, because they share the CPUs of their shard.
 
 use std::num::NonZero;
 

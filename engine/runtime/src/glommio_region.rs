@@ -3,13 +3,14 @@
 //! glommio allocates and registers the region in one step, and exposes neither the region's address nor whether
 //! registration succeeded. glommio's liburing registers buffers through a single function, which the linker replaces
 //! with the wrapper below, as in `ring::glommio_bridge`. The registration call is also the last chance to back the
-//! region with huge pages.
+//! region with huge pages, and the only access to one of glommio's rings before it can start a kernel worker.
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_uint, c_void};
 use std::ptr::NonNull;
 
 use crate::huge_pages;
+use crate::ring::confine_workers;
 
 /// `IORING_REGISTER_BUFFERS`: the argument is an array of `iovec`.
 const REGISTER_BUFFERS: c_uint = 0;
@@ -74,6 +75,8 @@ unsafe extern "C" fn __wrap___sys_io_uring_register(
         region.and_then(|region| Some((NonNull::new(region.iov_base.cast::<u8>())?, region.iov_len)));
     // glommio registers the same region with each of its rings, so handle only the first call.
     if let Some((start, bytes)) = region.filter(|(start, _)| !HERE.get().holds(start.as_ptr())) {
+        // glommio has pinned this thread by now.
+        confine_workers(ring);
         huge_pages::fill(start, bytes);
         HERE.set(GlommioRegion { start: start.addr().get(), bytes, registered: true });
     }

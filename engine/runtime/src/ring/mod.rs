@@ -9,6 +9,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `uring` | submissions and completions |
+//! | `worker_cpus` | keeps the kernel's workers on the core's CPUs |
 //! | `epoll`, `io_threads` | the same completions without io_uring |
 //! | `blocking` | blocking calls on helper threads |
 //! | `thread_pool` | the job queue of helper threads |
@@ -42,6 +43,7 @@ mod tasks;
 mod thread_pool;
 mod timers;
 mod uring;
+mod worker_cpus;
 mod zero_copy;
 
 use std::cell::{Cell, RefCell, RefMut};
@@ -67,6 +69,7 @@ pub(crate) use timers::Sleep;
 use timers::Timers;
 pub(crate) use uring::COMPLETIONS_PER_ENTRY;
 use uring::{CompletionTarget, RingCompletion, Uring};
+pub(crate) use worker_cpus::confine_workers;
 pub(crate) use zero_copy::PinnedSends;
 pub use zero_copy::{ZeroCopyMode, ZeroCopySender, zero_copy_pinned_bytes};
 

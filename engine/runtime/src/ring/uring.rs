@@ -9,6 +9,7 @@ use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 
 use super::counters::IoCounter;
+use super::worker_cpus::confine_workers;
 use crate::locked_memory::is_shortage;
 
 /// The most kernel workers that run a core's file operations. With the default of four per CPU, flushes could occupy all
@@ -128,6 +129,7 @@ impl Uring {
     fn new(ring: IoUring, is_plain: bool) -> Uring {
         // Kernels before 5.15 refuse this, and keep their default.
         let _ = ring.submitter().register_iowq_max_workers(&mut [FILE_WORKERS_MAX, 0]);
+        confine_workers(ring.as_raw_fd());
 
         let (limit, wakes) = (Box::default(), Box::default());
         Uring {
