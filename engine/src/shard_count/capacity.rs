@@ -12,17 +12,18 @@ pub const SHARDS_PER_DISK_MIN: usize = 4;
 /// The share by which a measurement of one second may be off. As many surplus shards add as little latency.
 const MEASUREMENT_TOLERANCE: f64 = 0.25;
 
-/// Few disks take longer for a commit without a queue. A longer time may be spent behind another process's I/O, such
-/// as the probe of a second broker, and would make a saturated disk look like a distant one that serves many shards.
-const LONE_COMMIT_MAX: Duration = Duration::from_millis(4);
+/// Few disks take longer for a commit without a queue. A longer time is probably spent behind another process's I/O,
+/// such as a file copy or the probe of a second broker, so the probe does not describe the disk.
+pub const LONE_COMMIT_MAX: Duration = Duration::from_millis(4);
 
-/// The median time of a commit in each phase of a probe.
+/// How often a disk is probed before it counts as busy or slow.
+const PROBE_ATTEMPTS: usize = 3;
+
+/// The median time of a lone commit at each end of a probe.
 #[derive(Clone, Copy, Debug)]
 pub struct CommitTimes {
     /// With a single writer, before the concurrent writers started.
     pub lone_before: Duration,
-    /// With all writers, just before they stopped. `None` if those commits did not complete in time.
-    pub last_concurrent: Option<Duration>,
     /// With a single writer again. `None` if those commits did not complete in time.
     pub lone_after: Option<Duration>,
 }
@@ -47,26 +48,44 @@ pub enum ProbeFailure {
     Io,
     /// The writers lacked the CPU time to keep the disk busy.
     ShortOfCpu,
+    /// A lone commit took longer than [`LONE_COMMIT_MAX`], so the disk is busy or slow.
+    SlowCommits,
 }
 
 /// The outcome of probing a disk.
 pub type ProbeResult = Result<CommitMeasurement, ProbeFailure>;
 
+/// Runs `probe` with the number of earlier attempts, and repeats it while the disk seems busy.
+///
+/// # Errors
+/// If no attempt gave a measurement. Once an attempt was slow, a different failure does not hide that.
+pub fn repeat_slow_probe(mut probe: impl FnMut(usize) -> ProbeResult) -> ProbeResult {
+    let first = probe(0);
+    if first != Err(ProbeFailure::SlowCommits) {
+        return first;
+    }
+
+    for attempt in 1..PROBE_ATTEMPTS {
+        if let Ok(measurement) = probe(attempt) {
+            return Ok(measurement);
+        }
+    }
+    first
+}
+
 impl CommitMeasurement {
     /// Evaluates a probe during which other processes may have used the disk.
-    #[must_use]
-    pub fn new(writers: usize, commits_per_s: u64, times: CommitTimes) -> CommitMeasurement {
-        let lone_commit = times.lone_after.map_or(times.lone_before, |after| after.min(times.lone_before));
-        let measured = CommitMeasurement { writers, commits_per_s, lone_commit };
-
-        // A load that began late hardly lowers the rate, but it delays the last commits.
-        let is_unqueued = |time: Duration| time.mul_f64(1.0 - MEASUREMENT_TOLERANCE) <= lone_commit;
-        let has_kept_up = measured.shards() >= writers && times.last_concurrent.is_some_and(is_unqueued);
-        if has_kept_up {
-            return measured;
+    ///
+    /// # Errors
+    /// If lone commits were slow at either end of the probe, because another load then probably lowered the rate too.
+    pub fn from_probe(writers: usize, commits_per_s: u64, times: CommitTimes) -> ProbeResult {
+        // A volume that has used up its budget stalls, so a missing sample is no sign of another load.
+        let lone_after = times.lone_after.unwrap_or(times.lone_before);
+        if times.lone_before.max(lone_after) > LONE_COMMIT_MAX {
+            return Err(ProbeFailure::SlowCommits);
         }
 
-        CommitMeasurement { lone_commit: lone_commit.min(LONE_COMMIT_MAX), ..measured }
+        Ok(CommitMeasurement { writers, commits_per_s, lone_commit: times.lone_before.min(lone_after) })
     }
 
     /// Accepts the measurement if it describes the disk. `cpu_share` is the part of their time that the writers ran or

@@ -3,8 +3,8 @@
 use super::capacity::{CommitMeasurement, DiskCapacity, ProbeFailure, ProbeResult, SHARDS_PER_DISK_MIN};
 use super::reason::ShardReason;
 
-/// What a directory's first start found out about its disk. It is stored, so that later starts need no probe.
-/// A directory whose first start stored nothing is allowed the shards that it has.
+/// What a start found out about a directory's disk. It is stored, so that later starts need no probe.
+/// Without it, a directory with more than four shards is allowed those, and a smaller one is probed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ShardAllowance {
     /// The count up to which the directory follows the CPUs.
@@ -53,10 +53,12 @@ impl DirSizing {
         self.ceiling > SHARDS_PER_DISK_MIN && self.stated.is_none()
     }
 
-    /// Whether startup must probe the disk.
+    /// Whether startup must probe the disk. A directory with few shards and no allowance may be the result of a slow
+    /// probe, which leaves no other trace.
     #[must_use]
     pub fn needs_probe(&self) -> bool {
-        self.is_undecided() && self.stored.is_none() && self.is_worth_probing()
+        let has_no_allowance = self.stored.is_none() && self.existing <= SHARDS_PER_DISK_MIN;
+        has_no_allowance && self.ceiling_reason.yields_to_disk() && self.is_worth_probing()
     }
 
     /// The allowance that this start must store before it creates or removes a shard.
@@ -67,16 +69,22 @@ impl DirSizing {
             return Some(ShardAllowance { shards: self.existing, measurement: None });
         }
 
-        if !self.is_undecided() {
+        if let Some(stated) = self.stated {
+            let allowance = ShardAllowance { shards: self.share_of(stated), measurement: None };
+            return self.is_undecided().then_some(allowance);
+        }
+        if !self.needs_probe() {
             return None;
         }
-        if let Some(stated) = self.stated {
-            return Some(ShardAllowance { shards: self.share_of(stated), measurement: None });
-        }
 
-        let measurement = self.probed.filter(|_| self.needs_probe())?.ok();
-        let shards = measurement.map_or(self.ceiling, |found| self.share_of(DiskCapacity::Measured(found)));
-        Some(ShardAllowance { shards, measurement })
+        match self.probed? {
+            Ok(measurement) => Some(ShardAllowance {
+                shards: self.share_of(DiskCapacity::Measured(measurement)),
+                measurement: Some(measurement),
+            }),
+            Err(failure) if self.awaits_next_probe(failure) => None,
+            Err(_) => Some(ShardAllowance { shards: self.ceiling, measurement: None }),
+        }
     }
 
     /// Returns the directory's shard count and the reason for it.
@@ -88,7 +96,7 @@ impl DirSizing {
         if self.needs_probe()
             && let Err(failure) = self.probed.unwrap_or(Err(ProbeFailure::Skipped))
         {
-            return (self.ceiling, ShardReason::Unmeasured(failure));
+            return self.choose_unmeasured(failure);
         }
 
         let allowance = self.new_allowance().or(self.stored);
@@ -107,6 +115,24 @@ impl DirSizing {
         let capacity = self.stated.or_else(|| allowance?.measurement.map(DiskCapacity::Measured));
         let decisive = capacity.filter(|capacity| self.share_of(*capacity) == count);
         (count, decisive.map_or(ShardReason::Existing, ShardReason::Disk))
+    }
+
+    fn choose_unmeasured(&self, failure: ProbeFailure) -> (usize, ShardReason) {
+        if !self.awaits_next_probe(failure) {
+            return (self.ceiling, ShardReason::Unmeasured(failure));
+        }
+
+        // A later start can add shards, but never removes any because of the disk.
+        let count = (SHARDS_PER_DISK_MIN / self.dirs_on_disk).max(self.existing).max(1);
+        match failure {
+            ProbeFailure::Skipped => (count, ShardReason::Existing),
+            _ => (count, ShardReason::Unmeasured(failure)),
+        }
+    }
+
+    /// Whether the directory stays at few shards after this failure, and leaves the decision to a later start.
+    fn awaits_next_probe(&self, failure: ProbeFailure) -> bool {
+        failure == ProbeFailure::SlowCommits || self.existing > 0
     }
 
     /// Whether advice needs a measurement of the disk, and there is none.

@@ -13,6 +13,7 @@
 //! Invariants:
 //! - The disk never raises a count above what the CPUs and the memory allow, and never removes an existing shard.
 //! - A measurement only chooses the count. It never paces I/O.
+//! - A probe with slow commits is never stored, so the next start probes again.
 
 mod capacity;
 mod cpu_use;
@@ -22,7 +23,8 @@ mod reason;
 mod tests;
 
 pub use capacity::{
-    CommitMeasurement, CommitTimes, DiskCapacity, ProbeFailure, ProbeResult, SHARDS_PER_DISK_MIN, iops_needed,
+    CommitMeasurement, CommitTimes, DiskCapacity, LONE_COMMIT_MAX, ProbeFailure, ProbeResult,
+    SHARDS_PER_DISK_MIN, iops_needed, repeat_slow_probe,
 };
 pub use cpu_use::needs_more_shards;
 pub use directory::{DirSizing, ShardAllowance, advised_total};

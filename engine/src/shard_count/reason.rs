@@ -21,7 +21,7 @@ pub enum ShardReason {
     MetadataOnly,
     /// The disk serves no more.
     Disk(DiskCapacity),
-    /// The probe gave no result, so the disk did not lower the count.
+    /// The probe gave no result, so the count is not fitted to the disk.
     Unmeasured(ProbeFailure),
     /// The directory keeps the shards that it has.
     Existing,
@@ -65,6 +65,9 @@ impl fmt::Display for ShardReason {
             Self::Unmeasured(ProbeFailure::Io) => "not fitted to the disk because its probe failed",
             Self::Unmeasured(ProbeFailure::ShortOfCpu) => {
                 "not fitted to the disk because its probe was short of CPU time"
+            }
+            Self::Unmeasured(ProbeFailure::SlowCommits) => {
+                "until a later start can measure the disk, which was busy or slow during its probe"
             }
             Self::Existing => "kept for an existing log directory",
         })

@@ -26,6 +26,10 @@ fn probed(cpus: usize, commits_per_s: u64, lone_us: u64) -> DirSizing {
     DirSizing { probed: Some(Ok(measurement(cpus, commits_per_s, lone_us))), ..new_dir(cpus) }
 }
 
+fn disturbed(cpus: usize) -> DirSizing {
+    DirSizing { probed: Some(Err(ProbeFailure::SlowCommits)), ..new_dir(cpus) }
+}
+
 fn restarted(first: DirSizing, cpus: usize) -> DirSizing {
     DirSizing { existing: first.choose().0, stored: first.new_allowance(), ..new_dir(cpus) }
 }
@@ -51,7 +55,6 @@ fn a_measured_disk_gets_the_shards_that_do_not_queue() {
         ("medium volume", 12_000, 600, (16, "disk_measured")),
         ("distant volume", 3_000, 4_000, (12, "disk_measured")),
         ("distant volume without a limit", 10_000, 4_000, (47, "cpus")),
-        ("hard disk", 150, 8_000, (4, "disk_measured")),
         ("NVMe", 300_000, 30, (47, "cpus")),
     ] {
         assert_eq!(chosen(probed(47, commits_per_s, lone_us)), expected, "{disk}");
@@ -59,25 +62,82 @@ fn a_measured_disk_gets_the_shards_that_do_not_queue() {
 }
 
 #[test]
-fn the_probes_of_other_brokers_do_not_make_a_slow_disk_look_distant() {
-    for (case, commits_per_s, before_ms, concurrent_ms, after_ms, expected) in [
-        ("first broker", 1_500, 1, Some(31), Some(16), 4),
-        ("last broker", 3_000, 16, Some(16), Some(1), 4),
-        ("middle broker", 1_500, 16, Some(31), Some(16), 6),
-        ("middle broker, long before the last", 2_750, 16, Some(31), Some(16), 11),
-        ("volume that stalls at the end", 3_000, 1, None, None, 4),
-        ("distant volume without a limit", 5_600, 8, Some(9), Some(8), 47),
-        ("NVMe that stalls at the end", 300_000, 0, None, None, 47),
+fn a_probe_with_slow_lone_commits_gives_four_shards_and_is_not_stored() {
+    for (case, commits_per_s, before_ms, after_ms, expected, is_stored) in [
+        ("file copy", 1_093, 19, Some(19), 4, false),
+        ("file copy that makes the disk look distant", 337, 107, Some(107), 4, false),
+        ("load that begins during the probe", 9_000, 1, Some(16), 4, false),
+        ("load that ends during the probe", 9_000, 16, Some(1), 4, false),
+        ("hard disk", 150, 8, None, 4, false),
+        ("volume at the limit", 3_000, 4, Some(4), 12, true),
+        ("volume that stalls at the end", 3_000, 1, None, 4, true),
+        ("NVMe that stalls at the end", 300_000, 0, None, 47, true),
     ] {
         let times = CommitTimes {
             lone_before: Duration::from_millis(before_ms),
-            last_concurrent: concurrent_ms.map(Duration::from_millis),
             lone_after: after_ms.map(Duration::from_millis),
         };
 
-        let probed = Some(Ok(CommitMeasurement::new(47, commits_per_s, times)));
-        assert_eq!(DirSizing { probed, ..new_dir(47) }.choose().0, expected, "{case}");
+        let probed = Some(CommitMeasurement::from_probe(47, commits_per_s, times));
+        let dir = DirSizing { probed, ..new_dir(47) };
+        assert_eq!((dir.choose().0, dir.new_allowance().is_some()), (expected, is_stored), "{case}");
     }
+}
+
+#[test]
+fn only_a_slow_probe_is_repeated() {
+    let good: ProbeResult = Ok(measurement(15, 90_000, 50));
+    let slow: ProbeResult = Err(ProbeFailure::SlowCommits);
+    let failed: ProbeResult = Err(ProbeFailure::Io);
+
+    for (attempts, expected) in [
+        (vec![good], good),
+        (vec![failed], failed),
+        (vec![slow, good], good),
+        (vec![slow, slow, good], good),
+        (vec![slow, slow, slow], slow),
+        (vec![slow, failed, failed], slow),
+    ] {
+        let mut made = 0;
+        let result = repeat_slow_probe(|attempt| {
+            made += 1;
+            attempts[attempt]
+        });
+        assert_eq!((result, made), (expected, attempts.len()), "{attempts:?}");
+    }
+}
+
+#[test]
+fn the_start_after_a_slow_probe_probes_again() {
+    let second = restarted(disturbed(31), 31);
+    assert!(second.needs_probe());
+    assert_eq!(chosen(second), (4, "existing"));
+
+    for failure in [ProbeFailure::SlowCommits, ProbeFailure::Io, ProbeFailure::ShortOfCpu] {
+        let dir = DirSizing { probed: Some(Err(failure)), ..second };
+        assert_eq!((chosen(dir), dir.new_allowance()), ((4, "disk_unmeasured"), None), "{failure:?}");
+    }
+
+    let measured = DirSizing { probed: Some(Ok(measurement(31, 9_000, 500))), ..second };
+    assert_eq!(chosen(measured), (12, "disk_measured"));
+
+    let third = restarted(measured, 31);
+    assert!(!third.needs_probe());
+    assert_eq!(chosen(third), (12, "disk_measured"));
+}
+
+#[test]
+fn a_slow_probe_divides_four_shards_and_removes_none() {
+    let count = |dirs_on_disk, existing| DirSizing { dirs_on_disk, existing, ..disturbed(15) }.choose().0;
+    assert_eq!([count(2, 0), count(3, 0), count(6, 0), count(2, 3), count(1, 9)], [2, 1, 1, 3, 9]);
+}
+
+#[test]
+fn a_slow_probe_neither_changes_nor_questions_a_configured_count() {
+    let dir = DirSizing { ceiling_reason: ShardReason::Configured, ..disturbed(32) };
+
+    assert_eq!((chosen(dir), advised_total(&[dir])), ((32, "configured"), None));
+    assert!(dir.lacks_measurement());
 }
 
 #[test]
@@ -94,7 +154,7 @@ fn a_probe_without_a_result_does_not_lower_the_count() {
 }
 
 #[test]
-fn only_a_new_directory_with_more_than_four_automatic_shards_is_probed() {
+fn only_an_undecided_directory_that_could_have_more_than_four_shards_is_probed() {
     assert!(new_dir(5).needs_probe());
 
     for dir in [

@@ -216,7 +216,7 @@ fn place_shards(
     let cpus = config.cores.executors();
     let mut shards = ShardPlan::new(config, cpus.len(), memory_limit, &dirs.online(), dirs.is_metadata_only)?;
     if !config.read_only {
-        shards.probe_new_dirs(probes);
+        shards.probe_undecided_dirs(probes);
     }
 
     let cpus = if shards.spare_cpus() > 0 { config.cores.for_few_shards(cpus) } else { cpus };

@@ -5,7 +5,7 @@
 //! | `ceiling` | The counts that the settings, the CPUs and the memory give |
 //! | `plan` | Gathers what is known about the disks, and describes the resulting counts |
 //! | `probe` | Measures concurrent commits |
-//! | `allowance_file` | Stores what a directory's first start found out |
+//! | `allowance_file` | Stores what a start found out about a directory's disk |
 //! | `cpu_watch` | Logs when the shards are too few for the load |
 //! | `cpu_times` | Reads the CPU time of threads, and the idle time of CPUs |
 

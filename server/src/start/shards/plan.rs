@@ -5,7 +5,7 @@ use std::fmt;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
-use engine::shard_count::{DirSizing, ShardReason, advised_total};
+use engine::shard_count::{DirSizing, ProbeFailure, ShardReason, advised_total};
 use metadata::config::{BacklogLimit, topic};
 
 use super::probe::{DiskProbes, ProbeTarget};
@@ -24,6 +24,8 @@ pub(super) const LARGE_BACKLOG_FILES: usize = 32;
 pub struct ShardPlan {
     dirs: Vec<PlannedDir>,
     cpus: usize,
+    /// The most shards that fit into memory, if a directory with a large backlog keeps its shards.
+    kept_shards_max: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -69,15 +71,19 @@ impl ShardPlan {
             let has_durable_replicas = index >= first_data_dir && exemption.is_none();
             PlannedDir { path: path.to_owned(), device, has_durable_replicas, sizing }
         };
-        let mut plan = ShardPlan { dirs: ceilings.into_iter().enumerate().map(plan_dir).collect(), cpus };
+        let dirs = ceilings.into_iter().enumerate().map(plan_dir).collect();
 
-        if config.shards == 0 && config.broker.backlog_limit == BacklogLimit::FollowsDisk {
-            plan.keep_shards_with_large_backlog(ceiling::shards_max(memory_limit));
-        }
+        let keeps_shards = config.shards == 0 && config.broker.backlog_limit == BacklogLimit::FollowsDisk;
+        let kept_shards_max = keeps_shards.then(|| ceiling::shards_max(memory_limit));
+
+        let mut plan = ShardPlan { dirs, cpus, kept_shards_max };
+        plan.keep_shards_with_large_backlog();
         Ok(plan)
     }
 
-    fn keep_shards_with_large_backlog(&mut self, shards_max: usize) {
+    fn keep_shards_with_large_backlog(&mut self) {
+        let Some(shards_max) = self.kept_shards_max else { return };
+
         for index in 0..self.dirs.len() {
             let total = self.total();
             let PlannedDir { path, sizing, .. } = &mut self.dirs[index];
@@ -97,12 +103,12 @@ impl ShardPlan {
         }
     }
 
-    /// Probes the disks whose new directories need it.
-    pub(in crate::start) fn probe_new_dirs(&mut self, probes: &mut DiskProbes) {
+    /// Probes the disks of the directories that are new, or that no earlier start could measure.
+    pub(in crate::start) fn probe_undecided_dirs(&mut self, probes: &mut DiskProbes) {
         self.probe(probes, DirSizing::needs_probe);
     }
 
-    /// Probes the disks of existing directories too. A running broker would distort the result and suffer from the
+    /// Probes the disks of all other directories too. A running broker would distort the result and suffer from the
     /// probe, so its disks are left alone.
     pub(in crate::start) fn probe_for_advice(&mut self, probes: &mut DiskProbes) {
         if !self.dirs.iter().any(|dir| may_be_in_use(&dir.path)) {
@@ -121,6 +127,9 @@ impl ShardPlan {
         for dir in &mut self.dirs {
             dir.sizing.probed = probes.0.get(&dir.device).copied();
         }
+
+        // A measurement can raise the count of a directory that has data.
+        self.keep_shards_with_large_backlog();
     }
 
     /// Stores the allowances that the directories lack. Call this before recovery creates or removes shards.
@@ -163,6 +172,12 @@ impl ShardPlan {
     #[must_use]
     pub fn lacks_measurement(&self) -> bool {
         self.durable_dirs().any(|dir| dir.sizing.lacks_measurement())
+    }
+
+    /// Whether a disk was too busy or slow for its probe.
+    #[must_use]
+    pub fn has_slow_probe(&self) -> bool {
+        self.durable_dirs().any(|dir| dir.sizing.probed == Some(Err(ProbeFailure::SlowCommits)))
     }
 
     /// Each directory in which producers wait for commits by default, with its number of shards.

@@ -11,7 +11,9 @@ use std::sync::{Arc, Weak, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use engine::shard_count::{CommitMeasurement, CommitTimes, ProbeFailure, ProbeResult};
+use engine::shard_count::{
+    CommitMeasurement, CommitTimes, LONE_COMMIT_MAX, ProbeFailure, ProbeResult, repeat_slow_probe,
+};
 use runtime::executor::raise_limit;
 use rustix::fs::OFlags;
 use rustix::io::ReadWriteFlags;
@@ -30,14 +32,17 @@ const BURST_UNTIL: Duration = Duration::from_millis(1_600);
 /// How long commits are then counted. Some volumes grant their budget once a second.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// Until this time, a single writer commits again, because another broker's probe may have delayed the first ones.
+/// Until this time, a single writer commits again, to detect a load that began during the probe.
 const LONE_AGAIN_UNTIL: Duration = Duration::from_millis(2_800);
 
 /// At this time, the probe stops waiting for commits, so that a throttled volume still gives a result.
 const WAIT_UNTIL: Duration = Duration::from_millis(2_850);
 
-/// The longest that probes delay startup, even on a hung disk.
+/// The longest that one attempt delays startup, even on a hung disk.
 const DEADLINE: Duration = Duration::from_secs(3);
+
+/// The pause before a slow probe is repeated. Two pauses outlast the probe of another broker.
+const REPEAT_AFTER: Duration = Duration::from_millis(1_500);
 
 const BLOCK_BYTES: usize = 4096;
 const FILE_BLOCKS: usize = 8;
@@ -66,23 +71,57 @@ impl DiskProbes {
         raise_limit(Resource::Nofile);
 
         let targets: Vec<_> = targets.into_iter().map(Arc::new).collect();
-        let results =
-            run_each(targets.clone(), DEADLINE, |target| measure(&target).map_err(|e| e.to_string()));
+        // Each attempt has a deadline of its own.
+        let results = run_each(targets.clone(), Duration::MAX, |target| probe_disk(&target));
 
         for (target, result) in targets.iter().zip(results) {
-            let result = result.flatten().unwrap_or_else(|error| {
-                tracing::warn!(data = %target.dir.display(), error, "failed to probe the disk; state its limit with disk.max_iops");
-                Err(ProbeFailure::Io)
-            });
+            let result = result.unwrap_or_else(|error| report_error(target, &error));
             self.0.insert(target.device.clone(), result);
         }
     }
+}
+
+fn probe_disk(target: &Arc<ProbeTarget>) -> ProbeResult {
+    let result = repeat_slow_probe(|attempt| {
+        if attempt > 0 {
+            thread::sleep(REPEAT_AFTER);
+        }
+        measure_within_deadline(target)
+    });
+
+    if result == Err(ProbeFailure::SlowCommits) {
+        tracing::warn!(
+            data = %target.dir.display(),
+            "failed to measure the disk, because a lone commit took over {LONE_COMMIT_MAX:?}; try again when no other \
+             process writes to it, or state its limit with disk.max_iops"
+        );
+    }
+    result
+}
+
+fn measure_within_deadline(target: &Arc<ProbeTarget>) -> ProbeResult {
+    let mut results =
+        run_each(vec![target.clone()], DEADLINE, |target| measure(&target).map_err(|e| e.to_string()));
+
+    let result = results.pop().expect("each input has a result");
+    result.flatten().unwrap_or_else(|error| report_error(target, &error))
+}
+
+fn report_error(target: &ProbeTarget, error: &str) -> ProbeResult {
+    tracing::warn!(data = %target.dir.display(), error, "failed to probe the disk; state its limit with disk.max_iops");
+    Err(ProbeFailure::Io)
 }
 
 fn measure(target: &Arc<ProbeTarget>) -> io::Result<ProbeResult> {
     let began = Instant::now();
     let mut journal = ProbeJournal::create(target)?;
     let lone_before = median_lone_commit(&mut journal, began + LONE_UNTIL)?;
+
+    // The rest of the probe could not change this result, and would only add to the disk's load.
+    if lone_before > LONE_COMMIT_MAX {
+        tracing::debug!(data = %target.dir.display(), ?lone_before, "the disk is too busy or slow to probe");
+        return Ok(Err(ProbeFailure::SlowCommits));
+    }
 
     let writers = ProbeWriters::start(target)?;
     thread::sleep(BURST_UNTIL.checked_sub(began.elapsed()).ok_or(ErrorKind::TimedOut)?);
@@ -92,12 +131,13 @@ fn measure(target: &Arc<ProbeTarget>) -> io::Result<ProbeResult> {
     let (commits, window_s) = (writers.commits() - commits_before, window.elapsed().as_secs_f64());
     let cpu_share = (writers.cpu_s() - cpu_before) / window_s / target.writers as f64;
 
-    let last_concurrent = writers.stop(began + WAIT_UNTIL)?;
-    let times = CommitTimes { lone_before, last_concurrent, lone_after: lone_commit_again(journal, began)? };
+    writers.stop(began + WAIT_UNTIL)?;
+    let times = CommitTimes { lone_before, lone_after: lone_commit_again(journal, began)? };
 
-    let measurement = CommitMeasurement::new(target.writers, (commits as f64 / window_s) as u64, times);
+    let measurement =
+        CommitMeasurement::from_probe(target.writers, (commits as f64 / window_s) as u64, times);
     tracing::debug!(data = %target.dir.display(), ?measurement, cpu_share, ?times, "probed the disk");
-    Ok(measurement.validate(cpu_share))
+    Ok(measurement.and_then(|measurement| measurement.validate(cpu_share)))
 }
 
 /// Takes the second sample of the probe that `began` then. Returns `None` if the disk does not respond in time.
@@ -123,13 +163,14 @@ struct ProbeWriters {
     threads: Vec<Pid>,
     commits: Arc<AtomicU64>,
     running: Arc<()>,
-    last_commits: mpsc::Receiver<io::Result<Duration>>,
+    outcomes: mpsc::Receiver<io::Result<()>>,
 }
 
 impl ProbeWriters {
     fn start(target: &Arc<ProbeTarget>) -> io::Result<ProbeWriters> {
         let (commits, running) = (Arc::new(AtomicU64::new(0)), Arc::new(()));
-        let ((started, threads), (ended, last_commits)) = (mpsc::channel(), mpsc::channel());
+        let (started, threads) = mpsc::channel();
+        let (ended, outcomes) = mpsc::channel();
 
         for _ in 0..target.writers {
             let (target, commits, running) = (target.clone(), commits.clone(), Arc::downgrade(&running));
@@ -144,7 +185,7 @@ impl ProbeWriters {
             threads: threads.iter().take(target.writers).collect(),
             commits,
             running,
-            last_commits,
+            outcomes,
         })
     }
 
@@ -157,29 +198,26 @@ impl ProbeWriters {
         self.threads.iter().map(|&thread| cpu_times::running_s(thread) + cpu_times::waiting_s(thread)).sum()
     }
 
-    /// Stops the writers. Returns the median time of their last commits, if most complete before the `deadline`.
-    fn stop(self, deadline: Instant) -> io::Result<Option<Duration>> {
+    /// Stops the writers, and waits for their last commits until the `deadline`.
+    fn stop(self, deadline: Instant) -> io::Result<()> {
         drop(self.running);
 
-        let next = || self.last_commits.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok();
-        let mut times = std::iter::from_fn(next).collect::<io::Result<Vec<_>>>()?;
-
-        times.sort_unstable();
-        Ok(times.get(self.threads.len() / 2).copied())
+        while let Ok(outcome) = self.outcomes.recv_timeout(deadline.saturating_duration_since(Instant::now()))
+        {
+            outcome?;
+        }
+        Ok(())
     }
 }
 
-/// Returns the time of the last commit.
-fn keep_committing(target: &ProbeTarget, commits: &AtomicU64, running: &Weak<()>) -> io::Result<Duration> {
+fn keep_committing(target: &ProbeTarget, commits: &AtomicU64, running: &Weak<()>) -> io::Result<()> {
     let mut journal = ProbeJournal::create(target)?;
 
-    loop {
-        let time = journal.commit()?;
+    while running.strong_count() > 0 {
+        journal.commit()?;
         commits.fetch_add(1, Ordering::Relaxed);
-        if running.strong_count() == 0 {
-            return Ok(time);
-        }
     }
+    Ok(())
 }
 
 /// The contents of a writer's file, aligned for direct I/O.

@@ -44,6 +44,10 @@ fn slow_disk(dir: &Path) -> DiskProbes {
     DiskProbes([(BlockDevice::below(dir), Ok(measurement))].into())
 }
 
+fn busy_disk(dir: &Path) -> DiskProbes {
+    DiskProbes([(BlockDevice::below(dir), Err(ProbeFailure::SlowCommits))].into())
+}
+
 fn placed(config: &Config, cpus: usize, memory_mib: u64, existing: usize) -> Result<usize, String> {
     let data = tempfile::tempdir().unwrap();
     create_shards(data.path(), existing);
@@ -149,7 +153,7 @@ fn a_metadata_directory_takes_no_share_of_the_disk() {
     let data = tempfile::tempdir().unwrap();
     let mut plan = ShardPlan::new(&config(&[]), 15, 65_536 * MIB, &[data.path(); 3], true).unwrap();
 
-    plan.probe_new_dirs(&mut slow_disk(data.path()));
+    plan.probe_undecided_dirs(&mut slow_disk(data.path()));
     assert_eq!(plan.counts(), [1, 3, 3]);
 }
 
@@ -157,13 +161,13 @@ fn a_metadata_directory_takes_no_share_of_the_disk() {
 fn a_restart_has_the_same_count_and_reason_without_a_probe() {
     let data = tempfile::tempdir().unwrap();
     let mut first = plan_for_15_cpus(&[], data.path());
-    first.probe_new_dirs(&mut slow_disk(data.path()));
+    first.probe_undecided_dirs(&mut slow_disk(data.path()));
     first.store();
 
     for created in [0, 2, 6] {
         create_shards(data.path(), created);
         let (mut next, mut probes) = (plan_for_15_cpus(&[], data.path()), DiskProbes::default());
-        next.probe_new_dirs(&mut probes);
+        next.probe_undecided_dirs(&mut probes);
 
         assert!(probes.0.is_empty() && !next.lacks_measurement());
         assert_eq!(
@@ -174,6 +178,44 @@ fn a_restart_has_the_same_count_and_reason_without_a_probe() {
 
     std::fs::write(data.path().join("shards.json"), "{").unwrap();
     assert_eq!(plan_for_15_cpus(&[], data.path()).total(), 6);
+}
+
+#[test]
+fn a_busy_disk_gets_four_shards_until_a_start_can_measure_it() {
+    let data = tempfile::tempdir().unwrap();
+    let start = |mut probes: DiskProbes| {
+        let mut plan = plan_for_15_cpus(&[], data.path());
+        plan.probe_undecided_dirs(&mut probes);
+        plan.store();
+        create_shards(data.path(), plan.total());
+        plan
+    };
+
+    for _ in 0..2 {
+        let plan = start(busy_disk(data.path()));
+        assert!(plan.to_string().starts_with("4 shards, until a later start can measure the disk"), "{plan}");
+        assert!(plan.has_slow_probe() && plan.lacks_measurement());
+        assert!(!data.path().join("shards.json").exists());
+    }
+
+    assert_eq!(start(slow_disk(data.path())).total(), 6);
+    assert_eq!(start(busy_disk(data.path())).total(), 6);
+}
+
+#[test]
+fn a_large_backlog_postpones_the_shards_that_a_later_probe_allows() {
+    let data = tempfile::tempdir().unwrap();
+    create_shards(data.path(), 4);
+    for file in 0..=LARGE_BACKLOG_FILES {
+        std::fs::write(data.path().join(format!("cores/0/map-{file}")), "").unwrap();
+    }
+
+    let mut plan = plan_for_15_cpus(&[], data.path());
+    plan.probe_undecided_dirs(&mut slow_disk(data.path()));
+    plan.store();
+
+    assert_eq!(plan.total(), 4);
+    assert!(!data.path().join("shards.json").exists());
 }
 
 #[test]
@@ -197,7 +239,7 @@ fn advice_probes_an_existing_directory_unless_its_broker_runs() {
 fn a_probe_leaves_no_file() {
     let data = tempfile::tempdir().unwrap();
     let mut probes = DiskProbes::default();
-    plan_for_15_cpus(&[], &data.path().join("new")).probe_new_dirs(&mut probes);
+    plan_for_15_cpus(&[], &data.path().join("new")).probe_undecided_dirs(&mut probes);
 
     assert_eq!(probes.0.len(), 1);
     assert_eq!(data.path().read_dir().unwrap().count(), 0);
@@ -206,7 +248,7 @@ fn a_probe_leaves_no_file() {
 #[test]
 fn a_disk_that_rejects_the_probe_gets_every_cpu() {
     let (mut plan, mut probes) = (plan_for_15_cpus(&[], Path::new("/proc/new")), DiskProbes::default());
-    plan.probe_new_dirs(&mut probes);
+    plan.probe_undecided_dirs(&mut probes);
 
     assert_eq!(probes.0.into_values().collect::<Vec<_>>(), [Err(ProbeFailure::Io)]);
     assert_eq!((plan.total(), plan.summary().reasons), (15, vec!["disk_unmeasured"]));

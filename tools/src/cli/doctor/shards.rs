@@ -14,6 +14,11 @@ pub(super) fn findings(plan: &ShardPlan, configured: RateLimit) -> Vec<Finding> 
 fn count(plan: &ShardPlan) -> Finding {
     let (advice, is_unmeasured) = (plan.advice(), plan.lacks_measurement());
     let (severity, fix) = match advice {
+        None if is_unmeasured && plan.has_slow_probe() => (
+            Severity::Note,
+            "the disk was too busy or slow to measure; run this command again when no other process writes to it, or \
+             state its limit with disk.max_iops",
+        ),
         None if is_unmeasured => (
             Severity::Note,
             "state the disk's limit with disk.max_iops; or, to measure it, stop the broker and run this command on the \
