@@ -35,7 +35,7 @@ sites! {
     SegmentFull,
     /// The journal switches to the next file before the current one is full.
     JournalFull,
-    /// Another journal file is prepared before the existing ones are half used, or filled right ahead of the commits.
+    /// Another journal file is prepared before the existing ones are half used, or zero-filled although the disk is busy.
     JournalAhead,
     /// The journal files of relaxed topics are flushed on the next tick.
     FlushRelaxed,

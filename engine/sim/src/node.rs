@@ -72,6 +72,7 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
             journal_bytes: 4 << 20,
             journal_bytes_first: 1 << 20,
             journal_files: 4,
+            journal_fill_bytes: 0,
             receive_bytes: 4 << 20,
             requests_bytes_max: 16 << 20,
             copy_bytes: 16 << 20,

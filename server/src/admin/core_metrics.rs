@@ -61,6 +61,18 @@ const SHARD: &[ShardMetric] = &[
     ("flushes", "counter", "Journal commits that were flushed to disk.", |r| r.shard.flushes),
     ("journal_bytes", "counter", "Bytes written to the journal.", |r| r.shard.journal_bytes),
     (
+        "journal_fill_bytes",
+        "counter",
+        "Bytes of zeros written to journal files while the disk was idle.",
+        |r| r.shard.journal_fill_bytes,
+    ),
+    (
+        "journal_unfilled_bytes",
+        "gauge",
+        "Bytes of journal files that will be zero-filled once the disk is idle. See journal.fill_bytes.",
+        |r| r.shard.journal_unfilled_bytes,
+    ),
+    (
         "extents",
         "counter",
         "Record batches written directly to their segments, bypassing the journal.",

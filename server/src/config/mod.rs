@@ -132,6 +132,8 @@ pub struct Config {
     pub journal_bytes_first: u64,
     /// The value of `journal.files`.
     pub journal_files: usize,
+    /// The value of `journal.fill_bytes`.
+    pub journal_fill_bytes: u64,
     /// The address of the admin endpoint, if it is enabled (`admin.listen`).
     pub admin: Option<SocketAddr>,
     /// The local addresses of the host name in `admin.listen`. Empty if the setting has no host name.
@@ -283,6 +285,7 @@ impl Config {
             journal_bytes,
             journal_bytes_first,
             journal_files: number("journal.files") as usize,
+            journal_fill_bytes: number("journal.fill_bytes"),
             // An empty value disables the endpoint. Any other value has already been validated.
             admin: metadata::config::address(&text("admin.listen")),
             admin_ips: Vec::new(),

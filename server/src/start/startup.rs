@@ -131,6 +131,7 @@ fn try_start(
             journal_bytes: config.journal_bytes,
             journal_bytes_first: config.journal_bytes_first,
             journal_files: config.journal_files,
+            journal_fill_bytes: config.journal_fill_bytes,
             receive_bytes: memory.per_shard(memory.receive),
             requests_bytes_max: memory.per_shard(memory.large_requests),
             copy_bytes: memory.per_shard(memory.copies),

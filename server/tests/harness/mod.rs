@@ -106,6 +106,7 @@ impl Broker {
             "memory.pool_bytes=33554432".to_owned(),
             "journal.file_bytes=16777216".to_owned(),
             "journal.first_file_bytes=4194304".to_owned(),
+            "journal.fill_bytes=0".to_owned(),
             "ringlog.disk.ballast.bytes=1048576".to_owned(),
             // The build directory may be in a container that discards flushes.
             "disk.allow_volatile=true".to_owned(),

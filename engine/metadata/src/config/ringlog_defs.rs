@@ -120,6 +120,14 @@ pub(super) const DEFS: &[Def] = &[
         .fixed(),
     Def::new("journal.files", Kind::Long(2, 1024), Some("4"), "Maximum number of journal files that recovery replays, per core and durability mode. Files kept only for the backlog do not count.").fixed(),
     Def::new(
+        "journal.fill_bytes",
+        Kind::Long(0, BYTES_MAX),
+        Some("1073741824"),
+        "Total size of the journal files that the cores of one disk create and fill with zeros while that disk is \
+         idle, which makes the first commits to them faster. Each core gets an equal share. 0 disables this.",
+    )
+    .fixed(),
+    Def::new(
         "journal.first_file_bytes",
         Kind::Long(MIB, BYTES_MAX),
         Some("8388608"),

@@ -73,3 +73,8 @@ impl IoLimitPlan {
         scheduler
     }
 }
+
+/// Returns how much of the journal is zero-filled while the disk is idle: nothing, a part or all of it.
+pub(super) fn journal_fill_bytes(world_seed: u64) -> u64 {
+    [0, 3 << 20, 1 << 30][(world_seed % 3) as usize]
+}

@@ -450,6 +450,7 @@ impl MachineSetup {
             drift_ppm,
         };
         scene.draw_upkeep(&mut random.split());
+        scene.settings.journal_fill_bytes = super::io_limits::journal_fill_bytes(world_seed);
         super::erasure::shorten_delay_by_seed(&mut scene.settings, world_seed);
         scene
     }

@@ -79,6 +79,8 @@ pub struct CoreSizes {
     pub journal_bytes_first: u64,
     /// The maximum number of journal files.
     pub journal_files: usize,
+    /// How much of their journals all cores of one disk together zero-fill while it is idle.
+    pub journal_fill_bytes: u64,
     /// The guaranteed memory for receive buffers, and again for unsent responses.
     pub receive_bytes: usize,
     /// Whether `receive_bytes` is also the limit.
@@ -142,6 +144,7 @@ impl Setup {
             journal_bytes: self.sizes.journal_bytes,
             journal_bytes_first: self.sizes.journal_bytes_first,
             journal_files: self.sizes.journal_files,
+            journal_fill_bytes: self.sizes.journal_fill_bytes / self.cores_on_disk_of(dir),
             backlog_limit: self.settings.backlog_limit.share(self.cores),
             backlog_files_max: BACKLOG_FILES_MAX / usize::from(dir.cores.max(1)),
             shutdown_budget: self.shutdown_budget.clone(),
@@ -162,6 +165,14 @@ impl Setup {
             clock_synchronised,
             ..ShardSettings::default()
         }
+    }
+
+    /// The number of cores in all log directories that share a disk with `dir`, at least 1.
+    fn cores_on_disk_of(&self, dir: &LogDir) -> u64 {
+        let dirs = self.log_dirs();
+        let on_disk = dirs.0.iter().filter(|other| other.scheduler.is_same_disk(&dir.scheduler));
+        let cores: u16 = on_disk.map(|other| other.cores).sum();
+        u64::from(cores.max(dir.cores).max(1))
     }
 
     /// One core's share of the log cleaner's resources.

@@ -13,7 +13,7 @@ use crate::journal::{Lane, OBSOLETE_MARKER_NAME};
 
 impl<D: Disk> Shard<D> {
     /// Applies `settings` to a recovered shard and makes it ready to serve. The first journal file is preallocated
-    /// before this returns; more are added when the journal is half full.
+    /// before this returns; more are added when the disk is idle or the journal is half full.
     ///
     /// # Errors
     /// Returns the disk error if the journal cannot be prepared.

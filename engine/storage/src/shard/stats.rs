@@ -17,6 +17,7 @@ impl<D: Disk> Shard<D> {
         table.fill_producer_stats(&mut stats);
         stats.partitions = table.count() as u64;
         stats.journal_bytes_used = self.inner.journal.files.bytes_used();
+        stats.journal_unfilled_bytes = self.inner.journal.capacity.unfilled_bytes();
         stats.pool_bytes = self.inner.env.disk.pool_size() as u64;
         stats.pool_bytes_free = self.inner.env.disk.pool_free() as u64;
         stats.unwritten_bytes = self.inner.buffer.unwritten_bytes() as u64;

@@ -91,32 +91,14 @@ fn writes_start_earlier_while_readers_hold_pool_memory() {
     });
 }
 
-#[test]
-fn new_journal_file_is_zero_filled_in_step_with_the_commits() {
-    World::new(1).run(async |world| {
-        let rig = Rig::start(world, 1, ShardSettings { journal_files: 2, ..journals(16 << 20) }).await;
-        let written = || {
-            let stats = rig.shard.stats();
-            rig.world.counters().bytes_written.saturating_sub(stats.journal_bytes + stats.segment_bytes)
-        };
-        let start = written();
-        // The file is created after 8 MiB of frames, and needed after 16 MiB. Its zeros stay 4 MiB ahead.
-        while rig.shard.stats().journal_bytes < 29 << 20 {
-            let before = written();
-            rig.produce(1, |_| 0).await;
-            let burst = written().saturating_sub(before);
-            assert!(burst <= 1 << 20, "{burst} other bytes were written during one request");
-        }
-        assert!(written() - start >= (16 * MIB - IO_BYTES_MAX) as u64, "the file is not filled in time");
-    });
-}
-
-/// Starts a shard whose second journal file needs more than ten idle seconds to be zero-filled.
+/// Starts a shard whose journal files need more than ten idle seconds to be zero-filled.
 async fn start_zero_fill(world: World) -> Rig {
-    let rig = Rig::start(world, 1, ShardSettings { journal_bytes: 32 << 20, ..journals(4 << 20) }).await;
-    while rig.shard.stats().journal_bytes < 2 << 20 {
-        rig.produce(1, |_| 0).await;
-    }
+    let settings =
+        ShardSettings { journal_bytes: 32 << 20, journal_fill_bytes: 1 << 30, ..journals(4 << 20) };
+    let rig = Rig::start(world, 1, settings).await;
+    rig.produce(1, |_| 0).await;
+
+    rig.world.faults(|faults| faults.writes_late = Duration::from_millis(40));
     rig.world.sleep(Duration::from_secs(3)).await;
     assert!(bytes_written_in_a_second(&rig.world).await >= 1 << 20, "no file is being filled");
     rig

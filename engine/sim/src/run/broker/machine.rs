@@ -443,6 +443,7 @@ impl Machine {
         sizes.journal_bytes = self.scene.journal_bytes;
         sizes.journal_bytes_first = self.scene.journal_bytes_first;
         sizes.journal_files = self.scene.journal_files;
+        sizes.journal_fill_bytes = crate::run::io_limits::journal_fill_bytes(self.scene.world_seed);
         self.backlog_limit.apply_to_broker(&mut setup);
         setup.unclean = self.is_unclean;
         setup

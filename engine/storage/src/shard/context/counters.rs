@@ -60,6 +60,10 @@ pub struct ShardStats {
     pub flushes: u64,
     /// Bytes written to the journal.
     pub journal_bytes: u64,
+    /// Zeros written to journal files while the disk was idle.
+    pub journal_fill_bytes: u64,
+    /// Zeros that would still be written to journal files if the disk stayed idle.
+    pub journal_unfilled_bytes: u64,
     /// Group commits in the journal's relaxed lane, which does not wait for a flush.
     pub relaxed_commits: u64,
     /// Bytes written to the journal's relaxed lane.

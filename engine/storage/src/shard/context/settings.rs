@@ -23,6 +23,9 @@ pub struct ShardSettings {
     /// The maximum number of journal files in each lane (durable and relaxed), excluding files that are retained only
     /// for deferred segment writes.
     pub journal_files: usize,
+    /// How much of the journal is created and zero-filled while the disk is idle, including the first file. It is this
+    /// shard's share of `journal.fill_bytes`.
+    pub journal_fill_bytes: u64,
     /// How much may stay in journal files instead of being copied to segments.
     pub backlog_limit: BacklogLimit,
     /// The most journal files that the backlog may retain, if its limit follows the disk.
@@ -126,6 +129,7 @@ impl Default for ShardSettings {
             journal_bytes: 64 * 1024 * 1024,
             journal_bytes_first: 8 * 1024 * 1024,
             journal_files: 4,
+            journal_fill_bytes: 0,
             backlog_limit: BacklogLimit::FollowsDisk,
             backlog_files_max: BACKLOG_FILES_MAX,
             shutdown_budget: ShutdownBudget::default(),

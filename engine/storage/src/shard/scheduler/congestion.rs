@@ -75,10 +75,6 @@ impl CommitWindow {
         }
     }
 
-    pub(super) fn mean_frame_bytes(&self) -> u64 {
-        self.bytes / self.frames.max(1)
-    }
-
     /// Whether commits were held up without completing. The window then looks idle, however long the disk's queue is.
     pub(super) fn is_stalled(&self, now: Instant, oldest_frame_age: Duration) -> bool {
         oldest_frame_age + self.yielded > now.since(self.start) / WAITING_DIVISOR

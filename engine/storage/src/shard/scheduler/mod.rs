@@ -15,13 +15,13 @@
 //! | `congestion` | Detects that a shard's appends queue for disk bandwidth |
 //! | `saturation` | Decides when segment writes are deferred and background work yields |
 //! | `read_depth` | Bounds the reads in flight while commits wait behind them |
-//! | `fill_turns` | Limits the zero-filling of journal files over all shards of a disk |
+//! | `idle` | Detects that no shard of a disk commits, so that journal files can be zero-filled |
 //! | `shared` | `DiskScheduler`, the state that the shards of one disk share |
 //! | `scheduled_disk` | A shard's disk, which counts and paces its I/O |
 
 pub(in crate::shard) mod budget;
 mod congestion;
-mod fill_turns;
+pub(in crate::shard) mod idle;
 pub(in crate::shard) mod load;
 mod read_depth;
 mod saturation;

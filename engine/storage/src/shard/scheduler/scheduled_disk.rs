@@ -12,7 +12,7 @@ use base::io::{Disk, DiskResult, FileName, IO_BYTES_MAX};
 
 use super::budget::{Budget, IoClass};
 use super::congestion::{Commit, CommitWindow, WINDOW};
-use super::fill_turns::FillTurns;
+use super::idle::{BUSY_AFTER_RECORDS, BUSY_AFTER_UPKEEP, FillPermit};
 use super::load::{CommitFlush, Load, Resource};
 use super::read_depth::ReadQueue;
 use super::shared::DiskScheduler;
@@ -46,6 +46,8 @@ pub(in crate::shard) struct ScheduledDisk<D: Disk> {
     /// The total time that each class has waited.
     waited: [Cell<Duration>; IoClass::COUNT],
     writes_paced_at: Cell<Instant>,
+    /// Whether a producer's batch was appended since the last commit began.
+    has_new_records: Cell<bool>,
     commits: RefCell<CommitStats>,
     reads: ReadQueue,
 }
@@ -54,8 +56,6 @@ pub(in crate::shard) struct ScheduledDisk<D: Disk> {
 #[derive(Default)]
 struct CommitStats {
     window: CommitWindow,
-    /// The mean size of the frames in the previous window.
-    mean_frame_bytes: u64,
     was_congested: bool,
     /// The load of the last commit, which predicts that of the next.
     last_load: Load,
@@ -89,6 +89,7 @@ impl<D: Disk> ScheduledDisk<D> {
             is_pacing: Cell::new(true),
             waited: Default::default(),
             writes_paced_at: Cell::default(),
+            has_new_records: Cell::new(false),
             commits: RefCell::default(),
             reads: ReadQueue::default(),
         }
@@ -115,14 +116,37 @@ impl<D: Disk> ScheduledDisk<D> {
         self.scheduler.get().is_some_and(DiskScheduler::is_write_through)
     }
 
-    /// The disk's turns for zero-filling, or `None` during recovery.
-    pub(in crate::shard) fn fill_turns(&self) -> Option<&FillTurns> {
-        self.scheduler.get().map(DiskScheduler::fill_turns)
+    /// Records that the next commit has a producer's batch.
+    #[inline]
+    pub(in crate::shard) fn record_produced(&self) {
+        self.has_new_records.set(true);
     }
 
-    /// The mean size of the shard's recent durable frames.
-    pub(in crate::shard) fn mean_frame_bytes(&self) -> u64 {
-        self.commits.borrow().mean_frame_bytes
+    /// Records that a commit began at `now`, which pauses zero-filling on all shards of the disk.
+    pub(in crate::shard) fn record_commit_start(&self, now: Instant) {
+        let busy_for = if self.has_new_records.take() { BUSY_AFTER_RECORDS } else { BUSY_AFTER_UPKEEP };
+        self.mark_busy_until(now.after(busy_for));
+    }
+
+    /// Pauses zero-filling as if producers' records had just been committed.
+    pub(in crate::shard) fn mark_busy(&self) {
+        self.mark_busy_until(self.disk.now().after(BUSY_AFTER_RECORDS));
+    }
+
+    fn mark_busy_until(&self, until: Instant) {
+        if let Some(scheduler) = self.scheduler.get() {
+            scheduler.idle().mark_busy_until(until);
+        }
+    }
+
+    /// Whether no shard of the disk has committed recently.
+    pub(in crate::shard) fn is_idle(&self) -> bool {
+        self.scheduler.get().is_some_and(|scheduler| scheduler.idle().is_idle(self.disk.now()))
+    }
+
+    /// Returns the right to zero-fill, unless another task of the disk's shards has it.
+    pub(in crate::shard) fn try_claim_fill(&self) -> Option<FillPermit<'_>> {
+        self.scheduler.get()?.idle().try_claim()
     }
 
     /// The total time that `class` has waited for the budget.
@@ -245,6 +269,11 @@ impl<D: Disk> ScheduledDisk<D> {
 
     /// Reports the shard's commits to the scheduler if a window has ended. Call it on every tick.
     pub(in crate::shard) fn report_commits(&self, oldest_frame_age: Duration) {
+        // A disk that stalls starts no new commits, but it is not idle.
+        if oldest_frame_age >= BUSY_AFTER_UPKEEP {
+            self.mark_busy();
+        }
+
         let (stats, now) = (&mut *self.commits.borrow_mut(), self.disk.now());
         let Some(scheduler) = self.scheduler.get().filter(|_| now.since(stats.window.start) >= WINDOW) else {
             return;
@@ -255,9 +284,6 @@ impl<D: Disk> ScheduledDisk<D> {
         // A stall must not end the congestion, because copies and backfill would then lengthen the queue further.
         let stays_congested = stats.was_congested && window.is_stalled(now, oldest_frame_age);
         stats.was_congested = stays_congested || window.is_congested(now);
-        if window.bytes > 0 || !stays_congested {
-            stats.mean_frame_bytes = window.mean_frame_bytes();
-        }
         scheduler.report_window(now, window.bytes, stats.was_congested);
         self.reads.end_window();
     }

@@ -10,7 +10,7 @@ use base::{Bug, Instant, planted};
 
 use super::budget::{BackgroundShares, Budget, lower_limit};
 use super::congestion::WINDOW;
-use super::fill_turns::FillTurns;
+use super::idle::IdleTracker;
 use super::load::{DiskLimits, Load, Resource};
 use super::read_depth::ReadDepth;
 use super::saturation::{DiskWindow, Saturation};
@@ -26,7 +26,7 @@ pub struct DiskScheduler(Arc<Shared>);
 struct Shared {
     budget: Budget,
     background: BackgroundShares,
-    fill_turns: FillTurns,
+    idle: IdleTracker,
     read_depth: ReadDepth,
     is_write_through: AtomicBool,
     is_saturated: AtomicBool,
@@ -96,8 +96,8 @@ impl DiskScheduler {
         &self.0.background
     }
 
-    pub(super) fn fill_turns(&self) -> &FillTurns {
-        &self.0.fill_turns
+    pub(super) fn idle(&self) -> &IdleTracker {
+        &self.0.idle
     }
 
     pub(super) fn read_depth(&self) -> &ReadDepth {

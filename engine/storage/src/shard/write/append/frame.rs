@@ -308,6 +308,9 @@ impl<D: Disk> Appender<D> {
 
         state.precedence.record_appended(batch.origin.work(), batch.bytes.len());
         self.space.record_admitted(batch.bytes.len() as u64);
+        if batch.origin.purpose().is_produced() {
+            self.env.disk.record_produced();
+        }
         if is_extent {
             self.env.stats().extents += 1;
             self.journal.capacity.count_extent();

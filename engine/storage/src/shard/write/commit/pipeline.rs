@@ -74,6 +74,8 @@ impl<D: Disk> Committer<D> {
             "too many frames in flight"
         );
         assert!(lane == Lane::Durable || frame.extents.is_empty(), "the relaxed lane writes no extents");
+        self.env.disk.record_commit_start(sealed);
+
         let memory_bytes = frame.memory_bytes();
         let mut chunks: SmallVec<[D::Chunk; 8]> = SmallVec::new();
         for (buffer, bytes) in frame.buffers {

@@ -12,7 +12,7 @@ use super::files::{FILL_STEP_BYTES, JournalFiles};
 use super::open_frame::OpenFrame;
 use super::progress::LaneProgress;
 use super::relaxed::RelaxedFlusher;
-use super::zero_fill;
+use super::zero_fill::ZeroFiller;
 use crate::journal::{FILE_HEADER_BYTES, JournalFile, Lane, PerLane};
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
@@ -40,6 +40,7 @@ pub(crate) struct JournalCapacity<D: Disk> {
     frames: Rc<PerLane<OpenFrame<D::Buf>>>,
     files: Rc<JournalFiles<D>>,
     flusher: Rc<RelaxedFlusher<D>>,
+    filler: ZeroFiller<D>,
     /// The number of extent entries since the last checkpoint began, including the equivalent of its rolls.
     extents: Cell<u32>,
     /// Whether the lane's latest attempt to preallocate a file failed.
@@ -67,6 +68,7 @@ impl<D: Disk> JournalCapacity<D> {
             frames: Rc::clone(frames),
             files: Rc::clone(files),
             flusher: Rc::clone(flusher),
+            filler: ZeroFiller::new(env, health, space, progress, files),
             extents: Cell::new(0),
             preallocation_failed: PerLane::default(),
         })
@@ -81,10 +83,16 @@ impl<D: Disk> JournalCapacity<D> {
         }
     }
 
-    /// Preallocates and zero-fills additional journal files as they are needed, until the shard closes.
+    /// Adds journal files when they are needed or the disk is idle, and zero-fills them, until the shard closes.
     pub(in crate::shard) async fn run_journal_preallocator(&self) {
-        let fill = zero_fill::run(&self.env, &self.health, &self.files);
-        join3(self.preallocate(Lane::Durable), self.preallocate(Lane::Relaxed), fill).await;
+        // The clients of a restarted broker are about to return, and the free space has not been checked yet.
+        self.env.disk.mark_busy();
+        join3(self.preallocate(Lane::Durable), self.preallocate(Lane::Relaxed), self.filler.run()).await;
+    }
+
+    /// The zeros that the shard would still write to its journal files if the disk stayed idle.
+    pub(in crate::shard) fn unfilled_bytes(&self) -> u64 {
+        self.filler.pending_bytes()
     }
 
     async fn preallocate(&self, lane: Lane) {
@@ -106,6 +114,10 @@ impl<D: Disk> JournalCapacity<D> {
                 } else if !self.frame_fits(lane) {
                     self.go_offline_if_draining(&error);
                 }
+            }
+
+            if lane == Lane::Durable && now >= not_before {
+                self.filler.add_file_if_idle().await;
             }
             wait.await;
         }

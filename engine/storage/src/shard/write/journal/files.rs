@@ -4,33 +4,26 @@ use std::cell::{Ref, RefCell, RefMut};
 use std::rc::Rc;
 
 use base::io::{DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
-use base::{Site, buggify};
 use rustc_hash::FxHashMap;
 
 use super::progress::LaneProgress;
-use crate::journal::{JournalFile, JournalRing, Lane, PerLane, file_name, file_number};
+use crate::journal::{FILE_HEADER_BYTES, JournalFile, JournalRing, Lane, PerLane, file_name, file_number};
 use crate::shard::context::env::ShardEnv;
 use crate::shard::disk::remover::state::FileRemover;
 use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::scheduler::budget::IoClass;
 use crate::shard::scheduler::load::Load;
 
-/// For smaller frames, a metadata write with every commit costs a saturated disk more than zero-filling the file once.
-const UNFILLED_FRAME_BYTES_MIN: u64 = 32 * 1024;
-
 /// The size of one write of zeros.
 pub(super) const FILL_STEP_BYTES: u64 = IO_BYTES_MAX as u64;
 
-/// Commits that come closer than this might have to wait for the next zeros, so the rest of the file stays unfilled.
-const LEAD_BYTES_MIN: u64 = 1 << 20;
-
-/// The next range to fill.
+/// A part of a journal file that should be zero-filled.
 #[derive(Clone, Copy)]
-pub(super) struct FillStep {
-    file: u32,
-    at: u64,
-    /// The bytes that commits can write before they reach `at`.
-    pub(super) lead_bytes: u64,
+pub(super) struct UnfilledRange {
+    pub(super) file: JournalFile,
+    pub(super) at: u64,
+    /// A multiple of [`FILL_STEP_BYTES`], and never 0.
+    pub(super) bytes: u64,
 }
 
 /// The journal files of both lanes, with their open handles.
@@ -49,7 +42,7 @@ struct LaneFiles<F> {
     handles: FxHashMap<u32, F>,
     /// Where the unwritten file system extents begin in each file that this run created. Older files count as written.
     unwritten_from: FxHashMap<u32, u64>,
-    /// The write of zeros that is in flight or has failed, by file. Such a file gets no further zeros.
+    /// The write or flush of zeros that is in flight or has failed, by file. Such a file gets no further zeros.
     zero_writes: FxHashMap<u32, ZeroWrite>,
     /// Whether zeros have changed the active file's metadata since the last commit began.
     has_unflushed_zeros: bool,
@@ -58,10 +51,11 @@ struct LaneFiles<F> {
     starved: bool,
 }
 
-/// A background write of zeros that has not succeeded.
+/// A background write or flush of zeros that has not succeeded.
 struct ZeroWrite {
-    at: u64,
-    /// `None` while the write is in flight.
+    /// The position of a write, or `None` for a flush.
+    at: Option<u64>,
+    /// `None` while the operation is in flight.
     error: Option<DiskError>,
 }
 
@@ -173,7 +167,8 @@ impl<D: Disk> JournalFiles<D> {
         Ok(())
     }
 
-    /// Allocates a new journal file and makes it durable. Returns how many bytes were zero-filled.
+    /// Allocates a new journal file and makes it durable. Returns how many bytes were zero-filled, which is none in the
+    /// relaxed lane or while there is a backlog.
     async fn fill_journal(
         &self,
         lane: Lane,
@@ -186,9 +181,9 @@ impl<D: Disk> JournalFiles<D> {
         disk.allocate(handle, bytes).await?;
 
         let mut filled = 0;
-        if self.should_fill(lane) {
+        if lane == Lane::Durable && !self.ring(lane).has_held() {
             let chunk = zeros(&self.env, IO_BYTES_MAX);
-            while filled < fill_bytes && self.should_fill(lane) {
+            while filled < fill_bytes {
                 disk.pace(IoClass::SegmentWrite, Load::writing(FILL_STEP_BYTES)).await;
                 disk.write(handle, filled, chunk.clone()).await?;
                 filled += FILL_STEP_BYTES;
@@ -200,78 +195,113 @@ impl<D: Disk> JournalFiles<D> {
         Ok(filled)
     }
 
-    /// Only the durable lane is zero-filled, and not while large frames saturate the disk or there is a backlog.
-    fn should_fill(&self, lane: Lane) -> bool {
-        let disk = &self.env.disk;
-        let lacks_bandwidth = disk.is_saturated() && disk.mean_frame_bytes() >= UNFILLED_FRAME_BYTES_MIN;
-        lane == Lane::Durable && !self.state(lane).ring.has_held() && !lacks_bandwidth
-    }
-
-    /// Returns the range that should be zero-filled next. It is valid until the caller awaits.
-    pub(super) fn next_fill_step(&self) -> Option<FillStep> {
-        if self.progress[Lane::Durable].has_failed() || !self.should_fill(Lane::Durable) {
-            return None;
-        }
-
+    /// The ranges that should be zero-filled, in order of use. They are valid until the caller awaits.
+    pub(super) fn unfilled_ranges(&self) -> Vec<UnfilledRange> {
         let state = self.state(Lane::Durable);
-        let (active, position) = (state.ring.active(), state.ring.position());
-        let active_bytes = active.map_or(0, |file| file.bytes);
+        let mut ranges = Vec::new();
 
-        active.into_iter().chain(state.ring.free_files()).find_map(|file| {
-            let at = *state.unwritten_from.get(&file.number)?;
-            let bytes_before = if Some(file) == active { at } else { active_bytes + at };
-            let lead_bytes = bytes_before.saturating_sub(position);
-
-            // The header may be written at any time. A write to the end would restore the length of a file that
-            // another process has truncated, and so hide the loss.
-            let is_interior = at > 0 && at + FILL_STEP_BYTES < file.bytes;
+        for file in state.ring.active().into_iter().chain(state.ring.free_files()) {
+            let Some(&at) = state.unwritten_from.get(&file.number) else { continue };
             let is_ready =
                 state.handles.contains_key(&file.number) && !state.zero_writes.contains_key(&file.number);
-            let is_ahead = || lead_bytes >= LEAD_BYTES_MIN || buggify(Site::JournalAhead);
-            (is_interior && is_ready && is_ahead()).then_some(FillStep { file: file.number, at, lead_bytes })
-        })
+            // The header may be written at any time.
+            if at == 0 || !is_ready {
+                continue;
+            }
+
+            let older_files = state.ring.members().filter(|other| other.number < file.number);
+            let older_bytes: u64 = older_files.map(|other| other.bytes).sum();
+            let allowed = self.env.settings().journal_fill_bytes.saturating_sub(older_bytes);
+
+            // A write to the end would restore the length of a file that another process has truncated, and so hide
+            // the loss.
+            let end = allowed.min(file.bytes.saturating_sub(1));
+            let bytes = end.saturating_sub(at) / FILL_STEP_BYTES * FILL_STEP_BYTES;
+            if bytes > 0 {
+                ranges.push(UnfilledRange { file, at, bytes });
+            }
+        }
+        ranges
     }
 
-    /// Fills the range that [`Self::next_fill_step`] has just returned. It does not flush, because that could consume an
-    /// error that a commit must see.
-    pub(super) async fn write_zeros(&self, FillStep { file, at, .. }: FillStep, chunk: D::Chunk) {
-        let handle = self.open_handle(file).expect("only open files are filled");
-        self.state_mut(Lane::Durable).zero_writes.insert(file, ZeroWrite { at, error: None });
+    /// Fills the first step of a range that [`Self::unfilled_ranges`] has just returned.
+    pub(super) async fn write_zeros(&self, range: UnfilledRange, chunk: D::Chunk) -> DiskResult<()> {
+        let UnfilledRange { file, at, .. } = range;
+        let handle = self.open_handle(file.number).expect("only open files are filled");
+        self.state_mut(Lane::Durable)
+            .zero_writes
+            .insert(file.number, ZeroWrite { at: Some(at), error: None });
+
         let written = self.env.disk.write(&handle, at, chunk).await;
+        self.finish_zero_write(file, written)?;
 
         let mut state = self.state_mut(Lane::Durable);
-        if let Err(error) = written {
-            tracing::warn!(%error, "failed to zero-fill a journal file; commits to the rest of it may be slower");
-
-            // A timed-out write may outlive this process, and the next one would reuse the file.
-            let free = state.ring.free_files().find(|free| free.number == file);
-            if let Some(free) = free.filter(|_| error.fault == DiskFault::Timeout) {
-                state.ring.discard_if_free(free);
-            }
-            state.zero_writes.entry(file).and_modify(|write| write.error = Some(error));
-        } else {
-            let is_active = state.ring.active().is_some_and(|active| active.number == file);
-            state.has_unflushed_zeros |= is_active;
-            state.zero_writes.remove(&file);
-            state.unwritten_from.entry(file).and_modify(|from| *from = (at + FILL_STEP_BYTES).max(*from));
-        }
-        drop(state);
-        self.env.signals.files.notify();
+        let is_active = state.ring.active() == Some(file);
+        state.has_unflushed_zeros |= is_active;
+        state.unwritten_from.entry(file.number).and_modify(|from| *from = (at + FILL_STEP_BYTES).max(*from));
+        Ok(())
     }
 
-    /// Waits until no zeros are in flight before position `end` of a file. Call [`Self::note_write`] first.
+    /// Flushes a file's zeros, unless a frame or a header may be in flight to it. The kernel reports a writeback error
+    /// only once, so this flush could consume the error that their flush must see.
+    pub(super) async fn flush_zeros(&self, file: JournalFile) -> DiskResult<()> {
+        let is_unused = {
+            let ring = self.ring(Lane::Durable);
+            let is_between_frames = ring.active() == Some(file)
+                && ring.position() > FILE_HEADER_BYTES
+                && self.progress[Lane::Durable].in_flight() == 0;
+            is_between_frames || ring.free_files().any(|free| free == file)
+        };
+        let Some(handle) = self.open_handle(file.number).filter(|_| is_unused) else { return Ok(()) };
+        self.state_mut(Lane::Durable).zero_writes.insert(file.number, ZeroWrite { at: None, error: None });
+
+        let flushed = self.env.disk.flush(&handle).await;
+        self.finish_zero_write(file, flushed)?;
+
+        if self.active_file(Lane::Durable) == Some(file) {
+            self.state_mut(Lane::Durable).has_unflushed_zeros = false;
+        }
+        Ok(())
+    }
+
+    /// Records the result of a write or flush of zeros, and wakes the frames that wait for it.
+    fn finish_zero_write(&self, file: JournalFile, result: DiskResult<()>) -> DiskResult<()> {
+        let mut state = self.state_mut(Lane::Durable);
+        if let Err(error) = &result {
+            // A timed-out write may outlive this process, and the next one would reuse the file.
+            if error.fault == DiskFault::Timeout {
+                state.ring.discard_if_free(file);
+            }
+            state.zero_writes.entry(file.number).and_modify(|write| write.error = Some(error.clone()));
+        } else {
+            state.zero_writes.remove(&file.number);
+        }
+        drop(state);
+
+        self.env.signals.files.notify();
+        result
+    }
+
+    /// Waits until no zeros are in flight before position `end` of a file, and none are being flushed. Before a frame,
+    /// call [`Self::note_write`] first.
     ///
     /// # Errors
     /// Fails if any zeros for the file have timed out. They may still replace a frame, even after a restart, so a failover
-    /// must retire the file.
+    /// must retire the file. The error of a flush of zeros is returned once, as the caller's own flush would have done.
     pub(in crate::shard) async fn until_writable(&self, number: u32, end: u64) -> DiskResult<()> {
         loop {
             {
-                let state = self.state(Lane::of_file(number));
-                match state.zero_writes.get(&number) {
-                    Some(ZeroWrite { at, error: None }) if *at < end => {}
-                    Some(ZeroWrite { error: Some(error), .. }) if error.fault == DiskFault::Timeout => {
-                        return Err(error.clone());
+                let mut state = self.state_mut(Lane::of_file(number));
+                let Some(write) = state.zero_writes.get(&number) else { return Ok(()) };
+                let is_flush = write.at.is_none();
+                let is_in_the_way = write.at.is_none_or(|at| at < end);
+
+                match write.error.clone() {
+                    None if is_in_the_way => {}
+                    Some(error) if error.fault == DiskFault::Timeout => return Err(error),
+                    Some(error) if is_flush => {
+                        state.zero_writes.remove(&number);
+                        return Err(error);
                     }
                     _ => return Ok(()),
                 }

@@ -20,7 +20,7 @@ use std::rc::Rc;
 use base::io::{BLOCK, Disk, DiskResult, FileName, IO_BYTES_MAX};
 use zerocopy::IntoBytes;
 
-use super::files::JournalFiles;
+use super::files::{FILL_STEP_BYTES, JournalFiles};
 use super::inventory::JournalInventory;
 use super::open_frame::OpenFrame;
 use super::progress::LaneProgress;
@@ -146,9 +146,8 @@ impl<D: Disk> JournalRotator<D> {
                 Some(file) => return self.begin_journal(file, first).await,
                 None => {
                     let needed = (FILE_HEADER_BYTES + bytes as u64).next_multiple_of(IO_BYTES_MAX as u64);
-                    self.files
-                        .prepare_journal(lane, needed.max(self.env.settings().journal_bytes_first))
-                        .await?;
+                    let file_bytes = needed.max(self.env.settings().journal_bytes_first);
+                    self.files.add_file(lane, file_bytes, FILL_STEP_BYTES).await?;
                 }
             }
         }
@@ -226,6 +225,8 @@ impl<D: Disk> JournalRotator<D> {
             if self.allows_state_entries(lane) { header.with_states() } else { header }
         };
         let handle = self.files.open(file).await?;
+        self.files.until_writable(file.number, FILE_HEADER_BYTES).await?;
+
         let mut block = self.buffer.acquire_io_buffer(BLOCK).await;
         block[..BLOCK].fill(0);
         block[..header.as_bytes().len()].copy_from_slice(header.as_bytes());

@@ -45,6 +45,7 @@
 //! | `header` | `JournalRotator` | Switches journal files, and writes the header that starts each use of a file |
 //! | `unflushed` | `UnflushedFrames` | Tracks the frames that the relaxed lane has written but not flushed |
 //! | `relaxed` | `RelaxedFlusher` | Flushes the relaxed lane in the background, and moves partitions between lanes |
+//! | `zero_fill` | `ZeroFiller` | Creates and zero-fills journal files while the disk is idle |
 //! | `capacity` | `JournalCapacity` | Decides from journal usage when another journal file or a checkpoint is needed |
 //! | `high_watermarks` | `HighWatermarkWriter` | Persists the changed high watermarks once per second |
 //! | `state` | `Journal` | Connects the components |
@@ -63,7 +64,6 @@
 //! | `lifecycle` | The journal's part in startup, checkpoints, failovers and shutdown |
 //! | `seal` | Decides when to seal the open frame, and reserves its place in a journal file |
 //! | `ticket` | Tickets, which let callers wait until an append is durable |
-//! | `zero_fill` | Zero-fills additional journal files in the background, a little ahead of the commits |
 
 pub(in crate::shard) mod acknowledge;
 pub(in crate::shard) mod capacity;
