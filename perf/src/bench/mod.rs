@@ -36,6 +36,7 @@
 //! | `stages` | Per-stage latency from the broker's admin endpoint |
 //! | `attribution` | Causes of the worst intervals, and container limits, from the same endpoint |
 //! | `backlog` | The journal backlog from the same endpoint |
+//! | `journal_fill` | Waits until new brokers have zero-filled their journals |
 //! | `io_backend` | The broker's I/O backend and its fallback warning |
 //! | `broker_events` | Times of segment rolls, checkpoints and other background work |
 //! | `outcome`, `tail` | Converts measurements into report sections |
@@ -79,6 +80,7 @@ mod host_monitor;
 mod in_flight;
 mod input_notes;
 mod io_backend;
+pub(crate) mod journal_fill;
 pub mod limit;
 mod live_metrics;
 pub mod load_options;

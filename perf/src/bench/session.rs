@@ -31,7 +31,7 @@ use super::profile::Profiler;
 use super::quantity::{DurationArg, RatePlan};
 use super::resolve::{ResolvedLoad, settle};
 use super::target::Target;
-use super::{BenchArgs, client_config, cluster, describe, workload};
+use super::{BenchArgs, client_config, cluster, describe, journal_fill, workload};
 use crate::certificate::Certificate;
 use crate::exit;
 use crate::report::data::{BrokerFacts, MachineFingerprint};
@@ -228,6 +228,11 @@ impl BenchSession {
         };
         self.brokers = target.addresses(&self.args);
         self.broker = target.facts(&self.brokers.join(","));
+
+        let fill = journal_fill::wait(&target.started_admin_addresses(), &self.stop);
+        self.broker.journal_fill_wait_s = fill.map(|fill| fill.waited.as_secs_f64());
+        self.broker.journal_unfilled_bytes = fill.map(|fill| fill.unfilled_bytes);
+
         let is_cold =
             self.warm_up_brokers(&target, settled).context("the brokers' warm-up did not finish")?;
         self.broker.cold_jvm = is_cold || self.args.broker_cold_jvm;

@@ -255,6 +255,15 @@ impl Target {
         IopsShortage::worst(nodes.iter().filter_map(read))
     }
 
+    /// The admin addresses of the Ringlog brokers that the benchmark started.
+    pub(super) fn started_admin_addresses(&self) -> Vec<String> {
+        match self {
+            Target::Own { nodes, .. } => nodes.iter().filter_map(|node| node.broker.admin.clone()).collect(),
+            Target::Temporary { cluster, .. } => cluster.admin_addresses(),
+            Target::Null(_) | Target::Foreign { .. } => Vec::new(),
+        }
+    }
+
     /// The admin endpoint of each local broker.
     pub(super) fn admin_endpoints(&self) -> Vec<anyhow::Result<AdminEndpoint>> {
         let Target::Own { nodes, .. } = self else { return Vec::new() };

@@ -152,6 +152,14 @@ impl RunningCluster {
         self.members.iter().filter_map(host).collect()
     }
 
+    /// Returns the addresses of the brokers' admin endpoints, if they have any.
+    pub(crate) fn admin_addresses(&self) -> Vec<String> {
+        if !self.has_admin {
+            return Vec::new();
+        }
+        self.members.iter().map(|member| member.placement.endpoint(ADMIN_PORT)).collect()
+    }
+
     /// Returns the values of `--broker-admin` for a run against this cluster.
     pub(crate) fn admin_overrides(&self) -> Vec<String> {
         if !self.has_admin {

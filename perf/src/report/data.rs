@@ -383,6 +383,12 @@ pub struct BrokerFacts {
     pub io_backend: Option<String>,
     /// Time from start to the `ready` line, in milliseconds.
     pub ready_ms: Option<f64>,
+    /// How long the benchmark waited for the brokers that it started to zero-fill their journals, in seconds.
+    #[serde(default)]
+    pub journal_fill_wait_s: Option<f64>,
+    /// What those brokers had left to fill when the wait ended, in bytes.
+    #[serde(default)]
+    pub journal_unfilled_bytes: Option<u64>,
     /// The broker's internal stage timings during the measurement. `None` unless its admin endpoint is known.
     pub stages: Option<BrokerStages>,
     /// The load per core of each broker, if the benchmark started several.
@@ -448,6 +454,8 @@ impl BrokerFacts {
             buffers: BufferMode::Unknown,
             io_backend: None,
             ready_ms: None,
+            journal_fill_wait_s: None,
+            journal_unfilled_bytes: None,
             stages: None,
             nodes: Vec::new(),
             backlog: None,

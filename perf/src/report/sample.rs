@@ -211,6 +211,8 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             buffers: BufferMode::Unregistered,
             io_backend: Some("io_uring".to_string()),
             ready_ms: Some(38.2),
+            journal_fill_wait_s: Some(0.9),
+            journal_unfilled_bytes: Some(0),
             stages: Some(stages()),
             nodes: vec![NodeCores {
                 id: 2,

@@ -216,6 +216,10 @@ impl<'a> Harness<'a> {
         let mut active =
             ActiveSystem { cluster, is_pinned, is_cold_jvm: false, warm_references: BTreeMap::new() };
         if key.kind == Kind::Load {
+            if let Some(cluster) = &active.cluster {
+                crate::bench::journal_fill::wait(&cluster.admin_addresses(), self.stop);
+            }
+
             self.warm_up(&active, &loads, &mut document)
                 .with_context(|| format!("cannot warm up {}", system.title()))?;
             active.is_cold_jvm = document.is_warming_up();

@@ -116,6 +116,9 @@ fn broker_facts(document: &RunReport) -> Vec<Fact> {
             format!("{} ms", figure("broker.ready_ms", ready, &units::significant(ready))),
         ));
     }
+    if let Some(bytes) = broker.journal_unfilled_bytes.filter(|bytes| *bytes > 0) {
+        facts.push(("Journal", format!("{} not zero-filled when the load began", units::bytes(bytes))));
+    }
     if let Some(cpu) = broker.cpu_seconds {
         facts
             .push(("CPU time", format!("{} s", figure("broker.cpu_seconds", cpu, &units::significant(cpu)))));
