@@ -122,7 +122,7 @@ pub(super) const DEFS: &[Def] = &[
     Def::new(
         "journal.fill_bytes",
         Kind::Long(0, BYTES_MAX),
-        Some("1073741824"),
+        Some("4294967296"),
         "Total size of the journal files that the cores of one disk create and fill with zeros while that disk is \
          idle, which makes the first commits to them faster. Each core gets an equal share. 0 disables this.",
     )
