@@ -55,5 +55,6 @@ mod truncation;
 mod unreadable;
 mod void_frames;
 mod write_behind;
+mod write_pacing;
 mod write_through;
 mod zero_fill;

@@ -26,6 +26,7 @@ impl<D: Disk> Journal<D> {
     pub(in crate::shard) fn begin_checkpoint(&self) -> Ticket {
         self.files.mark_checkpoint_start();
         self.capacity.reset_extents();
+        self.pacer.begin_checkpoint(self.env.disk.now());
         self.durable()
     }
 
@@ -58,6 +59,7 @@ impl<D: Disk> Journal<D> {
                 self.files.discard_if_free(file);
             }
         }
+        self.pacer.end_checkpoint(self.env.disk.now());
         self.flusher.wake_lane_changes();
     }
 

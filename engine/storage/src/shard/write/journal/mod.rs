@@ -38,6 +38,7 @@
 //! | File | Type | Purpose |
 //! |---|---|---|
 //! | `progress` | `LaneProgress` | Tracks which of a lane's frames are sealed, acknowledged and flushed |
+//! | `pacing` | `RelaxedPacer` | Paces the relaxed lane while a checkpoint runs |
 //! | `open_frame` | `OpenFrame` | The frame of a lane that accepts new entries |
 //! | `published` | `PublishedFrames` | Lets replication read a leader's batches before they are durable |
 //! | `files` | `JournalFiles` | Creates, tracks and deletes journal files, and finds lost ones |
@@ -79,6 +80,7 @@ pub(in crate::shard) mod high_watermarks;
 pub(in crate::shard) mod inventory;
 pub(in crate::shard) mod lifecycle;
 pub(in crate::shard) mod open_frame;
+mod pacing;
 pub(in crate::shard) mod progress;
 pub(in crate::shard) mod published;
 pub(in crate::shard) mod relaxed;

@@ -68,7 +68,7 @@ impl<D: Disk> Journal<D> {
     /// Waits for work, seals the open frame and assigns it a position, switching journal files if the active one is
     /// full. Returns `None` at shutdown.
     async fn place_frame(&self, lane: Lane) -> DiskResult<Option<PlacedFrame<D>>> {
-        let mut must_pace = lane == Lane::Durable;
+        let mut must_pace = true;
         while self.until_work(lane).await? {
             self.published.begin_placing(lane);
             if self.capacity.must_leave_active_file(lane) {
@@ -77,11 +77,15 @@ impl<D: Disk> Journal<D> {
             }
 
             // Appends keep joining the open frame during this wait. The lane may also fail, so check it again.
-            if std::mem::take(&mut must_pace) && self.env.disk.pace_commit().await {
+            if std::mem::take(&mut must_pace) && self.pace(lane).await {
                 continue;
             }
             let (wait, now) = (self.env.signals.files.wait(), self.env.disk.now());
             if let Some(placed) = self.try_seal(lane, now) {
+                if lane == Lane::Relaxed {
+                    let free_bytes = self.files.ring(lane).bytes_writable();
+                    self.pacer.record_frame(now, placed.frame.disk_bytes as u64, free_bytes);
+                }
                 self.env.signals.capacity_freed.notify();
                 return Ok(Some(placed));
             }
@@ -101,6 +105,19 @@ impl<D: Disk> Journal<D> {
             }
         }
         Ok(None)
+    }
+
+    /// Waits until the lane's next frame may be sealed. Returns false if it did not have to wait.
+    async fn pace(&self, lane: Lane) -> bool {
+        if lane == Lane::Durable {
+            return self.env.disk.pace_commit().await;
+        }
+
+        let delay = self.pacer.delay(|| self.env.disk.now());
+        if !delay.is_zero() {
+            self.env.disk.sleep(delay).await;
+        }
+        !delay.is_zero()
     }
 
     /// Switches from a surplus or overdue file to a free one, even if the open frame is empty.

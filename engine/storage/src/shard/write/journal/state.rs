@@ -13,6 +13,7 @@ use super::header::JournalRotator;
 use super::high_watermarks::HighWatermarkWriter;
 use super::inventory::JournalInventory;
 use super::open_frame::OpenFrame;
+use super::pacing::RelaxedPacer;
 use super::progress::LaneProgress;
 use super::published::PublishedFrames;
 use super::relaxed::RelaxedFlusher;
@@ -45,6 +46,7 @@ pub struct Journal<D: Disk> {
     pub(in crate::shard) flusher: Rc<RelaxedFlusher<D>>,
     pub(in crate::shard) capacity: Rc<JournalCapacity<D>>,
     pub(in crate::shard) high_watermarks: Rc<HighWatermarkWriter<D>>,
+    pub(super) pacer: RelaxedPacer,
     /// The total number of frames acknowledged in the durable and relaxed lanes together.
     pub(super) commits: Cell<u64>,
     /// A lock per lane, held by the commit worker that may seal the open frame or switch journal files.
@@ -101,6 +103,7 @@ impl<D: Disk> Journal<D> {
             flusher,
             capacity,
             high_watermarks,
+            pacer: RelaxedPacer::default(),
             commits: Cell::new(0),
             placing: PerLane::default(),
             placing_since: PerLane::default(),
