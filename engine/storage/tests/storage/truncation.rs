@@ -494,3 +494,21 @@ fn stale_truncation_does_not_apply_after_a_new_leader_epoch() {
         });
     }
 }
+
+#[test]
+fn largest_timestamp_is_found_while_its_batch_moves_to_a_segment() {
+    World::new(1).run(|w| async move {
+        let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(4 << 20)).await;
+        fill(&w, &shard, 0..20, 0).await;
+        assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
+        fill(&w, &shard, 20..22, 0).await;
+
+        w.faults(|f| f.reads_late = Duration::from_secs(1));
+        let reader = shard.clone();
+        let lookup = w.start(async move { reader.reader().max_timestamp(key(0)).await });
+        w.sleep(Duration::from_millis(1)).await;
+        assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
+
+        assert_eq!(lookup.join().await.expect("readable").map(|found| found.timestamp), Some(time(21)));
+    });
+}

@@ -51,8 +51,6 @@ pub(super) struct LoadRelief {
 struct Overload {
     began: Instant,
     hold_until: Instant,
-    /// Whether more than one window was congested.
-    is_repeated: bool,
     /// The write rate that the disk achieved while it was congested.
     written: u64,
     /// The same for reads and writes together.
@@ -77,16 +75,9 @@ impl Saturation {
             // Neither does a stall.
             let merge = if stays_congested && journaled > 0 { u64::midpoint } else { u64::max };
             let recent = self.overload.filter(|overload| now.since(overload.hold_until) <= RELAPSE_TIME);
-            let before = recent.unwrap_or(Overload {
-                began: now,
-                hold_until: now,
-                is_repeated: false,
-                written,
-                transferred,
-            });
+            let before = recent.unwrap_or(Overload { began: now, hold_until: now, written, transferred });
             self.overload = Some(Overload {
                 began: before.began,
-                is_repeated: recent.is_some(),
                 hold_until: now.after((now.since(before.began) * HOLD_FACTOR).clamp(HOLD_MIN, HOLD_MAX)),
                 written: merge(written, before.written),
                 transferred: merge(transferred, before.transferred),
@@ -94,9 +85,7 @@ impl Saturation {
         }
         let held = self.overload.filter(|overload| limit == 0 && journaled > 0 && now <= overload.hold_until);
         let bandwidth = held.map_or(limit, |overload| overload.written);
-        // One stall congests a window at any load, so only a repetition shows the disk's bandwidth.
-        let is_known = held.is_none_or(|overload| overload.is_repeated);
-        let is_short = is_known && bandwidth > 0 && 2 * journaled > bandwidth / 100 * SATURATED_PERCENT;
+        let is_short = bandwidth > 0 && 2 * journaled > bandwidth / 100 * SATURATED_PERCENT;
         let background = match is_congested {
             true => Some(BackgroundRate { throughput: transferred, spare: 0 }),
             false => held.map(|Overload { transferred: throughput, .. }| {
@@ -120,14 +109,14 @@ mod tests {
         let mut saturation = Saturation::default();
         let mut defers =
             |second: u64, window| saturation.update(Instant(second * 1_000_000_000), window).defers_copies;
-        assert!((0..=seconds).all(|second| defers(second, CONGESTED) == (second > 0)));
+        assert!((0..=seconds).all(|second| defers(second, CONGESTED)));
         (1..1_000).filter(|later| defers(seconds + later, calm)).count()
     }
 
     #[test]
     fn hold_follows_the_length_of_the_overload() {
         let calm = DiskWindow { is_congested: false, ..CONGESTED };
-        assert_eq!([0, 1, 7, 500].map(|seconds| hold_seconds(seconds, calm)), [0, 4, 28, 60]);
+        assert_eq!([0, 7, 500].map(|seconds| hold_seconds(seconds, calm)), [3, 28, 60]);
         assert_eq!(hold_seconds(7, DiskWindow { journaled: 400, ..calm }), 0, "the load fits twice");
         assert_eq!(hold_seconds(7, DiskWindow { limit: 2_000, ..calm }), 0, "a stated limit decides");
     }

@@ -90,8 +90,10 @@ impl<D: Disk> LogReader<D> {
 
     async fn find_max_timestamp(&self, key: PartitionKey) -> Result<Option<TimedOffset>, FetchError> {
         let from = self.table.bounds(key)?.log_start;
-        let written = self.max_timestamp_in_segments(key, from).await?;
+
+        // The tail comes first, because its batches may move to a segment during the search.
         let unwritten = self.max_timestamp_in_tail(key, from);
+        let written = self.max_timestamp_in_segments(key, from).await?;
         Ok(match (written, unwritten) {
             (Some(written), Some(tail)) if written.timestamp < tail.timestamp => Some(tail),
             (None, tail) => tail,
