@@ -163,6 +163,8 @@ fn older_checkpoint_is_not_used_with_a_reused_file_that_lost_its_header() {
         let (world, files) = (World::new(seed), 3 + seed % 3);
         world.run(async move |w| {
             let shard = open(&w).await;
+            // Recovery can fall back only if both checkpoints exist.
+            assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
             for _ in 1..files * u64::from(FRAMES) {
                 produce(&w, &shard, key(FLUSHED), &pair(7)).await;
             }

@@ -418,6 +418,8 @@ fn checkpoint_continues_when_the_partition_it_waits_for_is_deleted() {
         let producer = inner.start(async move {
             for i in 3..20 {
                 produce(&world, &appends, key(1), &batch(i, 100_000)).await;
+                // A segment write that ends after the journal has filled would take the shard offline instead.
+                world.sleep(Duration::from_millis(100)).await;
             }
         });
         inner.sleep(Duration::from_secs(5)).await;

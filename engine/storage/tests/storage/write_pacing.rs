@@ -35,6 +35,7 @@ fn partitions_that_become_due_together_are_written_one_at_a_time() {
     for topic in [TopicSettings::default(), relaxed()] {
         World::new(1).run(async move |world| {
             let shard = start(&world, 16, &topic, journals(64 * MIB)).await;
+            world.faults(|faults| faults.writes_late = Duration::from_micros(400));
             let batch = batch(1, 16_000);
 
             // This is 16 MB/s, and every partition has a full write after 270 ms.
@@ -59,18 +60,18 @@ fn partitions_that_become_due_together_are_written_one_at_a_time() {
 #[test]
 fn relaxed_producers_that_outrun_the_disk_are_paced_instead_of_stopped() {
     World::new(1).run(async |world| {
-        let shard = start(&world, 4, &relaxed(), journals(4 * MIB)).await;
+        let shard = start(&world, 4, &relaxed(), ShardSettings::default()).await;
         world.faults(|faults| faults.flushes_late = Duration::from_millis(20));
         let batch = batch(1, 200_000);
 
         let mut waits = Vec::new();
-        for partition in (0..4).cycle().take(1000) {
+        for partition in (0..4).cycle().take(2500) {
             let began = world.now().mono;
             produce(&world, &shard, key(partition), &batch).await;
             waits.push(world.now().mono.since(began));
         }
 
-        let mut steady = waits.split_off(300);
+        let mut steady = waits.split_off(800);
         steady.sort();
         let p99 = steady[steady.len() * 99 / 100];
         assert!(shard.stats().checkpoints > 10, "the lane was reused often");

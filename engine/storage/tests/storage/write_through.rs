@@ -59,7 +59,7 @@ fn survives_power_loss_at(step: u64, side: StepSide) -> bool {
     let ended = world.run_until_crash_point(async move {
         let (shard, scheduler) = open(&w, 256 << 10).await;
         w.set_crash_point(Some(CrashPoint { step: w.persist_steps() + step, side }));
-        for pair in 0..8 {
+        for pair in 0..12 {
             append(&w, &shard, key(RELAXED), &batch(pair, 100)).await;
             let mut tickets = Vec::new();
             for fill in [2 * pair, 2 * pair + 1] {

@@ -125,7 +125,8 @@ fn fill_stops_within_one_write_and_resumes() {
 
         let before = zeros(&shards);
         commit(&w, &shards, 40, 50).await;
-        assert!(zeros(&shards) - before <= MIB / 4 && unfilled(&shards) > 0);
+        let written = zeros(&shards) - before;
+        assert!(written <= MIB / 4 && unfilled(&shards) > 0, "{written} zeros were written");
 
         w.sleep(FILL_TIME).await;
         assert_eq!(unfilled(&shards), 0);

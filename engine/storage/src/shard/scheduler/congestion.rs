@@ -48,6 +48,8 @@ pub(super) struct CommitWindow {
     frames: u64,
     /// Whether an append waited for a frame or for memory, which only the disk frees.
     pub(super) had_backpressure: bool,
+    /// The frames that were large or slow.
+    queued_frames: u64,
     /// The time for which large or slow frames were in flight.
     queued: Duration,
     /// The part of `queued` that is due to slow frames.
@@ -71,6 +73,7 @@ impl CommitWindow {
             if is_slow {
                 self.slow += time;
             }
+            self.queued_frames += 1;
             self.counted_to = commit.durable;
         }
     }
@@ -80,14 +83,19 @@ impl CommitWindow {
         oldest_frame_age + self.yielded > now.since(self.start) / WAITING_DIVISOR
     }
 
-    /// Whether the disk made appends queue: large frames were in flight for half of the window, or an append had to wait.
-    ///
-    /// Slow frames count twice, because a throttled volume is fast between its stalls. Waits that the scheduler itself
-    /// caused say nothing about the disk.
+    /// Whether the disk made appends queue: they joined frames that kept it busy for half of the window, or had to wait.
     pub(super) fn is_congested(&self, now: Instant) -> bool {
         let length = now.since(self.start);
+
+        // A noisy disk also has a few slow frames, each followed by a large one. So most frames must show the queue,
+        // unless the budget shows it.
+        let is_queueing = self.queued_frames * 2 > self.frames || !self.paced.is_zero();
+        // Slow frames count twice, because a throttled volume is fast between its stalls.
+        let is_busy = self.queued + self.slow > length / 2;
+        // Waits that the scheduler itself caused say nothing about the disk.
         let is_held_back = self.paced + self.yielded > length / WAITING_DIVISOR;
-        self.queued + self.slow > length / 2 || (self.had_backpressure && !is_held_back)
+
+        (is_queueing && is_busy) || (self.had_backpressure && !is_held_back)
     }
 }
 
@@ -120,8 +128,8 @@ mod tests {
     }
 
     #[test]
-    fn disk_is_congested_by_regular_stalls_but_not_by_a_few() {
-        assert!(!is_congested(&window(16 << 10, 0, |frame| if frame % 200 == 0 { 30_000 } else { 1_000 })));
+    fn stalls_of_a_few_frames_count_only_while_commits_use_up_their_budget() {
+        assert!(!is_congested(&window(16 << 10, 0, |frame| if frame % 50 == 0 { 40_000 } else { 300 })));
         assert!(is_congested(&window(16 << 10, 0, |_| 25_000)));
 
         // A volume that stalls on its bandwidth, of which the scheduler knows only the limit on operations.

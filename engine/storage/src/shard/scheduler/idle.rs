@@ -26,7 +26,11 @@ pub(in crate::shard) struct FillPermit<'a>(&'a IdleTracker);
 
 impl IdleTracker {
     pub(super) fn mark_busy_until(&self, until: Instant) {
-        self.busy_until.fetch_max(until.0, Relaxed);
+        // All shards share this value, so most commits must only read it.
+        const GRANULE_NANOS: u64 = 2_000_000;
+        if self.busy_until.load(Relaxed) < until.0 {
+            self.busy_until.fetch_max(until.0 + GRANULE_NANOS, Relaxed);
+        }
     }
 
     pub(super) fn is_idle(&self, now: Instant) -> bool {

@@ -116,10 +116,12 @@ impl<D: Disk> ScheduledDisk<D> {
         self.scheduler.get().is_some_and(DiskScheduler::is_write_through)
     }
 
-    /// Records that the next commit has a producer's batch.
+    /// Records that the next commit has a producer's batch. That commit may first have to start a journal file.
     #[inline]
     pub(in crate::shard) fn record_produced(&self) {
-        self.has_new_records.set(true);
+        if !self.has_new_records.replace(true) {
+            self.mark_busy();
+        }
     }
 
     /// Records that a commit began at `now`, which pauses zero-filling on all shards of the disk.

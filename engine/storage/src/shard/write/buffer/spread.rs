@@ -42,16 +42,19 @@ impl<D: Disk> WriteBuffer<D> {
         let (margin, deadline) = state.margin_and_deadline(disk);
 
         let next = state.forced.front().or(state.write_due.front());
-        let oldest = next.and_then(|slot| table.partition(*slot)?.tail().oldest_unwritten());
+        let next = next.and_then(|slot| table.partition(*slot));
+        let oldest = next.as_ref().and_then(|partition| partition.tail().oldest_unwritten());
         let is_overdue =
             oldest.is_some_and(|sequence| state.tails.age(state.tails.position(sequence)) > deadline);
         if is_overdue || state.tails.unwritten() > disk.pool_size() / 2 {
             return WritePace::Lagging;
         }
 
+        // Rolls share their flushes, and producers may be waiting for them.
+        let is_rolling = next.is_some_and(|partition| partition.pending_rolls() > 0);
         let is_committing =
             state.progress.committed_at.is_some_and(|at| disk.now().since(at) < COMMITTING_TIME);
-        if is_committing && state.progress.since_caught_up < margin {
+        if is_committing && !is_rolling && state.progress.since_caught_up < margin {
             WritePace::Spread
         } else {
             WritePace::Normal
