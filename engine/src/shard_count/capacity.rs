@@ -44,7 +44,7 @@ pub struct CommitMeasurement {
 pub enum ProbeFailure {
     /// The probe has not run.
     Skipped,
-    /// The disk returned an error or did not respond.
+    /// The disk returned an error, or completed no commit.
     Io,
     /// The writers lacked the CPU time to keep the disk busy.
     ShortOfCpu,

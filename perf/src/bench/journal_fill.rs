@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::admin;
 use crate::report::{terminal, units};
 
-/// The longest wait. The default `journal.fill_bytes` takes 9 s on a volume with 125 MB/s.
+/// The longest wait. It covers the journals of 16 shards on a volume with 125 MB/s.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

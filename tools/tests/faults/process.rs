@@ -37,7 +37,7 @@ pub(crate) fn serve(data: &Path, cores: &str, set: &[&str]) -> Vec<String> {
         ["serve", "--listen", "127.0.0.1:0", "--cores", cores, "--data"].map(str::to_owned).to_vec();
     args.push(data.display().to_string());
 
-    // Short-lived brokers would each write up to 1 GiB of zeros. A later setting overrides this one.
+    // Short-lived brokers would each write 200 MiB of zeros per shard. A later setting overrides this one.
     args.extend(["--set".to_owned(), "journal.fill_bytes=0".to_owned()]);
     for set in set.iter().chain(&["admin.listen=127.0.0.1:0"]) {
         args.extend(["--set".to_owned(), (*set).to_owned()]);

@@ -119,7 +119,7 @@ fn run(arguments: &[String], log: &Path) -> Child {
     command.env("RINGLOG_MEMORY__POOL_BYTES", "33554432").env("RINGLOG_JOURNAL__FIRST_FILE_BYTES", "4194304");
     // The build directory may be in a container that discards flushes.
     command.env("RINGLOG_DISK_ALLOW_VOLATILE", "true");
-    // Short-lived brokers would each write up to 1 GiB of zeros.
+    // Short-lived brokers would each write 200 MiB of zeros per shard.
     command.env("RINGLOG_JOURNAL_FILL_BYTES", "0");
     command.stdout(log.try_clone().expect("a log")).stderr(log).spawn().expect("the binary runs")
 }

@@ -495,6 +495,11 @@ impl JournalRing {
         files.find_map(|file| Some((file, self.residue.tail_due_by(file.number, horizon)?)))
     }
 
+    /// Whether erasure is overwriting the file.
+    pub(crate) fn is_being_zeroed(&self, file: JournalFile) -> bool {
+        self.zeroing == Some(file)
+    }
+
     /// Keeps a free file from being reused until [`Self::end_zeroing`].
     pub(crate) fn begin_zeroing(&mut self, file: JournalFile) {
         assert!(self.free.contains(&file), "zeros would replace the frames of journal file {}", file.number);

@@ -103,8 +103,9 @@ fn measure_within_deadline(target: &Arc<ProbeTarget>) -> ProbeResult {
     let mut results =
         run_each(vec![target.clone()], DEADLINE, |target| measure(&target).map_err(|e| e.to_string()));
 
-    let result = results.pop().expect("each input has a result");
-    result.flatten().unwrap_or_else(|error| report_error(target, &error))
+    // A disk that misses the deadline is busier than one that is merely slow.
+    let Some(Ok(result)) = results.pop() else { return Err(ProbeFailure::SlowCommits) };
+    result.unwrap_or_else(|error| report_error(target, &error))
 }
 
 fn report_error(target: &ProbeTarget, error: &str) -> ProbeResult {
@@ -124,7 +125,10 @@ fn measure(target: &Arc<ProbeTarget>) -> io::Result<ProbeResult> {
     }
 
     let writers = ProbeWriters::start(target)?;
-    thread::sleep(BURST_UNTIL.checked_sub(began.elapsed()).ok_or(ErrorKind::TimedOut)?);
+    let Some(burst_left) = BURST_UNTIL.checked_sub(began.elapsed()) else {
+        return Ok(Err(ProbeFailure::SlowCommits));
+    };
+    thread::sleep(burst_left);
 
     let (cpu_before, commits_before, window) = (writers.cpu_s(), writers.commits(), Instant::now());
     thread::sleep(WINDOW);

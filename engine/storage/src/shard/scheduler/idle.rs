@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::Instant;
 
-/// The disk counts as busy for this long after a commit of producers' records. It exceeds a shard's tick, at which a
+/// The disk counts as busy for this long after a commit of producers' records. It exceeds the default tick, at which a
 /// commit that is still in flight renews it.
 pub(super) const BUSY_AFTER_RECORDS: Duration = Duration::from_millis(250);
 

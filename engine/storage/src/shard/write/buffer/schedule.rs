@@ -47,7 +47,7 @@ impl<D: Disk> WriteBuffer<D> {
             let forced = state.forced.pop_front();
             let slot = forced.or_else(|| state.write_due.pop_front())?;
             if !state.has_writes() {
-                state.progress.since_caught_up = 0;
+                state.progress.queued_since = None;
             }
 
             let Some(partition) = table.partition(slot) else { continue };

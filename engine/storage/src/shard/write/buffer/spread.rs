@@ -14,6 +14,9 @@ use crate::shard::context::table::state::Partitions;
 /// Without a commit for this long, writes delay no producer and need not be spread.
 const COMMITTING_TIME: Duration = Duration::from_millis(50);
 
+/// Writes are spread for at most this long, so that neither a slow disk nor one hung write holds up a checkpoint.
+const SPREAD_TIME_MAX: Duration = Duration::from_millis(500);
+
 /// How urgent the queued segment writes are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::shard) enum WritePace {
@@ -28,9 +31,25 @@ pub(in crate::shard) enum WritePace {
 #[derive(Default)]
 pub(super) struct AppendProgress {
     /// When the last frame with batches was acknowledged.
-    pub(super) committed_at: Option<Instant>,
-    /// The memory of the frames that were acknowledged while writes have been queued.
-    pub(super) since_caught_up: u64,
+    committed_at: Option<Instant>,
+    /// When a frame first found writes queued, and the memory of the frames since. `None` once the writer has caught up.
+    pub(super) queued_since: Option<(Instant, u64)>,
+}
+
+impl AppendProgress {
+    pub(super) fn record_frame(&mut self, now: Instant, memory_bytes: usize, has_writes: bool) {
+        self.committed_at = Some(now);
+
+        let (since, bytes) = self.queued_since.unwrap_or((now, 0));
+        self.queued_since = has_writes.then_some((since, bytes + memory_bytes as u64));
+    }
+
+    fn allows_spreading(&self, now: Instant, margin: u64) -> bool {
+        let is_committing = self.committed_at.is_some_and(|at| now.since(at) < COMMITTING_TIME);
+        let is_behind =
+            self.queued_since.is_some_and(|(at, bytes)| bytes >= margin || now.since(at) >= SPREAD_TIME_MAX);
+        is_committing && !is_behind
+    }
 }
 
 impl<D: Disk> WriteBuffer<D> {
@@ -52,12 +71,9 @@ impl<D: Disk> WriteBuffer<D> {
 
         // Rolls share their flushes, and producers may be waiting for them.
         let is_rolling = next.is_some_and(|partition| partition.pending_rolls() > 0);
-        let is_committing =
-            state.progress.committed_at.is_some_and(|at| disk.now().since(at) < COMMITTING_TIME);
-        if is_committing && !is_rolling && state.progress.since_caught_up < margin {
-            WritePace::Spread
-        } else {
-            WritePace::Normal
+        match !is_rolling && state.progress.allows_spreading(disk.now(), margin) {
+            true => WritePace::Spread,
+            false => WritePace::Normal,
         }
     }
 }

@@ -105,10 +105,8 @@ impl<D: Disk> WriteBuffer<D> {
         let mut state = self.state.borrow_mut();
         state.tails.push(sequence, slots, bytes, memory_bytes);
         if bytes > 0 {
-            state.progress.committed_at = Some(self.env.disk.now());
-        }
-        if state.has_writes() {
-            state.progress.since_caught_up += memory_bytes as u64;
+            let has_writes = state.has_writes();
+            state.progress.record_frame(self.env.disk.now(), memory_bytes, has_writes);
         }
     }
 

@@ -250,7 +250,7 @@ impl<D: Disk> JournalFiles<D> {
             let is_between_frames = ring.active() == Some(file)
                 && ring.position() > FILE_HEADER_BYTES
                 && self.progress[Lane::Durable].in_flight() == 0;
-            is_between_frames || ring.free_files().any(|free| free == file)
+            is_between_frames || (ring.free_files().any(|free| free == file) && !ring.is_being_zeroed(file))
         };
         let Some(handle) = self.open_handle(file.number).filter(|_| is_unused) else { return Ok(()) };
         self.state_mut(Lane::Durable).zero_writes.insert(file.number, ZeroWrite { at: None, error: None });
@@ -268,10 +268,9 @@ impl<D: Disk> JournalFiles<D> {
     fn finish_zero_write(&self, file: JournalFile, result: DiskResult<()>) -> DiskResult<()> {
         let mut state = self.state_mut(Lane::Durable);
         if let Err(error) = &result {
-            // A timed-out write may outlive this process, and the next one would reuse the file.
-            if error.fault == DiskFault::Timeout {
-                state.ring.discard_if_free(file);
-            }
+            // A timed-out write may outlive this process, and the next one would reuse the file. After another error,
+            // the file would only fail later, when it is needed.
+            state.ring.discard_if_free(file);
             state.zero_writes.entry(file.number).and_modify(|write| write.error = Some(error.clone()));
         } else {
             state.zero_writes.remove(&file.number);

@@ -82,7 +82,9 @@ impl<D: Disk> Journal<D> {
             }
             let (wait, now) = (self.env.signals.files.wait(), self.env.disk.now());
             if let Some(placed) = self.try_seal(lane, now) {
-                if lane == Lane::Relaxed {
+                // A lane that may still grow gets another file instead of making producers wait.
+                if lane == Lane::Relaxed && self.files.ring(lane).files() >= self.env.settings().journal_files
+                {
                     let free_bytes = self.files.ring(lane).bytes_writable();
                     self.pacer.record_frame(now, placed.frame.disk_bytes as u64, free_bytes);
                 }

@@ -89,7 +89,8 @@ impl<D: Disk> ZeroFiller<D> {
         let mut chunk = None;
 
         while !self.health.is_closing() {
-            let Some(_permit) = self.next_range().and_then(|_| self.permit()) else {
+            let has_work = self.is_enabled() && self.is_disk_idle() && self.next_range().is_some();
+            let Some(_permit) = has_work.then(|| self.env.disk.try_claim_fill()).flatten() else {
                 drop(chunk.take());
                 self.env.signals.writer_wakeup.wait().await;
                 continue;
