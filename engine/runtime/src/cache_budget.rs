@@ -82,6 +82,15 @@ impl CacheBudget {
         pacer.charge(Instant::now(), cpu_time)
     }
 
+    /// Returns whether a CPU of the process was mostly idle of late.
+    pub(crate) fn has_spare_cpu(&self) -> bool {
+        self.pacer.as_ref().is_some_and(|pacer| {
+            let mut pacer = pacer.lock().unwrap_or_else(PoisonError::into_inner);
+            pacer.sample_load();
+            pacer.has_spare_cpu()
+        })
+    }
+
     /// Assigns a share to a shard.
     pub(crate) fn join(&self) -> Arc<CacheShare> {
         self.shares

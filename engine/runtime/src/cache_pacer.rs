@@ -54,6 +54,10 @@ impl GrowthPacer {
         self.sample = Some(sample);
     }
 
+    pub(crate) fn has_spare_cpu(&self) -> bool {
+        self.spare_cpus > 0.0
+    }
+
     /// Charges the CPU time that a supplier has used, and returns when that supplier may continue. Each charge queues
     /// behind the earlier ones, so the suppliers take turns.
     pub(crate) fn charge(&mut self, now: Instant, cpu_time: Duration) -> Instant {

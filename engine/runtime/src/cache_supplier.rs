@@ -3,6 +3,10 @@
 //! Each shard has its own thread, which starts with the first order and runs on the shard's NUMA node, because Linux
 //! places a page on the node that touches it first. Orders are [paced](crate::cache_pacer). Releases never wait, and nor
 //! do renewals, which replace the copies that splicing has saved.
+//!
+//! Faulting in a huge page can take milliseconds on a virtual machine, for which a waking shard may have to wait. While
+//! CPUs are mostly idle, a second thread with idle priority therefore fills the orders. A busy broker would starve that
+//! thread, so the first one then fills them itself.
 
 use std::cell::{Cell, OnceCell};
 use std::io;
@@ -18,6 +22,13 @@ use rustix::time::ClockId;
 use crate::cache_budget::CacheBudget;
 use crate::cache_pacer::cpu_time;
 use crate::cache_slab::{FreshSlab, UnusedSlab, VacantSlab, map_slabs};
+
+/// How often waiting orders check whether the thread with idle priority has finished. It takes about 0.2 ms for a slab
+/// that the host already backs.
+const IDLE_THREAD_POLL: Duration = Duration::from_micros(500);
+
+/// If that thread takes longer, the spare CPUs are not among those that it may use.
+const IDLE_THREAD_PATIENCE: Duration = Duration::from_millis(20);
 
 enum Request {
     /// Make one more slab resident.
@@ -155,76 +166,134 @@ fn start(budget: Arc<CacheBudget>) -> io::Result<(Sender<Request>, Receiver<Deli
         if let Some(cpus) = cpus_near(shard_cpu) {
             let _ = sched_setaffinity(None, &cpus);
         }
-        yield_to_shards();
+        // This policy never preempts a shard, but still gets its share of a saturated CPU.
+        set_policy(libc::SCHED_BATCH);
         serve(&budget, &inbox, &outbox);
     })?;
     Ok((requests, deliveries))
 }
 
 /// Serves requests until the [`Supplier`] is dropped. Orders are filled only while no other request waits.
-fn serve(budget: &CacheBudget, inbox: &Receiver<Request>, outbox: &Sender<Delivery>) {
+fn serve(budget: &Arc<CacheBudget>, inbox: &Receiver<Request>, outbox: &Sender<Delivery>) {
     let deliver = |delivery| drop(outbox.send(delivery));
-    let mut vacant: Vec<VacantSlab> = Vec::new();
-    let mut resident = 0;
+    let mut growth = Growth::new(budget, outbox);
     let mut orders = 0;
-    let mut next_fill = Instant::now();
 
     loop {
         let request = match orders {
             0 => inbox.recv().map_err(RecvTimeoutError::from),
-            _ => inbox.recv_timeout(next_fill.saturating_duration_since(Instant::now())),
+            _ => inbox.recv_timeout(growth.next_fill.saturating_duration_since(Instant::now())),
         };
 
         match request {
             Ok(Request::Order) => orders += 1,
             Ok(Request::Cancel) => deliver(Delivery::Cancelled(std::mem::take(&mut orders))),
-            Ok(Request::Renew(slab)) => {
-                deliver(Delivery::Renewed(slab.discard().populate()));
-            }
-            Ok(Request::Release(slab)) => {
-                vacant.push(slab.discard());
-                resident -= SLAB_BYTES;
-                budget.record_release(SLAB_BYTES);
-            }
-            Err(RecvTimeoutError::Timeout) => {
-                orders -= 1;
-                if vacant.is_empty() {
-                    vacant = map_slabs();
-                }
-                let Some(slab) = vacant.pop() else {
-                    deliver(Delivery::Refused);
-                    continue;
-                };
-
-                let before = cpu_time(ClockId::ThreadCPUTime);
-                let slab = slab.populate();
-                resident += SLAB_BYTES;
-                budget.record_growth(SLAB_BYTES);
-                deliver(Delivery::Filled(slab));
-                next_fill = budget.charge_growth(cpu_time(ClockId::ThreadCPUTime).saturating_sub(before));
-            }
-            Err(RecvTimeoutError::Disconnected) => return budget.record_release(resident),
+            Ok(Request::Renew(slab)) => deliver(Delivery::Renewed(slab.discard().populate())),
+            Ok(Request::Release(slab)) => growth.release(slab),
+            Err(RecvTimeoutError::Timeout) => orders -= usize::from(growth.try_fill()),
+            Err(RecvTimeoutError::Disconnected) => return,
         }
     }
 }
 
-/// Keeps this thread from delaying a shard, because faulting in a huge page can take milliseconds on a virtual machine.
-///
-/// The batch policy never preempts a shard. Since Linux 6.12, a waking shard also preempts a thread that has a longer time
-/// slice. Unlike a lower priority, neither takes away this thread's share of a saturated CPU, which it needs to grow,
-/// renew and shrink the cache.
-fn yield_to_shards() {
-    /// Twice the longest default.
-    const SLICE: Duration = Duration::from_millis(6);
+/// Fills orders at the pace that the budget allows.
+struct Growth<'a> {
+    budget: &'a Arc<CacheBudget>,
+    outbox: &'a Sender<Delivery>,
+    vacant: Vec<VacantSlab>,
+    resident_bytes: usize,
+    next_fill: Instant,
+    /// Takes slabs to the thread with idle priority, and returns the CPU time that each took.
+    idle_thread: OnceCell<Option<(Sender<VacantSlab>, Receiver<Duration>)>>,
+    /// When that thread got the slab that it is still populating.
+    delegated_at: Option<Instant>,
+}
 
-    // SAFETY: `sched_attr` consists of integers.
-    let mut attributes: libc::sched_attr = unsafe { std::mem::zeroed() };
-    attributes.size = size_of::<libc::sched_attr>() as u32;
-    attributes.sched_policy = libc::SCHED_BATCH as u32;
-    attributes.sched_nice = rustix::process::getpriority_process(None).unwrap_or(0);
-    attributes.sched_runtime = SLICE.as_nanos() as u64;
-    // SAFETY: the call changes only this thread's policy. If it is refused, the thread keeps the default policy.
-    unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
+impl<'a> Growth<'a> {
+    fn new(budget: &'a Arc<CacheBudget>, outbox: &'a Sender<Delivery>) -> Growth<'a> {
+        Growth {
+            budget,
+            outbox,
+            vacant: Vec::new(),
+            resident_bytes: 0,
+            next_fill: Instant::now(),
+            idle_thread: OnceCell::new(),
+            delegated_at: None,
+        }
+    }
+
+    /// Starts to fill one order. Returns false if the order must wait until `next_fill`.
+    fn try_fill(&mut self) -> bool {
+        if let Some(Some((_, finished))) = self.idle_thread.get()
+            && let Ok(cpu_time) = finished.try_recv()
+        {
+            self.delegated_at = None;
+            self.next_fill = self.budget.charge_growth(cpu_time);
+            return false;
+        }
+
+        let has_spare_cpu = self.budget.has_spare_cpu();
+        if has_spare_cpu && self.delegated_at.is_some_and(|at| at.elapsed() < IDLE_THREAD_PATIENCE) {
+            self.next_fill = Instant::now() + IDLE_THREAD_POLL;
+            return false;
+        }
+
+        if self.vacant.is_empty() {
+            self.vacant = map_slabs();
+        }
+        let Some(slab) = self.vacant.pop() else {
+            drop(self.outbox.send(Delivery::Refused));
+            return true;
+        };
+        self.resident_bytes += SLAB_BYTES;
+        self.budget.record_growth(SLAB_BYTES);
+
+        let start = || start_idle_thread(self.outbox.clone()).ok();
+        let may_delegate = has_spare_cpu && self.delegated_at.is_none();
+        match may_delegate.then(|| self.idle_thread.get_or_init(start)) {
+            Some(Some((slabs, _))) => self.delegated_at = slabs.send(slab).is_ok().then(Instant::now),
+            _ => self.next_fill = self.budget.charge_growth(fill(slab, self.outbox)),
+        }
+        true
+    }
+
+    fn release(&mut self, slab: UnusedSlab) {
+        self.vacant.push(slab.discard());
+        self.resident_bytes -= SLAB_BYTES;
+        self.budget.record_release(SLAB_BYTES);
+    }
+}
+
+impl Drop for Growth<'_> {
+    fn drop(&mut self) {
+        self.budget.record_release(self.resident_bytes);
+    }
+}
+
+/// Populates and delivers a slab, and returns the CPU time that this took.
+fn fill(slab: VacantSlab, outbox: &Sender<Delivery>) -> Duration {
+    let before = cpu_time(ClockId::ThreadCPUTime);
+    drop(outbox.send(Delivery::Filled(slab.populate())));
+    cpu_time(ClockId::ThreadCPUTime).saturating_sub(before)
+}
+
+/// The thread inherits the caller's CPUs. It must be separate, because leaving the idle policy needs privileges.
+fn start_idle_thread(outbox: Sender<Delivery>) -> io::Result<(Sender<VacantSlab>, Receiver<Duration>)> {
+    let (slabs, inbox) = channel();
+    let (cpu_times, finished) = channel();
+    std::thread::Builder::new().name("cache-growth".to_owned()).spawn(move || {
+        set_policy(libc::SCHED_IDLE);
+        inbox.iter().try_for_each(|slab| cpu_times.send(fill(slab, &outbox)))
+    })?;
+    Ok((slabs, finished))
+}
+
+/// Sets this thread's scheduling policy. If the call is refused, the thread keeps its policy.
+fn set_policy(policy: libc::c_int) {
+    // SAFETY: `sched_param` consists of integers, and the policies require a priority of 0.
+    let parameters: libc::sched_param = unsafe { std::mem::zeroed() };
+    // SAFETY: the call changes only this thread's policy.
+    unsafe { libc::syscall(libc::SYS_sched_setscheduler, 0, policy, &raw const parameters) };
 }
 
 /// Returns the process's other CPUs on the NUMA node of `cpu`, if there are any.

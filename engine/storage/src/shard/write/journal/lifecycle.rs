@@ -26,7 +26,6 @@ impl<D: Disk> Journal<D> {
     pub(in crate::shard) fn begin_checkpoint(&self) -> Ticket {
         self.files.mark_checkpoint_start();
         self.capacity.reset_extents();
-        self.pacer.begin_checkpoint(self.env.disk.now());
         self.durable()
     }
 
@@ -59,7 +58,7 @@ impl<D: Disk> Journal<D> {
                 self.files.discard_if_free(file);
             }
         }
-        self.pacer.end_checkpoint(self.env.disk.now());
+        self.pacer.borrow_mut().end_cycle(self.env.disk.now());
         self.flusher.wake_lane_changes();
     }
 

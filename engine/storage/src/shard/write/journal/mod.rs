@@ -38,7 +38,7 @@
 //! | File | Type | Purpose |
 //! |---|---|---|
 //! | `progress` | `LaneProgress` | Tracks which of a lane's frames are sealed, acknowledged and flushed |
-//! | `pacing` | `RelaxedPacer` | Paces the relaxed lane while a checkpoint runs |
+//! | `pacing` | `RelaxedPacer` | Paces the relaxed lane while its producers outrun the disk |
 //! | `open_frame` | `OpenFrame` | The frame of a lane that accepts new entries |
 //! | `published` | `PublishedFrames` | Lets replication read a leader's batches before they are durable |
 //! | `files` | `JournalFiles` | Creates, tracks and deletes journal files, and finds lost ones |

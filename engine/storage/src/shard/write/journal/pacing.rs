@@ -1,63 +1,78 @@
-//! Paces the relaxed lane, so that its free space lasts until the running checkpoint frees more.
+//! Paces the relaxed lane while its producers outrun the disk.
 //!
 //! Relaxed frames go to the page cache, which is much faster than the disk. Producers would otherwise fill the lane in a
-//! burst, and then wait for the rest of the checkpoint. A load that the free space can absorb is not delayed.
+//! burst, and then wait for a whole checkpoint. A *cycle* is the time between the ends of two checkpoints. After two
+//! cycles in which the lane was full, the rate is limited to just below the rate that they achieved. It then rises with
+//! each cycle in which the lane was not full, and falls with each in which it was.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use base::Instant;
 
-/// A checkpoint is always expected to take another 1/N of its usual time, so a late one slows producers down gradually.
-const REMAINING_SHARE_MIN: u32 = 4;
+const DECREASE: f64 = 0.93;
+const INCREASE: f64 = 1.02;
 
-/// The time that frames leave unused is kept for bursts. A checkpoint starts with 1/N of its usual time as such credit.
-const CREDIT_SHARE: u32 = 8;
+/// The limit ends if the lane has not been full for this long.
+const LIMIT_TIME: Duration = Duration::from_secs(2);
 
-/// The longest wait of a frame, which limits the cost of a wrong estimate.
-const DELAY_MAX: Duration = Duration::from_millis(10);
+/// The time that frames may leave unused for later ones, which covers late timers and uneven arrivals.
+const BURST: Duration = Duration::from_millis(4);
 
-/// The checkpoint times of one shard, and the pace that follows from them.
+/// The limit on the rate of one shard's relaxed frames. Rates are in bytes per second.
 #[derive(Default)]
 pub(super) struct RelaxedPacer {
-    checkpoint_began: Cell<Option<Instant>>,
-    /// The times of the last two checkpoints. The shorter one is used, because a stall rarely hits both.
-    checkpoint_times: Cell<[Duration; 2]>,
-    next_frame_at: Cell<Instant>,
+    cycle: Cycle,
+    /// The rate of the previous cycle, if the lane was full in it.
+    full_rate: Option<f64>,
+    limit: Option<f64>,
+    limit_until: Instant,
+    next_frame_at: Instant,
+}
+
+#[derive(Default)]
+struct Cycle {
+    began: Instant,
+    bytes: u64,
+    was_full: bool,
 }
 
 impl RelaxedPacer {
-    pub(super) fn begin_checkpoint(&self, now: Instant) {
-        self.checkpoint_began.set(Some(now));
-
-        let credit = self.usual_time() / CREDIT_SHARE;
-        self.next_frame_at.set(Instant(now.0.saturating_sub(credit.as_nanos() as u64)));
+    /// Records that a frame has to wait for a checkpoint.
+    pub(super) fn record_full(&mut self) {
+        self.cycle.was_full = true;
     }
 
-    fn usual_time(&self) -> Duration {
-        let [earlier, last] = self.checkpoint_times.get();
-        earlier.min(last)
-    }
+    pub(super) fn record_frame(&mut self, now: Instant, bytes: u64) {
+        self.cycle.bytes += bytes;
+        self.limit.take_if(|_| now >= self.limit_until);
 
-    pub(super) fn end_checkpoint(&self, now: Instant) {
-        if let Some(began) = self.checkpoint_began.take() {
-            self.checkpoint_times.update(|[_, last]| [last, now.since(began)]);
+        if let Some(limit) = self.limit {
+            let earliest = Instant(now.0.saturating_sub(BURST.as_nanos() as u64));
+            self.next_frame_at =
+                self.next_frame_at.max(earliest).after(Duration::from_secs_f64(bytes as f64 / limit));
         }
     }
 
-    /// Records a frame of `bytes` that has left `free_bytes` of the lane.
-    pub(super) fn record_frame(&self, now: Instant, bytes: u64, free_bytes: u64) {
-        let Some(began) = self.checkpoint_began.get() else { return };
-        let usual = self.usual_time();
+    pub(super) fn end_cycle(&mut self, now: Instant) {
+        let cycle = std::mem::replace(&mut self.cycle, Cycle { began: now, ..Cycle::default() });
+        let rate = cycle.bytes as f64 / now.since(cycle.began).as_secs_f64();
+        let full_rate = Some(rate).filter(|rate| cycle.was_full && rate.is_normal());
+        let previous = std::mem::replace(&mut self.full_rate, full_rate);
 
-        let remaining = usual.saturating_sub(now.since(began)).max(usual / REMAINING_SHARE_MIN);
-        let delay = remaining.mul_f64(bytes as f64 / (bytes + free_bytes) as f64);
-        self.next_frame_at.update(|at| at.after(delay).min(now.after(DELAY_MAX)));
+        let Some(rate) = full_rate else {
+            self.limit = self.limit.map(|limit| limit * INCREASE);
+            return;
+        };
+
+        // One stall of the disk says nothing about its speed, so a limit starts at the higher of two rates, and then
+        // changes in small steps.
+        self.limit = self.limit.or(previous.map(|previous| previous.max(rate))).map(|limit| limit * DECREASE);
+        self.limit_until = now.after(LIMIT_TIME);
     }
 
     /// Returns how long the next frame must wait.
     pub(super) fn delay(&self, now: impl FnOnce() -> Instant) -> Duration {
-        self.checkpoint_began.get().map_or(Duration::ZERO, |_| self.next_frame_at.get().since(now()))
+        self.limit.map_or(Duration::ZERO, |_| self.next_frame_at.min(self.limit_until).since(now()))
     }
 }
 
@@ -65,31 +80,31 @@ impl RelaxedPacer {
 mod tests {
     use super::*;
 
-    const MIB: u64 = 1 << 20;
+    const FRAME_BYTES: u64 = 1_000_000;
 
-    /// Returns the longest wait of 256 KiB frames that arrive every `interval_ms` during a checkpoint of a second.
-    fn longest_wait(interval_ms: u64) -> Duration {
-        let pacer = RelaxedPacer::default();
-        let at = |millis: u64| Instant(millis * 1_000_000);
-        for second in 0..2 {
-            pacer.begin_checkpoint(at(second * 1000));
-            pacer.end_checkpoint(at((second + 1) * 1000));
+    fn at(millis: u64) -> Instant {
+        Instant(millis * 1_000_000)
+    }
+
+    /// Returns the wait after ten frames at once, `later_ms` after cycles of 30 MB that ended full at `ends_ms`.
+    fn wait_ms(ends_ms: &[u64], later_ms: u64) -> u128 {
+        let mut pacer = RelaxedPacer::default();
+        for end in ends_ms {
+            pacer.record_frame(at(*end), 30 * FRAME_BYTES);
+            pacer.record_full();
+            pacer.end_cycle(at(*end));
         }
 
-        pacer.begin_checkpoint(at(2000));
-        let mut free = 28 * MIB;
-        let mut longest = Duration::ZERO;
-        for millis in (2000..3000).step_by(interval_ms as usize).take(100) {
-            free -= MIB / 4;
-            pacer.record_frame(at(millis), MIB / 4, free);
-            longest = longest.max(pacer.delay(|| at(millis)));
-        }
-        longest
+        let now = at(ends_ms[ends_ms.len() - 1] + later_ms);
+        (0..10).for_each(|_| pacer.record_frame(now, FRAME_BYTES));
+        pacer.delay(|| now).as_millis()
     }
 
     #[test]
-    fn only_a_load_that_would_fill_the_lane_is_delayed() {
-        assert_eq!(longest_wait(15), Duration::ZERO);
-        assert_eq!(longest_wait(2), DELAY_MAX);
+    fn two_full_cycles_limit_the_rate_to_that_of_the_faster_one_for_a_while() {
+        assert_eq!(wait_ms(&[60], 0), 0);
+        assert_eq!(wait_ms(&[60, 120], 0), 17);
+        assert_eq!(wait_ms(&[60, 5_000], 0), 17, "a stall does not lower the limit");
+        assert_eq!(wait_ms(&[60, 120], 2_000), 0);
     }
 }

@@ -82,11 +82,8 @@ impl<D: Disk> Journal<D> {
             }
             let (wait, now) = (self.env.signals.files.wait(), self.env.disk.now());
             if let Some(placed) = self.try_seal(lane, now) {
-                // A lane that may still grow gets another file instead of making producers wait.
-                if lane == Lane::Relaxed && self.files.ring(lane).files() >= self.env.settings().journal_files
-                {
-                    let free_bytes = self.files.ring(lane).bytes_writable();
-                    self.pacer.record_frame(now, placed.frame.disk_bytes as u64, free_bytes);
+                if lane == Lane::Relaxed {
+                    self.pacer.borrow_mut().record_frame(now, placed.frame.disk_bytes as u64);
                 }
                 self.env.signals.capacity_freed.notify();
                 return Ok(Some(placed));
@@ -101,6 +98,10 @@ impl<D: Disk> Journal<D> {
             }
             if !self.rotator.rotate_journal(lane).await? && !self.health.is_closing_offline() {
                 self.files.set_starved(lane, true);
+                if lane == Lane::Relaxed {
+                    self.pacer.borrow_mut().record_full();
+                }
+
                 // Every file holds frames that no checkpoint covers, so wake the checkpointer.
                 self.env.signals.writer_wakeup.notify();
                 wait.await;
@@ -115,7 +116,7 @@ impl<D: Disk> Journal<D> {
             return self.env.disk.pace_commit().await;
         }
 
-        let delay = self.pacer.delay(|| self.env.disk.now());
+        let delay = self.pacer.borrow().delay(|| self.env.disk.now());
         if !delay.is_zero() {
             self.env.disk.sleep(delay).await;
         }

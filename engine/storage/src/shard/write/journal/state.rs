@@ -1,6 +1,6 @@
 //! The [`Journal`] type, its components and its invariants.
 
-use std::cell::{Cell, Ref, RefMut};
+use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ pub struct Journal<D: Disk> {
     pub(in crate::shard) flusher: Rc<RelaxedFlusher<D>>,
     pub(in crate::shard) capacity: Rc<JournalCapacity<D>>,
     pub(in crate::shard) high_watermarks: Rc<HighWatermarkWriter<D>>,
-    pub(super) pacer: RelaxedPacer,
+    pub(super) pacer: RefCell<RelaxedPacer>,
     /// The total number of frames acknowledged in the durable and relaxed lanes together.
     pub(super) commits: Cell<u64>,
     /// A lock per lane, held by the commit worker that may seal the open frame or switch journal files.
@@ -103,7 +103,7 @@ impl<D: Disk> Journal<D> {
             flusher,
             capacity,
             high_watermarks,
-            pacer: RelaxedPacer::default(),
+            pacer: RefCell::default(),
             commits: Cell::new(0),
             placing: PerLane::default(),
             placing_since: PerLane::default(),
