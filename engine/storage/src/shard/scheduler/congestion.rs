@@ -1,7 +1,9 @@
-//! Detects that a shard's appends queue for the disk.
+//! Detects that a shard's appends queue for disk bandwidth.
 //!
-//! Idle time says little, because group commit keeps even a fast disk busy with small frames. Only frames that are large
-//! or slow count.
+//! Idle time says little, because group commit keeps even a fast disk busy with small frames. Appends that queue for
+//! quick flushes, or for the fixed latency of a network volume, do not count either. Deferring copies would slow those
+//! commits down, because the journal would have to write to new files instead of overwriting its old ones. It would also
+//! make lagging consumers several times slower, for a small gain in throughput.
 
 use std::time::Duration;
 
@@ -16,15 +18,24 @@ const QUEUED_FRAME_BYTES: u64 = 128 * 1024;
 /// Even a hard disk commits faster than this, unless it is throttled or busy.
 const SLOW_FRAME_TIME: Duration = Duration::from_millis(20);
 
-/// Waits that take more than 1/N of a window are significant.
-const WAITING_DIVISOR: u32 = 4;
+/// A window is congested only if large or slow frames were in flight for more than 1/N of its length.
+const QUEUED_DIVISOR: u32 = 4;
+
+/// Slow frames are ignored as outliers, unless together they take more than 1/N of the window.
+const SLOW_DIVISOR: u32 = 10;
+
+/// A write waited for bandwidth only if it took this many times as long as a write to the unloaded disk.
+const LOADED_FACTOR: u32 = 3;
 
 /// The timestamps and size of a flushed journal frame.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Commit {
     pub(super) sealed: Instant,
+    pub(super) written: Instant,
     pub(super) durable: Instant,
     pub(super) bytes: u64,
+    /// The time that a write takes while the disk has no other load.
+    pub(super) unloaded: Duration,
     /// Whether the core was seen waiting for this frame. Otherwise a long commit time may mean that the core had no CPU.
     pub(super) waited_for_disk: bool,
 }
@@ -32,6 +43,10 @@ pub(super) struct Commit {
 impl Commit {
     pub(super) fn time(&self) -> Duration {
         self.durable.since(self.sealed)
+    }
+
+    fn is_write_bound(&self) -> bool {
+        self.written.since(self.sealed) > self.durable.since(self.written).max(self.unloaded * LOADED_FACTOR)
     }
 }
 
@@ -50,7 +65,8 @@ pub(super) struct CommitWindow {
     pub(super) had_backpressure: bool,
     /// The frames that were large or slow.
     queued_frames: u64,
-    /// The time for which large or slow frames were in flight.
+    /// The large or slow frames that waited mainly for bandwidth.
+    write_bound_frames: u64,
     queued: Duration,
     /// The part of `queued` that is due to slow frames.
     slow: Duration,
@@ -74,28 +90,29 @@ impl CommitWindow {
                 self.slow += time;
             }
             self.queued_frames += 1;
+            self.write_bound_frames += u64::from(commit.is_write_bound());
             self.counted_to = commit.durable;
         }
     }
 
     /// Whether commits were held up without completing. The window then looks idle, however long the disk's queue is.
     pub(super) fn is_stalled(&self, now: Instant, oldest_frame_age: Duration) -> bool {
-        oldest_frame_age + self.yielded > now.since(self.start) / WAITING_DIVISOR
+        oldest_frame_age + self.yielded > now.since(self.start) / QUEUED_DIVISOR
     }
 
-    /// Whether the disk made appends queue: they joined frames that kept it busy for half of the window, or had to wait.
+    /// Whether the disk made appends queue. Most frames must show it, because a noisy disk also has a few slow frames,
+    /// each followed by a large one. A queue that the scheduler itself caused says nothing about the disk.
     pub(super) fn is_congested(&self, now: Instant) -> bool {
         let length = now.since(self.start);
+        let is_queued = self.queued_frames * 2 > self.frames && self.queued > length / QUEUED_DIVISOR;
+        // A journal that writes for less than half of the time leaves enough for the copies.
+        let is_write_bound = self.write_bound_frames * 2 > self.queued_frames && self.queued > length / 2;
+        let lacks_bandwidth = self.slow > length / SLOW_DIVISOR || is_write_bound;
+        let is_held_back = self.paced + self.yielded > length / QUEUED_DIVISOR;
 
-        // A noisy disk also has a few slow frames, each followed by a large one. So most frames must show the queue,
-        // unless the budget shows it.
-        let is_queueing = self.queued_frames * 2 > self.frames || !self.paced.is_zero();
-        // Slow frames count twice, because a throttled volume is fast between its stalls.
-        let is_busy = self.queued + self.slow > length / 2;
-        // Waits that the scheduler itself caused say nothing about the disk.
-        let is_held_back = self.paced + self.yielded > length / WAITING_DIVISOR;
-
-        (is_queueing && is_busy) || (self.had_backpressure && !is_held_back)
+        // Commits that use up a stated limit on operations, and still stall, have met a limit on bandwidth too.
+        let stalls_within_budget = !self.paced.is_zero() && self.slow > length / QUEUED_DIVISOR;
+        stalls_within_budget || !is_held_back && (self.had_backpressure || is_queued && lacks_bandwidth)
     }
 }
 
@@ -103,44 +120,53 @@ impl CommitWindow {
 mod tests {
     use super::*;
 
-    /// Returns a window of commits with `gap_us` between them. `commit_us` maps a frame's number to its duration.
-    fn window(bytes: u64, gap_us: u64, commit_us: impl Fn(u64) -> u64) -> CommitWindow {
-        let mut window = CommitWindow::default();
-        let mut sealed = Instant(0);
-        while sealed.since(Instant(0)) < WINDOW {
-            let durable = sealed.after(Duration::from_micros(commit_us(window.frames)));
-            window.record(&Commit { sealed, durable, bytes, waited_for_disk: true });
-            sealed = durable.after(Duration::from_micros(gap_us));
+    /// Returns whether a window of back-to-back commits is congested. `write_us` maps a frame's number to its write
+    /// time.
+    fn is_congested(bytes: u64, write_us: impl Fn(u64) -> u64) -> bool {
+        is_congested_after(CommitWindow::default(), bytes, write_us)
+    }
+
+    fn is_congested_after(mut window: CommitWindow, bytes: u64, write_us: impl Fn(u64) -> u64) -> bool {
+        let mut now = Instant(0);
+        let mut frame = 0;
+        while now.since(Instant(0)) < WINDOW {
+            let written = now.after(Duration::from_micros(write_us(frame)));
+            let durable = written.after(Duration::from_micros(700));
+            let unloaded = Duration::from_micros(500);
+            window.record(&Commit { sealed: now, written, durable, bytes, unloaded, waited_for_disk: true });
+            (now, frame) = (durable, frame + 1);
         }
-        window
-    }
-
-    fn is_congested(window: &CommitWindow) -> bool {
-        window.is_congested(Instant(0).after(WINDOW))
+        window.is_congested(now)
     }
 
     #[test]
-    fn disk_is_congested_if_large_frames_keep_it_busy_however_fast_they_are() {
-        assert!(is_congested(&window(256 << 10, 0, |_| 300)));
-        assert!(is_congested(&window(256 << 10, 0, |_| 2_000)));
-        assert!(!is_congested(&window(256 << 10, 1_000, |_| 700)), "the disk has time for the copies");
-        assert!(!is_congested(&window(16 << 10, 0, |_| 300)));
+    fn disk_is_not_congested_if_appends_only_wait_for_flushes() {
+        assert!(!is_congested(256 << 10, |_| 300));
+        assert!(!is_congested(256 << 10, |frame| if frame % 5 == 0 { 9_000 } else { 300 }));
+        assert!(!is_congested(256 << 10, |frame| if frame == 7 { 30_000 } else { 300 }));
     }
 
     #[test]
-    fn stalls_of_a_few_frames_count_only_while_commits_use_up_their_budget() {
-        assert!(!is_congested(&window(16 << 10, 0, |frame| if frame % 50 == 0 { 40_000 } else { 300 })));
-        assert!(is_congested(&window(16 << 10, 0, |_| 25_000)));
-
-        // A volume that stalls on its bandwidth, of which the scheduler knows only the limit on operations.
-        let stalling = window(64 << 10, 1_000, |frame| if frame % 50 == 0 { 35_000 } else { 300 });
-        assert!(is_congested(&CommitWindow { paced: WINDOW / 2, ..stalling }));
+    fn disk_is_not_congested_if_writes_take_little_more_than_without_load() {
+        assert!(!is_congested(256 << 10, |_| 1_200));
     }
 
     #[test]
-    fn waiting_appends_count_unless_the_scheduler_held_their_commits() {
-        let waiting = || CommitWindow { had_backpressure: true, ..CommitWindow::default() };
-        assert!(is_congested(&waiting()));
-        assert!(!is_congested(&CommitWindow { paced: WINDOW / 2, ..waiting() }));
+    fn disk_is_not_congested_if_a_few_small_frames_stall() {
+        assert!(!is_congested(16 << 10, |frame| if frame % 50 == 0 { 40_000 } else { 300 }));
+    }
+
+    #[test]
+    fn disk_is_congested_if_paced_commits_still_stall() {
+        let paced = || CommitWindow { paced: WINDOW / 2, ..CommitWindow::default() };
+        assert!(is_congested_after(paced(), 64 << 10, |frame| if frame % 50 == 0 { 40_000 } else { 300 }));
+        assert!(!is_congested_after(paced(), 256 << 10, |_| 2_000));
+    }
+
+    #[test]
+    fn disk_is_congested_if_journal_writes_are_slow_or_throttled() {
+        assert!(is_congested(256 << 10, |_| 2_000));
+        assert!(is_congested(256 << 10, |frame| if frame % 80 == 0 { 20_000 } else { 300 }));
+        assert!(is_congested(16 << 10, |_| 25_000));
     }
 }

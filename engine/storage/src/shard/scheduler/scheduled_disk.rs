@@ -59,6 +59,8 @@ struct CommitStats {
     was_congested: bool,
     /// The load of the last commit, which predicts that of the next.
     last_load: Load,
+    /// The shortest journal write so far, which shows the latency of the unloaded disk.
+    fastest_write: Option<Duration>,
     watch_until: Instant,
     /// When the core was last seen running while a commit was overdue.
     seen_waiting: Instant,
@@ -254,10 +256,30 @@ impl<D: Disk> ScheduledDisk<D> {
         commit.await
     }
 
+    /// Records how long a direct write to the journal took, and returns the shortest such time.
+    pub(in crate::shard) fn record_write_time(&self, time: Duration) -> Duration {
+        let fastest = &mut self.commits.borrow_mut().fastest_write;
+        *fastest.insert(fastest.map_or(time, |fastest| fastest.min(time)))
+    }
+
     /// Records the commit of a flushed journal frame of `bytes`.
-    pub(in crate::shard) fn record_commit(&self, sealed: Instant, durable: Instant, bytes: u64) {
+    pub(in crate::shard) fn record_commit(
+        &self,
+        sealed: Instant,
+        written: Instant,
+        durable: Instant,
+        bytes: u64,
+    ) {
+        let unloaded = self.record_write_time(written.since(sealed));
         let stats = &mut *self.commits.borrow_mut();
-        let commit = Commit { sealed, durable, bytes, waited_for_disk: stats.seen_waiting > sealed };
+        let commit = Commit {
+            sealed,
+            written,
+            durable,
+            bytes,
+            unloaded,
+            waited_for_disk: stats.seen_waiting > sealed,
+        };
         stats.window.record(&commit);
         if commit.time() >= STALL_MIN {
             stats.watch_until = durable.after(WATCH_TIME);

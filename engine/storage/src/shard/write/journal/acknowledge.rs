@@ -118,7 +118,7 @@ impl<D: Disk> Journal<D> {
 
     fn count_commit(&self, lane: Lane, times: &FrameTimes) {
         if lane == Lane::Durable {
-            self.env.disk.record_commit(times.sealed, times.durable, times.bytes);
+            self.env.disk.record_commit(times.sealed, times.written, times.durable, times.bytes);
         }
         let mut stats = self.env.stats();
         stats.commits += 1;

@@ -164,7 +164,10 @@ impl<D: Disk> JournalRotator<D> {
         let (handle, block) = self.new_header(file, first).await?;
         match file.lane() {
             Lane::Durable => {
+                // Under a heavy load, this may be the only write that is small enough to show the disk's latency.
+                let began = self.env.disk.now();
                 self.env.disk.write(&handle, 0, block).await?;
+                self.env.disk.record_write_time(self.env.disk.now().since(began));
                 self.env.disk.flush(&handle).await?;
             }
             Lane::Relaxed => self.env.disk.write_durably(&handle, 0, block).await?,
