@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use base::io::{BLOCK, CacheUse, SLAB_BYTES, SlabPages, SpliceBudget};
 
-use crate::huge_pages;
+use crate::huge_pages::HugePageAllowance;
 
 /// Address space is mapped in steps of this size, which keeps a cache of any size far below `vm.max_map_count`.
 const ARENA_BYTES: usize = 64 << 20;
@@ -100,8 +100,8 @@ impl Drop for Arena {
 
 impl VacantSlab {
     /// Makes the slab resident. This may wait for the kernel to compact memory, so a shard must not call it.
-    pub(crate) fn populate(self) -> FreshSlab {
-        huge_pages::allow(|| self.touch(0));
+    pub(crate) fn populate(self, _allowance: &HugePageAllowance) -> FreshSlab {
+        self.touch(0);
 
         let is_huge_page = self.is_resident(SLAB_BYTES - BLOCK);
         if !is_huge_page {

@@ -22,6 +22,7 @@ use rustix::time::ClockId;
 use crate::cache_budget::CacheBudget;
 use crate::cache_pacer::cpu_time;
 use crate::cache_slab::{FreshSlab, UnusedSlab, VacantSlab, map_slabs};
+use crate::huge_pages::HugePageAllowance;
 
 /// How often waiting orders check whether the thread with idle priority has finished. It takes about 0.2 ms for a slab
 /// that the host already backs.
@@ -181,6 +182,7 @@ fn serve(budget: &Arc<CacheBudget>, inbox: &Receiver<Request>, outbox: &Sender<D
 
     loop {
         let request = match orders {
+            0 if growth.delegated_at.is_some() => inbox.recv_timeout(IDLE_THREAD_PATIENCE),
             0 => inbox.recv().map_err(RecvTimeoutError::from),
             _ => inbox.recv_timeout(growth.next_fill.saturating_duration_since(Instant::now())),
         };
@@ -188,12 +190,24 @@ fn serve(budget: &Arc<CacheBudget>, inbox: &Receiver<Request>, outbox: &Sender<D
         match request {
             Ok(Request::Order) => orders += 1,
             Ok(Request::Cancel) => deliver(Delivery::Cancelled(std::mem::take(&mut orders))),
-            Ok(Request::Renew(slab)) => deliver(Delivery::Renewed(slab.discard().populate())),
+            Ok(Request::Renew(slab)) => {
+                deliver(Delivery::Renewed(slab.discard().populate(&HugePageAllowance::new())))
+            }
             Ok(Request::Release(slab)) => growth.release(slab),
-            Err(RecvTimeoutError::Timeout) => orders -= usize::from(growth.try_fill()),
+            Err(RecvTimeoutError::Timeout) => {
+                let has_finished = growth.collect_delegated();
+                orders -= usize::from(orders > 0 && !has_finished && growth.try_fill());
+            }
             Err(RecvTimeoutError::Disconnected) => return,
         }
     }
+}
+
+/// The thread with idle priority. It may be starved at any point, so it must take no lock that others need. Each slab
+/// therefore comes with its allowance, which returns with the CPU time that the slab took.
+struct IdleThread {
+    slabs: Sender<(VacantSlab, HugePageAllowance)>,
+    finished: Receiver<(Duration, HugePageAllowance)>,
 }
 
 /// Fills orders at the pace that the budget allows.
@@ -203,8 +217,7 @@ struct Growth<'a> {
     vacant: Vec<VacantSlab>,
     resident_bytes: usize,
     next_fill: Instant,
-    /// Takes slabs to the thread with idle priority, and returns the CPU time that each took.
-    idle_thread: OnceCell<Option<(Sender<VacantSlab>, Receiver<Duration>)>>,
+    idle_thread: OnceCell<Option<IdleThread>>,
     /// When that thread got the slab that it is still populating.
     delegated_at: Option<Instant>,
 }
@@ -222,16 +235,18 @@ impl<'a> Growth<'a> {
         }
     }
 
+    /// Charges the slab that the idle thread has finished. Returns false if there is none.
+    fn collect_delegated(&mut self) -> bool {
+        let Some(Some(thread)) = self.idle_thread.get() else { return false };
+        let Ok((cpu_time, _allowance)) = thread.finished.try_recv() else { return false };
+
+        self.delegated_at = None;
+        self.next_fill = self.budget.charge_growth(cpu_time);
+        true
+    }
+
     /// Starts to fill one order. Returns false if the order must wait until `next_fill`.
     fn try_fill(&mut self) -> bool {
-        if let Some(Some((_, finished))) = self.idle_thread.get()
-            && let Ok(cpu_time) = finished.try_recv()
-        {
-            self.delegated_at = None;
-            self.next_fill = self.budget.charge_growth(cpu_time);
-            return false;
-        }
-
         let has_spare_cpu = self.budget.has_spare_cpu();
         if has_spare_cpu && self.delegated_at.is_some_and(|at| at.elapsed() < IDLE_THREAD_PATIENCE) {
             self.next_fill = Instant::now() + IDLE_THREAD_POLL;
@@ -248,11 +263,14 @@ impl<'a> Growth<'a> {
         self.resident_bytes += SLAB_BYTES;
         self.budget.record_growth(SLAB_BYTES);
 
+        let allowance = HugePageAllowance::new();
         let start = || start_idle_thread(self.outbox.clone()).ok();
         let may_delegate = has_spare_cpu && self.delegated_at.is_none();
         match may_delegate.then(|| self.idle_thread.get_or_init(start)) {
-            Some(Some((slabs, _))) => self.delegated_at = slabs.send(slab).is_ok().then(Instant::now),
-            _ => self.next_fill = self.budget.charge_growth(fill(slab, self.outbox)),
+            Some(Some(thread)) => {
+                self.delegated_at = thread.slabs.send((slab, allowance)).is_ok().then(Instant::now)
+            }
+            _ => self.next_fill = self.budget.charge_growth(fill(slab, &allowance, self.outbox)),
         }
         true
     }
@@ -271,21 +289,24 @@ impl Drop for Growth<'_> {
 }
 
 /// Populates and delivers a slab, and returns the CPU time that this took.
-fn fill(slab: VacantSlab, outbox: &Sender<Delivery>) -> Duration {
+fn fill(slab: VacantSlab, allowance: &HugePageAllowance, outbox: &Sender<Delivery>) -> Duration {
     let before = cpu_time(ClockId::ThreadCPUTime);
-    drop(outbox.send(Delivery::Filled(slab.populate())));
+    drop(outbox.send(Delivery::Filled(slab.populate(allowance))));
     cpu_time(ClockId::ThreadCPUTime).saturating_sub(before)
 }
 
 /// The thread inherits the caller's CPUs. It must be separate, because leaving the idle policy needs privileges.
-fn start_idle_thread(outbox: Sender<Delivery>) -> io::Result<(Sender<VacantSlab>, Receiver<Duration>)> {
+fn start_idle_thread(outbox: Sender<Delivery>) -> io::Result<IdleThread> {
     let (slabs, inbox) = channel();
     let (cpu_times, finished) = channel();
     std::thread::Builder::new().name("cache-growth".to_owned()).spawn(move || {
         set_policy(libc::SCHED_IDLE);
-        inbox.iter().try_for_each(|slab| cpu_times.send(fill(slab, &outbox)))
+        for (slab, allowance) in inbox {
+            let cpu_time = fill(slab, &allowance, &outbox);
+            drop(cpu_times.send((cpu_time, allowance)));
+        }
     })?;
-    Ok((slabs, finished))
+    Ok(IdleThread { slabs, finished })
 }
 
 /// Sets this thread's scheduling policy. If the call is refused, the thread keeps its policy.

@@ -50,26 +50,39 @@ pub(crate) fn fill(region: NonNull<u8>, bytes: usize) {
     }
 }
 
-/// Enables huge pages while `populate` runs. Any number of threads can populate memory concurrently.
-pub(crate) fn allow<T>(populate: impl FnOnce() -> T) -> T {
-    let lock = || ALLOWING.lock().unwrap_or_else(PoisonError::into_inner);
+/// Enables huge pages until it is dropped. Any number of threads can have one. Creating and dropping it takes locks of
+/// the whole process.
+pub(crate) struct HugePageAllowance {
+    must_restore: bool,
+}
 
-    // A failure here only means that the memory gets small pages.
-    let mut threads = lock();
-    let must_restore = *threads > 0
-        || (transparent_huge_pages_are_disabled().unwrap_or(false)
-            && disable_transparent_huge_pages(false).is_ok());
-    *threads += usize::from(must_restore);
-    drop(threads);
+impl HugePageAllowance {
+    pub(crate) fn new() -> HugePageAllowance {
+        let mut threads = ALLOWING.lock().unwrap_or_else(PoisonError::into_inner);
 
-    let result = populate();
-
-    let mut threads = lock();
-    *threads -= usize::from(must_restore);
-    if must_restore && *threads == 0 {
-        let _ = disable_transparent_huge_pages(true);
+        // A failure here only means that the memory gets small pages.
+        let must_restore = *threads > 0
+            || (transparent_huge_pages_are_disabled().unwrap_or(false)
+                && disable_transparent_huge_pages(false).is_ok());
+        *threads += usize::from(must_restore);
+        HugePageAllowance { must_restore }
     }
-    result
+}
+
+impl Drop for HugePageAllowance {
+    fn drop(&mut self) {
+        let mut threads = ALLOWING.lock().unwrap_or_else(PoisonError::into_inner);
+        *threads -= usize::from(self.must_restore);
+        if self.must_restore && *threads == 0 {
+            let _ = disable_transparent_huge_pages(true);
+        }
+    }
+}
+
+/// Enables huge pages while `populate` runs.
+fn allow<T>(populate: impl FnOnce() -> T) -> T {
+    let _allowance = HugePageAllowance::new();
+    populate()
 }
 
 #[cfg(test)]

@@ -31,6 +31,7 @@ use self::plan::{SEND_BYTES_MIN, spliceable_prefix};
 pub use self::socket_state::{round_trip_time, unacknowledged_bytes};
 use crate::cache_slab::map_slabs;
 use crate::fairness::SEND_STEP_BYTES;
+use crate::huge_pages::HugePageAllowance;
 use crate::ring::{IoCounter, ZeroCopySender};
 
 /// The most bytes that one call splices. That takes as long as copying [`SEND_STEP_BYTES`], and covers a Fetch response
@@ -62,7 +63,7 @@ pub enum SpliceUnavailable {
 pub fn probe_splice() -> Result<(), SpliceUnavailable> {
     Pipe::open()?;
 
-    let slab = map_slabs().pop().map(|slab| slab.populate());
+    let slab = map_slabs().pop().map(|slab| slab.populate(&HugePageAllowance::new()));
     match slab.is_some_and(|slab| slab.is_huge_page()) {
         true => Ok(()),
         false => Err(SpliceUnavailable::NoHugePages),

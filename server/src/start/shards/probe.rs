@@ -100,12 +100,15 @@ fn probe_disk(target: &Arc<ProbeTarget>) -> ProbeResult {
 }
 
 fn measure_within_deadline(target: &Arc<ProbeTarget>) -> ProbeResult {
+    let began = Instant::now();
     let mut results =
         run_each(vec![target.clone()], DEADLINE, |target| measure(&target).map_err(|e| e.to_string()));
 
-    // A disk that misses the deadline is busier than one that is merely slow.
-    let Some(Ok(result)) = results.pop() else { return Err(ProbeFailure::SlowCommits) };
-    result.unwrap_or_else(|error| report_error(target, &error))
+    match results.pop().expect("each input has a result") {
+        // A disk that misses the deadline is busier than one that is merely slow.
+        Err(_) if began.elapsed() >= DEADLINE => Err(ProbeFailure::SlowCommits),
+        result => result.flatten().unwrap_or_else(|error| report_error(target, &error)),
+    }
 }
 
 fn report_error(target: &ProbeTarget, error: &str) -> ProbeResult {

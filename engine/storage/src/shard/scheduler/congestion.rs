@@ -100,7 +100,7 @@ impl CommitWindow {
         oldest_frame_age + self.yielded > now.since(self.start) / QUEUED_DIVISOR
     }
 
-    /// Whether the disk made appends queue. Most frames must show it, because a noisy disk also has a few slow frames,
+    /// Whether the disk made appends queue. Without a stated limit, most frames must show it, because a noisy disk also has a few slow frames,
     /// each followed by a large one. A queue that the scheduler itself caused says nothing about the disk.
     pub(super) fn is_congested(&self, now: Instant) -> bool {
         let length = now.since(self.start);
@@ -110,7 +110,7 @@ impl CommitWindow {
         let lacks_bandwidth = self.slow > length / SLOW_DIVISOR || is_write_bound;
         let is_held_back = self.paced + self.yielded > length / QUEUED_DIVISOR;
 
-        // Commits that use up a stated limit on operations, and still stall, have met a limit on bandwidth too.
+        // Commits that a stated limit holds back, and that still stall, have met a limit on bandwidth too.
         let stalls_within_budget = !self.paced.is_zero() && self.slow > length / QUEUED_DIVISOR;
         stalls_within_budget || !is_held_back && (self.had_backpressure || is_queued && lacks_bandwidth)
     }

@@ -94,11 +94,7 @@ impl<D: Disk> LogReader<D> {
         // The tail comes first, because its batches may move to a segment during the search.
         let unwritten = self.max_timestamp_in_tail(key, from);
         let written = self.max_timestamp_in_segments(key, from).await?;
-        Ok(match (written, unwritten) {
-            (Some(written), Some(tail)) if written.timestamp < tail.timestamp => Some(tail),
-            (None, tail) => tail,
-            (written, _) => written,
-        })
+        Ok(written.into_iter().chain(unwritten).max_by_key(|found| (found.timestamp, Reverse(found.offset))))
     }
 
     /// Returns the first record with the largest timestamp in the segments. A segment's recorded maximum timestamp is
@@ -177,11 +173,13 @@ impl<D: Disk> LogReader<D> {
                 break partition.tail().iter_from(from).next().map(TailBatch::header);
             }
             let source = self.segment_reader.open_source_containing(key, from).await?;
+            // The segment may grow during the search, which does not cover the new batches.
+            let end = self.table.hosted(key)?.written().end_of(source.base);
             if let Some(batch) = self.first_valid_batch(&source, from).await? {
                 break BatchHeader::peek(&batch).copied();
             }
             // The rest of the segment was removed by compaction, or is corrupt.
-            from = self.table.hosted(key)?.written().end_of(source.base);
+            from = end;
         };
         let time = header.map(|header| match header.attributes().timestamp_type() {
             TimestampType::LogAppendTime => header.max_timestamp(),

@@ -15,6 +15,9 @@ const INCREASE: f64 = 1.02;
 /// The limit ends if the lane has not been full for this long.
 const LIMIT_TIME: Duration = Duration::from_secs(2);
 
+/// A longer cycle has included idle time or a stall, so its rate says nothing about the disk.
+const CYCLE_MAX: Duration = Duration::from_secs(1);
+
 /// The time that frames may leave unused for later ones, which covers late timers and uneven arrivals.
 const BURST: Duration = Duration::from_millis(4);
 
@@ -48,14 +51,20 @@ impl RelaxedPacer {
 
         if let Some(limit) = self.limit {
             let earliest = Instant(now.0.saturating_sub(BURST.as_nanos() as u64));
-            self.next_frame_at =
-                self.next_frame_at.max(earliest).after(Duration::from_secs_f64(bytes as f64 / limit));
+            let time = Duration::from_secs_f64(bytes as f64 / limit);
+            self.next_frame_at = self.next_frame_at.max(earliest).after(time).min(self.limit_until);
         }
     }
 
     pub(super) fn end_cycle(&mut self, now: Instant) {
         let cycle = std::mem::replace(&mut self.cycle, Cycle { began: now, ..Cycle::default() });
-        let rate = cycle.bytes as f64 / now.since(cycle.began).as_secs_f64();
+        let time = now.since(cycle.began);
+        if time > CYCLE_MAX {
+            *self = RelaxedPacer { cycle: std::mem::take(&mut self.cycle), ..RelaxedPacer::default() };
+            return;
+        }
+
+        let rate = cycle.bytes as f64 / time.as_secs_f64();
         let full_rate = Some(rate).filter(|rate| cycle.was_full && rate.is_normal());
         let previous = std::mem::replace(&mut self.full_rate, full_rate);
 
@@ -72,7 +81,7 @@ impl RelaxedPacer {
 
     /// Returns how long the next frame must wait.
     pub(super) fn delay(&self, now: impl FnOnce() -> Instant) -> Duration {
-        self.limit.map_or(Duration::ZERO, |_| self.next_frame_at.min(self.limit_until).since(now()))
+        self.limit.map_or(Duration::ZERO, |_| self.next_frame_at.since(now()))
     }
 }
 
@@ -104,7 +113,8 @@ mod tests {
     fn two_full_cycles_limit_the_rate_to_that_of_the_faster_one_for_a_while() {
         assert_eq!(wait_ms(&[60], 0), 0);
         assert_eq!(wait_ms(&[60, 120], 0), 17);
-        assert_eq!(wait_ms(&[60, 5_000], 0), 17, "a stall does not lower the limit");
+        assert_eq!(wait_ms(&[60, 900], 0), 17, "a stall does not lower the limit");
+        assert_eq!(wait_ms(&[5_000, 10_000], 0), 0);
         assert_eq!(wait_ms(&[60, 120], 2_000), 0);
     }
 }

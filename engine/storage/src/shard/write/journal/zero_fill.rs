@@ -11,9 +11,10 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use base::io::{Disk, DiskError, DiskResult};
-use base::{Site, buggify};
+use base::{Instant, Site, buggify};
 
 use super::files::{FILL_STEP_BYTES, JournalFiles, UnfilledRange, zeros};
 use super::progress::LaneProgress;
@@ -31,6 +32,9 @@ const FLUSH_BYTES: u64 = 4 * FILL_STEP_BYTES;
 /// Files are created ahead of need only while the journal takes at most 1/N of the shard's share of the free space.
 const FREE_SPACE_SHARE: u64 = 10;
 
+/// How often a shard with nothing to fill looks again. Doing so at every tick would add to an idle broker's CPU time.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Prepares journal files ahead of the load.
 pub(super) struct ZeroFiller<D: Disk> {
     env: Rc<ShardEnv<D>>,
@@ -40,6 +44,7 @@ pub(super) struct ZeroFiller<D: Disk> {
     files: Rc<JournalFiles<D>>,
     /// An error ends the fill until the next start, so that a failing disk gets no optional work.
     has_failed: Cell<bool>,
+    recheck_at: Cell<Instant>,
 }
 
 impl<D: Disk> ZeroFiller<D> {
@@ -57,6 +62,7 @@ impl<D: Disk> ZeroFiller<D> {
             progress: Rc::clone(progress),
             files: Rc::clone(files),
             has_failed: Cell::new(false),
+            recheck_at: Cell::default(),
         }
     }
 
@@ -70,10 +76,24 @@ impl<D: Disk> ZeroFiller<D> {
         unfilled + self.missing_files() * self.env.settings().journal_bytes
     }
 
+    /// Whether anything is left to fill.
+    fn has_work(&self) -> bool {
+        if self.env.settings().journal_fill_bytes == 0 || self.env.disk.now() < self.recheck_at.get() {
+            return false;
+        }
+
+        let has_work =
+            self.is_enabled() && (self.missing_files() > 0 || !self.files.unfilled_ranges().is_empty());
+        if !has_work {
+            self.recheck_at.set(self.env.disk.now().after(RECHECK_INTERVAL));
+        }
+        has_work
+    }
+
     /// Creates one of the missing files if the disk is idle. Only the task that adds the files that the load needs may
     /// call this, so that the two together do not exceed `journal.files`.
     pub(super) async fn add_file_if_idle(&self) {
-        if !self.is_enabled() || self.missing_files() == 0 {
+        if !self.has_work() || self.missing_files() == 0 {
             return;
         }
         let Some(_permit) = self.permit() else { return };
@@ -89,7 +109,7 @@ impl<D: Disk> ZeroFiller<D> {
         let mut chunk = None;
 
         while !self.health.is_closing() {
-            let has_work = self.is_enabled() && self.is_disk_idle() && self.next_range().is_some();
+            let has_work = self.has_work() && self.is_disk_idle() && self.next_range().is_some();
             let Some(_permit) = has_work.then(|| self.env.disk.try_claim_fill()).flatten() else {
                 drop(chunk.take());
                 self.env.signals.writer_wakeup.wait().await;
