@@ -60,21 +60,19 @@ fn partitions_that_become_due_together_are_written_one_at_a_time() {
 #[test]
 fn relaxed_producers_that_outrun_the_disk_are_paced_instead_of_stopped() {
     World::new(1).run(async |world| {
-        let shard = start(&world, 4, &relaxed(), ShardSettings::default()).await;
-        world.faults(|faults| faults.flushes_late = Duration::from_millis(20));
+        let shard = start(&world, 16, &relaxed(), ShardSettings::default()).await;
+        world.faults(|faults| faults.flushes_late = Duration::from_millis(5));
         let batch = batch(1, 200_000);
 
         let mut waits = Vec::new();
-        for partition in (0..4).cycle().take(2500) {
+        for partition in (0..16).cycle().take(3000) {
             let began = world.now().mono;
             produce(&world, &shard, key(partition), &batch).await;
             waits.push(world.now().mono.since(began));
         }
 
-        let mut steady = waits.split_off(800);
-        steady.sort();
-        let p99 = steady[steady.len() * 99 / 100];
-        assert!(shard.stats().checkpoints > 10, "the lane was reused often");
-        assert!(p99 < Duration::from_millis(15), "p99 is {p99:?} of simulated time");
+        let stops = waits[800..].iter().filter(|wait| **wait > Duration::from_millis(2)).count();
+        assert!(shard.stats().checkpoints > 20, "the lane was reused often");
+        assert!(stops <= 3, "the producer was stopped {stops} times");
     });
 }

@@ -114,7 +114,7 @@ fn throughput_with_a_full_backlog_matches_that_without_a_backlog() {
 fn fixed_rate_load_is_sustained_and_writes_are_deferred_only_above_half_the_bandwidth() {
     for share in [0.1, 0.7] {
         // The seed decides whether the scheduler's next test for spare bandwidth falls within the measurement.
-        let shares = [1, 2, 3, 4, 5, 6].map(|seed| {
+        let shares = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12].map(|seed| {
             let run = World::new(seed).run(async move |w| {
                 let shard = open(&w, WriteCap::cgroup(CAP), &retaining(None), FollowsDisk).await;
                 start_open_loop(&w, &shard, share);
