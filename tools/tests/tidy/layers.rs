@@ -61,7 +61,7 @@ const NETWORK_LAYER: &str = "server/src/net/";
 /// The crates that the network layer may use only in part or not at all, with the modules that it may import.
 const NETWORK_LAYER_IMPORTS: ImportTable = &[
     ("wire", &["frame", "header"]),
-    ("runtime", &["executor"]),
+    ("runtime", &["executor", "send"]),
     ("engine", &[]),
     ("metadata", &[]),
     ("storage", &[]),

@@ -22,6 +22,10 @@ pub struct Piece<'a> {
     slab: Option<&'a Arc<SlabPages>>,
 }
 
+/// Bytes that will never be overwritten, because their slab is marked. Only these may be spliced.
+#[derive(Clone, Copy, Debug)]
+pub struct FrozenBytes<'a>(&'a [u8]);
+
 /// Immutable bytes that know whether they are in cache memory.
 pub trait AsPiece {
     /// Returns all the bytes.
@@ -55,6 +59,20 @@ impl<'a> Piece<'a> {
     #[must_use]
     pub fn slice(self, range: Range<usize>) -> Piece<'a> {
         Piece { bytes: &self.bytes[range], ..self }
+    }
+}
+
+impl<'a> FrozenBytes<'a> {
+    /// Marks the slab of `piece`. Returns `None` if it has none that may be spliced.
+    #[must_use]
+    pub fn freeze(piece: Piece<'a>) -> Option<FrozenBytes<'a>> {
+        piece.slab?.mark().then_some(FrozenBytes(piece.bytes))
+    }
+
+    /// Returns the bytes.
+    #[must_use]
+    pub fn bytes(self) -> &'a [u8] {
+        self.0
     }
 }
 

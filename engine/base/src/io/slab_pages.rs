@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use super::{CacheUse, Piece};
+use super::CacheUse;
 
 /// The most unread bytes that the socket buffers of both ends are assumed to hold. Linux's default limits are 4 MiB for
 /// sending and, in most versions, 6 MiB for receiving. A peer that has taken more than this is known to read.
@@ -30,10 +30,6 @@ pub struct SpliceBudget {
     held: AtomicUsize,
     limit: AtomicUsize,
 }
-
-/// Bytes that will never be overwritten, because their slab is marked. Only these may be spliced.
-#[derive(Clone, Copy, Debug)]
-pub struct FrozenBytes<'a>(&'a [u8]);
 
 /// One socket's claim on a slab. The slab counts against its budget once, however many sockets hold it.
 #[derive(Debug)]
@@ -70,6 +66,13 @@ impl SlabPages {
         self.is_spliced.load(Acquire)
     }
 
+    /// Marks the pages as spliced. Returns false if they must be copied instead.
+    pub(super) fn mark(&self) -> bool {
+        let may_splice = self.budget.is_some();
+        self.is_spliced.store(may_splice, Release);
+        may_splice
+    }
+
     /// Counts the slab as held by a socket until the result is dropped.
     #[must_use]
     pub fn hold(self: &Arc<Self>) -> SlabHold {
@@ -98,22 +101,6 @@ impl SpliceBudget {
     /// Changes the limit, which affects only later sends.
     pub fn set_limit(&self, slabs: usize) {
         self.limit.store(slabs, Relaxed);
-    }
-}
-
-impl<'a> FrozenBytes<'a> {
-    /// Marks the slab of `piece`. Returns `None` if it has none that may be spliced.
-    #[must_use]
-    pub fn freeze(piece: Piece<'a>) -> Option<FrozenBytes<'a>> {
-        let slab = piece.slab().filter(|slab| slab.budget.is_some())?;
-        slab.is_spliced.store(true, Release);
-        Some(FrozenBytes(piece.bytes()))
-    }
-
-    /// Returns the bytes.
-    #[must_use]
-    pub fn bytes(self) -> &'a [u8] {
-        self.0
     }
 }
 

@@ -3,26 +3,14 @@
 //! Memory that a response refers to cannot be reused or returned to the system. Without a limit, stalled consumers
 //! could leave none for new records.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 
 use base::io::{AsPiece, CacheUse, Disk, Slice};
-use rustc_hash::FxHashMap;
 
-use super::state::RecordCache;
+use super::state::{PinnedSlabs, RecordCache};
 
 /// Responses may hold 1/N of the cache's limit, and half of the memory that it has so far.
 const PINNED_SHARE: usize = 4;
-
-/// The number of pins on each slab, for each [`CacheUse`]. A slice keeps its whole slab in use.
-#[derive(Default, Debug)]
-pub(super) struct PinnedSlabs([RefCell<FxHashMap<usize, usize>>; 2]);
-
-impl PinnedSlabs {
-    pub(super) fn count(&self, purpose: CacheUse) -> usize {
-        self.0[purpose as usize].borrow().len()
-    }
-}
 
 /// A response's charge for one slice of cache memory, released on drop.
 #[derive(Debug)]

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use base::io::{CacheUse, Disk, IO_BYTES_MAX};
 use base::{Instant, Offset, PartitionKey, Signal};
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::entries::{Entries, Queue};
 use super::key::{CacheOwner, EntryKey, PageId};
-use super::pins::PinnedSlabs;
 use crate::shard::context::env::ShardEnv;
 
 /// Pages may take 1/N of the cache from written entries.
@@ -39,6 +38,16 @@ const EVICTIONS_PER_TICK_MAX: usize = 8192;
 /// A page that its reader has not passed after this long, or at most twice as long, is no longer kept in preference to
 /// others. Otherwise the pages of departed consumers would leave no capacity for read-ahead.
 const AWAIT_TIME: Duration = Duration::from_secs(30);
+
+/// The number of pins on each slab, for each [`CacheUse`]. A slice keeps its whole slab in use.
+#[derive(Default, Debug)]
+pub(super) struct PinnedSlabs(pub(super) [RefCell<FxHashMap<usize, usize>>; 2]);
+
+impl PinnedSlabs {
+    pub(super) fn count(&self, purpose: CacheUse) -> usize {
+        self.0[purpose as usize].borrow().len()
+    }
+}
 
 /// Keeps recently written and recently read bytes of a shard's files in memory.
 pub struct RecordCache<D: Disk> {

@@ -6,10 +6,6 @@
 use std::time::Duration;
 
 use base::Instant;
-use base::io::Disk;
-
-use super::state::WriteBuffer;
-use crate::shard::context::table::state::Partitions;
 
 /// Without a commit for this long, writes delay no producer and need not be spread.
 const COMMITTING_TIME: Duration = Duration::from_millis(50);
@@ -44,36 +40,10 @@ impl AppendProgress {
         self.queued_since = has_writes.then_some((since, bytes + memory_bytes as u64));
     }
 
-    fn allows_spreading(&self, now: Instant, margin: u64) -> bool {
+    pub(super) fn allows_spreading(&self, now: Instant, margin: u64) -> bool {
         let is_committing = self.committed_at.is_some_and(|at| now.since(at) < COMMITTING_TIME);
         let is_behind =
             self.queued_since.is_some_and(|(at, bytes)| bytes >= margin || now.since(at) >= SPREAD_TIME_MAX);
         is_committing && !is_behind
-    }
-}
-
-impl<D: Disk> WriteBuffer<D> {
-    /// Spreads the writes until appends have advanced by one [margin](super::write_behind) without the writer catching
-    /// up. The writer lags once the next partition has passed its deadline, or half of the pool is unwritten.
-    pub(in crate::shard) fn write_pace(&self, table: &mut Partitions<D>) -> WritePace {
-        let state = self.state.borrow();
-        let disk = &*self.env.disk;
-        let (margin, deadline) = state.margin_and_deadline(disk);
-
-        let next = state.forced.front().or(state.write_due.front());
-        let next = next.and_then(|slot| table.partition(*slot));
-        let oldest = next.as_ref().and_then(|partition| partition.tail().oldest_unwritten());
-        let is_overdue =
-            oldest.is_some_and(|sequence| state.tails.age(state.tails.position(sequence)) > deadline);
-        if is_overdue || state.tails.unwritten() > disk.pool_size() / 2 {
-            return WritePace::Lagging;
-        }
-
-        // Rolls share their flushes, and producers may be waiting for them.
-        let is_rolling = next.is_some_and(|partition| partition.pending_rolls() > 0);
-        match !is_rolling && state.progress.allows_spreading(disk.now(), margin) {
-            true => WritePace::Spread,
-            false => WritePace::Normal,
-        }
     }
 }

@@ -13,6 +13,7 @@ use std::cmp::Reverse;
 use base::io::Disk;
 
 use super::memory::reserved_pool_bytes;
+use super::spread::WritePace;
 use super::state::{BufferState, WriteBuffer};
 use crate::shard::context::table::state::Partitions;
 
@@ -50,10 +51,34 @@ impl<D: Disk> WriteBuffer<D> {
         }
         state.dirty.credit = 0;
     }
+
+    /// Spreads the writes until appends have advanced by one margin without the writer catching
+    /// up. The writer lags once the next partition has passed its deadline, or half of the pool is unwritten.
+    pub(in crate::shard) fn write_pace(&self, table: &mut Partitions<D>) -> WritePace {
+        let state = self.state.borrow();
+        let disk = &*self.env.disk;
+        let (margin, deadline) = state.margin_and_deadline(disk);
+
+        let next = state.forced.front().or(state.write_due.front());
+        let next = next.and_then(|slot| table.partition(*slot));
+        let oldest = next.as_ref().and_then(|partition| partition.tail().oldest_unwritten());
+        let is_overdue =
+            oldest.is_some_and(|sequence| state.tails.age(state.tails.position(sequence)) > deadline);
+        if is_overdue || state.tails.unwritten() > disk.pool_size() / 2 {
+            return WritePace::Lagging;
+        }
+
+        // Rolls share their flushes, and producers may be waiting for them.
+        let is_rolling = next.is_some_and(|partition| partition.pending_rolls() > 0);
+        match !is_rolling && state.progress.allows_spreading(disk.now(), margin) {
+            true => WritePace::Spread,
+            false => WritePace::Normal,
+        }
+    }
 }
 
 impl BufferState {
-    pub(super) fn margin_and_deadline<D: Disk>(&self, disk: &D) -> (u64, u64) {
+    fn margin_and_deadline<D: Disk>(&self, disk: &D) -> (u64, u64) {
         // Memory that readers or frames in flight hold is not available. The sum exceeds the pool's size while a large
         // batch is stored outside the pool.
         let available = (disk.pool_free() + self.tails.memory_bytes()).min(disk.pool_size());
