@@ -22,8 +22,8 @@ const ROUNDS_COUNTED: usize = 25;
 /// an allocation in the fetch path would appear in every attempt.
 const COUNTS_MAX: usize = 20;
 
-/// The allocations for one zero-copy response of about a hundred batches. Twelve of them grow two lists of slices.
-const ZERO_COPY_ALLOCATIONS_MAX: u64 = 18;
+/// The allocations for one zero-copy response of about a hundred batches. Six of them grow a list of slices.
+const ZERO_COPY_ALLOCATIONS_MAX: u64 = 14;
 
 /// The modules that sample the host's memory. They run so often that a slow machine has no attempt without them.
 const MEMORY_MONITOR: [&str; 5] = [

@@ -371,7 +371,8 @@ impl<P: AsPiece + Clone + 'static> Outbox<P> {
     /// connection closes.
     pub fn share(&self, bytes_max: usize) -> impl Pieces + use<P> {
         let mut queue = self.queue.borrow_mut();
-        let mut slices = Vec::new();
+        let parts: usize = queue.slots.iter().map_while(Option::as_ref).map(|reply| reply.parts()).sum();
+        let mut slices = Vec::with_capacity(parts.min(PARTS_MAX));
         queue.visit_ready(bytes_max, |slice, _| slices.push(slice));
         let count = slices.last().map_or(0, |slice| slice.reply + 1);
         let replies = queue.slots.iter_mut().take(count).map(|slot| {
