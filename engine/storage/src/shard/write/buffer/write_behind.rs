@@ -52,8 +52,8 @@ impl<D: Disk> WriteBuffer<D> {
         state.dirty.credit = 0;
     }
 
-    /// Spreads the writes until appends have advanced by one margin without the writer catching
-    /// up. The writer lags once the next partition has passed its deadline, or half of the pool is unwritten.
+    /// Spreads the writes until appends have advanced by one margin without the writer catching up. The writer lags
+    /// once the next partition has passed its deadline, or half of the pool is unwritten.
     pub(in crate::shard) fn write_pace(&self, table: &mut Partitions<D>) -> WritePace {
         let state = self.state.borrow();
         let disk = &*self.env.disk;
