@@ -182,6 +182,7 @@ fn journal_page(world: &World, random: &mut Random, is_last_frame: bool) -> Opti
     let (files, backlog) = (world.files(|name| lane_of(name) == lane), StoredBacklog::read(world, &dir));
     let (mut framed, mut unread, mut mark, mut headers) = (Vec::new(), Vec::new(), 0, Vec::new());
     let mut last_with_batch = 0;
+    let mut flushed_later = Vec::new();
 
     for (file, bytes) in &files {
         let place = |page| PageLocation::new(file, page);
@@ -196,6 +197,7 @@ fn journal_page(world: &World, random: &mut Random, is_last_frame: bool) -> Opti
         unread.extend(held.map(|(page, _)| page).filter(|page| !read.contains(page)).map(place));
         for (pages, view) in frames(bytes) {
             mark = mark.max(view.header.flush_mark());
+            flushed_later.extend(view.header.flushed_relaxed_frames());
             if view.entries().any(|entry| entry.header().is_some()) {
                 last_with_batch = last_with_batch.max(view.header.sequence());
             }
@@ -211,7 +213,10 @@ fn journal_page(world: &World, random: &mut Random, is_last_frame: bool) -> Opti
         return choose(framed, random).map(|(_, place)| place);
     }
 
-    let promised = |sequence| sequence <= mark && !headers.iter().any(|h| h.was_unflushed(sequence));
+    let promised = |sequence| {
+        let is_flushed = sequence <= mark && !headers.iter().any(|h| h.was_unflushed(sequence));
+        is_flushed || flushed_later.iter().any(|range| range.contains(&sequence))
+    };
     let all: BTreeSet<u64> = framed.iter().map(|(sequence, _)| *sequence).collect();
     framed.retain(|(sequence, _)| promised(*sequence) && all.contains(&(sequence + 1)));
     if random.within(0..UNREAD_EVERY) == 0 && !unread.is_empty() || framed.is_empty() {

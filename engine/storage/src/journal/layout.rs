@@ -20,7 +20,7 @@
 //! |---|---|
 //! | 0–7 | magic `RLFRAME1` |
 //! | 8–15 | incarnation of the file |
-//! | 16–23 | relaxed mark: in a durable frame, the last relaxed frame acknowledged before it was sealed; otherwise zero |
+//! | 16–23 | relaxed mark: in a durable frame, the last relaxed frame acknowledged before it was sealed; in a relaxed frame, the first frame that the flush mark covers, or zero if unknown |
 //! | 24–31 | sequence number, consecutive per lane |
 //! | 32–39 | flush mark: the highest sequence known durable when this frame was written |
 //! | 40–43 | bytes of entries that follow the header |
@@ -57,6 +57,8 @@
 //!
 //! Log end and high watermark entries cover many partitions, so their per-partition header fields are zero. See
 //! `log_ends.rs` and `high_watermark.rs`.
+
+use std::ops::RangeInclusive;
 
 use base::io::BLOCK;
 use base::{LeaderEpoch, Offset, PartitionKey, TopicId, WallMs};
@@ -213,7 +215,7 @@ impl FileHeader {
     }
 
     /// Whether frame `sequence` precedes this file and was acknowledged without a flush. Losing such a frame does not
-    /// count as corruption.
+    /// count as corruption, unless a later frame [proves](FrameHeader::flushed_relaxed_frames) that it was flushed.
     #[must_use]
     pub fn was_unflushed(&self, sequence: u64) -> bool {
         let (first, unflushed) = (self.first_sequence(), self.unflushed.get());
@@ -300,10 +302,19 @@ impl FrameHeader {
         self.flush_mark.get()
     }
 
-    /// The last frame of the relaxed lane that recovery must replay before this frame, or 0 if there is none.
+    /// In a durable frame, the last frame of the relaxed lane that recovery must replay before this frame, or 0 if there
+    /// is none. In a relaxed frame, the start of [`Self::flushed_relaxed_frames`].
     #[must_use]
     pub fn relaxed_mark(&self) -> u64 {
         self.relaxed_mark.get()
+    }
+
+    /// The frames that this relaxed frame proves durable, in whichever file they are. The flush mark alone does not
+    /// prove that for an earlier file, because an I/O error may have dropped that file's unflushed frames.
+    #[must_use]
+    pub fn flushed_relaxed_frames(&self) -> Option<RangeInclusive<u64>> {
+        let is_relaxed = Lane::of_incarnation(self.incarnation()) == Lane::Relaxed;
+        (is_relaxed && self.relaxed_mark() > 0).then(|| self.relaxed_mark()..=self.flush_mark())
     }
 
     /// The total size of the entries in bytes.

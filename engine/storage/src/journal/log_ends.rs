@@ -13,6 +13,8 @@
 //! If frame 7 is corrupt, frame 8 shows that `b` had reached offset 6 and `a` offset 13. Both partitions are missing
 //! records and are quarantined.
 //!
+//! A partition that has moved to the other journal lane is listed with its log end at the time of that move.
+//!
 //! The payload is a list of little-endian records:
 //!
 //! | bytes | field |

@@ -50,15 +50,11 @@ pub fn reframe(
     assert!(rest.is_empty(), "frame {} ends within an entry", old.sequence());
     assert!(flush_mark < old.sequence(), "flush mark {flush_mark} must precede frame {}", old.sequence());
     let payload = (out.len() - FRAME_HEADER_BYTES) as u32;
-    let header = FrameHeader::new(
-        incarnation,
-        old.sequence(),
-        flush_mark,
-        old.relaxed_mark(),
-        payload,
-        old.entries(),
-        crc,
-    );
+
+    // The error that made this frame move may have dropped earlier relaxed frames.
+    let relaxed_mark = if old.flushed_relaxed_frames().is_some() { 0 } else { old.relaxed_mark() };
+    let header =
+        FrameHeader::new(incarnation, old.sequence(), flush_mark, relaxed_mark, payload, old.entries(), crc);
     out[..FRAME_HEADER_BYTES].copy_from_slice(header.as_bytes());
     out.resize(out.len().next_multiple_of(BLOCK), 0);
     out

@@ -24,6 +24,7 @@ use super::stored::PartitionState;
 use super::tail::Tail;
 use super::tombstones::TombstoneGuard;
 use super::write_queues::WriteQueueMembership;
+use crate::journal::{Lane, LogEnd};
 use crate::log::index::AbortedIndexes;
 use crate::log::producers::RefusedBatches;
 use crate::log::{CorruptRanges, LeaderEpochs, ProducerTable, Segments};
@@ -80,6 +81,8 @@ pub(crate) struct Partition<D: Disk> {
     pub(super) corrupt_ranges: CorruptRanges,
     pub(super) cursors: ReadCursors,
     pub(super) probes: ProbeBudget,
+    /// Where the log ended when the partition left the other journal lane, until a frame of that lane records it.
+    pub(super) other_lane_end: Option<LogEnd>,
 }
 
 /// The sizes of the batches appended to a partition.
@@ -180,6 +183,7 @@ impl<D: Disk> Partition<D> {
             tombstones: TombstoneGuard::new(end),
             cursors: ReadCursors::default(),
             probes: ProbeBudget::default(),
+            other_lane_end: None,
         };
         // The stored producer state may predate the last compaction, and so list aborted transactions that compaction
         // has removed.
@@ -234,6 +238,32 @@ impl<D: Disk> Partition<D> {
         self.generation = generation;
     }
 
+    /// Moves the partition to journal lane `lane`, unless it is already there.
+    pub(crate) fn switch_lane(&mut self, lane: Lane) {
+        if lane != self.journal.lane() {
+            self.other_lane_end = Some(self.journal_log_end());
+            self.journal.switch_to(lane);
+        }
+    }
+
+    /// Returns the log end that frame `sequence` of `lane` still lacks. The caller must add it to that frame.
+    ///
+    /// A lane that the partition has left gets the log end at the time of the switch, because later batches may be
+    /// replayed after this frame.
+    #[inline]
+    pub(crate) fn claim_log_end(&mut self, lane: Lane, sequence: u64) -> Option<LogEnd> {
+        if lane != self.journal.lane() {
+            return self.other_lane_end.take();
+        }
+
+        self.journal.claim_log_end(sequence).then(|| self.journal_log_end())
+    }
+
+    #[inline]
+    fn journal_log_end(&self) -> LogEnd {
+        LogEnd::new(self.key, self.generation, self.log_end())
+    }
+
     /// Replaces the log of a quiesced partition, as after a truncation.
     pub(crate) fn replace_log(&mut self, mut state: PartitionState, now: Now) {
         assert!(
@@ -273,6 +303,7 @@ impl<D: Disk> Partition<D> {
             write_queues: self.write_queues,
             tombstones: self.tombstones.moved(self.log_end(), state.segments.end()),
             probes: self.probes,
+            other_lane_end: self.other_lane_end,
             ..Partition::new(self.leader_epoch, self.settings.clone(), state)
         };
         rebuilt.schedule.set_truncated_files(self.schedule.has_truncated_files());

@@ -59,22 +59,24 @@ impl PartitionLane {
     }
 
     /// Switches the partition to the other journal lane, in which it has no frame yet.
-    pub(crate) fn switch_to(&mut self, lane: Lane) {
+    pub(super) fn switch_to(&mut self, lane: Lane) {
         assert!(lane != self.lane, "the partition is already in the {lane:?} lane");
-        (self.lane, self.log_end_frame) = (lane, 0);
+        self.lane = lane;
+        self.log_end_frame = 0;
     }
 
     /// Records that a snapshot of the partition was written to frame `sequence` of the journal's durable lane.
     pub(crate) fn on_state_entry(&mut self, sequence: u64) {
-        (self.lane, self.log_end_frame) = (Lane::Durable, sequence);
+        assert_eq!(self.lane, Lane::Durable, "a state entry was written before the switch to its lane");
+        self.log_end_frame = sequence;
     }
 
-    /// Returns whether frame `sequence` of journal lane `lane` still lacks this partition's log end offset. If so,
-    /// the caller must add that offset to the frame, because later calls assume that it has.
+    /// Returns whether frame `sequence` of the current lane still lacks this partition's log end offset. If so, the
+    /// caller must add that offset to the frame, because later calls assume that it has.
     #[inline]
     #[must_use]
-    pub(crate) fn claim_log_end(&mut self, lane: Lane, sequence: u64) -> bool {
-        let is_missing = self.lane == lane && self.log_end_frame < sequence;
+    pub(super) fn claim_log_end(&mut self, sequence: u64) -> bool {
+        let is_missing = self.log_end_frame < sequence;
         if is_missing {
             self.log_end_frame = sequence;
         }
@@ -105,11 +107,10 @@ mod tests {
     }
 
     #[test]
-    fn log_end_offset_is_journaled_once_per_frame_and_only_in_the_current_journal_lane() {
+    fn log_end_offset_is_journaled_once_per_frame() {
         let mut position = PartitionLane::new();
         position.on_appended(4, 1, true);
-        assert!(!position.claim_log_end(Lane::Durable, 4), "the batch implies the log end");
-        assert!(!position.claim_log_end(Lane::Relaxed, 5));
-        assert!(position.claim_log_end(Lane::Durable, 5) && !position.claim_log_end(Lane::Durable, 5));
+        assert!(!position.claim_log_end(4), "the batch implies the log end");
+        assert!(position.claim_log_end(5) && !position.claim_log_end(5));
     }
 }

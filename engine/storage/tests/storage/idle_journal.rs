@@ -11,7 +11,7 @@ use storage::shard::{RecoveryReport, SalvageReplica, Shard, salvage_directory};
 
 const IDLE: Duration = Duration::from_secs(2);
 
-async fn start(world: &World, flush_messages: u64) -> (Shard<SimDisk>, RecoveryReport) {
+pub(super) async fn start(world: &World, flush_messages: u64) -> (Shard<SimDisk>, RecoveryReport) {
     let topic = TopicSettings { flush_messages, ..TopicSettings::default() };
     let started = open(world, 8 << 20, &hosted(2, &topic), journals(1 << 20)).await;
     world.run_clock(&started.0, Duration::from_millis(100));
@@ -25,7 +25,7 @@ async fn salvage(world: &World) {
 }
 
 /// Flips a bit in the journal's copy of the value that consists of `fill`.
-fn corrupt_value(world: &World, fill: u8) {
+pub(super) fn corrupt_value(world: &World, fill: u8) {
     let find = |bytes: &[u8]| bytes.windows(100).position(|window| window == [fill; 100]);
     let journals = world.files(|name| name.contains("/journal-"));
     let (name, at) = journals.iter().find_map(|(name, bytes)| Some((name, find(bytes)?))).expect("a frame");

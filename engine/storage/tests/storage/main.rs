@@ -28,6 +28,7 @@ mod joined_extents;
 mod journal_format;
 mod journal_header_flush;
 mod journal_surplus;
+mod lane_corruption;
 mod lanes;
 mod large_batches;
 mod late_writes;

@@ -270,9 +270,7 @@ impl<D: Disk> Partitions<D> {
     /// Returns the partition's log end if frame `sequence` still lacks it; the caller must then add it to the frame. This
     /// changes nothing that observers see.
     pub(in crate::shard) fn claim_log_end(&mut self, slot: u32, lane: Lane, sequence: u64) -> Option<LogEnd> {
-        let partition = self.partitions.get_mut(slot as usize)?.as_deref_mut()?;
-        let is_missing = partition.journal_mut().claim_log_end(lane, sequence);
-        is_missing.then(|| LogEnd::new(partition.key(), partition.generation(), partition.log_end()))
+        self.partitions.get_mut(slot as usize)?.as_deref_mut()?.claim_log_end(lane, sequence)
     }
 
     pub(in crate::shard) fn partition(&mut self, slot: u32) -> Option<&mut Partition<D>> {

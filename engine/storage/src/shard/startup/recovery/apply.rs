@@ -2,7 +2,7 @@
 
 use base::io::{Disk, DiskResult};
 use base::record::{EndMarker, HEADER_BYTES};
-use base::{Bug, CoreId, Now, Offset, planted};
+use base::{Bug, CoreId, Now, Offset, PartitionKey, planted};
 
 use super::report::RecoveryReport;
 use super::state::Recovery;
@@ -31,6 +31,13 @@ impl<D: Disk> Recovery<D> {
         // records were written to the relaxed lane.
         let has_no_other_cause = lane == Lane::Relaxed && self.report.frames_corrupt == 0;
         self.lost_unflushed[lane] && (partition.settings().is_relaxed() || has_no_other_cause)
+    }
+
+    /// Whether a partition's log has ended early, so that its further entries in `lane` are skipped. Lost relaxed
+    /// batches do not excuse what the durable lane records: that was acknowledged as durable, so it must not be dropped
+    /// silently.
+    fn has_ended_for(&self, lane: Lane, key: PartitionKey) -> bool {
+        self.ended.get(&key).is_some_and(|lost| *lost == Lane::Durable || lane == Lane::Relaxed)
     }
 
     /// Whether an entry may be applied although its frame is not known to have been flushed. An extent entry may be
@@ -81,7 +88,7 @@ impl<D: Disk> Recovery<D> {
         let Some(partition) = table.partition(slot) else { return };
         let end = if is_from_other_core { Offset(i64::MAX) } else { partition.head().end() };
         let is_recovered = (recorded.generation(), recorded.end()) <= (partition.generation(), end);
-        if is_recovered || partition.health().is_quarantined() || self.ended.contains_key(&key) {
+        if is_recovered || partition.health().is_quarantined() || self.has_ended_for(lane, key) {
             return;
         }
         if self.is_unflushed_loss(lane, partition) {
@@ -149,11 +156,7 @@ impl<D: Disk> Recovery<D> {
             }
             return;
         }
-        // Skip the batch if the log has already ended early. The exception is a batch in the durable lane after lost
-        // relaxed batches: it was acknowledged as durable, so it must not be dropped silently.
-        if partition.health().is_quarantined()
-            || self.ended.get(&place.key).is_some_and(|lost| *lost == Lane::Durable || lane == Lane::Relaxed)
-        {
+        if partition.health().is_quarantined() || self.has_ended_for(lane, place.key) {
             return;
         }
         let Some(header) = entry.header() else { return };

@@ -28,6 +28,7 @@ mod backlog;
 pub(in crate::shard) mod coverage;
 pub(in crate::shard) mod error;
 mod finish;
+mod flushed_frames;
 mod headless;
 pub(in crate::shard) mod merge;
 mod missing_files;

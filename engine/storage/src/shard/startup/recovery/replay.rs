@@ -11,7 +11,7 @@
 //! | in a checkpointed frame, if the first frame above the checkpoint is found | skip it |
 //! | at or above the first sequence number of a later file | ignore it |
 //! | after the last frame, if no frame begins there | skip it |
-//! | in frames left unflushed when the journal switched files | skip it; durability was not promised |
+//! | in frames left unflushed when the journal switched files, and not flushed later | skip it; durability was not promised |
 //! | in a file header | use the first frame; zeros there mean that the file was never used |
 //! | anywhere else | fail, as it may hold acknowledged records; [`LossPolicy::Replicate`] continues |
 
@@ -23,6 +23,7 @@ use rustc_hash::FxHashMap;
 
 use super::coverage::CheckpointCoverage;
 use super::error::{LossPolicy, RecoveryError};
+use super::flushed_frames::FlushedFrames;
 use super::headless::KnownFrames;
 use super::read_frame::{ReadFrame, ScanStep};
 use super::replay_file::{
@@ -131,6 +132,8 @@ pub(super) struct FrameReader<D: Disk> {
     /// See [`CheckpointCoverage::may_be_older`].
     is_on_older_checkpoint: bool,
     policy: LossPolicy,
+    /// Read when the first missing frame needs it.
+    flushed_frames: Option<FlushedFrames>,
     pub(super) end: ReplayEnd,
 }
 
@@ -241,6 +244,7 @@ impl<D: Disk> FrameReader<D> {
             included: up_to,
             is_on_older_checkpoint: coverage.may_be_older,
             policy,
+            flushed_frames: None,
             end,
         })
     }
@@ -296,6 +300,7 @@ impl<D: Disk> FrameReader<D> {
             included: self.included,
             is_on_older_checkpoint: self.is_on_older_checkpoint,
             policy: self.policy,
+            flushed_frames: self.flushed_frames.clone(),
             end: self.end.clone(),
         }
     }
@@ -402,7 +407,7 @@ impl<D: Disk> FrameReader<D> {
             if let Some(next) = self.files.get(1).filter(|_| later.is_reused && self.is_on_older_checkpoint) {
                 self.end.tolerate(self.policy, self.gap_before(next))?;
             }
-            let promised = !self.files.iter().skip(1).any(|later| later.header.was_unflushed(missing));
+            let promised = self.is_promised(missing).await?;
             let verdict = classify_scan_end(ScanEnd { missing, flush_mark: later.flush_mark });
             let is_before = |at: u64| later.next.is_none_or(|(next, _)| at < next);
             let needed_block_error = match verdict {
@@ -460,6 +465,18 @@ impl<D: Disk> FrameReader<D> {
                 }
             }
         }
+    }
+
+    /// Returns false if frame `sequence` was unflushed when the journal switched files, and no later flush is on record.
+    async fn is_promised(&mut self, sequence: u64) -> DiskResult<bool> {
+        if !self.files.iter().skip(1).any(|later| later.header.was_unflushed(sequence)) {
+            return Ok(true);
+        }
+
+        if self.flushed_frames.is_none() {
+            self.flushed_frames = Some(FlushedFrames::read(&self.disk, &self.files).await?);
+        }
+        Ok(self.flushed_frames.as_ref().is_some_and(|flushed| flushed.contains(sequence)))
     }
 
     fn gap_before(&self, file: &ReplayFile<D>) -> RecoveryError {

@@ -49,11 +49,20 @@ impl<D: Disk> Journal<D> {
                 self.try_push_state(slot, stored, &payload, now, &self.env.disk)
             };
             if let Some(ticket) = pushed {
-                apply(&mut self.table.borrow_mut());
+                let mut table = self.table.borrow_mut();
+
+                // The relaxed lane must record the end of the old log, which remains if this entry is lost.
+                if let Some(partition) = table.partition(slot) {
+                    partition.switch_lane(Lane::Durable);
+                }
+                apply(&mut table);
+
                 // Batches of the new generation must not enter the relaxed lane before this entry is durable.
-                if let Some(partition) = self.table.borrow_mut().partition(slot) {
+                if let Some(partition) = table.partition(slot) {
                     partition.journal_mut().on_state_entry(ticket.sequence(Lane::Durable));
                 }
+                drop(table);
+
                 self.env.signals.commit_wakeup.notify();
                 return Ok(ticket);
             }

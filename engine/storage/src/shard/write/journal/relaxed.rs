@@ -108,7 +108,7 @@ impl<D: Disk> RelaxedFlusher<D> {
             return None;
         }
         self.env.stats().lane_changes += u64::from(last > 0);
-        partition.journal_mut().switch_to(lane);
+        partition.switch_lane(lane);
         Some(lane)
     }
 
@@ -204,6 +204,12 @@ impl<D: Disk> RelaxedFlusher<D> {
     /// Whether an I/O error may have dropped relaxed frames that no checkpoint covers yet.
     pub(super) fn has_suspect_frames(&self) -> bool {
         self.unflushed.borrow().suspect() > self.files.ring(Lane::Relaxed).covered()
+    }
+
+    /// The first relaxed frame for which a flush counts. An I/O error may have dropped earlier frames, and those that a
+    /// checkpoint covers may have been lost before the last start.
+    pub(super) fn first_flushable_frame(&self) -> u64 {
+        self.unflushed.borrow().suspect().max(self.files.ring(Lane::Relaxed).covered()) + 1
     }
 
     /// Runs the relaxed lane's commit `worker`. Until the worker returns, this also performs the lane's background

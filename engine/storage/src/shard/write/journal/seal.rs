@@ -141,9 +141,14 @@ impl<D: Disk> Journal<D> {
             |slots, ends| self.collect_log_ends(lane, &mut self.table.borrow_mut(), slots, ends),
             |bytes| disk.take(bytes).unwrap_or_else(|| disk.take_outside_pool(bytes)),
         );
-        if lane == Lane::Durable && !planted(Bug::OmitRelaxedMark) {
-            self.frame_mut(lane).set_relaxed_mark(self.progress[Lane::Relaxed].acknowledged());
-        }
+
+        let relaxed_mark = match lane {
+            Lane::Durable if planted(Bug::OmitRelaxedMark) => 0,
+            Lane::Durable => self.progress[Lane::Relaxed].acknowledged(),
+            Lane::Relaxed => self.flusher.first_flushable_frame(),
+        };
+        self.frame_mut(lane).set_relaxed_mark(relaxed_mark);
+
         let placed = self.seal(lane, now)?;
         self.env.stats().commits_overlapped += u64::from(overlaps);
         Some(placed)
@@ -169,8 +174,6 @@ impl<D: Disk> Journal<D> {
 
     /// Lists the log end offsets of the partitions that appear in the previous frame (`slots`) but not in the open
     /// frame. If the previous frame is corrupted, recovery needs these offsets to tell which partitions lost records.
-    /// A partition that has moved to the other journal lane is left out, because its log end may include batches that
-    /// are replayed after this frame.
     fn collect_log_ends(
         &self,
         lane: Lane,
