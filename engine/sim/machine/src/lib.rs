@@ -17,6 +17,7 @@
 //! | `volume` | one of a machine's disks |
 //! | `memory` | the I/O buffer pool |
 //! | `task`, `cpu` | tasks, and the CPU time that they take on a limited machine |
+//! | `hang` | cores that stop running their tasks |
 //! | `timer` | a pending wake-up in virtual time |
 //! | `trace` | the event trace and its hash |
 //! | [`faults`] | disk fault configuration |
@@ -39,6 +40,7 @@ pub mod disk;
 pub mod faults;
 mod file;
 pub mod file_system;
+mod hang;
 mod in_flight;
 mod inode;
 mod memory;

@@ -19,6 +19,7 @@ use crate::cpu::Cpu;
 use crate::disk::SimDisk;
 use crate::faults::{CrashPoint, Faults};
 use crate::file_system::{Counters, Storage};
+use crate::hang::HungCores;
 use crate::inode::PageCorruption;
 use crate::random::Random;
 pub use crate::task::both;
@@ -58,7 +59,8 @@ impl Drop for World {
 }
 
 pub(crate) struct Inner {
-    tasks: RefCell<BTreeMap<u64, Task>>,
+    pub(crate) tasks: RefCell<BTreeMap<u64, Task>>,
+    pub(crate) hung: RefCell<HungCores>,
     cpu: RefCell<Cpu>,
     /// Whether `cpu` has a limit. Tasks read this while `cpu` is borrowed.
     is_cpu_limited: Cell<bool>,
@@ -98,6 +100,7 @@ impl World {
         let volume = Rc::new(Volume::new());
         let inner = Inner {
             tasks: RefCell::default(),
+            hung: RefCell::default(),
             cpu: RefCell::default(),
             is_cpu_limited: Cell::new(false),
             next_task: Cell::new(0),
@@ -462,7 +465,8 @@ impl World {
         let Some(number) = task else { return self.pass_time() };
 
         let core = self.is_cpu_limited().then(|| self.inner.tasks.borrow().get(&number)?.core).flatten();
-        if !core.is_some_and(|core| self.inner.cpu.borrow_mut().enqueue(core, number)) {
+        if !self.parks(number) && !core.is_some_and(|core| self.inner.cpu.borrow_mut().enqueue(core, number))
+        {
             self.poll(number);
         }
         true
@@ -528,14 +532,14 @@ impl World {
     fn stop(&self) {
         self.inner.volumes.borrow().values().for_each(|volume| volume.set_crash_point.set(None));
         self.inner.is_cut.set(false);
-        let checks = std::mem::take(&mut *self.inner.checks.borrow_mut());
-        drop(checks);
+        drop(self.inner.checks.take());
         // Dropping a task runs its destructors, which may access the world.
         let tasks = std::mem::take(&mut *self.inner.tasks.borrow_mut());
         drop(tasks);
         let timers = std::mem::take(&mut *self.inner.timers.borrow_mut());
         drop(timers);
         self.inner.cpu.borrow_mut().reset();
+        self.inner.hung.take();
         self.inner.ready.update(Vec::clear);
     }
 }

@@ -76,6 +76,12 @@ impl Net {
         self.state().block(from, to, blocked);
     }
 
+    /// Drops the packets from one machine to another that exceed a small MTU, or ends that. A connection stalls at its
+    /// first large frame, which TCP retransmits until the fault ends.
+    pub fn drop_large_packets(&self, from: usize, to: usize, drops: bool) {
+        self.state().drop_large_packets(from, to, drops);
+    }
+
     /// Silently breaks a machine's connections, except for the oldest one to and from each other machine.
     pub fn break_later_connections(&self, machine: usize) {
         self.state().break_later_connections(machine);

@@ -180,10 +180,15 @@ impl SimPipe {
         self.under_way.len()
     }
 
-    /// Delivers the items that are due. Returns whether a frame arrived after the receiver was gone.
-    pub(super) fn deliver(&mut self, now: u64) -> bool {
+    /// Delivers the items that are due, up to the first frame above `bytes_max`. Returns whether a frame arrived after the
+    /// receiver was gone.
+    pub(super) fn deliver(&mut self, now: u64, bytes_max: usize) -> bool {
+        let arrives = |(due, item): &(u64, PipeItem)| {
+            *due <= now && !matches!(item, PipeItem::Frame(frame) if frame.len() > bytes_max)
+        };
+
         let mut unheard = false;
-        while self.stalled_until <= now && self.under_way.front().is_some_and(|(due, _)| *due <= now) {
+        while self.stalled_until <= now && self.under_way.front().is_some_and(arrives) {
             match self.under_way.pop_front() {
                 Some((_, PipeItem::Frame(frame))) if self.is_unheard => {
                     self.held -= frame.len();

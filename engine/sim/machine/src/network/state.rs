@@ -24,6 +24,9 @@ const STALL: std::ops::Range<u64> = MS..5_000 * MS;
 /// The interval at which a connection attempt without a response is retried, like a kernel's SYN retransmission.
 const DIAL_AGAIN: u64 = 1_000 * MS;
 
+/// The largest frame that crosses a link that drops large packets.
+const SMALL_MTU: usize = 1_400;
+
 /// The deadline of a stall that never ends.
 const FOR_EVER: u64 = u64::MAX;
 
@@ -61,6 +64,8 @@ pub(super) struct State {
     pub(super) faults: NetFaults,
     pub(super) broken: NetFaultCounts,
     blocked: BTreeSet<(usize, usize)>,
+    /// The senders and receivers between which only frames up to [`SMALL_MTU`] pass.
+    small_mtus: BTreeSet<(usize, usize)>,
     /// Machines whose inter-broker port drops everything sent to it.
     closed_ports: BTreeSet<usize>,
     /// The bandwidth of each machine that has a slow link, in bytes per second and direction.
@@ -88,6 +93,7 @@ impl State {
             faults: NetFaults::default(),
             broken: NetFaultCounts::default(),
             blocked: BTreeSet::new(),
+            small_mtus: BTreeSet::new(),
             closed_ports: BTreeSet::new(),
             bandwidths: BTreeMap::new(),
             delays: BTreeMap::new(),
@@ -143,8 +149,10 @@ impl State {
         if self.blocked.contains(&(this.from, this.to)) || way == 0 && self.closed_ports.contains(&this.to) {
             return;
         }
+
+        let bytes_max = if self.small_mtus.contains(&(this.from, this.to)) { SMALL_MTU } else { usize::MAX };
         // Like a kernel, reset the connection if data arrives for a closed socket.
-        if this.deliver(now) {
+        if this.deliver(now, bytes_max) {
             this.close();
         }
     }
@@ -170,6 +178,14 @@ impl State {
         self.look_at_all();
     }
 
+    pub(super) fn drop_large_packets(&mut self, from: usize, to: usize, drops: bool) {
+        match drops {
+            true => self.small_mtus.insert((from, to)),
+            false => self.small_mtus.remove(&(from, to)),
+        };
+        self.look_at_all();
+    }
+
     pub(super) fn break_later_connections(&mut self, machine: usize) {
         let mut spared = BTreeSet::new();
         for pipes in self.connections.values_mut() {
@@ -191,6 +207,7 @@ impl State {
     pub(super) fn heal(&mut self) {
         self.faults = NetFaults::default();
         self.blocked.clear();
+        self.small_mtus.clear();
         self.closed_ports.clear();
         self.lift_bandwidth_limits();
         for way in self.connections.values_mut().flatten().filter(|way| way.stalled_until < FOR_EVER) {
@@ -346,8 +363,9 @@ impl State {
     pub(super) fn arrived_bytes(&mut self, connection: u64, side: usize) -> u64 {
         self.transmit(None);
         let way = &self.connections[&connection][1 - side];
-        let is_blocked =
-            self.is_blocked(way.from, way.to) || side == 1 && self.closed_ports.contains(&way.to);
+        let is_blocked = self.is_blocked(way.from, way.to)
+            || self.small_mtus.contains(&(way.from, way.to))
+            || side == 1 && self.closed_ports.contains(&way.to);
         way.arrived_bytes(self.now, is_blocked)
     }
 

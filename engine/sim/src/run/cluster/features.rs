@@ -94,6 +94,10 @@ pub enum Feature {
     SmallDisks,
     /// Producers offer 2 to 10 times what the links, disks or CPUs carry. Excludes small disks and many shards
     Overload,
+    /// One shard of a broker stops running, for up to 15 seconds
+    HungShards,
+    /// A broker's link drops large packets in one or both directions, as after an MTU mistake
+    LargePacketLoss,
 }
 
 impl Feature {
@@ -161,6 +165,8 @@ impl FeatureOverrides {
                 | Feature::SlowLinks
                 | Feature::RecordCache
                 | Feature::MemoryLimits
+                | Feature::HungShards
+                | Feature::LargePacketLoss
                 | Feature::Tiering => feature.random(seed).index(4) == 0,
                 Feature::SmallDisks => feature.random(seed).coin(),
                 // Every shard adds its own journal, timers and connections to the cost of a run.

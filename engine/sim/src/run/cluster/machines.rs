@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::CoreId;
 use base::io::DiskFault;
 use cluster::peer::{ProtocolVersions, Secret};
 use engine::node::PeerSetup;
@@ -49,6 +50,8 @@ struct Machine {
     /// it.
     unclean: bool,
     disks_replaced: u128,
+    /// The number of cores of the last start, in all log directories.
+    cores: u16,
     /// Whether other files fill one of the machine's disks.
     is_filled: bool,
     /// Whether other files have also taken the space that the broker reserves for its next or current start.
@@ -205,6 +208,7 @@ impl<'a> Machines<'a> {
         }
         setup.directory = Uuid::from_u128(100 * (1 + machine.disks_replaced) + broker as u128);
         with_log_dirs(&mut setup, self.universe.machine(broker), &machine.disks);
+        machine.cores = setup.cores;
         let mut io_limits = io_limits_of(plan).overridden(machine.disk_cap);
         if plan.has(Feature::WriteThrough) {
             io_limits = self.universe.random(|random| io_limits.with_write_through(random));
@@ -338,11 +342,36 @@ impl<'a> Machines<'a> {
         (0..BROKERS).filter(|other| *other != broker).for_each(|other| self.cut_link(broker, other));
     }
 
-    /// Restores all links, and ends disk errors, slow flushes and full disks.
+    pub(super) fn drop_large_packets(&self, broker: usize, inbound: bool, outbound: bool) {
+        for other in (0..BROKERS).filter(|other| *other != broker) {
+            self.universe.net().drop_large_packets(other, broker, inbound);
+            self.universe.net().drop_large_packets(broker, other, outbound);
+        }
+    }
+
+    /// Hangs one shard of a broker that is starting or running.
+    pub(super) fn hang_shard(&self, broker: usize, draw: u64, ms: u64) {
+        let machine = &self.machines[broker];
+        if !machine.is_running {
+            return;
+        }
+
+        let core = CoreId((draw % u64::from(machine.cores)) as u16);
+        let world = self.universe.machine(broker).clone();
+        world.hang_core(core);
+        self.universe.machine(broker).spawn(async move {
+            world.sleep(Duration::from_millis(ms)).await;
+            world.resume_core(core);
+        });
+    }
+
+    /// Restores all links, and ends hangs, disk errors, slow flushes and full disks.
     pub(super) fn heal(&mut self) {
         for from in 0..BROKERS {
             (0..BROKERS).filter(|to| *to != from).for_each(|to| self.universe.net().block(from, to, false));
             self.universe.net().close_port(from, false);
+            self.drop_large_packets(from, false, false);
+            self.universe.machine(from).resume_cores();
             self.end_disk_errors(from);
             if std::mem::take(&mut self.machines[from].is_filled) {
                 self.machines[from].full_until = Some(self.universe.now());

@@ -47,6 +47,9 @@ pub(super) const SHORT_SEGMENT_MS: u64 = 300;
 /// network link.
 const DIVERGENCE_TIME: Duration = Duration::from_secs(1);
 
+/// The pause after half of the faults that take brokers this long to detect. Most would otherwise be healed unnoticed.
+const DETECTION_TIME: Duration = Duration::from_secs(6);
+
 /// The number of [`Act::Diverge`] actions at the start of a plan. They need a full ISR, which is rare once other
 /// faults have begun.
 const OPENING_DIVERGENCES: usize = 3;
@@ -115,6 +118,10 @@ pub enum Act {
     Outage { how: Shutdown, down_ms: u64 },
     /// A broker's process is paused.
     Freeze { broker: usize, ms: u64 },
+    /// One of a broker's shards stops running for `ms`, or until the faults end.
+    HangShard { broker: usize, draw: u64, ms: u64 },
+    /// Large packets to a broker, from it, or both are dropped.
+    DropLargePackets { broker: usize, inbound: bool, outbound: bool },
     /// A broker's disk fails `eio_ppm` per million operations and delays each flush, until the broker stops or the
     /// faults end.
     Ail { broker: usize, eio_ppm: u32, late_ms: u64 },
@@ -425,9 +432,12 @@ impl Plan {
             ops.splice(..0, (0..OPENING_DIVERGENCES).map(diverge));
         }
         for at in 1..ops.len() {
-            if matches!(ops[at - 1].act, Act::Diverge { .. }) {
-                ops[at].after += DIVERGENCE_TIME;
-            }
+            let pause = match ops[at - 1].act {
+                Act::Diverge { .. } => DIVERGENCE_TIME,
+                Act::HangShard { .. } | Act::DropLargePackets { .. } if random.coin() => DETECTION_TIME,
+                _ => Duration::ZERO,
+            };
+            ops[at].after += pause;
         }
         if self.has(Feature::Restarts) && random.coin() {
             // A rolling restart that does not wait for replicas to rejoin the ISR.
@@ -456,6 +466,7 @@ impl Plan {
         let rot = [Corruption::FlipBit, Corruption::ZeroBlock][random.index(2)];
         let flush_messages = [1, 10, 1_000_000][random.index(3)];
         let links = usize::from(broker != other);
+        let (inbound, outbound) = [(true, true), (true, false), (false, true)][(draw % 3) as usize];
         let acts = [
             (Feature::DeleteRecords, 5, Act::Delete { draw }),
             (Feature::Groups, 2, Act::Rejoin { member: random.index(MEMBERS) }),
@@ -473,6 +484,8 @@ impl Plan {
             (Feature::CutLinks, links, Act::ClosePort { broker }),
             (Feature::Isolation, 6, Act::Isolate { broker }),
             (Feature::Pauses, 3, Act::Freeze { broker, ms: down_ms }),
+            (Feature::HungShards, 6, Act::HangShard { broker, draw, ms: 3 * down_ms }),
+            (Feature::LargePacketLoss, 5 * links, Act::DropLargePackets { broker, inbound, outbound }),
             (Feature::DiskErrors, 2, Act::Ail { broker, eio_ppm: 30_000, late_ms: 0 }),
             (Feature::SlowDisks, 2, Act::Ail { broker, eio_ppm: 0, late_ms: down_ms / 2 }),
             (Feature::ClockJumps, 2, Act::Jump { broker, ms: random.within(0..1_200_000) as i64 - 600_000 }),

@@ -320,6 +320,10 @@ impl<'a> Run<'a> {
             Act::Tiering(act) => workload.tiering.iter().for_each(|tiering| tiering.act(act)),
             Act::Heal => self.machines.heal(),
             Act::Freeze { broker, ms } => self.universe.freeze(broker, Duration::from_millis(ms)),
+            Act::HangShard { broker, draw, ms } => self.machines.hang_shard(broker, draw, ms),
+            Act::DropLargePackets { broker, inbound, outbound } => {
+                self.machines.drop_large_packets(broker, inbound, outbound);
+            }
             // Ignore disk errors on a stopped broker, because the single-machine simulations already test starting on
             // a failing disk.
             Act::Ail { broker, .. } if !self.brokers.serves(broker) => {}
