@@ -374,6 +374,8 @@ bugs! {
     DropStarvedCore,
     /// A voter's election timer runs while a connected voter is silent.
     ReplaceStarvedController,
+    /// A connection is confirmed by a small frame.
+    TrustSmallPackets,
     /// The metadata log waits behind records on a saturated disk.
     QueueMetadataBehindRecords,
     /// A voter persists one Raft message at a time.

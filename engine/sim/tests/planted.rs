@@ -99,6 +99,7 @@ const SCRIPTED: [Bug; 61] = [
     Bug::KeepAbandonedDrain,
     Bug::DropStarvedCore,
     Bug::ReplaceStarvedController,
+    Bug::TrustSmallPackets,
     Bug::QueueMetadataBehindRecords,
     Bug::RaiseRoundTripUnderLoad,
 ];

@@ -7,6 +7,7 @@
 //! | 18 | Ack | accepting broker | u64 number of the last consumed part |
 //! | 19 | Response | accepting broker | a whole message |
 //! | 20 | Echo | both | u64 that the accepting broker returns unchanged |
+//! | 21 | LargeProbe | connecting broker | 9,000 zeros; from protocol version 14 |
 
 use super::MalformedFrame;
 
@@ -15,7 +16,11 @@ const PART: u8 = 17;
 const ACK: u8 = 18;
 const RESPONSE: u8 = 19;
 const ECHO: u8 = 20;
+const LARGE_PROBE: u8 = 21;
 const VERSION: u8 = 1;
+
+/// Fills a whole packet even with jumbo frames, and fits into TCP's initial congestion window.
+const PADDING: &[u8] = &[0; 9_000];
 
 /// The size of the header that precedes a part's payload, in bytes.
 pub const PART_HEADER_BYTES: usize = 11;
@@ -37,6 +42,8 @@ pub struct PartHeader {
 pub enum PeerFrame<'a> {
     /// A liveness check. The receiver responds with [`PeerFrame::Ack`].
     Probe,
+    /// Like [`PeerFrame::Probe`], but it cannot cross a link that drops large packets.
+    LargeProbe,
     /// A whole message, or the next part of a large one.
     Part {
         /// The part's sequence number and end-of-message flag.
@@ -71,6 +78,7 @@ impl PeerFrame<'_> {
     pub fn encode(&self) -> Vec<u8> {
         match self {
             PeerFrame::Probe => vec![PROBE, VERSION],
+            PeerFrame::LargeProbe => [&[LARGE_PROBE, VERSION], PADDING].concat(),
             PeerFrame::Part { header, bytes } => [&encode_part_header(*header), *bytes].concat(),
             PeerFrame::Echo(token) => [&[ECHO, VERSION], token.to_be_bytes().as_slice()].concat(),
             PeerFrame::Response(bytes) => [&RESPONSE_HEADER, *bytes].concat(),
@@ -92,6 +100,7 @@ impl PeerFrame<'_> {
         };
         match kind {
             PROBE if fields.is_empty() => Ok(PeerFrame::Probe),
+            LARGE_PROBE if fields == PADDING => Ok(PeerFrame::LargeProbe),
             PART => match number()? {
                 (number, [is_last @ (0 | 1), bytes @ ..]) => {
                     Ok(PeerFrame::Part { header: PartHeader { number, is_last: *is_last == 1 }, bytes })

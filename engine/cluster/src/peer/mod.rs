@@ -20,6 +20,7 @@
 //!     │ ◀─────────────────────── Challenge{nonce} ── │
 //!     │ ── Hello{identity, target, nonce, proof} ──▶ │
 //!     │ ◀─────── Welcome{identity, window, proof} ── │   or Refused{reason}, then close
+//!     │ ── LargeProbe ─────────────────────────────▶ │
 //!     │ ── Part{number, bytes}, Probe ─────────────▶ │
 //!     │ ◀────────── Ack{through}, Response{bytes} ── │
 //! ```

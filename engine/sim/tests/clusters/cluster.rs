@@ -347,6 +347,31 @@ impl Cluster {
         assert_eq!(self.create_as(0, topic), ErrorCode::None);
     }
 
+    /// Returns the metadata that core 0 of a broker has applied.
+    pub(crate) fn image_on(&self, machine: usize) -> metadata::Image {
+        self.nodes[machine].as_ref().expect("it runs").cores[0].catalog().image().clone()
+    }
+
+    /// Returns the active controller, according to `machine`.
+    pub(crate) fn controller_seen_by(&self, machine: usize) -> Option<usize> {
+        let core = &self.nodes[machine].as_ref().expect("it runs").cores[0];
+        Some(core.metadata.quorum_members()?.0?.0 as usize - 1)
+    }
+
+    /// Returns the machines that lead the partitions of a topic, according to core 0 of `machine`.
+    pub(crate) fn leaders_on(&self, machine: usize, name: &str) -> Vec<Option<usize>> {
+        let image = self.image_on(machine);
+        let partitions = &image.topic(name).expect("it was created").partitions;
+        partitions.iter().map(|state| state.leader.map(|leader| leader.0 as usize - 1)).collect()
+    }
+
+    /// Returns whether every partition of a topic acknowledges `text` at the leader that `machine` knows.
+    pub(crate) fn accepts_everywhere(&self, machine: usize, name: &'static str, text: &str) -> bool {
+        (0..).zip(self.leaders_on(machine, name)).all(|(partition, leader)| {
+            leader.is_some_and(|leader| self.produce_at(leader, name, partition, text).is_some())
+        })
+    }
+
     /// Returns the ISR size of partition 0 of a topic, according to its leader.
     pub(crate) fn in_sync(&self, name: &'static str) -> usize {
         let node = self.nodes[self.leader(name).expect("somebody leads")].as_ref().expect("it runs");

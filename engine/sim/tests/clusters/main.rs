@@ -24,6 +24,7 @@ mod health;
 mod identity;
 mod join;
 mod lanes;
+mod large_packets;
 mod late_replicas;
 mod marker_only_producer;
 mod metadata_faults;

@@ -101,6 +101,10 @@ rules! {
         cpus::controller_with_starved_followers_does_not_resign,
     replace_starved_controller_when_idle: ReplaceStarvedController =>
         cpus::starved_controller_of_an_idle_cluster_is_kept,
+    keep_controller_that_loses_large_packets: TrustSmallPackets =>
+        super::large_packets::controller_that_loses_large_packets_is_replaced_and_fenced,
+    keep_broker_that_loses_large_packets: TrustSmallPackets =>
+        super::large_packets::broker_that_loses_large_packets_is_fenced_until_its_link_is_repaired,
     hand_over_unreplicated_acks: HandOverUnreplicatedAcks =>
         sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
     shut_down_with_unreplicated_acks: HandOverUnreplicatedAcks =>

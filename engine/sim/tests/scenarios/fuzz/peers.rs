@@ -61,6 +61,7 @@ fn fuzz_inter_broker_frames() {
     let place = PartHeader { number: 7, is_last: true };
     let frames = [
         PeerFrame::Probe,
+        PeerFrame::LargeProbe,
         PeerFrame::Echo(7),
         PeerFrame::Response(b"anything"),
         PeerFrame::Part { header: place, bytes: b"anything" },

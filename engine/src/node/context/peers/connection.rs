@@ -12,12 +12,35 @@ use cluster::peer::{ConnectingBroker, PART_BYTES_MAX, ReceiveWindow, SendWindow,
 /// The memory that a queued message needs in addition to its bytes, so that tiny messages are limited too.
 const MESSAGE_OVERHEAD_BYTES: usize = 256;
 
+/// What one end of a connection has received since the handshake.
+#[derive(Default)]
+pub(super) struct Reception {
+    /// When the last frame was received, or when the connection opened.
+    pub(super) last: Cell<Instant>,
+    /// Whether a whole frame has arrived. A handshake also succeeds with a hung core, or over a link that drops large
+    /// packets, so only a confirmed connection counts for elections and fencing.
+    pub(super) is_confirmed: Cell<bool>,
+}
+
+impl Reception {
+    pub(super) fn open(&self, now: Instant) {
+        self.last.set(now);
+        self.is_confirmed.set(false);
+    }
+
+    pub(super) fn record_frame(&self, now: Instant) {
+        self.last.set(now);
+        self.is_confirmed.set(true);
+    }
+}
+
 /// The send state for one channel to a core of another broker. It persists across reconnects.
 #[derive(Default)]
 pub(super) struct Outgoing {
     /// The number of the latest connection, which is unique on this core.
     pub(super) number: Cell<u64>,
     pub(super) opened_at: Cell<Instant>,
+    pub(super) received: Reception,
     pub(super) window: RefCell<SendWindow>,
     /// Writes the window's messages and the heartbeats to the socket.
     pub(super) sender: WorkLoop,
@@ -32,14 +55,17 @@ impl Outgoing {
     pub(super) fn is_open(&self) -> bool {
         self.window.borrow().is_open()
     }
+
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.is_open() && self.received.is_confirmed.get()
+    }
 }
 
 /// The receive state of a connection from one core of another broker.
 pub(super) struct Incoming {
     pub(super) peer: ConnectingBroker,
     pub(super) intake: RefCell<ReceiveWindow>,
-    /// When the last frame was received.
-    pub(super) last_received: Cell<Instant>,
+    pub(super) received: Reception,
     /// Writes responses and acknowledgements to the socket, and ends when the connection must close.
     pub(super) sender: WorkLoop,
     /// Whether the peer needs an acknowledgement as the response to its heartbeat.
@@ -61,7 +87,7 @@ impl Incoming {
         Incoming {
             peer,
             intake: RefCell::new(ReceiveWindow::new(peer.is_data_only())),
-            last_received: Cell::new(now),
+            received: Reception { last: Cell::new(now), is_confirmed: Cell::new(false) },
             sender: WorkLoop::default(),
             must_ack: Cell::new(false),
             echo: Cell::new(None),
@@ -74,7 +100,7 @@ impl Incoming {
     }
 
     pub(super) fn wake_if_due(&self) {
-        if self.intake.borrow().is_ack_due(self.last_received.get()) {
+        if self.intake.borrow().is_ack_due(self.received.last.get()) {
             self.sender.wake();
         }
     }

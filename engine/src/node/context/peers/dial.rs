@@ -12,6 +12,7 @@ use cluster::peer::{
 use super::handshake::{PeerConnectError, initiate_handshake};
 use super::identity::DuplicateRefusals;
 use super::queues::{PeerCore, PeerRpc, PeerSetup};
+use super::transport::DisconnectReason;
 
 /// The time limit for connecting and completing the handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,8 +28,8 @@ const RECONNECT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// is short so that a restarted broker can replace its previous incarnation before that incarnation is fenced.
 const DUPLICATE_RETRY: Duration = Duration::from_millis(250);
 
-/// How long a data connection may fail to open before the control connection is tested. It spans three
-/// handshakes, so that packet loss on a saturated link does not disturb the control connection.
+/// A data connection that has received nothing for this long tests the control connection once an attempt to reopen it
+/// fails. It spans three handshakes, so that packet loss on a saturated link does not disturb the control connection.
 const DATA_OUTAGE_MAX: Duration = Duration::from_secs(5);
 
 impl<R: Runtime> PeerRpc<R> {
@@ -101,20 +102,16 @@ impl<R: Runtime> PeerRpc<R> {
             }
 
             let address = addresses.swap_remove(failures % addresses.len());
-            match self.open_connection(&network, &setup, &address, peer, channel).await {
-                Ok(link) => {
-                    setup.status.clear_peer_error(&address);
-                    let reason = self.run_outgoing_connection(peer, channel, link).await;
-                    outgoing.window.borrow_mut().close();
+            match self.run_connection(&network, &setup, &address, peer, channel).await {
+                Ok(reason) => {
                     if !self.is_shut_down() {
                         tracing::warn!(broker = node.0, %address, ?channel, "lost the connection to another broker: {reason}");
                     }
 
-                    let now = self.context.monotonic();
                     last_error = None;
-                    outage_began = now;
+                    outage_began = outgoing.received.last.get();
                     // Keep backing off if connections fail right after they open.
-                    if now.since(outgoing.opened_at.get()) > RECONNECT_BACKOFF_MAX {
+                    if self.context.monotonic().since(outgoing.opened_at.get()) > RECONNECT_BACKOFF_MAX {
                         backoff = RECONNECT_BACKOFF;
                     }
                 }
@@ -133,15 +130,16 @@ impl<R: Runtime> PeerRpc<R> {
                         tracing::warn!(broker = node.0, %address, "failed to connect to another broker: {error}");
                         last_error = Some(error);
                     }
+
+                    let now = self.context.monotonic();
+                    if channel == PeerChannel::Data && now.since(outage_began) > DATA_OUTAGE_MAX {
+                        self.reopen_control_connection(node, outage_began).await;
+                        // Keep testing, because the peer may return and accept only the control connection.
+                        outage_began = now;
+                    }
                 }
             }
 
-            let now = self.context.monotonic();
-            if channel == PeerChannel::Data && now.since(outage_began) > DATA_OUTAGE_MAX {
-                self.reopen_control_connection(node, outage_began).await;
-                // Keep testing, because the peer may return and accept only the control connection.
-                outage_began = now;
-            }
             self.context.runtime.sleep(backoff).await;
             backoff = (backoff * 2).min(RECONNECT_BACKOFF_MAX);
         }
@@ -149,7 +147,25 @@ impl<R: Runtime> PeerRpc<R> {
         outgoing.is_maintained.set(false);
     }
 
-    /// Connects, runs the handshake and opens the send window.
+    /// Opens a connection and runs it until it closes. A connection that was never confirmed counts as a failed attempt.
+    async fn run_connection<N: Network>(
+        self: &Rc<Self>,
+        network: &N,
+        setup: &PeerSetup,
+        address: &Address,
+        peer: PeerCore,
+        channel: PeerChannel,
+    ) -> Result<DisconnectReason, PeerConnectError> {
+        let (link, protocol) = self.open_connection(network, setup, address, peer, channel).await?;
+        setup.status.clear_peer_error(address);
+
+        let reason = self.run_outgoing_connection(peer, channel, link, protocol).await;
+        let outgoing = self.outgoing(peer, channel);
+        outgoing.window.borrow_mut().close();
+        if outgoing.received.is_confirmed.get() { Ok(reason) } else { Err(PeerConnectError::Unconfirmed) }
+    }
+
+    /// Connects, runs the handshake and opens the send window. Also returns the negotiated protocol version.
     async fn open_connection<N: Network>(
         &self,
         network: &N,
@@ -157,7 +173,7 @@ impl<R: Runtime> PeerRpc<R> {
         address: &Address,
         peer: PeerCore,
         channel: PeerChannel,
-    ) -> Result<N::Link, PeerConnectError> {
+    ) -> Result<(N::Link, u8), PeerConnectError> {
         let (node, core) = peer;
         let (identity, target) = (self.handshake_identity(setup), DialTarget { node: Some(node), core });
         let (number, nonce) = (self.next_connection(), self.context.runtime.random_id());
@@ -177,12 +193,12 @@ impl<R: Runtime> PeerRpc<R> {
         let outgoing = self.outgoing(peer, channel);
         outgoing.number.set(number);
         outgoing.opened_at.set(self.context.monotonic());
+        outgoing.received.open(outgoing.opened_at.get());
         outgoing.must_reconnect.set(false);
         outgoing.is_heartbeat_due.set(false);
         outgoing.window.borrow_mut().open(remote.window);
 
         if self.is_quorum_connection(peer, channel) {
-            tracing::info!(broker = node.0, %address, "connected to another broker");
             self.update_round_trip(node, outgoing.opened_at.get().since(began) / HANDSHAKE_ROUND_TRIPS);
 
             if let Some(progress) = self.progress_messages.borrow().get(&node) {
@@ -197,13 +213,14 @@ impl<R: Runtime> PeerRpc<R> {
         if self.route(peer, channel.other()).is_some() {
             self.connect_channel(peer, channel.other());
         }
-        Ok(link)
+        Ok((link, remote.protocol))
     }
 
     /// Replaces the control connection to a broker, unless it was opened during the outage of a data connection.
     ///
-    /// A firewall or a lack of descriptors can prevent new connections and spare the established ones. The affected
-    /// broker would then keep leading partitions that it cannot replicate. Without its control connection, it is fenced.
+    /// A firewall, a lack of descriptors or the loss of large packets can break new connections and spare the control
+    /// connection. The affected broker would then keep leading partitions that it cannot replicate. Without its control
+    /// connection, it is fenced.
     async fn reopen_control_connection(self: &Rc<Self>, node: NodeId, outage_began: Instant) {
         let reopen = move |peers: Rc<Self>| async move {
             let control = peers.outgoing((node, CoreId(0)), PeerChannel::Control);

@@ -17,6 +17,10 @@ pub(crate) enum PeerConnectError {
     Handshake(#[from] HandshakeError),
     #[error("the connection or handshake timed out")]
     TimedOut,
+    #[error(
+        "no response after the handshake: check that broker for a hung shard, and the network for an MTU mismatch"
+    )]
+    Unconfirmed,
 }
 
 /// Connects to a broker and runs the handshake. Returns the connection and the remote broker's identity.

@@ -187,18 +187,20 @@ impl<R: Runtime> PeerRpc<R> {
         Some(message)
     }
 
-    /// The brokers to whose core 0 this core has an open control connection, sorted by id.
+    /// The brokers to whose core 0 this core has a confirmed control connection, sorted by id.
     #[must_use]
     pub fn connected(&self) -> Vec<NodeId> {
         let outgoing = self.outgoing.borrow();
-        let open = outgoing.iter().filter(|(_, to)| to.is_open());
+        let open = outgoing.iter().filter(|(_, to)| to.is_confirmed());
         open.filter_map(|(key, _)| broker_of_control_connection(key)).collect()
     }
 
-    /// The brokers whose core 0 has an open control connection to this core, sorted by id.
+    /// The brokers whose core 0 has a confirmed control connection to this core, sorted by id.
     #[must_use]
     pub fn incoming_brokers(&self) -> Vec<NodeId> {
-        self.incoming.borrow().keys().filter_map(broker_of_control_connection).collect()
+        let incoming = self.incoming.borrow();
+        let confirmed = incoming.iter().filter(|(_, from)| from.received.is_confirmed.get());
+        confirmed.filter_map(|(key, _)| broker_of_control_connection(key)).collect()
     }
 
     /// The highest protocol version that a broker supports, if its core 0 is connected to this core.
@@ -207,17 +209,22 @@ impl<R: Runtime> PeerRpc<R> {
         self.incoming_on(from, self.primary_channel(from)).map(|incoming| incoming.peer.protocols.last)
     }
 
-    /// Returns whether control connections are open in both directions between this core and the given incarnation of
+    /// Returns whether control connections work in both directions between this core and the given incarnation of
     /// a broker. A broker with only one of them cannot follow the metadata.
     pub(crate) fn is_connected_both_ways(&self, node: NodeId, incarnation: Uuid) -> bool {
-        let incoming = self.incoming_on((node, CoreId(0)), PeerChannel::Control);
+        let incoming = self.incoming_control(node);
         self.control_connection(node) > 0 && incoming.is_some_and(|from| from.peer.incarnation == incarnation)
     }
 
-    /// For how long nothing has arrived on the open control connection from a broker's core 0.
+    /// For how long nothing has arrived on the confirmed control connection from a broker's core 0.
     pub(crate) fn control_silence(&self, node: NodeId) -> Option<Duration> {
-        let incoming = self.incoming_on((node, CoreId(0)), PeerChannel::Control)?;
-        Some(self.context.monotonic().since(incoming.last_received.get()))
+        let incoming = self.incoming_control(node)?;
+        Some(self.context.monotonic().since(incoming.received.last.get()))
+    }
+
+    fn incoming_control(&self, node: NodeId) -> Option<Rc<Incoming>> {
+        self.incoming_on((node, CoreId(0)), PeerChannel::Control)
+            .filter(|from| from.received.is_confirmed.get())
     }
 
     /// Returns an incoming connection that comes from any core of broker `node` and matches `predicate`.
@@ -236,10 +243,11 @@ impl<R: Runtime> PeerRpc<R> {
         self.connection_on(to, PeerChannel::Data)
     }
 
-    /// Like [`Self::connection`], for the connection that [`Self::send`] uses.
+    /// Like [`Self::connection`], for the connection that [`Self::send`] uses. It is also 0 until that is confirmed.
     #[must_use]
     pub fn control_connection(&self, to: NodeId) -> u64 {
-        self.connection_on((to, CoreId(0)), PeerChannel::Control)
+        let control = self.route((to, CoreId(0)), PeerChannel::Control);
+        control.filter(|to| to.is_confirmed()).map_or(0, |to| to.number.get())
     }
 
     pub(super) fn connection_on(&self, to: PeerCore, channel: PeerChannel) -> u64 {

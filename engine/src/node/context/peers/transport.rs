@@ -2,8 +2,10 @@
 //!
 //! An idle connection carries heartbeats, because a power failure or network partition does not close the socket. Both
 //! ends of a connection apply the timeout.
+//!
+//! The first frame is a large probe, and all others follow it in the stream. A link that drops large packets therefore
+//! confirms no connection, and looks like any other broken link.
 
-use std::cell::Cell;
 use std::convert::Infallible;
 use std::future::Future;
 use std::pin::pin;
@@ -16,11 +18,11 @@ use base::{Bug, Instant, NodeId, planted};
 use bytes::Bytes;
 use cluster::flow::SAMPLE_INTERVAL;
 use cluster::peer::{
-    MalformedFrame, PART_BYTES_MAX, PART_HEADER_BYTES, PeerChannel, PeerFrame, RESPONSE_HEADER,
-    encode_part_header,
+    MalformedFrame, PART_BYTES_MAX, PART_HEADER_BYTES, PeerChannel, PeerFrame, ProtocolVersions,
+    RESPONSE_HEADER, encode_part_header,
 };
 
-use super::connection::{Incoming, Outgoing};
+use super::connection::{Incoming, Outgoing, Reception};
 use super::queues::{PeerCore, PeerRpc};
 use super::round_trip::RoundTripSamples;
 
@@ -59,7 +61,7 @@ pub(crate) enum DisconnectReason {
     Replaced,
     #[error("received messages were not processed for {PAUSE_MAX:?}")]
     Stalled,
-    #[error("reconnecting, because a data connection to this broker cannot be opened")]
+    #[error("reconnecting, because a data connection to this broker keeps failing")]
     DataOutage,
 }
 
@@ -80,20 +82,25 @@ impl<R: Runtime> PeerRpc<R> {
         peer: PeerCore,
         channel: PeerChannel,
         link: impl Link,
+        protocol: u8,
     ) -> DisconnectReason {
         let outgoing = self.outgoing(peer, channel);
         let is_timed = self.is_quorum_connection(peer, channel);
-        let last_received = Cell::new(self.context.monotonic());
+        let is_large = protocol >= ProtocolVersions::CURRENT && !planted(Bug::TrustSmallPackets);
+        let probe = if is_large { PeerFrame::LargeProbe } else { PeerFrame::Probe };
 
         let link = Rc::new(link);
         let send_loop =
-            outgoing.sender.run(self.clone().send_messages(outgoing.clone(), link.clone(), is_timed));
+            outgoing.sender.run(self.clone().send_messages(outgoing.clone(), link.clone(), probe, is_timed));
 
         let receive_loop = async {
             let (mut received_bytes, mut round_trips) = (0, RoundTripSamples::default());
             loop {
                 let frame = link.receive(RESPONSE_HEADER.len() + PART_BYTES_MAX).await?;
-                last_received.set(self.context.monotonic());
+                if is_timed && !outgoing.received.is_confirmed.get() {
+                    tracing::info!(broker = peer.0.0, address = link.peer(), "connected to another broker");
+                }
+                outgoing.received.record_frame(self.context.monotonic());
                 received_bytes += frame.len().max(FRAME_COST_MIN);
 
                 match PeerFrame::decode(&frame)? {
@@ -105,7 +112,7 @@ impl<R: Runtime> PeerRpc<R> {
                         self.receive_response(peer, Bytes::from(frame).slice(RESPONSE_HEADER.len()..));
                     }
                     PeerFrame::Echo(sent) if is_timed => {
-                        let sample = last_received.get().since(Instant(sent));
+                        let sample = outgoing.received.last.get().since(Instant(sent));
                         self.update_round_trip(peer.0, round_trips.add(sample));
                     }
                     _ => return Err(MalformedFrame.into()),
@@ -127,7 +134,7 @@ impl<R: Runtime> PeerRpc<R> {
             }
         };
 
-        let watchdog = self.watch_for_silence(peer.0, &*link, &last_received, || false, || ());
+        let watchdog = self.watch_for_silence(peer.0, &*link, &outgoing.received, || false, || ());
         disconnect_reason(race(race(watchdog, heartbeat_loop), race(receive_loop, send_loop)).await)
     }
 
@@ -135,8 +142,11 @@ impl<R: Runtime> PeerRpc<R> {
         self: Rc<Self>,
         outgoing: Rc<Outgoing>,
         link: Rc<impl Link>,
+        first_frame: PeerFrame<'static>,
         is_timed: bool,
     ) -> Result<Infallible, DisconnectReason> {
+        link.send(&[&first_frame.encode()]).await?;
+
         let mut sent_bytes = 0;
         loop {
             let next = outgoing.window.borrow_mut().next_part();
@@ -182,9 +192,9 @@ impl<R: Runtime> PeerRpc<R> {
 
             loop {
                 let frame = link.receive(PART_HEADER_BYTES + PART_BYTES_MAX).await?;
-                incoming.last_received.set(self.context.monotonic());
+                incoming.received.record_frame(self.context.monotonic());
                 if let Some(broker) = &broker {
-                    broker.exchange(incoming.last_received.get());
+                    broker.exchange(incoming.received.last.get());
                 }
                 received_bytes += frame.len().max(FRAME_COST_MIN);
 
@@ -193,7 +203,7 @@ impl<R: Runtime> PeerRpc<R> {
                         self.record_transfer(frame.len());
                         self.receive_part(incoming, header, Bytes::from(frame).slice(PART_HEADER_BYTES..))?;
                     }
-                    PeerFrame::Probe => acknowledge(),
+                    PeerFrame::Probe | PeerFrame::LargeProbe => acknowledge(),
                     PeerFrame::Echo(token) => {
                         incoming.echo.set(Some(token));
                         incoming.sender.run_now();
@@ -210,7 +220,7 @@ impl<R: Runtime> PeerRpc<R> {
 
         // The sender's heartbeats are queued behind a slow frame, so respond as if one had arrived.
         let (node, is_paused) = (incoming.peer.node, || incoming.is_paused());
-        let watchdog = self.watch_for_silence(node, &*link, &incoming.last_received, is_paused, acknowledge);
+        let watchdog = self.watch_for_silence(node, &*link, &incoming.received, is_paused, acknowledge);
         disconnect_reason(race(watchdog, race(send_loop, receive_loop)).await)
     }
 
@@ -257,8 +267,8 @@ impl<R: Runtime> PeerRpc<R> {
                 return Err(DisconnectReason::Stalled);
             }
 
-            if now.since(incoming.last_received.get()) >= HEARTBEAT_INTERVAL {
-                incoming.last_received.set(now);
+            if now.since(incoming.received.last.get()) >= HEARTBEAT_INTERVAL {
+                incoming.received.last.set(now);
                 acknowledge();
             }
             self.context.wait_at_most(HEARTBEAT_INTERVAL, incoming.resumed.wait()).await;
@@ -267,29 +277,33 @@ impl<R: Runtime> PeerRpc<R> {
     }
 
     /// Fails once no byte has arrived from the whole broker for [`IDLE_TIMEOUT`], or on this connection for
-    /// [`PAUSE_MAX`]. Calls `on_slow_frame` while bytes arrive without completing a frame.
+    /// [`PAUSE_MAX`]. An unconfirmed connection gets only the shorter time. Calls `on_slow_frame` while
+    /// bytes arrive without completing a frame.
     async fn watch_for_silence(
         &self,
         node: NodeId,
         link: &impl Link,
-        last_received: &Cell<Instant>,
+        received: &Reception,
         is_paused: impl Fn() -> bool,
         on_slow_frame: impl Fn(),
     ) -> Result<Infallible, DisconnectReason> {
         // The byte count at the previous check, and the time of the last frame before it.
         let mut checked: Option<(u64, Instant)> = None;
         let broker = self.context.node.last_heard.of(node);
+        let last_received = &received.last;
         loop {
             let (now, last) = (self.context.monotonic(), last_received.get());
             // A paused connection advances `last_received` without hearing anything.
-            let heard = broker.exchange(if is_paused() { Instant::default() } else { last });
+            let has_heard = received.is_confirmed.get() && !is_paused();
+            let heard = broker.exchange(if has_heard { last } else { Instant::default() });
             let silence = now.since(last);
             if silence < PARTIAL_FRAME_AFTER {
                 self.context.runtime.sleep(shorten_to_tick(now, PARTIAL_FRAME_AFTER - silence)).await;
                 continue;
             }
 
-            let heard_after = if planted(Bug::DropStarvedCore) { Duration::ZERO } else { heard.since(last) };
+            let may_be_starved = received.is_confirmed.get() && !planted(Bug::DropStarvedCore);
+            let heard_after = if may_be_starved { heard.since(last) } else { Duration::ZERO };
             let limit = (IDLE_TIMEOUT + heard_after).min(PAUSE_MAX);
 
             let arrived = link.arrived_bytes();

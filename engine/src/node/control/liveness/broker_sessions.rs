@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | process killed | its connections close and are not reopened | `broker.session.timeout.ms` |
 //! | host or network failure, frozen process | a connection times out in either direction | 2 s more |
+//! | loss of large packets | a connection stalls, and new ones are never confirmed | up to 7 s more |
 //! | the metadata directory fails or hangs for 30 s | the broker [reports it](super::disk_health) | [`FAILED_DISK_GRACE`] |
 //! | controlled shutdown | the broker [fences itself](super::shutdown) | its drain |
 //!
