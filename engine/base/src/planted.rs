@@ -376,6 +376,8 @@ bugs! {
     ReplaceStarvedController,
     /// A connection is confirmed by a small frame.
     TrustSmallPackets,
+    /// A broker does not notice that one of its shards hangs.
+    IgnoreHungShard,
     /// The metadata log waits behind records on a saturated disk.
     QueueMetadataBehindRecords,
     /// A voter persists one Raft message at a time.

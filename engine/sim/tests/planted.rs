@@ -100,6 +100,7 @@ const SCRIPTED: [Bug; 61] = [
     Bug::DropStarvedCore,
     Bug::ReplaceStarvedController,
     Bug::TrustSmallPackets,
+    Bug::IgnoreHungShard,
     Bug::QueueMetadataBehindRecords,
     Bug::RaiseRoundTripUnderLoad,
 ];

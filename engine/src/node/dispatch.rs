@@ -135,6 +135,7 @@ impl<R: Runtime> Core<R> {
             | RpcMessage::Propose { .. }
             | RpcMessage::ProposeResponse { .. }
             | RpcMessage::DiskProblem { .. }
+            | RpcMessage::HungShard
             | RpcMessage::DiskLatency { .. }
             | RpcMessage::Slowdown(_)
             | RpcMessage::UnreplicatedAcks { .. }
@@ -245,6 +246,7 @@ impl<R: Runtime> Core<R> {
                 self.liveness().record_failed_disk(from, incarnation)
             }
             RpcMessage::DiskProblem { is_slow: true } => self.liveness().record_slow_disk(from),
+            RpcMessage::HungShard => self.liveness().record_hung_shard(from),
             RpcMessage::DiskLatency { millis } => self.liveness().record_disk_latency(from, millis),
             RpcMessage::Slowdown(slowdown) => self.liveness().record_slowdown(slowdown),
             RpcMessage::UnreplicatedAcks { has_any } => {

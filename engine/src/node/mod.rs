@@ -77,6 +77,7 @@ pub use context::catalog::{Catalog, OFFSETS_TOPIC, TopicEntry};
 pub use context::client_security::ClientSecurity;
 pub use context::core_context::CoreContext;
 pub use context::directory_status::DirectoryStatus;
+pub use context::heartbeats::{HungShardDetector, SHARD_HEARTBEAT_INTERVAL};
 pub use context::last_write::LastWrite;
 pub use context::limits;
 pub use context::log_dirs::{LogDir, LogDirFailure, LogDirs};

@@ -40,6 +40,7 @@ mod state;
 mod status;
 mod tiering;
 mod topics;
+mod watchdog;
 
 pub use host::{HostPage, ShardSummary};
 pub use listener::AdminListener;

@@ -1,7 +1,7 @@
 //! The tasks that run on the cores on behalf of the admin endpoint.
 
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base::CoreId;
@@ -34,6 +34,7 @@ pub fn start_core_tasks(
 ) -> Vec<Task<()>> {
     let mut tasks = Vec::new();
     if core.id == CoreId(0) {
+        state.watchdog.detector.get_or_init(|| Mutex::new(core.node.hung_shard_detector()));
         install_reporter(core, state.clone());
         tasks.push(spawn(state.status.serve(core.clone())));
     }

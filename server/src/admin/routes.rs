@@ -74,6 +74,10 @@ impl Routes {
             "/metrics" => (StatusCode::OK, metrics(state, &self.memory, self.has_durable_replicas)),
             "/damage" => (StatusCode::OK, state.read().iter().map(|core| &*core.damage).collect()),
             "/scrub" => (StatusCode::OK, corruption::scrub_lines(&state.read())),
+            // The report of a hung shard is outdated, and that shard may even hold its lock.
+            "/health" | "/health/in-sync" | "/health/ready" if let Some(faults) = state.watchdog.faults() => {
+                (StatusCode::SERVICE_UNAVAILABLE, faults)
+            }
             "/health" => {
                 let health = health::of(state.log_dirs(), &state.read());
                 (status_if(health.faults.is_empty()), health.text())

@@ -16,6 +16,7 @@ use super::corruption;
 use super::readiness::Readiness;
 use super::scrape::{ScrapeExchange, ScrapeResponse};
 use super::status::service::StatusService;
+use super::watchdog::ShardWatchdog;
 use crate::runtime::{CloseReason, Core, HistogramSnapshots, RefusalCause, clock};
 
 /// The maximum number of relaxed topics to list by name. Any others are only counted.
@@ -123,6 +124,7 @@ pub struct AdminState {
     pub(super) scrapes: ScrapeExchange,
     pub(super) status: StatusService,
     pub(super) readiness: Readiness,
+    pub(super) watchdog: Arc<ShardWatchdog>,
     is_serving: AtomicBool,
     clock: ClockAcceptance,
     log_dirs: Vec<LogDir>,
@@ -140,6 +142,7 @@ impl AdminState {
             scrapes: ScrapeExchange::new(cores),
             status: StatusService::default(),
             readiness: Readiness::default(),
+            watchdog: Arc::default(),
             is_serving: AtomicBool::new(false),
             clock: ClockAcceptance::new(cores),
             log_dirs,

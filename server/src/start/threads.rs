@@ -15,8 +15,8 @@ use crate::cgroup;
 /// The threads that run before the limit is checked: the main thread, and those for signals, the log and the heap.
 const STARTED_EARLIER: usize = 4;
 
-/// The threads that watch memory and the data directory, and serve the admin endpoint.
-const OF_MONITORS: usize = 4;
+/// The threads that watch memory, the shards and the data directory, and serve the admin endpoint.
+const OF_MONITORS: usize = 5;
 
 /// The fewest threads of a shard: its executor, one for blocking calls, and one each for reads and writes.
 const OF_SHARD_MIN: usize = 4;

@@ -12,6 +12,7 @@ mod full_disk;
 mod group_crash;
 #[path = "../../../server/tests/harness/mod.rs"]
 mod harness;
+mod hung_shard;
 mod lost_directory;
 mod many_partitions;
 mod old_data_formats;

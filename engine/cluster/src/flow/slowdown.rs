@@ -7,6 +7,8 @@ use base::NodeId;
 /// Why a broker slows producers down. The numbers are part of the inter-broker protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SlowdownCause {
+    /// It reports a hung shard. Like the next number, this one is never sent.
+    HungShard = -2,
     /// It reports a failed disk. That report is a message of its own, so this number is never sent.
     FailedDisk = -1,
     /// It reports a full disk.
@@ -47,6 +49,9 @@ pub struct Slowdown {
 impl fmt::Display for Slowdown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let description = match self.cause {
+            SlowdownCause::HungShard => {
+                "has a hung shard, and gives up its leaderships: check its log, or restart it"
+            }
             SlowdownCause::FailedDisk => "has a failed or hung disk: check its log and the disk",
             SlowdownCause::FullDisk => {
                 "has a full disk, and leaves the ISRs that can do without it: free space on it"

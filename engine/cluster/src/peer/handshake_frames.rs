@@ -58,7 +58,7 @@ impl ProtocolVersions {
     /// The version of this release, and the only gate for rolling upgrades.
     ///
     /// Send a message that the previous release lacks only to a peer with this version: today `Drain`, `DrainReports`,
-    /// `RelayDrain` and the `LargeProbe` frame. A new kind of metadata record also needs a new metadata version,
+    /// `RelayDrain`, `HungShard` and the `LargeProbe` frame. A new kind of metadata record also needs a new metadata version,
     /// which may be set only once every broker has this protocol version. After a release, raise both constants and
     /// delete the checks.
     pub const CURRENT: u8 = 14;

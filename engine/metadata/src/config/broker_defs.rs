@@ -491,7 +491,7 @@ pub(super) const DEFS: &[Def] = &[
         Some("5000"),
         "How long a silent follower may lag before it leaves the ISR. A follower that keeps responding gets at least 30 s, \
          unless this is below its default. Above the default, a disk is not reported as slow before a flush takes this long. \
-         Values below 500 count as 500. Kafka's default is 30000.",
+         A shard that does not run for this long counts as hung. Values below 500 count as 500. Kafka's default is 30000.",
     )
     .fixed(),
     Def::new(

@@ -21,6 +21,7 @@ mod failure_detection;
 mod follower_inbox;
 mod follower_reads;
 mod health;
+mod hung_shards;
 mod identity;
 mod join;
 mod lanes;

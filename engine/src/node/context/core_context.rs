@@ -1,18 +1,21 @@
 //! The services that all components of a core use: clocks, the applied metadata, counters and cross-core calls.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::future::Future;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::io::{Priority, Runtime};
 use base::{CoreId, Instant, LogRateLimiter, Now, PartitionKey, Signal};
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, select};
 use metadata::{BrokerSession, Partition};
 use storage::shard::Shard;
 
 use super::catalog::{Catalog, TopicEntry};
+use super::heartbeats::SHARD_HEARTBEAT_INTERVAL;
 use super::mailbox::message::{CoreMessage, CoreTask, Mailbox};
 use super::mailbox::registry::ComponentRegistry;
 use super::measure::counters::Counters;
@@ -40,6 +43,9 @@ pub struct CoreContext<R: Runtime> {
     pub log_limiter: LogRateLimiter,
     /// Notified after this core has applied a newer metadata image.
     pub(in crate::node) metadata_applied: Signal,
+    /// The shards that have missed their heartbeats. Only core 0 of a cluster member tracks them.
+    hung_shards: RefCell<BTreeSet<CoreId>>,
+    shard_hung: Signal,
     shard: Shard<R::Disk>,
     catalog: RefCell<Rc<Catalog>>,
     stopping: Cell<bool>,
@@ -65,6 +71,8 @@ impl<R: Runtime> CoreContext<R> {
             node,
             log_limiter: LogRateLimiter::default(),
             metadata_applied: Signal::new(),
+            hung_shards: RefCell::default(),
+            shard_hung: Signal::new(),
             shard,
             catalog: RefCell::new(Rc::new(catalog)),
             stopping: Cell::new(false),
@@ -154,6 +162,48 @@ impl<R: Runtime> CoreContext<R> {
         W: FnOnce(Shard<R::Disk>) -> F + Send + 'static,
     {
         self.call(self, to, move |context| work(context.shard.clone())).await
+    }
+
+    /// Awaits a call to core `to`, or returns `None` if that core hangs. The call is not made if it hangs already.
+    pub(in crate::node) async fn unless_hung<T>(
+        &self,
+        to: CoreId,
+        call: impl Future<Output = T>,
+    ) -> Option<T> {
+        let hung = async {
+            while !self.is_shard_hung(to) {
+                self.shard_hung.wait().await;
+            }
+        };
+        match select(pin!(hung), pin!(call)).await {
+            Either::Left(_) => None,
+            Either::Right((value, _)) => Some(value),
+        }
+    }
+
+    pub(in crate::node) fn is_shard_hung(&self, core: CoreId) -> bool {
+        self.hung_shards.borrow().contains(&core)
+    }
+
+    pub(in crate::node) fn has_hung_shard(&self) -> bool {
+        !self.hung_shards.borrow().is_empty()
+    }
+
+    /// Records the shards that hang now, and returns those that did before.
+    pub(in crate::node) fn replace_hung_shards(&self, hung: &BTreeSet<CoreId>) -> BTreeSet<CoreId> {
+        let before = self.hung_shards.replace(hung.clone());
+        if before != *hung {
+            self.shard_hung.notify();
+        }
+        before
+    }
+
+    /// Shows that this core runs, until the task is stopped.
+    pub(in crate::node) async fn send_heartbeats(self: Rc<Self>) {
+        loop {
+            self.node.heartbeats.beat(self.id);
+            self.runtime.sleep_until_tick(SHARD_HEARTBEAT_INTERVAL).await;
+        }
     }
 
     /// Runs a task that another core sent.

@@ -11,6 +11,7 @@
 //! | `client_security` | | Token signing keys and quota meters |
 //! | `log_dirs`, `directory_status` | | The log directories and their cores; their health |
 //! | `core_ownership` | | Keeps replicas on their cores until a move is ready |
+//! | `heartbeats` | | Detects hung shards |
 //! | `held_partitions` | | The partitions whose `acks=1` requests must wait |
 //! | `successors` | | The new leaders that this broker's metadata does not have yet |
 //! | `last_heard`, `last_write` | | When any core last heard from each broker; when any core last wrote |
@@ -22,6 +23,7 @@ pub(super) mod client_security;
 pub(super) mod core_context;
 pub(super) mod core_ownership;
 pub(super) mod directory_status;
+pub(super) mod heartbeats;
 pub(super) mod held_partitions;
 pub(super) mod last_heard;
 pub(super) mod last_write;

@@ -17,6 +17,7 @@ use crate::node::client::connection::slots::ConnectionSlots;
 use crate::node::context::client_security::ClientSecurity;
 use crate::node::context::core_ownership::CoreOwnership;
 use crate::node::context::directory_status::DirectoryStatus;
+use crate::node::context::heartbeats::{HungShardDetector, ShardHeartbeats};
 use crate::node::context::held_partitions::HeldPartitions;
 use crate::node::context::last_heard::LastHeard;
 use crate::node::context::log_dirs::LogDirs;
@@ -66,6 +67,7 @@ pub struct Node {
     /// When a core last exchanged bulk data with another broker, in monotonic nanoseconds.
     pub(in crate::node) bulk_transfer_at: AtomicU64,
     pub(in crate::node) last_heard: LastHeard,
+    pub(in crate::node) heartbeats: ShardHeartbeats,
     /// The new leaders that this broker's metadata does not have yet. They change at run time.
     pub(crate) successors: Successors,
     /// Whether the broker rejects all writes (`server.read_only`).
@@ -170,6 +172,12 @@ impl Node {
     #[must_use]
     pub fn replica_key(&self) -> ReplicaKey {
         ReplicaKey { node: self.id, directory: self.directory }
+    }
+
+    /// Creates a detector of the shards that have not run for `replica.lag.time.max.ms`.
+    #[must_use]
+    pub fn hung_shard_detector(&self) -> HungShardDetector {
+        HungShardDetector::new(&self.heartbeats, self.settings.liveness.replica_lag_max)
     }
 
     /// Whether this broker runs as one of several in a cluster.

@@ -29,6 +29,7 @@ use super::recovery_log::log_recovery;
 use super::setup::Setup;
 use crate::node::client::connection::slots::ConnectionSlots;
 use crate::node::context::catalog::Catalog;
+use crate::node::context::heartbeats::ShardHeartbeats;
 use crate::node::context::log_dirs::{LogDir, LogDirFailure};
 use crate::node::context::process::Node;
 use crate::node::control::bootstrap::confirm_copies::LostFiles;
@@ -120,6 +121,7 @@ pub(super) async fn boot<D: Disk>(
         is_unreachable: false.into(),
         bulk_transfer_at: Default::default(),
         last_heard: Default::default(),
+        heartbeats: ShardHeartbeats::new(setup.cores),
         successors: Default::default(),
         slots: ConnectionSlots::new(setup.cores),
         read_only: setup.read_only,

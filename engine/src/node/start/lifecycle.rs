@@ -115,6 +115,7 @@ impl<R: Runtime> Core<R> {
         for task in tasks {
             self.runtime.stop(task).await;
         }
+        self.node.heartbeats.stop(self.id);
         closed
     }
 

@@ -22,6 +22,7 @@ impl<R: Runtime> Core<R> {
         }
         let mut tasks =
             self.shard.start_tasks(&self.runtime, setup.tick, on_tick(self.clone(), setup.clone()));
+        tasks.push(self.runtime.start_with(Priority::Control, self.context.clone().send_heartbeats()));
         tasks.push(self.runtime.start(self.clone().run_commit_notifications()));
         self.replicas.adjust_tiered_logs();
         tasks.push(self.runtime.start(self.group_coordinators.clone().run_timer()));
@@ -91,6 +92,7 @@ impl<R: Runtime> Core<R> {
             self.runtime.start(self.controller().clone().run_unclean_elections()),
             // This task has the priority of the journal, because it measures how long the journal waits for the CPU.
             self.runtime.start(self.liveness().clone().report_disk_health()),
+            self.runtime.start_with(Priority::Control, self.liveness().clone().watch_shards()),
             self.runtime.start(self.liveness().clone().watch_reachability()),
             self.runtime.start(self.liveness().clone().run_maintenance()),
             self.runtime.start(self.liveness().clone().run_handovers()),

@@ -105,6 +105,8 @@ rules! {
         super::large_packets::controller_that_loses_large_packets_is_replaced_and_fenced,
     keep_broker_that_loses_large_packets: TrustSmallPackets =>
         super::large_packets::broker_that_loses_large_packets_is_fenced_until_its_link_is_repaired,
+    ignore_hung_shard: IgnoreHungShard =>
+        super::hung_shards::broker_gives_up_its_leaderships_until_its_hung_shard_returns,
     hand_over_unreplicated_acks: HandOverUnreplicatedAcks =>
         sick_broker::leader_on_a_narrow_link_is_replaced_without_losing_acks_1_records,
     shut_down_with_unreplicated_acks: HandOverUnreplicatedAcks =>

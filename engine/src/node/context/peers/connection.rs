@@ -49,6 +49,8 @@ pub(super) struct Outgoing {
     pub(super) is_maintained: Cell<bool>,
     /// Makes that task close the connection and open another.
     pub(super) must_reconnect: Cell<bool>,
+    /// On a control connection: when its broker last reported a hung shard, which explains an outage of data connections.
+    pub(super) hung_shard_at: Cell<Instant>,
 }
 
 impl Outgoing {

@@ -216,6 +216,12 @@ impl<R: Runtime> PeerRpc<R> {
         Ok((link, remote.protocol))
     }
 
+    /// Records that a broker has reported a hung shard. That broker gives up its leaderships itself, and the shard may
+    /// be the one to accept a new control connection, so the current one must stay.
+    pub(in crate::node) fn record_hung_shard(&self, node: NodeId) {
+        self.outgoing((node, CoreId(0)), PeerChannel::Control).hung_shard_at.set(self.context.monotonic());
+    }
+
     /// Replaces the control connection to a broker, unless it was opened during the outage of a data connection.
     ///
     /// A firewall, a lack of descriptors or the loss of large packets can break new connections and spare the control
@@ -224,7 +230,7 @@ impl<R: Runtime> PeerRpc<R> {
     async fn reopen_control_connection(self: &Rc<Self>, node: NodeId, outage_began: Instant) {
         let reopen = move |peers: Rc<Self>| async move {
             let control = peers.outgoing((node, CoreId(0)), PeerChannel::Control);
-            if control.opened_at.get() <= outage_began {
+            if control.opened_at.get().max(control.hung_shard_at.get()) <= outage_began {
                 control.must_reconnect.set(true);
             }
         };

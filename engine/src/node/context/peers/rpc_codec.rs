@@ -170,6 +170,7 @@ impl RpcMessage {
                 put(66, &[rate.bytes_per_second, rate.ack_millis]);
                 out.extend_from_slice(&broker.0.to_be_bytes());
             }
+            RpcMessage::HungShard => put(72, &[]),
             RpcMessage::DiskFull => put(32, &[]),
             RpcMessage::DirectoryFull(directory) => {
                 put(33, &[]);
@@ -321,6 +322,7 @@ impl RpcMessage {
                 let broker = NodeId(r.i32()?);
                 r.end().map(|()| RpcMessage::SaturatedRate { broker, rate })
             }
+            72 => r.end().map(|()| RpcMessage::HungShard),
             32 => r.end().map(|()| RpcMessage::DiskFull),
             33 => {
                 let directory = r.uuid()?;

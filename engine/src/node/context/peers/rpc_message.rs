@@ -43,6 +43,7 @@
 //! | 68 | `Drain` | list of {topic uuid, i32 partition, i32 leader epoch, i32 partition epoch}; from protocol version 14 |
 //! | 69 | `DrainReports` | list of {topic uuid, i32 partition, i32 partition epoch, list of i32 lacking replicas}; from protocol version 14 |
 //! | 70 | `RelayDrain` | as `Drain`; from protocol version 14 |
+//! | 72 | `HungShard` | none; from protocol version 14 |
 //!
 //! Messages 17 to 20 and 44 to 47 go between any cores. Kinds 14 and 16 are retired.
 //!
@@ -106,6 +107,8 @@ pub enum RpcMessage {
     HighWatermarks(HighWatermarkList),
     /// Reports that the sender's disk has failed or is slow.
     DiskProblem { is_slow: bool },
+    /// Reports that one of the sender's shards hangs.
+    HungShard,
     /// Reports a high journal latency, so that the receiver can compare its own disks with the sender's.
     DiskLatency { millis: u64 },
     /// Reports a broker that slows the sender's producers down.

@@ -137,6 +137,7 @@ fn messages_round_trip_and_truncated_ones_are_rejected() {
         RpcMessage::Audit(vec![AuditEvent { time_ms: 7, json: "{}".to_owned() }]),
         RpcMessage::FetchMetadata { request_id: 5, after: base },
         RpcMessage::Candidacy { may_vote: true, end: 7 },
+        RpcMessage::HungShard,
         fetched(CommittedMetadata::Entries(vec![entry.clone(), entry])),
     ];
     messages.extend([false, true].map(|is_slow| RpcMessage::DiskProblem { is_slow }));

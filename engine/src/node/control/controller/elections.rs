@@ -78,6 +78,7 @@ impl<R: Runtime> ClusterController<R> {
                     is_connected: &|node| {
                         (node == self.context.node.id || peers.contains(&node))
                             && !self.liveness.has_failed_disk(node)
+                            && !self.liveness.has_hung_shard(node)
                     },
                     may_lead: &|node| self.may_lead(image, node),
                     is_overdue: began >= deadline,

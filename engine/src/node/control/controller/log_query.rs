@@ -82,7 +82,7 @@ impl<R: Runtime> ClusterController<R> {
             let reports = self.context.call(&self.replicas, core, |replicas| async move {
                 keys.into_iter().filter_map(|key| Some((key, replicas.report_log(key)?))).collect::<Vec<_>>()
             });
-            all.extend(reports.await);
+            all.extend(self.context.unless_hung(core, reports).await.unwrap_or_default());
         }
         all
     }

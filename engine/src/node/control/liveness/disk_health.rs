@@ -14,7 +14,6 @@
 //! leaderships after the same delay as a restarted broker.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -114,8 +113,8 @@ impl<R: Runtime> BrokerLiveness<R> {
                     shard.blocked_since(asked_at),
                 )
             };
-            let (is_offline, latency, is_full, blocked) =
-                self.await_core(core, self.context.call_shard(core, probe)).await;
+            let response = self.context.unless_hung(core, self.context.call_shard(core, probe)).await;
+            let Some((is_offline, latency, is_full, blocked)) = response else { continue };
             self.record_cpu_delay(asked_at.after(blocked));
 
             worst.is_offline |= is_offline;
@@ -139,26 +138,6 @@ impl<R: Runtime> BrokerLiveness<R> {
             self.lost_directories.borrow_mut().remove(&index);
         }
         worst
-    }
-
-    /// Awaits a call to a core, and lists that core as hung while the call is overdue.
-    pub(super) async fn await_core<T>(&self, core: CoreId, call: impl Future<Output = T>) -> T {
-        let mut call = pin!(call);
-        // Counting intervals excludes the time in which the whole process was paused.
-        let mut patience = self.context.node.settings.liveness.replica_lag_max;
-        loop {
-            if let Some(response) =
-                self.context.runtime.run_with_timeout(DISK_CHECK_INTERVAL, &mut call).await
-            {
-                self.hung_cores.borrow_mut().remove(&core);
-                return response;
-            }
-
-            if patience.is_zero() {
-                self.hung_cores.borrow_mut().insert(core);
-            }
-            patience = patience.saturating_sub(DISK_CHECK_INTERVAL);
-        }
     }
 
     fn other_live_brokers(&self) -> usize {
@@ -241,14 +220,16 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Gives up leadership of partitions that are unwritable in two consecutive checks. Runs on core 0 until the task
     /// is stopped.
     pub(in crate::node) async fn resign_unwritable_partitions(self: Rc<Self>) {
+        let context = &self.context;
         let mut before = BTreeSet::new();
         loop {
             // Ask all cores at once, while they are awake for their own tick.
             self.context.runtime.sleep_until_tick(DISK_CHECK_INTERVAL).await;
-            let calls = (0..self.context.node.cores).map(|core| {
-                self.context.call_shard(CoreId(core), |shard| async move {
+            let calls = (0..self.context.node.cores).map(CoreId).map(|core| async move {
+                let call = context.call_shard(core, |shard| async move {
                     shard.replica_log().unwritable_leader_partitions()
-                })
+                });
+                context.unless_hung(core, call).await.unwrap_or_default()
             });
             let unwritable: Vec<PartitionKey> = join_all_boxed(calls).await.into_iter().flatten().collect();
 
@@ -310,7 +291,7 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Marks a broker as slow on every core, because each core manages the ISRs of its own partitions.
     pub(super) fn mark_slow(self: &Rc<Self>, node: NodeId) {
         let until = self.context.monotonic().after(REPORT_TTL);
-        for core in (0..self.context.node.cores).map(CoreId) {
+        for core in self.running_cores() {
             let this = self.clone();
             self.context.runtime.spawn(async move {
                 this.context
@@ -353,7 +334,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         self.record_slowdown(Slowdown { broker: node, cause: SlowdownCause::FullDisk });
 
         let until = self.context.monotonic().after(REPORT_TTL);
-        for core in (0..self.context.node.cores).map(CoreId) {
+        for core in self.running_cores() {
             let this = self.clone();
             self.context.runtime.spawn(async move {
                 let note = move |replicas: Rc<ReplicaManager<R>>| async move {
@@ -364,11 +345,16 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
+    /// Omits hung cores, in whose mailboxes periodic reports would pile up.
+    fn running_cores(&self) -> impl Iterator<Item = CoreId> {
+        (0..self.context.node.cores).map(CoreId).filter(|core| !self.context.is_shard_hung(*core))
+    }
+
     fn has_full_disk(&self, node: NodeId) -> bool {
         self.replicas.is_full(node, METADATA_DIRECTORY)
     }
 
-    /// Whether a broker recently reported a slow or full disk, or is far slower than other followers.
+    /// Whether a broker recently reported a hung shard or a slow or full disk, or is far slower than other followers.
     pub(super) fn is_degraded(&self, node: NodeId) -> bool {
         self.is_slow(node) || self.has_full_disk(node)
     }

@@ -61,8 +61,8 @@ impl<R: Runtime> BrokerLiveness<R> {
         from: NodeId,
         round: Rc<Round>,
     ) {
-        let call = self.context.call(&self.replicas, core, |replicas| replicas.report_drains(requests));
-        let reports = self.await_core(core, call).await;
+        let reports =
+            self.context.call(&self.replicas, core, |replicas| replicas.report_drains(requests)).await;
 
         match round.reports.borrow_mut().as_mut() {
             Some(collected) => collected.extend(reports),
@@ -114,7 +114,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         let node = &self.context.node;
         self.has_failed_disk(node.id)
             || self.lost_directories.borrow().contains(&node.log_dirs.index_of(core))
-            || self.hung_cores.borrow().contains(&core)
+            || self.context.is_shard_hung(core)
     }
 
     /// Ends the drains whose leader has changed or whose requester has given up. Runs until the task is stopped.

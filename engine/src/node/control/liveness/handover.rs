@@ -69,6 +69,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         let cause = self.slowdowns().iter().find(|slowdown| slowdown.broker == node).map(|found| found.cause);
         let problem = match cause {
             Some(SlowdownCause::FarSlower) => "that is far slower than the others",
+            Some(SlowdownCause::HungShard) => "with a hung shard",
             Some(SlowdownCause::FullDisk) => "with a full disk",
             _ => "with a slow disk",
         };

@@ -11,6 +11,7 @@
 //! | `registration` | comparing the data directory with the previous registration |
 //! | `registration_status` | the reason that a starting node has not registered |
 //! | `disk_health` | reporting a failed, slow or full disk |
+//! | `hung_shards` | reporting a hung shard |
 //! | `overload` | distinguishing overload from a slow disk |
 //! | `slowdowns` | sharing what slows producers down |
 //! | `ack_backlog` | sharing which brokers have an `acks=1` backlog |
@@ -25,6 +26,7 @@ mod broker_sessions;
 pub(crate) mod disk_health;
 mod drain;
 mod handover;
+mod hung_shards;
 mod log_dirs;
 pub(crate) mod maintenance;
 pub(crate) mod membership_fault;

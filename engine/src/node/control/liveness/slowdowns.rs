@@ -26,7 +26,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         slowdowns
     }
 
-    /// Whether a broker reports a slow disk, or is the only one that leaders find far slower than others.
+    /// Whether a broker reports a hung shard or a slow disk, or is the only one that leaders find far slower than others.
     pub(super) fn is_slow(&self, node: NodeId) -> bool {
         let (now, reported) = (self.context.monotonic(), self.slowdowns.reported.borrow());
         let brokers_with = |cause| {
@@ -35,7 +35,9 @@ impl<R: Runtime> BrokerLiveness<R> {
             current.map(|(slowdown, _)| slowdown.broker)
         };
 
-        brokers_with(SlowdownCause::SlowDisk).any(|broker| broker == node)
+        brokers_with(SlowdownCause::SlowDisk)
+            .chain(brokers_with(SlowdownCause::HungShard))
+            .any(|broker| broker == node)
             || brokers_with(SlowdownCause::FarSlower).eq([node])
     }
 
@@ -113,8 +115,10 @@ impl<R: Runtime> BrokerLiveness<R> {
             tracing::warn!(broker = slowdown.broker.0, "{slowdown}");
         }
 
-        if matches!(slowdown.cause, SlowdownCause::SlowDisk | SlowdownCause::FarSlower)
-            && self.is_slow(slowdown.broker)
+        if matches!(
+            slowdown.cause,
+            SlowdownCause::HungShard | SlowdownCause::SlowDisk | SlowdownCause::FarSlower
+        ) && self.is_slow(slowdown.broker)
         {
             self.mark_slow(slowdown.broker);
             if is_new && slowdown.broker == self.context.node.id {

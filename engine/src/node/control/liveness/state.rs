@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{CoreId, Instant, NodeId, PartitionKey, Signal};
+use base::{Instant, NodeId, PartitionKey, Signal};
 use cluster::controller::{DrainReports, DrainRequest};
 use cluster::flow::Slowdown;
 use uuid::Uuid;
@@ -73,8 +73,6 @@ pub(in crate::node) struct BrokerLiveness<R: Runtime> {
     pub(super) standing: RefCell<BrokerStanding>,
     /// The indexes of the log directories that are offline, or have hung for the replica lag time.
     pub(super) lost_directories: RefCell<BTreeSet<usize>>,
-    /// The cores that have not responded for the replica lag time.
-    pub(super) hung_cores: RefCell<BTreeSet<CoreId>>,
     /// Whether this broker is in controlled shutdown and wants to be fenced.
     pub(super) is_shutting_down: Cell<bool>,
     /// The error of the latest failed registration.
@@ -102,7 +100,6 @@ impl<R: Runtime> BrokerLiveness<R> {
             drains: Drains::default(),
             standing: RefCell::default(),
             lost_directories: RefCell::default(),
-            hung_cores: RefCell::default(),
             is_shutting_down: Cell::default(),
             registration_error: RefCell::default(),
         })

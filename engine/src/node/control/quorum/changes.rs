@@ -36,6 +36,8 @@ pub(super) enum ChangeGuarantee {
     /// This broker has applied the records of the change. If there are none, the active controller has confirmed that
     /// this broker's metadata was current.
     Confirmed,
+    /// Like `Confirmed`, but while a core hangs, only core 0 is certain to have applied the records.
+    Published,
 }
 
 /// Completes the records of a change before they are written to the metadata log: prunes the eligible leader replicas
@@ -121,15 +123,19 @@ impl<R: Runtime> MetadataQuorum<R> {
             let can_retry = self.context.monotonic() < deadline;
             match result {
                 Ok(()) if is_migration => change_log::log_migration(catalog.image()),
-                Err(ProposalError::NotYetApplied) if is_migration => return Err(ControlError::InDoubt),
+                Err(ProposalError::NotYetApplied(_)) if is_migration => return Err(ControlError::InDoubt),
                 Ok(()) => {
                     change_log::log_partition_changes(catalog.image(), &records, cause);
                     return Ok(());
                 }
-                Err(ProposalError::NotYetApplied) if guarantee == ChangeGuarantee::Committed => {
-                    return Ok(());
+                Err(ProposalError::NotYetApplied(index)) => {
+                    let is_enough = match guarantee {
+                        ChangeGuarantee::Committed => true,
+                        ChangeGuarantee::Published => self.is_published(index),
+                        ChangeGuarantee::Confirmed => false,
+                    };
+                    return if is_enough { Ok(()) } else { Err(ControlError::InDoubt) };
                 }
-                Err(ProposalError::NotYetApplied) => return Err(ControlError::InDoubt),
                 // The wait for a turn must not delay this broker's ISR changes, or the active controller's failovers.
                 Err(ProposalError::Stale(newest)) if can_retry && class.yields_lock(self.is_leader()) => {
                     drop(guard);

@@ -94,20 +94,30 @@ impl<R: Runtime> QuorumClient<R> {
         self.context.call(self, CoreId(0), wait).await;
     }
 
-    /// Requests ISR changes as the partitions' leader, with the guarantee of [`Self::change_metadata_confirmed`].
-    pub(in crate::node) async fn change_isrs(
-        self: &Rc<Self>,
-        changes: Vec<IsrChange>,
-    ) -> Result<(), ControlError> {
+    /// Requests ISR changes as the partitions' leader, with the guarantee of [`Self::change_metadata_confirmed`]. It also
+    /// succeeds while another core hangs, because a follower whose join is in doubt holds back the high watermark.
+    ///
+    /// # Errors
+    /// Fails if the outcome is unknown.
+    pub async fn change_isrs(self: &Rc<Self>, changes: Vec<IsrChange>) -> Result<(), ControlError> {
         let node = self.context.node.id;
         let submit = move |client: Rc<Self>| async move {
             let commit = async |batch: Vec<IsrChange>| {
                 let decide = move |catalog: &Catalog| (isr_records(catalog.image(), node, &batch), ());
-                client.change_metadata_confirmed(ChangeCause::IsrUpdate, decide).await
+                client
+                    .quorum()
+                    .run_metadata_change(ChangeGuarantee::Published, ChangeCause::IsrUpdate, decide)
+                    .await
             };
-            client.isr_batcher.submit(changes, commit).await
+            let committed = client.isr_batcher.submit(changes, commit).await;
+            committed.map(|()| client.context.catalog().image().position().index)
         };
-        self.context.call_with(Priority::Control, self, CoreId(0), submit).await
+        let index = self.context.call_with(Priority::Control, self, CoreId(0), submit).await?;
+
+        while self.context.catalog().image().position().index < index {
+            self.context.metadata_applied.wait().await;
+        }
+        Ok(())
     }
 
     /// Creates the initial SCRAM users that `ringlog cluster init` specified.

@@ -225,7 +225,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             return;
         }
         let (leader, deadline) = (self.leader(), now.after(FETCH_WAIT_MAX));
-        while self.applied_index.get() <= after.index
+        while !self.is_published(after.index.saturating_add(1))
             && self.leader() == leader
             && self.context.monotonic() < deadline
         {

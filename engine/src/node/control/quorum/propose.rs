@@ -40,8 +40,8 @@ pub(in crate::node) enum ProposalError {
     Stale(u64),
     /// No active controller accepted the proposal. The caller should compute its change again and retry.
     NoLeader,
-    /// The proposal is committed, but this broker has not applied it yet.
-    NotYetApplied,
+    /// The proposal is committed, but not every core has applied this index yet.
+    NotYetApplied(u64),
     /// The proposal failed with an error that is returned to the requester.
     Failed(ControlError),
 }
@@ -63,15 +63,15 @@ impl<R: Runtime> MetadataQuorum<R> {
             Some(leader) => self.forward_proposal(leader, base, records).await?,
         };
         let is_applied = self.wait_for_metadata_index(index, self.change_deadline(COMMIT_TIMEOUT)).await;
-        if is_applied { Ok(()) } else { Err(ProposalError::NotYetApplied) }
+        if is_applied { Ok(()) } else { Err(ProposalError::NotYetApplied(index)) }
     }
 
-    /// Waits until every core has applied the metadata up to `index`. Returns `false` at the deadline.
+    /// Waits until every core has applied the metadata up to `index`. Returns `false` at the deadline, or if a core hangs.
     pub(super) async fn wait_for_metadata_index(&self, index: u64, deadline: Instant) -> bool {
         loop {
             let changed = self.changed.wait();
-            if self.applied_index.get() >= index {
-                return true;
+            if self.is_published(index) {
+                return self.applied_index.get() >= index;
             }
             let now = self.context.monotonic();
             if now >= deadline {
@@ -223,7 +223,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             Ok(position) => ProposalResult::Committed(position.index),
             Err(ProposalError::Stale(newest)) => ProposalResult::Stale(newest),
             Err(ProposalError::NoLeader) => ProposalResult::NotLeader,
-            Err(ProposalError::NotYetApplied | ProposalError::Failed(ControlError::InDoubt)) => {
+            Err(ProposalError::NotYetApplied(_) | ProposalError::Failed(ControlError::InDoubt)) => {
                 ProposalResult::InDoubt
             }
             Err(ProposalError::Failed(error)) => {

@@ -1,6 +1,7 @@
 //! Drives the Raft voter with ticks and messages, sends its output and publishes committed metadata to every core.
 
 use std::cell::RefCell;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,6 +12,8 @@ use cluster::quorum::{
     HEARTBEAT_INTERVAL, QuorumMember, QuorumStatus, RaftMessage, RaftMessageBody, RaftMessageError, RaftRole,
     RestartedVoter, Voter, VoterError,
 };
+use futures_util::FutureExt;
+use futures_util::future::{Either, select};
 use metadata::Image;
 use metadata::storage::decode_snapshot;
 
@@ -31,7 +34,7 @@ struct SteppedMessage {
 
 impl<R: Runtime> MetadataQuorum<R> {
     /// Runs `step` on the voter and performs the resulting I/O. Returns `None` if this broker is an observer. When it
-    /// returns, every core has applied the committed metadata.
+    /// returns, the committed metadata is [published](Self::is_published).
     ///
     /// The future is not cancel-safe: dropping it would lose the voter.
     pub(in crate::node) async fn with_voter<T>(
@@ -105,17 +108,32 @@ impl<R: Runtime> MetadataQuorum<R> {
         to.is_some_and(|to| self.peers.send(to, RpcMessage::Quorum(message).encode()).is_ok())
     }
 
-    /// Applies a committed metadata image on every core of this broker.
+    /// Applies a committed metadata image on every core of this broker. A hung core applies it when it runs again, so
+    /// that the others keep following the metadata.
     async fn publish_image(self: &Rc<Self>, image: Image) {
         let index = image.position().index;
-        if index <= self.applied_index.get() {
+        if self.is_published(index) {
             return;
         }
+
         let node = &self.context.node;
         let image = node.ownership.next_image(node.id, self.context.catalog().image(), &image);
         self.publisher.publish(image.clone());
-        // Apply the image on the other cores concurrently. Each core visits every changed partition, and a failover
-        // changes thousands of partitions.
+
+        let applied = self.clone().apply_on_other_cores(image, index).boxed_local();
+        let published = async {
+            while !self.is_published(index) {
+                self.changed.wait().await;
+            }
+        };
+        if let Either::Right(((), applied)) = select(applied, pin!(published)).await {
+            self.context.runtime.spawn_with(Priority::Control, applied);
+            self.changed.notify();
+        }
+    }
+
+    /// The cores work concurrently, because each visits every changed partition, and a failover changes thousands.
+    async fn apply_on_other_cores(self: Rc<Self>, image: Image, index: u64) {
         let apply = |other| {
             let image = image.clone();
             self.context.call_with(
@@ -126,6 +144,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             )
         };
         join_all_boxed((1..self.context.node.cores).map(apply)).await;
+
         // Newly committed metadata ends any divergence. A diverged log advances only when the quorum continues this
         // broker's history, or after a quorum recovery.
         self.context.node.is_diverged.store(false, Ordering::Relaxed);
@@ -158,7 +177,7 @@ impl<R: Runtime> MetadataQuorum<R> {
 
     /// Whether this voter expects messages from a core that is silent, but still connected. A core without CPU can be silent
     /// for longer than the election timeout, and nothing here tells it from a dead one. The election timer therefore
-    /// stands still until the core is heard again, or its connection times out.
+    /// stands still until the core is heard again, or its connection times out. A new handshake does not stop it again.
     fn awaits_silent_core(&self, status: &QuorumStatus) -> bool {
         let is_awaited = |id: &VoterId| status.role == RaftRole::Leader || status.leader == Some(*id);
         let awaited = status.voters.iter().map(|voter| voter.id).filter(is_awaited);

@@ -151,6 +151,12 @@ impl<R: Runtime> MetadataQuorum<R> {
         self.applied_index.get()
     }
 
+    /// Whether the wait for the metadata up to `index` is over: every core has applied it, or core 0 has and another hangs.
+    pub(super) fn is_published(&self, index: u64) -> bool {
+        self.applied_index.get() >= index
+            || self.context.has_hung_shard() && self.context.catalog().image().position().index >= index
+    }
+
     /// Since when this broker has been unable to persist committed metadata.
     pub(in crate::node) fn stalled_since(&self) -> Option<Instant> {
         self.stalled_since.get()
