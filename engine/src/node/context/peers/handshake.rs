@@ -18,7 +18,7 @@ pub(crate) enum PeerConnectError {
     #[error("the connection or handshake timed out")]
     TimedOut,
     #[error(
-        "no response after the handshake: check that broker for a hung shard, and the network for an MTU mismatch"
+        "no response after the handshake: unless that broker is starting or stopping, check it for a hung shard and the network for an MTU mismatch"
     )]
     Unconfirmed,
 }
