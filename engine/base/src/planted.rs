@@ -374,6 +374,10 @@ bugs! {
     DropStarvedCore,
     /// A voter's election timer runs while a connected voter is silent.
     ReplaceStarvedController,
+    /// A connection is confirmed by a small frame.
+    TrustSmallPackets,
+    /// A broker does not notice that one of its shards hangs.
+    IgnoreHungShard,
     /// The metadata log waits behind records on a saturated disk.
     QueueMetadataBehindRecords,
     /// A voter persists one Raft message at a time.

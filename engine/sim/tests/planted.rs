@@ -99,6 +99,8 @@ const SCRIPTED: [Bug; 61] = [
     Bug::KeepAbandonedDrain,
     Bug::DropStarvedCore,
     Bug::ReplaceStarvedController,
+    Bug::TrustSmallPackets,
+    Bug::IgnoreHungShard,
     Bug::QueueMetadataBehindRecords,
     Bug::RaiseRoundTripUnderLoad,
 ];
