@@ -316,6 +316,8 @@ bugs! {
     KeepJournalResidue,
     /// A follower with a full disk stays in the ISR until it lags.
     KeepFullFollower,
+    /// A follower may rejoin the ISR as soon as its full disk has some space.
+    ForgetFullDisk,
     /// A follower with a full disk is sent batches that it will refuse.
     SendToFullFollower,
     /// A follower that is marked as slow stays in the ISR until it lags.
@@ -328,7 +330,7 @@ bugs! {
     ForgetFarSlowerFollower,
     /// A relapse does not lengthen the time until a disk or follower counts as recovered.
     IgnoreRelapse,
-    /// An unfit follower leaves the ISR however few replicas remain.
+    /// A slow follower leaves the ISR although it is the second replica.
     DropSecondReplica,
     /// A follower that keeps responding gets no more time than a silent one.
     ExpelRespondingFollower,

@@ -161,7 +161,7 @@ mod tests {
             }
 
             backlogs.add(key, &mut leader);
-            leader.tick(now, |_| Duration::MAX, |_| false);
+            leader.tick(now, |_| Duration::MAX, |_| crate::replica::Fitness::Fit);
             is_held = !backlogs.finish_tick(now).is_empty();
             held_ticks += usize::from(is_held);
             backlog_max = backlog_max.max(end - stored[0]);

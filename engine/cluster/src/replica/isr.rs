@@ -12,23 +12,33 @@ use super::leader_state::{BACKOFF_MAX, LeaderState};
 /// that follower. This time exceeds any normal round trip to a follower, including the follower's flush.
 const JOIN_LAG_MAX: Duration = Duration::from_millis(500);
 
-/// Unfit followers are removed from the ISR only if at least this many replicas remain.
-const HEALTHY_ISR_MIN: usize = 2;
+/// How well a replica can store new records, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Fitness {
+    /// Nothing is known against it.
+    Fit,
+    /// Its disk is slow, or it is far slower than other followers.
+    Slow,
+    /// Its disk has space, but is on probation after being full.
+    RecentlyFull,
+    /// Its disk has no space for the partition.
+    Full,
+}
 
 impl LeaderState {
     /// Runs the periodic checks and returns a new ISR to propose, if one is needed. A follower that has not caught up
-    /// for its `lag_max` is removed. A follower that `is_unfit` is kept out of the ISR while it has enough other replicas.
+    /// for its `lag_max` is removed. An unfit follower is kept out of the ISR while that has enough fitter replicas.
     /// Report the outcome with [`LeaderState::finish_proposal`] or [`LeaderState::reject_proposal`].
     pub fn tick(
         &mut self,
         now: Instant,
         lag_max: impl Fn(NodeId) -> Duration,
-        is_unfit: impl Fn(NodeId) -> bool,
+        fitness: impl Fn(NodeId) -> Fitness,
     ) -> Option<Vec<NodeId>> {
         self.update_announcement();
         self.note_caught_up(now);
         self.proposal_backoff_until = self.proposal_backoff_until.filter(|until| now < *until);
-        self.update_joins(now, &is_unfit);
+        self.update_joins(now, &fitness);
         if self.is_proposing || self.proposal_backoff_until.is_some() || self.must_resign() {
             return None;
         }
@@ -39,9 +49,9 @@ impl LeaderState {
             .filter(|follower| self.belongs_in_isr(follower, now, lag_max(follower.node)));
         let mut proposed: SmallVec<[NodeId; 8]> = members.map(|follower| follower.node).collect();
         proposed.push(self.leader);
-        if self.has_enough_fit(&proposed, &is_unfit) || planted(Bug::DropSecondReplica) {
-            proposed.retain(|node| *node == self.leader || !is_unfit(*node));
-        }
+
+        let worst_needed = self.worst_needed(&proposed, &fitness);
+        proposed.retain(|node| *node == self.leader || fitness(*node) <= worst_needed);
 
         let is_unchanged =
             proposed.len() == self.isr.len() && proposed.iter().all(|node| self.is_in_sync(*node));
@@ -60,18 +70,25 @@ impl LeaderState {
         self.followers.iter().filter(is_overdue).map(|follower| (follower.node, follower.core))
     }
 
-    fn has_enough_fit(&self, isr: &[NodeId], is_unfit: impl Fn(NodeId) -> bool) -> bool {
+    /// The worst fitness that `isr` must accept in order to have enough replicas.
+    fn worst_needed(&self, isr: &[NodeId], fitness: impl Fn(NodeId) -> Fitness) -> Fitness {
         // A joining follower does not count, because the controller may refuse to add it.
-        let fit =
-            isr.iter().filter(|node| **node == self.leader || self.is_in_sync(**node) && !is_unfit(**node));
-        fit.count() >= self.min_isr.max(HEALTHY_ISR_MIN)
+        let members = || isr.iter().filter(|node| **node == self.leader || self.is_in_sync(**node));
+        let at_least = |level| members().filter(|node| fitness(**node) <= level).count();
+
+        // A slow follower still stores every record, so it is worth keeping as the second replica.
+        let has_second = at_least(Fitness::Fit) >= 2 || planted(Bug::DropSecondReplica);
+        let best = if has_second { Fitness::Fit } else { Fitness::Slow };
+
+        let mut levels = [best, Fitness::Slow, Fitness::RecentlyFull].into_iter();
+        levels.find(|level| at_least(*level) >= self.min_isr).unwrap_or(Fitness::Full)
     }
 
     /// Ends expired backoffs, and starts or abandons the joins of followers outside the ISR.
-    fn update_joins(&mut self, now: Instant, is_unfit: impl Fn(NodeId) -> bool) {
+    fn update_joins(&mut self, now: Instant, fitness: impl Fn(NodeId) -> Fitness) {
         let may_have_joined = self.is_proposing || self.is_in_doubt;
         let is_refused = self.proposal_backoff_until.is_some();
-        let is_needed = !self.has_enough_fit(&self.isr, &is_unfit);
+        let worst_needed = self.worst_needed(&self.isr, &fitness);
 
         for follower in &mut self.followers {
             follower.backoff_until = follower.backoff_until.filter(|until| now < *until);
@@ -80,7 +97,7 @@ impl LeaderState {
             };
 
             let is_recent = follower.caught_up_at.is_some_and(|at| now.since(at) < JOIN_LAG_MAX);
-            let is_barred = !is_needed && is_unfit(follower.node);
+            let is_barred = fitness(follower.node) > worst_needed;
             follower.joining_since = match follower.joining_since {
                 Some(_) if is_barred && !may_have_joined => None,
                 Some(since) if now.since(since) > JOIN_TIMEOUT && !may_have_joined => {

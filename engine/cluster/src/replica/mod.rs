@@ -36,6 +36,7 @@ mod verification;
 pub use ack_backlog::AckBacklogs;
 pub use continuity::Continuity;
 pub use high_watermarks::HighWatermarkList;
+pub use isr::Fitness;
 pub use leader_state::{LeaderState, MissingRecords, ReplicatePlan};
 pub use messages::{
     ENTRY_HEADER_BYTES_MAX, LeaderProducers, ReplicateMode, ReplicatePartition, ReplicatePartitionResponse,

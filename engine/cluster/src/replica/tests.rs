@@ -14,6 +14,14 @@ fn at(ms: u64) -> Instant {
     Instant(ms * 1_000_000)
 }
 
+fn all_fit(_: NodeId) -> Fitness {
+    Fitness::Fit
+}
+
+fn slow_if(is_slow: bool) -> Fitness {
+    if is_slow { Fitness::Slow } else { Fitness::Fit }
+}
+
 /// Broker 1 leads a log that ends at offset 10. Brokers 2 and 3 are in the ISR but have not responded yet.
 fn new_leader() -> LeaderState {
     let followers = [2, 3].map(|node| (NodeId(node), CoreId(0)));
@@ -122,15 +130,15 @@ fn a_stalled_follower_leaves_the_isr_and_rejoins_after_catching_up() {
     let mut leader = new_leader();
     probe(&mut leader, 2, 10, 1);
     probe(&mut leader, 3, 10, 1);
-    assert_eq!(leader.tick(at(10), |_| LAG_MAX, |_| false), None);
+    assert_eq!(leader.tick(at(10), |_| LAG_MAX, all_fit), None);
     leader.advance_log_end(Offset(20), Offset(20));
     let plan = leader.next_request(NodeId(2)).expect("batches are pending");
     leader.record_sent(NodeId(2), &plan, Offset(20));
     respond(&mut leader, 2, ReplicateResult::Appended(Offset(20)), None, 11);
-    assert_eq!(leader.tick(at(60), |_| LAG_MAX, |_| false), None);
-    assert_eq!(leader.tick(at(5_000), |_| LAG_MAX, |_| false), None, "the lag is within the limit");
-    assert_eq!(leader.tick(at(6_000), |_| LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2)]));
-    assert_eq!(leader.tick(at(6_050), |_| LAG_MAX, |_| false), None, "the proposal is in flight");
+    assert_eq!(leader.tick(at(60), |_| LAG_MAX, all_fit), None);
+    assert_eq!(leader.tick(at(5_000), |_| LAG_MAX, all_fit), None, "the lag is within the limit");
+    assert_eq!(leader.tick(at(6_000), |_| LAG_MAX, all_fit), Some(vec![LEADER, NodeId(2)]));
+    assert_eq!(leader.tick(at(6_050), |_| LAG_MAX, all_fit), None, "the proposal is in flight");
     assert_eq!(leader.advance_high_watermark(), Some(Offset(10)), "the old ISR applies until the commit");
     leader.set_isr(&[LEADER, NodeId(2)], 2, at(6_100));
     leader.finish_proposal(true);
@@ -139,7 +147,7 @@ fn a_stalled_follower_leaves_the_isr_and_rejoins_after_catching_up() {
     let plan = leader.next_request(NodeId(3)).expect("broker 3 is lagging");
     leader.record_sent(NodeId(3), &plan, Offset(20));
     respond(&mut leader, 3, ReplicateResult::Appended(Offset(20)), None, 6_200);
-    assert_eq!(leader.tick(at(6_200), |_| LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
+    assert_eq!(leader.tick(at(6_200), |_| LAG_MAX, all_fit), Some(vec![LEADER, NodeId(2), NodeId(3)]));
     leader.advance_log_end(Offset(21), Offset(21));
     let plan = leader.next_request(NodeId(2)).expect("batches are pending");
     leader.record_sent(NodeId(2), &plan, Offset(21));
@@ -153,7 +161,7 @@ fn a_caught_up_follower_is_sent_the_high_watermark_and_log_start() {
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
     assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
     assert_eq!(leader.next_request(NodeId(2)), None, "no batches are pending");
-    [50, 100].into_iter().for_each(|ms| assert_eq!(leader.tick(at(ms), |_| LAG_MAX, |_| false), None));
+    [50, 100].into_iter().for_each(|ms| assert_eq!(leader.tick(at(ms), |_| LAG_MAX, all_fit), None));
     for node in [2, 3] {
         let plan = leader.next_request(NodeId(node)).expect("an idle log announces its high watermark");
         assert_eq!((plan.has_batches, plan.from), (false, Offset(10)));
@@ -161,7 +169,7 @@ fn a_caught_up_follower_is_sent_the_high_watermark_and_log_start() {
         assert_eq!(leader.next_request(NodeId(node)), None, "the announcement is sent once");
     }
     leader.set_log_start(Offset(4));
-    assert_eq!(leader.tick(at(150), |_| LAG_MAX, |_| false), None);
+    assert_eq!(leader.tick(at(150), |_| LAG_MAX, all_fit), None);
     for node in [2, 3] {
         let appended = ReplicateResult::Appended(Offset(10));
         leader.handle_response(NodeId(node), (0, appended), |_, _| None, Offset(4), at(160));
@@ -181,7 +189,7 @@ fn a_follower_that_missed_a_deletion_does_not_join_the_isr() {
     leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
     leader.set_log_start(Offset(4));
-    assert_eq!(leader.tick(at(50), |_| LAG_MAX, |_| false), None, "broker 3 still has the deleted records");
+    assert_eq!(leader.tick(at(50), |_| LAG_MAX, all_fit), None, "broker 3 still has the deleted records");
     let plan = leader.next_request(NodeId(3)).expect("records are deleted");
     leader.record_sent(NodeId(3), &plan, plan.from);
     leader.handle_response(
@@ -191,7 +199,7 @@ fn a_follower_that_missed_a_deletion_does_not_join_the_isr() {
         Offset(4),
         at(60),
     );
-    assert_eq!(leader.tick(at(100), |_| LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
+    assert_eq!(leader.tick(at(100), |_| LAG_MAX, all_fit), Some(vec![LEADER, NodeId(2), NodeId(3)]));
 }
 
 #[test]
@@ -231,7 +239,7 @@ fn joining() -> LeaderState {
     leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
     assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
-    assert_eq!(leader.tick(at(50), |_| LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
+    assert_eq!(leader.tick(at(50), |_| LAG_MAX, all_fit), Some(vec![LEADER, NodeId(2), NodeId(3)]));
     leader.advance_log_end(Offset(15), Offset(15));
     let plan = leader.next_request(NodeId(2)).expect("batches are pending");
     leader.record_sent(NodeId(2), &plan, Offset(15));
@@ -247,7 +255,7 @@ fn a_follower_that_dies_while_joining_stops_blocking_the_high_watermark() {
     leader.finish_proposal(true);
     leader.reprobe((NodeId(3), CoreId(0)));
     for n in 1..30 {
-        if leader.tick(at(50 + n * 50), |_| LAG_MAX, |_| false).is_some() {
+        if leader.tick(at(50 + n * 50), |_| LAG_MAX, all_fit).is_some() {
             leader.finish_proposal(true);
         }
     }
@@ -260,21 +268,18 @@ fn the_high_watermark_waits_for_a_joining_follower_while_the_isr_proposal_is_in_
     leader.finish_proposal(false);
     leader.reprobe((NodeId(3), CoreId(0)));
     for n in 1..20 {
-        assert!(
-            leader.tick(at(1_000 * n), |_| Duration::MAX, |_| false).is_some(),
-            "the proposal is repeated"
-        );
+        assert!(leader.tick(at(1_000 * n), |_| Duration::MAX, all_fit).is_some(), "the proposal is repeated");
         assert_eq!(leader.advance_high_watermark(), None);
         leader.finish_proposal(false);
     }
     leader.finish_proposal(true);
-    leader.tick(at(20_000), |_| Duration::MAX, |_| false);
+    leader.tick(at(20_000), |_| Duration::MAX, all_fit);
     assert_eq!(leader.advance_high_watermark(), Some(Offset(15)));
 }
 
 #[test]
 fn a_slow_follower_leaves_the_isr_if_two_replicas_remain() {
-    let slow = |node| move |other| other == NodeId(node);
+    let slow = |node| move |other| slow_if(other == NodeId(node));
     let mut leader = new_leader();
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
     assert_eq!(leader.tick(at(50), |_| LAG_MAX, slow(3)), Some(vec![LEADER, NodeId(2)]));
@@ -291,10 +296,53 @@ fn a_slow_follower_leaves_the_isr_if_two_replicas_remain() {
     leader.set_isr(&[LEADER, NodeId(3)], 1, at(160));
     leader.finish_proposal(true);
     assert_eq!(
-        leader.tick(at(200), |_| LAG_MAX, |_| true),
+        leader.tick(at(200), |_| LAG_MAX, |node| slow_if(node != LEADER)),
         Some(all),
         "without a fit follower, none is kept out"
     );
+}
+
+/// Returns the ISR that follows `isr`. Brokers 1 to 3 have the given fitness, and those in `running` have all records.
+fn next_isr(isr: &[i32], running: &[i32], min_isr: usize, fitness: [Fitness; 3]) -> Vec<i32> {
+    let isr: Vec<_> = isr.iter().copied().map(NodeId).collect();
+    let mut leader = new_leader();
+    leader.set_isr(&isr, min_isr, at(0));
+    running.iter().for_each(|node| probe(&mut leader, *node, 10, 1));
+
+    let proposal = leader.tick(at(50), |_| LAG_MAX, |node| fitness[node.0 as usize - 1]);
+    proposal.unwrap_or(isr).iter().map(|node| node.0).collect()
+}
+
+#[test]
+fn a_full_follower_leaves_the_isr_whenever_min_isr_allows() {
+    use Fitness::{Fit, Full, Slow};
+
+    assert_eq!(next_isr(&[1, 2], &[2], 1, [Fit, Full, Fit]), [1], "broker 3 is down");
+    assert_eq!(next_isr(&[1, 2], &[2], 2, [Fit, Full, Fit]), [1, 2]);
+    assert_eq!(next_isr(&[1, 2, 3], &[2, 3], 1, [Fit, Full, Full]), [1]);
+    assert_eq!(next_isr(&[1, 2, 3], &[2, 3], 2, [Fit, Full, Full]), [1, 2, 3]);
+
+    for min_isr in [1, 2] {
+        assert_eq!(next_isr(&[1, 2, 3], &[2, 3], min_isr, [Fit, Full, Slow]), [1, 3]);
+    }
+}
+
+#[test]
+fn a_recently_full_follower_joins_only_if_too_few_replicas_have_space() {
+    use Fitness::{Fit, Full, RecentlyFull};
+
+    assert_eq!(next_isr(&[1], &[2], 1, [Fit, RecentlyFull, Fit]), [1]);
+    assert_eq!(next_isr(&[1], &[2], 2, [Fit, RecentlyFull, Fit]), [1, 2]);
+    assert_eq!(next_isr(&[1], &[2], 1, [Full, RecentlyFull, Fit]), [1, 2], "it can take over");
+
+    // Broker 2 replaces full broker 3.
+    assert_eq!(next_isr(&[1, 3], &[2, 3], 2, [Fit, RecentlyFull, Full]), [1, 2, 3]);
+    assert_eq!(next_isr(&[1, 2, 3], &[2, 3], 2, [Fit, RecentlyFull, Full]), [1, 2]);
+}
+
+#[test]
+fn a_full_leader_keeps_its_full_followers() {
+    assert_eq!(next_isr(&[1, 2, 3], &[2, 3], 1, [Fitness::Full; 3]), [1, 2, 3]);
 }
 
 #[test]
@@ -313,7 +361,7 @@ fn refusals_back_off_exponentially_until_a_request_succeeds() {
             at(now),
         );
         let retry_at = (now..).find(|ms| {
-            leader.tick(at(*ms), |_| LAG_MAX, |_| false);
+            leader.tick(at(*ms), |_| LAG_MAX, all_fit);
             leader.next_request(NodeId(2)).is_some()
         });
         waits.push(retry_at.expect("the backoff ends") - now);
@@ -330,7 +378,7 @@ fn refusals_back_off_exponentially_until_a_request_succeeds() {
         Offset(2),
         at(now),
     );
-    leader.tick(at(now + 10), |_| LAG_MAX, |_| false);
+    leader.tick(at(now + 10), |_| LAG_MAX, all_fit);
     assert!(leader.next_request(NodeId(2)).is_some(), "success resets the backoff");
 }
 
@@ -340,10 +388,10 @@ fn a_rejected_proposal_abandons_the_join_and_backs_off() {
     leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
     let all = Some(vec![LEADER, NodeId(2), NodeId(3)]);
-    assert_eq!(leader.tick(at(50), |_| LAG_MAX, |_| false), all);
+    assert_eq!(leader.tick(at(50), |_| LAG_MAX, all_fit), all);
     leader.reject_proposal(at(60));
     assert!(!leader.waits_for(NodeId(3)));
-    let retry_at = (61..).find(|ms| leader.tick(at(*ms), |_| LAG_MAX, |_| false).is_some());
+    let retry_at = (61..).find(|ms| leader.tick(at(*ms), |_| LAG_MAX, all_fit).is_some());
     assert_eq!(retry_at, Some(560));
 }
 
@@ -364,7 +412,7 @@ fn a_high_latency_follower_joins_under_continuous_writes() {
             at(50 * *n as u64),
         );
         leader
-            .tick(at(50 * *n as u64), |_| LAG_MAX, |_| false)
+            .tick(at(50 * *n as u64), |_| LAG_MAX, all_fit)
             .is_some_and(|proposed| proposed.contains(&NodeId(3)))
     });
     assert!(joined.is_some());
@@ -377,7 +425,7 @@ fn time_while_the_partition_is_idle_does_not_count_as_follower_lag() {
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
     assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
     assert!(!leader.try_quiesce(), "the high watermark is not announced yet");
-    [50, 100].into_iter().for_each(|ms| assert_eq!(leader.tick(at(ms), |_| LAG_MAX, |_| false), None));
+    [50, 100].into_iter().for_each(|ms| assert_eq!(leader.tick(at(ms), |_| LAG_MAX, all_fit), None));
     for node in [2, 3].map(NodeId) {
         assert!(!leader.try_quiesce());
         let plan = leader.next_request(node).expect("an announcement is due");
@@ -388,9 +436,9 @@ fn time_while_the_partition_is_idle_does_not_count_as_follower_lag() {
     assert!(leader.wake(|| at(HOUR)), "the partition was quiesced");
     leader.advance_log_end(Offset(20), Offset(20));
     assert!(!leader.wake(|| at(HOUR)) && !leader.try_quiesce(), "there are records to send");
-    assert_eq!(leader.tick(at(HOUR + 50), |_| LAG_MAX, |_| false), None, "quiesced time is not lag");
+    assert_eq!(leader.tick(at(HOUR + 50), |_| LAG_MAX, all_fit), None, "quiesced time is not lag");
     assert_eq!(
-        leader.tick(at(HOUR + 6_000), |_| LAG_MAX, |_| false),
+        leader.tick(at(HOUR + 6_000), |_| LAG_MAX, all_fit),
         Some(vec![LEADER]),
         "both followers have stalled"
     );
@@ -424,7 +472,7 @@ fn a_follower_of_a_tiered_partition_joins_the_isr_while_the_local_start_moves() 
         let has_joined = (2..10).any(|start| {
             leader.set_log_start(Offset(start));
             let ms = 50 * start.unsigned_abs();
-            let proposal = leader.tick(at(ms), |_| LAG_MAX, |_| false);
+            let proposal = leader.tick(at(ms), |_| LAG_MAX, all_fit);
             if leader.next_request(NodeId(3)).is_some() {
                 probe(&mut leader, 3, 10, ms);
             }
@@ -458,7 +506,7 @@ fn first_proposal_with_delays(isr: &[NodeId], delays: [i64; 2]) -> Option<Vec<No
         leader.advance_high_watermark();
 
         // A follower that is marked as slow does not join before the lag has built up.
-        leader.tick(at(ms), |_| LAG_MAX, |node| n < 100 && !isr.contains(&node))
+        leader.tick(at(ms), |_| LAG_MAX, |node| slow_if(n < 100 && !isr.contains(&node)))
     })
 }
 

@@ -108,6 +108,12 @@ fn uploaded_records_are_not_set_aside_after_a_doubtful_election() {
     assert_eq!((cluster.in_sync(TOPIC), set_aside(&cluster, 1).len()), (2, 0));
 }
 
+/// A follower with a full disk joins only an ISR that needs it.
+fn rejoin_with_a_full_disk(cluster: &Cluster) {
+    assert_eq!(set_configs(cluster, TOPIC, &[("min.insync.replicas", "2")]), ErrorCode::None);
+    wait_for(cluster, "a full ISR", || cluster.in_sync(TOPIC) == 2);
+}
+
 #[test]
 fn a_full_disk_sets_a_tail_aside_in_steps() {
     let settings = [("ringlog.disk.floor.bytes", "2000000"), ("ringlog.disk.ballast.bytes", "0")];
@@ -136,7 +142,7 @@ fn a_full_disk_sets_a_tail_aside_in_steps() {
     let entries = || world.file_names(|name| name.ends_with("/manifest")).len();
     wait_for(&cluster, "the third step", || entries() >= 3);
     crash_and_start(&mut cluster, 0);
-    wait_for(&cluster, "a full ISR", || cluster.in_sync(TOPIC) == 2);
+    rejoin_with_a_full_disk(&cluster);
     let mut saved = set_aside(&cluster, 0);
     saved.sort();
     assert_eq!(saved, lost);
@@ -194,7 +200,7 @@ fn assert_full_replica_rejoins(lacks_first_segment: bool, has_backlog: bool) {
     }
     world.faults(|faults| faults.eio_writes_of = None);
     decide(None);
-    wait_for(&cluster, "a full ISR", || cluster.in_sync(TOPIC) == 2);
+    rejoin_with_a_full_disk(&cluster);
     world.capacity(None);
     crash_and_start(&mut cluster, 0);
     let mut saved = set_aside(&cluster, 0);

@@ -23,6 +23,8 @@ macro_rules! rules {
 rules! {
     keep_full_follower: KeepFullFollower =>
         sick_broker::full_follower_leaves_the_isrs_of_idle_topics_at_once_but_not_those_of_internal_topics,
+    forget_full_disk: ForgetFullDisk =>
+        sick_broker::disk_that_keeps_filling_stays_out_of_the_isr,
     send_to_full_follower: SendToFullFollower =>
         sick_broker::full_disk_costs_no_more_than_a_kill,
     keep_slow_follower: KeepSlowFollower =>
@@ -46,7 +48,7 @@ rules! {
     ignore_relapse: IgnoreRelapse =>
         sick_broker::disk_that_keeps_stalling_stays_out_of_the_isr,
     drop_second_replica: DropSecondReplica =>
-        sick_broker::sick_follower_stays_as_the_second_replica,
+        sick_broker::slow_follower_stays_as_the_second_replica,
     expel_responding_follower: ExpelRespondingFollower =>
         acks_1_overload_of_many_streams_leaves_the_isrs_of_other_topics_whole,
     wait_for_silent_follower: WaitForSilentFollower =>

@@ -261,19 +261,76 @@ pub(super) fn disk_that_keeps_stalling_stays_out_of_the_isr() {
     });
 }
 
+/// The disk has space for longer than the first recovery period between the times at which it is full.
 #[test]
-pub(super) fn sick_follower_stays_as_the_second_replica() {
-    for sickness in [Sickness::NarrowLink, Sickness::FullDisk] {
-        run(|cluster| {
-            cluster.min_isr = 1;
-            cluster.create_on("pair", vec![vec![0, 2]])?;
-            cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; 2])?;
-            cluster.produce(LoadShape { pace: Pace::Open(MIB), ..HEAVY });
+pub(super) fn disk_that_keeps_filling_stays_out_of_the_isr() {
+    run(|cluster| {
+        cluster.min_isr = 1;
+        cluster.create_on(HEAVY.topic, vec![vec![0, 2], vec![1, 2]])?;
+        let has_follower = |state: &PartitionState| state.isr.contains(&NodeId(id(2)));
 
-            cluster.sicken(2, sickness, MIB);
-            cluster.wait_for(HEAVY.topic, 10 * SECOND, &|state| state.isr.len() == 2)?;
-            cluster.pass(3 * SECOND)?;
-            cluster.wait_for("pair", SECOND / 10, &|state| state.isr.len() == 2).map(drop)
-        });
-    }
+        let mut has_rejoined = Vec::new();
+        for _ in 0..3 {
+            cluster.sicken(2, Sickness::FullDisk, 0);
+            let load = cluster.produce(LoadShape { pace: Pace::Open(2 * MIB), ..HEAVY });
+            cluster.pass(6 * SECOND)?;
+            cluster.wait_for(HEAVY.topic, Duration::ZERO, &|state| !has_follower(state))?;
+            load.stop();
+
+            cluster.universe().machine(2).faults(|faults| faults.capacity = None);
+            has_rejoined.push(cluster.wait_for(HEAVY.topic, 12 * SECOND, &has_follower).is_ok());
+        }
+        ensure(matches!(has_rejoined[..], [true, _, false]), &format!("rejoined: {has_rejoined:?}"))?;
+
+        cluster.wait_for(HEAVY.topic, 30 * SECOND, &has_follower).map(drop)
+    });
+}
+
+#[test]
+pub(super) fn slow_follower_stays_as_the_second_replica() {
+    run(|cluster| {
+        cluster.min_isr = 1;
+        cluster.create_on("pair", vec![vec![0, 2]])?;
+        cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; 2])?;
+        cluster.produce(LoadShape { pace: Pace::Open(MIB), ..HEAVY });
+
+        cluster.sicken(2, Sickness::NarrowLink, MIB);
+        cluster.wait_for(HEAVY.topic, 10 * SECOND, &|state| state.isr.len() == 2)?;
+        cluster.pass(3 * SECOND)?;
+        cluster.wait_for("pair", SECOND / 10, &|state| state.isr.len() == 2).map(drop)
+    });
+}
+
+#[test]
+fn full_second_replica_costs_no_more_than_a_kill() {
+    run(|cluster| {
+        cluster.min_isr = 1;
+        cluster.create_on("idle", vec![vec![0, 2]; PARTITIONS])?;
+        cluster.create_on(HEAVY.topic, vec![vec![0, 2], vec![1, 2], vec![2, 0], vec![0, 1]])?;
+        let load = cluster.produce(LoadShape { spans_partitions: true, pace: Pace::Open(MIB), ..HEAVY });
+        let healthy = cluster.measure(&load)?;
+
+        cluster.sicken(2, Sickness::FullDisk, 0);
+        check_recovered(Sickness::FullDisk, cluster.recovered_throughput(&load)?, healthy)?;
+        ensure(load.longest_pause() < 3 * SECOND, "the producers have waited for the follower's lag time")?;
+        cluster.wait_for("idle", Duration::ZERO, &|state| state.isr.len() == 1).map(drop)
+    });
+}
+
+#[test]
+fn full_follower_leaves_while_the_third_broker_is_down_if_min_isr_allows() {
+    run(|cluster| {
+        cluster.create_on("strict", vec![vec![0, 1, 2]])?;
+        cluster.min_isr = 1;
+        cluster.create_on("idle", vec![vec![0, 1, 2]])?;
+        cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]])?;
+        cluster.kill(1);
+        cluster.wait_for("idle", 10 * SECOND, &|state| state.isr.len() == 2)?;
+
+        cluster.produce(LoadShape { pace: Pace::Open(MIB), ..HEAVY });
+        cluster.sicken(2, Sickness::FullDisk, 0);
+        cluster.wait_for("idle", 10 * SECOND, &|state| state.isr.len() == 1)?;
+        cluster.pass(3 * SECOND)?;
+        cluster.wait_for("strict", Duration::ZERO, &|state| state.isr.len() == 2).map(drop)
+    });
 }

@@ -26,6 +26,7 @@ impl<R: Runtime> ReplicaManager<R> {
             self.check_idle_partitions_soon();
         }
         self.full_directories.borrow_mut().insert((node, directory), until);
+        self.reports.full_probations.borrow_mut().entry((node, directory)).or_default();
     }
 
     /// Whether a broker's log directory is currently marked as full.

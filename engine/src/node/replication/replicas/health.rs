@@ -7,17 +7,20 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{Bug, Instant, NodeId, PartitionKey, planted};
-use cluster::flow::responding_lag_max;
-use cluster::replica::LeaderState;
-use metadata::DirectoryHealth;
+use cluster::flow::{Probation, responding_lag_max};
+use cluster::replica::{Fitness, LeaderState};
+use metadata::{DirectoryHealth, METADATA_DIRECTORY};
 use smallvec::SmallVec;
+use uuid::Uuid;
 
 use super::state::ReplicaManager;
 use super::stream_state::StreamKind;
 
-/// The followers of one partition that get another treatment than the usual one.
+type UnfitReplicas = SmallVec<[(NodeId, Fitness); 2]>;
+
+/// The replicas of one partition that get another treatment than the usual one.
 pub(super) struct FollowerStanding {
-    unfit: SmallVec<[NodeId; 2]>,
+    unfit: UnfitReplicas,
     /// The followers that have lagged for `lag_max`, but keep responding.
     responding: SmallVec<[NodeId; 2]>,
     lag_max: Duration,
@@ -25,8 +28,8 @@ pub(super) struct FollowerStanding {
 }
 
 impl FollowerStanding {
-    pub(super) fn is_unfit(&self, node: NodeId) -> bool {
-        self.unfit.contains(&node)
+    pub(super) fn fitness(&self, node: NodeId) -> Fitness {
+        self.unfit.iter().find(|(unfit, _)| *unfit == node).map_or(Fitness::Fit, |(_, fitness)| *fitness)
     }
 
     /// Removing a follower that keeps responding would only pass the overload to the next one.
@@ -49,12 +52,20 @@ impl<R: Runtime> ReplicaManager<R> {
         self.reports.slow.borrow().get(&node).is_some_and(|until| now < *until)
     }
 
+    fn was_recently_full(&self, node: NodeId, directory: Uuid) -> bool {
+        self.reports.full_probations.borrow().get(&(node, directory)).is_some_and(Probation::is_sick)
+            && !planted(Bug::ForgetFullDisk)
+    }
+
     /// Adds the state of this core's streams to the broker's samples.
     pub(super) fn sample_followers(&self, now: Instant) {
         for (&((node, _), _), stream) in self.streams.borrow().iter() {
             self.admission.add_to_sample(node, |sample| {
                 stream.add_to_sample(sample, now);
-                sample.is_catching_up &= !self.is_slow(node, now);
+
+                // Producers are not paced for a follower that may not join.
+                sample.is_catching_up &=
+                    !self.is_slow(node, now) && !self.was_recently_full(node, METADATA_DIRECTORY);
             });
         }
         self.admission.exchange_samples(now);
@@ -62,13 +73,19 @@ impl<R: Runtime> ReplicaManager<R> {
 
     /// Call this once per tick, before [`Self::follower_standing`].
     pub(super) fn refresh_reports(&self, now: Instant) {
+        let mut has_probation = false;
+        for (&(node, directory), probation) in self.reports.full_probations.borrow_mut().iter_mut() {
+            let is_full = self.is_full(node, directory);
+            has_probation |= probation.observe(now, is_full, is_full);
+        }
+
         let catalog = self.context.catalog();
         let mut directories =
             catalog.image().brokers().flat_map(|(node, _)| catalog.image().directories(node));
 
         self.reports.has_any.set(
             self.reports.slow.borrow().values().any(|until| now < *until)
-                || self.full_directories.borrow().values().any(|until| now < *until)
+                || has_probation
                 || directories.any(|directory| directory.health == DirectoryHealth::Degraded),
         );
     }
@@ -91,7 +108,7 @@ impl<R: Runtime> ReplicaManager<R> {
         let responding = leader.overdue_followers(now, lag_max).filter(|peer| is_responding(*peer));
 
         let unfit =
-            if self.reports.has_any.get() { self.unfit_followers(key, leader, now) } else { SmallVec::new() };
+            if self.reports.has_any.get() { self.unfit_replicas(key, leader, now) } else { SmallVec::new() };
 
         // A leader can only hand over to an in-sync follower. Followers may never get past a corrupt range, though.
         let is_draining = self.is_draining(key)
@@ -106,24 +123,32 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
-    fn unfit_followers(
-        &self,
-        key: PartitionKey,
-        leader: &LeaderState,
-        now: Instant,
-    ) -> SmallVec<[NodeId; 2]> {
+    fn unfit_replicas(&self, key: PartitionKey, leader: &LeaderState, now: Instant) -> UnfitReplicas {
         let catalog = self.context.catalog();
         let Some(state) = catalog.image().partition(key) else { return SmallVec::new() };
 
-        // Internal topics may use the space that a full disk has in reserve. A degraded directory is slow or full.
-        let is_refusing = |node| {
+        // Internal topics may use the space that a full disk has in reserve. They also ignore a degraded directory, which is
+        // either slow or full.
+        let needs_space = !leader.is_internal && !planted(Bug::KeepFullFollower);
+        let unfitness = |node| {
+            let is_slow = self.is_slow(node, now) && !planted(Bug::KeepSlowFollower);
             let is_degraded = catalog.image().directory_health(node, state) == DirectoryHealth::Degraded;
-            (self.is_replica_full(node, state) || is_degraded) && !leader.is_internal
+
+            if needs_space && self.is_replica_full(node, state) {
+                Some(Fitness::Full)
+            } else if needs_space && self.was_recently_full(node, state.directory_on(node, &[])) {
+                Some(Fitness::RecentlyFull)
+            } else {
+                (is_slow || needs_space && is_degraded).then_some(Fitness::Slow)
+            }
         };
-        let is_unfit = |node: &NodeId| {
-            self.is_slow(*node, now) && !planted(Bug::KeepSlowFollower)
-                || is_refusing(*node) && !planted(Bug::KeepFullFollower)
-        };
-        leader.follower_ends().map(|(node, _)| node).filter(is_unfit).collect()
+        let followers = leader.follower_ends().filter_map(|(node, _)| Some((node, unfitness(node)?)));
+        let mut unfit: UnfitReplicas = followers.collect();
+
+        // A full leader gains nothing from a smaller ISR, and needs whichever follower first has space as its successor.
+        if needs_space && self.shard.space().is_rejecting() {
+            unfit.push((self.context.node.id, Fitness::Full));
+        }
+        unfit
     }
 }

@@ -191,7 +191,7 @@ impl<R: Runtime> ReplicaManager<R> {
         self.shard.replica_log().set_replicated_end(key, epoch, leader.replicated_end());
 
         let standing = self.follower_standing(key, leader, now);
-        let proposal = leader.tick(now, |node| standing.lag_max(node), |node| standing.is_unfit(node));
+        let proposal = leader.tick(now, |node| standing.lag_max(node), |node| standing.fitness(node));
         leader.announce_high_watermark(|peer, offset| {
             self.replication_stream(peer, kind).announce(key, epoch, offset)
         });

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{Instant, NodeId, Offset, PartitionKey, Signal};
+use cluster::flow::Probation;
 use cluster::replica::{AckBacklogs, LeaderState, LentBuffers, ReplicatedBytes};
 use metadata::Position;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -35,11 +36,15 @@ const TAIL_COPIES_MAX: usize = 4;
 /// The number of leaders' logs that a core adjusts at once. Most adjustments only wait for a shared journal commit.
 const ADJUSTMENTS_MAX: usize = 32;
 
-/// What this core has been told about other brokers. Each entry has the time at which it expires.
+/// What this core has been told about other brokers.
 #[derive(Default)]
 pub(super) struct HealthReports {
-    /// The brokers that have a slow disk, or that a leader has found far slower than other followers.
+    /// The brokers that have a slow disk, or that a leader has found far slower than other followers, each with the time
+    /// at which the report expires.
     pub(super) slow: RefCell<BTreeMap<NodeId, Instant>>,
+    /// The probation of each log directory that has been full. It affects only ISRs, so that producers resume as soon as
+    /// there is space.
+    pub(super) full_probations: RefCell<BTreeMap<(NodeId, Uuid), Probation>>,
     /// Whether any broker or log directory may be unfit. Otherwise no partition needs a look-up.
     pub(super) has_any: Cell<bool>,
 }
