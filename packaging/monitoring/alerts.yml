@@ -58,12 +58,20 @@ groups:
           summary: "{{ $value }} partitions are under-replicated"
           description: "A broker is unreachable or lagging. Run ringlog cluster status to list the partitions."
       - alert: RinglogProducersHeld
-        expr: sum by (instance) (rate(ringlog_produce_held_seconds_total[2m])) > 0.5
+        # Names the brokers that cause the wait. If none is known, it names those whose producers wait.
+        expr: |
+          (
+            max by (job, instance) (avg_over_time(ringlog_slow_broker[2m])) > 0.5
+            and on (job) sum by (job, instance) (rate(ringlog_produce_held_seconds_total[2m])) > 0.5
+          ) or (
+            sum by (job, instance) (rate(ringlog_produce_held_seconds_total[2m])) > 0.5
+            unless on (job) avg_over_time(ringlog_slow_broker[2m]) > 0.5
+          )
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Broker {{ $labels.instance }} is holding producers back"
-          description: "The cluster is overloaded, or a broker is slow or catching up. Run ringlog cluster status to see the broker and the cause."
+          summary: "Broker {{ $labels.instance }} keeps producers waiting"
+          description: "Run ringlog cluster status to see the cause. If the alert names every broker, the cluster is overloaded."
       - alert: RinglogDiskNearlyFull
         expr: min by (instance) (ringlog_disk_free_bytes) < 2 * max by (instance) (ringlog_disk_floor_bytes)
         for: 5m

@@ -16,6 +16,25 @@ tests:
         exp_samples:
           - labels: '{alertname="RinglogProducersHeld",instance="a"}'
             value: 1
+  - name: the alert names the slow broker instead of the leaders that wait for it, and only while producers wait
+    interval: 1m
+    input_series:
+      - series: ringlog_produce_held_seconds_total{job="ringlog",instance="a",core="0"}
+        values: 0+40x10
+      - series: ringlog_produce_held_seconds_total{job="ringlog",instance="b",core="0"}
+        values: 0+40x10
+      - series: ringlog_slow_broker{job="ringlog",instance="a",core="0"}
+        values: 0x10
+      - series: ringlog_slow_broker{job="ringlog",instance="c",core="0"}
+        values: 1x10
+      - series: ringlog_slow_broker{job="other",instance="d",core="0"}
+        values: 1x10
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{alertname="RinglogProducersHeld",instance="c"}'
+            value: 1
   - name: memory alerts fire before refusals begin, and not for a full cache or evictable producers
     interval: 1m
     input_series:

@@ -246,7 +246,7 @@ impl<R: Runtime> Core<R> {
             }
             RpcMessage::DiskProblem { is_slow: true } => self.liveness().record_slow_disk(from),
             RpcMessage::DiskLatency { millis } => self.liveness().record_disk_latency(from, millis),
-            RpcMessage::Slowdown(slowdown) => self.liveness().record_slowdown(slowdown),
+            RpcMessage::Slowdown(slowdown) => self.liveness().record_slowdown_from(from, slowdown),
             RpcMessage::UnreplicatedAcks { has_any } => {
                 self.liveness().record_unreplicated_acks(from, has_any)
             }

@@ -32,6 +32,12 @@ const SHARD: &[ShardMetric] = &[
     ("active_controller_count", "gauge", "1 on core 0 of the active controller, otherwise 0.", |r| {
         u64::from(r.leads_quorum)
     }),
+    (
+        "slow_broker",
+        "gauge",
+        "1 on core 0 while the cluster status names this broker as slow, otherwise 0.",
+        |r| u64::from(r.slows_producers),
+    ),
     ("records_appended", "counter", "Records appended to logs, including replication.", |r| r.shard.records),
     ("log_bytes_in", "counter", "Bytes of record batches appended to logs, including replication.", |r| {
         r.shard.bytes_in

@@ -93,6 +93,8 @@ pub struct CoreReport {
     pub metadata: Position,
     /// Whether this broker is the active controller. Only core 0 sets this.
     pub leads_quorum: bool,
+    /// Whether this is core 0 of a broker that slows producers down.
+    pub slows_producers: bool,
     /// The reason why this node is not a working member of the cluster, if any. Only core 0 reports it.
     pub membership_fault: Option<MembershipFault>,
     /// When the node last had a `membership_fault`.
@@ -204,6 +206,7 @@ impl AdminState {
             }
         }
         report.leads_quorum = core.metadata.leads_quorum();
+        report.slows_producers = core.slowdowns().iter().any(|slowdown| slowdown.broker == core.node.id);
         report.membership_fault = core.membership_fault();
         if report.membership_fault.is_some() {
             report.membership_fault_at = Some(report.at);

@@ -9,6 +9,7 @@
 //! | `follower_health` | whether a follower broker is far slower than the others, or cannot catch up with the producers |
 //! | `probation` | when a sick disk or follower counts as recovered |
 //! | `slowdown` | what slows producers down, in words for the operator |
+//! | `slowdown_reports` | which brokers are to blame, given the reports of all brokers |
 
 mod drain;
 mod follower_health;
@@ -16,6 +17,7 @@ mod partition_queue;
 mod probation;
 mod produce_window;
 mod slowdown;
+mod slowdown_reports;
 mod stream_window;
 
 pub use drain::{Horizon, RecentBytes};
@@ -26,4 +28,5 @@ pub use partition_queue::{PartitionQueue, QueueCursor};
 pub use probation::Probation;
 pub use produce_window::{ProduceWindow, WindowEntry};
 pub use slowdown::{Slowdown, SlowdownCause};
+pub use slowdown_reports::SlowdownReports;
 pub use stream_window::{StreamWindow, Traffic};

@@ -15,7 +15,7 @@ pub enum SlowdownCause {
     SlowDisk = 1,
     /// A leader has found it far slower than another follower.
     FarSlower = 2,
-    /// A leader's requests to it keep queueing.
+    /// Replication requests to it, or from it, keep queueing.
     Saturated = 3,
     /// A leader paces producers until it has caught up.
     CatchingUp = 4,
@@ -58,7 +58,7 @@ impl fmt::Display for Slowdown {
                 "is far slower than other followers, and leaves the ISRs that can do without it: check its disk, network and CPU"
             }
             SlowdownCause::Saturated => {
-                "keeps producers waiting, because replication to it is saturated: check its disk, network and CPU, or lower the load"
+                "keeps producers waiting, because replication to or from it is saturated: check its disk, network and CPU, or lower the load"
             }
             SlowdownCause::CatchingUp => {
                 "is catching up, and producers with acks=all are paced until it is in sync"

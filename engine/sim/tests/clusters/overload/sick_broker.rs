@@ -7,7 +7,7 @@ use cluster::flow::{Slowdown, SlowdownCause};
 use metadata::PartitionState;
 use sim::run::cluster::overload::{Limit, LoadShape, Pace, Scenario, Sickness, check_recovered, script};
 
-use super::{HEAVY, MIB, Outcome, PARTITIONS, SECOND, ensure, run, run_seed};
+use super::{HEAVY, LINK, MIB, Outcome, PARTITIONS, SECOND, ensure, run, run_seed};
 use crate::cluster::{BROKERS, id};
 
 /// Runs a load with a sick broker, and compares its throughput to that after the broker is killed.
@@ -333,4 +333,30 @@ fn full_follower_leaves_while_the_third_broker_is_down_if_min_isr_allows() {
         cluster.pass(3 * SECOND)?;
         cluster.wait_for("strict", Duration::ZERO, &|state| state.isr.len() == 2).map(drop)
     });
+}
+
+/// Saturates links of 1 MiB/s, of which the last has only `percent` of that, and returns the brokers that each one blames.
+fn blamed_with_last_link_at(percent: u64, replicas: &[[usize; 3]]) -> Vec<Vec<i32>> {
+    let mut blamed = Vec::new();
+    run(|cluster| {
+        cluster.create_on(HEAVY.topic, replicas.iter().map(|replicas| replicas.to_vec()).collect())?;
+        cluster.limit_all(LINK);
+        cluster.limit(2, Limit::Link(MIB * percent / 100));
+        cluster.produce(LoadShape { connections: 24, ..HEAVY });
+        cluster.pass(12 * SECOND)?;
+
+        let named_by = |broker| cluster.slowdowns(broker).iter().map(|slowdown| slowdown.broker.0).collect();
+        blamed = (0..BROKERS).map(named_by).collect();
+        Ok(())
+    });
+    blamed
+}
+
+#[test]
+fn only_the_broker_that_all_slow_pairs_share_is_blamed() {
+    let balanced = [[0, 1, 2], [1, 2, 0], [2, 0, 1]];
+
+    assert_eq!(blamed_with_last_link_at(55, &balanced), [[3]; BROKERS], "it leads and follows");
+    assert_eq!(blamed_with_last_link_at(55, &[[2, 0, 1]; 3]), [[3]; BROKERS], "it only leads");
+    assert_eq!(blamed_with_last_link_at(100, &balanced), [[1, 2, 3]; BROKERS], "all links are equal");
 }

@@ -18,25 +18,12 @@ use crate::node::context::peers::rpc_message::RpcMessage;
 impl<R: Runtime> BrokerLiveness<R> {
     /// The brokers that currently slow producers down, each with its most serious cause.
     pub(in crate::node) fn slowdowns(&self) -> Vec<Slowdown> {
-        let (now, reported) = (self.context.monotonic(), self.slowdowns.reported.borrow());
-        let current = reported.iter().filter(|(_, until)| now < **until);
-
-        let mut slowdowns: Vec<_> = current.map(|(slowdown, _)| *slowdown).collect();
-        slowdowns.dedup_by_key(|slowdown| slowdown.broker);
-        slowdowns
+        self.slowdowns.reports.borrow().blamed(self.context.monotonic())
     }
 
     /// Whether a broker reports a slow disk, or is the only one that leaders find far slower than others.
     pub(super) fn is_slow(&self, node: NodeId) -> bool {
-        let (now, reported) = (self.context.monotonic(), self.slowdowns.reported.borrow());
-        let brokers_with = |cause| {
-            let current =
-                reported.iter().filter(move |(slowdown, until)| slowdown.cause == cause && now < **until);
-            current.map(|(slowdown, _)| slowdown.broker)
-        };
-
-        brokers_with(SlowdownCause::SlowDisk).any(|broker| broker == node)
-            || brokers_with(SlowdownCause::FarSlower).eq([node])
+        self.slowdowns.reports.borrow().is_slow(node, self.context.monotonic())
     }
 
     /// Reports this broker's findings as a leader. Call this with each disk check.
@@ -53,6 +40,17 @@ impl<R: Runtime> BrokerLiveness<R> {
             if let Some(rate) = verdict.saturated_rate {
                 self.broadcast_report(&RpcMessage::SaturatedRate { broker, rate });
             }
+        }
+
+        if self.context.node.has_peers(self.context.catalog().image()) {
+            self.log_new_slowdowns();
+        }
+    }
+
+    fn log_new_slowdowns(&self) {
+        let before = self.slowdowns.logged.replace(self.slowdowns());
+        for slowdown in self.slowdowns.logged.borrow().iter().filter(|slowdown| !before.contains(slowdown)) {
+            tracing::warn!(broker = slowdown.broker.0, "{slowdown}");
         }
     }
 
@@ -103,15 +101,16 @@ impl<R: Runtime> BrokerLiveness<R> {
         found
     }
 
-    /// Records a report from any broker, and logs it if it is new. A failed disk also looks slow, so it hides other causes.
-    pub(in crate::node) fn record_slowdown(self: &Rc<Self>, slowdown: Slowdown) {
+    /// Records a slowdown that this broker has found, or that a broker has reported about its own disk.
+    pub(super) fn record_slowdown(self: &Rc<Self>, slowdown: Slowdown) {
+        self.record_slowdown_from(self.context.node.id, slowdown);
+    }
+
+    /// Records a slowdown that `reporter` has found as a leader.
+    pub(in crate::node) fn record_slowdown_from(self: &Rc<Self>, reporter: NodeId, slowdown: Slowdown) {
         let now = self.context.monotonic();
-        let before = self.slowdowns.reported.borrow_mut().insert(slowdown, now.after(REPORT_TTL));
-        let is_new = before.is_none_or(|until| until <= now);
-        let is_hidden = slowdown.cause != SlowdownCause::FailedDisk && self.has_failed_disk(slowdown.broker);
-        if is_new && !is_hidden && self.context.node.has_peers(self.context.catalog().image()) {
-            tracing::warn!(broker = slowdown.broker.0, "{slowdown}");
-        }
+        let is_new = !self.slowdowns.reports.borrow().contains(slowdown, now);
+        self.slowdowns.reports.borrow_mut().record(reporter, slowdown, now.after(REPORT_TTL));
 
         if matches!(slowdown.cause, SlowdownCause::SlowDisk | SlowdownCause::FarSlower)
             && self.is_slow(slowdown.broker)

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use base::io::Runtime;
 use base::{CoreId, Instant, NodeId, PartitionKey, Signal};
 use cluster::controller::{DrainReports, DrainRequest};
-use cluster::flow::Slowdown;
+use cluster::flow::{Slowdown, SlowdownReports};
 use uuid::Uuid;
 
 use super::overload::OverloadEvidence;
@@ -20,8 +20,9 @@ use crate::node::replication::replicas::state::ReplicaManager;
 /// The slowdowns that this broker knows of.
 #[derive(Default)]
 pub(super) struct Slowdowns {
-    /// Each with the time at which its report expires.
-    pub(super) reported: RefCell<BTreeMap<Slowdown, Instant>>,
+    pub(super) reports: RefCell<SlowdownReports>,
+    /// The slowdowns at the previous check, which are in the log already.
+    pub(super) logged: RefCell<Vec<Slowdown>>,
     /// Since when this broker has kept holding producers back.
     pub(super) holding_since: Cell<Option<Instant>>,
 }
