@@ -27,19 +27,22 @@ const LASTING_PERIODS: u32 = LivenessSettings::REPLICA_LAG_DEFAULT.as_secs() as 
 /// Kafka's default `replica.lag.time.max.ms`.
 const RESPONDING_LAG_MAX: Duration = Duration::from_secs(30);
 
-/// Requests queue if they take this long beyond the round trip, with this many bytes in flight. Light producers always
-/// keep a few bytes in flight.
+/// Requests queue if they take this long beyond the round trip.
 const QUEUED_TIME_MIN: Duration = Duration::from_millis(30);
-const QUEUED_BYTES_MIN: f64 = 16.0 * 1024.0;
 
-/// A follower is far slower if its requests take this many times as long as those of another follower, which could carry
-/// [`HEADROOM`] times its rate.
-const SLOWER_FACTOR: f64 = 10.0;
+/// Fewer bytes than this show nothing, whether they are in flight, or rejected or copied in a period. Light producers always
+/// keep a few bytes in flight. In a cluster that carries a megabyte per second, the last lagging partition copies little more.
+const SIGNIFICANT_BYTES: f64 = 16.0 * 1024.0;
+
+/// Two queues are alike unless one takes this many times as long as the other.
+const QUEUE_RATIO: f64 = 5.0;
+
+/// A follower is far slower if another follower, whose queue is not alike, could carry this many times its rate.
 const HEADROOM: f64 = 2.0;
 
-/// The factor if the other follower is busy, but has never been saturated. Just below its limit, it can still respond 20
-/// times sooner.
-const UNPROVEN_SLOWER_FACTOR: f64 = 25.0;
+/// A steady load keeps even a fast follower busy all the time, so only this ratio of queues shows its headroom. Just below
+/// its limit, a follower can still respond 20 times sooner than a saturated one.
+const NEVER_IDLE_RATIO: f64 = 25.0;
 
 /// A broker is the busier leader if it sends this multiple. Backpressure holds every leader to the rate of a narrow link,
 /// whereas twice the leaderships on an equal link give up to twice the rate.
@@ -54,10 +57,6 @@ const PACED_SHARE: f64 = 2.0 / 3.0;
 
 /// Pacing hides the demand, so it lapses for one period after this many.
 const PACED_PERIODS_MAX: u32 = 8;
-
-/// A follower that copies fewer bytes per second counts as stalled. Producers do not wait for it. The last lagging
-/// partition gets only a third of one stream, which is little in a cluster that carries a megabyte per second.
-const CATCH_UP_RATE_MIN: f64 = 16.0 * 1024.0;
 
 /// How long a follower may lag if it keeps responding. A limit below the default applies to every follower.
 #[must_use]
@@ -98,7 +97,7 @@ pub struct SaturatedRate {
 pub struct FollowerVerdict {
     /// The follower must leave the ISRs that can do without it, and stay out.
     pub is_far_slower: bool,
-    /// In-sync batches are queueing.
+    /// In-sync batches are queueing, and not far more briefly than those of another follower.
     pub is_queueing: bool,
     /// They have been for several periods, while another follower acknowledges a similar load much sooner.
     pub is_slowest: bool,
@@ -177,7 +176,7 @@ impl Performance {
         self.produced = self.produced.midpoint(rate(period.produced));
         self.load += (rate(period.drained) - self.load) / f64::from(LASTING_PERIODS);
         self.has_responded = period.silence < PERIOD;
-        self.is_rejecting = period.rejected as f64 > QUEUED_BYTES_MIN.max(period.drained as f64);
+        self.is_rejecting = period.rejected as f64 > SIGNIFICANT_BYTES.max(period.drained as f64);
         self.is_catching_up = f64::from(period.catching_up.count) > intervals / 2.0;
         self.busy_share = f64::from(period.busy.count) / intervals;
 
@@ -190,14 +189,14 @@ impl Performance {
             if has_just_sent { period.silence.as_secs_f64() } else { in_flight / rate(completed.max(1)) };
         self.ack_time = (wait - self.round_trip.as_secs_f64()).max(0.0);
 
-        let is_queued = in_flight >= QUEUED_BYTES_MIN && self.ack_time >= QUEUED_TIME_MIN.as_secs_f64();
+        let is_queued = in_flight >= SIGNIFICANT_BYTES && self.ack_time >= QUEUED_TIME_MIN.as_secs_f64();
         self.queued_periods = if is_queued { self.queued_periods + 1 } else { 0 };
     }
 
     /// Learns the capacity. A queue shows it only if it is not far shorter than the `longest`, because even a fast follower
     /// needs some time for a large batch.
     fn update_capacity(&mut self, longest: f64) {
-        let is_saturated = self.queued_periods > 0 && self.ack_time * SLOWER_FACTOR / HEADROOM > longest;
+        let is_saturated = self.queued_periods > 0 && self.ack_time * QUEUE_RATIO > longest;
         self.saturated_periods = if is_saturated { self.saturated_periods + 1 } else { 0 };
 
         self.peak = self.peak.max(self.drained);
@@ -213,7 +212,7 @@ impl Performance {
     /// Whether this follower acknowledges a similar load much sooner than `slow`.
     fn responds_sooner_than(&self, slow: &Performance) -> bool {
         slow.queued_periods > 0
-            && self.ack_time * SLOWER_FACTOR <= slow.ack_time
+            && self.ack_time * QUEUE_RATIO <= slow.ack_time
             && self.load * HEADROOM >= slow.load.max(slow.elsewhere)
             && self.is_in_sync()
     }
@@ -254,7 +253,7 @@ impl Follower {
 
         let ack_millis = self.performance.ack_time * 1e3;
         let rates = self.reported_rates.values().map(|(rate, _)| rate);
-        let alike = rates.filter(|rate| rate.ack_millis as f64 * SLOWER_FACTOR / HEADROOM > ack_millis);
+        let alike = rates.filter(|rate| rate.ack_millis as f64 * QUEUE_RATIO > ack_millis);
         self.performance.elsewhere = alike.map(|rate| rate.bytes_per_second).max().unwrap_or(0) as f64;
     }
 
@@ -276,12 +275,14 @@ impl Follower {
         // Catch-up saturates a follower of any speed, so a queue alone does not mark it.
         let is_suspect = !own.is_catching_up || self.verdict.is_far_slower;
 
-        // A slow disk releases producers in bursts, which take a fast follower some time too. Its idle time then shows
-        // its headroom, provided that it would suffice for all leaders that wait for the slow follower.
-        let leaders = (self.reported_rates.len() + 1) as f64;
+        // A slow follower releases producers in bursts, which take a fast follower some time too. Its idle time then shows
+        // its headroom. At half its capacity, each of n leaders finds it busy for 1 / (n + 1) of the time. A single leader
+        // allows no more than two would, because a throttled volume takes a burst at far more than its steady rate.
+        let leaders = self.reported_rates.len() + 1;
+        let busy_share_max = 1.0 / (leaders.max(2) + 1) as f64;
         let seems_faster = |other: &Performance| {
-            other.ack_time * UNPROVEN_SLOWER_FACTOR <= own.ack_time
-                || other.busy_share * leaders * HEADROOM <= 1.0 && !planted(Bug::IgnoreIdleFollower)
+            other.ack_time * NEVER_IDLE_RATIO <= own.ack_time
+                || other.busy_share <= busy_share_max && !planted(Bug::IgnoreIdleFollower)
         };
         let has_headroom = |other: &Performance| {
             other.outperforms(&own)
@@ -327,7 +328,7 @@ impl Follower {
         let delay = lag_max.saturating_sub(LivenessSettings::REPLICA_LAG_DEFAULT);
         let is_due = is_slower && self.on_probation_since.is_some_and(|since| now.since(since) >= delay);
         self.verdict.is_far_slower = is_on_probation && (is_due || self.verdict.is_far_slower);
-        self.verdict.is_queueing = own.queued_periods > 0 && !own.is_catching_up;
+        self.verdict.is_queueing = own.saturated_periods > 0 && !own.is_catching_up;
         self.verdict.is_slowest = own.queued_periods >= LASTING_PERIODS && faster().next().is_some();
         self.verdict.saturated_rate = (own.queued_periods > 0).then_some(SaturatedRate {
             bytes_per_second: own.drained as u64,
@@ -358,7 +359,8 @@ impl Follower {
         self.verdict.is_outgrown = queued_periods > 0 && drained < self.demand * PACED_SHARE && !has_equal;
 
         let is_needed = self.paced_periods > 0 || copied < produced * GAIN_MIN;
-        let is_paced = is_catching_up && is_needed && copied >= CATCH_UP_RATE_MIN;
+        let is_stalled = copied * PERIOD.as_secs_f64() < SIGNIFICANT_BYTES;
+        let is_paced = is_catching_up && is_needed && !is_stalled;
         self.paced_periods = if is_paced { self.paced_periods + 1 } else { 0 };
 
         let lapses = self.paced_periods % (PACED_PERIODS_MAX + 1) == PACED_PERIODS_MAX

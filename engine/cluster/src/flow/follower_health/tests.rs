@@ -147,6 +147,25 @@ fn a_follower_that_is_idle_between_bursts_has_headroom() {
 }
 
 #[test]
+fn a_follower_with_a_third_of_the_bandwidth_is_far_slower() {
+    // The other follower is busy for 30 % of the time, and acknowledges a burst eight times sooner.
+    let mut health = FollowerHealth::default();
+    for interval in 0..10 * 20 {
+        let now = Instant(1).after(SAMPLE_INTERVAL * interval);
+        let bytes = if interval % 20 < 6 { 250_000 } else { 0 };
+        let fast = FollowerSample { in_flight: bytes, drained: bytes, ..FollowerSample::default() };
+        health.record(NodeId(0), carrying(1_500_000, 400), LAG_MAX, now);
+        health.record(NodeId(1), fast, LAG_MAX, now);
+
+        let rate = SaturatedRate { bytes_per_second: 1_500_000, ack_millis: 400 };
+        health.record_rate(NodeId(0), NodeId(2), rate, now.after(PERIOD));
+    }
+
+    let marked: Vec<_> = health.verdicts().map(|(_, verdict)| verdict.is_far_slower).collect();
+    assert_eq!(marked, [true, false]);
+}
+
+#[test]
 fn a_higher_lag_limit_never_removes_a_follower_sooner() {
     let limits = [500, 3_000, 4_999, 5_000, 5_001, 10_000, 30_000, 45_000].map(Duration::from_millis);
     // A slow disk drains its queue now and then.

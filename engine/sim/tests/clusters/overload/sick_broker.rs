@@ -360,3 +360,24 @@ fn only_the_broker_that_all_slow_pairs_share_is_blamed() {
     assert_eq!(blamed_with_last_link_at(55, &[[2, 0, 1]; 3]), [[3]; BROKERS], "it only leads");
     assert_eq!(blamed_with_last_link_at(100, &balanced), [[1, 2, 3]; BROKERS], "all links are equal");
 }
+
+#[test]
+fn link_with_a_third_of_the_bandwidth_costs_no_more_than_a_kill() {
+    for seed in 0..3 {
+        run_seed(seed, |cluster| {
+            cluster.create(HEAVY.topic, 2 * PARTITIONS)?;
+            cluster.limit_all(Limit::Link(2 * MIB));
+            let shape = LoadShape {
+                spans_partitions: seed == 1,
+                connections: 12,
+                pace: Pace::Open(MIB * 7 / 5),
+                ..HEAVY
+            };
+            let load = cluster.produce(shape);
+            let healthy = cluster.measure(&load)?;
+
+            cluster.limit(2, Limit::Link(2 * MIB * 25 / 80));
+            check_recovered(Sickness::NarrowLink, cluster.recovered_throughput(&load)?, healthy)
+        });
+    }
+}
