@@ -410,8 +410,6 @@ bugs! {
     IgnoreOtherLeaders,
     /// Producers are not paced for a follower as fast as the in-sync one, if they send much more without it.
     AbandonEqualFollower,
-    /// A follower stops counting as slower when the load that it has lost saturates the other follower.
-    ForgiveOutgrownFollower,
 }
 
 #[cfg(all(feature = "planted", debug_assertions))]

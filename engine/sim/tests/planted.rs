@@ -39,7 +39,7 @@ struct Found {
 
 /// The bugs that short seed searches miss. Each has a scripted test in `clusters/planted_bugs.rs`,
 /// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs` or `scenarios/universe.rs`.
-const SCRIPTED: [Bug; 62] = [
+const SCRIPTED: [Bug; 61] = [
     Bug::RollWithoutFlush,
     Bug::RenameUnflushedSnapshot,
     Bug::QueueLiveName,
@@ -88,7 +88,6 @@ const SCRIPTED: [Bug; 62] = [
     Bug::BlameFollowerForLeaderReads,
     Bug::IgnoreOtherLeaders,
     Bug::AbandonEqualFollower,
-    Bug::ForgiveOutgrownFollower,
     Bug::ExpelSuccessors,
     Bug::AbandonDrain,
     Bug::BlameBusiestLeader,

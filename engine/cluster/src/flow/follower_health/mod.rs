@@ -290,14 +290,6 @@ impl Follower {
                 || planted(Bug::IgnoreFollowerCapacity)
         };
 
-        // Once the follower has left some ISRs, their load can saturate the other follower too, which then responds late.
-        let is_left_behind = self.slower_periods > 0.0
-            && self.verdict.is_outgrown
-            && others
-                .iter()
-                .any(|other| other.drained > own.drained && other.outperforms(&own) && other.is_in_sync())
-            && !planted(Bug::ForgiveOutgrownFollower);
-
         // A prompt rejection empties the queue, although producers still wait, so it does not end a suspicion.
         let is_evading = self.slower_periods > 0.0
             && own.is_rejecting
@@ -305,7 +297,7 @@ impl Follower {
             && !self.verdict.is_far_slower
             && others.iter().any(|other| other.accepts_load_of(&own))
             && !planted(Bug::ForgiveRejectingFollower);
-        let is_slower = (faster().any(has_headroom) || is_left_behind || is_evading) && !is_excused;
+        let is_slower = (faster().any(has_headroom) || is_evading) && !is_excused;
 
         // Silence counts half, so that a follower stays if it or one of its cores stalls for less than its lag time.
         let weight = if own.has_responded { 1.0 } else { 0.5 };

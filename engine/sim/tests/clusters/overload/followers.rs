@@ -53,7 +53,7 @@ fn stalled_follower_leaves_the_isr() {
 
 /// With some seeds, one of its streams falls silent first, so that it leaves one ISR before the other.
 #[test]
-pub(super) fn follower_that_is_twenty_times_slower_leaves_the_isr() {
+fn follower_that_is_twenty_times_slower_leaves_the_isr() {
     for seed in 0..20 {
         follower_leaves(seed, |cluster, follower| cluster.limit(follower, Limit::Link(50 << 10)));
     }

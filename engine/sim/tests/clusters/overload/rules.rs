@@ -41,8 +41,6 @@ rules! {
         followers::busiest_acks_1_leader_is_not_far_slower,
     forget_far_slower_follower: ForgetFarSlowerFollower =>
         followers::far_slower_follower_stays_out_until_it_recovers,
-    forgive_outgrown_follower: ForgiveOutgrownFollower =>
-        followers::follower_that_is_twenty_times_slower_leaves_the_isr,
     forgive_rejecting_follower: ForgiveRejectingFollower =>
         followers::slow_follower_cannot_avoid_the_verdict_by_rejecting_batches,
     ignore_relapse: IgnoreRelapse =>
