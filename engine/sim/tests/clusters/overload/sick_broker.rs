@@ -7,7 +7,7 @@ use cluster::flow::{Slowdown, SlowdownCause};
 use metadata::PartitionState;
 use sim::run::cluster::overload::{Limit, LoadShape, Pace, Scenario, Sickness, check_recovered, script};
 
-use super::{HEAVY, MIB, Outcome, PARTITIONS, SECOND, ensure, run, run_seed};
+use super::{HEAVY, LINK, MIB, Outcome, PARTITIONS, SECOND, ensure, run, run_seed};
 use crate::cluster::{BROKERS, id};
 
 /// Runs a load with a sick broker, and compares its throughput to that after the broker is killed.
@@ -261,19 +261,123 @@ pub(super) fn disk_that_keeps_stalling_stays_out_of_the_isr() {
     });
 }
 
+/// The disk has space for longer than the first recovery period between the times at which it is full.
 #[test]
-pub(super) fn sick_follower_stays_as_the_second_replica() {
-    for sickness in [Sickness::NarrowLink, Sickness::FullDisk] {
-        run(|cluster| {
-            cluster.min_isr = 1;
-            cluster.create_on("pair", vec![vec![0, 2]])?;
-            cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; 2])?;
-            cluster.produce(LoadShape { pace: Pace::Open(MIB), ..HEAVY });
+pub(super) fn disk_that_keeps_filling_stays_out_of_the_isr() {
+    run(|cluster| {
+        cluster.min_isr = 1;
+        cluster.create_on(HEAVY.topic, vec![vec![0, 2], vec![1, 2]])?;
+        let has_follower = |state: &PartitionState| state.isr.contains(&NodeId(id(2)));
 
-            cluster.sicken(2, sickness, MIB);
-            cluster.wait_for(HEAVY.topic, 10 * SECOND, &|state| state.isr.len() == 2)?;
-            cluster.pass(3 * SECOND)?;
-            cluster.wait_for("pair", SECOND / 10, &|state| state.isr.len() == 2).map(drop)
+        let mut has_rejoined = Vec::new();
+        for _ in 0..3 {
+            cluster.sicken(2, Sickness::FullDisk, 0);
+            let load = cluster.produce(LoadShape { pace: Pace::Open(2 * MIB), ..HEAVY });
+            cluster.pass(6 * SECOND)?;
+            cluster.wait_for(HEAVY.topic, Duration::ZERO, &|state| !has_follower(state))?;
+            load.stop();
+
+            cluster.universe().machine(2).faults(|faults| faults.capacity = None);
+            has_rejoined.push(cluster.wait_for(HEAVY.topic, 12 * SECOND, &has_follower).is_ok());
+        }
+        ensure(matches!(has_rejoined[..], [true, _, false]), &format!("rejoined: {has_rejoined:?}"))?;
+
+        cluster.wait_for(HEAVY.topic, 30 * SECOND, &has_follower).map(drop)
+    });
+}
+
+#[test]
+pub(super) fn slow_follower_stays_as_the_second_replica() {
+    run(|cluster| {
+        cluster.min_isr = 1;
+        cluster.create_on("pair", vec![vec![0, 2]])?;
+        cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]; 2])?;
+        cluster.produce(LoadShape { pace: Pace::Open(MIB), ..HEAVY });
+
+        cluster.sicken(2, Sickness::NarrowLink, MIB);
+        cluster.wait_for(HEAVY.topic, 10 * SECOND, &|state| state.isr.len() == 2)?;
+        cluster.pass(3 * SECOND)?;
+        cluster.wait_for("pair", SECOND / 10, &|state| state.isr.len() == 2).map(drop)
+    });
+}
+
+#[test]
+fn full_second_replica_costs_no_more_than_a_kill() {
+    run(|cluster| {
+        cluster.min_isr = 1;
+        cluster.create_on("idle", vec![vec![0, 2]; PARTITIONS])?;
+        cluster.create_on(HEAVY.topic, vec![vec![0, 2], vec![1, 2], vec![2, 0], vec![0, 1]])?;
+        let load = cluster.produce(LoadShape { spans_partitions: true, pace: Pace::Open(MIB), ..HEAVY });
+        let healthy = cluster.measure(&load)?;
+
+        cluster.sicken(2, Sickness::FullDisk, 0);
+        check_recovered(Sickness::FullDisk, cluster.recovered_throughput(&load)?, healthy)?;
+        ensure(load.longest_pause() < 3 * SECOND, "the producers have waited for the follower's lag time")?;
+        cluster.wait_for("idle", Duration::ZERO, &|state| state.isr.len() == 1).map(drop)
+    });
+}
+
+#[test]
+fn full_follower_leaves_while_the_third_broker_is_down_if_min_isr_allows() {
+    run(|cluster| {
+        cluster.create_on("strict", vec![vec![0, 1, 2]])?;
+        cluster.min_isr = 1;
+        cluster.create_on("idle", vec![vec![0, 1, 2]])?;
+        cluster.create_on(HEAVY.topic, vec![vec![0, 1, 2]])?;
+        cluster.kill(1);
+        cluster.wait_for("idle", 10 * SECOND, &|state| state.isr.len() == 2)?;
+
+        cluster.produce(LoadShape { pace: Pace::Open(MIB), ..HEAVY });
+        cluster.sicken(2, Sickness::FullDisk, 0);
+        cluster.wait_for("idle", 10 * SECOND, &|state| state.isr.len() == 1)?;
+        cluster.pass(3 * SECOND)?;
+        cluster.wait_for("strict", Duration::ZERO, &|state| state.isr.len() == 2).map(drop)
+    });
+}
+
+/// Saturates links of 1 MiB/s, of which the last has only `percent` of that, and returns the brokers that each one blames.
+fn blamed_with_last_link_at(percent: u64, replicas: &[[usize; 3]]) -> Vec<Vec<i32>> {
+    let mut blamed = Vec::new();
+    run(|cluster| {
+        cluster.create_on(HEAVY.topic, replicas.iter().map(|replicas| replicas.to_vec()).collect())?;
+        cluster.limit_all(LINK);
+        cluster.limit(2, Limit::Link(MIB * percent / 100));
+        cluster.produce(LoadShape { connections: 24, ..HEAVY });
+        cluster.pass(12 * SECOND)?;
+
+        let named_by = |broker| cluster.slowdowns(broker).iter().map(|slowdown| slowdown.broker.0).collect();
+        blamed = (0..BROKERS).map(named_by).collect();
+        Ok(())
+    });
+    blamed
+}
+
+#[test]
+fn only_the_broker_that_all_slow_pairs_share_is_blamed() {
+    let balanced = [[0, 1, 2], [1, 2, 0], [2, 0, 1]];
+
+    assert_eq!(blamed_with_last_link_at(55, &balanced), [[3]; BROKERS], "it leads and follows");
+    assert_eq!(blamed_with_last_link_at(55, &[[2, 0, 1]; 3]), [[3]; BROKERS], "it only leads");
+    assert_eq!(blamed_with_last_link_at(100, &balanced), [[1, 2, 3]; BROKERS], "all links are equal");
+}
+
+#[test]
+fn link_with_a_third_of_the_bandwidth_costs_no_more_than_a_kill() {
+    for seed in 0..3 {
+        run_seed(seed, |cluster| {
+            cluster.create(HEAVY.topic, 2 * PARTITIONS)?;
+            cluster.limit_all(Limit::Link(2 * MIB));
+            let shape = LoadShape {
+                spans_partitions: seed == 1,
+                connections: 12,
+                pace: Pace::Open(MIB * 7 / 5),
+                ..HEAVY
+            };
+            let load = cluster.produce(shape);
+            let healthy = cluster.measure(&load)?;
+
+            cluster.limit(2, Limit::Link(2 * MIB * 25 / 80));
+            check_recovered(Sickness::NarrowLink, cluster.recovered_throughput(&load)?, healthy)
         });
     }
 }

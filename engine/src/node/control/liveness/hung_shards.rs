@@ -62,6 +62,6 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Whether a broker has recently reported a hung shard.
     pub(in crate::node) fn has_hung_shard(&self, broker: NodeId) -> bool {
         let report = Slowdown { broker, cause: SlowdownCause::HungShard };
-        self.slowdowns.reported.borrow().get(&report).is_some_and(|until| self.context.monotonic() < *until)
+        self.slowdowns.reports.borrow().contains(report, self.context.monotonic())
     }
 }
