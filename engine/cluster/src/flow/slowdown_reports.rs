@@ -57,12 +57,12 @@ impl SlowdownReports {
     /// The only broker that is part of every slow pair of leader and follower. A leader cannot tell its own narrow link from
     /// slow followers, so it reports them all.
     fn shared_broker(&self, now: Instant) -> Option<NodeId> {
-        let mut pairs = self
-            .current(now)
-            .filter(|(slowdown, _)| {
-                matches!(slowdown.cause, SlowdownCause::FarSlower | SlowdownCause::Saturated)
-            })
-            .map(|(slowdown, leader)| [leader, slowdown.broker]);
+        let mut pairs = self.current(now).filter_map(|(slowdown, leader)| match slowdown.cause {
+            SlowdownCause::Saturated => Some([leader, slowdown.broker]),
+            // The leader has a much faster follower, so it is not the cause.
+            SlowdownCause::FarSlower => Some([slowdown.broker; 2]),
+            _ => None,
+        });
 
         let mut shared = pairs.next()?.to_vec();
         for pair in pairs {
@@ -124,6 +124,12 @@ mod tests {
 
         assert_eq!(reports.blamed(NOW), expected);
         assert_eq!(reports.blamed(EXPIRY), []);
+    }
+
+    #[test]
+    fn a_leader_with_a_far_slower_follower_is_not_blamed_for_another_follower() {
+        let blamed = reports_of(&[(1, 3, FarSlower), (1, 2, Saturated)]).blamed(NOW);
+        assert_eq!(Vec::from_iter(blamed.iter().map(|slowdown| slowdown.broker.0)), [2, 3]);
     }
 
     #[test]

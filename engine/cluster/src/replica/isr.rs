@@ -23,6 +23,8 @@ pub enum Fitness {
     RecentlyFull,
     /// Its disk has no space for the partition.
     Full,
+    /// One of its broker's shards is hung.
+    Hung,
 }
 
 impl LeaderState {
@@ -81,7 +83,7 @@ impl LeaderState {
         let best = if has_second { Fitness::Fit } else { Fitness::Slow };
 
         let mut levels = [best, Fitness::Slow, Fitness::RecentlyFull].into_iter();
-        levels.find(|level| at_least(*level) >= self.min_isr).unwrap_or(Fitness::Full)
+        levels.find(|level| at_least(*level) >= self.min_isr).unwrap_or(Fitness::Hung)
     }
 
     /// Ends expired backoffs, and starts or abandons the joins of followers outside the ISR.

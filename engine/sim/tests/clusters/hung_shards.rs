@@ -7,7 +7,7 @@ use base::{CoreId, NodeId};
 use cluster::peer::ProtocolVersions;
 use engine::node::{CoreMessage, SHARD_HEARTBEAT_INTERVAL};
 use wire::ErrorCode;
-use wire::create_topics::Topic;
+use wire::create_topics::{Topic, TopicConfig};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 
@@ -89,6 +89,27 @@ fn partitions_without_another_replica_keep_their_leader_and_its_other_shards_kee
             assert!(cluster.image_on(hung).topic(name).is_some(), "seed {seed}: {name}");
         }
     }
+}
+
+#[test]
+fn new_leader_of_two_replicas_does_not_wait_for_the_hung_one() {
+    let cluster = unstarted(1);
+    cluster.start_all();
+    let configs = vec![TopicConfig { name: "min.insync.replicas", value: Some("1") }];
+    let pairs =
+        Topic { name: "pairs", num_partitions: 12, replication_factor: 2, configs, ..Default::default() };
+    assert_eq!(cluster.create_as(0, pairs), ErrorCode::None);
+    cluster.universe.pass(SECOND);
+    assert!(cluster.accepts_everywhere(0, "pairs", "before"));
+    let (hung, healthy) = hang(&cluster, CoreId(1), false);
+
+    cluster.universe.pass(CONTAINED);
+    let image = cluster.image_on(healthy);
+    let node = NodeId(id(hung));
+    assert!(
+        image.topic("pairs").expect("it exists").partitions.iter().all(|state| !state.isr.contains(&node))
+    );
+    assert!(cluster.accepts_everywhere(healthy, "pairs", "meanwhile"));
 }
 
 #[test]

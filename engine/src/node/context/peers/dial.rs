@@ -132,7 +132,9 @@ impl<R: Runtime> PeerRpc<R> {
                     }
 
                     let now = self.context.monotonic();
-                    if channel == PeerChannel::Data && now.since(outage_began) > DATA_OUTAGE_MAX {
+                    // A stalled shard has its lag time, after which its broker reports it as hung.
+                    let outage_max = DATA_OUTAGE_MAX.max(self.context.node.settings.liveness.replica_lag_max);
+                    if channel == PeerChannel::Data && now.since(outage_began) > outage_max {
                         self.reopen_control_connection(node, outage_began).await;
                         // Keep testing, because the peer may return and accept only the control connection.
                         outage_began = now;

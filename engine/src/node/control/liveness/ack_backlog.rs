@@ -4,8 +4,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use base::NodeId;
 use base::io::Runtime;
+use base::{CoreId, NodeId};
 use cluster::flow::responding_lag_max;
 
 use super::disk_health::REPORT_TTL;
@@ -16,7 +16,11 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Reports this broker's backlog, or its end. Call this with each check of the metadata directory.
     pub(super) fn report_unreplicated_acks(&self) {
         let node = &self.context.node;
-        let has_any = node.has_unreplicated_acks.iter().any(|core| core.load(Relaxed));
+
+        // A hung shard cannot replicate its backlog, so the controller must not wait for that.
+        let has_any = (0..).zip(node.has_unreplicated_acks.iter()).any(|(core, has_backlog)| {
+            has_backlog.load(Relaxed) && !self.context.is_shard_hung(CoreId(core))
+        });
         if has_any || self.has_unreplicated_acks(node.id) {
             self.record_unreplicated_acks(node.id, has_any);
             self.broadcast_report(&RpcMessage::UnreplicatedAcks { has_any });

@@ -21,6 +21,7 @@ use base::io::{Runtime, join_all_boxed};
 use base::{Bug, CoreId, Instant, NodeId, PartitionKey, planted};
 use cluster::controller::unwritable_leader_records;
 use cluster::flow::{Probation, Slowdown, SlowdownCause};
+use cluster::replica::Fitness;
 use metadata::METADATA_DIRECTORY;
 use metadata::config::LivenessSettings;
 use storage::shard::Shard;
@@ -291,15 +292,14 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Marks a broker as slow on every core, because each core manages the ISRs of its own partitions.
     pub(super) fn mark_slow(self: &Rc<Self>, node: NodeId) {
         let until = self.context.monotonic().after(REPORT_TTL);
+        let fitness = if self.has_hung_shard(node) { Fitness::Hung } else { Fitness::Slow };
         for core in self.running_cores() {
             let this = self.clone();
             self.context.runtime.spawn(async move {
                 this.context
-                    .call(
-                        &this.replicas,
-                        core,
-                        move |replicas| async move { replicas.note_slow(node, until) },
-                    )
+                    .call(&this.replicas, core, move |replicas| async move {
+                        replicas.note_slow(node, fitness, until)
+                    })
                     .await;
             });
         }

@@ -102,7 +102,8 @@ impl<R: Runtime> MetadataQuorum<R> {
                 // the active controller checks that.
                 match self.propose(catalog.image().position(), records, class).boxed_local().await {
                     Err(ProposalError::Stale(newest))
-                        if self.wait_for_metadata_index(newest, deadline).await =>
+                        if self.wait_for_metadata_index(newest, deadline).await
+                            || self.is_published(newest) =>
                     {
                         continue;
                     }

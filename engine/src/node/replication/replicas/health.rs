@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{Bug, Instant, NodeId, PartitionKey, planted};
+use cluster::controller::is_in_maintenance;
 use cluster::flow::{Probation, responding_lag_max};
 use cluster::replica::{Fitness, LeaderState};
-use metadata::{DirectoryHealth, METADATA_DIRECTORY};
+use metadata::DirectoryHealth;
 use smallvec::SmallVec;
 use uuid::Uuid;
 
@@ -39,17 +40,24 @@ impl FollowerStanding {
 }
 
 impl<R: Runtime> ReplicaManager<R> {
-    /// Marks a broker as slow until the given time.
-    pub(crate) fn note_slow(&self, node: NodeId, until: Instant) {
-        if !self.is_slow(node, self.context.monotonic()) {
+    /// Marks a broker as slow or hung until the given time.
+    pub(crate) fn note_slow(&self, node: NodeId, fitness: Fitness, until: Instant) {
+        if self.reported_fitness(node, self.context.monotonic()) != fitness {
             self.check_idle_partitions_soon();
         }
-        self.reports.slow.borrow_mut().insert(node, until);
+        self.reports.slow.borrow_mut().insert(node, (fitness, until));
     }
 
-    /// Whether a broker has a slow disk, or is far slower than other followers.
+    /// Whether a broker has a hung shard or a slow disk, or is far slower than other followers.
     pub fn is_slow(&self, node: NodeId, now: Instant) -> bool {
-        self.reports.slow.borrow().get(&node).is_some_and(|until| now < *until)
+        self.reported_fitness(node, now) != Fitness::Fit
+    }
+
+    fn reported_fitness(&self, node: NodeId, now: Instant) -> Fitness {
+        match self.reports.slow.borrow().get(&node) {
+            Some((fitness, until)) if now < *until => *fitness,
+            _ => Fitness::Fit,
+        }
     }
 
     fn was_recently_full(&self, node: NodeId, directory: Uuid) -> bool {
@@ -64,8 +72,10 @@ impl<R: Runtime> ReplicaManager<R> {
                 stream.add_to_sample(sample, now);
 
                 // Producers are not paced for a follower that may not join.
-                sample.is_catching_up &=
-                    !self.is_slow(node, now) && !self.was_recently_full(node, METADATA_DIRECTORY);
+                sample.is_catching_up &= !self.is_slow(node, now);
+                let probations = self.reports.full_probations.borrow();
+                sample.is_recently_full =
+                    probations.iter().any(|((broker, _), probation)| *broker == node && probation.is_sick());
             });
         }
         self.admission.exchange_samples(now);
@@ -84,7 +94,7 @@ impl<R: Runtime> ReplicaManager<R> {
             catalog.image().brokers().flat_map(|(node, _)| catalog.image().directories(node));
 
         self.reports.has_any.set(
-            self.reports.slow.borrow().values().any(|until| now < *until)
+            self.reports.slow.borrow().values().any(|(_, until)| now < *until)
                 || has_probation
                 || directories.any(|directory| directory.health == DirectoryHealth::Degraded),
         );
@@ -130,13 +140,21 @@ impl<R: Runtime> ReplicaManager<R> {
         // Internal topics may use the space that a full disk has in reserve. They also ignore a degraded directory, which is
         // either slow or full.
         let needs_space = !leader.is_internal && !planted(Bug::KeepFullFollower);
+
+        // A leader that should hand over needs a successor more than the ISR needs to be stable.
+        let this = self.context.node.id;
+        let has_probation =
+            needs_space && !self.is_slow(this, now) && !is_in_maintenance(catalog.image(), this);
+
         let unfitness = |node| {
             let is_slow = self.is_slow(node, now) && !planted(Bug::KeepSlowFollower);
             let is_degraded = catalog.image().directory_health(node, state) == DirectoryHealth::Degraded;
 
-            if needs_space && self.is_replica_full(node, state) {
+            if self.reported_fitness(node, now) == Fitness::Hung {
+                Some(Fitness::Hung)
+            } else if needs_space && self.is_replica_full(node, state) {
                 Some(Fitness::Full)
-            } else if needs_space && self.was_recently_full(node, state.directory_on(node, &[])) {
+            } else if has_probation && self.was_recently_full(node, state.directory_on(node, &[])) {
                 Some(Fitness::RecentlyFull)
             } else {
                 (is_slow || needs_space && is_degraded).then_some(Fitness::Slow)
@@ -147,7 +165,7 @@ impl<R: Runtime> ReplicaManager<R> {
 
         // A full leader gains nothing from a smaller ISR, and needs whichever follower first has space as its successor.
         if needs_space && self.shard.space().is_rejecting() {
-            unfit.push((self.context.node.id, Fitness::Full));
+            unfit.push((this, Fitness::Full));
         }
         unfit
     }

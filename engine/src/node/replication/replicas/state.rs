@@ -8,6 +8,7 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::{Instant, NodeId, Offset, PartitionKey, Signal};
 use cluster::flow::Probation;
+use cluster::replica::Fitness;
 use cluster::replica::{AckBacklogs, LeaderState, LentBuffers, ReplicatedBytes};
 use metadata::Position;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -39,9 +40,9 @@ const ADJUSTMENTS_MAX: usize = 32;
 /// What this core has been told about other brokers.
 #[derive(Default)]
 pub(super) struct HealthReports {
-    /// The brokers that have a slow disk, or that a leader has found far slower than other followers, each with the time
-    /// at which the report expires.
-    pub(super) slow: RefCell<BTreeMap<NodeId, Instant>>,
+    /// The brokers that have a hung shard or a slow disk, or that a leader has found far slower than other followers, each
+    /// with the time at which the report expires.
+    pub(super) slow: RefCell<BTreeMap<NodeId, (Fitness, Instant)>>,
     /// The probation of each log directory that has been full. It affects only ISRs, so that producers resume as soon as
     /// there is space.
     pub(super) full_probations: RefCell<BTreeMap<(NodeId, Uuid), Probation>>,
