@@ -17,7 +17,7 @@ const JOIN_LAG_MAX: Duration = Duration::from_millis(500);
 pub enum Fitness {
     /// Nothing is known against it.
     Fit,
-    /// Its disk is slow, or it is far slower than other followers.
+    /// Its disk is slow, it is far slower than other followers, or it is on probation after a hung shard.
     Slow,
     /// Its disk has space, but is on probation after being full.
     RecentlyFull,

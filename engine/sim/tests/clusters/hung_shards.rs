@@ -93,7 +93,7 @@ fn partitions_without_another_replica_keep_their_leader_and_its_other_shards_kee
 
 #[test]
 fn new_leader_of_two_replicas_does_not_wait_for_the_hung_one() {
-    let cluster = unstarted(1);
+    let mut cluster = unstarted(1);
     cluster.start_all();
     let configs = vec![TopicConfig { name: "min.insync.replicas", value: Some("1") }];
     let pairs =
@@ -110,6 +110,11 @@ fn new_leader_of_two_replicas_does_not_wait_for_the_hung_one() {
         image.topic("pairs").expect("it exists").partitions.iter().all(|state| !state.isr.contains(&node))
     );
     assert!(cluster.accepts_everywhere(healthy, "pairs", "meanwhile"));
+
+    // The probation must not cost a partition its second replica.
+    cluster.universe.machine(hung).resume_cores();
+    cluster.universe.pass(6 * SECOND);
+    assert_eq!(cluster.in_sync("pairs"), 2);
 }
 
 #[test]

@@ -79,8 +79,8 @@ pub struct FollowerSample {
     pub produced: usize,
     /// An unthrottled replica outside the ISR has batches waiting, and may join once it has them.
     pub is_catching_up: bool,
-    /// The follower is on probation after a full disk, so it may not join yet.
-    pub is_recently_full: bool,
+    /// The follower is on probation after a full disk or a hung shard, so it may not join yet.
+    pub is_on_probation: bool,
     /// The longest time that a stream has been waiting for any response.
     pub silence: Duration,
 }
@@ -120,7 +120,7 @@ struct Period {
     copied: usize,
     produced: usize,
     silence: Duration,
-    is_recently_full: bool,
+    is_on_probation: bool,
     /// The intervals in which the follower was catching up, and those in which requests were in flight.
     catching_up: Intervals,
     busy: Intervals,
@@ -161,7 +161,7 @@ struct Performance {
     /// The follower rejected most of the batches that it was sent.
     is_rejecting: bool,
     is_catching_up: bool,
-    is_recently_full: bool,
+    is_on_probation: bool,
     /// The number of consecutive periods in which requests queued.
     queued_periods: u32,
     saturated_periods: u32,
@@ -182,7 +182,7 @@ impl Performance {
         self.has_responded = period.silence < PERIOD;
         self.is_rejecting = period.rejected as f64 > SIGNIFICANT_BYTES.max(period.drained as f64);
         self.is_catching_up = f64::from(period.catching_up.count) > intervals / 2.0;
-        self.is_recently_full = period.is_recently_full;
+        self.is_on_probation = period.is_on_probation;
         self.busy_share = f64::from(period.busy.count) / intervals;
 
         // By Little's law, which also covers requests that have no response yet. It fails if the period's only request has
@@ -357,7 +357,7 @@ impl Follower {
 
         let is_needed = self.paced_periods > 0 || copied < produced * GAIN_MIN;
         let is_stalled = copied * PERIOD.as_secs_f64() < SIGNIFICANT_BYTES;
-        let is_paced = is_catching_up && is_needed && !is_stalled && !self.performance.is_recently_full;
+        let is_paced = is_catching_up && is_needed && !is_stalled && !self.performance.is_on_probation;
         self.paced_periods = if is_paced { self.paced_periods + 1 } else { 0 };
 
         let lapses = self.paced_periods % (PACED_PERIODS_MAX + 1) == PACED_PERIODS_MAX
@@ -396,7 +396,7 @@ impl FollowerHealth {
         period.copied += sample.copied;
         period.produced += sample.produced;
         period.silence = period.silence.max(sample.silence);
-        period.is_recently_full |= sample.is_recently_full;
+        period.is_on_probation |= sample.is_on_probation;
 
         if sample.is_catching_up {
             period.catching_up.include(now);

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use base::NodeId;
 use base::io::Runtime;
-use cluster::flow::{Probation, Slowdown, SlowdownCause};
+use cluster::flow::{Slowdown, SlowdownCause};
 use cluster::peer::ProtocolVersions;
 
 use super::state::BrokerLiveness;
@@ -18,7 +18,6 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// Checks the heartbeats of this broker's shards. Runs on core 0 until the task is stopped.
     pub(in crate::node) async fn watch_shards(self: Rc<Self>) {
         let mut detector = self.context.node.hung_shard_detector();
-        let mut probation = Probation::default();
         loop {
             self.context.runtime.sleep_until_tick(SHARD_HEARTBEAT_INTERVAL).await;
             let hung = detector.check();
@@ -34,8 +33,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                 tracing::info!(shard = core.0, "a hung shard is running again");
             }
 
-            let is_hung = !hung.is_empty();
-            if probation.observe(self.context.monotonic(), is_hung, is_hung) {
+            if !hung.is_empty() {
                 self.report_hung_shard();
             }
         }

@@ -46,6 +46,9 @@ impl<R: Runtime> ReplicaManager<R> {
             self.check_idle_partitions_soon();
         }
         self.reports.slow.borrow_mut().insert(node, (fitness, until));
+        if fitness == Fitness::Hung {
+            self.reports.hung_probations.borrow_mut().entry(node).or_default();
+        }
     }
 
     /// Whether a broker has a hung shard or a slow disk, or is far slower than other followers.
@@ -58,6 +61,10 @@ impl<R: Runtime> ReplicaManager<R> {
             Some((fitness, until)) if now < *until => *fitness,
             _ => Fitness::Fit,
         }
+    }
+
+    fn was_recently_hung(&self, node: NodeId) -> bool {
+        self.reports.hung_probations.borrow().get(&node).is_some_and(Probation::is_sick)
     }
 
     fn was_recently_full(&self, node: NodeId, directory: Uuid) -> bool {
@@ -74,8 +81,10 @@ impl<R: Runtime> ReplicaManager<R> {
                 // Producers are not paced for a follower that may not join.
                 sample.is_catching_up &= !self.is_slow(node, now);
                 let probations = self.reports.full_probations.borrow();
-                sample.is_recently_full =
-                    probations.iter().any(|((broker, _), probation)| *broker == node && probation.is_sick());
+                sample.is_on_probation = self.was_recently_hung(node)
+                    || probations
+                        .iter()
+                        .any(|((broker, _), probation)| *broker == node && probation.is_sick());
             });
         }
         self.admission.exchange_samples(now);
@@ -87,6 +96,10 @@ impl<R: Runtime> ReplicaManager<R> {
         for (&(node, directory), probation) in self.reports.full_probations.borrow_mut().iter_mut() {
             let is_full = self.is_full(node, directory);
             has_probation |= probation.observe(now, is_full, is_full);
+        }
+        for (&node, probation) in self.reports.hung_probations.borrow_mut().iter_mut() {
+            let is_hung = self.reported_fitness(node, now) == Fitness::Hung;
+            has_probation |= probation.observe(now, is_hung, is_hung);
         }
 
         let catalog = self.context.catalog();
@@ -147,7 +160,8 @@ impl<R: Runtime> ReplicaManager<R> {
             needs_space && !self.is_slow(this, now) && !is_in_maintenance(catalog.image(), this);
 
         let unfitness = |node| {
-            let is_slow = self.is_slow(node, now) && !planted(Bug::KeepSlowFollower);
+            let is_slow =
+                self.is_slow(node, now) && !planted(Bug::KeepSlowFollower) || self.was_recently_hung(node);
             let is_degraded = catalog.image().directory_health(node, state) == DirectoryHealth::Degraded;
 
             if self.reported_fitness(node, now) == Fitness::Hung {
@@ -163,8 +177,10 @@ impl<R: Runtime> ReplicaManager<R> {
         let followers = leader.follower_ends().filter_map(|(node, _)| Some((node, unfitness(node)?)));
         let mut unfit: UnfitReplicas = followers.collect();
 
-        // A full leader gains nothing from a smaller ISR, and needs whichever follower first has space as its successor.
-        if needs_space && self.shard.space().is_rejecting() {
+        // Such a leader gains nothing from a smaller ISR, and needs whichever follower first recovers as its successor.
+        if self.reported_fitness(this, now) == Fitness::Hung {
+            unfit.push((this, Fitness::Hung));
+        } else if needs_space && self.shard.space().is_rejecting() {
             unfit.push((this, Fitness::Full));
         }
         unfit

@@ -46,6 +46,8 @@ pub(super) struct HealthReports {
     /// The probation of each log directory that has been full. It affects only ISRs, so that producers resume as soon as
     /// there is space.
     pub(super) full_probations: RefCell<BTreeMap<(NodeId, Uuid), Probation>>,
+    /// The probation of each broker that has had a hung shard. It affects only ISRs too.
+    pub(super) hung_probations: RefCell<BTreeMap<NodeId, Probation>>,
     /// Whether any broker or log directory may be unfit. Otherwise no partition needs a look-up.
     pub(super) has_any: Cell<bool>,
 }

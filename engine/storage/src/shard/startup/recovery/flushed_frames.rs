@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use base::io::{BLOCK, Disk, DiskResult};
 
-use super::replay_file::{JournalReadWindow, ReplayFile};
+use super::replay_file::{JournalReadWindow, ReplayFile, UNREADABLE_BLOCKS_MAX};
 use crate::journal::{FILE_HEADER_BYTES, FrameHeader, FrameView};
 
 /// The ranges of sequence numbers that some valid frame proves durable.
@@ -17,7 +17,7 @@ pub(super) struct FlushedFrames {
 }
 
 impl FlushedFrames {
-    /// Reads each of `files` up to its end or its first unreadable block.
+    /// Reads each of `files` up to its end, unless too many of its blocks are unreadable.
     pub(super) async fn read<D: Disk>(disk: &D, files: &VecDeque<ReplayFile<D>>) -> DiskResult<Self> {
         let mut flushed = FlushedFrames::default();
         let mut scratch = Vec::new();
@@ -26,8 +26,15 @@ impl FlushedFrames {
             let incarnation = file.header.incarnation();
             let mut window = JournalReadWindow::default();
             let mut position = FILE_HEADER_BYTES;
+            let mut unreadable = 0;
 
-            while position < file.bytes && window.load(disk, file, position, &mut scratch).await?.is_none() {
+            while position < file.bytes && unreadable <= UNREADABLE_BLOCKS_MAX {
+                if window.load(disk, file, position, &mut scratch).await?.is_some() {
+                    unreadable += 1;
+                    position += BLOCK as u64;
+                    continue;
+                }
+
                 let header = FrameHeader::peek(&scratch)
                     .filter(|header| FrameView::verify(&scratch, incarnation, header.sequence()).is_ok());
                 position += header.map_or(BLOCK, |header| header.disk_bytes()) as u64;
