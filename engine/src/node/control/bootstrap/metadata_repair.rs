@@ -8,13 +8,13 @@ use std::cell::RefCell;
 use std::pin::pin;
 use std::time::Duration;
 
-use base::io::{Address, BLOCK, Disk, Link, Network, Runtime};
+use base::io::{Address, Disk, Link, Network, Runtime};
 use base::{CoreId, LogRateLimiter, PartitionKey};
 use bytes::Bytes;
 use cluster::controller::is_quorum_recovery;
 use cluster::peer::{
     ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
-    PeerChannel, PeerFrame,
+    PART_BYTES_MAX, PART_HEADER_BYTES, PeerChannel, PeerFrame,
 };
 use cluster::quorum::QuorumMember;
 use futures_util::future::{Either, select};
@@ -43,7 +43,7 @@ const SOURCES_MAX: usize = 256;
 
 const LOST_HISTORY: &str = "ignored metadata that is older than this broker's log directories, or of another history: \
     voters were restored from a copy. Stop all nodes, and run `ringlog cluster recover` on the intact broker with the \
-    latest metadata, or else on a voter";
+    latest metadata, or else on a voter. Start that node first";
 
 /// The requirements that the metadata must meet, according to the broker's log directories.
 #[derive(Clone, Copy, Debug)]
@@ -267,7 +267,7 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
                 accept_handshake(&link, acceptor, own, screen, &log_limiter, self.runtime.monotonic())
                     .await?;
                 loop {
-                    let frame = link.receive(BLOCK).await.ok()?;
+                    let frame = link.receive(PART_HEADER_BYTES + PART_BYTES_MAX).await.ok()?;
                     if frame[..] == [REQUEST_INTACT] {
                         return Some(true);
                     }
