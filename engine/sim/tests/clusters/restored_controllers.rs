@@ -313,6 +313,13 @@ fn refuse_and_recover(cluster: &mut Cluster, remedy: &str, survivor: usize, lost
     assert!(reason.contains(remedy), "{reason}");
     kill_all(cluster);
     recover(cluster, survivor, lost);
+
+    // A voter cancels its recovery if it finds a lost voter running, so it starts first.
+    if survivor >= BROKERS {
+        let _starting = start(cluster, survivor, "controller", &[3, 4, 5]);
+        cluster.universe.pass(SETTLED);
+        kill_all(cluster);
+    }
     start_role(cluster, "controller");
     start_role(cluster, "broker");
 }

@@ -52,7 +52,7 @@ pub(super) fn congested_path_does_not_hold_back_another() {
 #[test]
 pub(super) fn offset_commits_do_not_queue_behind_records() {
     // Only some seeds place the coordinator's partition on a congested path.
-    (1..=4).for_each(check_offset_commits);
+    (1..=10).for_each(check_offset_commits);
 }
 
 fn check_offset_commits(seed: u64) {
