@@ -39,7 +39,7 @@ struct Found {
 
 /// The bugs that short seed searches miss. Each has a scripted test in `clusters/planted_bugs.rs`,
 /// `clusters/deferred_file_work.rs`, `clusters/overload/rules.rs` or `scenarios/universe.rs`.
-const SCRIPTED: [Bug; 61] = [
+const SCRIPTED: [Bug; 63] = [
     Bug::RollWithoutFlush,
     Bug::RenameUnflushedSnapshot,
     Bug::QueueLiveName,
