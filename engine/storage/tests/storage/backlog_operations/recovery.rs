@@ -58,6 +58,38 @@ fn recovery_does_not_need_to_read_retained_files() {
     });
 }
 
+/// The old core's checkpoint still lists the partition, so recovery writes a copy of its state there.
+#[test]
+fn records_deferred_after_a_move_survive_an_interrupted_recovery() {
+    for (from, to) in [(0, 1), (1, 0)] {
+        let world = with_backlog(from, 2);
+        world.run(async move |w| {
+            let shards = start(&w, &placed(from), 2).await;
+            let (old, new) = (&shards[usize::from(from)], &shards[usize::from(to)]);
+            let (source, state) = old.host().begin_move_out(key(0)).await.expect("quiesced");
+            let [moved, _] = placed(to);
+            let target = new.host().begin_move_in(moved, state).await.expect("journaled");
+            assert!(old.host().complete_move_out(key(0)));
+            old.host().release(source);
+            new.host().release(target);
+
+            write(&w, new, 0, END..END + 4, 1).await;
+            checkpoint(new).await;
+        });
+        world.crash();
+
+        crash_at_each_step(
+            &world,
+            async move |w| drop(start(w, &placed(to), 2).await),
+            async move |w, _| {
+                let shards = start(w, &placed(to), 2).await;
+                assert_eq!(verify(&shards[usize::from(to)], 0, |_| 1).await, Vec::from_iter(0..END + 4));
+                assert_unchanged(&shards[0], 1).await;
+            },
+        );
+    }
+}
+
 #[test]
 fn deferred_records_survive_a_fallback_to_the_older_checkpoint() {
     let world = with_backlog(0, 1);

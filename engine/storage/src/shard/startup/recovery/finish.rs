@@ -15,6 +15,9 @@ use crate::journal::{Lane, PerLane};
 use crate::log::names::SegmentFile;
 use crate::partition::stored::PartitionState;
 
+/// Ranks below every other copy of a partition's state, because generations start at 1.
+const SUPERSEDED_GENERATION: u32 = 0;
+
 impl<D: Disk> Recovery<D> {
     /// Rolls a new segment for each log whose start offset equals its end offset. The old segment's file may already
     /// be deleted. Batches appended to that segment could not be located, because the start of the file would be
@@ -87,7 +90,14 @@ impl<D: Disk> Recovery<D> {
             let mut table = shard.inner.table.borrow_mut();
             let Some(slot) = table.slot(*key) else { continue };
             let Some(partition) = table.partition(slot) else { continue };
-            leaving.entry(*old_core).or_default().push(partition.to_state());
+
+            // Deferred ranges refer to the journal of the partition's own core. If this recovery is interrupted, the
+            // next one must not prefer this copy and look for them in the old core's journal.
+            let mut state = partition.to_state();
+            if !state.deferred.is_empty() {
+                state.generation = SUPERSEDED_GENERATION;
+            }
+            leaving.entry(*old_core).or_default().push(state);
             partition.begin_generation(partition.generation() + 1);
         }
         let skips = self.has_abandoned_frames || !self.corrupt_files.is_empty();
