@@ -16,7 +16,7 @@ use crate::log::names::SegmentFile;
 use crate::partition::stored::PartitionState;
 
 /// Ranks below every other copy of a partition's state, because generations start at 1.
-const SUPERSEDED_GENERATION: u32 = 0;
+pub(super) const SUPERSEDED_GENERATION: u32 = 0;
 
 impl<D: Disk> Recovery<D> {
     /// Rolls a new segment for each log whose start offset equals its end offset. The old segment's file may already
