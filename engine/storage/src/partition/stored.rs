@@ -43,6 +43,9 @@ pub struct PartitionState {
 }
 
 impl PartitionState {
+    /// Ranks below every other copy of a partition's state, because generations start at 1.
+    pub(crate) const SUPERSEDED_GENERATION: u32 = 0;
+
     /// Creates the state of an empty partition.
     #[must_use]
     pub fn new(key: PartitionKey, epoch: LeaderEpoch) -> PartitionState {

@@ -15,9 +15,6 @@ use crate::journal::{Lane, PerLane};
 use crate::log::names::SegmentFile;
 use crate::partition::stored::PartitionState;
 
-/// Ranks below every other copy of a partition's state, because generations start at 1.
-pub(super) const SUPERSEDED_GENERATION: u32 = 0;
-
 impl<D: Disk> Recovery<D> {
     /// Rolls a new segment for each log whose start offset equals its end offset. The old segment's file may already
     /// be deleted. Batches appended to that segment could not be located, because the start of the file would be
@@ -95,7 +92,7 @@ impl<D: Disk> Recovery<D> {
             // next one must not prefer this copy and look for them in the old core's journal.
             let mut state = partition.to_state();
             if !state.deferred.is_empty() {
-                state.generation = SUPERSEDED_GENERATION;
+                state.generation = PartitionState::SUPERSEDED_GENERATION;
             }
             leaving.entry(*old_core).or_default().push(state);
             partition.begin_generation(partition.generation() + 1);

@@ -9,7 +9,6 @@ use metadata::Image;
 use rustc_hash::FxHashSet;
 
 use super::error::{LossPolicy, RecoveryError};
-use super::finish::SUPERSEDED_GENERATION;
 use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
 use crate::shard::write::checkpoint::newest::{NewestCheckpoint, read_checkpoints};
@@ -72,7 +71,9 @@ pub async fn checkpointed_backlog_cores<D: Disk>(
         let states = newest.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
         found.extend(
             states
-                .filter(|state| !state.deferred.is_empty() && state.generation != SUPERSEDED_GENERATION)
+                .filter(|state| {
+                    !state.deferred.is_empty() && state.generation != PartitionState::SUPERSEDED_GENERATION
+                })
                 .map(|state| (state.generation, state.key, core)),
         );
     }
