@@ -10,6 +10,7 @@
 //! | `runtime` | Gives the engine its executor, clocks and randomness |
 //! | `net` | Client connections and request framing |
 //! | `peer` | Inter-broker connections |
+//! | `watchdog` | Detects hung shards, and releases their clients |
 //! | `admin` | The HTTP endpoint for the status page, metrics and health checks |
 //! | `start` | Startup and shutdown: opens the data directory, starts one executor per core and recovers the logs |
 
@@ -22,6 +23,7 @@ pub mod peer;
 pub mod runtime;
 mod start;
 pub mod tls;
+mod watchdog;
 
 /// The version of this build.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

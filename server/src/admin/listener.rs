@@ -47,8 +47,6 @@ impl AdminListener {
         keys: Option<Arc<ReloadableTls>>,
         routes: Routes,
     ) -> Result<AdminListener, (SocketAddr, io::Error)> {
-        routes.state.watchdog.start().map_err(|e| (address, e))?;
-
         let routes = Arc::new(routes);
         let mut listener = AdminListener { sockets: Vec::new(), address };
         listener.address = listener.open(address, keys.as_ref(), &routes).map_err(|e| (address, e))?;

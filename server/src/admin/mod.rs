@@ -40,7 +40,6 @@ mod state;
 mod status;
 mod tiering;
 mod topics;
-mod watchdog;
 
 pub use host::{HostPage, ShardSummary};
 pub use listener::AdminListener;

@@ -16,8 +16,8 @@ use super::corruption;
 use super::readiness::Readiness;
 use super::scrape::{ScrapeExchange, ScrapeResponse};
 use super::status::service::StatusService;
-use super::watchdog::ShardWatchdog;
 use crate::runtime::{CloseReason, Core, HistogramSnapshots, RefusalCause, clock};
+use crate::watchdog::ShardWatchdog;
 
 /// The maximum number of relaxed topics to list by name. Any others are only counted.
 const RELAXED_NAMED_MAX: usize = 1000;
@@ -126,7 +126,7 @@ pub struct AdminState {
     pub(super) scrapes: ScrapeExchange,
     pub(super) status: StatusService,
     pub(super) readiness: Readiness,
-    pub(super) watchdog: Arc<ShardWatchdog>,
+    pub(crate) watchdog: Arc<ShardWatchdog>,
     is_serving: AtomicBool,
     clock: ClockAcceptance,
     log_dirs: Vec<LogDir>,

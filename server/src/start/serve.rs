@@ -313,6 +313,7 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
     let mut doors = Vec::new();
     for (listener, door) in parts.doors.clients {
         let (handler, encryption) = (Handler::new(core.clone()), shared.keys.listeners[listener].clone());
+        shared.board.watchdog.client_ports.add(core.id, &door).map_err(|e| cannot_listen(core.id, e))?;
         let task = net.listen(door, listener, encryption, handler).map_err(|e| cannot_listen(core.id, e))?;
         doors.push(task);
     }

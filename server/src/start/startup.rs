@@ -174,6 +174,10 @@ fn try_start(
         shard_threads: Default::default(),
     });
 
+    board
+        .watchdog
+        .start()
+        .map_err(|e| StartError::failed(format!("cannot start the watchdog's thread: {e}")))?;
     let admin = shared.config.admin.map(|address| open_admin(&shared, &shards, address)).transpose()?;
     let cores = start_cores(&shared, &cpus, per_core, stop)?;
     tracing::info!("running {shards}");

@@ -1,10 +1,10 @@
-//! Tests the health checks of a broker in which one shard's thread is stopped, as by a hang in the kernel.
+//! Tests the health checks and the clients of a broker in which one shard's thread is stopped, as by a hang in the kernel.
 
 use std::fs;
 use std::io::Read;
 use std::process::{Child, Stdio};
 
-use crate::harness::{directory, until};
+use crate::harness::{Client, directory, until};
 use crate::process::{Process, as_root};
 
 const SETTINGS: [&str; 3] =
@@ -50,6 +50,39 @@ fn health_checks_fail_while_any_shard_hangs() {
                 page.starts_with("HTTP/1.1 503 ") && page.contains(&format!("shard {shard} has not run"))
             });
         }
+
+        assert!(tracer.wait().expect("its end").success());
+        until("a healthy broker", || broker.text("/health") == "ok\n");
+        broker.stop();
+    }
+}
+
+#[test]
+fn clients_are_disconnected_when_any_shard_hangs() {
+    for shard in [0, 1] {
+        let data = directory();
+        let broker = Process::start(data.path(), "0,1", &SETTINGS);
+        let is_served =
+            |client: &mut Client| client.try_call(0, &wire::api_versions::Request::default()).is_ok();
+
+        // New connections go to the shard that has the fewest, so both shards get some.
+        let mut clients = [(); 4].map(|()| broker.client());
+        assert!(clients.iter_mut().all(is_served));
+
+        let mut tracer = stop_shard(&broker, shard);
+        assert!(clients.iter_mut().all(Client::is_closed), "shard {shard}");
+
+        // The kernel still gives about half of the new connections to the hung shard.
+        let mut served = 0;
+        for _ in 0..16 {
+            let mut client = broker.client();
+            if is_served(&mut client) {
+                served += 1;
+            } else {
+                assert!(client.is_closed(), "shard {shard} holds a new connection");
+            }
+        }
+        assert!(served > 0, "shard {shard}");
 
         assert!(tracer.wait().expect("its end").success());
         until("a healthy broker", || broker.text("/health") == "ok\n");

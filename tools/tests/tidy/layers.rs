@@ -48,7 +48,8 @@ const IMPORT_TABLES: &[(&str, ImportTable)] = &[
             ("net", &["config", "tls", "runtime"]),
             // Inter-broker connections use the sockets of `net`.
             ("peer", &["config", "tls", "runtime", "net"]),
-            ("admin", &["cgroup", "config", "tls", "runtime"]),
+            ("watchdog", &["net"]),
+            ("admin", &["cgroup", "config", "tls", "runtime", "watchdog"]),
             ("start", &["cgroup", "config", "cores", "tls", "runtime", "net", "peer", "admin"]),
         ],
     ),

@@ -82,6 +82,12 @@ fn partitions_without_another_replica_keep_their_leader_and_its_other_shards_kee
             cluster.send_at(hung, "alone", spared.expect("core 0 has one") as i32, "x", (-1, 1_000));
         assert_eq!(response, Some((ErrorCode::None, 0)), "seed {seed}");
 
+        let stuck =
+            before.iter().position(|state| state.leader == Some(node) && state.core_number(node).0 == 1);
+        let response =
+            cluster.send_at(hung, "alone", stuck.expect("core 1 has one") as i32, "x", (-1, 1_000));
+        assert_eq!(response, Some((ErrorCode::NotLeaderOrFollower, -1)), "seed {seed}");
+
         // Clients that ask this broker must find the current leaders.
         for name in ["first", "second", "third"] {
             assert_eq!(cluster.create(healthy, name, 1), ErrorCode::None);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use base::NodeId;
+use wire::ErrorCode;
 use wire::create_topics::{Request, Topic};
 
 use crate::cluster::{BROKERS, Cluster, WHOLE, id};
@@ -68,4 +69,38 @@ pub(super) fn broker_that_loses_large_packets_is_fenced_until_its_link_is_repair
         cluster.universe.pass(WHOLE);
         assert_eq!(cluster.in_sync("orders"), BROKERS, "seed {seed}");
     }
+}
+
+/// The broker cannot learn that it was replaced. Any other error would make the producer retry there.
+#[test]
+fn broker_that_loses_large_packets_sends_its_producers_away() {
+    for seed in 1..=3 {
+        let (cluster, controller) = with_orders(seed);
+        let sick = (controller + 1) % BROKERS;
+        let led = cluster.leaders_on(sick, "orders").iter().position(|leader| *leader == Some(sick));
+        let partition = led.expect("each broker leads one") as i32;
+        let send = |timeout_ms| {
+            cluster
+                .send_at(sick, "orders", partition, &large_record(), (-1, timeout_ms))
+                .map(|(code, _)| code)
+        };
+
+        drop_large_packets(&cluster, sick, (true, true));
+        send(1);
+        cluster.universe.pass(Duration::from_secs(12));
+        assert_eq!(send(1_000), Some(ErrorCode::NotLeaderOrFollower), "seed {seed}");
+    }
+}
+
+#[test]
+fn isolated_leader_fails_the_requests_that_wait_for_its_followers() {
+    let (cluster, _) = with_orders(1);
+    let leader = cluster.leader("orders").expect("a leader");
+    for other in (0..BROKERS).filter(|other| *other != leader) {
+        cluster.universe.net().block(leader, other, true);
+        cluster.universe.net().block(other, leader, true);
+    }
+
+    let response = cluster.send_at(leader, "orders", 0, "x", (-1, 20_000));
+    assert_eq!(response.map(|(code, _)| code), Some(ErrorCode::NotLeaderOrFollower));
 }

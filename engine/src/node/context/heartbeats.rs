@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::{Bug, CoreId, planted};
@@ -12,21 +12,49 @@ use base::{Bug, CoreId, planted};
 /// The interval between a shard's heartbeats, and between checks. It is half of the lowest `replica.lag.time.max.ms`.
 pub const SHARD_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The heartbeat count of each shard. It is 0 before the shard starts and after it stops. Clones share the counts.
+/// The heartbeats of all shards. Clones share them.
 #[derive(Clone, Debug)]
-pub(in crate::node) struct ShardHeartbeats(Arc<[AtomicU64]>);
+pub(in crate::node) struct ShardHeartbeats {
+    shards: Arc<[Heartbeat]>,
+    /// Whether the latest check found any shard hung.
+    has_hung_shard: Arc<AtomicBool>,
+}
+
+#[derive(Debug, Default)]
+struct Heartbeat {
+    /// It is 0 before the shard starts and after it stops.
+    count: AtomicU64,
+    /// The count at which a detector found the shard hung. The next heartbeat thus ends the hang for all threads.
+    hung_at: AtomicU64,
+}
 
 impl ShardHeartbeats {
     pub(in crate::node) fn new(cores: u16) -> ShardHeartbeats {
-        ShardHeartbeats((0..cores).map(|_| AtomicU64::new(0)).collect())
+        ShardHeartbeats {
+            shards: (0..cores).map(|_| Heartbeat::default()).collect(),
+            has_hung_shard: Arc::default(),
+        }
     }
 
     pub(in crate::node) fn beat(&self, core: CoreId) {
-        self.0[usize::from(core.0)].fetch_add(1, Ordering::Relaxed);
+        self.shards[usize::from(core.0)].count.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(in crate::node) fn stop(&self, core: CoreId) {
-        self.0[usize::from(core.0)].store(0, Ordering::Relaxed);
+        self.shards[usize::from(core.0)].count.store(0, Ordering::Relaxed);
+    }
+
+    /// Whether any detector has found the shard hung since its last heartbeat.
+    #[inline]
+    pub(in crate::node) fn is_hung(&self, core: CoreId) -> bool {
+        let Heartbeat { count, hung_at } = &self.shards[usize::from(core.0)];
+        let hung_at = hung_at.load(Ordering::Relaxed);
+        hung_at > 0 && hung_at == count.load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(in crate::node) fn has_hung_shard(&self) -> bool {
+        self.has_hung_shard.load(Ordering::Relaxed)
     }
 }
 
@@ -41,7 +69,7 @@ pub struct HungShardDetector {
 
 impl HungShardDetector {
     pub(in crate::node) fn new(heartbeats: &ShardHeartbeats, deadline: Duration) -> HungShardDetector {
-        let seen = vec![(0, Duration::ZERO); heartbeats.0.len()];
+        let seen = vec![(0, Duration::ZERO); heartbeats.shards.len()];
         HungShardDetector { heartbeats: heartbeats.clone(), deadline, seen }
     }
 
@@ -51,15 +79,18 @@ impl HungShardDetector {
     pub fn check(&mut self) -> BTreeSet<CoreId> {
         let mut hung = BTreeSet::new();
         for (core, (last, silence)) in self.seen.iter_mut().enumerate() {
-            let count = self.heartbeats.0[core].load(Ordering::Relaxed);
+            let count = self.heartbeats.shards[core].count.load(Ordering::Relaxed);
             let is_silent = count == *last && count > 0;
             *last = count;
             *silence = if is_silent { *silence + SHARD_HEARTBEAT_INTERVAL } else { Duration::ZERO };
 
             if *silence >= self.deadline && !planted(Bug::IgnoreHungShard) {
+                self.heartbeats.shards[core].hung_at.store(count, Ordering::Relaxed);
                 hung.insert(CoreId(core as u16));
             }
         }
+
+        self.heartbeats.has_hung_shard.store(!hung.is_empty(), Ordering::Relaxed);
         hung
     }
 }
@@ -82,8 +113,10 @@ mod tests {
             Vec::from_iter(detector.check())
         };
         assert_eq!([check(), check(), check(), check()], [vec![], vec![], vec![], vec![hung]]);
+        assert!(heartbeats.is_hung(hung) && !heartbeats.is_hung(healthy));
 
         heartbeats.beat(hung);
+        assert!(!heartbeats.is_hung(hung));
         assert_eq!(check(), []);
     }
 }

@@ -22,6 +22,8 @@ pub(crate) struct PartitionRoute {
     pub(crate) has_min_isr: bool,
     /// Whether it would still do so without this broker.
     pub(crate) has_min_isr_elsewhere: bool,
+    /// Whether an `acks=all` write needs another broker.
+    pub(crate) needs_followers: bool,
 }
 
 const _: () = assert!(size_of::<PartitionRoute>() <= 20);
@@ -36,6 +38,7 @@ impl PartitionRoute {
             is_leader: node.leads(partition),
             has_min_isr: partition.isr.len() >= min_isr,
             has_min_isr_elsewhere: partition.isr.iter().filter(|other| **other != node.id).count() >= min_isr,
+            needs_followers: partition.isr.len().max(min_isr) > 1,
         }
     }
 }

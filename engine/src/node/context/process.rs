@@ -27,7 +27,7 @@ use crate::node::coordination::share_fetch_sessions::ShareFetchSessions;
 use crate::telemetry::ClientTelemetry;
 
 /// The broker's identity and startup settings, shared by all cores. Only `slots`, `clients`, `is_unreachable`,
-/// `is_diverged`, `telemetry`, `latest_move`, `share_sessions`, `directory_status` and the budgets change at run time.
+/// `is_isolated`, `is_diverged`, `telemetry`, `latest_move`, `share_sessions`, `directory_status` and the budgets change at run time.
 #[derive(Debug)]
 pub struct Node {
     /// The cluster's id.
@@ -64,6 +64,9 @@ pub struct Node {
     /// Set while most voters are running but cannot connect to this broker. The broker then reports itself to clients
     /// as fenced.
     pub is_unreachable: AtomicBool,
+    /// Set while no other broker is connected in both directions, and there is no active controller. Writes that need a
+    /// follower are then sent elsewhere, because this broker would not learn that it has been replaced.
+    pub(in crate::node) is_isolated: AtomicBool,
     /// When a core last exchanged bulk data with another broker, in monotonic nanoseconds.
     pub(in crate::node) bulk_transfer_at: AtomicU64,
     pub(in crate::node) last_heard: LastHeard,
@@ -117,6 +120,12 @@ impl Node {
     #[inline]
     pub fn core_of(&self, partition: &Partition) -> CoreId {
         self.hosting_core(partition).unwrap_or_default()
+    }
+
+    /// Returns the core that serves requests for a partition, unless another broker leads it or that core hangs.
+    pub(crate) fn serving_core(&self, partition: &Partition) -> Option<CoreId> {
+        let core = self.core_of(partition);
+        (self.leads(partition) && !self.heartbeats.is_hung(core)).then_some(core)
     }
 
     pub(in crate::node) fn hosting_core(&self, partition: &Partition) -> Option<CoreId> {

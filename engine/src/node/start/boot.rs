@@ -119,6 +119,7 @@ pub(super) async fn boot<D: Disk>(
         settings: setup.settings.clone(),
         cores: setup.cores,
         is_unreachable: false.into(),
+        is_isolated: false.into(),
         bulk_transfer_at: Default::default(),
         last_heard: Default::default(),
         heartbeats: ShardHeartbeats::new(setup.cores),

@@ -19,6 +19,10 @@ pub struct BoundSocket {
 }
 
 impl BoundSocket {
+    pub(super) fn socket(&self) -> &Socket {
+        &self.socket
+    }
+
     /// Returns the underlying socket, so that the caller can listen on it.
     pub(super) fn into_socket(self) -> Socket {
         self.socket

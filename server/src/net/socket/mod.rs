@@ -3,6 +3,7 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `bind` | Binds one socket per core and listener |
+//! | `client_ports` | Closes connections from another thread when a shard hangs |
 //! | `ring` | Listeners and connections on the executor's io_uring or epoll |
 //! | `on_glommio` | The fallback for executors that use glommio's rings |
 //! | `tls` | TLS connections |
@@ -14,6 +15,7 @@
 
 mod any_socket;
 mod bind;
+mod client_ports;
 mod on_glommio;
 mod ring;
 mod tls;
@@ -24,6 +26,7 @@ use std::task::{Context, Poll};
 
 pub use any_socket::AnySocket;
 pub use bind::{BoundSocket, bind, every_interface};
+pub(crate) use client_ports::ClientPorts;
 pub use ring::{RingListener, RingSocket};
 pub use tls::TlsSocket;
 

@@ -338,7 +338,8 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
         let (node, here) = (&self.core.node, self.core.id);
         // On a core-direct listener, the client has chosen the core.
         let is_shared = node.direct.as_ref().is_none_or(|direct| direct.listener != listener);
-        is_shared.then(|| node.slots.take_least_loaded(here)).filter(|slot| slot.core() != here)
+        let slot = is_shared.then(|| node.slots.take_least_loaded(here))?;
+        (slot.core() != here && !node.heartbeats.is_hung(slot.core())).then_some(slot)
     }
 
     fn send(&self, to: CoreId, connection: MigratingConnection<R>) {

@@ -91,10 +91,8 @@ impl<R: Runtime> Transactions<R> {
     ) -> Result<(i32, CoreId), CoordinatorNotReady> {
         let catalog = self.context.catalog();
         let (partition, state) = partition_of_transaction(&catalog, transactional_id)?;
-        if !self.context.node.leads(state) {
-            return Err(CoordinatorNotReady::Unavailable);
-        }
-        Ok((partition, self.context.node.core_of(state)))
+        let core = self.context.node.serving_core(state).ok_or(CoordinatorNotReady::Unavailable)?;
+        Ok((partition, core))
     }
 
     /// Sends a request to a transactional ID's coordinator on this broker, allocating a producer ID if it needs one.

@@ -1,6 +1,7 @@
 //! Drives a leader's state: queues requests, advances the high watermark and maintains the ISR.
 
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 use base::io::{Priority, Runtime};
 use base::{Instant, Offset, PartitionKey};
@@ -12,6 +13,7 @@ use storage::shard::ReplicaOffsets;
 
 use super::state::ReplicaManager;
 use super::stream_state::{ReplicationStream, StreamKind};
+use crate::node::client::purgatory::produce::AckError;
 
 /// The number of partitions checked before yielding to other tasks.
 const PARTITIONS_PER_YIELD: usize = 256;
@@ -148,9 +150,15 @@ impl<R: Runtime> ReplicaManager<R> {
     async fn check_due_partitions(self: &Rc<Self>, now: Instant) {
         let (mut proposals, mut short_logs) = (Vec::new(), Vec::new());
         let mut has_unreplicated_acks = false;
+        let is_isolated = self.context.node.is_isolated.load(Ordering::Relaxed);
+
         for keys in self.take_due_partitions(now).chunks(PARTITIONS_PER_YIELD) {
             let work = self.context.begin_work();
             for &key in keys {
+                if is_isolated && self.may_be_stale_leader(key) {
+                    self.purgatory.fail_delayed_produces(key, AckError::NotLeader);
+                }
+
                 let is_hosted = self.update_leader(key, |leader, _| {
                     has_unreplicated_acks |= leader.has_unreplicated_acks();
                     self.ack_backlogs.borrow_mut().add(key, leader);

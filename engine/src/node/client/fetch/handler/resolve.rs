@@ -197,8 +197,9 @@ fn resolve_partition<R: Runtime>(
     target.is_follower = !route.is_leader;
 
     // A replica accepts no records from a leader that its metadata does not have yet.
-    let is_served =
-        successor.is_none() && (route.is_leader || reader.supports_followers && route.has_replica);
+    let is_served = successor.is_none()
+        && !core.node.heartbeats.is_hung(route.core)
+        && (route.is_leader || reader.supports_followers && route.has_replica);
     target.error = if core.node.holds_offline(target.key) {
         Some(ErrorCode::KafkaStorageError)
     } else if is_served {

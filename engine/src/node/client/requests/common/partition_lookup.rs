@@ -28,6 +28,8 @@ pub(crate) fn find_as_leader<'a, R: Runtime>(
     index: i32,
 ) -> Result<(PartitionKey, &'a Partition), ErrorCode> {
     let found = find(catalog, topic, index)?;
-    let leads = found.1.leader == Some(core.node.id) && !core.node.holds_offline(found.0);
+    let leads = found.1.leader == Some(core.node.id)
+        && !core.node.holds_offline(found.0)
+        && !core.node.heartbeats.is_hung(core.node.core_of(found.1));
     if leads { Ok(found) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }

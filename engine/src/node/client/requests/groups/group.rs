@@ -61,10 +61,8 @@ pub(crate) fn coordinator_of<R: Runtime>(
 ) -> Result<CoordinatorLocation, CoordinatorNotReady> {
     let catalog = core.catalog();
     let (partition, state) = partition_of_group(&catalog, group)?;
-    if !core.node.leads(state) {
-        return Err(CoordinatorNotReady::Unavailable);
-    }
-    Ok(CoordinatorLocation { partition, core: core.node.core_of(state) })
+    let core = core.node.serving_core(state).ok_or(CoordinatorNotReady::Unavailable)?;
+    Ok(CoordinatorLocation { partition, core })
 }
 
 /// Sends a command to the group's coordinator on its core and waits for the result.

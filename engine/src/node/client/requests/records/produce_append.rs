@@ -1,6 +1,7 @@
 //! Decides the outcome of each batch of a Produce request, and appends those whose partition is on this core.
 
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use base::io::Runtime;
 use base::record::{BatchError, BatchHeader, Limits};
@@ -150,7 +151,11 @@ impl<R: Runtime> ProduceContext<'_, R> {
     /// Returns why this broker's replica cannot accept a batch of this request.
     fn retriable_error(&self, key: PartitionKey, route: &PartitionRoute) -> Option<ErrorCode> {
         let node = &self.core.node;
-        if route.leader != Some(node.id) || node.successors.after(key, route.leader_epoch).is_some() {
+        let is_replaced =
+            route.leader != Some(node.id) || node.successors.after(key, route.leader_epoch).is_some();
+        let is_cut_off = self.acks == -1 && route.needs_followers && node.is_isolated.load(Relaxed);
+
+        if is_replaced || is_cut_off || node.heartbeats.is_hung(route.core) {
             Some(ErrorCode::NotLeaderOrFollower)
         } else if self.acks == -1 && !route.has_min_isr {
             Some(ErrorCode::NotEnoughReplicas)
@@ -214,6 +219,12 @@ impl<R: Runtime> ProduceContext<'_, R> {
         if owner == self.core.id {
             return self.core.shard.appender().record_rejected_batch(key, &header);
         }
+
+        // The mailbox of a hung core may stay full. The connection remembers the rejection too.
+        if self.core.node.heartbeats.is_hung(owner) {
+            return;
+        }
+
         let from = self.core.id;
         let task = move |core: &Rc<Core<R>>| {
             core.shard.appender().record_rejected_batch(key, &header);

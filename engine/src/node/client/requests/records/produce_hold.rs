@@ -143,10 +143,11 @@ fn is_held<R: Runtime>(core: &Core<R>, catalog: &Catalog, key: PartitionKey, hel
     })
 }
 
-/// A standalone broker has no ISR or quorum to protect, so its requests wait only for memory.
+/// A standalone broker has no ISR or quorum to protect, so its requests wait only for memory. So do those of a broker
+/// with a hung shard, because the requests in that shard keep their share of the windows.
 fn demand_of<R: Runtime>(core: &Core<R>, version: i16, request: &Request<'_>) -> ProduceDemand {
     let (catalog, mut demand) = (core.catalog(), ProduceDemand::default());
-    if !core.node.has_peers(catalog.image()) {
+    if !core.node.has_peers(catalog.image()) || core.node.heartbeats.has_hung_shard() {
         return demand;
     }
 

@@ -116,7 +116,7 @@ impl<'a> PartitionResolver<'a> {
         self.previous = Some((key.topic, authorized));
         authorized?;
         let partition = find_partition(&self.catalog, key)?;
-        self.node.leads(partition).then(|| self.node.core_of(partition)).ok_or(ErrorCode::NotLeaderOrFollower)
+        self.node.serving_core(partition).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
     /// Validates acknowledgements. The batches of a partition that is listed several times are concatenated.

@@ -1,4 +1,5 @@
-//! Detects hung shards for the health checks. It has its own thread, because any shard can be the one that hangs.
+//! Detects hung shards for the health checks, and releases their clients. It has its own thread,
+//! because any shard can be the one that hangs.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -7,17 +8,20 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use base::CoreId;
 use engine::node::{HungShardDetector, SHARD_HEARTBEAT_INTERVAL};
 
+use crate::net::socket::ClientPorts;
+
 /// The shards that hung at the last check.
 #[derive(Default, Debug)]
-pub(super) struct ShardWatchdog {
+pub(crate) struct ShardWatchdog {
     /// Core 0 sets this once it has started.
-    pub(super) detector: OnceLock<Mutex<HungShardDetector>>,
+    pub(crate) detector: OnceLock<Mutex<HungShardDetector>>,
+    pub(crate) client_ports: ClientPorts,
     hung: Mutex<BTreeSet<CoreId>>,
 }
 
 impl ShardWatchdog {
     /// Starts the thread, which ends when the watchdog is dropped.
-    pub(super) fn start(self: &Arc<Self>) -> io::Result<()> {
+    pub(crate) fn start(self: &Arc<Self>) -> io::Result<()> {
         let watchdog = Arc::downgrade(self);
         let run = move || {
             while let Some(watchdog) = watchdog.upgrade() {
@@ -31,11 +35,27 @@ impl ShardWatchdog {
     fn check(&self) {
         let Some(detector) = self.detector.get() else { return };
         let hung = detector.lock().unwrap_or_else(PoisonError::into_inner).check();
-        *self.hung.lock().unwrap_or_else(PoisonError::into_inner) = hung;
+        let before =
+            std::mem::replace(&mut *self.hung.lock().unwrap_or_else(PoisonError::into_inner), hung.clone());
+
+        // From now on, the other shards refuse requests for the hung one, so the retries cannot get stuck again.
+        if !hung.is_subset(&before) {
+            match self.client_ports.disconnect_all() {
+                Ok(connections) => {
+                    tracing::warn!(connections, "closed all client connections, because a shard is hung")
+                }
+                Err(error) => {
+                    tracing::error!(%error, "failed to close the client connections of a hung shard")
+                }
+            }
+        }
+        for core in hung {
+            self.client_ports.refuse_pending(core);
+        }
     }
 
     /// One line for each hung shard, or `None` if there is none.
-    pub(super) fn faults(&self) -> Option<String> {
+    pub(crate) fn faults(&self) -> Option<String> {
         let hung = self.hung.lock().unwrap_or_else(PoisonError::into_inner);
         let line = |core: &CoreId| {
             format!(
