@@ -99,7 +99,7 @@ pub struct SaturatedRate {
 pub struct FollowerVerdict {
     /// The follower must leave the ISRs that can do without it, and stay out.
     pub is_far_slower: bool,
-    /// In-sync batches are queueing, and not far more briefly than those of another follower.
+    /// In-sync batches are queueing, on average for at least half as long as those of any other follower.
     pub is_queueing: bool,
     /// They have been for several periods, while another follower acknowledges a similar load much sooner.
     pub is_slowest: bool,
@@ -165,6 +165,8 @@ struct Performance {
     /// The number of consecutive periods in which requests queued.
     queued_periods: u32,
     saturated_periods: u32,
+    /// The follower's queue as a share of this leader's longest, over several periods.
+    queue_share: f64,
     /// The highest rate since the follower was last saturated for long.
     peak: f64,
     /// The follower has been saturated for long, so `peak` is its capacity. A brief queue can have other causes.
@@ -203,6 +205,9 @@ impl Performance {
     fn update_capacity(&mut self, longest: f64) {
         let is_saturated = self.queued_periods > 0 && self.ack_time * QUEUE_RATIO > longest;
         self.saturated_periods = if is_saturated { self.saturated_periods + 1 } else { 0 };
+
+        let share = if self.queued_periods > 0 { self.ack_time / longest.max(self.ack_time) } else { 0.0 };
+        self.queue_share += (share - self.queue_share) / f64::from(LASTING_PERIODS);
 
         self.peak = self.peak.max(self.drained);
         if self.saturated_periods >= LASTING_PERIODS {
@@ -325,7 +330,10 @@ impl Follower {
         let delay = lag_max.saturating_sub(LivenessSettings::REPLICA_LAG_DEFAULT);
         let is_due = is_slower && self.on_probation_since.is_some_and(|since| now.since(since) >= delay);
         self.verdict.is_far_slower = is_on_probation && (is_due || self.verdict.is_far_slower);
-        self.verdict.is_queueing = own.saturated_periods > 0 && !own.is_catching_up;
+
+        // A slow follower releases producers in bursts, which also queue on a healthy link, but for less time.
+        let is_longest_queue = own.saturated_periods > 0 && own.queue_share * HEADROOM > 1.0;
+        self.verdict.is_queueing = is_longest_queue && !own.is_catching_up;
         self.verdict.is_slowest = own.queued_periods >= LASTING_PERIODS && faster().next().is_some();
         self.verdict.saturated_rate = (own.queued_periods > 0).then_some(SaturatedRate {
             bytes_per_second: own.drained as u64,

@@ -197,3 +197,19 @@ fn producers_are_paced_only_for_a_follower_that_progresses_without_gaining() {
     assert_eq!(pace_beside(carrying(10_000_000, 300), 6_000_000, 10_000_000), Some(4.0));
     assert_eq!(pace_beside(carrying(13_000_000, 300), 6_000_000, 13_000_000), None);
 }
+
+#[test]
+fn a_follower_is_blamed_only_if_its_queue_is_about_as_long_as_the_longest() {
+    let is_blamed = |samples: &dyn Fn(u32) -> [usize; 2]| {
+        let verdicts = judge(1, LAG_MAX, |second| samples(second).map(|ack_ms| carrying(2_500_000, ack_ms)));
+        verdicts[10..].iter().any(|verdict| verdict.is_queueing)
+    };
+
+    assert!(is_blamed(&|_| [700, 200]));
+    assert!(is_blamed(&|_| [500, 600]));
+    assert!(is_blamed(&|second| if second % 2 == 0 { [900, 100] } else { [100, 900] }), "they take turns");
+    assert!(
+        !is_blamed(&|second| if second % 4 == 0 { [320, 450] } else { [200, 800] }),
+        "it only gets bursts"
+    );
+}
