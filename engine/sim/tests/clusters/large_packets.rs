@@ -77,6 +77,11 @@ fn broker_that_loses_large_packets_sends_its_producers_away() {
     for seed in 1..=3 {
         let (cluster, controller) = with_orders(seed);
         let sick = (controller + 1) % BROKERS;
+
+        // With this many partitions, the metadata change that fences the broker does not fit into a small packet.
+        cluster.create_replicated("wide", 100, 3);
+        cluster.universe.pass(Duration::from_secs(1));
+
         let led = cluster.leaders_on(sick, "orders").iter().position(|leader| *leader == Some(sick));
         let partition = led.expect("each broker leads one") as i32;
         let send = |timeout_ms| {
