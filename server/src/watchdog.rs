@@ -24,33 +24,38 @@ impl ShardWatchdog {
     pub(crate) fn start(self: &Arc<Self>) -> io::Result<()> {
         let watchdog = Arc::downgrade(self);
         let run = move || {
+            let mut released = BTreeSet::new();
             while let Some(watchdog) = watchdog.upgrade() {
-                watchdog.check();
+                watchdog.check(&mut released);
                 std::thread::sleep(SHARD_HEARTBEAT_INTERVAL);
             }
         };
         std::thread::Builder::new().name("watchdog".to_owned()).spawn(run).map(drop)
     }
 
-    fn check(&self) {
+    /// `released` has the hung shards whose clients were disconnected.
+    fn check(&self, released: &mut BTreeSet<CoreId>) {
         let Some(detector) = self.detector.get() else { return };
-        let hung = detector.lock().unwrap_or_else(PoisonError::into_inner).check();
-        let before =
-            std::mem::replace(&mut *self.hung.lock().unwrap_or_else(PoisonError::into_inner), hung.clone());
+        let mut detector = detector.lock().unwrap_or_else(PoisonError::into_inner);
+        let hung = detector.check();
+        self.hung.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&hung);
 
-        // From now on, the other shards refuse requests for the hung one, so the retries cannot get stuck again.
-        if !hung.is_subset(&before) {
+        // From now on, the other shards refuse requests for the hung one, so the retries do not get stuck again.
+        released.retain(|core| hung.contains(core));
+        if *released != hung {
             match self.client_ports.disconnect_all() {
                 Ok(connections) => {
-                    tracing::warn!(connections, "closed all client connections, because a shard is hung")
+                    tracing::warn!(connections, "closed all client connections, because a shard is hung");
+                    released.clone_from(&hung);
                 }
                 Err(error) => {
-                    tracing::error!(%error, "failed to close the client connections of a hung shard")
+                    tracing::error!(%error, "failed to close the client connections of a hung shard; retrying")
                 }
             }
         }
+
         for core in hung {
-            self.client_ports.refuse_pending(core);
+            self.client_ports.refuse_pending(core, || detector.is_hung(core));
         }
     }
 

@@ -1,10 +1,13 @@
 //! Tests the health checks and the clients of a broker in which one shard's thread is stopped, as by a hang in the kernel.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::Read;
 use std::process::{Child, Stdio};
 
-use crate::harness::{Client, directory, until};
+use wire::ErrorCode;
+
+use crate::harness::{Client, Want, directory, until};
 use crate::process::{Process, as_root};
 
 const SETTINGS: [&str; 3] =
@@ -68,21 +71,25 @@ fn clients_are_disconnected_when_any_shard_hangs() {
         // New connections go to the shard that has the fewest, so both shards get some.
         let mut clients = [(); 4].map(|()| broker.client());
         assert!(clients.iter_mut().all(is_served));
+        assert_eq!(clients[0].create_topic("orders", 2, &[]), ErrorCode::None);
 
         let mut tracer = stop_shard(&broker, shard);
         assert!(clients.iter_mut().all(Client::is_closed), "shard {shard}");
 
         // The kernel still gives about half of the new connections to the hung shard.
-        let mut served = 0;
-        for _ in 0..16 {
+        let mut errors = BTreeSet::new();
+        for partition in (0..48).map(|attempt| attempt % 2) {
             let mut client = broker.client();
-            if is_served(&mut client) {
-                served += 1;
-            } else {
+            if !is_served(&mut client) {
                 assert!(client.is_closed(), "shard {shard} holds a new connection");
+                continue;
             }
+
+            // A consumer that keeps reading one shard's partition would move its connection there.
+            let want = || Want { max_wait_ms: 0, ..Want::default() };
+            errors.extend((0..16).map(|_| client.fetch("orders", partition, 0, want()).0.code()));
         }
-        assert!(served > 0, "shard {shard}");
+        assert_eq!(errors, [ErrorCode::None, ErrorCode::NotLeaderOrFollower].map(ErrorCode::code).into());
 
         assert!(tracer.wait().expect("its end").success());
         until("a healthy broker", || broker.text("/health") == "ok\n");

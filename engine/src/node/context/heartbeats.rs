@@ -73,6 +73,12 @@ impl HungShardDetector {
         HungShardDetector { heartbeats: heartbeats.clone(), deadline, seen }
     }
 
+    /// Whether the shard has been found hung, and has not run since.
+    #[must_use]
+    pub fn is_hung(&self, core: CoreId) -> bool {
+        self.heartbeats.is_hung(core)
+    }
+
     /// Returns the shards that have missed their deadline. Call this every [`SHARD_HEARTBEAT_INTERVAL`].
     ///
     /// It counts calls instead of reading a clock, which excludes the time in which the whole machine was paused.

@@ -1,7 +1,7 @@
 //! Broker-wide state shared by all cores.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use base::{CoreId, LeaderEpoch, NodeId, PartitionKey};
@@ -187,6 +187,24 @@ impl Node {
     #[must_use]
     pub fn hung_shard_detector(&self) -> HungShardDetector {
         HungShardDetector::new(&self.heartbeats, self.settings.liveness.replica_lag_max)
+    }
+
+    /// Whether this broker would not learn that other brokers have taken over its partitions.
+    #[inline]
+    pub(in crate::node) fn is_cut_off(&self) -> bool {
+        self.is_isolated.load(Ordering::Relaxed) || self.has_lost_control_core()
+    }
+
+    /// Whether core 0 hangs while other voters exist. They then fence this broker, which learns nothing of it.
+    #[inline]
+    pub(in crate::node) fn has_lost_control_core(&self) -> bool {
+        self.heartbeats.is_hung(CoreId(0))
+            && self
+                .voters
+                .read()
+                .unwrap_or_else(PoisonError::into_inner)
+                .iter()
+                .any(|voter| *voter != self.id)
     }
 
     /// Whether this broker runs as one of several in a cluster.

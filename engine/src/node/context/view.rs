@@ -94,7 +94,8 @@ impl ListenerView<'_> {
     }
 
     fn is_unreachable(&self, id: NodeId) -> bool {
-        id == self.node.id && self.node.is_unreachable.load(Ordering::Relaxed)
+        id == self.node.id
+            && (self.node.is_unreachable.load(Ordering::Relaxed) || self.node.has_lost_control_core())
     }
 
     fn nodes_by_liveness(&self, image: &Image, are_live: bool) -> Vec<NodeAddress> {

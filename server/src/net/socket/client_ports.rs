@@ -9,9 +9,9 @@ use std::io;
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use base::CoreId;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
 
 use super::BoundSocket;
@@ -47,13 +47,21 @@ impl ClientPorts {
     }
 
     /// Shuts down every client connection of the broker, and returns their number. Their shards close them later.
+    ///
+    /// # Errors
+    /// If no descriptor is left.
     pub(crate) fn disconnect_all(&self) -> io::Result<usize> {
         let ports = self.lock().clone();
         let mut count = 0;
 
-        for entry in fs::read_dir("/proc/self/fd")?.flatten() {
-            let descriptor = entry.file_name().to_str().and_then(|name| name.parse().ok());
-            let Some(socket) = descriptor.and_then(duplicate) else { continue };
+        for entry in fs::read_dir("/proc/self/fd")? {
+            let Some(descriptor) = entry?.file_name().to_str().and_then(|name| name.parse().ok()) else {
+                continue;
+            };
+            let socket = match duplicate(descriptor) {
+                Err(error) if error.raw_os_error() == Some(libc::EBADF) => continue,
+                socket => socket?,
+            };
 
             // A listening socket has no peer.
             if socket.peer_addr().is_ok() && ports.iter().any(|port| port.serves(&socket)) {
@@ -63,15 +71,19 @@ impl ClientPorts {
         Ok(count)
     }
 
-    /// Closes the connections that wait to be accepted by `core`. The kernel picks the shard by the client's port, so the
-    /// next attempt probably reaches another one.
-    pub(crate) fn refuse_pending(&self, core: CoreId) {
+    /// Closes the connections that wait to be accepted by `core`, for as long as it `is_hung`. The kernel picks the shard by
+    /// the client's port, so the next attempt probably reaches another one.
+    pub(crate) fn refuse_pending(&self, core: CoreId, is_hung: impl Fn() -> bool) {
         let ports = self.lock().clone();
         for port in ports.iter().filter(|port| port.core == core) {
-            let Some(listener) = duplicate(port.descriptor).filter(|socket| port.serves(socket)) else {
+            let Some(listener) = duplicate(port.descriptor).ok().filter(|socket| port.serves(socket)) else {
                 continue;
             };
-            while is_readable(&listener) && listener.accept().is_ok() {}
+
+            // On glommio's rings, the listener is a blocking socket.
+            if listener.set_read_timeout(Some(Duration::from_millis(1))).is_ok() {
+                while is_hung() && listener.accept().is_ok() {}
+            }
         }
     }
 
@@ -82,14 +94,13 @@ impl ClientPorts {
 
 /// Duplicates whatever has this number now. Another thread may close and reuse the number at any time, so only the
 /// duplicate can be inspected and then used safely.
-fn duplicate(descriptor: RawFd) -> Option<Socket> {
+fn duplicate(descriptor: RawFd) -> io::Result<Socket> {
     // SAFETY: the call takes only integers, and fails for a number that is not open.
     let copy = unsafe { libc::fcntl(descriptor, libc::F_DUPFD_CLOEXEC, 0) };
+    if copy < 0 {
+        return Err(io::Error::last_os_error());
+    }
 
     // SAFETY: the descriptor is new, so nothing else owns it. Socket calls on another kind of file just fail.
-    (copy >= 0).then(|| unsafe { Socket::from_raw_fd(copy) })
-}
-
-fn is_readable(socket: &Socket) -> bool {
-    poll(&mut [PollFd::new(socket, PollFlags::IN)], Some(&Timespec::default())) == Ok(1)
+    Ok(unsafe { Socket::from_raw_fd(copy) })
 }

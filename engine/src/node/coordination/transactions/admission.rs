@@ -78,13 +78,15 @@ impl<R: Runtime> Transactions<R> {
             let Some(entry) = entry.filter(is_authorized) else { continue };
             for partition in &topic.partition_data {
                 let state = usize::try_from(partition.index).ok().and_then(|i| entry.topic.partitions.get(i));
-                let Some(state) = state.filter(|state| self.context.node.leads(state)) else { continue };
+                let Some(core) = state.and_then(|state| self.context.node.serving_core(state)) else {
+                    continue;
+                };
                 let header = partition.records.as_bytes().and_then(BatchHeader::peek).copied();
                 let Some(header) = header.filter(|h| h.attributes().is_transactional()) else { continue };
                 let key = PartitionKey { topic: entry.topic.id, index: partition.index };
                 let topic = entry.topic.name.clone();
                 let write = TransactionalWrite { topic, key, header, verification: None };
-                by_core.entry(self.context.node.core_of(state)).or_default().push(write);
+                by_core.entry(core).or_default().push(write);
             }
         }
         let mut admissions = Admissions::default();

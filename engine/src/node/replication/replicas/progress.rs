@@ -1,7 +1,6 @@
 //! Drives a leader's state: queues requests, advances the high watermark and maintains the ISR.
 
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 
 use base::io::{Priority, Runtime};
 use base::{Instant, Offset, PartitionKey};
@@ -150,12 +149,12 @@ impl<R: Runtime> ReplicaManager<R> {
     async fn check_due_partitions(self: &Rc<Self>, now: Instant) {
         let (mut proposals, mut short_logs) = (Vec::new(), Vec::new());
         let mut has_unreplicated_acks = false;
-        let is_isolated = self.context.node.is_isolated.load(Ordering::Relaxed);
+        let is_cut_off = self.context.node.is_cut_off();
 
         for keys in self.take_due_partitions(now).chunks(PARTITIONS_PER_YIELD) {
             let work = self.context.begin_work();
             for &key in keys {
-                if is_isolated && self.may_be_stale_leader(key) {
+                if is_cut_off && self.may_be_stale_leader(key) {
                     self.purgatory.fail_delayed_produces(key, AckError::NotLeader);
                 }
 

@@ -118,6 +118,7 @@ pub(crate) fn serve_now<'a, R: Runtime>(
     if core.node.cores > 1
         && call.out.sequence_gaps.is_empty()
         && let Some(owner) = call.session.affinity.on_fetch(started, mode, listed.cores())
+        && !core.node.heartbeats.is_hung(owner)
     {
         return Ok(FastPathOutcome::MigrateTo(owner));
     }

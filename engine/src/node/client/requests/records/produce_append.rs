@@ -1,7 +1,6 @@
 //! Decides the outcome of each batch of a Produce request, and appends those whose partition is on this core.
 
 use std::rc::Rc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use base::io::Runtime;
 use base::record::{BatchError, BatchHeader, Limits};
@@ -153,7 +152,7 @@ impl<R: Runtime> ProduceContext<'_, R> {
         let node = &self.core.node;
         let is_replaced =
             route.leader != Some(node.id) || node.successors.after(key, route.leader_epoch).is_some();
-        let is_cut_off = self.acks == -1 && route.needs_followers && node.is_isolated.load(Relaxed);
+        let is_cut_off = self.acks == -1 && route.needs_followers && node.is_cut_off();
 
         if is_replaced || is_cut_off || node.heartbeats.is_hung(route.core) {
             Some(ErrorCode::NotLeaderOrFollower)
