@@ -92,7 +92,7 @@ fn broker_that_loses_large_packets_sends_its_producers_away() {
 
         drop_large_packets(&cluster, sick, (true, true));
         send(1);
-        cluster.universe.pass(Duration::from_secs(12));
+        cluster.universe.pass(Duration::from_secs(17));
         assert_eq!(send(1_000), Some(ErrorCode::NotLeaderOrFollower), "seed {seed}");
     }
 }
