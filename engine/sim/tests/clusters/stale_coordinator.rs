@@ -70,6 +70,7 @@ fn start_produce(
     machine: usize,
     (id, epoch): Producer,
     index: i32,
+    acks: i16,
 ) -> TaskHandle<ErrorCode> {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.set_producer(id, epoch, 0);
@@ -82,7 +83,7 @@ fn start_produce(
             [produce::TopicData { name: TOPIC, partition_data: List::of(&partitions), ..Default::default() }];
         let request = produce::Request {
             transactional_id: Some(TRANSACTIONAL_ID),
-            acks: -1,
+            acks,
             timeout_ms: 30_000,
             topic_data: List::of(&topics),
         };
@@ -110,7 +111,9 @@ fn an_isolated_coordinator_does_not_reject_a_partition_that_its_successor_added(
     let producer = init_producer(&cluster, old);
     let partition =
         cluster.led(TOPIC).iter().position(|leader| *leader == old).expect("each broker leads one");
-    let start = |machine| start_produce(&cluster, machine, producer, partition as i32);
+
+    // An isolated leader refuses acks=all by itself, which would hide its coordinator's verdict.
+    let start = |machine| start_produce(&cluster, machine, producer, partition as i32, 1);
     let produce = |machine| {
         let response = start(machine);
         cluster.universe.run_until(machine, async move { response.join().await })
@@ -154,7 +157,7 @@ fn a_batch_verified_by_a_replaced_coordinator_can_be_retried() {
     let producer = init_producer(&cluster, old);
     assert_eq!(add_partition(&cluster, old, producer, 0), ErrorCode::None);
     let produce = |cluster: &Cluster| {
-        let response = start_produce(cluster, leader, producer, 0);
+        let response = start_produce(cluster, leader, producer, 0, -1);
         cluster.universe.run_until(leader, async move { response.join().await })
     };
 
