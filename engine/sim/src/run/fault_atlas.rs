@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 
 use base::PartitionKey;
 use base::io::{BLOCK, FileName};
+use sim_machine::PageCorruption;
 use sim_machine::random::Random;
 use sim_machine::world::World;
 use storage::journal::{FileHeader, Lane, file_number};
@@ -36,6 +37,8 @@ pub(super) struct FaultAtlas {
     checkpoints: u64,
     /// Corrupted journal pages that held deferred records.
     pub(super) backlog_pages: u64,
+    /// Whether one of those pages is unreadable. Its file may later be reused, and is then set aside by recovery.
+    pub(super) has_unreadable_backlog_page: bool,
 }
 
 /// A page of a file, and the partitions whose batches it holds.
@@ -86,6 +89,8 @@ impl FaultAtlas {
         self.journals += u64::from(rot.part == CorruptionTarget::Journal);
         self.checkpoints += u64::from(rot.part == CorruptionTarget::Checkpoint);
         self.backlog_pages += u64::from(!place.deferred.is_empty());
+        self.has_unreadable_backlog_page |=
+            !place.deferred.is_empty() && rot.harm == PageCorruption::Unreadable;
         place.deferred.into_iter().for_each(|(segment, pages)| world.mark_corrupt(&segment, pages));
         self.suspects.extend(place.keys);
         Some(format!("page {} of {}", place.page, place.file))

@@ -125,7 +125,7 @@ impl Machine {
         self.story.damages_told += u64::from(told);
         // Recovery also moves a journal file aside if a block is unreadable, so disk errors can cause that without
         // injected corruption.
-        let may_keep = self.atlas.has_any() || erred;
+        let may_keep = self.atlas.has_any() || self.atlas.has_unreadable_backlog_page || erred;
         if found && !self.atlas.has_any() || told && !may_keep {
             return Err(format!("recovery takes a crash for damage: {report:?}"));
         }
