@@ -6,8 +6,8 @@ use base::io::Runtime;
 use base::{CoreId, NodeId};
 use cluster::peer::ProtocolVersions;
 use engine::node::{CoreMessage, SHARD_HEARTBEAT_INTERVAL};
-use wire::ErrorCode;
 use wire::create_topics::{Topic, TopicConfig};
+use wire::{ErrorCode, List, Message, Reader, fetch};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 
@@ -95,6 +95,44 @@ fn partitions_without_another_replica_keep_their_leader_and_its_other_shards_kee
             assert!(cluster.image_on(hung).topic(name).is_some(), "seed {seed}: {name}");
         }
     }
+}
+
+/// An empty response would keep a consumer at the fenced broker until its next periodic metadata refresh.
+#[test]
+fn other_shards_send_their_consumers_away_while_shard_0_hangs() {
+    let cluster = with_orders(unstarted(1));
+    let (hung, _) = hang(&cluster, CoreId(0), false);
+    let node = NodeId(id(hung));
+    let partitions = cluster.image_on(hung).topic("orders").expect("it was created").partitions.clone();
+    let spared =
+        partitions.iter().position(|state| state.leader == Some(node) && state.core_number(node).0 == 1);
+    let partition = spared.expect("core 1 leads one") as i32;
+
+    let broker = cluster.nodes[hung].as_ref().expect("it runs");
+    let fetch = || {
+        let mut connection = broker.connect(1);
+        cluster.universe.run_until(hung, async move {
+            let partitions =
+                [fetch::Partition { partition, partition_max_bytes: 1 << 20, ..Default::default() }];
+            let topics =
+                [fetch::Topic { topic: "orders", partitions: List::of(&partitions), ..Default::default() }];
+            let request =
+                fetch::Request { max_bytes: 1 << 20, topics: List::of(&topics), ..Default::default() };
+            let body = connection.call(12, &request).await.expect("a response");
+
+            let response = fetch::Response::decode(12, &mut Reader::new(&body)).expect("it parses");
+            let topic = response.responses.iter().next().expect("the topic");
+            topic.partitions.iter().next().expect("the partition").error_code
+        })
+    };
+    assert_eq!(fetch(), ErrorCode::None);
+
+    // In a real broker, the watchdog's thread makes these checks.
+    let mut detector = broker.cores[0].node.hung_shard_detector();
+    while detector.check().is_empty() {
+        cluster.universe.pass(SHARD_HEARTBEAT_INTERVAL);
+    }
+    assert_eq!(fetch(), ErrorCode::NotLeaderOrFollower);
 }
 
 #[test]

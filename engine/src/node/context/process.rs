@@ -122,10 +122,10 @@ impl Node {
         self.hosting_core(partition).unwrap_or_default()
     }
 
-    /// Returns the core that serves requests for a partition, unless another broker leads it or that core hangs.
+    /// Returns the core that serves requests for a partition, unless another broker leads it or that core is out of service.
     pub(crate) fn serving_core(&self, partition: &Partition) -> Option<CoreId> {
         let core = self.core_of(partition);
-        (self.leads(partition) && !self.heartbeats.is_hung(core)).then_some(core)
+        (self.leads(partition) && !self.is_out_of_service(core)).then_some(core)
     }
 
     pub(in crate::node) fn hosting_core(&self, partition: &Partition) -> Option<CoreId> {
@@ -189,10 +189,15 @@ impl Node {
         HungShardDetector::new(&self.heartbeats, self.settings.liveness.replica_lag_max)
     }
 
-    /// Whether this broker would not learn that other brokers have taken over its partitions.
     #[inline]
-    pub(in crate::node) fn is_cut_off(&self) -> bool {
-        self.is_isolated.load(Ordering::Relaxed) || self.has_lost_control_core()
+    pub(in crate::node) fn is_isolated(&self) -> bool {
+        self.is_isolated.load(Ordering::Relaxed)
+    }
+
+    /// Whether requests for the partitions of `core` must be refused, because that core or core 0 hangs.
+    #[inline]
+    pub(in crate::node) fn is_out_of_service(&self, core: CoreId) -> bool {
+        self.heartbeats.is_hung(core) || self.has_lost_control_core()
     }
 
     /// Whether core 0 hangs while other voters exist. They then fence this broker, which learns nothing of it.

@@ -149,12 +149,12 @@ impl<R: Runtime> ReplicaManager<R> {
     async fn check_due_partitions(self: &Rc<Self>, now: Instant) {
         let (mut proposals, mut short_logs) = (Vec::new(), Vec::new());
         let mut has_unreplicated_acks = false;
-        let is_cut_off = self.context.node.is_cut_off();
+        let is_isolated = self.context.node.is_isolated();
 
         for keys in self.take_due_partitions(now).chunks(PARTITIONS_PER_YIELD) {
             let work = self.context.begin_work();
             for &key in keys {
-                if is_cut_off && self.may_be_stale_leader(key) {
+                if is_isolated && self.may_be_stale_leader(key) {
                     self.purgatory.fail_delayed_produces(key, AckError::NotLeader);
                 }
 

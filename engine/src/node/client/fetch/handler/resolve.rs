@@ -198,7 +198,7 @@ fn resolve_partition<R: Runtime>(
 
     // A replica accepts no records from a leader that its metadata does not have yet.
     let is_served = successor.is_none()
-        && !core.node.heartbeats.is_hung(route.core)
+        && !core.node.is_out_of_service(route.core)
         && (route.is_leader || reader.supports_followers && route.has_replica);
     target.error = if core.node.holds_offline(target.key) {
         Some(ErrorCode::KafkaStorageError)

@@ -30,6 +30,6 @@ pub(crate) fn find_as_leader<'a, R: Runtime>(
     let found = find(catalog, topic, index)?;
     let leads = found.1.leader == Some(core.node.id)
         && !core.node.holds_offline(found.0)
-        && !core.node.heartbeats.is_hung(core.node.core_of(found.1));
+        && !core.node.is_out_of_service(core.node.core_of(found.1));
     if leads { Ok(found) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }

@@ -152,9 +152,9 @@ impl<R: Runtime> ProduceContext<'_, R> {
         let node = &self.core.node;
         let is_replaced =
             route.leader != Some(node.id) || node.successors.after(key, route.leader_epoch).is_some();
-        let is_cut_off = self.acks == -1 && route.needs_followers && node.is_cut_off();
+        let is_cut_off = self.acks == -1 && route.needs_followers && node.is_isolated();
 
-        if is_replaced || is_cut_off || node.heartbeats.is_hung(route.core) {
+        if is_replaced || is_cut_off || node.is_out_of_service(route.core) {
             Some(ErrorCode::NotLeaderOrFollower)
         } else if self.acks == -1 && !route.has_min_isr {
             Some(ErrorCode::NotEnoughReplicas)

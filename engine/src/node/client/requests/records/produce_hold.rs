@@ -132,13 +132,13 @@ fn awaits_stopped_replicas<R: Runtime>(core: &Core<R>, version: i16, request: &R
     })
 }
 
-/// A hold ends as soon as this broker knows that it no longer leads the partition, or that its core hangs.
+/// A hold ends as soon as this broker knows that it no longer leads the partition, or refuses it.
 fn is_held<R: Runtime>(core: &Core<R>, catalog: &Catalog, key: PartitionKey, held: &HeldPartitions) -> bool {
     let node = &core.node;
     let route = catalog.topic_by_id(key.topic).and_then(|entry| entry.route(node, key.index));
     route.is_some_and(|route| {
         route.leader == Some(node.id)
-            && !node.heartbeats.is_hung(route.core)
+            && !node.is_out_of_service(route.core)
             && held.contains(key, route.leader_epoch)
             && node.successors.after(key, route.leader_epoch).is_none()
     })
