@@ -10,6 +10,7 @@ use cluster::controller::is_in_maintenance;
 use cluster::flow::SlowdownCause;
 use engine::node::CloseReason;
 use metadata::Image;
+use metadata::config::LivenessSettings;
 use wire::ErrorCode;
 
 use super::load::{Load, LoadShape, closed_error};
@@ -38,6 +39,9 @@ pub(super) struct Monitor {
     /// Those of `slower_brokers` that a leader found far slower. They leave its ISRs even if none is marked as slow, which
     /// happens if there are several.
     far_slower: RefCell<BTreeSet<NodeId>>,
+    /// Those of `slower_brokers` that took half of the lag limit for one commit. A request can wait for two commits, so their
+    /// leaders can find them silent.
+    silent: RefCell<BTreeSet<NodeId>>,
     /// The last broker that was the active controller.
     controller: Cell<Option<NodeId>>,
     expects_election: Cell<bool>,
@@ -100,6 +104,15 @@ impl Monitor {
             }
         }
 
+        for &node in self.slower_brokers.borrow().iter() {
+            let mut shards = (0..).map_while(|index| brokers.core(node.0 as usize - 1, index));
+            if shards.any(|core| {
+                2 * core.shard.journal().oldest_frame_age() >= LivenessSettings::REPLICA_LAG_DEFAULT
+            }) {
+                self.silent.borrow_mut().insert(node);
+            }
+        }
+
         for (core, node) in cores() {
             if core.metadata.leads_quorum() {
                 self.controller.set(Some(node));
@@ -117,7 +130,9 @@ impl Monitor {
     }
 
     fn may_leave_isrs(&self, node: NodeId) -> bool {
-        self.hands_over(node) || self.far_slower.borrow().contains(&node)
+        self.hands_over(node)
+            || self.far_slower.borrow().contains(&node)
+            || self.silent.borrow().contains(&node)
     }
 
     fn check_loads(&self, brokers: &Brokers) {
