@@ -3,9 +3,10 @@
 
 use std::cmp::Reverse;
 
+use maud::{Markup, html};
 use serde_json::json;
 
-use super::html::{Html, Tone, age, badge, known, link, number, sum, text, tiles};
+use super::html::{Tone, age, badge, known, link, number, sum, text, tiles};
 use super::layout::{GROUPS, Page};
 use super::params::Params;
 use super::table::{LONG, SHORT, Table};
@@ -27,7 +28,7 @@ pub(super) fn table(
     params: &Params,
     page_rows: usize,
     is_shown: fn(&GroupReport) -> bool,
-) -> Html {
+) -> Markup {
     let mut groups: Vec<_> = cluster.groups().into_iter().collect();
     groups.retain(|(name, (_, group))| params.matches_search(name) && is_shown(group));
     groups.sort_by_key(|(_, (_, group))| Reverse((group.unknown > 0, group.lag)));
@@ -44,7 +45,7 @@ pub(super) fn table(
             known(group.age_ms.map(age)),
         ]
     });
-    Html::from_iter([omission_notice(cluster), rows])
+    html! { (omission_notice(cluster)) (rows) }
 }
 
 pub(super) fn detail(cluster: &ClusterStatus, params: &Params) -> Option<Page> {
@@ -69,7 +70,7 @@ pub(super) fn detail(cluster: &ClusterStatus, params: &Params) -> Option<Page> {
     })
 }
 
-fn members(params: &Params, group: &GroupReport) -> Html {
+fn members(params: &Params, group: &GroupReport) -> Markup {
     let assigned = if group.protocol == "streams" { "Active tasks" } else { "Partitions" };
     let columns = ["Member", "Client ID", "Host", assigned];
     Table { title: "Members", columns, text_columns: 3, page_rows: SHORT }.render(
@@ -86,7 +87,7 @@ fn members(params: &Params, group: &GroupReport) -> Html {
     )
 }
 
-fn offsets(params: &Params, group: &GroupReport) -> Html {
+fn offsets(params: &Params, group: &GroupReport) -> Markup {
     let mut offsets: Vec<_> =
         group.offsets.iter().flat_map(|(topic, all)| all.iter().map(move |offset| (topic, offset))).collect();
     offsets.sort_by_key(|(_, offset)| offset.lag.map(Reverse));
@@ -107,7 +108,7 @@ fn offsets(params: &Params, group: &GroupReport) -> Html {
     )
 }
 
-fn state_badge(group: &GroupReport) -> Html {
+fn state_badge(group: &GroupReport) -> Markup {
     let tone = match group.state.as_str() {
         "Stable" => Tone::Good,
         "Empty" => Tone::Plain,
@@ -116,10 +117,12 @@ fn state_badge(group: &GroupReport) -> Html {
     badge(tone, &group.state)
 }
 
-fn omission_notice(cluster: &ClusterStatus) -> Html {
-    if !cluster.reports.values().any(|report| report.omits_groups) {
-        return Html::default();
+fn omission_notice(cluster: &ClusterStatus) -> Markup {
+    html! {
+        @if cluster.reports.values().any(|report| report.omits_groups) {
+            p.banner.warn {
+                "Groups or offsets may be missing: a coordinator is loading or has too many to list."
+            }
+        }
     }
-    let message = "Groups or offsets may be missing: a coordinator is loading or has too many to list.";
-    Html(format!("<p class=\"banner warn\">{message}</p>\n"))
 }

@@ -1,24 +1,10 @@
-//! Markup fragments and number formats. Tables and pages accept only [`Html`], so plain text must pass through [`text`].
+//! Markup fragments and number formats.
 
-use std::fmt::{self, Display};
+use std::fmt::Display;
+
+use maud::{Markup, html};
 
 use super::params::encode;
-
-/// Markup in which all text is escaped.
-#[derive(Default)]
-pub(super) struct Html(pub(super) String);
-
-impl Display for Html {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl FromIterator<Html> for Html {
-    fn from_iter<I: IntoIterator<Item = Html>>(parts: I) -> Html {
-        Html(parts.into_iter().map(|part| part.0).collect())
-    }
-}
 
 /// The color of a status, worst first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -40,56 +26,58 @@ impl Tone {
     }
 }
 
-/// Escapes text for an element or a double-quoted attribute.
-pub(super) fn text(value: impl Display) -> Html {
-    Html(
-        value
-            .to_string()
-            .replace('&', "&amp;")
-            .replace('<', "&lt;")
-            .replace('>', "&gt;")
-            .replace('"', "&quot;"),
-    )
+/// Plain text as the content of a cell or a tile.
+pub(super) fn text(value: impl Display) -> Markup {
+    html! { (value) }
 }
 
 /// Links to the page of a topic or group.
-pub(super) fn link(page: &'static str, name: &str) -> Html {
-    let label = if name.trim().is_empty() { text(format!("{name:?}")) } else { text(name) };
-    Html(format!("<a href=\"{page}?name={}\">{label}</a>", encode(name)))
+pub(super) fn link(page: &'static str, name: &str) -> Markup {
+    let label = if name.trim().is_empty() { format!("{name:?}") } else { name.to_owned() };
+    html! { a href={ (page) "?name=" (encode(name)) } { (label) } }
 }
 
-pub(super) fn badge(tone: Tone, label: impl Display) -> Html {
-    Html(format!("<span class=\"badge {}\">{}</span>", tone.class(), text(label)))
+pub(super) fn badge(tone: Tone, label: &str) -> Markup {
+    html! { span.badge.(tone.class()) { (label) } }
 }
 
 /// A row of headline figures.
-pub(super) fn tiles<const N: usize>(figures: [(&'static str, Html); N]) -> Html {
-    let tiles = figures.map(|(label, value)| format!("<div><dt>{label}<dd>{value}</div>"));
-    Html(format!("<dl class=\"tiles\">{}</dl>\n", tiles.concat()))
+pub(super) fn tiles<const N: usize>(figures: [(&'static str, Markup); N]) -> Markup {
+    html! {
+        dl.tiles {
+            @for (label, value) in figures {
+                div { dt { (label) } dd { (value) } }
+            }
+        }
+    }
 }
 
 /// Shows a dash for an unknown value.
-pub(super) fn known(value: Option<Html>) -> Html {
+pub(super) fn known(value: Option<Markup>) -> Markup {
     value.unwrap_or_else(|| text("–"))
 }
 
 /// An integer with thousands separators.
-pub(super) fn number(value: impl Display) -> Html {
+pub(super) fn grouped(value: impl Display) -> String {
     let mut digits = value.to_string();
     let sign = usize::from(digits.starts_with('-'));
     for at in (sign + 1..digits.len().saturating_sub(2)).rev().step_by(3) {
         digits.insert(at, ',');
     }
-    text(digits)
+    digits
+}
+
+pub(super) fn number(value: impl Display) -> Markup {
+    text(grouped(value))
 }
 
 /// A sum, marked as a lower bound if some of its terms are unknown.
-pub(super) fn sum(value: impl Display, is_complete: bool) -> Html {
-    if is_complete { number(value) } else { Html(format!("≥ {}", number(value))) }
+pub(super) fn sum(value: impl Display, is_complete: bool) -> Markup {
+    html! { @if !is_complete { "≥ " } (number(value)) }
 }
 
 /// A size in decimal units.
-pub(super) fn bytes(size: u64) -> Html {
+pub(super) fn bytes(size: u64) -> Markup {
     const UNITS: [&str; 6] = ["B", "kB", "MB", "GB", "TB", "PB"];
     let (mut value, mut unit) = (size as f64, 0);
     while value >= 999.5 && unit + 1 < UNITS.len() {
@@ -100,7 +88,7 @@ pub(super) fn bytes(size: u64) -> Html {
     text(format!("{value:.digits$} {}", UNITS[unit]))
 }
 
-pub(super) fn age(ms: i64) -> Html {
+pub(super) fn age(ms: i64) -> Markup {
     text(match ms / 1000 {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ 120..7200 => format!("{} min", seconds / 60),

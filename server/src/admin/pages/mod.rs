@@ -3,7 +3,7 @@
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `html` | Escaped markup and number formats |
+//! | `html` | Markup fragments and number formats |
 //! | `params` | The query string |
 //! | `table` | Tables with paging |
 //! | `layout` | The frame of a page, and the charts |

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use base::NodeId;
 use cluster::controller::is_in_maintenance;
+use maud::{Markup, html};
 use metadata::Broker;
 
-use super::html::{Html, Tone, badge, bytes, known, number, text, tiles};
+use super::html::{Tone, badge, bytes, known, number, text, tiles};
 use super::layout::{OVERVIEW, Page};
 use super::params::Params;
 use super::problems::node_name;
@@ -29,7 +30,7 @@ pub(super) fn page(cluster: &ClusterStatus, params: &Params) -> Page {
     }
 }
 
-fn summary(cluster: &ClusterStatus) -> Html {
+fn summary(cluster: &ClusterStatus) -> Markup {
     let brokers = || cluster.image.brokers().filter(|(_, broker)| !broker.is_dedicated_controller());
     let online = brokers().filter(|(node, _)| cluster.image.is_live(*node)).count();
     let count = |health| cluster.count_partitions(health);
@@ -49,7 +50,7 @@ fn summary(cluster: &ClusterStatus) -> Html {
     ])
 }
 
-fn nodes(cluster: &ClusterStatus, params: &Params) -> Html {
+fn nodes(cluster: &ClusterStatus, params: &Params) -> Markup {
     let (leaders, shares) =
         (cluster.image.leads_by_core(), cluster.image.shares().collect::<BTreeMap<_, _>>());
     let mut nodes: Vec<_> = cluster.image.brokers().collect();
@@ -76,10 +77,9 @@ fn nodes(cluster: &ClusterStatus, params: &Params) -> Html {
                 badge(tone, status),
                 text(quorum_role(cluster, node)),
                 known(report.map(|report| text(&report.version))),
-                Html(format!(
-                    "<span title=\"By core: {by_core:?}\">{}</span>",
-                    number(by_core.iter().sum::<usize>())
-                )),
+                html! {
+                    span title=(format!("By core: {by_core:?}")) { (number(by_core.iter().sum::<usize>())) }
+                },
                 number(shares.get(&node).map_or(0, |share| share.replicas.values().sum::<usize>())),
                 known(report.map(|report| number(report.connections))),
                 known(report.map(|report| bytes(report.topics.values().map(|topic| topic.bytes).sum()))),
@@ -89,11 +89,11 @@ fn nodes(cluster: &ClusterStatus, params: &Params) -> Html {
     )
 }
 
-fn identity(node: NodeId, broker: &Broker) -> Html {
+fn identity(node: NodeId, broker: &Broker) -> Markup {
     let address = broker.endpoints.first().map(|at| format!("{}:{}", at.host, at.port));
     let rack = broker.rack.as_ref().map(|rack| format!("rack {rack}"));
     let details: Vec<String> = address.into_iter().chain(rack).collect();
-    Html(format!("{} <small>{}</small>", node_name(node, broker), text(details.join(" · "))))
+    html! { (node_name(node, broker)) " " small { (details.join(" · ")) } }
 }
 
 fn node_status(cluster: &ClusterStatus, node: NodeId) -> (Tone, &'static str) {

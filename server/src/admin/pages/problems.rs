@@ -2,30 +2,40 @@
 
 use base::NodeId;
 use cluster::controller::is_in_maintenance;
+use maud::{Markup, html};
 use metadata::Broker;
 
-use super::html::{Html, Tone, badge, number, text};
+use super::html::{Tone, badge, grouped};
 use crate::admin::status::cluster::{ClusterStatus, PartitionHealth};
 
 type Problem = (Tone, String);
 
 /// The list of problems. Pages other than the overview collapse it to a link, and show nothing for a healthy cluster.
-pub(super) fn banner(cluster: &ClusterStatus, is_overview: bool) -> Html {
+pub(super) fn banner(cluster: &ClusterStatus, is_overview: bool) -> Markup {
     let problems = find(cluster);
     let Some((tone, worst)) = problems.first() else {
-        let healthy = "<p class=\"banner good\"><strong>The cluster is healthy.</strong> All brokers are online and all replicas are in sync.</p>\n";
-        return Html(if is_overview { healthy.to_owned() } else { String::new() });
+        return html! {
+            @if is_overview {
+                p.banner.good {
+                    strong { "The cluster is healthy." }
+                    " All brokers are online and all replicas are in sync."
+                }
+            }
+        };
     };
-    let (class, count) = (tone.class(), problems.len());
+
+    let count = problems.len();
     let heading = format!("{count} problem{} in the cluster", if count == 1 { "" } else { "s" });
-    if !is_overview {
-        return Html(format!(
-            "<p class=\"banner {class}\"><a href=\"./\">{heading}</a>. {}</p>\n",
-            text(worst)
-        ));
+    html! {
+        @if is_overview {
+            div.banner.(tone.class()) {
+                strong { (heading) }
+                ul { @for (_, problem) in &problems { li { (problem) } } }
+            }
+        } @else {
+            p.banner.(tone.class()) { a href="./" { (heading) } ". " (worst) }
+        }
     }
-    let items: Html = problems.iter().map(|(_, problem)| Html(format!("<li>{}\n", text(problem)))).collect();
-    Html(format!("<div class=\"banner {class}\"><strong>{heading}</strong><ul>\n{items}</ul></div>\n"))
 }
 
 fn find(cluster: &ClusterStatus) -> Vec<Problem> {
@@ -44,7 +54,7 @@ fn find(cluster: &ClusterStatus) -> Vec<Problem> {
         match cluster.count_partitions(health) {
             0 => {}
             1 => problems.push((tone, format!("1 partition is {effect}."))),
-            count => problems.push((tone, format!("{} partitions are {effect}.", number(count)))),
+            count => problems.push((tone, format!("{} partitions are {effect}.", grouped(count)))),
         }
     }
     problems.sort_by_key(|(tone, _)| *tone);
@@ -77,7 +87,7 @@ pub(super) fn node_name(node: NodeId, broker: &Broker) -> String {
     format!("{} {}", if broker.is_dedicated_controller() { "Controller" } else { "Broker" }, node.0)
 }
 
-pub(super) fn health_badge(health: PartitionHealth) -> Html {
+pub(super) fn health_badge(health: PartitionHealth) -> Markup {
     match health {
         PartitionHealth::Offline => badge(Tone::Bad, "Offline"),
         PartitionHealth::UnderMinIsr => badge(Tone::Bad, "Below min ISR"),

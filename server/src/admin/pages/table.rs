@@ -1,7 +1,9 @@
 //! Tables with paging. Only the visible rows are rendered, so the size of a page does not depend on the size of the
 //! cluster.
 
-use super::html::{Html, number, text};
+use maud::{Markup, html};
+
+use super::html::number;
 use super::params::Params;
 
 /// The rows shown at a time in a page's main table (`LONG`) and in its other tables (`SHORT`).
@@ -18,7 +20,12 @@ pub(super) struct Table<const N: usize> {
 }
 
 impl<const N: usize> Table<N> {
-    pub(super) fn render<T>(&self, params: &Params, items: &[T], cells: impl Fn(&T) -> [Html; N]) -> Html {
+    pub(super) fn render<T>(
+        &self,
+        params: &Params,
+        items: &[T],
+        cells: impl Fn(&T) -> [Markup; N],
+    ) -> Markup {
         self.render_first(N, params, items, cells)
     }
 
@@ -28,48 +35,71 @@ impl<const N: usize> Table<N> {
         shown: usize,
         params: &Params,
         items: &[T],
-        cells: impl Fn(&T) -> [Html; N],
-    ) -> Html {
+        cells: impl Fn(&T) -> [Markup; N],
+    ) -> Markup {
         let id = self.title.to_lowercase().replace(' ', "-");
         let pages = items.len().div_ceil(self.page_rows).max(1);
         let page = params.get(&id).parse().unwrap_or(1).clamp(1, pages);
         let visible = items.iter().skip((page - 1) * self.page_rows).take(self.page_rows);
-        let rows: Html = visible.map(|item| self.row("td", &cells(item)[..shown])).collect();
-        let body = match items {
-            [] => "<p class=\"empty\">None</p>".to_owned(),
-            _ => format!(
-                "<table><thead>{}<tbody>\n{rows}</table>",
-                self.row("th", &self.columns.map(text)[..shown])
-            ),
-        };
-        let (title, count, pager) = (self.title, number(items.len()), pager(params, &id, page, pages));
-        Html(format!(
-            "<section id=\"{id}\"><header><h2>{title} <small>{count}</small></h2>{pager}</header>{body}</section>\n"
-        ))
+
+        html! {
+            section id=(id) {
+                header {
+                    h2 { (self.title) " " small { (number(items.len())) } }
+                    @if pages > 1 { (pager(params, &id, page, pages)) }
+                }
+                @if items.is_empty() {
+                    p.empty { "None" }
+                } @else {
+                    table {
+                        thead { (self.headings(shown)) }
+                        tbody { @for item in visible { (self.row(&cells(item)[..shown])) } }
+                    }
+                }
+            }
+        }
+    }
+
+    fn headings(&self, shown: usize) -> Markup {
+        html! {
+            tr {
+                @for (index, label) in self.columns[..shown].iter().enumerate() {
+                    th class=[self.class(index)] data-label=(label) { (label) }
+                }
+            }
+        }
     }
 
     /// Renders one row. On a phone, the row becomes a card in which each cell shows its `data-label`.
-    fn row(&self, tag: &str, cells: &[Html]) -> Html {
-        let cells = cells.iter().zip(self.columns).enumerate().map(|(index, (cell, label))| {
-            let class = if index < self.text_columns { "" } else { " class=\"num\"" };
-            Html(format!("<{tag}{class} data-label=\"{label}\">{cell}</{tag}>"))
-        });
-        Html(format!("<tr>{}\n", cells.collect::<Html>()))
+    fn row(&self, cells: &[Markup]) -> Markup {
+        html! {
+            tr {
+                @for (index, cell) in cells.iter().enumerate() {
+                    td class=[self.class(index)] data-label=(self.columns[index]) { (cell) }
+                }
+            }
+        }
+    }
+
+    fn class(&self, column: usize) -> Option<&'static str> {
+        (column >= self.text_columns).then_some("num")
     }
 }
 
-fn pager(params: &Params, id: &str, page: usize, pages: usize) -> Html {
-    if pages == 1 {
-        return Html::default();
-    }
+fn pager(params: &Params, id: &str, page: usize, pages: usize) -> Markup {
     let mut targets = vec![1, page.saturating_sub(10), page - 1, page, page + 1, page + 10, pages];
     targets.retain(|target| (1..=pages).contains(target));
     targets.dedup();
-    let links = targets.into_iter().map(|target| {
-        let current = if target == page { " aria-current=\"page\"" } else { "" };
-        Html(format!("<a href=\"{}#{id}\"{current}>{target}</a>", text(params.with(id, &target.to_string()))))
-    });
-    Html(format!("<nav class=\"pager\">Page {}</nav>", links.collect::<Html>()))
+
+    html! {
+        nav.pager {
+            "Page "
+            @for target in targets {
+                @let query = params.with(id, &target.to_string());
+                a href={ (query) "#" (id) } aria-current=[(target == page).then_some("page")] { (target) }
+            }
+        }
+    }
 }
 
 #[cfg(test)]
@@ -81,10 +111,11 @@ mod tests {
         let table = Table { title: "Rows", columns: ["Row"], text_columns: 1, page_rows: LONG };
         let items: Vec<usize> = (0..10_000).collect();
         for (page, first) in [("", 0), ("0", 0), ("-1", 0), ("2", 50), ("999999", 9950)] {
-            let html =
-                table.render(&Params::parse(&format!("name=t&rows={page}")), &items, |item| [text(item)]).0;
+            let html = table
+                .render(&Params::parse(&format!("name=t&rows={page}")), &items, |item| [html! { (item) }])
+                .0;
             assert_eq!(html.matches("<td").count(), LONG);
-            assert!(html.contains(&format!("<tbody>\n<tr><td data-label=\"Row\">{first}<")), "{html}");
+            assert!(html.contains(&format!("<tbody><tr><td data-label=\"Row\">{first}<")), "{html}");
             assert!(html.contains("href=\"?name=t&amp;rows=200#rows\""), "{html}");
         }
     }

@@ -1,9 +1,10 @@
 //! The topic list and the page of one topic. Unhealthy topics and partitions come first.
 
 use base::NodeId;
+use maud::{Markup, html};
 
 use super::groups;
-use super::html::{Html, age, bytes, known, link, number, sum, text, tiles};
+use super::html::{age, bytes, known, link, number, sum, text, tiles};
 use super::layout::{Page, TOPICS};
 use super::params::Params;
 use super::problems::health_badge;
@@ -20,7 +21,7 @@ pub(super) fn list(cluster: &ClusterStatus, params: &Params) -> Page {
     }
 }
 
-pub(super) fn table(cluster: &ClusterStatus, params: &Params, page_rows: usize) -> Html {
+pub(super) fn table(cluster: &ClusterStatus, params: &Params, page_rows: usize) -> Markup {
     let mut topics: Vec<&TopicView> =
         cluster.topics.iter().filter(|view| params.matches_search(&view.topic.name)).collect();
     topics.sort_by_cached_key(|&view| (view.worst_health(), view.is_internal, &view.topic.name));
@@ -75,7 +76,7 @@ pub(super) fn detail(cluster: &ClusterStatus, params: &Params) -> Option<Page> {
             ("Size in bucket", bytes(totals.remote_bytes)),
             ("Upload lag", upload_lag(totals.upload_lag_bytes, totals.upload_lag_seconds)),
         ]);
-        summary.0.push_str(&remote.0);
+        summary = html! { (summary) (remote) };
         tables.push(tiers(cluster, params, view));
     }
     tables.push(settings(params, view));
@@ -89,7 +90,7 @@ pub(super) fn detail(cluster: &ClusterStatus, params: &Params) -> Option<Page> {
     })
 }
 
-fn partitions(cluster: &ClusterStatus, params: &Params, view: &TopicView) -> Html {
+fn partitions(cluster: &ClusterStatus, params: &Params, view: &TopicView) -> Markup {
     let mut partitions: Vec<_> = view.topic.keyed().collect();
     partitions.sort_by_key(|(_, state)| view.health_of(state));
     let columns =
@@ -114,7 +115,7 @@ fn partitions(cluster: &ClusterStatus, params: &Params, view: &TopicView) -> Htm
     )
 }
 
-fn tiers(cluster: &ClusterStatus, params: &Params, view: &TopicView) -> Html {
+fn tiers(cluster: &ClusterStatus, params: &Params, view: &TopicView) -> Markup {
     let partitions: Vec<_> = view.topic.keyed().collect();
     let columns = ["Partition", "Offsets in bucket", "Size in bucket", "Local start offset", "Upload lag"];
     Table { title: "Tiers", columns, text_columns: 1, page_rows: LONG }.render(
@@ -133,28 +134,31 @@ fn tiers(cluster: &ClusterStatus, params: &Params, view: &TopicView) -> Html {
     )
 }
 
-fn offset_range(offsets: Option<(i64, i64)>) -> Html {
-    offsets
-        .map_or_else(|| text("None"), |(first, last)| Html(format!("{} to {}", number(first), number(last))))
+fn offset_range(offsets: Option<(i64, i64)>) -> Markup {
+    offsets.map_or_else(|| text("None"), |(first, last)| html! { (number(first)) " to " (number(last)) })
 }
 
-fn upload_lag(size: u64, seconds: u64) -> Html {
+fn upload_lag(size: u64, seconds: u64) -> Markup {
     let ms = i64::try_from(seconds.saturating_mul(1000)).unwrap_or(i64::MAX);
-    if size == 0 { text("None") } else { Html(format!("{}, {}", bytes(size), age(ms))) }
+    if size == 0 {
+        text("None")
+    } else {
+        html! { (bytes(size)) ", " (age(ms)) }
+    }
 }
 
-fn settings(params: &Params, view: &TopicView) -> Html {
+fn settings(params: &Params, view: &TopicView) -> Markup {
     let table =
         Table { title: "Setting overrides", columns: ["Setting", "Value"], text_columns: 2, page_rows: LONG };
     let settings: Vec<_> = view.topic.configs.iter().collect();
     table.render(params, &settings, |(name, value)| [text(name), text(value)])
 }
 
-fn replication_factor(view: &TopicView) -> Html {
+fn replication_factor(view: &TopicView) -> Markup {
     known(view.topic.partitions.first().map(|state| number(state.replication_factor())))
 }
 
-fn node_list(nodes: &[NodeId]) -> Html {
+fn node_list(nodes: &[NodeId]) -> Markup {
     let ids: Vec<String> = nodes.iter().map(|node| node.0.to_string()).collect();
     if ids.is_empty() { text("None") } else { text(ids.join(", ")) }
 }
