@@ -202,13 +202,14 @@ impl RunReport {
         if self.share_groups.is_some() { "accepted unchanged" } else { "read back in order and unchanged" }
     }
 
-    /// Labels the formatted count of reordered records. Share groups promise no order.
+    /// Whether the data check covers the order of records. Share groups promise no order.
+    pub(super) fn checks_order(&self) -> bool {
+        self.share_groups.is_none()
+    }
+
+    /// Labels the formatted count of reordered records.
     pub(super) fn order_result(&self, count: &str) -> String {
-        if self.share_groups.is_some() {
-            "order not checked".to_string()
-        } else {
-            format!("{count} reordered")
-        }
+        if self.checks_order() { format!("{count} reordered") } else { "order not checked".to_string() }
     }
 
     /// Why the report is partial; `None` if it is complete.

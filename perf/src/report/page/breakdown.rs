@@ -1,15 +1,17 @@
 //! Load and latency per broker, and the slowest partitions.
 
+use maud::{Markup, html};
+
 use super::html::figure;
-use super::table::{number, table, text, titled};
+use super::table::{TableCell, cell, clipped, number, numeric, table, titled};
 use crate::report::json::RunReport;
 use crate::report::tail::BrokerLoad;
 use crate::report::units;
 
 /// Renders the section on load per broker. It is empty with a single broker, whose figures are those of the run.
-pub(super) fn brokers(document: &RunReport) -> String {
+pub(super) fn brokers(document: &RunReport) -> Markup {
     if document.per_broker.len() < 2 {
-        return String::new();
+        return Markup::default();
     }
     let produces = document.throughput.records > 0 || document.produce.response_us.is_some();
     let lead = if produces {
@@ -20,13 +22,11 @@ pub(super) fn brokers(document: &RunReport) -> String {
     let headings = ["records", "records/s", "MB/s", "p50", "p90", "p99", "p99.9", "max"];
     let rows =
         document.per_broker.iter().enumerate().map(|(index, broker)| broker_row(index, broker, produces));
-    format!(
-        "<section>\n<h2>Latency per broker</h2>\n<p class=\"lead\">{lead}</p>\n{}</section>\n",
-        table(&["broker"], &headings, rows)
-    )
+
+    html! { section { h2 { "Latency per broker" } p.lead { (lead) } (table(&["broker"], &headings, rows)) } }
 }
 
-fn broker_row(index: usize, broker: &BrokerLoad, produces: bool) -> String {
+fn broker_row(index: usize, broker: &BrokerLoad, produces: bool) -> Vec<TableCell> {
     let (rates_key, rates, latency_key, figures) = if produces {
         ("throughput", Some(broker.throughput), "produce.response_us", broker.produce.response_us)
     } else {
@@ -44,33 +44,41 @@ fn broker_row(index: usize, broker: &BrokerLoad, produces: bool) -> String {
     let values = figures.map(|us| [us.p50, us.p90, us.p99, us.p999, Some(us.max)]).unwrap_or_default();
     let names = ["p50", "p90", "p99", "p999", "max"].into_iter();
     let latencies = names.zip(values).map(|(name, us)| Some(latency(&key(latency_key, name), us?)));
-    let cells: String = load.into_iter().chain(latencies).map(number).collect();
-    format!("{}{cells}", titled(&format!("broker {}", broker.id), &broker.address))
+
+    let mut cells = vec![titled(&format!("broker {}", broker.id), &broker.address)];
+    cells.extend(load.into_iter().chain(latencies).map(number));
+    cells
 }
 
 /// Renders the section on the slowest partitions. It is empty unless several partitions have samples.
-pub(super) fn partitions(document: &RunReport) -> String {
+pub(super) fn partitions(document: &RunReport) -> Markup {
     let Some(all) = document.produce.response_us.filter(|_| document.slowest_partitions.len() > 1) else {
-        return String::new();
+        return Markup::default();
     };
+
     let rows = document.slowest_partitions.iter().enumerate().map(|(index, slow)| {
         let key = |name: &str| format!("slowest_partitions.{index}.{name}");
-        let cells = [
-            slow.broker.to_string(),
-            figure(&key("samples"), slow.samples, &units::grouped(slow.samples)),
-            latency(&key("mean_us"), slow.mean_us),
-            latency(&key("max_us"), slow.max_us),
-        ];
-        format!("<td>{}-{}</td>{}", text(&slow.topic), slow.partition, cells.map(Some).map(number).concat())
+        vec![
+            cell(format!("{}-{}", clipped(&slow.topic), slow.partition)),
+            numeric(slow.broker),
+            numeric(figure(&key("samples"), slow.samples, &units::grouped(slow.samples))),
+            numeric(latency(&key("mean_us"), slow.mean_us)),
+            numeric(latency(&key("max_us"), slow.max_us)),
+        ]
     });
-    format!(
-        "<section>\n<h2>Slowest partitions</h2>\n<p class=\"lead\">Ranked by mean response time, which is {} over all \
-         partitions. The broker is the leader when the slowest record was scheduled.</p>\n{}</section>\n",
-        latency("produce.response_us.mean", all.mean),
-        table(&["partition"], &["broker", "samples", "mean", "max"], rows)
-    )
+
+    html! {
+        section {
+            h2 { "Slowest partitions" }
+            p.lead {
+                "Ranked by mean response time, which is " (latency("produce.response_us.mean", all.mean))
+                " over all partitions. The broker is the leader when the slowest record was scheduled."
+            }
+            (table(&["partition"], &["broker", "samples", "mean", "max"], rows))
+        }
+    }
 }
 
-fn latency(key: &str, us: f64) -> String {
+fn latency(key: &str, us: f64) -> Markup {
     figure(key, us, &units::with_unit(us, "us"))
 }

@@ -1,12 +1,12 @@
 //! Draws broker events below a time chart, with one row per kind of event. Each second with events gets a bar whose
 //! intensity shows their count. Rare kinds are also drawn as thin lines through the chart.
 
-use std::fmt::Write;
+use maud::{Markup, html};
 
 use super::axis::Scale;
 use super::events;
-use super::frame::{Band, LEFT, RIGHT};
-use super::html::{escaped, place};
+use super::frame::{self, Band, LEFT, RIGHT};
+use super::html::place;
 use crate::report::events::TimelineEvent;
 use crate::report::stages::{BrokerEvent, BrokerEventKind};
 use crate::report::units;
@@ -33,9 +33,11 @@ impl Marks<'_> {
         height(self.background) + events::height(self.events)
     }
 
-    pub(super) fn draw(self, out: &mut String, across: Scale, band: Band) {
-        draw(out, self.background, across, band, events::height(self.events));
-        events::draw(out, self.events, across, band);
+    pub(super) fn draw(self, across: Scale, band: Band) -> Markup {
+        html! {
+            (draw_rows(self.background, across, band, events::height(self.events)))
+            (events::draw(self.events, across, band))
+        }
     }
 }
 
@@ -53,42 +55,38 @@ fn height(marks: &[BrokerEvent]) -> f64 {
 }
 
 /// Draws the event rows `offset` below the time axis, and the lines through the plot area.
-fn draw(out: &mut String, marks: &[BrokerEvent], across: Scale, band: Band, offset: f64) {
-    for (row, kind) in kinds(marks).enumerate() {
-        let of = || marks.iter().filter(|mark| mark.kind == kind);
-        let class = if kind == BrokerEventKind::SlowFlush { "slow" } else { "work" };
-        let most = of().map(|mark| mark.count).max().unwrap_or(1) as f64;
-        let middle = band.bottom + BELOW + offset + row as f64 * ROW + ROW / 2.0;
-        let _ = write!(out, r#"<path class="grid" d="M{LEFT} {0}H{RIGHT}"/>"#, place(middle));
-        let few = of().count() <= LINES_MAX;
-        for mark in of() {
-            let start = across.at(mark.start_s).clamp(LEFT, RIGHT);
-            let end = across.at(mark.start_s + mark.length_s).clamp(LEFT, RIGHT);
-            if few {
-                let x = place((start + end) / 2.0);
-                let (top, bottom) = (place(band.top), place(band.bottom));
-                let _ = write!(out, r#"<path class="when {class}" d="M{x} {top}V{bottom}"/>"#);
-            }
-            let strength = 0.35 + 0.65 * (mark.count as f64 / most).sqrt();
-            let (wide, text) = ((end - start - 1.0).max(WIDTH_MIN), escaped(kind.word()));
-            let _ = write!(
-                out,
-                r#"<rect class="mark {class}" x="{}" y="{}" width="{}" height="{BAR}" rx="2" opacity="{strength:.2}"><title>{} × {text}</title></rect>"#,
-                place(start),
-                place(middle - BAR / 2.0),
-                place(wide),
-                units::grouped(mark.count)
-            );
+fn draw_rows(marks: &[BrokerEvent], across: Scale, band: Band, offset: f64) -> Markup {
+    html! {
+        @for (row, kind) in kinds(marks).enumerate() {
+            (draw_row(marks, kind, across, band, band.bottom + BELOW + offset + row as f64 * ROW + ROW / 2.0))
         }
-        let sum: u64 = of().map(|mark| mark.count).sum();
-        let _ = write!(
-            out,
-            r#"<text class="tick side" x="{}" y="{}" dy=".34em">{} · {}</text>"#,
-            RIGHT + 10.0,
-            place(middle),
-            escaped(kind.word()),
-            units::grouped(sum)
-        );
+    }
+}
+
+/// Draws the events of one kind in the row whose middle is at `y`.
+fn draw_row(marks: &[BrokerEvent], kind: BrokerEventKind, across: Scale, band: Band, y: f64) -> Markup {
+    let marks: Vec<_> = marks.iter().filter(|mark| mark.kind == kind).collect();
+    let class = if kind == BrokerEventKind::SlowFlush { "slow" } else { "work" };
+    let most = marks.iter().map(|mark| mark.count).max().unwrap_or(1) as f64;
+    let sum: u64 = marks.iter().map(|mark| mark.count).sum();
+
+    html! {
+        (frame::horizontal("grid", y))
+        @for mark in &marks {
+            @let start = across.at(mark.start_s).clamp(LEFT, RIGHT);
+            @let end = across.at(mark.start_s + mark.length_s).clamp(LEFT, RIGHT);
+            @let strength = 0.35 + 0.65 * (mark.count as f64 / most).sqrt();
+            @if marks.len() <= LINES_MAX {
+                (frame::vertical(&format!("when {class}"), (start + end) / 2.0, band))
+            }
+            rect.mark.(class) x=(place(start)) y=(place(y - BAR / 2.0))
+                width=(place((end - start - 1.0).max(WIDTH_MIN))) height=(BAR) rx="2"
+                opacity=(format!("{strength:.2}"))
+            {
+                title { (units::grouped(mark.count)) " × " (kind.word()) }
+            }
+        }
+        (frame::label("tick side", RIGHT + 10.0, y, &format!("{} · {}", kind.word(), units::grouped(sum))))
     }
 }
 
@@ -103,14 +101,8 @@ mod tests {
         let mut marks: Vec<BrokerEvent> =
             (0..30).map(|second| mark(BrokerEventKind::SegmentRolled, second)).collect();
         marks.push(mark(BrokerEventKind::SlowFlush, 7));
-        let mut out = String::new();
-        draw(
-            &mut out,
-            &marks,
-            Scale::linear((0.0, 30.0), (LEFT, RIGHT)),
-            Band { top: 10.0, bottom: 90.0 },
-            0.0,
-        );
+        let across = Scale::linear((0.0, 30.0), (LEFT, RIGHT));
+        let out = draw_rows(&marks, across, Band { top: 10.0, bottom: 90.0 }, 0.0).0;
         assert_eq!((out.matches("<rect").count(), out.matches("<text").count()), (31, 2));
         assert_eq!(out.matches("class=\"when slow\"").count(), 1, "a line where it is rare");
         assert_eq!(out.matches("class=\"when work\"").count(), 0, "none where it is everywhere");

@@ -1,12 +1,9 @@
 //! Bounds the size of the pages that show many rates.
 
-use super::stacked::labelled;
+use maud::{Markup, html};
 
 /// The size limit of a capacity page. It is large because the charts of each rate take about 100 KB.
 pub(super) const RATE_PAGE_BYTES_MAX: usize = 12_000_000;
-
-const OMITTED: &str =
-    "<p class=\"lead below\">Omitted to limit the size of this page. Compare fewer systems.</p>";
 
 /// The bytes that remain for the optional parts of a page.
 pub(super) struct ByteBudget {
@@ -21,10 +18,14 @@ impl ByteBudget {
 
     /// Renders an optional part of the page and deducts its size from the budget. Returns a note instead if it does
     /// not fit.
-    pub(super) fn spend(&mut self, render: impl FnOnce() -> String) -> String {
-        let Some(left) = self.left else { return OMITTED.to_string() };
-        let html = render();
-        self.left = left.checked_sub(labelled(&html).len());
-        if self.left.is_some() { html } else { OMITTED.to_string() }
+    pub(super) fn spend(&mut self, render: impl FnOnce() -> Markup) -> Markup {
+        if let Some(left) = self.left {
+            let part = render();
+            self.left = left.checked_sub(part.0.len());
+            if self.left.is_some() {
+                return part;
+            }
+        }
+        html! { p.lead.below { "Omitted to limit the size of this page. Compare fewer systems." } }
     }
 }

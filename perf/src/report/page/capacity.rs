@@ -1,17 +1,18 @@
 //! Adapts searches and curves, of one system or of several, to the comparison page.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::path::Path;
 
+use maud::{Markup, html};
+
 use super::budget::{ByteBudget, RATE_PAGE_BYTES_MAX};
-use super::html::{address, figure};
+use super::html::{address, concat, figure};
 use super::layout::{ComparisonPage, common_load, distinct, each_once, paragraph};
 use super::line_chart::{ChartLine, ChartPoint, HorizontalAxis, LineChart};
 use super::listing::{approximations, run_link};
 use super::overlay_chart::{classes, elided, key, name_cell};
 use super::rate_table::{self, RateRow, latency_figure};
-use super::table::{self, number, text};
+use super::table::{self, clipped, number};
 use super::{facts, rate_histograms, shell, variants};
 use crate::compare::capacity::CapacityDocument;
 use crate::compare::overlay::source_id;
@@ -22,8 +23,8 @@ use crate::report::{calendar, identity, units};
 
 /// The bytes of the page's size limit that are reserved for the summary and notes, with up to 64 systems.
 const RESERVED_BYTES: usize = 4_000_000;
-const MARKERS: &str =
-    "◉ highest sustainable rate &ensp; ●&nbsp;passed &ensp; ✕&nbsp;failed &ensp; ○&nbsp;not&nbsp;assessed";
+const MARKERS: &str = "◉ highest sustainable rate \u{2002} ●\u{a0}passed \u{2002} ✕\u{a0}failed \u{2002} \
+    ○\u{a0}not\u{a0}assessed";
 
 /// One system's search or curve.
 struct RateSeries<'a> {
@@ -91,8 +92,8 @@ pub fn curve_in(document: &CurveDocument, dir: &Path) -> String {
         RateStatus::Failed => ("bad", "NO SUSTAINABLE RATE"),
         RateStatus::NotAssessed => ("warn", "NOT ASSESSED"),
     });
-    page.details
-        .push(("Machine and data", facts::machine_card(&document.machine) + &facts::file("curve.json")));
+    let machine = html! { (facts::machine_card(&document.machine)) (facts::file("curve.json")) };
+    page.details.push(("Machine and data", machine));
     page.html()
 }
 
@@ -146,14 +147,14 @@ fn parts<'a>(
                 .min(point.achieved_records_per_s),
         )
     };
+    let rates = |(index, one): (usize, &RateSeries<'_>)| tested_rates(index, one, main, here);
     let efficiency = || {
-        chart("records/s produced and consumed", "records/s", lines(series, here, delivered), Vec::new())
-            + &chart(
-                "broker CPU seconds per GB",
-                "s/GB",
-                lines(series, here, |point| point.cpu_seconds_per_gb),
-                Vec::new(),
-            )
+        let rate = lines(series, here, delivered);
+        let cpu = lines(series, here, |point| point.cpu_seconds_per_gb);
+        html! {
+            (chart("records/s produced and consumed", "records/s", rate, Vec::new()))
+            (chart("broker CPU seconds per GB", "s/GB", cpu, Vec::new()))
+        }
     };
 
     ComparisonPage {
@@ -165,11 +166,11 @@ fn parts<'a>(
         load: load.map_or_else(|| common_load(&[]), |load| format!("The rate varies. Deciding run: {load}")),
         result: result(series),
         chart: latency(series, PointLatency::Response, main, here, budget),
-        table: summary(series, main) + &approximations(&approximated),
+        table: html! { (summary(series, main)) (approximations(&approximated)) },
         badge: None,
         caveats: Vec::new(),
         details: vec![
-            ("Tested rates", budget.spend(|| tested_rates(series, main, here))),
+            ("Tested rates", budget.spend(|| concat(series.iter().enumerate().map(rates)))),
             ("End-to-end latency", latency(series, PointLatency::EndToEnd, main, here, budget)),
             ("Throughput and broker CPU", budget.spend(efficiency)),
         ],
@@ -200,28 +201,15 @@ fn result(series: &[RateSeries<'_>]) -> String {
     }
 }
 
-fn summary(series: &[RateSeries<'_>], main: Percentile) -> String {
+fn summary(series: &[RateSeries<'_>], main: Percentile) -> Markup {
     let rows = series.iter().enumerate().map(|(index, one)| {
-        let found = &one.sweep.sustainable;
-        let rate =
-            |name: &str, rate: f64| figure(&format!("{}sustainable.{name}", one.key), rate, &rate_text(rate));
-        let highest = (one.sweep.status() == RateStatus::Passed).then(|| {
-            let range = found.range.high.map_or_else(
-                || found.range.text(),
-                |high| format!("{} to {}", rate("range.low", found.range.low), rate("range.high", high)),
-            );
-            format!("{}<small>{range}</small>", rate("records_per_s", found.records_per_s))
-        });
+        let limit = variants::limit_cell(one.deciding.iter(), series.len());
         let figures =
             one.shown.map(|at| figures(&format!("{}points.{at}", one.key), &one.sweep.points[at], main));
-        let figures = figures.unwrap_or_default().map(number).concat();
-        [
-            name_cell(index, one.name),
-            variants::limit_cell(one.deciding.iter(), series.len()),
-            number(highest),
-            figures,
-        ]
-        .concat()
+
+        let mut cells = vec![name_cell(index, one.name), limit, number(sustainable_rate(one))];
+        cells.extend(figures.unwrap_or_default().map(number));
+        cells
     });
 
     let [produce, end_to_end] = PointLatency::ALL.map(|latency| format!("{} {main}", latency.word()));
@@ -232,17 +220,40 @@ fn summary(series: &[RateSeries<'_>], main: Percentile) -> String {
     )
 }
 
+/// The highest sustainable rate and its range, if a rate passed.
+fn sustainable_rate(series: &RateSeries<'_>) -> Option<Markup> {
+    if series.sweep.status() != RateStatus::Passed {
+        return None;
+    }
+
+    let found = &series.sweep.sustainable;
+    let rate =
+        |name: &str, rate: f64| figure(&format!("{}sustainable.{name}", series.key), rate, &rate_text(rate));
+    Some(html! {
+        (rate("records_per_s", found.records_per_s))
+        small {
+            @if let Some(high) = found.range.high {
+                (rate("range.low", found.range.low)) " to " (rate("range.high", high))
+            } @else {
+                (found.range.text())
+            }
+        }
+    })
+}
+
 /// A point's rate, latencies and CPU cost, with their spread over its trials.
-fn figures(key: &str, point: &CurvePoint, main: Percentile) -> [Option<String>; 4] {
+fn figures(key: &str, point: &CurvePoint, main: Percentile) -> [Option<Markup>; 4] {
     let [produce, end_to_end] = PointLatency::ALL.map(|latency| {
         let spread = rate_table::spread(point.spread(|trial| trial.latency_us(latency, main)), "us");
-        latency_figure(key, point, latency, main).map(|html| html + &spread)
+        latency_figure(key, point, latency, main).map(|value| html! { (value) (spread) })
     });
     let cpu = point.cpu_seconds_per_gb.map(|cpu| {
-        figure(&format!("{key}.cpu_seconds_per_gb"), cpu, &units::with_unit(cpu, "s/GB"))
-            + &rate_table::spread(point.spread(|trial| trial.cpu_seconds_per_gb), "s/GB")
+        html! {
+            (figure(&format!("{key}.cpu_seconds_per_gb"), cpu, &units::with_unit(cpu, "s/GB")))
+            (rate_table::spread(point.spread(|trial| trial.cpu_seconds_per_gb), "s/GB"))
+        }
     });
-    [Some(rate_text(point.records_per_s)), produce, end_to_end, cpu]
+    [Some(html! { (rate_text(point.records_per_s)) }), produce, end_to_end, cpu]
 }
 
 fn lines(
@@ -257,7 +268,7 @@ fn lines(
         .collect()
 }
 
-fn chart(title: &str, unit: &str, lines: Vec<ChartLine>, limits: Vec<(f64, String)>) -> String {
+fn chart(title: &str, unit: &str, lines: Vec<ChartLine>, limits: Vec<(f64, String)>) -> Markup {
     let axis = HorizontalAxis { title: "planned records/s", values: Vec::new() };
     LineChart { title, unit, axis: &axis, lines, limits }.figure(400.0, MARKERS)
 }
@@ -269,7 +280,7 @@ fn latency(
     main: Percentile,
     here: &Path,
     budget: &mut ByteBudget,
-) -> String {
+) -> Markup {
     let (word, percentiles) =
         (latency.word(), rate_table::plotted_percentiles(series.iter().map(|one| one.sweep)));
     let limits = |only: Option<Percentile>| -> Vec<(f64, String)> {
@@ -293,49 +304,53 @@ fn latency(
         charts.insert(percentile, budget.spend(|| chart(&title, "us", lines, limits(Some(percentile)))));
     }
 
-    let (mut tabs, mut panels) = (String::new(), String::new());
-    for (percentile, html) in charts.iter().filter(|(_, html)| !html.is_empty()) {
-        let (class, checked) = (percentile.key(), if *percentile == main { " checked" } else { "" });
-        let _ = write!(
-            tabs,
-            "<label><input type=\"radio\" name=\"{word}\" value=\"{class}\"{checked}>{percentile}</label>"
-        );
-        let _ = writeln!(
-            panels,
-            "<style>.tabs:has([value={class}]:checked) ~ .{class} {{ --panel: block; }}</style><div class=\"panel {class}\">{html}</div>"
-        );
-    }
-    if tabs.is_empty() { tabs } else { format!("<div><div class=\"tabs\">{tabs}</div>\n{panels}</div>") }
+    charts.retain(|_, chart| !chart.0.is_empty());
+    if charts.is_empty() { Markup::default() } else { tabs(word, &charts, main) }
 }
 
-fn tested_rates(series: &[RateSeries<'_>], main: Percentile, here: &Path) -> String {
-    let mut out = String::new();
-    for (index, RateSeries { name, sweep, dir, key: prefix, deciding, .. }) in series.iter().enumerate() {
-        let setup = [
-            identity::target(&sweep.broker),
-            sweep.durability.displayed().to_string(),
-            format!("{} by ringlog {}", calendar::utc(sweep.started_unix_ms), sweep.tool_version),
-        ];
-        let _ = writeln!(
-            out,
-            "<h3 class=\"{}\">{}</h3><p class=\"sub\">{}</p>",
-            classes(index),
-            key(index, name),
-            text(&setup.join(" · "))
-        );
-        out.extend(deciding.iter().map(|run| paragraph(&format!("Deciding run: {}", shell::load_line(run)))));
-        out += &paragraph(&[sweep.limits(), vec![sweep.deciding_trials()]].concat().join(" · "));
-        if let Some(most) = sweep.max_records_per_s {
-            let most = figure(&format!("{prefix}max_records_per_s"), most, &rate_text(most));
-            let _ = writeln!(out, "<p class=\"lead\">A closed loop reached {most} records/s.</p>");
+/// Shows one of `charts` at a time, `main` at first. `name` sets the tabs apart from others on the page.
+fn tabs(name: &str, charts: &BTreeMap<Percentile, Markup>, main: Percentile) -> Markup {
+    html! {
+        div {
+            div.tabs {
+                @for percentile in charts.keys() {
+                    label {
+                        input type="radio" name=(name) value=(percentile.key()) checked[*percentile == main];
+                        (percentile)
+                    }
+                }
+            }
+            @for (percentile, chart) in charts {
+                @let class = percentile.key();
+                style { ".tabs:has([value=" (class) "]:checked) ~ ." (class) " { --panel: block; }" }
+                div.panel.(class) { (chart) }
+            }
         }
-
-        let rows = sweep.by_rate().into_iter().map(|(at, point)| RateRow {
-            label: run_link(here, &dir.join(&point.run).to_string_lossy(), &rate_text(point.records_per_s)),
-            key: format!("{prefix}points.{at}"),
-            point,
-        });
-        out += &rate_table::table("records/s", &rows.collect::<Vec<_>>(), main);
     }
-    out
+}
+
+fn tested_rates(index: usize, series: &RateSeries<'_>, main: Percentile, here: &Path) -> Markup {
+    let RateSeries { name, sweep, dir, key: prefix, deciding, .. } = series;
+    let setup = [
+        identity::target(&sweep.broker),
+        sweep.durability.displayed().to_string(),
+        format!("{} by ringlog {}", calendar::utc(sweep.started_unix_ms), sweep.tool_version),
+    ];
+    let rows = sweep.by_rate().into_iter().map(|(at, point)| RateRow {
+        label: run_link(here, &dir.join(&point.run).to_string_lossy(), &rate_text(point.records_per_s)),
+        key: format!("{prefix}points.{at}"),
+        point,
+    });
+
+    html! {
+        h3 class=(classes(index)) { (key(index, name)) }
+        p.sub { (clipped(&setup.join(" · "))) }
+        @if let Some(run) = deciding { (paragraph(&format!("Deciding run: {}", shell::load_line(run)))) }
+        (paragraph(&[sweep.limits(), vec![sweep.deciding_trials()]].concat().join(" · ")))
+        @if let Some(most) = sweep.max_records_per_s {
+            @let most = figure(&format!("{prefix}max_records_per_s"), most, &rate_text(most));
+            p.lead { "A closed loop reached " (most) " records/s." }
+        }
+        (rate_table::table("records/s", &rows.collect::<Vec<_>>(), main))
+    }
 }

@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use load::interval::coarsened;
+use maud::{Markup, html};
 
 use super::broker_events::Marks;
 use super::heatmap::{HeatScale, heatmap};
-use super::html::escaped;
 use super::layout::paragraph;
 use super::ratios::{Line, TableHeadings};
+use super::table::cell;
 use super::{facts, overlay, ratios, variants};
 use crate::compare::metric_comparison::{MetricComparison, RatioKind};
 use crate::compare::overlay::OverlayDocument;
@@ -53,8 +54,8 @@ pub(super) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: 
     page.badge = Some(badge(document.finding));
     page.caveats.clone_from(&document.warnings);
 
-    let json = if here.join(JSON).is_file() { facts::file(JSON) } else { String::new() };
-    page.details.insert(0, ("Change in each metric", metrics(document) + &json));
+    let changes = html! { (metrics(document)) @if here.join(JSON).is_file() { (facts::file(JSON)) } };
+    page.details.insert(0, ("Change in each metric", changes));
     page.details.push(("Latency heat maps", heat(a, b).unwrap_or_default()));
     page.details
         .push(("Settings that differ", overlay::differences(&OverlayDocument::new(&sources, String::new()))));
@@ -72,15 +73,15 @@ pub(in crate::report) fn badge(finding: Finding) -> (&'static str, &'static str)
     }
 }
 
-fn metrics(document: &ComparisonDocument) -> String {
+fn metrics(document: &ComparisonDocument) -> Markup {
     let line = |(index, row): (usize, &MetricComparison)| Line {
         at: format!("metrics.{index}"),
         name: row.label.clone(),
-        cell: format!("<td>{}</td>", escaped(&row.label)),
+        cell: cell(&row.label),
         compared: Ok(row.clone()),
         no_ratio: None,
         below: Default::default(),
-        more: String::new(),
+        more: None,
     };
     let lines: Vec<Line> = document.metrics.iter().enumerate().map(line).collect();
     let heads = TableHeadings {
@@ -92,12 +93,16 @@ fn metrics(document: &ComparisonDocument) -> String {
 
     let lead = "The change is the median of the pairs' ratios (dot), which can differ from the ratio of the two medians. \
         The chart adds its 95 % interval (line), each pair (tick) and the noise floor (shaded). The bold metrics decide the verdict.";
-    let noise = paragraph(&format!("Noise floor: {}.", document.noise.source));
-    [paragraph(lead), ratios::drawing(&lines, heads.says), ratios::table(&lines, heads), noise].concat()
+    html! {
+        (paragraph(lead))
+        (ratios::drawing(&lines, heads.says))
+        (ratios::table(&lines, heads))
+        (paragraph(&format!("Noise floor: {}.", document.noise.source)))
+    }
 }
 
 /// One map for each side, on the same scales.
-fn heat(a: &RunSet, b: &RunSet) -> Option<String> {
+fn heat(a: &RunSet, b: &RunSet) -> Option<Markup> {
     let sides: [&[Interval]; 2] = [&coarsened(&a.intervals), &coarsened(&b.intervals)];
     let (name, of) =
         OPERATIONS.into_iter().find(|(_, of)| of(&a.latency).is_some() && of(&b.latency).is_some())?;
@@ -107,5 +112,5 @@ fn heat(a: &RunSet, b: &RunSet) -> Option<String> {
     let maps = maps.map(|(side, intervals)| {
         heatmap(intervals, Marks::default(), &format!("{side} · {name}"), of, scale)
     });
-    Some(maps.map(|map| format!("<figure class=\"map\">{map}</figure>\n")).collect())
+    Some(html! { @for map in maps { figure.map { (map) } } })
 }

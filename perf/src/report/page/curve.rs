@@ -2,13 +2,12 @@
 //! the same width. The line is solid where there are enough samples for the percentile. Each sample beyond that is
 //! drawn as a hollow point.
 
-use std::fmt::Write;
-
 use hdrhistogram::Histogram;
+use maud::{Markup, html};
 
 use super::axis::{Scale, log_range, log_ticks};
 use super::frame::{self, Band, EndLabel, LEFT, RIGHT};
-use super::html::{escaped, path, place};
+use super::html::concat;
 use crate::report::quantile::{SAMPLES_BEYOND_MIN, STANDARD_PERCENTILES, has_enough_samples, value_ns};
 use crate::report::units;
 
@@ -37,12 +36,13 @@ pub(super) struct Series<'a> {
     pub(super) runs: Vec<&'a Histogram<u64>>,
 }
 
-/// Draws the curves. Returns an empty string if there are no samples.
-pub(super) fn percentile_curve(series: &[Series<'_>]) -> String {
+/// Draws the curves. The markup is empty if there are no samples.
+pub(super) fn percentile_curve(series: &[Series<'_>]) -> Markup {
     let samples_max = series.iter().map(|series| series.histogram.len()).max().unwrap_or(0);
     if samples_max == 0 {
-        return String::new();
+        return Markup::default();
     }
+
     let smallest = series
         .iter()
         .filter(|series| !series.histogram.is_empty())
@@ -50,29 +50,25 @@ pub(super) fn percentile_curve(series: &[Series<'_>]) -> String {
         .min()
         .unwrap_or(1);
     let largest = series.iter().map(|series| series.histogram.max()).max().unwrap_or(1);
-    let mut out = String::new();
-    let axes = PercentileAxes::open(
-        &mut out,
-        HEIGHT,
-        (samples_max as f64).log10(),
-        (smallest as f64, largest as f64),
-    );
-    for series in series {
-        band(&mut out, series, axes);
-    }
+    let axes = PercentileAxes::new(HEIGHT, (samples_max as f64).log10(), (smallest as f64, largest as f64));
+
+    let mut shapes: Vec<_> = series.iter().map(|series| band(series, axes)).collect();
     let mut labels = Vec::new();
     for series in series.iter().filter(|series| !series.histogram.is_empty()) {
-        let (_, y) = draw(&mut out, series, axes, true);
+        let (curve, (_, y)) = draw(series, axes, true);
+        shapes.push(curve);
         labels.push(EndLabel { class: series.class, text: series.name.to_string(), y });
     }
-    frame::end_labels(&mut out, axes.band, labels);
-    frame::close(&mut out);
-    out
+    shapes.push(frame::end_labels(axes.band, labels));
+    axes.chart(concat(shapes))
 }
 
 /// The scales of a percentile chart.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PercentileAxes {
+    height: f64,
+    nines: u32,
+    range_ns: (f64, f64),
     across: Scale,
     upward: Scale,
     /// The plot area.
@@ -80,17 +76,25 @@ pub(super) struct PercentileAxes {
 }
 
 impl PercentileAxes {
-    /// Starts a chart and draws its grid.
-    pub(super) fn open(out: &mut String, height: f64, nines: f64, (low_ns, high_ns): (f64, f64)) -> Self {
+    /// Returns axes that cover a number of `nines` and a range of latencies.
+    pub(super) fn new(height: f64, nines: f64, (low_ns, high_ns): (f64, f64)) -> Self {
         let band = Band { top: 34.0, bottom: height - 60.0 };
         let nines = nines.ceil().clamp(2.0, NINES_MAX);
-        let range = log_range(low_ns, high_ns);
+        let range_ns = log_range(low_ns, high_ns);
         let across = Scale::linear((0.0, nines), (LEFT, RIGHT));
-        let upward = Scale::logarithmic(range, band.upwards());
-        frame::open(out, height, "Latency by percentile, both axes logarithmic");
-        frame::value_axis(out, band, upward, &log_ticks(range, 3.4), "latency", frame::latency_label);
-        nines_axis(out, band, across, nines as u32);
-        Self { across, upward, band }
+        let upward = Scale::logarithmic(range_ns, band.upwards());
+        Self { height, nines: nines as u32, range_ns, across, upward, band }
+    }
+
+    /// Draws the grid, and `curves` above it.
+    pub(super) fn chart(self, curves: Markup) -> Markup {
+        let ticks = log_ticks(self.range_ns, 3.4);
+        let shapes = html! {
+            (frame::value_axis(self.band, self.upward, &ticks, "latency", frame::latency_label))
+            (nines_axis(self.band, self.across, self.nines))
+            (curves)
+        };
+        frame::chart(self.height, "Latency by percentile, both axes logarithmic", shapes)
     }
 }
 
@@ -99,13 +103,12 @@ pub(super) fn nines(quantile: f64) -> f64 {
     -(1.0 - quantile).log10()
 }
 
-/// Draws a line through precomputed quantiles, and returns the coordinates of its end.
+/// Returns a line through precomputed quantiles, and the coordinates of its end.
 pub(super) fn draw_quantiles(
-    out: &mut String,
     class: &str,
     quantiles: &[(f64, f64)],
     axes: PercentileAxes,
-) -> (f64, f64) {
+) -> (Markup, (f64, f64)) {
     /// The minimum distance between drawn points, because a file may list thousands of quantiles.
     const GAP_MIN: f64 = 7.0;
     let mut points: Vec<_> = quantiles
@@ -114,27 +117,24 @@ pub(super) fn draw_quantiles(
         .map(|&(quantile, ns)| (axes.across.at(nines(quantile)), axes.upward.at(ns)))
         .collect();
     points.dedup_by(|next, kept| kept.0 - next.0 < GAP_MIN);
-    frame::line(out, class, &points);
-    points.first().copied().unwrap_or((LEFT, axes.band.bottom))
+    (frame::line(class, &points), points.first().copied().unwrap_or((LEFT, axes.band.bottom)))
 }
 
-fn nines_axis(out: &mut String, band: Band, across: Scale, nines: u32) {
+fn nines_axis(band: Band, across: Scale, nines: u32) -> Markup {
     let median = (2_f64.log10(), "50 %".to_string());
     let ticks = (0..=nines).map(|nine| (f64::from(nine), nines_label(nine))).chain([median]);
-    for (at, label) in ticks {
-        let x = place(across.at(at));
-        let _ = write!(out, r#"<path class="grid" d="M{x} {}V{}"/>"#, band.top, band.bottom);
-        // Labels with the `side` class are hidden in small charts.
-        let side = if at == 0.0 || (nines > 5 && at >= 4.0 && at % 2.0 == 0.0) { " side" } else { "" };
-        let y = band.bottom + 19.0;
-        let _ = write!(out, r#"<text class="tick mid{side}" x="{x}" y="{y}">{label}</text>"#);
+
+    html! {
+        @for (at, label) in ticks {
+            // Labels with the `side` class are hidden in small charts.
+            @let is_optional = at == 0.0 || (nines > 5 && at >= 4.0 && at % 2.0 == 0.0);
+            @let class = if is_optional { "tick mid side" } else { "tick mid" };
+            (frame::vertical("grid", across.at(at), band))
+            (frame::text(class, across.at(at), band.bottom + 19.0, &label))
+        }
+        @let title = "percentile, spaced by 1 ∕ (1 − q)";
+        (frame::text("axis mid", (LEFT + RIGHT) / 2.0, band.bottom + 46.0, title))
     }
-    let _ = write!(
-        out,
-        r#"<text class="axis mid" x="{}" y="{}">percentile, spaced by 1 ∕ (1 − q)</text>"#,
-        place((LEFT + RIGHT) / 2.0),
-        band.bottom + 46.0
-    );
 }
 
 /// Returns the label for a number of nines: `0 %`, `90 %`, `99 %`, `99.9 %` and so on.
@@ -149,10 +149,10 @@ fn nines_label(nines: u32) -> String {
 
 /// Draws a line for each run, and shades the area between the fastest and the slowest. Stops at the highest
 /// percentile for which every run has enough samples.
-pub(super) fn band(out: &mut String, series: &Series<'_>, axes: PercentileAxes) {
+pub(super) fn band(series: &Series<'_>, axes: PercentileAxes) -> Markup {
     let PercentileAxes { across, upward, .. } = axes;
     let Some(fewest) = series.runs.iter().map(|run| run.len()).filter(|samples| *samples > 0).min() else {
-        return;
+        return Markup::default();
     };
     let runs: Vec<_> = series.runs.iter().filter(|run| !run.is_empty()).collect();
     let carried = (fewest as f64 / SAMPLES_BEYOND_MIN as f64).max(1.0).log10();
@@ -176,21 +176,18 @@ pub(super) fn band(out: &mut String, series: &Series<'_>, axes: PercentileAxes) 
     };
     let outline: Vec<(f64, f64)> =
         edge(f64::min).into_iter().chain(edge(f64::max).into_iter().rev()).collect();
-    let _ = write!(out, r#"<path class="area {}" d="{}Z"/>"#, series.class, path(&outline));
-    for line in lines.iter().take(RUNS_DRAWN_MAX) {
-        frame::line(out, &format!("{} single", series.class), &without_flat_middles(line));
+
+    html! {
+        (frame::area(series.class, &outline))
+        @for line in lines.iter().take(RUNS_DRAWN_MAX) {
+            (frame::line(&format!("{} single", series.class), &without_flat_middles(line)))
+        }
     }
 }
 
-/// Draws a curve and returns the coordinates of its end. Unless `detailed` is set, the curve has fewer points and no
-/// markers.
-pub(super) fn draw(
-    out: &mut String,
-    series: &Series<'_>,
-    axes: PercentileAxes,
-    detailed: bool,
-) -> (f64, f64) {
-    let PercentileAxes { across, upward, band } = axes;
+/// Returns a curve and the coordinates of its end. Unless `detailed` is set, the curve has fewer points and no markers.
+pub(super) fn draw(series: &Series<'_>, axes: PercentileAxes, detailed: bool) -> (Markup, (f64, f64)) {
+    let PercentileAxes { across, upward, band, .. } = axes;
     let steps_per_nine = f64::from(if detailed { STEPS_PER_NINE } else { RUN_STEPS_PER_NINE });
     let samples = series.histogram.len();
     let point = |one_in: f64| {
@@ -202,7 +199,6 @@ pub(super) fn draw(
     let mut carried: Vec<(f64, f64)> =
         (0..=steps).map(|step| point(10_f64.powf(f64::from(step) / steps_per_nine))).collect();
     carried.push(point(carried_end));
-    frame::line(out, series.class, &without_flat_middles(&carried));
 
     let last = samples.min(SAMPLES_BEYOND_MIN - 1);
     let thin: Vec<(f64, f64)> = (1..=last)
@@ -215,25 +211,21 @@ pub(super) fn draw(
         })
         .collect();
     let bridge: Vec<(f64, f64)> = carried.last().into_iter().chain(&thin).copied().collect();
-    frame::line(out, &format!("{} uncarried", series.class), &bridge);
-    for (x, y) in thin.iter().filter(|_| detailed) {
-        frame::hollow(out, series.class, *x, *y);
-    }
-    for rung in
-        STANDARD_PERCENTILES.iter().filter(|rung| detailed && has_enough_samples(samples, rung.one_in))
-    {
-        let (x, y) = point(rung.one_in as f64);
-        let _ = write!(
-            out,
-            r#"<g><title>{} {} {}</title>"#,
-            escaped(series.name),
-            rung.label,
-            units::latency(value_ns(series.histogram, rung.quantile))
-        );
-        frame::dot(out, series.class, x, y, 3.4);
-        out.push_str("</g>");
-    }
-    bridge.last().copied().unwrap_or((LEFT, band.bottom))
+
+    let curve = html! {
+        (frame::line(series.class, &without_flat_middles(&carried)))
+        (frame::line(&format!("{} uncarried", series.class), &bridge))
+        @if detailed {
+            @for (x, y) in &thin { (frame::hollow(series.class, *x, *y)) }
+            @for rung in STANDARD_PERCENTILES.iter().filter(|rung| has_enough_samples(samples, rung.one_in)) {
+                @let (x, y) = point(rung.one_in as f64);
+                @let latency = units::latency(value_ns(series.histogram, rung.quantile));
+                @let title = format!("{} {} {latency}", series.name, rung.label);
+                (frame::with_tooltip(&title, frame::dot(series.class, x, y, 3.4)))
+            }
+        }
+    };
+    (curve, bridge.last().copied().unwrap_or((LEFT, band.bottom)))
 }
 
 /// Removes the interior points of horizontal segments, which are common in a curve's stepped tail.
@@ -255,6 +247,7 @@ mod tests {
             histogram.record(100_000 + i * 1_000).expect("in range");
         }
         percentile_curve(&[Series { class: "s1", name: "response", histogram: &histogram, runs: Vec::new() }])
+            .0
     }
 
     #[test]
@@ -270,7 +263,7 @@ mod tests {
         histogram.record_n(100_000, 2_000).expect("in range");
         let empty = latency_histogram();
         let runs = vec![&histogram, &histogram, &empty];
-        let drawn = percentile_curve(&[Series { class: "s1", name: "ours", histogram: &histogram, runs }]);
+        let drawn = percentile_curve(&[Series { class: "s1", name: "ours", histogram: &histogram, runs }]).0;
         assert_eq!(drawn.matches("s1 single").count(), 2, "an empty run has no line");
         assert_eq!(drawn.matches("class=\"area s1\"").count(), 1);
     }
@@ -278,7 +271,7 @@ mod tests {
     #[test]
     fn curve_is_empty_without_samples() {
         assert_eq!(curve_of(0), "");
-        assert_eq!(percentile_curve(&[]), "");
+        assert_eq!(percentile_curve(&[]).0, "");
     }
 
     #[test]

@@ -5,11 +5,11 @@ use std::fmt::Write;
 
 use hdrhistogram::Histogram;
 use load::histogram_math;
+use maud::{Markup, html};
 
 use super::axis::{Scale, Tick, log_range, log_ticks};
 use super::curve::Series;
 use super::frame::{self, Band, EndLabel, LEFT, RIGHT};
-use super::html::place;
 use crate::report::quantile::value_ns;
 use crate::report::units;
 
@@ -38,15 +38,14 @@ pub(super) const CAPTION: &str = "The share of samples at each latency, with bot
 pub(super) struct DistributionAxes {
     range: (f64, f64),
     bins: usize,
+    /// The number of decades on the vertical axis.
+    decades: i32,
     upward: Scale,
 }
 
 impl DistributionAxes {
-    /// Starts a chart whose axes fit these histograms. Returns `None` if there are no samples.
-    pub(super) fn open<'a>(
-        out: &mut String,
-        histograms: impl Iterator<Item = &'a Histogram<u64>>,
-    ) -> Option<Self> {
+    /// Returns axes that fit these histograms, or `None` if there are no samples.
+    pub(super) fn of<'a>(histograms: impl Iterator<Item = &'a Histogram<u64>>) -> Option<Self> {
         let all: Vec<_> = histograms.filter(|histogram| !histogram.is_empty()).collect();
         let low = all.iter().map(|&h| value_ns(h, AXIS_START).max(h.min_nz()).min(h.max())).min()?;
         let range = log_range(low as f64, all.iter().map(|&h| h.max()).max()? as f64);
@@ -55,18 +54,27 @@ impl DistributionAxes {
         let bins = (samples.sqrt() as usize).min(CHART_BINS_MAX / all.len()).clamp(BINS_MIN, BINS_MAX);
         let decades = (samples.log10().ceil() as i32).clamp(1, DECADES_MAX);
         let upward = Scale::logarithmic((0.1_f64.powi(decades), 1.0), BAND.upwards());
-        let tick = |decade| Tick { value: 0.1_f64.powi(decade), major: decade == decades, labelled: true };
-        let ticks: Vec<_> = (0..=decades).map(tick).collect();
-        frame::open(out, HEIGHT, "Latency distribution");
-        frame::value_axis(out, BAND, upward, &ticks, "% of samples", |share| {
-            units::significant_trimmed(share * 100.0)
-        });
-        latency_axis(out, range);
-        Some(Self { range, bins, upward })
+        Some(Self { range, bins, decades, upward })
+    }
+
+    /// Draws the grid, and `outlines` above it.
+    pub(super) fn chart(&self, outlines: Markup) -> Markup {
+        let tick =
+            |decade| Tick { value: 0.1_f64.powi(decade), major: decade == self.decades, labelled: true };
+        let ticks: Vec<_> = (0..=self.decades).map(tick).collect();
+        let percent = |share: f64| units::significant_trimmed(share * 100.0);
+        let across = Scale::logarithmic(self.range, (LEFT, RIGHT));
+
+        let shapes = html! {
+            (frame::value_axis(BAND, self.upward, &ticks, "% of samples", percent))
+            (frame::latency_axis(BAND, across, &log_ticks(self.range, 2.4)))
+            (outlines)
+        };
+        frame::chart(HEIGHT, "Latency distribution", shapes)
     }
 
     /// Draws the outline of one histogram's bins.
-    pub(super) fn draw(&self, out: &mut String, class: &str, histogram: &Histogram<u64>) {
+    pub(super) fn draw(&self, class: &str, histogram: &Histogram<u64>) -> Markup {
         let x = |bin: usize| (LEFT + (RIGHT - LEFT) * bin as f64 / self.bins as f64).round();
         let (mut path, mut first) = (String::new(), 0);
         for filled in binned(histogram, self.range, self.bins).split(|count| *count == 0) {
@@ -80,7 +88,7 @@ impl DistributionAxes {
             }
             first += filled.len() + 1;
         }
-        let _ = write!(out, r#"<path class="line bins {class}" d="{path}"/>"#);
+        html! { path.line.bins.(class) d=(path) {} }
     }
 }
 
@@ -95,41 +103,19 @@ pub(super) fn binned(histogram: &Histogram<u64>, range: (f64, f64), bins: usize)
     counts
 }
 
-fn latency_axis(out: &mut String, range: (f64, f64)) {
-    let across = Scale::logarithmic(range, (LEFT, RIGHT));
-    for tick in log_ticks(range, 2.4) {
-        let (x, class) = (place(across.at(tick.value)), if tick.major { "grid major" } else { "grid" });
-        let _ = write!(out, r#"<path class="{class}" d="M{x} {}V{}"/>"#, BAND.top, BAND.bottom);
-        if tick.labelled {
-            let (y, label) = (BAND.bottom + 19.0, frame::latency_label(tick.value));
-            let _ = write!(out, r#"<text class="tick mid" x="{x}" y="{y}">{label}</text>"#);
-        }
-    }
-}
-
-/// Overlays the histograms; empty without samples.
-pub(super) fn chart(series: &[Series<'_>]) -> String {
-    let mut svg = String::new();
-    let Some(axes) = DistributionAxes::open(&mut svg, series.iter().map(|series| series.histogram)) else {
-        return svg;
+/// The section of a run's page; empty without samples.
+pub(super) fn section(series: &[Series<'_>]) -> Markup {
+    let Some(axes) = DistributionAxes::of(series.iter().map(|series| series.histogram)) else {
+        return Markup::default();
     };
-    series.iter().for_each(|series| axes.draw(&mut svg, series.class, series.histogram));
+
     let label =
         |series: &Series<'_>| EndLabel { class: series.class, text: series.name.to_string(), y: BAND.top };
-    frame::end_labels(&mut svg, BAND, series.iter().map(label).collect());
-    frame::close(&mut svg);
-    svg
-}
-
-/// The section of a run's page; empty without samples.
-pub(super) fn section(series: &[Series<'_>]) -> String {
-    let svg = chart(series);
-    if svg.is_empty() {
-        return svg;
-    }
-    format!(
-        "<section>\n<h2>Latency distribution</h2>\n<p class=\"lead\">{CAPTION}</p>\n<figure>{svg}</figure>\n</section>\n"
-    )
+    let outlines = html! {
+        @for one in series { (axes.draw(one.class, one.histogram)) }
+        (frame::end_labels(BAND, series.iter().map(label).collect()))
+    };
+    html! { section { h2 { "Latency distribution" } p.lead { (CAPTION) } figure { (axes.chart(outlines)) } } }
 }
 
 #[cfg(test)]
@@ -139,12 +125,12 @@ mod tests {
 
     #[test]
     fn each_mode_is_a_separate_peak_however_rare() {
-        let (mut histogram, mut outline) = (latency_histogram(), String::new());
+        let mut histogram = latency_histogram();
         for (ns, count) in [(300_000, 10_000_000), (900_000, 10_000), (4_000_000_000, 1)] {
             histogram.record_n(ns, count).expect("in range");
         }
-        let axes = DistributionAxes::open(&mut String::new(), [&histogram].into_iter()).expect("samples");
-        axes.draw(&mut outline, "s1", &histogram);
+        let axes = DistributionAxes::of([&histogram].into_iter()).expect("samples");
+        let outline = axes.draw("s1", &histogram).0;
         let tops: Vec<_> = outline.split('M').filter_map(|peak| peak.split(['V', 'H']).nth(1)).collect();
         assert_eq!(tops, ["34", "198", "305"], "{outline}");
     }

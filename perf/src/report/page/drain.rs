@@ -1,5 +1,7 @@
 //! Renders the result and the charts with which the page of a backlog drain opens.
 
+use maud::{Markup, html};
+
 use super::broker_events::Marks;
 use super::timeline::{self, TimeSeries};
 use crate::report::data::{Interval, SamplesOf};
@@ -21,7 +23,7 @@ pub(super) fn result(drain: &BacklogDrain, rates: &Rates) -> String {
 }
 
 /// Draws the drain rate above the produce latency, on the same time axis.
-pub(super) fn charts(drain: &BacklogDrain, rates: &Rates, intervals: &[Interval]) -> String {
+pub(super) fn charts(drain: &BacklogDrain, rates: &Rates, intervals: &[Interval]) -> Markup {
     let series = TimeSeries { class: "s2", name: "drain", points: rate_steps(drain, rates, intervals) };
     let rate = timeline::plain("MB/s", &[series], timeline::time_scale(intervals).1);
 
@@ -32,7 +34,7 @@ pub(super) fn charts(drain: &BacklogDrain, rates: &Rates, intervals: &[Interval]
     let marks = Marks { background: &[], events: &events };
     let latency = timeline::latency(intervals, "s1", "produce response", range, response, marks);
 
-    format!("<figure>{rate}</figure>\n<figure>{latency}</figure>\n")
+    html! { figure { (rate) } figure { (latency) } }
 }
 
 /// Returns the drain rate as one step per interval. The first and last steps cover only the time of the drain.

@@ -1,12 +1,13 @@
 //! Numbered marks for events in the charts over time, and the table that explains them.
 
 use std::collections::BTreeSet;
-use std::fmt::Write;
+
+use maud::{Markup, html};
 
 use super::axis::{Scale, time_label};
-use super::frame::{Band, RIGHT};
-use super::html::{figure, place};
-use super::table::{number, table, text};
+use super::frame::{self, Band, RIGHT};
+use super::html::{concat, figure, place};
+use super::table::{cell, clipped, number, numeric, table};
 use crate::report::events::{EventKind, TimelineEvent};
 use crate::report::units;
 
@@ -44,32 +45,41 @@ pub(super) fn height(events: &[TimelineEvent]) -> f64 {
 
 /// Shades each event's time. Labels go below the time axis, where they cannot cover the peak that the event caused.
 /// Each kind has its own row, because one event often causes another.
-pub(super) fn draw(out: &mut String, events: &[TimelineEvent], across: Scale, band: Band) {
+pub(super) fn draw(events: &[TimelineEvent], across: Scale, band: Band) -> Markup {
+    let mut shapes = Vec::new();
     for (row, kind) in kinds(events).into_iter().enumerate() {
         let mut marks = numbered(events).take(MARKS_MAX).filter(|(event, _)| event.kind == kind).peekable();
-        let (y, mut free_x) = (band.bottom + BELOW + row as f64 * ROW_HEIGHT, 0.0);
+        let y = band.bottom + BELOW + row as f64 * ROW_HEIGHT;
+        let mut free_x = 0.0;
+
         while let Some((event, number)) = marks.next() {
             let x = across.at(event.start_s);
             let width = place((across.at(event.start_s + event.length_s) - x).max(WIDTH_MIN));
-            let (top, height) = (band.top, band.bottom - band.top);
-            let _ =
-                write!(out, r#"<path class="event" d="M{} {top}h{width}v{height}h-{width}z"/>"#, place(x));
+            let height = band.bottom - band.top;
+            shapes.push(frame::shape(
+                "event",
+                &format!("M{} {}h{width}v{height}h-{width}z", place(x), band.top),
+            ));
             if x < free_x {
                 continue;
             }
+
             free_x = x + NUMBER_WIDTH;
-            let _ = write!(out, r#"<text class="event-label" x="{}" y="{}">{number}"#, place(x), place(y));
-            if x + NAME_WIDTH <= marks.peek().map_or(RIGHT, |(next, _)| across.at(next.start_s)) {
-                let _ = write!(out, r#"<tspan class="side"> · {}</tspan>"#, kind.name());
-            }
-            out.push_str("</text>");
+            let name_fits = x + NAME_WIDTH <= marks.peek().map_or(RIGHT, |(next, _)| across.at(next.start_s));
+            shapes.push(html! {
+                text.event-label x=(place(x)) y=(place(y)) {
+                    (number)
+                    @if name_fits { tspan.side { " · " (kind.name()) } }
+                }
+            });
         }
     }
+    concat(shapes)
 }
 
 /// Lists the events of a run that lasted `end_s`, with times formatted as on the charts' time axis. Empty if there
 /// are no events.
-pub(super) fn list(events: &[TimelineEvent], end_s: f64) -> String {
+pub(super) fn list(events: &[TimelineEvent], end_s: f64) -> Markup {
     let rows = numbered(events).enumerate().map(|(index, (event, mark))| {
         let start =
             figure(&format!("events.{index}.start_s"), event.start_s, &time_label(event.start_s, end_s));
@@ -80,8 +90,8 @@ pub(super) fn list(events: &[TimelineEvent], end_s: f64) -> String {
                 &units::latency((event.length_s * 1e9) as u64),
             )
         });
-        let (name, label) = (event.kind.name(), text(&event.label));
-        format!("<td>{mark} · {name}</td><td>{label}</td>{}{}", number(Some(start)), number(length))
+        let name = format!("{mark} · {}", event.kind.name());
+        vec![cell(name), cell(clipped(&event.label)), numeric(start), number(length)]
     });
     table(&["event", "details"], &["start", "duration"], rows)
 }
@@ -94,8 +104,9 @@ mod tests {
     fn a_command_keeps_its_number_among_other_events() {
         let events = [(EventKind::Command, 1.0), (EventKind::LeaderChange, 2.0), (EventKind::Command, 5.0)]
             .map(|(kind, start_s)| TimelineEvent { kind, start_s, length_s: 0.0, label: String::new() });
-        let (mut chart, table) = (String::new(), list(&events, 10.0));
-        draw(&mut chart, &events, Scale::linear((0.0, 10.0), (0.0, RIGHT)), Band { top: 0.0, bottom: 90.0 });
+        let table = list(&events, 10.0).0;
+        let chart =
+            draw(&events, Scale::linear((0.0, 10.0), (0.0, RIGHT)), Band { top: 0.0, bottom: 90.0 }).0;
         assert!(chart.contains(">C2<") && chart.contains(">1<"), "{chart}");
         assert!(table.contains(">C2 · command") && table.contains(">1 · leader change"), "{table}");
     }

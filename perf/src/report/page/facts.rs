@@ -1,8 +1,8 @@
 //! Renders the second half of the page: settings, broker, machine, the command to reproduce the run, and the method.
 
-use std::fmt::Write;
+use maud::{Markup, Render, html};
 
-use super::html::{escaped, figure};
+use super::html::{figure, join};
 use crate::report::data::{LatencySet, MachineFingerprint, Origin, Setting};
 use crate::report::hlog::tagged;
 use crate::report::json::RunReport;
@@ -18,45 +18,55 @@ const VALUE_SHOWN_MAX: usize = 200;
 const COMMAND_SHOWN_MAX: usize = 4_000;
 
 /// Renders the effective settings, with the explicitly set ones in bold.
-pub(super) fn settings(document: &RunReport) -> String {
+pub(super) fn settings(document: &RunReport) -> Markup {
     if document.settings.is_empty() {
-        return String::new();
+        return Markup::default();
     }
+
     let shown = &document.settings[..document.settings.len().min(SETTINGS_SHOWN_MAX)];
     let (left, right) = shown.split_at(shown.len().div_ceil(2));
-    let more = if shown.len() < document.settings.len() { " See report.json for the full list." } else { "" };
-    format!(
-        "<section>\n<h2>Settings</h2>\n<p class=\"lead\">Effective settings and their sources. \
-         Explicitly set values are bold.{more}</p>\n<div class=\"two\">{}{}</div>\n</section>\n",
-        setting_table(left),
-        setting_table(right)
-    )
+    html! {
+        section {
+            h2 { "Settings" }
+            p.lead {
+                "Effective settings and their sources. Explicitly set values are bold."
+                @if shown.len() < document.settings.len() { " See report.json for the full list." }
+            }
+            div.two {
+                (setting_table(left))
+                @if !right.is_empty() { (setting_table(right)) }
+            }
+        }
+    }
 }
 
-fn setting_table(settings: &[Setting]) -> String {
-    if settings.is_empty() {
-        return String::new();
+fn setting_table(settings: &[Setting]) -> Markup {
+    html! {
+        div.card {
+            table {
+                thead { tr { th { "setting" } th { "value" } th { "origin" } } }
+                tbody {
+                    @for setting in settings {
+                        @let is_set = !matches!(setting.origin, Origin::Default | Origin::Derived);
+                        tr class=[is_set.then_some("set")] {
+                            td { code { (shortened(&setting.name, VALUE_SHOWN_MAX)) } }
+                            td { (shortened(&setting.value, VALUE_SHOWN_MAX)) }
+                            td { span.chip { (setting.origin.word()) } }
+                        }
+                    }
+                }
+            }
+        }
     }
-    let mut out = "<div class=\"card\"><table>\n<thead><tr><th>setting</th><th>value</th><th>origin</th></tr></thead>\n<tbody>\n"
-        .to_string();
-    for setting in settings {
-        let class =
-            if matches!(setting.origin, Origin::Default | Origin::Derived) { "" } else { " class=\"set\"" };
-        let _ = writeln!(
-            out,
-            "<tr{class}><td><code>{}</code></td><td>{}</td><td><span class=\"chip\">{}</span></td></tr>",
-            escaped(&shortened(&setting.name, VALUE_SHOWN_MAX)),
-            escaped(&shortened(&setting.value, VALUE_SHOWN_MAX)),
-            setting.origin.word()
-        );
-    }
-    out.push_str("</tbody>\n</table></div>");
-    out
 }
 
-/// Truncates `value` to `characters_max` characters, and appends an ellipsis if it was longer.
+/// Truncates `value` to `characters_max` characters, and appends an ellipsis if it was longer. Replaces control
+/// characters, which HTML does not allow.
 pub(super) fn shortened(value: &str, characters_max: usize) -> String {
-    let mut characters = value.chars();
+    let is_forbidden = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
+    let mut characters =
+        value.chars().map(|character| if is_forbidden(character) { '\u{fffd}' } else { character });
+
     let mut out: String = characters.by_ref().take(characters_max).collect();
     if characters.next().is_some() {
         out.push('…');
@@ -65,66 +75,67 @@ pub(super) fn shortened(value: &str, characters_max: usize) -> String {
 }
 
 /// Renders the broker and machine tables side by side.
-pub(super) fn machine(document: &RunReport) -> String {
-    let title = if document.remote.is_some() { "Broker and client machine" } else { "Broker and machine" };
-    format!(
-        "<section>\n<h2>{title}</h2>\n<p class=\"lead\">Runs are comparable if they have the \
-         same hardware id.</p>\n<div class=\"two\">{}{}</div>\n</section>\n",
-        fact_table(&broker_facts(document)),
-        machine_card(&document.machine)
-    )
+pub(super) fn machine(document: &RunReport) -> Markup {
+    html! {
+        section {
+            h2 { @if document.remote.is_some() { "Broker and client machine" } @else { "Broker and machine" } }
+            p.lead { "Runs are comparable if they have the same hardware id." }
+            div.two { (fact_table(&broker_facts(document))) (machine_card(&document.machine)) }
+        }
+    }
 }
 
-/// A name and its HTML value.
-type Fact = (&'static str, String);
+/// A name and its value.
+type Fact = (&'static str, Markup);
+
+fn fact(name: &'static str, value: impl Render) -> Fact {
+    (name, value.render())
+}
 
 /// Renders only the machine table, for pages with several brokers.
-pub(super) fn machine_table(machine: &MachineFingerprint) -> String {
-    format!("<section>\n<h2>Machine</h2>\n{}\n</section>\n", machine_card(machine))
+pub(super) fn machine_table(machine: &MachineFingerprint) -> Markup {
+    html! { section { h2 { "Machine" } (machine_card(machine)) } }
 }
 
 /// The table of a machine's hardware and operating system.
-pub(super) fn machine_card(machine: &MachineFingerprint) -> String {
+pub(super) fn machine_card(machine: &MachineFingerprint) -> Markup {
     fact_table(&machine_facts(machine))
 }
 
 fn broker_facts(document: &RunReport) -> Vec<Fact> {
     let broker = &document.broker;
     let mut facts = vec![
-        ("Broker", escaped(&shortened(&broker.name, VALUE_SHOWN_MAX))),
-        ("Address", format!("<code>{}</code>", escaped(&broker.address))),
-        ("Durability", escaped(document.durability.displayed())),
-        ("Buffers", broker.buffers_text().to_string()),
+        fact("Broker", shortened(&broker.name, VALUE_SHOWN_MAX)),
+        ("Address", html! { code { (broker.address) } }),
+        fact("Durability", document.durability.displayed()),
+        fact("Buffers", broker.buffers_text()),
     ];
-    facts.extend(broker.io_backend.as_deref().map(|backend| ("I/O backend", escaped(backend))));
-    facts.extend(
-        broker.tuning.as_deref().map(|tuning| ("Tuning", escaped(&shortened(tuning, COMMAND_SHOWN_MAX)))),
-    );
+    facts.extend(broker.io_backend.as_deref().map(|backend| fact("I/O backend", backend)));
+    facts.extend(broker.tuning.as_deref().map(|tuning| fact("Tuning", shortened(tuning, COMMAND_SHOWN_MAX))));
     if let Some(pid) = broker.pid {
-        facts.push(("Process", pid.to_string()));
+        facts.push(fact("Process", pid));
     }
     if !broker.cores.is_empty() {
-        let cores: Vec<String> = broker.cores.iter().map(u32::to_string).collect();
-        facts.push(("Cores", cores.join(", ")));
+        facts.push(("Cores", join(&broker.cores, ", ")));
     }
     for shards in BrokerShards::lines(&broker.shards) {
-        facts.push(("Shards", escaped(&shortened(&shards, COMMAND_SHOWN_MAX))));
+        facts.push(fact("Shards", shortened(&shards, COMMAND_SHOWN_MAX)));
     }
     if let Some(ready) = broker.ready_ms {
         facts.push((
             "Startup time",
-            format!("{} ms", figure("broker.ready_ms", ready, &units::significant(ready))),
+            html! { (figure("broker.ready_ms", ready, &units::significant(ready))) " ms" },
         ));
     }
     if let Some(bytes) = broker.journal_unfilled_bytes.filter(|bytes| *bytes > 0) {
-        facts.push(("Journal", format!("{} not zero-filled when the load began", units::bytes(bytes))));
+        facts.push(fact("Journal", format!("{} not zero-filled when the load began", units::bytes(bytes))));
     }
     if let Some(cpu) = broker.cpu_seconds {
-        facts
-            .push(("CPU time", format!("{} s", figure("broker.cpu_seconds", cpu, &units::significant(cpu)))));
+        let seconds = figure("broker.cpu_seconds", cpu, &units::significant(cpu));
+        facts.push(("CPU time", html! { (seconds) " s" }));
         let gigabytes = document.throughput.bytes as f64 / 1e9;
         if gigabytes > 0.0 {
-            facts.push(("CPU per GB produced", format!("{} s", units::significant(cpu / gigabytes))));
+            facts.push(fact("CPU per GB produced", format!("{} s", units::significant(cpu / gigabytes))));
         }
     }
     if let Some(rss) = broker.rss_bytes_max {
@@ -176,54 +187,55 @@ fn machine_facts(machine: &MachineFingerprint) -> Vec<Fact> {
     let mut facts: Vec<Fact> = plain
         .into_iter()
         .filter(|(_, value)| !value.is_empty())
-        .map(|(name, value)| (name, escaped(&shortened(&value, VALUE_SHOWN_MAX))))
+        .map(|(name, value)| fact(name, shortened(&value, VALUE_SHOWN_MAX)))
         .collect();
-    facts.push(("Memlock limit", memlock));
+    facts.push(fact("Memlock limit", memlock));
     facts
 }
 
-fn fact_table(facts: &[Fact]) -> String {
-    let rows: String =
-        facts.iter().map(|(name, value)| format!("<tr><td>{name}</td><td>{value}</td></tr>\n")).collect();
-    format!("<div class=\"card\"><table class=\"facts\">\n{rows}</table></div>")
+fn fact_table(facts: &[Fact]) -> Markup {
+    html! {
+        div.card {
+            table.facts { @for (name, value) in facts { tr { td { (name) } td { (value) } } } }
+        }
+    }
 }
 
 /// Renders the command line and links to the raw data files.
-pub(super) fn reproduce(document: &RunReport, latency: &LatencySet) -> String {
-    let texts: Vec<String> = tagged(latency)
+pub(super) fn reproduce(document: &RunReport, latency: &LatencySet) -> Markup {
+    let percentiles: Vec<Markup> = tagged(latency)
         .into_iter()
         .filter(|(_, histogram)| histogram.is_some_and(|histogram| !histogram.is_empty()))
         .map(|(tag, _)| file(&format!("{tag}.hgrm")))
         .collect();
-    let texts =
-        if texts.is_empty() { String::new() } else { format!(", {} (percentiles)", texts.join(", ")) };
-    format!(
-        "<section>\n<h2>Run it again</h2>\n<p class=\"lead\">Seed {} determines arrival times, sizes and \
-         payloads. Data files: {} (full results), {} (histograms per interval){texts}.</p>\n\
-         <pre>{}</pre>\n</section>\n",
-        document.load.seed,
-        file("report.json"),
-        file("latency.hlog"),
-        command(&document.command_line)
-    )
+
+    html! {
+        section {
+            h2 { "Run it again" }
+            p.lead {
+                "Seed " (document.load.seed) " determines arrival times, sizes and payloads. Data files: "
+                (file("report.json")) " (full results), " (file("latency.hlog")) " (histograms per interval)"
+                @if !percentiles.is_empty() { ", " (join(&percentiles, ", ")) " (percentiles)" }
+                "."
+            }
+            pre { (command(&document.command_line)) }
+        }
+    }
 }
 
 /// Renders a link to a file in the page's directory.
-pub(super) fn file(name: &str) -> String {
-    format!("<a href=\"{name}\"><code>{name}</code></a>")
+pub(super) fn file(name: &str) -> Markup {
+    html! { a href=(name) { code { (name) } } }
 }
 
 /// Renders a command line that wraps only between arguments, never at the hyphens of a flag.
-pub(super) fn command(line: &str) -> String {
-    let words: Vec<String> = shortened(line, COMMAND_SHOWN_MAX)
-        .split(' ')
-        .map(|word| format!("<span class=\"arg\">{}</span>", escaped(word)))
-        .collect();
-    words.join(" ")
+pub(super) fn command(line: &str) -> Markup {
+    let line = shortened(line, COMMAND_SHOWN_MAX);
+    join(line.split(' ').map(|word| html! { span.arg { (word) } }), " ")
 }
 
 /// Renders the section that explains how each value is computed.
-pub(super) fn method(document: &RunReport) -> String {
+pub(super) fn method(document: &RunReport) -> Markup {
     let beyond = SAMPLES_BEYOND_MIN;
     let entries = [
         ("Response time", "Time from a record's scheduled send to its acknowledgement. It includes any wait to be sent, so \
@@ -253,20 +265,21 @@ fn anchor(term: &str) -> String {
     term.to_lowercase().replace(' ', "-")
 }
 
-/// Wraps `html` in a link to the definition of `term`.
-pub(super) fn term(term: &str, html: &str) -> String {
-    format!("<a class=\"term\" href=\"#{}\">{html}</a>", anchor(term))
+/// Links `content` to the definition of `term`.
+pub(super) fn term(term: &str, content: impl Render) -> Markup {
+    html! { a.term href={ "#" (anchor(term)) } { (content) } }
 }
 
 /// Renders a section of terms and their definitions.
-pub(super) fn explained(title: &str, entries: &[(&str, String)]) -> String {
-    let entries: String = entries
-        .iter()
-        .map(|(name, words)| {
-            format!("<div id=\"{}\"><dt>{name}</dt><dd>{}</dd></div>\n", anchor(name), escaped(words))
-        })
-        .collect();
-    format!("<section>\n<h2>{title}</h2>\n<dl class=\"how\">\n{entries}</dl>\n</section>\n")
+pub(super) fn explained(title: &str, entries: &[(&str, String)]) -> Markup {
+    html! {
+        section {
+            h2 { (title) }
+            dl.how {
+                @for (name, words) in entries { div id=(anchor(name)) { dt { (name) } dd { (words) } } }
+            }
+        }
+    }
 }
 
 fn durability_words(document: &RunReport) -> String {
@@ -285,11 +298,11 @@ fn durability_words(document: &RunReport) -> String {
 }
 
 /// Renders the footer with the run ID, tool version and schema version.
-pub(super) fn footer(document: &RunReport) -> String {
-    format!(
-        "<footer>Run {} · ringlog {} · schema {}</footer>\n",
-        escaped(&document.run_id),
-        escaped(&document.tool_version),
-        document.schema_version
-    )
+pub(super) fn footer(document: &RunReport) -> Markup {
+    html! {
+        footer {
+            "Run " (document.run_id) " · ringlog " (document.tool_version)
+            " · schema " (document.schema_version)
+        }
+    }
 }

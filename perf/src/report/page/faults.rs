@@ -1,15 +1,17 @@
 //! The commands of `--at`, and the load before, during and after each of them.
 
-use super::table::{number, table, text, titled};
+use maud::{Markup, html};
+
+use super::table::{cell, clipped, code, number, table, titled};
 use crate::report::json::RunReport;
 use crate::report::units;
 
 /// Renders the section on `--at` commands. It is empty for a run without any.
-pub(super) fn faults(document: &RunReport) -> String {
-    let Some(faults) = &document.faults else { return String::new() };
+pub(super) fn faults(document: &RunReport) -> Markup {
+    let Some(faults) = &document.faults else { return Markup::default() };
     let commands = (1..).zip(&faults.commands).map(|(position, command)| {
         let name = titled(&format!("command {position}"), &command.status());
-        format!("{name}<td>{}</td><td><code>{}</code></td>", command.recovery(), text(&command.command))
+        vec![name, cell(command.recovery()), code(clipped(&command.command))]
     });
     let periods = faults.periods().map(|(name, period)| {
         let latencies = [period.response_us, period.end_to_end_us]
@@ -18,18 +20,22 @@ pub(super) fn faults(document: &RunReport) -> String {
             .map(|us| us.map(|us| units::milliseconds((us * 1e3).round() as u64)));
         let rates = [period.records_per_s, period.records_read_per_s]
             .map(|rate| Some(units::grouped(rate.round() as u64)));
-        titled(&name, &period.span()) + &latencies.chain(rates).map(number).collect::<String>()
+        [titled(&name, &period.span())].into_iter().chain(latencies.chain(rates).map(number)).collect()
     });
     let heads = ["response p50", "p99", "max", "end to end p50", "p99", "max", "acknowledged/s", "read/s"];
-    let normal = faults.normal.zip(faults.before).map(|(normal, before)| {
-        format!("<p class=\"lead below\">A normal second has: {}.</p>\n", normal.sentence(&before))
-    });
-    format!(
-        "<section>\n<h2>Faults</h2>\n<p class=\"lead\">These commands were scheduled with <code>--at</code>; the \
-         command that repeats this run omits them. A record counts in the period in which it completed.</p>\n{}{}{}\
-         </section>\n",
-        table(&["", "effect", "command line"], &[], commands),
-        table(&["milliseconds"], &heads, periods),
-        normal.unwrap_or_default(),
-    )
+
+    html! {
+        section {
+            h2 { "Faults" }
+            p.lead {
+                "These commands were scheduled with " code { "--at" } "; the command that repeats this run \
+                 omits them. A record counts in the period in which it completed."
+            }
+            (table(&["", "effect", "command line"], &[], commands))
+            (table(&["milliseconds"], &heads, periods))
+            @if let (Some(normal), Some(before)) = (faults.normal, faults.before) {
+                p.lead.below { "A normal second has: " (normal.sentence(&before)) "." }
+            }
+        }
+    }
 }

@@ -1,8 +1,9 @@
 //! Renders the section that compares the run with the machine's hardware limits.
 
-use std::fmt::Write;
+use maud::{Markup, html};
 
-use super::html::{escaped, figure};
+use super::html::{concat, figure};
+use super::table::{Table, TableCell, cell, code, meter, numeric};
 use crate::report::data::{Floor, FloorRatio, FloorUnit, Floors, FloorsSource};
 use crate::report::json::RunReport;
 use crate::report::units;
@@ -11,14 +12,18 @@ use crate::report::units;
 const ROWS_SHOWN_MAX: usize = 60;
 
 /// Renders the run's ratios to the hardware limits, followed by the limits. Empty if none were measured.
-pub(super) fn floors(document: &RunReport) -> String {
-    let Some(floors) = &document.floors else { return String::new() };
-    format!(
-        "<section>\n<h2>Hardware limits</h2>\n<p class=\"lead\">{}</p>\n{}{}</section>\n",
-        lead(floors),
-        shares(&document.share_of_floor),
-        table(floors)
-    )
+pub(super) fn floors(document: &RunReport) -> Markup {
+    let Some(floors) = &document.floors else { return Markup::default() };
+    html! {
+        section {
+            h2 { "Hardware limits" }
+            p.lead { (lead(floors)) }
+            @if !document.share_of_floor.is_empty() { (shares(&document.share_of_floor)) }
+            @if !floors.rows.is_empty() {
+                details { summary { "All floors of this machine" } (table(floors)) }
+            }
+        }
+    }
 }
 
 fn lead(floors: &Floors) -> String {
@@ -34,58 +39,40 @@ fn lead(floors: &Floors) -> String {
     )
 }
 
-fn shares(shares: &[FloorRatio]) -> String {
-    if shares.is_empty() {
-        return String::new();
-    }
-    let mut rows = String::new();
-    for (index, share) in shares.iter().enumerate().take(ROWS_SHOWN_MAX) {
-        let key = |name: &str| format!("share_of_floor.{index}.{name}");
-        let percent = format!("{:.0} %", share.share * 100.0);
-        let _ = writeln!(
-            rows,
-            "<tr{}><td><code>{}</code></td><td class=\"num\">{}</td><td>{}</td><td class=\"num\">{}</td>\
-             <td class=\"num\">{}</td><td class=\"share\"><div class=\"meter\"><i style=\"width:{:.1}%\"></i></div></td>\
-             <td class=\"num\">{}</td></tr>",
-            if share.binding { " class=\"set\"" } else { "" },
-            escaped(&share.figure),
-            figure(&key("ours"), share.ours, &shown(share.unit, share.ours)),
-            escaped(&share.floor),
-            figure(&key("limit"), share.limit, &shown(share.unit, share.limit)),
-            figure(&key("ratio"), share.ratio, &format!("{:.2} ×", share.ratio)),
-            (share.share * 100.0).clamp(0.0, 100.0),
-            figure(&key("share"), share.share, &percent),
-        );
-    }
-    format!(
-        "<div class=\"card\"><table>\n<thead><tr><th>metric</th><th class=\"num\">this \
-         run</th><th>floor</th><th class=\"num\">limit</th><th class=\"num\">ratio</th><th \
-         colspan=\"2\">share reached (bold: tightest floor)</th></tr></thead>\n<tbody>\n{rows}</tbody>\n\
-         </table></div>\n"
-    )
+fn shares(shares: &[FloorRatio]) -> Markup {
+    let table = Table::new(&["metric"], &["this run"])
+        .texts(&["floor"])
+        .numbers(&["limit", "ratio"])
+        .heading("share reached (bold: tightest floor)", None, 2);
+
+    table.card(html! {
+        @for (index, share) in shares.iter().enumerate().take(ROWS_SHOWN_MAX) {
+            tr class=[share.binding.then_some("set")] { (table.cells(share_row(index, share))) }
+        }
+    })
 }
 
-fn table(floors: &Floors) -> String {
-    if floors.rows.is_empty() {
-        return String::new();
-    }
-    let mut rows = String::new();
-    for (index, floor) in floors.rows.iter().enumerate().take(ROWS_SHOWN_MAX) {
-        let key = format!("floors.rows.{index}.value");
-        let _ = writeln!(
-            rows,
-            "<tr><td>{}</td><td class=\"num\">{}</td><td class=\"num\">{}</td><td class=\"num\">{}</td></tr>",
-            escaped(&floor.label),
-            figure(&key, floor.value, &shown(floor.unit, floor.value)),
-            passes(floor),
-            p99(floor),
-        );
-    }
-    format!(
-        "<details><summary>All floors of this machine</summary>\n<div class=\"card\"><table>\n\
-         <thead><tr><th>floor</th><th class=\"num\">value</th><th class=\"num\">per pass</th><th \
-         class=\"num\">p99</th></tr></thead>\n<tbody>\n{rows}</tbody>\n</table></div></details>\n"
-    )
+fn share_row(index: usize, share: &FloorRatio) -> Vec<TableCell> {
+    let key = |name: &str| format!("share_of_floor.{index}.{name}");
+    vec![
+        code(&share.figure),
+        numeric(figure(&key("ours"), share.ours, &shown(share.unit, share.ours))),
+        cell(&share.floor),
+        numeric(figure(&key("limit"), share.limit, &shown(share.unit, share.limit))),
+        numeric(figure(&key("ratio"), share.ratio, &format!("{:.2} ×", share.ratio))),
+        meter(share.share),
+        numeric(figure(&key("share"), share.share, &format!("{:.0} %", share.share * 100.0))),
+    ]
+}
+
+fn table(floors: &Floors) -> Markup {
+    let table = Table::new(&["floor"], &["value", "per pass", "p99"]);
+    let rows = floors.rows.iter().enumerate().take(ROWS_SHOWN_MAX).map(|(index, floor)| {
+        let value =
+            figure(&format!("floors.rows.{index}.value"), floor.value, &shown(floor.unit, floor.value));
+        table.row(vec![cell(&floor.label), numeric(value), numeric(passes(floor)), numeric(p99(floor))])
+    });
+    table.card(concat(rows))
 }
 
 /// Formats the result of each pass, to show how much the machine varied.

@@ -1,11 +1,11 @@
 //! Draws a forest plot of ratios on a logarithmic axis. Each row shows the median as a dot, the 95 % interval as a
 //! line, each pair as a tick, and the noise floor as a shaded band around 1.
 
-use std::fmt::Write;
+use maud::{Markup, html};
 
 use super::axis::Scale;
-use super::frame::{self, WIDTH};
-use super::html::{escaped, place};
+use super::frame::{self, Band, WIDTH};
+use super::html::place;
 use crate::compare::metric_comparison::RatioKind;
 use crate::compare::stats::Comparison;
 use crate::report::units;
@@ -40,11 +40,11 @@ pub(super) struct Ratio {
     pub(super) bound: Option<String>,
 }
 
-/// Draws `rows`, followed by the names and texts in `without_factor`. Returns an empty string if `rows` is empty.
-pub(super) fn forest(rows: &[Ratio], without_factor: &[(&str, String)], says: RatioKind) -> String {
+/// Draws `rows`, followed by the names and texts in `without_factor`. The markup is empty if `rows` is empty.
+pub(super) fn forest(rows: &[Ratio], without_factor: &[(&str, String)], says: RatioKind) -> Markup {
     let name = says.head();
     if rows.is_empty() {
-        return String::new();
+        return Markup::default();
     }
     let reach = |pick: fn(f64, f64) -> f64| {
         rows.iter()
@@ -59,75 +59,27 @@ pub(super) fn forest(rows: &[Ratio], without_factor: &[(&str, String)], says: Ra
     let (low, high) = (reach(f64::min).min(-noise) * 1.08, reach(f64::max).max(noise) * 1.08);
     let range = (low.exp(), high.exp());
     let across = Scale::logarithmic(range, (LEFT, RIGHT));
-    let bottom = TOP + ROW * (rows.len() + without_factor.len()) as f64;
+    let band = Band { top: TOP, bottom: TOP + ROW * (rows.len() + without_factor.len()) as f64 };
+    let middle = |row: usize| TOP + ROW * (row as f64 + 0.5);
 
-    let mut out = String::new();
-    frame::open(&mut out, bottom + 38.0, name);
-    for (ratio, label) in ticks(range) {
-        let x = place(across.at(ratio));
-        let class = if ratio == 1.0 { "grid one" } else { "grid" };
-        let _ = write!(out, r#"<path class="{class}" d="M{x} {TOP}V{}"/>"#, place(bottom));
-        let _ = write!(out, r#"<text class="tick mid" x="{x}" y="{}">{label}</text>"#, place(bottom + 19.0));
-    }
-    let _ =
-        write!(out, r#"<text class="axis" x="{}" y="{}">{}</text>"#, LEFT, place(TOP - 12.0), escaped(name));
-    for (index, row) in rows.iter().enumerate() {
-        draw(&mut out, row, says, across, TOP + ROW * (index as f64 + 0.5));
-    }
-    for (index, (label, instead)) in without_factor.iter().enumerate() {
-        let y = place(TOP + ROW * ((rows.len() + index) as f64 + 0.5));
-        let _ = write!(
-            out,
-            r#"<text class="label end" x="{}" y="{y}" dy=".34em">{}</text><text class="tick" x="{}" y="{y}" dy=".34em">{instead}</text>"#,
-            LEFT - 14.0,
-            escaped(label),
-            RIGHT + 18.0
-        );
-    }
-    frame::close(&mut out);
-    out
+    let shapes = html! {
+        @for (ratio, label) in ticks(range) {
+            (frame::vertical(if ratio == 1.0 { "grid one" } else { "grid" }, across.at(ratio), band))
+            (frame::tick_below(across.at(ratio), band, &label))
+        }
+        (frame::text("axis", LEFT, TOP - 12.0, name))
+        @for (index, row) in rows.iter().enumerate() { (draw(row, says, across, middle(index))) }
+        @for (index, (label, instead)) in (rows.len()..).zip(without_factor) {
+            (frame::label("label end", LEFT - 14.0, middle(index), label))
+            (frame::label("tick", RIGHT + 18.0, middle(index), instead))
+        }
+    };
+    frame::chart(band.bottom + 38.0, name, shapes)
 }
 
-fn draw(out: &mut String, row: &Ratio, says: RatioKind, across: Scale, y: f64) {
+fn draw(row: &Ratio, says: RatioKind, across: Scale, y: f64) -> Markup {
     let Ratio { class, comparison, .. } = row;
-    if let Some(noise) = row.noise.filter(|noise| *noise > 0.0) {
-        let (from, to) = (across.at(1.0 / (1.0 + noise)), across.at(1.0 + noise));
-        let _ = write!(
-            out,
-            r#"<rect class="noise" x="{}" y="{}" width="{}" height="{}"><title>noise floor ±{}</title></rect>"#,
-            place(from),
-            place(y - ROW * 0.42),
-            place(to - from),
-            place(ROW * 0.84),
-            units::percent(noise)
-        );
-    }
-    let weight = if row.primary { "label end strong" } else { "label end" };
-    let _ = write!(
-        out,
-        r#"<text class="{weight}" x="{}" y="{}" dy=".34em">{}</text>"#,
-        LEFT - 14.0,
-        place(y),
-        escaped(&row.name)
-    );
-    for ratio in row.pairs.iter().take(PAIRS_DRAWN_MAX) {
-        let _ = write!(
-            out,
-            r#"<path class="pair {class}" d="M{} {}v8"/>"#,
-            place(across.at(*ratio)),
-            place(y - 4.0)
-        );
-    }
-    if comparison.is_enough() {
-        let ends = [(across.at(comparison.low), y), (across.at(comparison.high), y)];
-        frame::line(out, class, &ends);
-    }
-    let middle = across.at(comparison.median_ratio);
-    if comparison.is_enough() {
-        frame::dot(out, class, middle, y, 5.0);
-    } else {
-        frame::hollow(out, class, middle, y);
-    }
+    let median = across.at(comparison.median_ratio);
     let interval = if let Some(bound) = &row.bound {
         bound.clone()
     } else if comparison.is_enough() {
@@ -137,16 +89,30 @@ fn draw(out: &mut String, row: &Ratio, says: RatioKind, across: Scale, y: f64) {
     } else {
         format!("{} of 5 pairs", comparison.pairs)
     };
-    let _ = write!(
-        out,
-        r#"<text class="name {class}" x="{}" y="{}" dy=".34em">{}</text><text class="tick" x="{}" y="{}" dy=".34em">{}</text>"#,
-        RIGHT + 18.0,
-        place(y),
-        says.words(comparison.median_ratio),
-        RIGHT + 94.0,
-        place(y),
-        interval
-    );
+
+    html! {
+        @if let Some(noise) = row.noise.filter(|noise| *noise > 0.0) {
+            @let from = across.at(1.0 / (1.0 + noise));
+            @let width = across.at(1.0 + noise) - from;
+            rect.noise x=(place(from)) y=(place(y - ROW * 0.42)) width=(place(width))
+                height=(place(ROW * 0.84))
+            {
+                title { "noise floor ±" (units::percent(noise)) }
+            }
+        }
+        (frame::label(if row.primary { "label end strong" } else { "label end" }, LEFT - 14.0, y, &row.name))
+        @for ratio in row.pairs.iter().take(PAIRS_DRAWN_MAX) {
+            path.pair.(class) d={ "M" (place(across.at(*ratio))) " " (place(y - 4.0)) "v8" } {}
+        }
+        @if comparison.is_enough() {
+            (frame::line(class, &[(across.at(comparison.low), y), (across.at(comparison.high), y)]))
+            (frame::dot(class, median, y, 5.0))
+        } @else {
+            (frame::hollow(class, median, y))
+        }
+        (frame::label(&format!("name {class}"), RIGHT + 18.0, y, &says.words(comparison.median_ratio)))
+        (frame::label("tick", RIGHT + 94.0, y, &interval))
+    }
 }
 
 /// Returns grid positions and labels: percentages if the range is close to 1, and factors otherwise.
@@ -211,8 +177,8 @@ mod tests {
 
     #[test]
     fn row_with_too_few_pairs_is_hollow_and_has_no_interval() {
-        assert_eq!(forest(&[], &[], RatioKind::Change), "");
-        let drawn = forest(&[row(1.1, 4), row(1.2, 5)], &[], RatioKind::Change);
+        assert_eq!(forest(&[], &[], RatioKind::Change).0, "");
+        let drawn = forest(&[row(1.1, 4), row(1.2, 5)], &[], RatioKind::Change).0;
         assert_eq!(drawn.matches("class=\"hollow").count(), 1);
         assert_eq!(drawn.matches("class=\"line good\"").count(), 1);
         assert_eq!(drawn.matches("class=\"pair ").count(), 9);

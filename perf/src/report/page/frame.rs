@@ -1,10 +1,10 @@
 //! Chart elements that all charts share: the plot area, grid, axis labels and series labels. One unit is one CSS
 //! pixel at full page width, and colours come from the style sheet.
 
-use std::fmt::Write;
+use maud::{Markup, html};
 
 use super::axis::{Scale, Tick, time_label, time_ticks};
-use super::html::{escaped, place};
+use super::html::{path, place};
 
 /// Width of every chart.
 pub(super) const WIDTH: f64 = 1_040.0;
@@ -31,69 +31,98 @@ impl Band {
     }
 }
 
-/// Writes a chart's opening `<svg>` tag. `name` is the label for screen readers.
-pub(super) fn open(out: &mut String, height: f64, name: &str) {
-    let _ = write!(
-        out,
-        r#"<svg viewBox="0 0 {WIDTH} {height}" role="img" aria-label="{}" class="plot">"#,
-        escaped(name)
-    );
+/// Wraps `shapes` in an `<svg>` element. `name` is the label for screen readers.
+pub(super) fn chart(height: f64, name: &str, shapes: Markup) -> Markup {
+    html! {
+        svg viewBox={ "0 0 " (WIDTH) " " (height) } role="img" aria-label=(name) class="plot" { (shapes) }
+    }
 }
 
-/// Writes a chart's closing tag.
-pub(super) fn close(out: &mut String) {
-    out.push_str("</svg>\n");
+/// Draws the path that `data` describes.
+pub(super) fn shape(class: &str, data: &str) -> Markup {
+    html! { path class=(class) d=(data) {} }
+}
+
+/// Draws a vertical line through the plot area.
+pub(super) fn vertical(class: &str, x: f64, band: Band) -> Markup {
+    shape(class, &format!("M{} {}V{}", place(x), place(band.top), place(band.bottom)))
+}
+
+/// Draws a horizontal line through the plot area.
+pub(super) fn horizontal(class: &str, y: f64) -> Markup {
+    shape(class, &format!("M{LEFT} {}H{RIGHT}", place(y)))
+}
+
+/// Shades the area within `outline`.
+pub(super) fn area(class: &str, outline: &[(f64, f64)]) -> Markup {
+    html! { path.area.(class) d={ (path(outline)) "Z" } {} }
+}
+
+/// Draws text whose baseline is at `y`.
+pub(super) fn text(class: &str, x: f64, y: f64, text: &str) -> Markup {
+    html! { text class=(class) x=(place(x)) y=(place(y)) { (text) } }
+}
+
+/// Draws text whose middle is at `y`.
+pub(super) fn label(class: &str, x: f64, y: f64, text: &str) -> Markup {
+    html! { text class=(class) x=(place(x)) y=(place(y)) dy=".34em" { (text) } }
+}
+
+/// Shows `title` while the pointer is over `shape`.
+pub(super) fn with_tooltip(title: &str, shape: Markup) -> Markup {
+    html! { g { title { (title) } (shape) } }
+}
+
+/// Draws the label of a vertical grid line below the plot area.
+pub(super) fn tick_below(x: f64, band: Band, label: &str) -> Markup {
+    text("tick mid", x, band.bottom + 19.0, label)
+}
+
+fn grid_class(tick: &Tick) -> &'static str {
+    if tick.major { "grid major" } else { "grid" }
 }
 
 /// Draws horizontal grid lines with their labels, and the axis name above them. `zoom.js` reads the plot area from
 /// `data-plot`.
 pub(super) fn value_axis(
-    out: &mut String,
     band: Band,
     scale: Scale,
     ticks: &[Tick],
     name: &str,
-    label: fn(f64) -> String,
-) {
-    let _ = write!(
-        out,
-        r#"<text class="axis" data-plot="{LEFT} {RIGHT} {} {}" x="{LEFT}" y="{}">{}</text>"#,
-        band.top,
-        band.bottom,
-        place(band.top - 10.0),
-        escaped(name)
-    );
-    for tick in ticks {
-        let y = place(scale.at(tick.value));
-        let class = if tick.major { "grid major" } else { "grid" };
-        let _ = write!(out, r#"<path class="{class}" d="M{LEFT} {y}H{RIGHT}"/>"#);
-        if tick.labelled {
-            let _ = write!(
-                out,
-                r#"<text class="tick end" x="{}" y="{y}" dy=".34em">{}</text>"#,
-                LEFT - 8.0,
-                escaped(&label(tick.value))
-            );
+    format: fn(f64) -> String,
+) -> Markup {
+    let plot = format!("{LEFT} {RIGHT} {} {}", band.top, band.bottom);
+    html! {
+        text.axis data-plot=(plot) x=(LEFT) y=(place(band.top - 10.0)) { (name) }
+        @for tick in ticks {
+            @let y = scale.at(tick.value);
+            (horizontal(grid_class(tick), y))
+            @if tick.labelled { (label("tick end", LEFT - 8.0, y, &format(tick.value))) }
         }
     }
 }
 
-/// Draws vertical grid lines for a time axis of `end` seconds, with labels if `labelled` is set.
-pub(super) fn time_axis(out: &mut String, band: Band, scale: Scale, end: f64, labelled: bool) {
-    let _ = write!(out, r#"<g data-seconds="{end}">"#);
-    for second in time_ticks(end) {
-        let x = place(scale.at(second));
-        let _ = write!(out, r#"<path class="grid" d="M{x} {}V{}"/>"#, place(band.top), place(band.bottom));
-        if labelled {
-            let _ = write!(
-                out,
-                r#"<text class="tick mid" x="{x}" y="{}">{}</text>"#,
-                place(band.bottom + 19.0),
-                time_label(second, end)
-            );
+/// Draws the vertical grid lines and labels of a horizontal latency axis.
+pub(super) fn latency_axis(band: Band, scale: Scale, ticks: &[Tick]) -> Markup {
+    html! {
+        @for tick in ticks {
+            @let x = scale.at(tick.value);
+            (vertical(grid_class(tick), x, band))
+            @if tick.labelled { (tick_below(x, band, &latency_label(tick.value))) }
         }
     }
-    out.push_str("</g>");
+}
+
+/// Draws the vertical grid lines and labels of a time axis of `end` seconds.
+pub(super) fn time_axis(band: Band, scale: Scale, end: f64) -> Markup {
+    html! {
+        g data-seconds=(end) {
+            @for second in time_ticks(end) {
+                (vertical("grid", scale.at(second), band))
+                (tick_below(scale.at(second), band, &time_label(second, end)))
+            }
+        }
+    }
 }
 
 /// A label at the end of a series' line.
@@ -124,46 +153,38 @@ pub(super) fn spread_labels(band: Band, wanted: impl Iterator<Item = f64>) -> Ve
 }
 
 /// Draws labels at the right edge, spreading them out so that they do not overlap.
-pub(super) fn end_labels(out: &mut String, band: Band, mut labels: Vec<EndLabel>) {
+pub(super) fn end_labels(band: Band, mut labels: Vec<EndLabel>) -> Markup {
     labels.sort_by(|a, b| a.y.total_cmp(&b.y));
-    for (label, y) in labels.iter().zip(spread_labels(band, labels.iter().map(|label| label.y))) {
-        let _ = write!(
-            out,
-            r#"<text class="name {}" x="{}" y="{}" dy=".34em">{}</text>"#,
-            label.class,
-            RIGHT + 10.0,
-            place(y),
-            escaped(&label.text)
-        );
-    }
-    // Small charts have no space at the side, so they show all labels in one line above the plot.
-    let words: String = labels
-        .iter()
-        .map(|label| format!(r#"<tspan class="{}" dx="14">{}</tspan>"#, label.class, escaped(&label.text)))
-        .collect();
-    let _ =
-        write!(out, r#"<text class="legend end" x="{RIGHT}" y="{}">{words}</text>"#, place(band.top - 10.0));
-}
+    let positions = spread_labels(band, labels.iter().map(|end| end.y));
 
-/// Draws a line. A single point is drawn as a dot, so that a short run does not give an empty chart.
-pub(super) fn line(out: &mut String, class: &str, points: &[(f64, f64)]) {
-    match points {
-        [] => {}
-        [(x, y)] => dot(out, class, *x, *y, 3.0),
-        _ => {
-            let _ = write!(out, r#"<path class="line {class}" d="{}"/>"#, super::html::path(points));
+    html! {
+        @for (end, y) in labels.iter().zip(positions) {
+            (label(&format!("name {}", end.class), RIGHT + 10.0, y, &end.text))
+        }
+        // Small charts have no space at the side, so they show all labels in one line above the plot.
+        text.legend.end x=(RIGHT) y=(place(band.top - 10.0)) {
+            @for end in &labels { tspan class=(end.class) dx="14" { (end.text) } }
         }
     }
 }
 
+/// Draws a line. A single point is drawn as a dot, so that a short run does not give an empty chart.
+pub(super) fn line(class: &str, points: &[(f64, f64)]) -> Markup {
+    match points {
+        [] => Markup::default(),
+        [(x, y)] => dot(class, *x, *y, 3.0),
+        _ => html! { path.line.(class) d=(path(points)) {} },
+    }
+}
+
 /// Draws a filled dot.
-pub(super) fn dot(out: &mut String, class: &str, x: f64, y: f64, radius: f64) {
-    let _ = write!(out, r#"<circle class="dot {class}" cx="{}" cy="{}" r="{radius}"/>"#, place(x), place(y));
+pub(super) fn dot(class: &str, x: f64, y: f64, radius: f64) -> Markup {
+    html! { circle.dot.(class) cx=(place(x)) cy=(place(y)) r=(radius) {} }
 }
 
 /// Draws a hollow dot, which marks a percentile with too few samples.
-pub(super) fn hollow(out: &mut String, class: &str, x: f64, y: f64) {
-    let _ = write!(out, r#"<circle class="hollow {class}" cx="{}" cy="{}" r="2.8"/>"#, place(x), place(y));
+pub(super) fn hollow(class: &str, x: f64, y: f64) -> Markup {
+    html! { circle.hollow.(class) cx=(place(x)) cy=(place(y)) r="2.8" {} }
 }
 
 /// Formats a latency tick label, such as `100 µs` or `1 ms`.

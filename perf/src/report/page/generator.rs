@@ -1,17 +1,19 @@
 //! The load generator's workers and threads.
 
+use maud::{Markup, html};
+
 use super::html::figure;
 use super::spread::latency;
-use super::table::{number, table, text, titled};
+use super::table::{TableCell, cell, clipped, meter, number, numeric, table, titled};
 use crate::report::generator::{GeneratorThread, WorkerFacts};
 use crate::report::json::RunReport;
 use crate::report::units;
 
 /// Renders the section on the load generator. It is empty if the report has no figures for it.
-pub(super) fn generator(document: &RunReport) -> String {
+pub(super) fn generator(document: &RunReport) -> Markup {
     let generator = &document.generator;
     if generator.is_empty() {
-        return String::new();
+        return Markup::default();
     }
     let workers = generator.workers.iter().enumerate().map(worker_row);
     let threads = generator
@@ -19,16 +21,22 @@ pub(super) fn generator(document: &RunReport) -> String {
         .iter()
         .enumerate()
         .map(|(index, thread)| thread_row(index, thread, !generator.workers.is_empty()));
-    format!(
-        "<section>\n<h2>Load generator</h2>\n<p class=\"lead\">{}. Threads share no work, so one saturated thread \
-         limits the load. CPU time includes waiting actively for the next send; busy time does not.</p>\n{}{}</section>\n",
-        text(&generator.sentence()),
-        table(&["worker", "hardware", "result"], &["records/s", "clock offset"], workers),
-        table(&["thread", "load"], &["busy", "CPU time"], threads),
-    )
+
+    html! {
+        section {
+            h2 { "Load generator" }
+            p.lead {
+                (clipped(&generator.sentence()))
+                ". Threads share no work, so one saturated thread limits the load. CPU time includes waiting \
+                 actively for the next send; busy time does not."
+            }
+            (table(&["worker", "hardware", "result"], &["records/s", "clock offset"], workers))
+            (table(&["thread", "load"], &["busy", "CPU time"], threads))
+        }
+    }
 }
 
-fn worker_row((index, worker): (usize, &WorkerFacts)) -> String {
+fn worker_row((index, worker): (usize, &WorkerFacts)) -> Vec<TableCell> {
     let hardware = worker.machine.as_ref().map(|machine| titled(&machine.size(), &machine.cpu_model));
     let rate = worker.records_per_s;
     let shown = figure(
@@ -37,25 +45,25 @@ fn worker_row((index, worker): (usize, &WorkerFacts)) -> String {
         &units::grouped(rate.round() as u64),
     );
     let offset = |us: f64| format!("{}{}", if us < 0.0 { "−" } else { "+" }, latency(us.abs()));
-    [
+
+    vec![
         titled(&format!("Worker {}", worker.index), &worker.host),
-        hardware.unwrap_or_else(|| "<td class=\"none\">–</td>".to_string()),
-        if worker.lost { "<td class=\"bad\">lost</td>" } else { "<td>received</td>" }.to_string(),
+        hardware.unwrap_or_else(|| cell("–").class("none")),
+        if worker.lost { cell("lost").class("bad") } else { cell("received") },
         number((!worker.lost || rate > 0.0).then_some(shown)),
         number(worker.clock_offset_us.map(offset)),
     ]
-    .concat()
 }
 
-fn thread_row(index: usize, thread: &GeneratorThread, has_workers: bool) -> String {
+fn thread_row(index: usize, thread: &GeneratorThread, has_workers: bool) -> Vec<TableCell> {
     let worker = if has_workers { format!(" · worker {}", thread.worker) } else { String::new() };
     let cpu = thread.cpu.map_or_else(|| "unpinned".to_string(), |cpu| format!("CPU {cpu}"));
     let busy = thread.busy_share;
-    format!(
-        "<td>Thread {index}{worker} · {cpu}</td><td class=\"share\"><div class=\"meter\"><i \
-         style=\"width:{:.1}%\"></i></div></td>{}{}",
-        (busy * 100.0).clamp(0.0, 100.0),
-        number(Some(figure(&format!("generator.threads.{index}.busy_share"), busy, &units::percent(busy)))),
-        number(Some(format!("{} s", units::significant(thread.cpu_seconds)))),
-    )
+
+    vec![
+        cell(format!("Thread {index}{worker} · {cpu}")),
+        meter(busy),
+        numeric(figure(&format!("generator.threads.{index}.busy_share"), busy, &units::percent(busy))),
+        numeric(format!("{} s", units::significant(thread.cpu_seconds))),
+    ]
 }

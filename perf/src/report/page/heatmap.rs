@@ -4,6 +4,7 @@
 use std::fmt::Write;
 
 use hdrhistogram::Histogram;
+use maud::{Markup, html};
 
 use super::axis::{Scale, log_range, log_ticks};
 use super::broker_events::Marks;
@@ -49,7 +50,7 @@ pub(super) fn heatmap(
     name: &str,
     of: SamplesOf,
     scale: HeatScale,
-) -> String {
+) -> Markup {
     let HeatScale { range, fullest } = scale;
     let columns: Vec<(&Interval, &Histogram<u64>)> = intervals
         .iter()
@@ -60,15 +61,6 @@ pub(super) fn heatmap(
 
     let (across, end) = time_scale(intervals);
     let upward = Scale::logarithmic(range, BAND.upwards());
-    let mut out = String::new();
-    frame::open(&mut out, HEIGHT + marks.height(), name);
-    let _ = write!(
-        out,
-        r#"<rect class="heat-ground" x="{LEFT}" y="{}" width="{}" height="{}"/>"#,
-        BAND.top,
-        RIGHT - LEFT,
-        BAND.bottom - BAND.top
-    );
     let places: Vec<(f64, f64)> = columns
         .iter()
         .map(|(interval, _)| {
@@ -76,13 +68,16 @@ pub(super) fn heatmap(
             (start, across.at((interval.start + interval.length).as_secs_f64()) - start)
         })
         .collect();
-    shades(&mut out, &cells, &places, fullest);
-    frame::value_axis(&mut out, BAND, upward, &log_ticks(range, 3.4), name, frame::latency_label);
-    frame::time_axis(&mut out, BAND, across, end, true);
-    marks.draw(&mut out, across, BAND);
-    legend(&mut out, fullest);
-    frame::close(&mut out);
-    out
+
+    let shapes = html! {
+        rect.heat-ground x=(LEFT) y=(BAND.top) width=(RIGHT - LEFT) height=(BAND.bottom - BAND.top) {}
+        (shades(&cells, &places, fullest))
+        (frame::value_axis(BAND, upward, &log_ticks(range, 3.4), name, frame::latency_label))
+        (frame::time_axis(BAND, across, end))
+        (marks.draw(across, BAND))
+        (legend(fullest))
+    };
+    frame::chart(HEIGHT + marks.height(), name, shapes)
 }
 
 /// Returns the number of samples in each latency bucket.
@@ -101,7 +96,7 @@ fn shade(count: u64, fullest: u64) -> usize {
 
 /// Draws one path per colour, merging vertically adjacent cells of that colour. This takes only a few bytes per cell,
 /// which keeps long runs within the page size limit.
-fn shades(out: &mut String, cells: &[[u64; ROWS]], places: &[(f64, f64)], fullest: u64) {
+fn shades(cells: &[[u64; ROWS]], places: &[(f64, f64)], fullest: u64) -> Markup {
     let row_height = (BAND.bottom - BAND.top) / ROWS as f64;
     let mut paths: [String; SHADES] = Default::default();
     for (column, (x, width)) in cells.iter().zip(places) {
@@ -128,34 +123,31 @@ fn shades(out: &mut String, cells: &[[u64; ROWS]], places: &[(f64, f64)], fulles
             );
         }
     }
-    for (class, path) in paths.iter().enumerate().filter(|(_, path)| !path.is_empty()) {
-        let _ = write!(out, r#"<path class="heat h{class}" d="{path}"/>"#);
+
+    html! {
+        @for (class, path) in paths.iter().enumerate() {
+            @if !path.is_empty() { (frame::shape(&format!("heat h{class}"), path)) }
+        }
     }
 }
 
 /// Draws the colour legend, labelled with the counts at both ends.
-fn legend(out: &mut String, fullest: u64) {
+fn legend(fullest: u64) -> Markup {
     let x = RIGHT + 22.0;
     let side = 14.0;
     let top = BAND.top + 26.0;
-    let _ = write!(out, r#"<text class="axis side" x="{x}" y="{}">samples per cell</text>"#, BAND.top + 10.0);
-    for class in 0..SHADES {
-        let y = top + (SHADES - 1 - class) as f64 * side;
-        let _ = write!(
-            out,
-            r#"<rect class="heat side h{class}" x="{x}" y="{y}" width="{side}" height="{side}"/>"#
-        );
-    }
-    let ends = [(fullest, top + side / 2.0), (1, top + (SHADES as f64 - 0.5) * side)];
-    for (count, y) in ends {
-        let _ = write!(
-            out,
-            r#"<text class="tick side" x="{}" y="{y}" dy=".34em">{}</text>"#,
-            x + side + 7.0,
-            units::grouped(count)
-        );
-    }
     debug_assert!(x + side < WIDTH);
+
+    html! {
+        (frame::text("axis side", x, BAND.top + 10.0, "samples per cell"))
+        @for class in 0..SHADES {
+            @let y = top + (SHADES - 1 - class) as f64 * side;
+            rect class={ "heat side h" (class) } x=(x) y=(y) width=(side) height=(side) {}
+        }
+        @for (count, y) in [(fullest, top + side / 2.0), (1, top + (SHADES as f64 - 0.5) * side)] {
+            (frame::label("tick side", x + side + 7.0, y, &units::grouped(count)))
+        }
+    }
 }
 
 #[cfg(test)]

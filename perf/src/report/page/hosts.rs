@@ -1,12 +1,11 @@
 //! The CPU, disk and network usage of each host, as a table and over time.
 
-use std::fmt::Write;
+use maud::{Markup, html};
 
 use super::axis::{Scale, linear_ticks};
 use super::frame::{self, Band, LEFT, RIGHT};
-use super::html::{escaped, place};
 use super::overlay_chart::{classes, elided, highlight_rules, key};
-use super::table::{number, table, titled};
+use super::table::{TableCell, number, table, titled};
 use crate::compare::overlay::source_id;
 use crate::report::hosts::{HostRates, HostUsage, TIMELINE_POINTS_MAX};
 use crate::report::json::RunReport;
@@ -28,69 +27,71 @@ const CHARTS: [(&str, RateOf); 6] = [
 ];
 
 /// Renders the section on the hosts. It is empty unless hosts were monitored.
-pub(super) fn hosts(document: &RunReport) -> String {
+pub(super) fn hosts(document: &RunReport) -> Markup {
     let hosts = &document.hosts;
     if hosts.is_empty() {
-        return String::new();
+        return Markup::default();
     }
+
     let charted = &hosts[..hosts.len().min(CHARTED_MAX)];
-    let limit =
-        (hosts.len() > CHARTED_MAX).then(|| format!(" The charts show the first {CHARTED_MAX} hosts."));
-    let mut legend = String::new();
-    for (index, host) in charted.iter().enumerate() {
-        let (classes, key) = (classes(index), key(index, &host.host));
-        let _ = write!(legend, "<label class=\"{classes}\"><input type=\"checkbox\">{key}</label>");
+    html! {
+        section {
+            h2 { "Hosts" }
+            p.lead {
+                "Kernel counters of all processes during the measurement. An SSD serves requests in \
+                 parallel, so it can be busy all the time and still have capacity."
+                @if hosts.len() > CHARTED_MAX { " The charts show the first " (CHARTED_MAX) " hosts." }
+            }
+            (usage_table(hosts.iter().map(|host| (host.host.clone(), host))))
+            (highlight_rules(charted.len()))
+            div.overlay {
+                div.keys.aim {
+                    @for (index, host) in charted.iter().enumerate() {
+                        label class=(classes(index)) { input type="checkbox"; (key(index, &host.host)) }
+                    }
+                }
+                @for (name, rate) in CHARTS { (chart(charted, name, rate, document.throughput.wall_s)) }
+            }
+        }
     }
-    format!(
-        "<section>\n<h2>Hosts</h2>\n<p class=\"lead\">Kernel counters of all processes during the measurement. An SSD \
-         serves requests in parallel, so it can be busy all the time and still have capacity.{}</p>\n{}{}<div \
-         class=\"overlay\"><div class=\"keys aim\">{legend}</div>\n{}</div></section>\n",
-        limit.unwrap_or_default(),
-        usage_table(hosts.iter().map(|host| (host.host.clone(), host))),
-        highlight_rules(charted.len()),
-        CHARTS.map(|(name, rate)| chart(charted, name, rate, document.throughput.wall_s)).concat(),
-    )
 }
 
-/// A table of mean usage. Each row has a label in plain text.
-pub(super) fn usage_table<'a>(rows: impl IntoIterator<Item = (String, &'a HostUsage)>) -> String {
+/// A table of mean usage. Each row has a label.
+pub(super) fn usage_table<'a>(rows: impl IntoIterator<Item = (String, &'a HostUsage)>) -> Markup {
     let heads = ["CPU", "steal", "broker process", "disk MB/s", "disk IOPS", "network MB/s"];
     table(&["host"], &heads, rows.into_iter().map(|(label, host)| row(&label, host)))
 }
 
-fn row(label: &str, host: &HostUsage) -> String {
+fn row(label: &str, host: &HostUsage) -> Vec<TableCell> {
     use units::{percent, significant};
     let mean = &host.mean;
     let cpus = units::counted(host.cpus as u64, "CPU");
     let details = [host.role.label().to_string(), cpus, host.disks.join(", "), host.interfaces.join(", ")];
     let details: Vec<_> =
         details.iter().filter(|text| !text.is_empty()).map(|text| elided(text, 40)).collect();
+
     let cells = [
-        Some(format!(
-            "{} <small>busiest {}</small>",
-            percent(mean.cpu_share),
-            percent(mean.busiest_cpu_share)
-        )),
-        Some(percent(mean.steal_share)),
+        Some(html! { (percent(mean.cpu_share)) " " small { "busiest " (percent(mean.busiest_cpu_share)) } }),
+        Some(html! { (percent(mean.steal_share)) }),
         host.broker_process.map(|process| {
             let cpus = significant(process.cpu_seconds / host.window_s);
-            format!("{cpus} CPUs <small>{}</small>", units::bytes(process.rss_bytes))
+            html! { (cpus) " CPUs " small { (units::bytes(process.rss_bytes)) } }
         }),
         mean.disk_write_mb_per_s.zip(mean.disk_read_mb_per_s).map(|(written, read)| {
-            format!("{} written <small>{} read</small>", significant(written), significant(read))
+            html! { (significant(written)) " written " small { (significant(read)) " read" } }
         }),
         mean.disk_iops.zip(mean.disk_busy_share).map(|(iops, busy)| {
-            format!("{} <small>busy {}</small>", units::grouped(iops.round() as u64), percent(busy))
+            html! { (units::grouped(iops.round() as u64)) " " small { "busy " (percent(busy)) } }
         }),
         mean.network_in_mb_per_s.zip(mean.network_out_mb_per_s).map(|(received, sent)| {
-            format!("{} in <small>{} out</small>", significant(received), significant(sent))
+            html! { (significant(received)) " in " small { (significant(sent)) " out" } }
         }),
     ];
-    titled(label, &details.join(" · ")) + &cells.map(number).concat()
+    [titled(label, &details.join(" · "))].into_iter().chain(cells.map(number)).collect()
 }
 
 /// Draws one line per host up to `end` seconds. The chart is omitted if all values are zero.
-fn chart(hosts: &[HostUsage], name: &str, rate: RateOf, end: f64) -> String {
+fn chart(hosts: &[HostUsage], name: &str, rate: RateOf, end: f64) -> Markup {
     const HEIGHT: f64 = 210.0;
     const BAND: Band = Band { top: 34.0, bottom: 182.0 };
     /// Keeps the labels of idle hosts clear of the time axis.
@@ -101,7 +102,7 @@ fn chart(hosts: &[HostUsage], name: &str, rate: RateOf, end: f64) -> String {
     };
     let largest = hosts.iter().flat_map(values).map(|(_, value)| value).fold(0.0, f64::max);
     if largest <= 0.0 || end <= 0.0 {
-        return String::new();
+        return Markup::default();
     }
     let (top, ticks) = linear_ticks(largest.max(0.01), 4);
     let (across, upward) =
@@ -113,25 +114,18 @@ fn chart(hosts: &[HostUsage], name: &str, rate: RateOf, end: f64) -> String {
     });
     let mut lines: Vec<_> = lines.collect();
     lines.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let positions = frame::spread_labels(LABELS, lines.iter().map(|line| line.0));
 
-    let mut out = String::from("<figure>");
-    frame::open(&mut out, HEIGHT, name);
-    frame::value_axis(&mut out, BAND, upward, &ticks, name, units::significant_trimmed);
-    frame::time_axis(&mut out, BAND, across, end, true);
-    for ((_, index, points), y) in
-        lines.iter().zip(frame::spread_labels(LABELS, lines.iter().map(|line| line.0)))
-    {
-        let _ = write!(out, r#"<g class="{}">"#, classes(*index));
-        frame::line(&mut out, "own", points);
-        let _ = write!(
-            out,
-            r#"<text class="name own" x="{}" y="{}" dy=".34em">{} {}</text></g>"#,
-            RIGHT + 10.0,
-            place(y),
-            source_id(*index),
-            escaped(&elided(&hosts[*index].host, END_LABEL_MAX))
-        );
-    }
-    frame::close(&mut out);
-    out + "</figure>\n"
+    let shapes = html! {
+        (frame::value_axis(BAND, upward, &ticks, name, units::significant_trimmed))
+        (frame::time_axis(BAND, across, end))
+        @for ((_, index, points), y) in lines.iter().zip(positions) {
+            @let label = format!("{} {}", source_id(*index), elided(&hosts[*index].host, END_LABEL_MAX));
+            g class=(classes(*index)) {
+                (frame::line("own", points))
+                (frame::label("name own", RIGHT + 10.0, y, &label))
+            }
+        }
+    };
+    html! { figure { (frame::chart(HEIGHT, name, shapes)) } }
 }

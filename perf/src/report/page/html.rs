@@ -1,35 +1,37 @@
-//! HTML and SVG formatting helpers. Every external string must go through [`escaped`], and every value that is also
-//! in `report.json` must go through [`figure`].
+//! Common markup, links and SVG coordinates. Every value that is also in `report.json` must go through [`figure`].
 
 use std::fmt::Write;
 use std::path::Path;
 
+use maud::{Markup, Render, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde::Serialize;
 
-/// Escapes text for element content and for double-quoted attributes.
-pub(super) fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
-            // Control characters are not allowed in HTML, not even as references.
-            character if character.is_control() && !matches!(character, '\n' | '\t') => out.push('\u{fffd}'),
-            character => out.push(character),
+/// Renders `parts` one after another.
+pub(super) fn concat(parts: impl IntoIterator<Item = impl Render>) -> Markup {
+    html! { @for part in parts { (part) } }
+}
+
+/// Renders `parts` with `separator` between them.
+pub(super) fn join(parts: impl IntoIterator<Item = impl Render>, separator: impl Render) -> Markup {
+    html! {
+        @for (index, part) in parts.into_iter().enumerate() {
+            @if index > 0 { (separator) }
+            (part)
         }
     }
-    out
+}
+
+/// Wraps a chart in a `<figure>`. An empty chart yields nothing.
+pub(super) fn framed(chart: Markup) -> Markup {
+    html! { @if !chart.0.is_empty() { figure { (chart) } } }
 }
 
 /// Renders a formatted value together with its exact value and its key in `report.json`, so that tests and scripts
 /// can check the page against the JSON.
-pub(super) fn figure<T: Serialize>(key: &str, value: T, shown: &str) -> String {
+pub(super) fn figure<T: Serialize>(key: &str, value: T, shown: &str) -> Markup {
     let value = serde_json::to_string(&value).expect("a number serializes to JSON");
-    format!(r#"<data data-key="{}" value="{}">{}</data>"#, escaped(key), escaped(&value), escaped(shown))
+    html! { data data-key=(key) value=(value) { (shown) } }
 }
 
 /// Returns the URL of `file` relative to the directory `here`, so that the link works offline.
@@ -74,11 +76,11 @@ mod tests {
 
     #[test]
     fn markup_in_text_is_escaped() {
+        assert_eq!(join(["<b a=\"1\">", "&"], html! { br; }).0, "&lt;b a=&quot;1&quot;&gt;<br>&amp;");
         assert_eq!(
-            escaped("<b a=\"1\" b='2'>&\u{1}"),
-            "&lt;b a=&quot;1&quot; b=&#39;2&#39;&gt;&amp;\u{fffd}"
+            figure("a\"b", 1.5, "<1.5>").0,
+            r#"<data data-key="a&quot;b" value="1.5">&lt;1.5&gt;</data>"#
         );
-        assert_eq!(figure("a.b", 1.5, "<1.5>"), r#"<data data-key="a.b" value="1.5">&lt;1.5&gt;</data>"#);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! A run's throughput and latency over time as plain numbers, for overlaid timelines and CSV export.
 
+use maud::{Markup, html};
 use serde_json::json;
 
-use super::html::escaped;
 use crate::report::json::IntervalDocument;
 
 /// A quantity that is measured in every interval.
@@ -56,7 +56,7 @@ pub(super) fn span(intervals: &[IntervalDocument]) -> (f64, f64) {
 
 /// Renders a hidden element from which `export.js` writes the CSV file of a section's charts. Each run has a name and
 /// the intervals of each of its rows.
-pub(super) fn embedded(runs: &[(&str, &[&[IntervalDocument]])]) -> String {
+pub(super) fn embedded(runs: &[(&str, &[&[IntervalDocument]])]) -> Markup {
     let columns: Vec<_> = ["run", "start_s", "length_s"]
         .into_iter()
         .chain(METRICS.iter().map(|metric| metric.column))
@@ -70,5 +70,5 @@ pub(super) fn embedded(runs: &[(&str, &[&[IntervalDocument]])]) -> String {
     let runs: Vec<(&str, Vec<_>)> =
         runs.iter().map(|(name, rows)| (*name, rows.iter().map(row).collect())).collect();
     let data = json!({ "columns": columns, "runs": runs });
-    format!("<div hidden data-intervals=\"{}\"></div>\n", escaped(&data.to_string()))
+    html! { div hidden data-intervals=(data) {} }
 }

@@ -1,33 +1,33 @@
 //! The one page of all comparisons. Each kind of experiment only supplies its parts.
 
+use maud::{Markup, PreEscaped, html};
+
 use super::budget::RATE_PAGE_BYTES_MAX;
 use super::facts::{self, shortened};
-use super::html::escaped;
 use super::listing::note_list;
 use super::overlay_chart::highlight_rules;
 use super::shell;
-use super::table::text;
+use super::table::clipped;
 
-const STYLE: &str = concat!("<style>\n", include_str!("rates.css"), "</style>\n");
+const STYLE: &str = include_str!("rates.css");
 /// Further caveats are folded.
 const CAVEATS_OPEN_MAX: usize = 8;
 /// The number of variants that can be highlighted: two for each row of `versus`.
 const VARIANTS_MAX: usize = 120;
 
-/// The parts of a comparison page. Only `chart`, `table` and the bodies of
-/// `details` are HTML.
+/// The parts of a comparison page.
 pub(super) struct ComparisonPage<'a> {
     pub(super) title: String,
     pub(super) load: String,
     pub(super) result: String,
     /// The main chart, which has all variants in it.
-    pub(super) chart: String,
-    pub(super) table: String,
+    pub(super) chart: Markup,
+    pub(super) table: Markup,
     /// The CSS class and text of the verdict.
     pub(super) badge: Option<(&'a str, &'a str)>,
     pub(super) caveats: Vec<String>,
     /// The title and body of each folded part. Empty parts are omitted.
-    pub(super) details: Vec<(&'a str, String)>,
+    pub(super) details: Vec<(&'a str, Markup)>,
     /// Terms and their definitions.
     pub(super) method: Vec<(&'a str, &'a str)>,
     pub(super) command: &'a str,
@@ -36,38 +36,37 @@ pub(super) struct ComparisonPage<'a> {
 impl ComparisonPage<'_> {
     pub(super) fn html(&self) -> String {
         let title = shortened(&self.title, 200);
-        let badge = self.badge.map(|(class, word)| {
-            format!("<div class=\"status\"><span class=\"badge {class}\">{}</span></div>", text(word))
-        });
-        let mut parts = vec![
-            STYLE.to_string() + &highlight_rules(VARIANTS_MAX),
-            shell::first_screen(&title, &self.load, &self.result, &(badge.unwrap_or_default() + &self.chart)),
-            self.table.clone(),
-        ];
+        let chart = html! {
+            @if let Some((class, word)) = self.badge { div.status { span.badge.(class) { (clipped(word)) } } }
+            (self.chart)
+        };
 
         let caveats = distinct(self.caveats.iter().cloned());
         let (open, more) = caveats.split_at(caveats.len().min(CAVEATS_OPEN_MAX));
-        if !open.is_empty() {
-            parts.push(format!("<div class=\"why warn\">{}</div>\n", note_list(open)));
-        }
-
         let terms: Vec<_> = self.method.iter().map(|&(term, meaning)| (term, meaning.to_string())).collect();
-        let method = facts::explained("How to read this page", &terms) + &command(self.command);
-        let (first, last) = ([("More caveats", note_list(more))], [("Method and command", method)]);
-        let folded = first.iter().chain(&self.details).chain(&last);
-        parts.extend(folded.map(|(title, body)| shell::folded(&shortened(title, 200), body)));
+        let method = html! { (facts::explained("How to read this page", &terms)) (command(self.command)) };
 
-        shell::html_within(RATE_PAGE_BYTES_MAX, &format!("{title} · ringlog"), &parts)
+        let body = html! {
+            style { (PreEscaped(STYLE)) }
+            (highlight_rules(VARIANTS_MAX))
+            (shell::first_screen(&title, &self.load, &self.result, chart))
+            (self.table)
+            @if !open.is_empty() { div.why.warn { (note_list(open)) } }
+            (shell::folded("More caveats", &note_list(more)))
+            @for (title, body) in &self.details { (shell::folded(&shortened(title, 200), body)) }
+            (shell::folded("Method and command", &method))
+        };
+        shell::html_within(RATE_PAGE_BYTES_MAX, &format!("{title} · ringlog"), &[body])
     }
 }
 
-pub(super) fn command(line: &str) -> String {
-    format!("<pre>{}</pre>\n", facts::command(line))
+pub(super) fn command(line: &str) -> Markup {
+    html! { pre { (facts::command(line)) } }
 }
 
 /// Renders plain text as a paragraph.
-pub(super) fn paragraph(words: &str) -> String {
-    format!("<p class=\"lead below\">{}</p>\n", escaped(&shortened(words, 4_000)))
+pub(super) fn paragraph(words: &str) -> Markup {
+    html! { p.lead.below { (shortened(words, 4_000)) } }
 }
 
 /// Returns each value once, in the order of first appearance.

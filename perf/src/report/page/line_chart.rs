@@ -1,11 +1,11 @@
 //! A chart of any figure against the planned rate, or against the values of a parameter.
 
-use std::fmt::Write;
+use maud::{Markup, html};
 
 use super::axis::{Scale, Tick, linear_ticks, log_range, log_ticks};
 use super::frame::{self, Band, LEFT, RIGHT};
-use super::html::{escaped, place};
-use super::overlay_chart::{classes, elided};
+use super::html::{concat, place};
+use super::overlay_chart::{classes, elided, swatch};
 use crate::report::curve::RateStatus;
 use crate::report::units;
 
@@ -92,27 +92,26 @@ pub(super) struct LineChart<'a> {
 }
 
 impl LineChart<'_> {
-    /// The chart with its legend; empty without points. `markers` is HTML that explains the markers.
-    pub(super) fn figure(mut self, height: f64, markers: &str) -> String {
+    /// The chart with its legend; empty without points. `markers` explains the markers.
+    pub(super) fn figure(mut self, height: f64, markers: &str) -> Markup {
         self.lines.retain(|line| !line.points.is_empty());
         if self.lines.is_empty() {
-            return String::new();
+            return Markup::default();
         }
 
-        // Draw a taller version for phones, because they scale a chart to a third of its size.
-        let (broad, narrow) = (self.svg(height, 1.0), self.svg(2.0 * height, 2.4));
-        let key = |line: &ChartLine| {
-            format!(
-                r#"<label class="{}"><input type="checkbox"><svg class="swatch" aria-hidden="true"><path class="line own" d="M1 5H27"/></svg>{}</label>"#,
-                classes(line.index),
-                escaped(&line.name)
-            )
-        };
-        format!(
-            "<figure class=\"overlay by-rate\"><div class=\"broad\">{broad}</div><div class=\"narrow\">{narrow}</div>\
-             <div class=\"keys\">{}<span>{markers}</span></div></figure>\n",
-            self.lines.iter().map(key).collect::<String>()
-        )
+        html! {
+            figure.overlay.by-rate {
+                div.broad { (self.svg(height, 1.0)) }
+                // Draw a taller version for phones, because they scale a chart to a third of its size.
+                div.narrow { (self.svg(2.0 * height, 2.4)) }
+                div.keys {
+                    @for line in &self.lines {
+                        label class=(classes(line.index)) { input type="checkbox"; (swatch()) (line.name) }
+                    }
+                    span { (markers) }
+                }
+            }
+        }
     }
 
     fn points(&self) -> impl Iterator<Item = &ChartPoint> {
@@ -129,12 +128,10 @@ impl LineChart<'_> {
     }
 
     /// Draws the chart as SVG. `zoom` enlarges the markers.
-    fn svg(&self, height: f64, zoom: f64) -> String {
+    fn svg(&self, height: f64, zoom: f64) -> Markup {
         let band = Band { top: 34.0, bottom: height - 56.0 };
-        let mut out = String::new();
-        frame::open(&mut out, height, &format!("{} against {}", self.title, self.axis.title));
-        let upward = self.value_axis(&mut out, band);
-        let across = self.horizontal_axis(&mut out, band, zoom);
+        let (upward, value_axis) = self.value_axis(band);
+        let (across, horizontal_axis) = self.horizontal_axis(band, zoom);
         let position = |point: &ChartPoint| (across.at(point.x), upward.at(self.on_axis(point.value)));
 
         let mut lines: Vec<_> =
@@ -147,43 +144,49 @@ impl LineChart<'_> {
         // Long names are left to the legend, because they are unreadable when shortened.
         let labels_fit = labels.first().is_some_and(|y| *y >= band.top / 2.0)
             && self.lines.iter().all(|line| line.name.chars().count() <= END_LABEL_MAX);
-        for ((line, _), label_y) in lines.into_iter().zip(labels) {
-            let _ = write!(out, "<g class=\"{}\">", classes(line.index));
-            let places: Vec<_> = line.points.iter().map(position).collect();
-            // Only a rate can lie beyond the sustainable ones.
-            let is_solid =
-                |point: &ChartPoint| point.status == RateStatus::Passed || !self.axis.values.is_empty();
-            let sustained = line.points.iter().rposition(is_solid).unwrap_or(0);
-            for (class, part) in [("own", &places[..=sustained]), ("own beyond", &places[sustained..])] {
-                if part.len() > 1 {
-                    frame::line(&mut out, class, part);
+
+        let shapes = html! {
+            (value_axis)
+            (horizontal_axis)
+            @for ((line, _), label_y) in lines.into_iter().zip(labels) {
+                @let places = line.points.iter().map(position).collect::<Vec<_>>();
+                g class=(classes(line.index)) {
+                    (self.connect(line, &places))
+                    // Do not connect the label to its line, because that would suggest that the metric stays flat at
+                    // untested rates.
+                    @if labels_fit { (frame::label("name own", RIGHT + 14.0, label_y, &line.name)) }
+                    @for (point, &at) in line.points.iter().zip(&places) {
+                        (self.range(point, at.0, upward))
+                        (self.marker(line, point, at, band, zoom))
+                    }
                 }
             }
-            if labels_fit {
-                // Do not connect the label to its line, because that would suggest that the metric stays flat at
-                // untested rates.
-                let (x, y, name) = (RIGHT + 14.0, place(label_y), escaped(&line.name));
-                let _ = write!(out, r#"<text class="name own" x="{x}" y="{y}" dy=".34em">{name}</text>"#);
-            }
-            for (point, &at) in line.points.iter().zip(&places) {
-                if let Some((low, high)) = point.range {
-                    let [low, high] = [low, high].map(|end| place(upward.at(self.on_axis(end))));
-                    let _ = write!(
-                        out,
-                        r#"<path class="range own" d="M{} {low}m-4 0h8m-4 0V{high}m-4 0h8"/>"#,
-                        place(at.0)
-                    );
-                }
-                self.marker(&mut out, line, point, at, band, zoom);
-            }
-            out += "</g>";
-        }
-        self.draw_limits(&mut out, band, upward, zoom);
-        frame::close(&mut out);
-        out
+            (self.draw_limits(band, upward, zoom))
+        };
+        frame::chart(height, &format!("{} against {}", self.title, self.axis.title), shapes)
     }
 
-    fn value_axis(&self, out: &mut String, band: Band) -> Scale {
+    /// Connects the points of `line`, which are at `places`.
+    fn connect(&self, line: &ChartLine, places: &[(f64, f64)]) -> Markup {
+        // Only a rate can lie beyond the sustainable ones.
+        let is_solid =
+            |point: &ChartPoint| point.status == RateStatus::Passed || !self.axis.values.is_empty();
+        let sustained = line.points.iter().rposition(is_solid).unwrap_or(0);
+
+        html! {
+            @for (class, part) in [("own", &places[..=sustained]), ("own beyond", &places[sustained..])] {
+                @if part.len() > 1 { (frame::line(class, part)) }
+            }
+        }
+    }
+
+    fn range(&self, point: &ChartPoint, x: f64, upward: Scale) -> Markup {
+        let Some((low, high)) = point.range else { return Markup::default() };
+        let [low, high] = [low, high].map(|end| place(upward.at(self.on_axis(end))));
+        frame::shape("range own", &format!("M{} {low}m-4 0h8m-4 0V{high}m-4 0h8", place(x)))
+    }
+
+    fn value_axis(&self, band: Band) -> (Scale, Markup) {
         /// The axis extends to at least this multiple of each limit, to leave space for the label above the limit's
         /// line.
         const LIMIT_HEADROOM: f64 = 2.0;
@@ -195,18 +198,12 @@ impl LineChart<'_> {
         let is_latency = self.is_latency();
         let logarithmic = is_latency || is_wide(low, high);
         let (scale, ticks) = axis((low, high), logarithmic, 4, band.upwards());
-        frame::value_axis(
-            out,
-            band,
-            scale,
-            &ticks,
-            self.title,
-            if is_latency { frame::latency_label } else { number_label },
-        );
-        scale
+
+        let format = if is_latency { frame::latency_label } else { number_label };
+        (scale, frame::value_axis(band, scale, &ticks, self.title, format))
     }
 
-    fn horizontal_axis(&self, out: &mut String, band: Band, zoom: f64) -> Scale {
+    fn horizontal_axis(&self, band: Band, zoom: f64) -> (Scale, Markup) {
         let values = &self.axis.values;
         let positions = self.points().map(|point| point.x).chain(values.iter().map(|value| value.0));
         let (low, high) = extent(positions.map(|x| x.clamp(AXIS_RANGE.0, AXIS_RANGE.1)));
@@ -231,78 +228,69 @@ impl LineChart<'_> {
             (scale, values.iter().map(|&(x, label)| (x, elided(label, END_LABEL_MAX))).collect())
         };
 
+        let mut shapes = Vec::new();
         let mut free_from = 0.0;
         for (value, label) in labels {
-            let (at, half_width) = (scale.at(value), 3.6 * zoom * label.chars().count() as f64);
-            let (x, y) = (place(at), band.bottom + 19.0);
-            let _ = write!(out, r#"<path class="grid" d="M{x} {}V{}"/>"#, band.top, band.bottom);
-            if at - half_width >= free_from {
-                let _ = write!(out, r#"<text class="tick mid" x="{x}" y="{y}">{}</text>"#, escaped(&label));
-                free_from = at + half_width;
+            let x = scale.at(value);
+            let half_width = 3.6 * zoom * label.chars().count() as f64;
+            shapes.push(frame::vertical("grid", x, band));
+            if x - half_width >= free_from {
+                shapes.push(frame::tick_below(x, band, &label));
+                free_from = x + half_width;
             }
         }
 
-        let (x, y, note) =
-            (f64::midpoint(LEFT, RIGHT), band.bottom + 44.0, if logarithmic { ", logarithmic" } else { "" });
-        let title = escaped(&elided(self.axis.title, NAME_MAX));
-        let _ = write!(out, r#"<text class="axis mid" x="{x}" y="{y}">{title}{note}</text>"#);
-        scale
+        let title = elided(self.axis.title, NAME_MAX) + if logarithmic { ", logarithmic" } else { "" };
+        shapes.push(frame::text("axis mid", f64::midpoint(LEFT, RIGHT), band.bottom + 44.0, &title));
+        (scale, concat(shapes))
     }
 
     /// Draws a horizontal line for each limit. The labels stay inside the plot area and do not overlap the axis title
     /// or each other.
-    fn draw_limits(&self, out: &mut String, band: Band, upward: Scale, zoom: f64) {
+    fn draw_limits(&self, band: Band, upward: Scale, zoom: f64) -> Markup {
         let mut limits: Vec<_> =
             self.limits.iter().map(|(limit, label)| (upward.at(self.on_axis(*limit)), label)).collect();
         limits.sort_by(|a, b| a.0.total_cmp(&b.0));
         limits.dedup();
+
         let mut label_y = band.top;
-        for (y, label) in limits {
+        concat(limits.into_iter().map(|(y, label)| {
             label_y = (y - 5.0 * zoom).max(label_y + 13.0 * zoom);
-            let _ = write!(
-                out,
-                r#"<path class="limit" d="M{LEFT} {}H{RIGHT}"/><text class="limit-label" x="{}" y="{}">{}</text>"#,
-                place(y),
-                LEFT + 8.0,
-                place(label_y),
-                escaped(label)
-            );
-        }
+            html! { (frame::horizontal("limit", y)) (frame::text("limit-label", LEFT + 8.0, label_y, label)) }
+        }))
     }
 
     fn marker(
         &self,
-        out: &mut String,
         line: &ChartLine,
         point: &ChartPoint,
         (x, y): (f64, f64),
         band: Band,
         zoom: f64,
-    ) {
-        let (x, y) = (place(x), place(y));
-        if point.is_highest {
-            let _ = write!(out, r#"<path class="drop" d="M{x} {y}V{}"/>"#, band.bottom);
-        }
-        let shape = match point.status {
-            RateStatus::Passed if point.is_highest => {
-                r#"<circle class="hollow own" r="8"/><circle class="dot own" r="4.5"/>"#
+    ) -> Markup {
+        let marker = html! {
+            g transform=(format!("translate({} {}) scale({zoom})", place(x), place(y))) {
+                title {
+                    (line.name) " at " (point.label) ": " (units::with_unit(point.value, self.unit))
+                    @if let Some(note) = point.note { " (" (note) ")" }
+                }
+                circle.hit r="9" {}
+                @match point.status {
+                    RateStatus::Passed if point.is_highest => {
+                        circle.hollow.own r="8" {} circle.dot.own r="4.5" {}
+                    }
+                    RateStatus::Passed => { circle.dot.own r="3.8" {} }
+                    RateStatus::Failed => { path.cross d="M-4 -4l8 8m0 -8l-8 8" {} }
+                    RateStatus::NotAssessed => { circle.hollow.own r="3.8" {} }
+                }
             }
-            RateStatus::Passed => r#"<circle class="dot own" r="3.8"/>"#,
-            RateStatus::Failed => r#"<path class="cross" d="M-4 -4l8 8m0 -8l-8 8"/>"#,
-            RateStatus::NotAssessed => r#"<circle class="hollow own" r="3.8"/>"#,
         };
-        let marker = format!(
-            r#"<g transform="translate({x} {y}) scale({zoom})"><title>{} at {}: {}{}</title><circle class="hit" r="9"/>{shape}</g>"#,
-            escaped(&line.name),
-            escaped(&point.label),
-            escaped(&units::with_unit(point.value, self.unit)),
-            point.note.map(|note| format!(" ({note})")).unwrap_or_default()
-        );
 
-        // Keyboard navigation skips the markers, because the tables have the same links.
-        let linked =
-            point.link.as_ref().map(|link| format!(r#"<a href="{link}" tabindex="-1">{marker}</a>"#));
-        out.push_str(&linked.unwrap_or(marker));
+        html! {
+            @if point.is_highest { (frame::vertical("drop", x, Band { top: y, ..band })) }
+            // Keyboard navigation skips the markers, because the tables have the same links.
+            @if let Some(link) = &point.link { a href=(link) tabindex="-1" { (marker) } } @else { (marker) }
+        }
     }
 }
 

@@ -18,11 +18,13 @@
 //! | `attribution` | The sections on the worst intervals and on container limits |
 //! | `axis`, `frame` | Chart scales, ticks and plot area |
 //! | `curve`, `timeline`, `broker_events`, `heatmap`, `forest`, `line_chart`, `spread` | SVG charts |
-//! | `table`, `stacked` | Tables, and their layout for narrow screens |
-//! | `html` | Escaping, and `<data>` elements that carry a value's JSON key |
+//! | `table` | Tables, and their layout for narrow screens |
+//! | `html` | Common markup, such as the `<data>` elements that carry a value's JSON key |
 //!
-//! Numbers come from the JSON document; only charts read histograms. Each section is a function that returns HTML, or
-//! an empty string if it has nothing to show.
+//! Numbers come from the JSON document; only charts read histograms. Each section is a function that returns
+//! [`maud::Markup`], which is empty if it has nothing to show. A `String` is always plain text, except for a whole page.
+//!
+//! Write an SVG shape as `path {}`. With `path;` it would stay open and swallow the shapes that follow it.
 
 mod attribution;
 mod axis;
@@ -66,7 +68,6 @@ mod run;
 mod series;
 mod shell;
 mod spread;
-mod stacked;
 mod stages;
 mod table;
 mod timeline;

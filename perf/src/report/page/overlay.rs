@@ -1,13 +1,13 @@
 //! Adapts overlays of any runs and imported results, and sweeps, to the comparison page.
 
-use std::fmt::Write;
 use std::path::Path;
 
-use super::html::figure;
+use maud::{Markup, html};
+
+use super::html::{concat, figure, join};
 use super::layout::ComparisonPage;
-use super::listing::table;
 use super::overlay_chart::{classes, key};
-use super::table::text;
+use super::table::{Table, cell, clipped, code, numeric, or_dash, table};
 use super::{comparison, variants};
 use crate::compare::overlay::OverlayDocument;
 use crate::compare::runs::RunSet;
@@ -66,49 +66,51 @@ fn parts<'a>(document: &'a OverlayDocument, sources: &[Source], here: &Path) -> 
     page.caveats = document.notes();
 
     let tables = document.operations().into_iter().map(|operation| latency_table(document, operation));
-    page.details.insert(0, ("All percentiles", tables.collect()));
+    page.details.insert(0, ("All percentiles", concat(tables)));
     page.details.push(("Settings that differ", differences(document)));
     page
 }
 
-fn latency_table(document: &OverlayDocument, operation: Operation) -> String {
+fn latency_table(document: &OverlayDocument, operation: Operation) -> Markup {
     let name = serde_json::json!(operation);
     let summaries = || document.sources.iter().filter_map(|entry| entry.latency_us.get(&operation));
     let lowest = |column: usize| summaries().filter_map(|summary| summary.values()[column]).reduce(f64::min);
-    let mut rows = String::new();
+    let table = Table::new(&[operation.title()], &LatencySummary::COLUMNS.map(|(_, heading)| heading))
+        .numbers(&["samples", "p99 vs A"])
+        .class("compact");
+
+    let mut rows = Vec::new();
     for (index, entry) in document.sources.iter().enumerate() {
         let Some(summary) = entry.latency_us.get(&operation) else { continue };
         let at = format!("sources.{index}.latency_us.{}", name.as_str().unwrap_or_default());
-        let mark = if entry.facts.saturated { " <small>saturated</small>" } else { "" };
-        let _ =
-            write!(rows, "<tr class=\"{}\"><td>{}{mark}</td>", classes(index), key(index, &entry.facts.name));
         let latencies = summary.values().into_iter().enumerate().map(|(column, us)| {
-            let html = figure(
-                &format!("{at}.{}", LatencySummary::COLUMNS[column].0),
-                us?,
-                &units::with_unit(us?, "us"),
-            );
-            Some(if us == lowest(column) { format!("<strong>{html}</strong>") } else { html })
+            let key = format!("{at}.{}", LatencySummary::COLUMNS[column].0);
+            let value = figure(&key, us?, &units::with_unit(us?, "us"));
+            Some(if us == lowest(column) {
+                html! { strong { (value) } }
+            } else {
+                value
+            })
         });
-        for cell in latencies.chain([
-            summary.count.map(units::grouped),
-            document.p99_ratio(index, operation).map(units::change),
-        ]) {
-            let _ = write!(rows, "<td class=\"num\">{}</td>", cell.as_deref().unwrap_or("–"));
-        }
-        rows.push_str("</tr>\n");
+
+        let source =
+            html! { (key(index, &entry.facts.name)) @if entry.facts.saturated { " " small { "saturated" } } };
+        let mut cells = vec![cell(source)];
+        cells.extend(latencies.map(or_dash).map(numeric));
+        cells.push(numeric(or_dash(summary.count.map(units::grouped))));
+        cells.push(numeric(or_dash(document.p99_ratio(index, operation).map(units::change))));
+        rows.push(html! { tr class=(classes(index)) { (table.cells(cells)) } });
     }
-    let headings =
-        [&LatencySummary::COLUMNS.map(|(_, heading)| heading)[..], &["samples", "p99 vs A"]].concat();
-    table("compact", &[operation.title()], &headings, &rows)
+    table.card(concat(rows))
 }
 
-pub(super) fn differences(document: &OverlayDocument) -> String {
+pub(super) fn differences(document: &OverlayDocument) -> Markup {
     let rows = document.differences.iter().map(|(name, values)| {
-        let mut values: Vec<_> =
-            values.iter().map(|(value, ids)| format!("<b>{}</b>: {}", ids.join(", "), text(value))).collect();
+        let mut values: Vec<_> = values.iter().map(|(value, ids)| (ids.join(", "), clipped(value))).collect();
         values.sort();
-        format!("<td><code>{}</code></td><td>{}</td>", text(name), values.join("<br>"))
+
+        let lines = values.iter().map(|(ids, value)| html! { b { (ids) } ": " (value) });
+        vec![code(clipped(name)), cell(join(lines, html! { br; }))]
     });
-    super::table::table(&["name", "values"], &[], rows)
+    table(&["name", "values"], &[], rows)
 }

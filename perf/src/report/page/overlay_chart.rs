@@ -1,11 +1,12 @@
 //! The percentile curves of several sources in one chart, with a legend that highlights curves using only CSS.
 
-use std::fmt::Write;
+use maud::{Markup, html};
 
 use super::curve::{self, PercentileAxes, Series};
 use super::distribution::{CAPTION, DistributionAxes};
 use super::frame::{self, RIGHT};
-use super::html::{escaped, place};
+use super::html::place;
+use super::table::{TableCell, cell};
 use crate::compare::overlay::{short_names, source_id};
 use crate::compare::source::{Distribution, Operation, Source};
 use crate::report::quantile::value_ns;
@@ -25,10 +26,10 @@ const LEGEND_NAME_MAX: usize = 45;
 const NAME_MAX: usize = 120;
 
 /// Rules that highlight a source while the pointer is over it or its legend entry is selected.
-pub(super) fn highlight_rules(sources: usize) -> String {
+pub(super) fn highlight_rules(sources: usize) -> Markup {
     let selectors: Vec<String> =
         (0..sources).map(|i| format!(".overlay:has(.r{i}:hover, .r{i} :checked) g.r{i}")).collect();
-    format!("<style>{} {{ opacity: 1; --width: 2.8px; }}</style>\n", selectors.join(",\n"))
+    html! { style { (selectors.join(",\n")) " { opacity: 1; --width: 2.8px; }" } }
 }
 
 /// The classes that give an element the colour and dash pattern of a source.
@@ -37,12 +38,13 @@ pub(super) fn classes(index: usize) -> String {
 }
 
 /// Renders a legend entry, with a sample of the source's line style, its letter and its name.
-pub(super) fn key(index: usize, name: &str) -> String {
-    format!(
-        r#"<svg class="swatch" aria-hidden="true"><path class="line own" d="M1 5H27"/></svg><b>{}</b> {}"#,
-        source_id(index),
-        escaped(&elided(name, NAME_MAX))
-    )
+pub(super) fn key(index: usize, name: &str) -> Markup {
+    html! { (swatch()) b { (source_id(index)) } " " (elided(name, NAME_MAX)) }
+}
+
+/// Draws a sample of the line style of the enclosing source.
+pub(super) fn swatch() -> Markup {
+    html! { svg.swatch aria-hidden="true" { path.line.own d="M1 5H27" {} } }
 }
 
 /// Drops the middle of a long name, because names of runs often differ only at the end.
@@ -71,17 +73,19 @@ fn distinctive(name: &str, all: &[&str], max: usize) -> String {
 }
 
 /// The table cell that names a source.
-pub(super) fn name_cell(index: usize, name: &str) -> String {
-    format!("<td class=\"{}\">{}</td>", classes(index), key(index, name))
+pub(super) fn name_cell(index: usize, name: &str) -> TableCell {
+    cell(key(index, name)).class(&classes(index))
 }
 
 /// A section with the percentile and distribution charts.
-pub(super) fn section(sources: &[Source], operation: Operation, curves: &[(usize, &Distribution)]) -> String {
-    let (title, percentiles) = (operation.title(), percentiles(sources, operation, curves));
-    format!(
-        "<section class=\"overlay\">\n<h2>{title}</h2>\n{percentiles}{}</section>\n",
-        distributions(sources, curves)
-    )
+pub(super) fn section(sources: &[Source], operation: Operation, curves: &[(usize, &Distribution)]) -> Markup {
+    html! {
+        section.overlay {
+            h2 { (operation.title()) }
+            (percentiles(sources, operation, curves))
+            (distributions(sources, curves))
+        }
+    }
 }
 
 /// The percentile chart with its legend.
@@ -89,87 +93,94 @@ pub(super) fn percentiles(
     sources: &[Source],
     operation: Operation,
     curves: &[(usize, &Distribution)],
-) -> String {
-    let mut out = String::from("<figure class=\"overlay\">");
-    for (class, height) in LAYOUTS {
-        let _ = write!(out, "<div class=\"{class}\">{}</div>", chart(sources, operation, curves, height));
-    }
-    out.push_str(&legend(sources, curves.iter().map(|(index, _)| *index)));
+) -> Markup {
     let merged =
         sources.iter().any(|source| source.facts.runs > Some(1)) && curves.len() <= DETAILED_CURVES_MAX;
-    let _ = writeln!(
-        out,
-        "<figcaption><b>{}.</b> Lower is better. Select names to highlight them. A dotted tail has fewer than ten \
-         samples.{}</figcaption></figure>",
-        operation.title(),
-        if merged { " Thin lines are single runs." } else { "" }
-    );
-    out
+
+    html! {
+        figure.overlay {
+            @for (class, height) in LAYOUTS {
+                div class=(class) { (chart(sources, operation, curves, height)) }
+            }
+            (legend(sources, curves.iter().map(|(index, _)| *index)))
+            figcaption {
+                b { (operation.title()) "." }
+                " Lower is better. Select names to highlight them. A dotted tail has fewer than ten samples."
+                @if merged { " Thin lines are single runs." }
+            }
+        }
+    }
 }
 
 /// Renders the names of the sources at `indexes`. Selecting a name highlights its lines in the enclosing section.
-pub(super) fn legend(sources: &[Source], indexes: impl Iterator<Item = usize>) -> String {
-    let mut out = String::from("<div class=\"keys\">");
+pub(super) fn legend(sources: &[Source], indexes: impl Iterator<Item = usize>) -> Markup {
     let names = short_names(sources);
-    for index in indexes {
-        let caveat =
-            sources[index].facts.caveat.map(|text| format!(" <small>{text}</small>")).unwrap_or_default();
-        let _ = writeln!(
-            out,
-            "<label class=\"{}\"><input type=\"checkbox\">{}{caveat}</label>",
-            classes(index),
-            key(index, &distinctive(names[index], &names, LEGEND_NAME_MAX))
-        );
+    html! {
+        div.keys {
+            @for index in indexes {
+                label class=(classes(index)) {
+                    input type="checkbox";
+                    (key(index, &distinctive(names[index], &names, LEGEND_NAME_MAX)))
+                    @if let Some(caveat) = sources[index].facts.caveat { " " small { (caveat) } }
+                }
+            }
+        }
     }
-    out + "</div>"
 }
 
 /// Renders the distribution chart. Omits sources without a histogram, because percentiles do not determine the shape
 /// between them.
-pub(super) fn distributions(sources: &[Source], curves: &[(usize, &Distribution)]) -> String {
+pub(super) fn distributions(sources: &[Source], curves: &[(usize, &Distribution)]) -> Markup {
     let histograms = curves.iter().filter_map(|(index, distribution)| match distribution {
         Distribution::Samples(histogram) => Some((*index, histogram)),
         Distribution::Quantiles { .. } => None,
     });
-    let (histograms, mut svg): (Vec<_>, _) = (histograms.collect(), String::new());
-    let Some(axes) = DistributionAxes::open(&mut svg, histograms.iter().map(|(_, histogram)| *histogram))
-    else {
-        return svg;
+    let histograms: Vec<_> = histograms.collect();
+    let Some(axes) = DistributionAxes::of(histograms.iter().map(|(_, histogram)| *histogram)) else {
+        return Markup::default();
     };
+
     let names = short_names(sources);
-    for (row, &(index, histogram)) in histograms.iter().enumerate() {
-        let _ = write!(svg, "<g class=\"{}\">", classes(index));
-        axes.draw(&mut svg, "own", histogram);
-        if histograms.len() <= COLOURS {
-            let (x, y, text) = (RIGHT + 21.0, 40 + 18 * row, short_label(index, &names));
-            let _ = write!(svg, r#"<text class="name own" x="{x}" y="{y}">{text}</text>"#);
+    let outlines = html! {
+        @for (row, &(index, histogram)) in histograms.iter().enumerate() {
+            g class=(classes(index)) {
+                (axes.draw("own", histogram))
+                @if histograms.len() <= COLOURS {
+                    @let y = 40.0 + 18.0 * row as f64;
+                    (frame::text("name own", RIGHT + 21.0, y, &short_label(index, &names)))
+                }
+            }
         }
-        svg.push_str("</g>");
+    };
+
+    html! {
+        figure {
+            (axes.chart(outlines))
+            figcaption {
+                (CAPTION)
+                @if histograms.len() < curves.len() { " Results that have only percentiles are omitted." }
+            }
+        }
     }
-    frame::close(&mut svg);
-    let omitted =
-        if histograms.len() < curves.len() { " Results that have only percentiles are omitted." } else { "" };
-    format!("<figure>{svg}<figcaption>{CAPTION}{omitted}</figcaption></figure>\n")
 }
 
-/// A source's letter as HTML, with its name if that fits next to a chart.
+/// A source's letter, with its name if that fits next to a chart.
 pub(super) fn short_label(index: usize, names: &[&str]) -> String {
     let (id, name) = (source_id(index), distinctive(names[index], names, END_LABEL_MAX));
-    if name.chars().count() <= END_LABEL_MAX { format!("{id} {}", escaped(&name)) } else { id }
+    if name.chars().count() <= END_LABEL_MAX { format!("{id} {name}") } else { id }
 }
 
-fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distribution)], height: f64) -> String {
+fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distribution)], height: f64) -> Markup {
     let (nines, low, high) = curves
         .iter()
         .map(|(_, distribution)| extent(distribution))
         .fold((0.0_f64, f64::MAX, 0.0_f64), |a, b| (a.0.max(b.0), a.1.min(b.1), a.2.max(b.2)));
-    let mut out = String::new();
-    let axes = PercentileAxes::open(&mut out, height, nines, (low, high));
+    let axes = PercentileAxes::new(height, nines, (low, high));
+
     let detailed = curves.len() <= DETAILED_CURVES_MAX;
     let draw = |&(index, distribution): &(usize, &Distribution)| {
-        let mut svg = String::new();
-        let end = match distribution {
-            Distribution::Quantiles { points, .. } => curve::draw_quantiles(&mut svg, "own", points, axes),
+        let (svg, end) = match distribution {
+            Distribution::Quantiles { points, .. } => curve::draw_quantiles("own", points, axes),
             Distribution::Samples(histogram) => {
                 let sets = sources[index].runs.iter().filter(|set| detailed && set.runs.len() > 1);
                 let runs = sets
@@ -177,8 +188,8 @@ fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distributi
                     .filter_map(|run| operation.samples(&run.latency))
                     .collect();
                 let series = Series { class: "own", name: &source_id(index), histogram, runs };
-                curve::band(&mut svg, &series, axes);
-                curve::draw(&mut svg, &series, axes, detailed)
+                let (line, end) = curve::draw(&series, axes, detailed);
+                (html! { (curve::band(&series, axes)) (line) }, end)
             }
         };
         (index, svg, end)
@@ -189,26 +200,23 @@ fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distributi
     let margin = frame::Band { bottom: axes.band.bottom - 10.0, ..axes.band };
     let positions = frame::spread_labels(margin, drawn.iter().map(|(_, _, (_, y))| *y));
     let labels_fit = positions.first().is_some_and(|y| *y >= axes.band.top / 2.0);
+
     let names = short_names(sources);
-    for ((index, svg, end), y) in drawn.into_iter().zip(positions) {
-        let id = source_id(index);
-        let text = short_label(index, &names);
-        let label = if labels_fit { end_label(&text, end, y) } else { String::new() };
-        let title = escaped(&elided(names[index], NAME_MAX));
-        let _ = write!(out, "<g class=\"{}\"><title>{id} {title}</title>{svg}{label}</g>", classes(index));
-    }
-    frame::close(&mut out);
-    out
+    axes.chart(html! {
+        @for ((index, svg, end), y) in drawn.into_iter().zip(positions) {
+            g class=(classes(index)) {
+                title { (source_id(index)) " " (elided(names[index], NAME_MAX)) }
+                (svg)
+                @if labels_fit { (end_label(&short_label(index, &names), end, y)) }
+            }
+        }
+    })
 }
 
 /// A label in the right margin, joined to the end of its curve.
-fn end_label(html: &str, end: (f64, f64), y: f64) -> String {
-    let (from_x, from_y, y) = (place(end.0), place(end.1), place(y));
-    format!(
-        r#"<path class="leader side" d="M{from_x} {from_y}H{RIGHT}L{} {y}"/><text class="name own" x="{}" y="{y}" dy=".34em">{html}</text>"#,
-        RIGHT + 18.0,
-        RIGHT + 21.0
-    )
+fn end_label(text: &str, end: (f64, f64), y: f64) -> Markup {
+    let leader = format!("M{} {}H{RIGHT}L{} {}", place(end.0), place(end.1), RIGHT + 18.0, place(y));
+    html! { (frame::shape("leader side", &leader)) (frame::label("name own", RIGHT + 21.0, y, text)) }
 }
 
 /// Returns the highest percentile of a curve as a number of nines (3 is 99.9 %), and the curve's lowest and highest

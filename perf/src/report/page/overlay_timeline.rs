@@ -1,13 +1,13 @@
 //! The throughput and latency of several runs on one time axis, with their faults and recovery times.
 
-use std::fmt::Write;
+use maud::{Markup, html};
 
 use super::axis::{Scale, linear_ticks, log_range, log_ticks};
 use super::frame::{self, Band, LEFT, RIGHT};
-use super::html::place;
+use super::html::{concat, place};
 use super::interval_values::{self, IntervalMetric, METRICS, span};
-use super::overlay_chart::{classes, elided, key, legend, short_label};
-use super::table::{number, table, text, titled};
+use super::overlay_chart::{classes, elided, legend, name_cell, short_label};
+use super::table::{cell, clipped, code, number, table, titled};
 use crate::compare::overlay::{SOURCES_MAX, short_names, source_id};
 use crate::compare::source::Source;
 use crate::report::faults::FaultCommand;
@@ -40,9 +40,9 @@ struct RunLine<'a> {
 }
 
 /// Renders the timelines and the table of faults. Imported results have neither.
-pub(super) fn sections(sources: &[Source]) -> String {
+pub(super) fn sections(sources: &[Source]) -> Markup {
     let names = short_names(sources);
-    timelines(sources, &names) + &fault_table(sources, &names)
+    html! { (timelines(sources, &names)) (fault_table(sources, &names)) }
 }
 
 /// Returns the first `limit` runs of each source, with the source's index and the run's ID.
@@ -62,7 +62,7 @@ fn commands(report: &RunReport) -> &[FaultCommand] {
     report.faults.as_ref().map_or(&[][..], |faults| &faults.commands)
 }
 
-fn timelines(sources: &[Source], names: &[&str]) -> String {
+fn timelines(sources: &[Source], names: &[&str]) -> Markup {
     let limit = (SOURCES_MAX / sources.len().max(1)).max(1);
     let drawn = runs(sources, limit);
     let points_max = (POINTS_MAX / drawn.len().max(1)).max(1);
@@ -76,37 +76,43 @@ fn timelines(sources: &[Source], names: &[&str]) -> String {
             faults: commands(report),
         });
     }
-    let charts: String = METRICS.iter().filter_map(|metric| chart(metric, &lines, names)).collect();
-    if charts.is_empty() {
+
+    let charts = concat(METRICS.iter().filter_map(|metric| chart(metric, &lines, names)));
+    if charts.0.is_empty() {
         return charts;
     }
-    let mut lead =
-        "One line per run, from the start of its measurement. A gap means too few samples.".to_string();
-    if sources.iter().any(|source| source.facts.runs > Some(limit)) {
-        let _ =
-            write!(lead, " The charts show at most {} of each input.", units::counted(limit as u64, "run"));
-    }
-    if lines.iter().flat_map(|line| &line.points).any(|point| point.len() > 1) {
-        lead.push_str(" A point shows the mean rate or the highest latency of several intervals.");
-    }
-    if lines.iter().any(|line| !line.faults.is_empty()) {
-        lead.push_str(" Each bar below a chart extends from a fault to the recovery.");
-    }
+
     let labels: Vec<_> = lines
         .iter()
         .map(|line| format!("{} {}", line.id, elided(names[line.source], CSV_NAME_MAX)))
         .collect();
     let rows: Vec<_> =
         labels.iter().zip(&lines).map(|(label, line)| (label.as_str(), &line.points[..])).collect();
-    format!(
-        "<section class=\"overlay\">\n<h2>Over time</h2>\n<p class=\"lead\">{lead}</p>\n{}{charts}{}</section>\n",
-        legend(sources, (0..sources.len()).filter(|index| sources[*index].runs.is_some())),
-        interval_values::embedded(&rows)
-    )
+
+    html! {
+        section.overlay {
+            h2 { "Over time" }
+            p.lead {
+                "One line per run, from the start of its measurement. A gap means too few samples."
+                @if sources.iter().any(|source| source.facts.runs > Some(limit)) {
+                    " The charts show at most " (units::counted(limit as u64, "run")) " of each input."
+                }
+                @if lines.iter().flat_map(|line| &line.points).any(|point| point.len() > 1) {
+                    " A point shows the mean rate or the highest latency of several intervals."
+                }
+                @if lines.iter().any(|line| !line.faults.is_empty()) {
+                    " Each bar below a chart extends from a fault to the recovery."
+                }
+            }
+            (legend(sources, (0..sources.len()).filter(|index| sources[*index].runs.is_some())))
+            (charts)
+            (interval_values::embedded(&rows))
+        }
+    }
 }
 
 /// Returns `None` if the metric has no chart, or no run measured it.
-fn chart(metric: &IntervalMetric, lines: &[RunLine<'_>], names: &[&str]) -> Option<String> {
+fn chart(metric: &IntervalMetric, lines: &[RunLine<'_>], names: &[&str]) -> Option<Markup> {
     let title = metric.title?;
     let factor = if metric.is_latency { 1e3 } else { 1.0 };
     let value = |point: &[IntervalDocument]| metric.value(point).map(|value| (value * factor).min(1e15));
@@ -116,107 +122,104 @@ fn chart(metric: &IntervalMetric, lines: &[RunLine<'_>], names: &[&str]) -> Opti
     let across = Scale::linear((0.0, end), (LEFT, RIGHT));
     let faulted: Vec<_> = lines.iter().filter(|line| !line.faults.is_empty()).take(FAULT_ROWS_MAX).collect();
 
-    let mut out = String::new();
-    frame::open(&mut out, HEIGHT + faulted.len() as f64 * FAULT_ROW_HEIGHT, title);
-    let upward = if metric.is_latency {
+    let (upward, value_axis) = if metric.is_latency {
         let range = log_range(points().filter_map(value).fold(largest, f64::min), largest);
         let scale = Scale::logarithmic(range, BAND.upwards());
-        frame::value_axis(&mut out, BAND, scale, &log_ticks(range, 2.4), title, frame::latency_label);
-        scale
+        (scale, frame::value_axis(BAND, scale, &log_ticks(range, 2.4), title, frame::latency_label))
     } else {
         let (top, ticks) = linear_ticks(largest * 1.02, 4);
         let scale = Scale::linear((0.0, top), BAND.upwards());
-        frame::value_axis(&mut out, BAND, scale, &ticks, title, units::significant_trimmed);
-        scale
+        (scale, frame::value_axis(BAND, scale, &ticks, title, units::significant_trimmed))
     };
-    frame::time_axis(&mut out, BAND, across, end, true);
     let position = |point: &&[IntervalDocument]| {
         let (start, length) = span(point);
         Some((across.at(start + length / 2.0), upward.at(value(point)?)))
     };
     let groups: Vec<_> = lines.chunk_by(|a, b| a.source == b.source).collect();
-    for (row, group) in groups.iter().enumerate() {
-        let _ = write!(out, "<g class=\"{}\">", classes(group[0].source));
-        for line in *group {
-            let positions: Vec<_> = line.points.iter().map(position).collect();
-            for segment in positions.split(Option::is_none) {
-                let segment: Vec<_> = segment.iter().flatten().copied().collect();
-                frame::line(&mut out, if group.len() > 1 { "own single" } else { "own" }, &segment);
+
+    let shapes = html! {
+        (value_axis)
+        (frame::time_axis(BAND, across, end))
+        @for (row, group) in groups.iter().enumerate() {
+            @let source = group[0].source;
+            @let class = if group.len() > 1 { "own single" } else { "own" };
+            g class=(classes(source)) {
+                @for line in *group { (line_with_gaps(class, line.points.iter().map(position).collect())) }
+                @if groups.len() <= LABELS_MAX {
+                    @let y = 40.0 + 17.0 * row as f64;
+                    (frame::text("name own", RIGHT + 21.0, y, &short_label(source, names)))
+                }
             }
         }
-        if groups.len() <= LABELS_MAX {
-            let (x, y, name) = (RIGHT + 21.0, 40 + 17 * row, short_label(group[0].source, names));
-            let _ = write!(out, r#"<text class="name own" x="{x}" y="{y}">{name}</text>"#);
+        @for (row, line) in faulted.iter().enumerate() {
+            (fault_row(line, across, HEIGHT + 4.0 + row as f64 * FAULT_ROW_HEIGHT))
         }
-        out.push_str("</g>");
+    };
+    let height = HEIGHT + faulted.len() as f64 * FAULT_ROW_HEIGHT;
+    Some(html! { figure { (frame::chart(height, title, shapes)) } })
+}
+
+fn line_with_gaps(class: &str, positions: Vec<Option<(f64, f64)>>) -> Markup {
+    html! {
+        @for segment in positions.split(Option::is_none) {
+            (frame::line(class, &segment.iter().flatten().copied().collect::<Vec<_>>()))
+        }
     }
-    for (row, line) in faulted.into_iter().enumerate() {
-        fault_row(&mut out, line, across, HEIGHT + 4.0 + row as f64 * FAULT_ROW_HEIGHT);
-    }
-    frame::close(&mut out);
-    Some(format!("<figure>{out}</figure>\n"))
 }
 
 /// Draws a bar at height `y` from each fault of a run to the end of its effect.
-fn fault_row(out: &mut String, line: &RunLine<'_>, across: Scale, y: f64) {
-    let _ = write!(
-        out,
-        r#"<g class="{}"><text class="name own" x="{}" y="{y}" dy=".34em">faults of {}</text>"#,
-        classes(line.source),
-        RIGHT + 21.0,
-        line.id
-    );
+fn fault_row(line: &RunLine<'_>, across: Scale, y: f64) -> Markup {
+    let mut shapes = vec![frame::label("name own", RIGHT + 21.0, y, &format!("faults of {}", line.id))];
     let started = line.faults.iter().filter_map(|fault| Some((fault.started_s?, fault)));
     let mut started = started.take(FAULTS_PER_ROW_MAX).peekable();
+
     while let Some((start, fault)) = started.next() {
         let disturbed_until = fault.effect.during.map_or(start, |period| period.start_s + period.length_s);
         let end = fault.effect.recovery_s.map_or(disturbed_until, |seconds| start + seconds);
-        let (from, effect) = (across.at(start), fault.recovery());
+        let from = across.at(start);
         let to = across.at(end).max(from + 2.0);
-        let _ = write!(
-            out,
-            r#"<path class="when own" d="M{x} {}V{}"/><path class="recovery" d="M{x} {y}H{}"><title>{effect}</title></path>"#,
-            BAND.top,
-            BAND.bottom,
-            place(to),
-            x = place(from)
-        );
+
+        let effect = fault.recovery();
         let outcome = effect.split([',', '·']).next().unwrap_or_default().trim_end();
-        if to + FAULT_LABEL_WIDTH <= started.peek().map_or(RIGHT, |(next, _)| across.at(*next)) {
-            let _ = write!(
-                out,
-                r#"<text class="tick side" x="{}" y="{y}" dx="6" dy=".34em">{outcome}</text>"#,
-                place(to)
-            );
-        }
+        let outcome_fits =
+            to + FAULT_LABEL_WIDTH <= started.peek().map_or(RIGHT, |(next, _)| across.at(*next));
+        shapes.push(html! {
+            (frame::vertical("when own", from, BAND))
+            path.recovery d={ "M" (place(from)) " " (y) "H" (place(to)) } { title { (effect) } }
+            @if outcome_fits { text.tick.side x=(place(to)) y=(y) dx="6" dy=".34em" { (outcome) } }
+        });
     }
-    out.push_str("</g>");
+    html! { g class=(classes(line.source)) { (concat(shapes)) } }
 }
 
-fn fault_table(sources: &[Source], names: &[&str]) -> String {
+fn fault_table(sources: &[Source], names: &[&str]) -> Markup {
     let mut rows = Vec::new();
     for (source, id, report) in runs(sources, usize::MAX) {
         for (at, fault) in commands(report).iter().enumerate() {
             let slowest = fault.effect.during.and_then(|period| period.response_us);
-            rows.push(format!(
-                "<td class=\"{}\">{}</td>{}<td>{}</td><td><code>{}</code></td>{}",
-                classes(source),
-                key(source, names[source]),
+            rows.push(vec![
+                name_cell(source, names[source]),
                 titled(&format!("command {} of {id}", at + 1), &fault.status()),
-                fault.recovery(),
-                text(&fault.command),
-                number(slowest.map(|us| units::with_unit(us.max, "us")))
-            ));
+                cell(fault.recovery()),
+                code(clipped(&fault.command)),
+                number(slowest.map(|us| units::with_unit(us.max, "us"))),
+            ]);
         }
     }
     if rows.is_empty() {
-        return String::new();
+        return Markup::default();
     }
-    format!(
-        "<section>\n<h2>Faults</h2>\n<p class=\"lead\">These commands were scheduled with <code>--at</code>. Each \
-         run's recovery is measured against its own load before the first command.</p>\n{}</section>\n",
-        table(&["", "fault", "effect", "command line"], &["slowest response"], rows.into_iter())
-    )
+
+    html! {
+        section {
+            h2 { "Faults" }
+            p.lead {
+                "These commands were scheduled with " code { "--at" } ". Each run's recovery is measured \
+                 against its own load before the first command."
+            }
+            (table(&["", "fault", "effect", "command line"], &["slowest response"], rows.into_iter()))
+        }
+    }
 }
 
 #[cfg(test)]
@@ -255,7 +258,7 @@ mod tests {
         assert_eq!(charts.len(), 1, "only the acknowledged bytes were measured");
         for expected in ["L375.5 198L584.5 198", "M271 240H689", ">recovered in 2.0 s</text>", "A &lt;a&gt;"]
         {
-            assert!(charts[0].contains(expected), "{expected}: {}", charts[0]);
+            assert!(charts[0].0.contains(expected), "{expected}: {}", charts[0].0);
         }
     }
 }

@@ -1,8 +1,9 @@
 //! The overlaid histograms of each rate on the capacity page. The fragment of the page's address selects the rate, so the
 //! tabs work without JavaScript.
 
-use std::fmt::Write;
 use std::path::Path;
+
+use maud::{Markup, html};
 
 use super::budget::ByteBudget;
 use super::listing::run_link;
@@ -14,7 +15,7 @@ use crate::compare::source::{Distribution, Operation, Source, SourceFacts};
 use crate::report::curve::rate_text;
 
 /// One panel for each rate, and one with every system at its highest sustainable rate.
-pub(super) fn section(document: &CapacityDocument, here: &Path, budget: &mut ByteBudget) -> String {
+pub(super) fn section(document: &CapacityDocument, here: &Path, budget: &mut ByteBudget) -> Markup {
     let systems = || document.systems.iter();
     let at_rate = |rate| (rate_text(rate), systems().map(|system| system.nearest(rate)).collect::<Vec<_>>());
     let mut choices: Vec<_> = document.rates().into_iter().map(at_rate).collect();
@@ -23,35 +24,39 @@ pub(super) fn section(document: &CapacityDocument, here: &Path, budget: &mut Byt
         systems().zip(points).filter(|(system, at)| at.is_some_and(|at| system.sweep.points[at].held)).count()
     };
     let Some(initial) = (0..choices.len()).max_by_key(|index| passed(&choices[*index].1)) else {
-        return String::new();
+        return Markup::default();
     };
     let highest: Vec<_> = systems().map(SystemCapacity::highest_sustainable).collect();
     if highest.iter().flatten().count() > 1 {
         choices.push(("highest sustainable of each".to_string(), highest));
     }
-    let (mut anchors, mut links, mut panels) = (String::new(), String::new(), String::new());
-    let mut selectors = format!(".histograms:not(:has(:target)) .at{initial}");
-    for (index, (label, points)) in choices.iter().enumerate() {
-        let _ = write!(selectors, ",\n.histograms:has(#rate-{index}:target) .at{index}");
-        let _ = write!(anchors, "<span id=\"rate-{index}\"></span>");
-        let _ = write!(links, "<a class=\"at{index}\" href=\"#rate-{index}\">{label}</a>");
-        let _ = writeln!(
-            panels,
-            "<div class=\"panel at{index}\">{}</div>",
-            budget.spend(|| panel(document, points, here))
-        );
+
+    html! {
+        style {
+            ".histograms:not(:has(:target)) .at" (initial)
+            @for index in 0..choices.len() { ",\n.histograms:has(#rate-" (index) ":target) .at" (index) }
+            " { --panel: block; --tab: var(--ink); --tab-text: var(--sheet); }"
+        }
+        section.histograms {
+            @for index in 0..choices.len() { span id={ "rate-" (index) } {} }
+            p.lead {
+                "Select a rate in records/s. A system that was not tested at it appears with its nearest \
+                 rate within " (format!("{:.0} %.", NEAREST_RATE_SHARE * 100.0))
+            }
+            nav.tabs aria-label="Rate" {
+                @for (index, (label, _)) in choices.iter().enumerate() {
+                    a class={ "at" (index) } href={ "#rate-" (index) } { (label) }
+                }
+            }
+            @for (index, (_, points)) in choices.iter().enumerate() {
+                div class={ "panel at" (index) } { (budget.spend(|| panel(document, points, here))) }
+            }
+        }
     }
-    format!(
-        "<style>{selectors} {{ --panel: block; --tab: var(--ink); --tab-text: var(--sheet); }}</style>\n\
-         <section class=\"histograms\">{anchors}\n<p class=\"lead\">Select a rate in records/s. A \
-         system that was not tested at it appears with its nearest rate within {:.0} %.</p>\n\
-         <nav class=\"tabs\" aria-label=\"Rate\">{links}</nav>\n{panels}</section>\n",
-        NEAREST_RATE_SHARE * 100.0
-    )
 }
 
 /// Renders one panel. `points` has the index of each system's point.
-fn panel(document: &CapacityDocument, points: &[Option<usize>], here: &Path) -> String {
+fn panel(document: &CapacityDocument, points: &[Option<usize>], here: &Path) -> Markup {
     let systems = || document.systems.iter().zip(points.iter().copied());
     let rows = systems().enumerate().filter_map(|(index, (system, at))| {
         let point = &system.sweep.points[at?];
@@ -60,19 +65,17 @@ fn panel(document: &CapacityDocument, points: &[Option<usize>], here: &Path) -> 
             &format!("{}/{}", system.path, point.run),
             &format!("{} records/s", rate_text(point.records_per_s)),
         );
-        let label = format!(
-            "<span class=\"{}\">{}</span><small>{run}</small>",
-            classes(index),
-            key(index, &system.name)
-        );
+        let label = html! { span class=(classes(index)) { (key(index, &system.name)) } small { (run) } };
         Some(RateRow { label, key: format!("systems.{index}.points.{}", at?), point })
     });
-    let mut out = rate_table::table("", &rows.collect::<Vec<_>>(), document.main_percentile());
     let sources: Vec<_> = systems().map(|(system, at)| source(system, at)).collect();
-    for (operation, curves) in charts(&sources) {
-        out += &overlay_chart::section(&sources, operation, &curves);
+
+    html! {
+        (rate_table::table("", &rows.collect::<Vec<_>>(), document.main_percentile()))
+        @for (operation, curves) in charts(&sources) {
+            (overlay_chart::section(&sources, operation, &curves))
+        }
     }
-    out
 }
 
 /// Converts a system's results at point `at` to a chart source. If `at` is `None`, the source has no curves but keeps

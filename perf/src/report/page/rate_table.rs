@@ -1,11 +1,11 @@
 //! The table of a sweep's rates, and the explanation of their status.
 
 use std::collections::BTreeSet;
-use std::fmt::Write;
 
-use super::html::figure;
-use super::listing;
-use super::table::{number, text};
+use maud::{Markup, html};
+
+use super::html::{concat, figure};
+use super::table::{Table, TableCell, cell, clipped, number};
 use crate::report::curve::{CurveDocument, CurvePoint, PointLatency, RateStatus, rate_text};
 use crate::report::percentile::Percentile;
 use crate::report::quantile::{P50, P99, STANDARD_PERCENTILES};
@@ -58,8 +58,8 @@ pub(super) fn plotted_percentiles<'a>(
 
 /// The table row of one tested rate.
 pub(super) struct RateRow<'a> {
-    /// The first cell, as HTML.
-    pub(super) label: String,
+    /// The content of the first cell.
+    pub(super) label: Markup,
     /// The point's path in the page's JSON document.
     pub(super) key: String,
     pub(super) point: &'a CurvePoint,
@@ -71,23 +71,22 @@ pub(super) fn latency_figure(
     point: &CurvePoint,
     latency: PointLatency,
     percentile: Percentile,
-) -> Option<String> {
+) -> Option<Markup> {
     let us = point.latency_us(latency, percentile)?;
-    let mark = point.latency_mark(percentile).map(|mark| format!("<small class=\"doubt\">{mark}</small>"));
-    Some(
-        figure(&format!("{key}.{}", latency.key(percentile)), us, &units::with_unit(us, "us"))
-            + &mark.unwrap_or_default(),
-    )
+    Some(html! {
+        (figure(&format!("{key}.{}", latency.key(percentile)), us, &units::with_unit(us, "us")))
+        @if let Some(mark) = point.latency_mark(percentile) { small.doubt { (mark) } }
+    })
 }
 
 /// Renders the lowest and the highest value over the trials of a rate.
-pub(super) fn spread(bounds: Option<(f64, f64)>, unit: &str) -> String {
-    let Some((low, high)) = bounds else { return String::new() };
-    format!("<small>{} to {}</small>", units::with_unit(low, unit), units::with_unit(high, unit))
+pub(super) fn spread(bounds: Option<(f64, f64)>, unit: &str) -> Markup {
+    let Some((low, high)) = bounds else { return Markup::default() };
+    html! { small { (units::with_unit(low, unit)) " to " (units::with_unit(high, unit)) } }
 }
 
 /// Renders the table of rates. Columns without any value are omitted.
-pub(super) fn table(heading: &str, rows: &[RateRow<'_>], main: Percentile) -> String {
+pub(super) fn table(heading: &str, rows: &[RateRow<'_>], main: Percentile) -> Markup {
     let plain =
         |heading: &str, key: &str, value: fn(&CurvePoint) -> Option<f64>, shown: fn(f64) -> String| {
             let cell = |row: &RateRow<'_>| {
@@ -120,18 +119,22 @@ pub(super) fn table(heading: &str, rows: &[RateRow<'_>], main: Percentile) -> St
     ));
     columns.retain(|(_, cells)| cells.iter().any(Option::is_some));
 
-    let mut body = String::new();
-    for (index, RateRow { label, point, .. }) in rows.iter().enumerate() {
-        let tally = point.tally().map(|tally| format!("<small>{tally}</small>")).unwrap_or_default();
-        let _ = writeln!(
-            body,
-            "<tr><td>{label}</td><td class=\"result\"><span class=\"goal {}\">{}</span>{}{tally}</td>{}</tr>",
-            if point.held && point.invalid { "warn" } else { status_class(point.status()) },
-            point.status().word(),
-            text(&point.explanation().unwrap_or_default()),
-            columns.iter().map(|(_, cells)| number(cells[index].clone())).collect::<String>()
-        );
-    }
     let headings: Vec<&str> = columns.iter().map(|(heading, _)| heading.as_str()).collect();
-    listing::table("compact rates", &[heading, ""], &headings, &body)
+    let table = Table::new(&[heading, ""], &headings).class("compact rates");
+    let rows = rows.iter().enumerate().map(|(index, row)| {
+        let mut cells = vec![cell(&row.label), result_cell(row.point)];
+        cells.extend(columns.iter().map(|(_, values)| number(values[index].as_ref())));
+        table.row(cells)
+    });
+    table.card(concat(rows))
+}
+
+fn result_cell(point: &CurvePoint) -> TableCell {
+    let class = if point.held && point.invalid { "warn" } else { status_class(point.status()) };
+    let result = html! {
+        span.goal.(class) { (point.status().word()) }
+        (clipped(&point.explanation().unwrap_or_default()))
+        @if let Some(tally) = point.tally() { small { (tally) } }
+    };
+    cell(result).class("result")
 }

@@ -1,9 +1,10 @@
 //! Renders a comparison of two sides as a chart of ratios and a matching table.
 
-use std::fmt::Write;
+use maud::{Markup, html};
 
 use super::forest::{Ratio, forest};
-use super::html::{escaped, figure};
+use super::html::figure;
+use super::table::{Table, TableCell, cell, numeric, or_dash};
 use crate::compare::metric_comparison::{MetricComparison, RatioKind};
 use crate::compare::stats::Finding;
 use crate::report::units;
@@ -15,16 +16,16 @@ pub(super) struct Line {
     pub(super) at: String,
     /// The row's plain-text label in the chart.
     pub(super) name: String,
-    /// The HTML of the row's first cell.
-    pub(super) cell: String,
+    /// The row's first cell.
+    pub(super) cell: TableCell,
     /// The comparison, or the reason why there is none.
     pub(super) compared: Result<MetricComparison, String>,
     /// Why the sides' values are shown without their ratio.
     pub(super) no_ratio: Option<String>,
     /// A caption below each side's value.
-    pub(super) below: [String; 2],
-    /// The HTML of any additional cells.
-    pub(super) more: String,
+    pub(super) below: [Markup; 2],
+    /// An additional cell at the end.
+    pub(super) more: Option<TableCell>,
 }
 
 /// The table's column headings.
@@ -49,8 +50,8 @@ fn class(finding: Finding) -> &'static str {
     }
 }
 
-/// Draws the chart of ratios. Returns an empty string if no row has one.
-pub(super) fn drawing(lines: &[Line], says: RatioKind) -> String {
+/// Draws the chart of ratios. The markup is empty if no row has one.
+pub(super) fn drawing(lines: &[Line], says: RatioKind) -> Markup {
     let drawn = |line: &Line| {
         let row =
             line.compared.as_ref().ok().filter(|row| row.comparison.pairs > 0 && line.no_ratio.is_none())?;
@@ -71,7 +72,7 @@ pub(super) fn drawing(lines: &[Line], says: RatioKind) -> String {
         undrawn.map(|line| (line.name.as_str(), withheld(line, says))).collect();
 
     let svg = forest(&lines.iter().filter_map(drawn).collect::<Vec<_>>(), &without_factor, says);
-    if svg.is_empty() { svg } else { format!("<figure class=\"broad\">{svg}</figure>\n") }
+    html! { @if !svg.0.is_empty() { figure.broad { (svg) } } }
 }
 
 /// What stands in place of a ratio that must not be quoted.
@@ -80,11 +81,7 @@ fn withheld(line: &Line, says: RatioKind) -> String {
 }
 
 /// Renders the table of ratios.
-pub(super) fn table(lines: &[Line], heads: TableHeadings<'_>) -> String {
-    let [a, b] = heads.sides.map(escaped);
-    // Omit the noise floor when comparing with another broker, because it is not measured for that broker.
-    let noise = if heads.says == RatioKind::Change { "<th class=\"num\">noise floor</th>" } else { "" };
-    let more: String = heads.more.iter().map(|head| format!("<th>{head}</th>")).collect();
+pub(super) fn table(lines: &[Line], heads: TableHeadings<'_>) -> Markup {
     let has_range =
         |line: &Line| line.compared.as_ref().is_ok_and(|row| heads.says.shows_range(&row.comparison));
     let interval = if lines.iter().filter(|line| line.no_ratio.is_none()).any(has_range) {
@@ -92,73 +89,84 @@ pub(super) fn table(lines: &[Line], heads: TableHeadings<'_>) -> String {
     } else {
         "95 % interval"
     };
-    let rows: String = lines.iter().map(|line| row(line, heads.says)).collect();
-    format!(
-        "<div class=\"card\"><table>\n<thead><tr><th>{}</th><th class=\"num\">{a}</th><th class=\"num\">{b}</th>\
-         <th class=\"num\">{}</th><th class=\"num\">{interval}</th>{noise}<th>verdict</th>{more}</tr></thead>\n\
-         <tbody>\n{rows}</tbody>\n</table></div>\n",
-        heads.name,
-        heads.says.head()
-    )
+    // Omit the noise floor when comparing with another broker, because it is not measured for that broker.
+    let noise: &[&str] = if heads.says == RatioKind::Change { &["noise floor"] } else { &[] };
+
+    let table = Table::new(&[heads.name], &heads.sides)
+        .numbers(&[heads.says.head(), interval])
+        .numbers(noise)
+        .texts(&["verdict"])
+        .texts(heads.more);
+    table.card(html! {
+        @for line in lines {
+            @let is_primary = line.compared.as_ref().is_ok_and(|row| row.primary);
+            tr class=[is_primary.then_some("set")] { (table.cells(row(line, heads.says))) }
+        }
+    })
 }
 
-fn row(line: &Line, says: RatioKind) -> String {
-    let Line { cell, more, .. } = line;
-    let row = match &line.compared {
-        Ok(row) => row,
-        Err(why) => {
-            return format!("<tr>{cell}<td colspan=\"5\" class=\"none\">{}</td>{more}</tr>\n", escaped(why));
+fn row(line: &Line, says: RatioKind) -> Vec<TableCell> {
+    let mut cells = vec![line.cell.clone()];
+    match (&line.compared, &line.no_ratio) {
+        (Err(why), _) => cells.push(cell(why).class("none").span(5)),
+        (Ok(compared), Some(why)) => {
+            cells.extend(side_cells(line, compared, says));
+            cells.push(cell(format!("{}: {why}", withheld(line, says))).class("none").span(3));
         }
-    };
-    let (sides, ratio) = match says {
-        RatioKind::Change => (["a", "b"], ""),
-        RatioKind::TimesBetter => (["ours", "theirs"], "times_better."),
-    };
-    let seen = &row.comparison;
-    let ratio =
-        |name: &str, value: f64| figure(&format!("{}.{ratio}{name}", line.at), value, &says.words(value));
-    let mut out = format!("<tr{}>{cell}", if row.primary { " class=\"set\"" } else { "" });
-    for ((key, value), below) in sides.into_iter().zip([row.a, row.b]).zip(&line.below) {
-        let shown = row.shown(value);
-        let value = value.map_or(shown.clone(), |value| figure(&format!("{}.{key}", line.at), value, &shown));
-        let _ = write!(out, "<td class=\"num\">{value}{below}</td>");
+        (Ok(compared), None) => {
+            cells.extend(side_cells(line, compared, says));
+            cells.extend(ratio_cells(&line.at, compared, says));
+        }
     }
-    if let Some(why) = &line.no_ratio {
-        let _ = writeln!(
-            out,
-            "<td colspan=\"3\" class=\"none\">{}: {}</td>{more}</tr>",
-            withheld(line, says),
-            escaped(why)
-        );
-        return out;
-    }
-    let median = if seen.pairs == 0 { "–".to_string() } else { ratio("median_ratio", seen.median_ratio) };
-    let interval = if seen.is_enough() {
-        format!("{} … {}", ratio("low", seen.low), ratio("high", seen.high))
-    } else if says.shows_range(seen) {
-        format!(
-            "{} … {}<small>range of {} pairs</small>",
-            ratio("low", seen.low),
-            ratio("high", seen.high),
-            seen.pairs
-        )
-    } else {
-        "–".to_string()
+
+    cells.extend(line.more.clone());
+    cells
+}
+
+fn side_cells(line: &Line, compared: &MetricComparison, says: RatioKind) -> [TableCell; 2] {
+    let keys = match says {
+        RatioKind::Change => ["a", "b"],
+        RatioKind::TimesBetter => ["ours", "theirs"],
     };
+
+    [(0, compared.a), (1, compared.b)].map(|(side, value)| {
+        let shown = compared.shown(value);
+        let key = format!("{}.{}", line.at, keys[side]);
+        numeric(html! {
+            @if let Some(value) = value { (figure(&key, value, &shown)) } @else { (shown) }
+            (line.below[side])
+        })
+    })
+}
+
+/// The ratio, its interval, the noise floor and the verdict of the row whose JSON path is `at`.
+fn ratio_cells(at: &str, compared: &MetricComparison, says: RatioKind) -> Vec<TableCell> {
+    let seen = &compared.comparison;
+    let prefix = if says == RatioKind::TimesBetter { "times_better." } else { "" };
+    let ratio = |name: &str, value: f64| figure(&format!("{at}.{prefix}{name}"), value, &says.words(value));
+
     // The words of a gain or a loss already have the bound.
-    let bound = row.bound(says).filter(|_| row.finding == Finding::TooFewPairs);
-    let bound = bound.map(|bound| format!("<small>{bound}</small>")).unwrap_or_default();
-    let _ = write!(out, "<td class=\"num\">{median}{bound}</td><td class=\"num\">{interval}</td>");
+    let bound = compared.bound(says).filter(|_| compared.finding == Finding::TooFewPairs);
+    let median = html! {
+        (or_dash((seen.pairs > 0).then(|| ratio("median_ratio", seen.median_ratio))))
+        @if let Some(bound) = bound { small { (bound) } }
+    };
+    let interval = (seen.is_enough() || says.shows_range(seen)).then(|| {
+        html! {
+            (ratio("low", seen.low)) " … " (ratio("high", seen.high))
+            @if !seen.is_enough() { small { "range of " (seen.pairs) " pairs" } }
+        }
+    });
+
+    let mut cells = vec![numeric(median), numeric(or_dash(interval))];
     if says == RatioKind::Change {
-        let noise = row.noise_floor.map_or_else(
-            || "not known".to_string(),
-            |floor| {
-                figure(&format!("{}.noise_floor", line.at), floor, &format!("±{}", units::percent(floor)))
-            },
-        );
-        let _ = write!(out, "<td class=\"num\">{noise}</td>");
+        cells.push(match compared.noise_floor {
+            Some(floor) => {
+                numeric(figure(&format!("{at}.noise_floor"), floor, &format!("±{}", units::percent(floor))))
+            }
+            None => numeric("not known"),
+        });
     }
-    let (class, words) = (class(row.finding), escaped(&row.words()));
-    let _ = writeln!(out, "<td><span class=\"{class}\">{words}</span></td>{more}</tr>");
-    out
+    cells.push(cell(html! { span class=(class(compared.finding)) { (compared.words()) } }));
+    cells
 }

@@ -1,14 +1,16 @@
 //! Renders the HTML page of a single run.
 
-use std::fmt::Write;
-
 use load::interval::coarsened;
+use maud::{Markup, html};
 
 use super::attribution::{containers, worst_intervals};
 use super::broker_events::Marks;
 use super::curve::{Series, percentile_curve};
 use super::heatmap::{HeatScale, heatmap};
-use super::html::figure;
+use super::html::{concat, framed};
+use super::table::{
+    TableCell, cell, mean_and_count, numeric, percentile_figures, percentile_headings, table,
+};
 use super::{
     breakdown, cluster, disk, distribution, drain, events, facts, faults, floors, generator, groups, header,
     hosts, interval_values, listing, profile, remote, shell, stages, timeline, transactions, warm,
@@ -16,8 +18,6 @@ use super::{
 use crate::report::Run;
 use crate::report::data::{Interval, LatencySet, SamplesOf};
 use crate::report::json::{IntervalDocument, Percentiles, RunReport};
-use crate::report::quantile::STANDARD_PERCENTILES;
-use crate::report::units;
 
 /// One kind of latency, with its key in the report, its colour and its labels.
 struct Operation {
@@ -67,7 +67,7 @@ const FETCH: [Operation; 1] = [Operation {
 }];
 
 /// Renders a section, or nothing if the report lacks its data.
-type Section = fn(&RunReport) -> String;
+type Section = fn(&RunReport) -> Markup;
 
 const CLIENT_SECTIONS: [Section; 5] = [
     transactions::transactions,
@@ -117,24 +117,24 @@ pub(super) fn page(run: &Run) -> String {
     let intervals = coarsened(intervals);
     let series = series(latency, document);
     let chart = if series.is_empty() {
-        "<p class=\"lead\">No latency was recorded.</p>\n".to_string()
+        html! { p.lead { "No latency was recorded." } }
     } else {
-        format!("<figure>{}</figure>\n", percentile_curve(&series))
+        html! { figure { (percentile_curve(&series)) } }
     };
 
     // Where a rate is the result, its chart takes the place of the percentile curve, which moves to its table.
     let (chart, folded_chart) = match document.drain.zip(document.catch_up) {
         Some((drain, rates)) if rates.wall_s > 0.0 => (drain::charts(&drain, &rates, &intervals), chart),
         _ if header::measures_throughput(document) && intervals.len() > 1 => {
-            (format!("<figure>{}</figure>\n", timeline::throughput(&intervals, &[])), chart)
+            (framed(timeline::throughput(&intervals, &[])), chart)
         }
-        _ => (chart, String::new()),
+        _ => (chart, Markup::default()),
     };
 
     let history = [timelines(&intervals, document), heat(&intervals, document), worst_intervals(document)];
     let latencies = [folded_chart, percentiles(document), distribution::section(&series)];
     let fold = |title: &str, sections: &[Section]| {
-        shell::folded(title, &sections.iter().map(|section| section(document)).collect::<String>())
+        shell::folded(title, &concat(sections.iter().map(|section| section(document))))
     };
     shell::html(
         &title,
@@ -145,9 +145,9 @@ pub(super) fn page(run: &Run) -> String {
                 &listing::approximations(&document.workload_approximations),
             ),
             header::validity_details(document),
-            shell::folded("Throughput and latency over time", &history.concat()),
+            shell::folded("Throughput and latency over time", &concat(history)),
             fold("Injected faults", &[faults::faults]),
-            shell::folded("Percentiles and distribution", &latencies.concat()),
+            shell::folded("Percentiles and distribution", &concat(latencies)),
             fold("Latency by broker and partition", &[breakdown::brokers, breakdown::partitions]),
             fold("Clients", &CLIENT_SECTIONS),
             fold("Brokers, disks and hosts", &BROKER_SECTIONS),
@@ -162,8 +162,8 @@ pub(super) fn page(run: &Run) -> String {
 /// Renders the page of a run that has no results yet.
 pub(crate) fn starting(title: &str) -> String {
     let title = facts::shortened(title, 300);
-    let screen =
-        shell::first_screen(&title, "", "The first results follow the warm-up and one report interval.", "");
+    let result = "The first results follow the warm-up and one report interval.";
+    let screen = shell::first_screen(&title, "", result, Markup::default());
     shell::while_running(&shell::html(&title, &[screen]))
 }
 
@@ -175,90 +175,72 @@ fn series<'a>(latency: &'a LatencySet, document: &RunReport) -> Vec<Series<'a>> 
     series.collect()
 }
 
-fn percentiles(document: &RunReport) -> String {
-    let mut rows = String::new();
-    for operation in operations(document) {
-        let Some(figures) = (operation.figures)(document) else { continue };
-        table_row(&mut rows, operation, figures);
-    }
+fn percentiles(document: &RunReport) -> Markup {
+    let measured = |operation: &Operation| Some(table_row(operation, (operation.figures)(document)?));
+    let rows: Vec<_> = operations(document).iter().filter_map(measured).collect();
     if rows.is_empty() {
-        return rows;
+        return Markup::default();
     }
 
-    let heads: String =
-        STANDARD_PERCENTILES.iter().map(|rung| format!("<th class=\"num\">{}</th>", rung.label)).collect();
-    format!(
-        "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">In the percentile chart, each step to the right covers ten \
-         times fewer samples. Filled points are the percentiles of the table; hollow points are the nine \
-         slowest samples, too few for a reliable percentile.</p>\n<div \
-         class=\"card\"><table>\n<thead><tr><th>milliseconds</th>{heads}<th class=\"num\">max</th><th \
-         class=\"num\">mean</th><th class=\"num\">samples</th></tr></thead>\n<tbody>\n{rows}</tbody>\n\
-         </table></div>\n</section>\n"
-    )
-}
-
-fn table_row(out: &mut String, operation: &Operation, figures: &Percentiles) {
-    let _ = write!(
-        out,
-        "<tr><td class=\"op\"><span class=\"key {}\"></span>{}<small>{}</small></td>",
-        operation.class, operation.name, operation.meaning
-    );
-    let keys = ["p50", "p90", "p99", "p999", "p9999"];
-    for (key, value) in keys.iter().zip(figures.ladder()) {
-        let _ = match value {
-            Some(us) => write!(out, "<td class=\"num\">{}</td>", milliseconds(operation.key, key, us)),
-            None => write!(out, "<td class=\"num none\" title=\"fewer than ten samples beyond it\">–</td>"),
-        };
+    html! {
+        section {
+            h2 { "Latency by percentile" }
+            p.lead {
+                "In the percentile chart, each step to the right covers ten times fewer samples. Filled \
+                 points are the percentiles of the table; hollow points are the nine slowest samples, too \
+                 few for a reliable percentile."
+            }
+            (table(&["milliseconds"], &percentile_headings(&["max", "mean", "samples"]), rows.into_iter()))
+        }
     }
-    let _ = writeln!(
-        out,
-        "<td class=\"num\">{}</td><td class=\"num\">{}</td><td class=\"num\">{}</td></tr>",
-        milliseconds(operation.key, "max", figures.max),
-        milliseconds(operation.key, "mean", figures.mean),
-        figure(&format!("{}.count", operation.key), figures.count, &units::grouped(figures.count)),
-    );
 }
 
-fn milliseconds(operation: &str, key: &str, us: f64) -> String {
-    figure(&format!("{operation}.{key}"), us, &units::milliseconds((us * 1e3).round() as u64))
+fn table_row(operation: &Operation, figures: &Percentiles) -> Vec<TableCell> {
+    let name = html! { span.key.(operation.class) {} (operation.name) small { (operation.meaning) } };
+    let missing = || cell("–").class("num none").tooltip("fewer than ten samples beyond it");
+
+    let mut cells = vec![cell(name).class("op")];
+    cells.extend(percentile_figures(operation.key, figures).map(|value| value.map_or_else(missing, numeric)));
+    cells.extend(mean_and_count(operation.key, figures));
+    cells
 }
 
-fn timelines(intervals: &[Interval], document: &RunReport) -> String {
-    let Some(first) = intervals.first() else { return String::new() };
+fn timelines(intervals: &[Interval], document: &RunReport) -> Markup {
+    let Some(first) = intervals.first() else { return Markup::default() };
     let samples: Vec<SamplesOf> = over_time(document).map(|operation| operation.samples).collect();
     let range = timeline::latency_range(intervals, &samples);
     let marks = marks(document);
     let latencies = over_time(document).map(|operation| {
         timeline::latency(intervals, operation.class, operation.name, range, operation.samples, marks)
     });
-    let panels: String = std::iter::once(timeline::throughput(intervals, marks.events))
+    let panels = std::iter::once(timeline::throughput(intervals, marks.events))
         .chain(latencies)
         .chain(document.consumer_lag.iter().map(|lag| timeline::lag(intervals, lag, marks.events)))
-        .chain(document.replicas.iter().flat_map(|health| timeline::replicas(intervals, health)))
-        .filter(|panel| !panel.is_empty())
-        .map(|panel| format!("<figure>{panel}</figure>\n"))
-        .collect();
-    let late = if intervals.iter().any(|interval| interval.counts.late_sends > 0) {
-        " Red marks show late sends."
-    } else {
-        ""
-    };
-    let did = match marks.background {
-        [] => "",
-        _ => {
-            " The bars below show the broker's background work over time; a stronger colour means \
-             more events. Rare events are also marked with a vertical line."
-        }
-    };
+        .chain(document.replicas.iter().flat_map(|health| timeline::replicas(intervals, health)));
+
     let values: Vec<_> = intervals.iter().map(IntervalDocument::from).collect();
     let rows: Vec<_> = values.chunks(1).collect();
-    let data = interval_values::embedded(&[(facts::shortened(&document.run_id, 300).as_str(), &rows[..])]);
-    format!(
-        "<section>\n<h2>Over time</h2>\n<p class=\"lead\">One point per {}. Latency panels share their scale: \
-         p50 and p99 bound the shaded band, the faint line is the slowest request of the interval.{late}{did}</p>\n{panels}{data}{}</section>\n",
-        interval_words(first.length.as_secs()),
-        events::list(marks.events, timeline::time_scale(intervals).1),
-    )
+
+    html! {
+        section {
+            h2 { "Over time" }
+            p.lead {
+                "One point per " (interval_words(first.length.as_secs())) ". Latency panels share their \
+                 scale: p50 and p99 bound the shaded band, the faint line is the slowest request of the \
+                 interval."
+                @if intervals.iter().any(|interval| interval.counts.late_sends > 0) {
+                    " Red marks show late sends."
+                }
+                @if !marks.background.is_empty() {
+                    " The bars below show the broker's background work over time; a stronger colour means \
+                     more events. Rare events are also marked with a vertical line."
+                }
+            }
+            @for panel in panels { (framed(panel)) }
+            (interval_values::embedded(&[(facts::shortened(&document.run_id, 300).as_str(), &rows[..])]))
+            (events::list(marks.events, timeline::time_scale(intervals).1))
+        }
+    }
 }
 
 fn marks(document: &RunReport) -> Marks<'_> {
@@ -270,21 +252,26 @@ fn interval_words(seconds: u64) -> String {
     if seconds <= 1 { "second".to_string() } else { format!("{seconds} seconds") }
 }
 
-fn heat(intervals: &[Interval], document: &RunReport) -> String {
-    let maps: String = over_time(document)
+fn heat(intervals: &[Interval], document: &RunReport) -> Markup {
+    let maps: Vec<Markup> = over_time(document)
         .filter_map(|operation| {
             let scale = HeatScale::of(&[intervals], operation.samples)?;
             Some(heatmap(intervals, marks(document), operation.name, operation.samples, scale))
         })
-        .filter(|map| !map.is_empty())
-        .map(|map| format!("<figure class=\"map\">{map}</figure>\n"))
         .collect();
     if maps.is_empty() {
-        return String::new();
+        return Markup::default();
     }
-    format!(
-        "<section>\n<h2>Latency heat map</h2>\n<p class=\"lead\">Each cell counts the requests in one \
-         time interval and latency range. A stronger colour means more requests, on a logarithmic scale. \
-         A stall appears as a column, even if the percentiles hide it.</p>\n{maps}</section>\n"
-    )
+
+    html! {
+        section {
+            h2 { "Latency heat map" }
+            p.lead {
+                "Each cell counts the requests in one time interval and latency range. A stronger colour \
+                 means more requests, on a logarithmic scale. A stall appears as a column, even if the \
+                 percentiles hide it."
+            }
+            @for map in maps { figure.map { (map) } }
+        }
+    }
 }

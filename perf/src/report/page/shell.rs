@@ -1,13 +1,10 @@
 //! The HTML skeleton that all pages share.
 
-use std::fmt::Write;
-
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::facts::shortened;
-use super::html::escaped;
-use super::stacked::labelled;
 use crate::report::json::RunReport;
 use crate::report::{identity, units};
 
@@ -25,22 +22,21 @@ const SCRIPT: &str = concat!(
     include_str!("controls.js")
 );
 
-/// Renders what a reader sees without scrolling. `title`, `load` and `result` are plain text. An element of class
-/// `status` in `chart_html` appears next to the title.
-pub(super) fn first_screen(title: &str, load: &str, result: &str, chart_html: &str) -> String {
-    let [title, load, result] = [title, load, result].map(|text| escaped(&shortened(text, TEXT_SHOWN_MAX)));
-    format!(
-        "<div class=\"first-screen\">\n<h1>{title}</h1>\n<p class=\"sub load\">{load}</p>\n\
-         <p class=\"result\">{result}</p>\n{chart_html}</div>\n"
-    )
+/// Renders what a reader sees without scrolling. An element of class `status` in `chart` appears next to the title.
+pub(super) fn first_screen(title: &str, load: &str, result: &str, chart: Markup) -> Markup {
+    html! {
+        div.first-screen {
+            h1 { (shortened(title, TEXT_SHOWN_MAX)) }
+            p.sub.load { (shortened(load, TEXT_SHOWN_MAX)) }
+            p.result { (shortened(result, TEXT_SHOWN_MAX)) }
+            (chart)
+        }
+    }
 }
 
-/// Hides `body_html` until the reader clicks `title`, which is plain text. An empty body yields nothing.
-pub(super) fn folded(title: &str, body_html: &str) -> String {
-    if body_html.is_empty() {
-        return String::new();
-    }
-    format!("<details class=\"fold\"><summary>{}</summary>\n{body_html}</details>\n", escaped(title))
+/// Hides `body` until the reader clicks `title`. An empty body yields nothing.
+pub(super) fn folded(title: &str, body: &Markup) -> Markup {
+    html! { @if !body.0.is_empty() { details.fold { summary { (title) } (body) } } }
 }
 
 /// The number of parts with which every [`load_line`] starts.
@@ -97,59 +93,71 @@ fn brokers(report: &RunReport) -> String {
 
 /// Makes a page reload itself until its file is replaced with the final page. `controls.js` does the reloading.
 pub fn while_running(html: &str) -> String {
-    html.replacen(
-        "<body>",
-        "<body>\n<p id=\"running\">Unfinished: this page updates while the benchmark runs.</p>",
-        1,
-    )
+    with_banner(html, html! { p #running { "Unfinished: this page updates while the benchmark runs." } })
 }
 
 /// Puts `notice` at the top of a page whose results are incomplete, unless the page already has one.
 pub fn with_notice(html: &str, notice: &str) -> String {
-    const START: &str = "<body>\n<p id=\"incomplete\">";
-    if notice.is_empty() || html.contains(START) {
+    if notice.is_empty() || html.contains("<body><p id=\"incomplete\">") {
         return html.to_owned();
     }
-    html.replacen("<body>", &format!("{START}{}</p>", escaped(&shortened(notice, 1_000))), 1)
+    with_banner(html, html! { p #incomplete { (shortened(notice, TEXT_SHOWN_MAX)) } })
+}
+
+/// Inserts `banner` into a finished page, because an experiment that fails has only the saved file.
+fn with_banner(page: &str, banner: Markup) -> String {
+    page.replacen("<body>", &format!("<body>{}", banner.0), 1)
 }
 
 /// Wraps `sections` in an HTML document. Its content security policy forbids all network requests.
-pub(super) fn html(title: &str, sections: &[String]) -> String {
+pub(super) fn html(title: &str, sections: &[Markup]) -> String {
     html_within(PAGE_BYTES_MAX, title, sections)
 }
 
 /// [`html`] with another size limit.
-pub(super) fn html_within(bytes_max: usize, title: &str, sections: &[String]) -> String {
-    let out = scripted(title, "", sections, "");
+pub(super) fn html_within(bytes_max: usize, title: &str, sections: &[Markup]) -> String {
+    let out = scripted(title, None, sections, "");
     assert!(out.len() <= bytes_max, "runs, intervals and rows are bounded, so is the page");
     out
 }
 
-/// Renders a page whose content security policy allows only the shared controls and `script` to run. `head` is HTML.
-/// The caller must limit the page's size.
-pub(super) fn scripted(title: &str, head: &str, sections: &[String], script: &str) -> String {
-    let script = [SCRIPT, script].concat();
-    let hash = BASE64_STANDARD.encode(digest(&SHA256, script.as_bytes()));
-    // The start of the policy identifies a report's page, which a run may overwrite (see `folder`). An index has its
-    // own signature in `head` and must not match.
-    let (scripts, rest) = (
-        format!("script-src 'sha256-{hash}'"),
-        "default-src 'none'; style-src 'unsafe-inline'; img-src data:",
-    );
-    let policy = if head.is_empty() { format!("{rest}; {scripts}") } else { format!("{scripts}; {rest}") };
-    let mut out = String::with_capacity(256 << 10);
-    let _ = write!(
-        out,
-        "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-         {head}<meta http-equiv=\"Content-Security-Policy\" content=\"{policy}\">\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <meta name=\"color-scheme\" content=\"light dark\">\n<link rel=\"icon\" href=\"data:,\">\n\
-         <title>{}</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n",
-        escaped(title)
-    );
-    out.push_str(&labelled(&sections.concat()));
-    out.extend(["<script>", script.as_str(), "</script>\n</body>\n</html>\n"]);
-    out
+/// Renders a page whose content security policy allows only the shared controls and `script` to run. `generator` names
+/// the command that wrote a page other than a report. The caller must limit the page's size.
+pub(super) fn scripted(
+    title: &str,
+    generator: Option<&str>,
+    sections: &[Markup],
+    script: &'static str,
+) -> String {
+    let hash = BASE64_STANDARD.encode(digest(&SHA256, [SCRIPT, script].concat().as_bytes()));
+    let scripts = format!("script-src 'sha256-{hash}'");
+    let rest = "default-src 'none'; style-src 'unsafe-inline'; img-src data:";
+
+    // The start of the policy identifies a report's page, which a run may overwrite (see `folder`). Other pages must
+    // not match.
+    let policy =
+        if generator.is_none() { format!("{rest}; {scripts}") } else { format!("{scripts}; {rest}") };
+
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                @if let Some(generator) = generator { meta name="generator" content=(generator); }
+                meta http-equiv="Content-Security-Policy" content=(policy);
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta name="color-scheme" content="light dark";
+                link rel="icon" href="data:,";
+                title { (title) }
+                style { (PreEscaped(STYLE)) }
+            }
+            body {
+                @for section in sections { (section) }
+                script { (PreEscaped(SCRIPT)) (PreEscaped(script)) }
+            }
+        }
+    };
+    page.into_string()
 }
 
 #[cfg(test)]
@@ -182,9 +190,15 @@ mod tests {
     }
 
     #[test]
+    fn a_page_keeps_its_first_notice_as_text() {
+        let page = with_notice(&with_notice(&html("<body>", &[]), "<b>\u{1}first"), "second");
+        assert!(page.contains("<body><p id=\"incomplete\">&lt;b&gt;\u{fffd}first</p><script>"));
+    }
+
+    #[test]
     fn a_run_may_replace_a_report_page_but_not_an_index() {
         let dir = tempfile::tempdir().unwrap();
-        for (page, is_report) in [(html("", &[]), true), (scripted("", "<meta>", &[], ""), false)] {
+        for (page, is_report) in [(html("", &[]), true), (scripted("", Some("index"), &[], ""), false)] {
             std::fs::write(dir.path().join("index.html"), page).unwrap();
             assert_eq!(check_documents(dir.path()).is_ok(), is_report);
         }

@@ -1,7 +1,9 @@
-//! Tables shared by the sections of a run's page.
+//! Tables. The cells of a wide table carry their column's heading, so that narrow screens can show it as a list.
+
+use maud::{Markup, Render, html};
 
 use super::facts::shortened;
-use super::html::{escaped, figure};
+use super::html::{concat, figure};
 use crate::report::json::Percentiles;
 use crate::report::quantile::STANDARD_PERCENTILES;
 use crate::report::units;
@@ -10,70 +12,249 @@ use crate::report::units;
 const TEXT_SHOWN_MAX: usize = 400;
 
 /// The maximum size of one table or list on the page.
-pub(super) const LIST_BYTES_MAX: usize = 60_000;
+pub(super) const LIST_BYTES_MAX: usize = 80_000;
 
-/// Untrusted text of any length as HTML.
-pub(super) fn text(text: &str) -> String {
-    escaped(&shortened(text, TEXT_SHOWN_MAX))
+/// Tables with fewer columns fit a narrow screen unchanged.
+const STACKED_COLUMNS_MIN: usize = 4;
+
+/// The content and attributes of one cell.
+#[derive(Debug, Clone)]
+pub(super) struct TableCell {
+    content: Markup,
+    class: Option<String>,
+    tooltip: Option<&'static str>,
+    span: usize,
+}
+
+impl TableCell {
+    pub(super) fn class(self, class: &str) -> Self {
+        Self { class: Some(class.to_owned()), ..self }
+    }
+
+    pub(super) fn tooltip(self, tooltip: &'static str) -> Self {
+        Self { tooltip: Some(tooltip), ..self }
+    }
+
+    pub(super) fn span(self, columns: usize) -> Self {
+        Self { span: columns, ..self }
+    }
+}
+
+struct TableHeading {
+    text: String,
+    class: Option<&'static str>,
+    span: usize,
+}
+
+/// The columns of a table, which render its rows.
+#[derive(Default)]
+pub(super) struct Table {
+    class: Option<&'static str>,
+    headings: Vec<TableHeading>,
+}
+
+impl Table {
+    /// A table with text columns followed by numeric columns.
+    pub(super) fn new(texts: &[&str], numbers: &[&str]) -> Self {
+        Self::default().texts(texts).numbers(numbers)
+    }
+
+    pub(super) fn class(self, class: &'static str) -> Self {
+        Self { class: Some(class), ..self }
+    }
+
+    /// Appends text columns.
+    pub(super) fn texts(self, headings: &[&str]) -> Self {
+        headings.iter().fold(self, |table, text| table.heading(text, None, 1))
+    }
+
+    /// Appends numeric columns.
+    pub(super) fn numbers(self, headings: &[&str]) -> Self {
+        headings.iter().fold(self, |table, text| table.heading(text, Some("num"), 1))
+    }
+
+    /// Appends `span` columns with one heading.
+    pub(super) fn heading(mut self, text: &str, class: Option<&'static str>, span: usize) -> Self {
+        self.headings.push(TableHeading { text: text.to_owned(), class, span });
+        self
+    }
+
+    /// Renders the table with `rows`, each of which is a `<tr>` element.
+    pub(super) fn card(&self, rows: Markup) -> Markup {
+        let classes = self.is_stacked().then_some("stacked").into_iter().chain(self.class);
+        let classes = classes.collect::<Vec<_>>().join(" ");
+
+        html! {
+            div.card {
+                table class=[(!classes.is_empty()).then_some(&classes)] {
+                    thead {
+                        tr {
+                            @for heading in &self.headings {
+                                th class=[heading.class] colspan=[colspan(heading.span)] { (heading.text) }
+                            }
+                        }
+                    }
+                    tbody { (rows) }
+                }
+            }
+        }
+    }
+
+    /// Renders a row without attributes.
+    pub(super) fn row(&self, cells: Vec<TableCell>) -> Markup {
+        html! { tr { (self.cells(cells)) } }
+    }
+
+    /// Renders the content of a `<tr>` element.
+    pub(super) fn cells(&self, cells: Vec<TableCell>) -> Markup {
+        let mut column = 0;
+        concat(cells.into_iter().map(|TableCell { content, class, tooltip, span }| {
+            let label = self.label(column);
+            column += span;
+            html! {
+                td data-label=[label] class=[class] title=[tooltip] colspan=[colspan(span)] { (content) }
+            }
+        }))
+    }
+
+    fn is_stacked(&self) -> bool {
+        self.headings.iter().map(|heading| heading.span).sum::<usize>() >= STACKED_COLUMNS_MIN
+    }
+
+    /// The heading that starts at `column`. The first column needs none, because it holds the row's name.
+    fn label(&self, column: usize) -> Option<&str> {
+        if column == 0 || !self.is_stacked() {
+            return None;
+        }
+
+        let mut start = 0;
+        for heading in &self.headings {
+            if start == column && !heading.text.is_empty() {
+                return Some(&heading.text);
+            }
+            start += heading.span;
+        }
+        None
+    }
+}
+
+fn colspan(span: usize) -> Option<usize> {
+    (span > 1).then_some(span)
+}
+
+/// Shortens a text of any length to what a cell can show.
+pub(super) fn clipped(text: &str) -> String {
+    shortened(text, TEXT_SHOWN_MAX)
 }
 
 /// Joins as many of `parts` as fit in `bytes_max`. Also returns a paragraph that counts the rest, if any.
-pub(super) fn bounded(mut parts: impl Iterator<Item = String>, bytes_max: usize) -> (String, String) {
-    let mut shown = String::new();
+pub(super) fn bounded(mut parts: impl Iterator<Item = Markup>, bytes_max: usize) -> (Markup, Markup) {
+    let mut shown = Vec::new();
+    let mut bytes = 0;
     while let Some(part) = parts.next() {
-        if shown.len() + part.len() > bytes_max {
-            return (
-                shown,
-                format!("<p class=\"lead below\">{} more in report.json.</p>\n", 1 + parts.count()),
-            );
+        bytes += part.0.len();
+        if bytes > bytes_max {
+            return (concat(shown), html! { p.lead.below { (1 + parts.count()) " more in report.json." } });
         }
-        shown.push_str(&part);
+        shown.push(part);
     }
-    (shown, String::new())
+    (concat(shown), Markup::default())
 }
 
-/// A table with text columns followed by numeric columns. Each of `rows` holds the cells of one row.
-pub(super) fn table(texts: &[&str], numbers: &[&str], rows: impl Iterator<Item = String>) -> String {
-    let (rows, omitted) = bounded(rows.map(|cells| format!("<tr>{cells}</tr>\n")), LIST_BYTES_MAX);
-    if rows.is_empty() {
-        return omitted;
-    }
-    let texts = texts.iter().map(|name| format!("<th>{name}</th>"));
-    let heads: String =
-        texts.chain(numbers.iter().map(|name| format!("<th class=\"num\">{name}</th>"))).collect();
-    format!(
-        "<div class=\"card\"><table>\n<thead><tr>{heads}</tr></thead>\n<tbody>\n{rows}</tbody>\n</table></div>\n{omitted}"
-    )
+/// A table with text columns followed by numeric columns, and as many of `rows` as fit in [`LIST_BYTES_MAX`].
+pub(super) fn table(texts: &[&str], numbers: &[&str], rows: impl Iterator<Item = Vec<TableCell>>) -> Markup {
+    let table = Table::new(texts, numbers);
+    let (rows, omitted) = bounded(rows.map(|cells| table.row(cells)), LIST_BYTES_MAX);
+    html! { @if !rows.0.is_empty() { (table.card(rows)) } (omitted) }
 }
 
-/// A numeric cell, or a dash.
-pub(super) fn number(html: Option<String>) -> String {
-    html.map_or_else(
-        || "<td class=\"num none\">–</td>".to_string(),
-        |html| format!("<td class=\"num\">{html}</td>"),
-    )
+pub(super) fn cell(content: impl Render) -> TableCell {
+    TableCell { content: content.render(), class: None, tooltip: None, span: 1 }
+}
+
+/// A cell that is aligned as a number.
+pub(super) fn numeric(content: impl Render) -> TableCell {
+    cell(content).class("num")
+}
+
+/// A numeric cell, or a faint dash.
+pub(super) fn number(content: Option<impl Render>) -> TableCell {
+    content.map_or_else(|| cell("–").class("num none"), numeric)
+}
+
+pub(super) fn or_dash(content: Option<impl Render>) -> Markup {
+    html! { @if let Some(content) = content { (content) } @else { "–" } }
 }
 
 /// A text cell with a second, smaller line.
-pub(super) fn titled(title: &str, detail: &str) -> String {
-    format!("<td class=\"op flat\">{}<small>{}</small></td>", text(title), text(detail))
+pub(super) fn titled(title: &str, detail: &str) -> TableCell {
+    cell(html! { (clipped(title)) small { (clipped(detail)) } }).class("op flat")
+}
+
+/// A cell in a monospaced font.
+pub(super) fn code(content: impl Render) -> TableCell {
+    cell(html! { code { (content) } })
+}
+
+/// A cell with a bar, which a `share` of 1 fills.
+pub(super) fn meter(share: f64) -> TableCell {
+    let width = format!("width:{:.1}%", (share * 100.0).clamp(0.0, 100.0));
+    cell(html! { div.meter { i style=(width) {} } }).class("share")
+}
+
+/// The headings of the standard percentiles, followed by `more`.
+pub(super) fn percentile_headings<'a>(more: &[&'a str]) -> Vec<&'a str> {
+    STANDARD_PERCENTILES.iter().map(|rung| rung.label).chain(more.iter().copied()).collect()
+}
+
+/// The standard percentiles and the maximum in milliseconds. `key` is the key of `figures` in `report.json`.
+pub(super) fn percentile_figures(key: &str, figures: &Percentiles) -> [Option<Markup>; 6] {
+    let [p50, p90, p99, p999, p9999] = figures.ladder();
+    [("p50", p50), ("p90", p90), ("p99", p99), ("p999", p999), ("p9999", p9999), ("max", Some(figures.max))]
+        .map(|(name, us)| Some(milliseconds(&format!("{key}.{name}"), us?)))
+}
+
+/// The cells of the mean in milliseconds and of the number of samples.
+pub(super) fn mean_and_count(key: &str, figures: &Percentiles) -> [TableCell; 2] {
+    [
+        numeric(milliseconds(&format!("{key}.mean"), figures.mean)),
+        numeric(figure(&format!("{key}.count"), figures.count, &units::grouped(figures.count))),
+    ]
+}
+
+fn milliseconds(key: &str, us: f64) -> Markup {
+    figure(key, us, &units::milliseconds((us * 1e3).round() as u64))
 }
 
 /// Latencies in milliseconds. Each row has a key in `report.json`, a name, its figures and their meaning.
-pub(super) fn latencies<'a>(rows: impl Iterator<Item = (String, &'a str, Percentiles, &'a str)>) -> String {
-    let heads: Vec<&str> =
-        STANDARD_PERCENTILES.iter().map(|rung| rung.label).chain(["max", "mean", "samples"]).collect();
+pub(super) fn latencies<'a>(rows: impl Iterator<Item = (String, &'a str, Percentiles, &'a str)>) -> Markup {
     let rows = rows.map(|(key, name, figures, meaning)| {
-        let values = figures.ladder().into_iter().chain([Some(figures.max), Some(figures.mean)]);
-        let cells = ["p50", "p90", "p99", "p999", "p9999", "max", "mean"].into_iter().zip(values).map(
-            |(part, us)| {
-                number(us.map(|us| {
-                    figure(&format!("{key}.{part}"), us, &units::milliseconds((us * 1e3).round() as u64))
-                }))
-            },
-        );
-        let count = figure(&format!("{key}.count"), figures.count, &units::grouped(figures.count));
-        format!("{}{}{}", titled(name, meaning), cells.collect::<String>(), number(Some(count)))
+        let mut cells = vec![titled(name, meaning)];
+        cells.extend(percentile_figures(&key, &figures).map(number));
+        cells.extend(mean_and_count(&key, &figures));
+        cells
     });
-    table(&["milliseconds"], &heads, rows)
+    table(&["milliseconds"], &percentile_headings(&["max", "mean", "samples"]), rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cells_of_wide_tables_are_labelled_with_their_heading() {
+        let table = Table::new(&["row"], &["\"A\"", "B", "C"]);
+        let html = table.card(table.row(vec![cell("<x>"), numeric(1).span(2), cell(3)])).0;
+
+        assert!(html.contains("<table class=\"stacked\">"), "{html}");
+        let row = "<td>&lt;x&gt;</td><td data-label=\"&quot;A&quot;\" class=\"num\" colspan=\"2\">1</td>\
+            <td data-label=\"C\">3</td>";
+        assert!(html.contains(row), "{html}");
+    }
+
+    #[test]
+    fn narrow_tables_have_no_labels() {
+        let html = table(&["a", "b", "c"], &[], [vec![cell(1), cell(2), cell(3)]].into_iter()).0;
+        assert!(html.contains("<table>") && html.contains("<td>1</td><td>2</td><td>3</td>"), "{html}");
+    }
 }

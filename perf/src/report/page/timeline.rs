@@ -1,15 +1,14 @@
 //! Draws per-interval charts of produce and consume throughput, and of p50, p99 and maximum latency. All share the
 //! heat map's time axis, so that a stall lines up across charts.
 
-use std::fmt::Write;
-
 use hdrhistogram::Histogram;
+use maud::{Markup, html};
 
 use super::axis::{Scale, linear_ticks, log_range, log_ticks};
 use super::broker_events::Marks;
 use super::events;
 use super::frame::{self, Band, EndLabel, LEFT, RIGHT};
-use super::html::{path, place};
+use super::html::{concat, place};
 use crate::report::data::{INTERVALS_MAX, Interval, SamplesOf};
 use crate::report::events::TimelineEvent;
 use crate::report::quantile::{P50, P99, has_enough_samples, reportable_percentile_ns, value_ns};
@@ -28,11 +27,11 @@ fn middle(interval: &Interval) -> f64 {
 }
 
 /// Draws acknowledged and consumed throughput in MB/s.
-pub(super) fn throughput(intervals: &[Interval], events: &[TimelineEvent]) -> String {
+pub(super) fn throughput(intervals: &[Interval], events: &[TimelineEvent]) -> Markup {
     const HEIGHT: f64 = 250.0;
     const BAND: Band = Band { top: 34.0, bottom: 208.0 };
     if intervals.is_empty() {
-        return String::new();
+        return Markup::default();
     }
     let rate = |interval: &Interval, bytes: u64| bytes as f64 / 1e6 / interval.length.as_secs_f64().max(1e-9);
     let largest = intervals
@@ -46,29 +45,27 @@ pub(super) fn throughput(intervals: &[Interval], events: &[TimelineEvent]) -> St
         intervals.iter().map(|i| (across.at(middle(i)), upward.at(rate(i, bytes(i))))).collect()
     };
     let incoming = points(|interval| interval.counts.bytes_in);
-    let read = intervals.iter().any(|interval| interval.counts.records_out > 0);
+    let outgoing = points(|interval| interval.counts.bytes_out);
+    let has_reads = intervals.iter().any(|interval| interval.counts.records_out > 0);
 
-    let mut out = String::new();
-    frame::open(&mut out, HEIGHT + events::height(events), "Throughput over time");
-    frame::value_axis(&mut out, BAND, upward, &ticks, "MB/s", units::significant_trimmed);
-    frame::time_axis(&mut out, BAND, across, end, true);
-    area(&mut out, "s1", &incoming, BAND.bottom);
-    frame::line(&mut out, "s1", &incoming);
     let mut labels = vec![label("s1", "acknowledged", &incoming)];
-    if read {
-        let outgoing = points(|interval| interval.counts.bytes_out);
-        frame::line(&mut out, "s3 dashed", &outgoing);
-        labels.push(label("s3", "read", &outgoing));
-    }
-    events::draw(&mut out, events, across, BAND);
-    late_marks(&mut out, intervals, across, BAND);
-    frame::end_labels(&mut out, BAND, labels);
-    frame::close(&mut out);
-    out
+    labels.extend(has_reads.then(|| label("s3", "read", &outgoing)));
+
+    let shapes = html! {
+        (frame::value_axis(BAND, upward, &ticks, "MB/s", units::significant_trimmed))
+        (frame::time_axis(BAND, across, end))
+        (area("s1", &incoming, BAND.bottom))
+        (frame::line("s1", &incoming))
+        @if has_reads { (frame::line("s3 dashed", &outgoing)) }
+        (events::draw(events, across, BAND))
+        (late_marks(intervals, across, BAND))
+        (frame::end_labels(BAND, labels))
+    };
+    frame::chart(HEIGHT + events::height(events), "Throughput over time", shapes)
 }
 
 /// Records that were acknowledged but not yet read.
-pub(super) fn lag(intervals: &[Interval], lag: &ConsumerLag, events: &[TimelineEvent]) -> String {
+pub(super) fn lag(intervals: &[Interval], lag: &ConsumerLag, events: &[TimelineEvent]) -> Markup {
     const HEIGHT: f64 = 210.0;
     const BAND: Band = Band { top: 34.0, bottom: 168.0 };
     /// The minimum height of the axis in records, which keeps a few records in flight from filling the chart.
@@ -82,25 +79,24 @@ pub(super) fn lag(intervals: &[Interval], lag: &ConsumerLag, events: &[TimelineE
     let count =
         |records| if records < 1e3 { units::significant_trimmed(records) } else { units::count(records) };
 
-    let mut out = String::new();
-    frame::open(&mut out, HEIGHT + events::height(events), "Consumer lag over time");
-    frame::value_axis(&mut out, BAND, upward, &ticks, "unread records per group", count);
-    frame::time_axis(&mut out, BAND, across, end, true);
-    area(&mut out, "s3", &points, BAND.bottom);
-    frame::line(&mut out, "s3", &points);
-    events::draw(&mut out, events, across, BAND);
-    frame::end_labels(&mut out, BAND, vec![label("s3", "consumer lag", &points)]);
-    frame::close(&mut out);
-    out
+    let shapes = html! {
+        (frame::value_axis(BAND, upward, &ticks, "unread records per group", count))
+        (frame::time_axis(BAND, across, end))
+        (area("s3", &points, BAND.bottom))
+        (frame::line("s3", &points))
+        (events::draw(events, across, BAND))
+        (frame::end_labels(BAND, vec![label("s3", "consumer lag", &points)]))
+    };
+    frame::chart(HEIGHT + events::height(events), "Consumer lag over time", shapes)
 }
 
 /// The under-replicated partitions and the replication lag. A chart is empty unless it shows a problem.
-pub(super) fn replicas(intervals: &[Interval], health: &ReplicaHealth) -> [String; 2] {
+pub(super) fn replicas(intervals: &[Interval], health: &ReplicaHealth) -> [Markup; 2] {
     let chart = |is_shown: bool, axis, name, value: fn(&ReplicaPoint) -> Option<f64>| {
         let points: Vec<_> =
             health.points.iter().filter_map(|point| Some((point.at_s, value(point)?))).collect();
         if !is_shown || points.is_empty() {
-            return String::new();
+            return Markup::default();
         }
         plain(axis, &[TimeSeries { name, class: "s2", points }], time_scale(intervals).1)
     };
@@ -115,16 +111,14 @@ pub(super) fn replicas(intervals: &[Interval], health: &ReplicaHealth) -> [Strin
 }
 
 /// Draws a small marker under each interval that had late sends.
-fn late_marks(out: &mut String, intervals: &[Interval], across: Scale, band: Band) {
-    for interval in intervals.iter().filter(|interval| interval.counts.late_sends > 0) {
-        let x = across.at(middle(interval));
-        let _ = write!(
-            out,
-            r#"<path class="late" d="M{} {}l4 7h-8z"><title>{} late sends</title></path>"#,
-            place(x),
-            place(band.bottom - 8.0),
-            units::grouped(interval.counts.late_sends)
-        );
+fn late_marks(intervals: &[Interval], across: Scale, band: Band) -> Markup {
+    html! {
+        @for interval in intervals.iter().filter(|interval| interval.counts.late_sends > 0) {
+            @let x = across.at(middle(interval));
+            path.late d={ "M" (place(x)) " " (place(band.bottom - 8.0)) "l4 7h-8z" } {
+                title { (units::grouped(interval.counts.late_sends)) " late sends" }
+            }
+        }
     }
 }
 
@@ -136,7 +130,7 @@ pub(super) fn latency(
     range: (f64, f64),
     of: SamplesOf,
     marks: Marks<'_>,
-) -> String {
+) -> Markup {
     const HEIGHT: f64 = 270.0;
     const BAND: Band = Band { top: 34.0, bottom: 228.0 };
     let rows: Vec<(f64, &Histogram<u64>)> = intervals
@@ -145,7 +139,7 @@ pub(super) fn latency(
         .filter(|(_, histogram)| !histogram.is_empty())
         .collect();
     if rows.is_empty() {
-        return String::new();
+        return Markup::default();
     }
     let upward = Scale::logarithmic(range, BAND.upwards());
     let (across, end) = time_scale(intervals);
@@ -158,37 +152,34 @@ pub(super) fn latency(
     let high = points(|histogram| reportable_percentile_ns(histogram, P99));
     let largest = points(|histogram| Some(histogram.max()));
 
-    let mut out = String::new();
-    frame::open(&mut out, HEIGHT + marks.height(), name);
-    frame::value_axis(&mut out, BAND, upward, &log_ticks(range, 2.4), name, frame::latency_label);
-    frame::time_axis(&mut out, BAND, across, end, true);
-    if median.len() == high.len() && median.len() > 1 {
-        let back = high.iter().rev();
-        let outline: Vec<(f64, f64)> = median.iter().chain(back).copied().collect();
-        let _ = write!(out, r#"<path class="area {class}" d="{}Z"/>"#, path(&outline));
-    }
-    frame::line(&mut out, &format!("{class} faint"), &largest);
-    for (x, y) in &largest {
-        frame::dot(&mut out, &format!("{class} faint"), *x, *y, 1.8);
-    }
-    frame::line(&mut out, class, &high);
-    frame::line(&mut out, &format!("{class} thin"), &median);
-    for (second, histogram) in
-        rows.iter().filter(|(_, histogram)| !has_enough_samples(histogram.len(), P99.one_in))
-    {
-        let value = value_ns(histogram, P99.quantile) as f64;
-        frame::hollow(&mut out, class, across.at(*second), upward.at(value));
-    }
-    marks.draw(&mut out, across, BAND);
     let mut labels = vec![label(class, "max", &largest)];
     for (text, points) in [("p99", &high), ("p50", &median)] {
         if !points.is_empty() {
             labels.push(label(class, text, points));
         }
     }
-    frame::end_labels(&mut out, BAND, labels);
-    frame::close(&mut out);
-    out
+
+    let faint = format!("{class} faint");
+    let shapes = html! {
+        (frame::value_axis(BAND, upward, &log_ticks(range, 2.4), name, frame::latency_label))
+        (frame::time_axis(BAND, across, end))
+        @if median.len() == high.len() && median.len() > 1 {
+            (frame::area(class, &median.iter().chain(high.iter().rev()).copied().collect::<Vec<_>>()))
+        }
+        (frame::line(&faint, &largest))
+        @for (x, y) in &largest { (frame::dot(&faint, *x, *y, 1.8)) }
+        (frame::line(class, &high))
+        (frame::line(&format!("{class} thin"), &median))
+        @for (second, histogram) in &rows {
+            @if !has_enough_samples(histogram.len(), P99.one_in) {
+                @let value = value_ns(histogram, P99.quantile) as f64;
+                (frame::hollow(class, across.at(*second), upward.at(value)))
+            }
+        }
+        (marks.draw(across, BAND))
+        (frame::end_labels(BAND, labels))
+    };
+    frame::chart(HEIGHT + marks.height(), name, shapes)
 }
 
 /// Returns a common range for all latency charts of a page, so that they are visually comparable.
@@ -212,8 +203,8 @@ pub(super) struct TimeSeries {
 }
 
 /// Draws series with the same unit in a short linear chart whose time axis ends at `end` seconds. Series that are
-/// always zero are omitted. Returns an empty string if none remain.
-pub(super) fn plain(name: &str, lines: &[TimeSeries], end: f64) -> String {
+/// always zero are omitted. The markup is empty if none remain.
+pub(super) fn plain(name: &str, lines: &[TimeSeries], end: f64) -> Markup {
     const HEIGHT: f64 = 176.0;
     const BAND: Band = Band { top: 34.0, bottom: 148.0 };
     let drawn: Vec<&TimeSeries> = lines
@@ -222,35 +213,35 @@ pub(super) fn plain(name: &str, lines: &[TimeSeries], end: f64) -> String {
         .collect();
     let points = || drawn.iter().flat_map(|line| &line.points);
     if drawn.is_empty() || end <= 0.0 {
-        return String::new();
+        return Markup::default();
     }
     let (top, ticks) = linear_ticks(points().map(|(_, value)| *value).fold(0.0, f64::max) * 1.02, 3);
     let upward = Scale::linear((0.0, top), BAND.upwards());
     let across = Scale::linear((0.0, end), (LEFT, RIGHT));
-    let mut out = String::new();
-    frame::open(&mut out, HEIGHT, name);
-    frame::value_axis(&mut out, BAND, upward, &ticks, name, units::significant_trimmed);
-    frame::time_axis(&mut out, BAND, across, end, true);
+
+    let mut shapes = vec![
+        frame::value_axis(BAND, upward, &ticks, name, units::significant_trimmed),
+        frame::time_axis(BAND, across, end),
+    ];
     let mut labels = Vec::new();
     for line in drawn {
         let points: Vec<(f64, f64)> =
             line.points.iter().map(|(second, value)| (across.at(*second), upward.at(*value))).collect();
-        frame::line(&mut out, line.class, &points);
+        shapes.push(frame::line(line.class, &points));
         let colour = line.class.split(' ').next().unwrap_or(line.class);
         labels.push(label(colour, line.name, &points));
     }
-    frame::end_labels(&mut out, BAND, labels);
-    frame::close(&mut out);
-    out
+    shapes.push(frame::end_labels(BAND, labels));
+    frame::chart(HEIGHT, name, concat(shapes))
 }
 
 fn label(class: &'static str, text: &str, points: &[(f64, f64)]) -> EndLabel {
     EndLabel { class, text: text.to_string(), y: points.last().map_or(0.0, |(_, y)| *y) }
 }
 
-fn area(out: &mut String, class: &str, points: &[(f64, f64)], floor: f64) {
-    let (Some(first), Some(last)) = (points.first(), points.last()) else { return };
+fn area(class: &str, points: &[(f64, f64)], floor: f64) -> Markup {
+    let (Some(first), Some(last)) = (points.first(), points.last()) else { return Markup::default() };
     let outline: Vec<(f64, f64)> =
         [(first.0, floor)].iter().chain(points).chain(&[(last.0, floor)]).copied().collect();
-    let _ = write!(out, r#"<path class="area {class}" d="{}Z"/>"#, path(&outline));
+    frame::area(class, &outline)
 }

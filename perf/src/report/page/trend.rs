@@ -1,13 +1,15 @@
 //! The page of `ringlog report trend`.
 
-use std::fmt::Write;
 use std::path::Path;
+
+use maud::{Markup, html};
 
 use super::facts::{self, shortened};
 use super::header::result;
-use super::html::{escaped, figure};
-use super::listing::{note_list, run_link, table};
+use super::html::{concat, figure};
+use super::listing::{note_list, run_link};
 use super::shell::{self, PAGE_BYTES_MAX};
+use super::table::{Table, TableCell, cell, numeric, or_dash};
 use super::trend_chart::{self, RUNS_DRAWN_MAX};
 use crate::compare::trend::detector::{BASELINE_RUNS_MAX, BASELINE_RUNS_MIN, TrendChange};
 use crate::compare::trend::series::{TrendDocument, TrendMetric, TrendSeries, TrendStatus};
@@ -19,11 +21,13 @@ const DESCRIPTION_MAX: usize = 600;
 
 /// Renders the trend page. Its links to the runs are relative to the directory `here`.
 pub fn page(document: &TrendDocument, here: &Path) -> String {
-    let mut sections: Vec<String> = Vec::new();
+    let mut sections: Vec<Markup> = Vec::new();
     for (index, series) in document.series.iter().enumerate() {
         let html = section(index, series, here);
-        // Leave a quarter of the size limit for the style sheet and for the labels that `shell` adds to table cells.
-        if sections.iter().chain([&html]).map(String::len).sum::<usize>() > PAGE_BYTES_MAX / 4 * 3 {
+        // Leave a quarter of the size limit for the style sheet, the first screen and the warnings.
+        if sections.iter().chain([&html]).map(|section| section.0.len()).sum::<usize>()
+            > PAGE_BYTES_MAX / 4 * 3
+        {
             let omitted = document.series.len() - index;
             sections.push(note_list(&[format!(
                 "{omitted} more series do not fit on this page. Use --json, or pass a subdirectory."
@@ -40,24 +44,24 @@ pub fn page(document: &TrendDocument, here: &Path) -> String {
             &units::counted(document.warnings.len() as u64, "warning"),
             &note_list(&document.warnings),
         ),
-        shell::folded("All metrics and runs of this series", &first.concat()),
-        shell::folded(&format!("{} other series", document.series.len().saturating_sub(1)), &others.concat()),
+        shell::folded("All metrics and runs of this series", &concat(first)),
+        shell::folded(&format!("{} other series", document.series.len().saturating_sub(1)), &concat(others)),
         shell::folded("Method", &method(document)),
     ];
     shell::html("Trend · ringlog", &sections)
 }
 
 /// Renders the first screen from the first series, because failing series are sorted first.
-fn header(document: &TrendDocument) -> String {
+fn header(document: &TrendDocument) -> Markup {
     let class = match document.status {
         TrendStatus::DataCheckFailed | TrendStatus::Regression => "bad",
         TrendStatus::NoRegression => "good",
         TrendStatus::NoVerdict => "warn",
     };
-    let badge = format!("<span class=\"badge {class}\">{}</span>", headline(document.status));
-    let status = format!("<div class=\"status\">{}</div>\n", facts::term("Verdict", &badge));
+    let badge = html! { span.badge.(class) { (headline(document.status)) } };
+    let status = html! { div.status { (facts::term("Verdict", badge)) } };
     let Some(series) = document.series.first() else {
-        return shell::first_screen("Runs over time", "", "No run could be read.", &status);
+        return shell::first_screen("Runs over time", "", "No run could be read.", status);
     };
 
     // The history drops the intervals and disk figures, which are evidence for what limited the run.
@@ -66,8 +70,15 @@ fn header(document: &TrendDocument) -> String {
 
     let mut metrics: Vec<_> = series.metrics.iter().collect();
     metrics.sort_by_key(|metric| regression(metric).is_none());
-    let charts: String =
-        metrics.iter().take(2).map(|metric| trend_chart::chart(&series.runs, metric)).collect();
+    let charts = html! {
+        (status)
+        @for metric in metrics.iter().take(2) { (trend_chart::chart(&series.runs, metric)) }
+        p.sub {
+            "Red diamonds are regressions and green dots are improvements. Shading is the range expected \
+             from earlier runs. Hollow points are runs with a caveat."
+        }
+    };
+
     let finding =
         series.metrics.iter().find_map(regression).unwrap_or_else(|| headline(series.status).to_lowercase());
     shell::first_screen(
@@ -78,10 +89,7 @@ fn header(document: &TrendDocument) -> String {
             units::counted(series.runs.len() as u64, "run"),
             result(latest)
         ),
-        &format!(
-            "{status}{charts}<p class=\"sub\">Red diamonds are regressions and green dots are improvements. Shading is \
-             the range expected from earlier runs. Hollow points are runs with a caveat.</p>\n"
-        ),
+        charts,
     )
 }
 
@@ -94,43 +102,48 @@ fn regression(metric: &TrendMetric) -> Option<String> {
     Some(format!("{} in {}", mark(&point)?, metric.label))
 }
 
-fn section(index: usize, series: &TrendSeries, here: &Path) -> String {
-    let plotted = series.metrics.iter().filter(|_| series.runs.len() > 1);
-    let charts: String = plotted.map(|metric| trend_chart::chart(&series.runs, metric)).collect();
+fn section(index: usize, series: &TrendSeries, here: &Path) -> Markup {
     let labels: Vec<&str> = series.metrics.iter().map(|metric| metric.label.as_str()).collect();
-    let rows: String = listed_runs(series).map(|run| row(index, series, run, here)).collect();
-    format!(
-        "<section class=\"series\">\n<h2>{}</h2>\n<p class=\"lead\">{}</p>\n{charts}<h3>Latest runs and earlier regressions</h3>\n{}</section>\n",
-        escaped(&shortened(&series.title, NAME_MAX)),
-        escaped(&shortened(&describe(series), DESCRIPTION_MAX)),
-        table("", &["run", "started (UTC)", "broker"], &labels, &rows)
-    )
-}
+    let table = Table::new(&["run", "started (UTC)", "broker"], &labels);
+    let rows = listed_runs(series).map(|run| table.row(row(index, series, run, here)));
 
-fn row(series_index: usize, series: &TrendSeries, index: usize, here: &Path) -> String {
-    let run = &series.runs[index];
-    let mut out = format!(
-        "<tr><td>{} <span class=\"chip\">{}</span> <small>{}</small></td><td>{}</td><td>{}</td>",
-        run_link(here, &run.path, &shortened(&run.name, NAME_MAX)),
-        run.caveat.unwrap_or_default(),
-        escaped(&shortened(run.conditions.as_deref().unwrap_or_default(), DESCRIPTION_MAX)),
-        calendar::date_and_time(run.started_unix_ms).join(" "),
-        escaped(&shortened(&run.broker, NAME_MAX))
-    );
-    for (column, metric) in series.metrics.iter().enumerate() {
-        let cell = metric.points[index].map(|point| {
-            let key = format!("series.{series_index}.metrics.{column}.points.{index}.value");
-            let mark = mark(&point)
-                .map(|text| format!("<small class=\"{}\">{text}</small>", trend_chart::class(&point)));
-            figure(&key, point.value, &units::with_unit(point.value, &metric.unit))
-                + &mark.unwrap_or_default()
-        });
-        let _ = write!(out, "<td class=\"num\">{}</td>", cell.as_deref().unwrap_or("–"));
+    html! {
+        section.series {
+            h2 { (shortened(&series.title, NAME_MAX)) }
+            p.lead { (shortened(&describe(series), DESCRIPTION_MAX)) }
+            @if series.runs.len() > 1 {
+                @for metric in &series.metrics { (trend_chart::chart(&series.runs, metric)) }
+            }
+            h3 { "Latest runs and earlier regressions" }
+            (table.card(concat(rows)))
+        }
     }
-    out + "</tr>\n"
 }
 
-fn method(document: &TrendDocument) -> String {
+fn row(series_index: usize, series: &TrendSeries, index: usize, here: &Path) -> Vec<TableCell> {
+    let run = &series.runs[index];
+    let name = html! {
+        (run_link(here, &run.path, &shortened(&run.name, NAME_MAX)))
+        " " span.chip { (run.caveat.unwrap_or_default()) }
+        " " small { (shortened(run.conditions.as_deref().unwrap_or_default(), DESCRIPTION_MAX)) }
+    };
+    let started = calendar::date_and_time(run.started_unix_ms).join(" ");
+
+    let mut cells = vec![cell(name), cell(started), cell(shortened(&run.broker, NAME_MAX))];
+    for (column, metric) in series.metrics.iter().enumerate() {
+        let key = format!("series.{series_index}.metrics.{column}.points.{index}.value");
+        let value = metric.points[index].map(|point| {
+            html! {
+                (figure(&key, point.value, &units::with_unit(point.value, &metric.unit)))
+                @if let Some(mark) = mark(&point) { small class=(trend_chart::class(&point)) { (mark) } }
+            }
+        });
+        cells.push(numeric(or_dash(value)));
+    }
+    cells
+}
+
+fn method(document: &TrendDocument) -> Markup {
     let threshold = units::percent(document.threshold);
     let entries = [
         ("Series", format!("Runs share a series if their workload, load, durability, machine and target match, or with --force \

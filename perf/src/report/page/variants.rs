@@ -2,12 +2,14 @@
 
 use std::path::Path;
 
-use super::html::address;
+use maud::{Markup, html};
+
+use super::html::{address, concat};
 use super::layout::{ComparisonPage, common_load, distinct, paragraph};
 use super::line_chart::{ChartLine, ChartPoint, HorizontalAxis, LineChart};
 use super::overlay_chart::{self, elided, name_cell};
 use super::series::{MetricSeries, reports};
-use super::table::{self, number, text, titled};
+use super::table::{self, TableCell, cell, clipped, number, numeric, titled};
 use super::{bars, facts, overlay_timeline, shell};
 use crate::compare::overlay::{charts, short_names};
 use crate::compare::overlay_text::{FACT_HEADINGS, fact_cells};
@@ -51,15 +53,17 @@ pub(super) fn page<'a>(
 ) -> ComparisonPage<'a> {
     let (headline, mut curves) = (headline(sources, metrics), charts(sources));
     let main = headline.latency.and_then(|(operation, _)| curves.remove_entry(&operation));
-    let (chart, mut histograms) = match main {
+    let (chart, distributions) = match main {
         Some((operation, main)) => (
             overlay_chart::percentiles(sources, operation, &main),
             overlay_chart::distributions(sources, &main),
         ),
-        None => (bars::figure(&headline, &short_names(sources)), String::new()),
+        None => (bars::figure(&headline, &short_names(sources)), Markup::default()),
     };
-    histograms
-        .extend(curves.iter().map(|(operation, curves)| overlay_chart::section(sources, *operation, curves)));
+    let histograms = html! {
+        (distributions)
+        @for (operation, curves) in &curves { (overlay_chart::section(sources, *operation, curves)) }
+    };
 
     ComparisonPage {
         title: match short_names(sources)[..] {
@@ -205,7 +209,7 @@ fn drain_time(source: &Source) -> Option<f64> {
 }
 
 /// Shows the medians of each variant's drains.
-fn drain_table(sources: &[Source]) -> String {
+fn drain_table(sources: &[Source]) -> Markup {
     let names = short_names(sources);
     let rows = sources.iter().enumerate().map(|(index, source)| {
         let drains = || reports(source).filter_map(|report| report.drain);
@@ -215,17 +219,16 @@ fn drain_table(sources: &[Source]) -> String {
             number(stats::median(drains().filter_map(of)).map(|us| units::with_unit(us, "us")))
         };
 
-        [
+        vec![
             name_cell(index, names[index]),
-            format!("<td>{}</td>", read_from.join("; ")),
-            number(Some(format!("{bound}{}", units::with_unit(drain_rate(source), "MB/s")))),
+            cell(read_from.join("; ")),
+            numeric(format!("{bound}{}", units::with_unit(drain_rate(source), "MB/s"))),
             number(drain_time(source).map(|seconds| units::with_unit(seconds, "s"))),
             latency(|drain| drain.produce_before_us?.p50),
             latency(|drain| drain.produce_during_us?.p50),
             latency(|drain| drain.produce_before_us?.p99),
             latency(|drain| drain.produce_during_us?.p99),
         ]
-        .concat()
     });
 
     let figures = ["drain rate", "time", "p50 before", "p50 during", "p99 before", "p99 during"];
@@ -233,12 +236,12 @@ fn drain_table(sources: &[Source]) -> String {
 }
 
 /// A table cell with the part that limited most of these runs. The evidence is folded if the table has many `rows`.
-pub(super) fn limit_cell<'a>(reports: impl Iterator<Item = &'a RunReport>, rows: usize) -> String {
+pub(super) fn limit_cell<'a>(reports: impl Iterator<Item = &'a RunReport>, rows: usize) -> TableCell {
     let limits: Vec<_> = reports.map(RunReport::limited_by).collect();
     let counted =
         limits.iter().map(|limit| (limits.iter().filter(|other| other.part == limit.part).count(), limit));
     let Some((count, limit)) = counted.max_by_key(|(count, _)| *count) else {
-        return "<td class=\"none\">unknown</td>".to_string();
+        return cell("unknown").class("none");
     };
 
     let share =
@@ -247,64 +250,63 @@ pub(super) fn limit_cell<'a>(reports: impl Iterator<Item = &'a RunReport>, rows:
     if rows <= EVIDENCE_ROWS_MAX {
         return titled(&part, &limit.evidence);
     }
-    format!("<td><details><summary>{}</summary> {}</details></td>", text(&part), text(&limit.evidence))
+    cell(html! { details { summary { (clipped(&part)) } " " (clipped(&limit.evidence)) } })
 }
 
-fn summary_table(sources: &[Source]) -> String {
+fn summary_table(sources: &[Source]) -> Markup {
     let ((_, summaries), names) = (main_latency(sources), short_names(sources));
     let throughput = MetricSeries::throughput(sources);
     let rows = sources.iter().enumerate().map(|(index, source)| {
         let mb_per_s = throughput.values[index].map(|found| {
             let range = found.range.map(|ends| <[f64; 2]>::from(ends).map(units::significant).join(" … "));
-            units::significant(found.value)
-                + &range.map(|range| format!("<small>{range}</small>")).unwrap_or_default()
+            html! { (units::significant(found.value)) @if let Some(range) = range { small { (range) } } }
         });
         let end_to_end = source.latency.get(&Operation::EndToEnd).and_then(|samples| samples.summary().p99);
         let latencies =
             PERCENTILES.map(|column| summaries[index].values()[column]).into_iter().chain([end_to_end]);
-        let latencies: String = latencies.map(|us| number(us.map(|us| units::with_unit(us, "us")))).collect();
-        [
+
+        let mut cells = vec![
             name_cell(index, names[index]),
             limit_cell(reports(source), sources.len()),
             number(mb_per_s),
             number(rate(source).map(rate_text)),
-            latencies,
-        ]
-        .concat()
+        ];
+        cells.extend(latencies.map(|us| number(us.map(|us| units::with_unit(us, "us")))));
+        cells
     });
     table::table(&["", "limited by"], &["MB/s", "records/s", "p50", "p99", "p99.9", "end-to-end p99"], rows)
 }
 
-fn setups(sources: &[Source], here: &Path) -> String {
+fn setups(sources: &[Source], here: &Path) -> Markup {
     let names = short_names(sources);
     let rows = sources.iter().enumerate().map(|(index, source)| {
-        let pages =
-            source.runs.iter().flat_map(|set| &set.dirs).map(|dir| address(here, &dir.join("index.html")));
-        let links: String = pages
-            .take(RUN_LINKS_MAX)
-            .enumerate()
-            .map(|(run, page)| format!("<a href=\"{page}\">{}</a> ", run + 1))
-            .collect();
-        let cells = fact_cells(&source.facts).map(|cell| format!("<td>{}</td>", text(&cell))).concat();
-        let setup = titled(
-            source.facts.durability.as_deref().unwrap_or("unknown"),
-            &load(source).unwrap_or_default(),
-        );
-        let origin = if links.is_empty() { source.facts.format } else { links.as_str() };
-        format!("{}{cells}{setup}<td>{origin}</td>", name_cell(index, names[index]))
+        let dirs = source.runs.iter().flat_map(|set| &set.dirs).take(RUN_LINKS_MAX);
+        let links = html! {
+            @for (run, dir) in dirs.enumerate() {
+                a href=(address(here, &dir.join("index.html"))) { (run + 1) } " "
+            }
+        };
+        let durability = source.facts.durability.as_deref().unwrap_or("unknown");
+
+        let mut cells = vec![name_cell(index, names[index])];
+        cells.extend(fact_cells(&source.facts).map(|fact| cell(clipped(&fact))));
+        cells.push(titled(durability, &load(source).unwrap_or_default()));
+        cells.push(if links.0.is_empty() { cell(source.facts.format) } else { cell(links) });
+        cells
     });
 
     let headings = [&[""][..], &FACT_HEADINGS, &["durability and load", "runs"]].concat();
-    let machine = sources.iter().flat_map(reports).next().map(|first| facts::machine_table(&first.machine));
-    let tuning = sources.iter().flat_map(reports).filter_map(|report| {
-        Some(paragraph(&format!("{}: {}", report.broker.name, report.broker.tuning.as_ref()?)))
-    });
-    format!(
-        "<div class=\"sources\">{}</div>{}{}",
-        table::table(&headings, &[], rows),
-        distinct(tuning).concat(),
-        machine.unwrap_or_default()
-    )
+    let tuning = sources
+        .iter()
+        .flat_map(reports)
+        .filter_map(|report| Some(format!("{}: {}", report.broker.name, report.broker.tuning.as_ref()?)));
+    html! {
+        div.sources { (table::table(&headings, &[], rows)) }
+        @for tuning in distinct(tuning) { (paragraph(&tuning)) }
+        @if let Some(first) = sources.iter().flat_map(reports).next() {
+            (facts::machine_table(&first.machine))
+        }
+    }
 }
 
 /// Plots latency and throughput against `parameter`, with the metric of [`headline`] first. `places` has the system and
@@ -365,9 +367,9 @@ pub(super) fn plot_sweep(
     let plots = charts.into_iter().zip([240.0, 180.0]).map(|((title, unit, lines), height)| {
         LineChart { title, unit, axis: &axis, lines, limits: Vec::new() }.figure(height, "")
     });
-    let overview = std::mem::replace(&mut page.chart, plots.collect());
+    let overview = std::mem::replace(&mut page.chart, concat(plots));
     if leads_with_latency {
-        page.table += &overview;
+        page.table = html! { (page.table) (overview) };
     }
     page.method.push((
         "Points",
@@ -470,7 +472,7 @@ mod tests {
         ] {
             let page = page(sources, &Vec::from_iter(metric.map(String::from)), dir.path(), "");
             assert!(page.result.starts_with(sentence), "{}", page.result);
-            assert!(page.chart.contains(chart), "{chart}");
+            assert!(page.chart.0.contains(chart), "{chart}");
         }
     }
 
@@ -502,7 +504,7 @@ mod tests {
         let page = page(&sources, &[], dir.path(), "");
         let expected = "Drain rate is 537 MB/s (a) and 537 MB/s (b, unfinished). Meanwhile, produce p99 is ";
         assert!(page.result.starts_with(expected), "{}", page.result);
-        assert_eq!(page.table.matches("2.00 s").count(), 1, "{}", page.table);
+        assert_eq!(page.table.0.matches("2.00 s").count(), 1, "{}", page.table.0);
     }
 
     #[test]

@@ -2,12 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
+use maud::{Markup, html};
+
 use super::budget::ByteBudget;
 use super::facts::{self, shortened};
+use super::html::{concat, join};
 use super::layout::{command, distinct, each_once, paragraph};
 use super::listing::approximations;
 use super::ratios::{self, Line, TableHeadings};
-use super::table::{self, text, titled};
+use super::table::{self, cell, clipped, code, titled};
 use super::versus_row::{self, LINES_SHOWN_MAX, chip};
 use super::{PAGE_BYTES_MAX, overlay_chart, variants};
 use crate::compare::metric;
@@ -79,7 +82,7 @@ pub(super) fn page(document: &VersusReport, dir: &Path) -> String {
     if let Some(parameter) = parameter {
         let places: Vec<_> = found.iter().map(|variant| (variant.system.as_str(), variant.value)).collect();
         variants::plot_sweep(&mut page, (parameter, &metrics), &sources, &places);
-    } else if several_loads && !ratio_chart.is_empty() {
+    } else if several_loads && !ratio_chart.0.is_empty() {
         // Only ratios can be compared across unrelated loads.
         page.chart = ratio_chart;
         page.result = factor_range(rows);
@@ -87,25 +90,25 @@ pub(super) fn page(document: &VersusReport, dir: &Path) -> String {
         page.result.extend(rows.iter().filter_map(factor_sentence));
     }
     let slots = rows.iter().flat_map(|row| &row.slots);
-    page.table += &ratio_table;
-    page.table +=
-        &approximations(&distinct(slots.flat_map(|slot| slot.conditions.workload_approximations.clone())));
+    let approximated = distinct(slots.flat_map(|slot| slot.conditions.workload_approximations.clone()));
+    page.table = html! { (page.table) (ratio_table) (approximations(&approximated)) };
 
-    page.details.insert(0, ("Tuning of both systems", tuning(document) + &shards(rows)));
+    page.details.insert(0, ("Tuning of both systems", concat([tuning(document), shards(rows)])));
     page.details.push(("Hosts and data", machines(document)));
     let (mut tables, mut drawings) =
         (ByteBudget::new(PAGE_BYTES_MAX / 2), ByteBudget::new(2 * PAGE_BYTES_MAX));
     for (index, row) in rows.iter().enumerate() {
-        let mut body = tables.spend(|| versus_row::section(row, index) + &versus_row::run_charts(row));
+        let mut body =
+            vec![tables.spend(|| concat([versus_row::section(row, index), versus_row::run_charts(row)]))];
         for (operation, mut curves) in
             charts(&sources).into_iter().filter(|_| several_loads || parameter.is_some())
         {
             curves.retain(|(at, _)| row.slots.iter().any(|slot| slot.folder == found[*at].first_folder));
             if !curves.is_empty() {
-                body += &drawings.spend(|| overlay_chart::section(&sources, operation, &curves));
+                body.push(drawings.spend(|| overlay_chart::section(&sources, operation, &curves)));
             }
         }
-        page.details.push((row.title.as_str(), body));
+        page.details.push((row.title.as_str(), concat(body)));
     }
     page.html()
 }
@@ -256,12 +259,12 @@ fn caveats(document: &VersusReport, unread: &[&str]) -> Vec<String> {
 }
 
 /// The chart and the table of each row's main metric.
-fn overview(rows: &[RowDocument]) -> (String, String) {
+fn overview(rows: &[RowDocument]) -> (Markup, Markup) {
     let has_goals = rows.iter().any(|row| !row.shown_goals().is_empty());
     let lines = rows.iter().enumerate().map(|(index, row)| {
         let main = row.results.first();
         let why = || shortened(row.not_measured.as_deref().unwrap_or("no runs"), 400);
-        let goals: String = row.shown_goals().iter().take(LINES_SHOWN_MAX).map(chip).collect();
+        let goals = concat(row.shown_goals().iter().take(LINES_SHOWN_MAX).map(chip));
         Line {
             at: format!("rows.{index}.results.0"),
             name: shortened(&row.name, 30),
@@ -272,9 +275,9 @@ fn overview(rows: &[RowDocument]) -> (String, String) {
             compared: row.compared().into_iter().next().ok_or_else(why),
             no_ratio: main.and_then(|result| result.no_factor.clone()),
             below: [Some(&row.ours), row.theirs.as_ref()].map(|side| {
-                side.map(|side| format!("<small>{}</small>", text(&side.mode))).unwrap_or_default()
+                html! { @if let Some(side) = side { small { (clipped(&side.mode)) } } }
             }),
-            more: if has_goals { format!("<td>{goals}</td>") } else { String::new() },
+            more: has_goals.then(|| cell(goals)),
         }
     });
     let lines: Vec<Line> = lines.collect();
@@ -289,22 +292,20 @@ fn overview(rows: &[RowDocument]) -> (String, String) {
     (ratios::drawing(&lines, heads.says), ratios::table(&lines, heads))
 }
 
-fn tuning(document: &VersusReport) -> String {
+fn tuning(document: &VersusReport) -> Markup {
     let setups = document.rows.iter().flat_map(sides).map(|(_, side)| {
         let nodes = side.nodes.map(|nodes| units::counted(nodes as u64, "broker")).unwrap_or_default();
         let topic = side.topic.iter().map(|(name, value)| format!("topic: {name}={value}"));
-        let settings: Vec<String> =
-            side.settings.iter().cloned().chain(topic).map(|setting| text(&setting)).collect();
+        let settings: Vec<String> = side.settings.iter().cloned().chain(topic).collect();
         let mode = format!("{} ({})", side.mode, if side.flushed { "flushed" } else { "not flushed" });
-        format!(
-            "{}{}<td><code>{}</code></td>",
-            titled(&side.broker, &nodes),
-            titled(&mode, &side.meaning),
-            settings.join("<br>")
-        )
+        (&side.broker, nodes, mode, &side.meaning, settings)
     });
-    let mut out = table::table(&["system", "durability", "settings"], &[], distinct(setups).into_iter());
+    let rows = distinct(setups).into_iter().map(|(broker, nodes, mode, meaning, settings)| {
+        let settings = join(settings.iter().map(|setting| clipped(setting)), html! { br; });
+        vec![titled(broker, &nodes), titled(&mode, meaning), code(settings)]
+    });
 
+    let mut parts = vec![table::table(&["system", "durability", "settings"], &[], rows)];
     for broker in document.brokers.iter().take(4) {
         let runs: Vec<String> = broker.warm_runs_mb_per_s.iter().map(|mb| units::significant(*mb)).collect();
         let warm_up = if runs.is_empty() {
@@ -313,25 +314,23 @@ fn tuning(document: &VersusReport) -> String {
             let end = broker.stability();
             format!("{} s, with {} MB/s; {end}", units::significant(broker.warm_s), runs.join(", "))
         };
+
         let ready = units::with_unit(broker.ready_ms * 1e3, "us");
-        out += &paragraph(&format!(
-            "{} {} started in {ready}. Warm-up: {warm_up}.",
-            broker.title, broker.version
-        ));
-        out += &(paragraph(&broker.about) + &command(&broker.command.join(" ")));
+        let start = format!("{} {} started in {ready}. Warm-up: {warm_up}.", broker.title, broker.version);
+        parts.extend([paragraph(&start), paragraph(&broker.about), command(&broker.command.join(" "))]);
     }
-    out
+    concat(parts)
 }
 
 /// Describes the shards of the Ringlog brokers. Each temporary cluster measures its disks anew.
-fn shards(rows: &[RowDocument]) -> String {
+fn shards(rows: &[RowDocument]) -> Markup {
     let slots = rows.iter().flat_map(|row| &row.slots);
     let lines = distinct(slots.flat_map(|slot| BrokerShards::lines(&slot.conditions.shards)));
-    lines.iter().take(LINES_SHOWN_MAX).map(|line| paragraph(&format!("Ringlog: {line}."))).collect()
+    concat(lines.iter().take(LINES_SHOWN_MAX).map(|line| paragraph(&format!("Ringlog: {line}."))))
 }
 
 /// Describes the brokers' machines. Consecutive hosts with the same hardware and kernel share a table.
-fn machines(document: &VersusReport) -> String {
+fn machines(document: &VersusReport) -> Markup {
     let alike = |a: &HostDocument, b: &HostDocument| {
         a.machine.hardware_id == b.machine.hardware_id && a.machine.kernel == b.machine.kernel
     };
@@ -339,9 +338,9 @@ fn machines(document: &VersusReport) -> String {
         let iops = |host: &HostDocument| host.health.write_iops.map_or("unknown".to_string(), units::grouped);
         let names: Vec<_> =
             hosts.iter().map(|host| format!("{} ({} write IOPS)", host.host, iops(host))).collect();
-        paragraph(&names.join(", ")) + &facts::machine_card(&hosts[0].machine)
+        html! { (paragraph(&names.join(", "))) (facts::machine_card(&hosts[0].machine)) }
     };
-    let cards: String = document.hosts.chunk_by(alike).take(LINES_SHOWN_MAX).map(card).collect();
+    let cards = concat(document.hosts.chunk_by(alike).take(LINES_SHOWN_MAX).map(card));
 
     let about = format!(
         "{} by ringlog {} · broker CPUs: {} · generator CPU: {}",
@@ -350,7 +349,7 @@ fn machines(document: &VersusReport) -> String {
         document.broker_cores,
         document.load_core.map_or("not pinned".to_string(), |cpu| cpu.to_string())
     );
-    paragraph(&about) + &cards + &facts::file("versus.json")
+    html! { (paragraph(&about)) (cards) (facts::file("versus.json")) }
 }
 
 fn rule(document: &VersusReport) -> String {

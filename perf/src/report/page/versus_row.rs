@@ -1,14 +1,15 @@
 //! Renders the details of one scenario (a *row*) of a `bench versus` comparison.
 
-use std::fmt::Write;
+use maud::{Markup, html};
 
 use super::facts::shortened;
 use super::hosts;
-use super::html::{escaped, figure};
+use super::html::{figure, framed};
 use super::layout::{command, each_once};
 use super::line_chart::{ChartLine, ChartPoint, HorizontalAxis, LineChart};
 use super::listing::note_list;
 use super::ratios::{self, Line, TableHeadings};
+use super::table::{TableCell, cell};
 use super::warm::{WarmUp, windows};
 use crate::compare::metric_comparison::{MetricComparison, RatioKind};
 use crate::report::curve::RateStatus;
@@ -20,57 +21,54 @@ pub(super) const LINES_SHOWN_MAX: usize = 24;
 /// Maximum characters per listed line.
 const LINE_SHOWN_MAX: usize = 400;
 
-pub(super) fn chip(goal: &GoalDocument) -> String {
+pub(super) fn chip(goal: &GoalDocument) -> Markup {
     let class = match goal.verdict {
         _ if goal.in_doubt => "plain",
         GoalVerdict::Reached => "good",
         GoalVerdict::Missed => "bad",
         GoalVerdict::NotMeasured => "plain",
     };
-    format!("<span class=\"goal {class}\">{}</span> ", goal.word())
+    html! { span.goal.(class) { (goal.word()) } " " }
 }
 
 /// Renders the range and the marks that stand below each side's median.
-fn captions(result: &ResultDocument) -> [String; 2] {
-    let shown = |value| escaped(&units::with_unit(value, &result.unit));
+fn captions(result: &ResultDocument) -> [Markup; 2] {
+    let shown = |value| units::with_unit(value, &result.unit);
     result.sides().map(|(_, runs)| {
-        let range = runs.range.map(|(low, high)| format!("<small>{} … {}</small>", shown(low), shown(high)));
-        let mark = |mark: &String| {
-            format!("<small class=\"condition\">{}</small>", escaped(&shortened(mark, LINE_SHOWN_MAX)))
-        };
-        range.into_iter().chain(runs.marks.iter().take(LINES_SHOWN_MAX).map(mark)).collect()
+        html! {
+            @if let Some((low, high)) = runs.range { small { (shown(low)) " … " (shown(high)) } }
+            @for mark in runs.marks.iter().take(LINES_SHOWN_MAX) {
+                small.condition { (shortened(mark, LINE_SHOWN_MAX)) }
+            }
+        }
     })
 }
 
 /// Renders a row's goals, results, hosts and notes, and the command that reproduces it.
-pub(super) fn section(row: &RowDocument, index: usize) -> String {
-    let mut out = format!("<p class=\"lead\">{}</p>\n", escaped(&shortened(&row.about, 4 * LINE_SHOWN_MAX)));
-    if let Some(ceiling) = row.ceiling_mb_per_s {
-        let _ = writeln!(
-            out,
-            "<p class=\"lead below\">Against a null broker, the load generator reaches {} with this load.</p>",
-            figure(
-                &format!("rows.{index}.ceiling_mb_per_s"),
-                ceiling,
-                &format!("{} MB/s", units::significant(ceiling))
-            )
-        );
+pub(super) fn section(row: &RowDocument, index: usize) -> Markup {
+    html! {
+        p.lead { (shortened(&row.about, 4 * LINE_SHOWN_MAX)) }
+        @if let Some(ceiling) = row.ceiling_mb_per_s {
+            @let shown = format!("{} MB/s", units::significant(ceiling));
+            p.lead.below {
+                "Against a null broker, the load generator reaches "
+                (figure(&format!("rows.{index}.ceiling_mb_per_s"), ceiling, &shown)) " with this load."
+            }
+        }
+        @for goal in row.shown_goals().iter().take(LINES_SHOWN_MAX) {
+            p.aim {
+                (chip(goal)) strong { (shortened(&goal.text, LINE_SHOWN_MAX)) }
+                " – " (shortened(&goal.found, LINE_SHOWN_MAX))
+            }
+        }
+        @if !row.results.is_empty() { (results(row, index)) }
+        (host_usage(row))
+        (notes(row))
+        (command(&row.command))
     }
-    for goal in row.shown_goals().iter().take(LINES_SHOWN_MAX) {
-        let _ = writeln!(
-            out,
-            "<p class=\"aim\">{}<strong>{}</strong> – {}</p>",
-            chip(goal),
-            escaped(&shortened(&goal.text, LINE_SHOWN_MAX)),
-            escaped(&shortened(&goal.found, LINE_SHOWN_MAX))
-        );
-    }
-    results(&mut out, row, index);
-    host_usage(&mut out, row);
-    out + &notes(row) + &command(&row.command)
 }
 
-fn host_usage(out: &mut String, row: &RowDocument) {
+fn host_usage(row: &RowDocument) -> Markup {
     let runs = [Side::Ours, Side::Theirs].into_iter().filter_map(|side| row.median_run(side));
     let mut lines = Vec::new();
     for run in runs {
@@ -81,22 +79,19 @@ fn host_usage(out: &mut String, row: &RowDocument) {
             ));
         }
     }
-    if !lines.is_empty() {
-        out.push_str("<h3>Hosts during each side's median run</h3>\n");
-        out.push_str(&hosts::usage_table(lines));
+
+    html! {
+        @if !lines.is_empty() { h3 { "Hosts during each side's median run" } (hosts::usage_table(lines)) }
     }
 }
 
-fn results(out: &mut String, row: &RowDocument, index: usize) {
-    if row.results.is_empty() {
-        return;
-    }
+fn results(row: &RowDocument, index: usize) -> Markup {
     let free = !row.unpinned.is_empty();
     let line = |((which, result), compared): ((usize, &ResultDocument), MetricComparison)| Line {
         at: format!("rows.{index}.results.{which}"),
         name: result.label.clone(),
-        cell: format!("<td>{}</td>", escaped(&shortened(&result.label, LINE_SHOWN_MAX))),
-        more: if free { unpinned(row, index, &compared) } else { String::new() },
+        cell: cell(shortened(&result.label, LINE_SHOWN_MAX)),
+        more: free.then(|| unpinned(row, index, &compared)),
         compared: Ok(compared),
         no_ratio: result.no_factor.clone(),
         below: captions(result),
@@ -104,23 +99,23 @@ fn results(out: &mut String, row: &RowDocument, index: usize) {
     let lines = row.results.iter().enumerate().zip(row.compared()).take(LINES_SHOWN_MAX).map(line);
     let more: &[&str] = if free { &["unpinned, one run each"] } else { &[] };
     let heads = TableHeadings { name: "metric", sides: row.side_names(), says: RatioKind::TimesBetter, more };
-    out.push_str(&ratios::table(&lines.collect::<Vec<_>>(), heads));
+    ratios::table(&lines.collect::<Vec<_>>(), heads)
 }
 
-fn unpinned(row: &RowDocument, index: usize, compared: &MetricComparison) -> String {
+fn unpinned(row: &RowDocument, index: usize, compared: &MetricComparison) -> TableCell {
     let of = |side| match row.unpinned_value(side, &compared.metric) {
-        None => compared.shown(None),
+        None => html! { (compared.shown(None)) },
         Some((slot, value)) => {
             let key = format!("rows.{index}.unpinned.{slot}.values.{}", compared.metric);
             figure(&key, value, &compared.shown(Some(value)))
         }
     };
-    format!("<td>{} · {}</td>", of(Side::Ours), of(Side::Theirs))
+    cell(html! { (of(Side::Ours)) " · " (of(Side::Theirs)) })
 }
 
 /// Draws the main metric and the warm-up of each run.
-pub(super) fn run_charts(row: &RowDocument) -> String {
-    let Some(result) = row.results.first() else { return String::new() };
+pub(super) fn run_charts(row: &RowDocument) -> Markup {
+    let Some(result) = row.results.first() else { return Markup::default() };
     let pairs: Vec<String> = row.slots.iter().map(|slot| slot.pair.to_string()).collect();
     let axis = HorizontalAxis::of_values("pair", &pairs.iter().map(String::as_str).collect::<Vec<_>>());
     let lines = [Side::Ours, Side::Theirs].into_iter().enumerate().map(|(index, side)| {
@@ -148,16 +143,14 @@ pub(super) fn run_charts(row: &RowDocument) -> String {
             facts: slot.warm_up.as_ref()?,
         })
     });
-    let svg = windows(&warm_ups.collect::<Vec<_>>());
-    chart.figure(260.0, "○ noisy or invalid run")
-        + &if svg.is_empty() { svg } else { format!("<figure>{svg}</figure>\n") }
+    html! { (chart.figure(260.0, "○ noisy or invalid run")) (framed(windows(&warm_ups.collect::<Vec<_>>()))) }
 }
 
 fn name(row: &RowDocument, side: Side) -> &str {
     row.side_names()[usize::from(side == Side::Theirs)]
 }
 
-fn notes(row: &RowDocument) -> String {
+fn notes(row: &RowDocument) -> Markup {
     let mut lines = Vec::new();
     for slot in row.slots.iter().chain(&row.unpinned) {
         let conditions = &slot.conditions;

@@ -1,9 +1,10 @@
 //! Renders the warm-up that preceded the measurement.
 
-use std::fmt::Write;
+use maud::{Markup, html};
 
 use super::axis::{Scale, linear_ticks};
 use super::frame::{self, Band, EndLabel, LEFT, RIGHT};
+use super::html::concat;
 use crate::report::data::{WarmEnd, WarmUpFacts};
 use crate::report::json::RunReport;
 use crate::report::units;
@@ -25,45 +26,52 @@ pub(super) struct WarmUp<'a> {
 }
 
 /// Renders a run's warm-up section. Empty unless the warm-up was adaptive.
-pub(super) fn warm_up(document: &RunReport) -> String {
+pub(super) fn warm_up(document: &RunReport) -> Markup {
     let Some(facts) = document.warm_up.as_ref().filter(|facts| !facts.windows.is_empty()) else {
-        return String::new();
+        return Markup::default();
     };
-    let end = match facts.end {
-        WarmEnd::Agreed if facts.windows.len() == 1 && facts.before.is_some() => {
-            "It ended when its first window matched the previous run of this load on this broker."
+
+    let unstable =
+        |limit: &str| html! { strong { "It reached its " (limit) } " before the results were stable." };
+    html! {
+        section {
+            h2 { "Warm-up" }
+            p.lead {
+                "The warm-up is excluded from the results. "
+                @match facts.end {
+                    WarmEnd::Agreed if facts.windows.len() == 1 && facts.before.is_some() => {
+                        "It ended when its first window matched the previous run of this load on this broker."
+                    }
+                    WarmEnd::Agreed => { "It ended when two consecutive windows gave similar results." }
+                    WarmEnd::Time => { (unstable("time limit")) }
+                    WarmEnd::Bytes => { (unstable("byte limit")) }
+                    WarmEnd::Stopped => { "It was interrupted." }
+                }
+                @if facts.untouched > 0 {
+                    " " (units::grouped(facts.untouched)) " partitions had received no record by then."
+                }
+            }
+            figure { (windows(&[WarmUp { class: "s1", name: Some("acknowledged"), facts }])) }
         }
-        WarmEnd::Agreed => "It ended when two consecutive windows gave similar results.",
-        WarmEnd::Time => "<strong>It reached its time limit</strong> before the results were stable.",
-        WarmEnd::Bytes => "<strong>It reached its byte limit</strong> before the results were stable.",
-        WarmEnd::Stopped => "It was interrupted.",
-    };
-    let untouched = match facts.untouched {
-        0 => String::new(),
-        one_or_more => format!(" {} partitions had received no record by then.", units::grouped(one_or_more)),
-    };
-    format!(
-        "<section>\n<h2>Warm-up</h2>\n<p class=\"lead\">The warm-up is excluded from the results. \
-         {end}{untouched}</p>\n<figure>{}</figure>\n</section>\n",
-        windows(&[WarmUp { class: "s1", name: Some("acknowledged"), facts }])
-    )
+    }
 }
 
 /// Draws the throughput of each warm-up window.
-pub(super) fn windows(warm_ups: &[WarmUp<'_>]) -> String {
+pub(super) fn windows(warm_ups: &[WarmUp<'_>]) -> Markup {
     let windows = || warm_ups.iter().flat_map(|warm_up| &warm_up.facts.windows);
     let end = windows().map(|window| window.start_s + window.length_s).fold(0.0, f64::max);
     let largest = windows().map(|window| window.mb_per_s).fold(0.0, f64::max);
     if end <= 0.0 {
-        return String::new();
+        return Markup::default();
     }
     let (top, ticks) = linear_ticks(largest * 1.02, 4);
     let upward = Scale::linear((0.0, top), BAND.upwards());
     let across = Scale::linear((0.0, end), (LEFT, RIGHT));
-    let mut out = String::new();
-    frame::open(&mut out, HEIGHT, "Throughput while warming up");
-    frame::value_axis(&mut out, BAND, upward, &ticks, "MB/s while warming up", units::significant_trimmed);
-    frame::time_axis(&mut out, BAND, across, end, true);
+
+    let mut shapes = vec![
+        frame::value_axis(BAND, upward, &ticks, "MB/s while warming up", units::significant_trimmed),
+        frame::time_axis(BAND, across, end),
+    ];
     let mut labels: Vec<EndLabel> = Vec::new();
     for warm_up in warm_ups.iter().take(DRAWN_MAX) {
         let points: Vec<(f64, f64)> = warm_up
@@ -72,17 +80,15 @@ pub(super) fn windows(warm_ups: &[WarmUp<'_>]) -> String {
             .iter()
             .map(|window| (across.at(window.start_s + window.length_s / 2.0), upward.at(window.mb_per_s)))
             .collect();
-        frame::line(&mut out, &format!("{} thin", warm_up.class), &points);
+        shapes.push(frame::line(&format!("{} thin", warm_up.class), &points));
         for (point, window) in points.iter().zip(&warm_up.facts.windows) {
-            let _ = write!(out, "<g><title>{} MB/s</title>", units::significant(window.mb_per_s));
-            frame::dot(&mut out, warm_up.class, point.0, point.1, 2.6);
-            out.push_str("</g>");
+            let title = format!("{} MB/s", units::significant(window.mb_per_s));
+            shapes.push(frame::with_tooltip(&title, frame::dot(warm_up.class, point.0, point.1, 2.6)));
         }
         if let (Some(name), Some((_, y))) = (warm_up.name, points.last()) {
             labels.push(EndLabel { class: warm_up.class, text: name.to_string(), y: *y });
         }
     }
-    frame::end_labels(&mut out, BAND, labels);
-    frame::close(&mut out);
-    out
+    shapes.push(frame::end_labels(BAND, labels));
+    frame::chart(HEIGHT, "Throughput while warming up", concat(shapes))
 }
