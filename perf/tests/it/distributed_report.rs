@@ -106,7 +106,7 @@ fn page_escapes_markup_from_a_large_cluster() {
     report.hosts = vec![report.hosts[0].clone(); 300];
     report.partial_reasons.push(markup);
     let [summary, page] = outputs(&run);
-    assert!(!summary.contains('\u{1b}') && !page.contains("<img"));
+    assert!(!summary.contains('\u{1b}') && !page.contains('\u{1b}') && !page.contains("<img"));
     assert!(page.len() <= page::PAGE_BYTES_MAX && page.contains("more in report.json"));
 }
 

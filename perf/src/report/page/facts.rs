@@ -2,7 +2,7 @@
 
 use maud::{Markup, Render, html};
 
-use super::html::{figure, join};
+use super::html::{figure, join, printable};
 use crate::report::data::{LatencySet, MachineFingerprint, Origin, Setting};
 use crate::report::hlog::tagged;
 use crate::report::json::RunReport;
@@ -61,11 +61,9 @@ fn setting_table(settings: &[Setting]) -> Markup {
 }
 
 /// Truncates `value` to `characters_max` characters, and appends an ellipsis if it was longer. Replaces control
-/// characters, which HTML does not allow.
+/// characters now, so that size limits count their longer replacements.
 pub(super) fn shortened(value: &str, characters_max: usize) -> String {
-    let is_forbidden = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
-    let mut characters =
-        value.chars().map(|character| if is_forbidden(character) { '\u{fffd}' } else { character });
+    let mut characters = value.chars().map(printable);
 
     let mut out: String = characters.by_ref().take(characters_max).collect();
     if characters.next().is_some() {

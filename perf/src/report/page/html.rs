@@ -22,6 +22,11 @@ pub(super) fn join(parts: impl IntoIterator<Item = impl Render>, separator: impl
     }
 }
 
+/// Replaces a control character, which HTML does not allow.
+pub(super) fn printable(character: char) -> char {
+    if character.is_control() && !matches!(character, '\n' | '\t') { '\u{fffd}' } else { character }
+}
+
 /// Wraps a chart in a `<figure>`. An empty chart yields nothing.
 pub(super) fn framed(chart: Markup) -> Markup {
     html! { @if !chart.0.is_empty() { figure { (chart) } } }
@@ -47,7 +52,7 @@ pub(super) fn address(here: &Path, file: &Path) -> String {
 }
 
 /// Percent-encodes one path component for a URL.
-fn encoded(name: &[u8]) -> String {
+pub(super) fn encoded(name: &[u8]) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
     percent_encode(name, RESERVED).to_string()
 }

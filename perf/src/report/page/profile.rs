@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::facts::shortened;
-use super::html::{concat, figure};
+use super::html::{concat, encoded, figure};
 use super::table::{Table, cell, code, meter, numeric};
 use crate::report::json::RunReport;
 use crate::report::profile::HOT_MAX;
@@ -34,7 +34,7 @@ pub(super) fn profile(document: &RunReport) -> Markup {
             p.lead {
                 "The broker's threads were sampled " (profile.hertz) " times per second of CPU time. Shares \
                  are self time and exclude called functions. Profiling adds overhead, so do not use this \
-                 run in comparisons. All samples: " a href=(file) { (file) } ", for " code { "perf report \
+                 run in comparisons. All samples: " a href=(encoded(file.as_bytes())) { (file) } ", for " code { "perf report \
                  -i" } "."
             }
             (table.card(concat(rows)))

@@ -5,6 +5,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::facts::shortened;
+use super::html::printable;
 use crate::report::json::RunReport;
 use crate::report::{identity, units};
 
@@ -157,7 +158,7 @@ pub(super) fn scripted(
             }
         }
     };
-    page.into_string()
+    page.0.chars().map(printable).collect()
 }
 
 #[cfg(test)]
