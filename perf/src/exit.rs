@@ -174,7 +174,12 @@ pub fn of_load(error: &LoadError) -> u8 {
 }
 
 fn of_client(error: &ClientError) -> u8 {
-    if error.is_connection() || matches!(error, ClientError::Access { .. }) { CONNECTION } else { FAILED }
+    match error {
+        ClientError::Interrupted => INTERRUPTED,
+        ClientError::Access { .. } => CONNECTION,
+        _ if error.is_connection() => CONNECTION,
+        _ => FAILED,
+    }
 }
 
 #[cfg(test)]

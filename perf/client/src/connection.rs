@@ -88,6 +88,19 @@ pub enum ClientError {
         /// The broker's error message, if any.
         detail: Option<String>,
     },
+    /// The client has created or deleted more partitions than its quota allows (KIP-599).
+    #[error(
+        "{what}: THROTTLING_QUOTA_EXCEEDED (the controller_mutation_rate quota is used up for {throttle:.0?})"
+    )]
+    MutationQuota {
+        /// A description of the failed operation.
+        what: String,
+        /// The time until the controller accepts the next change.
+        throttle: Duration,
+    },
+    /// The user stopped the command while it waited to retry a request.
+    #[error("interrupted")]
+    Interrupted,
 }
 
 impl ClientError {
@@ -233,6 +246,10 @@ impl Client {
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    pub(super) fn access(&self) -> &ConnectionConfig {
+        &self.access
     }
 
     /// Returns the stream and its SASL session, for conversion to a non-blocking connection.

@@ -12,12 +12,14 @@
 //! | [`retry`] | Classifies errors as retriable, and spaces the attempts |
 //! | [`metadata`] | Brokers, topics and partition leaders |
 //! | [`coordinator`] | Finds the coordinator of a group or transactional ID |
+//! | [`controller`] | Sends a request to the controller, and waits for its mutation quota |
 //! | [`setup`] | Blocking requests for topic administration, metadata and producer IDs |
 //! | [`group`], [`share`] | The protocols of consumer groups and share groups |
 
 pub mod address;
 mod connection;
 pub mod connection_config;
+pub mod controller;
 pub mod coordinator;
 pub mod group;
 pub mod login;

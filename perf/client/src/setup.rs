@@ -1,6 +1,7 @@
 //! Blocking requests for topic administration, metadata and producer IDs.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use uuid::Uuid;
@@ -9,6 +10,7 @@ use wire::{
     metadata,
 };
 
+use crate::controller::{self, granted_within_quota};
 use crate::metadata::{ClusterMetadata, NO_LEADER, TopicInfo, request_metadata};
 use crate::retry::Retry;
 use crate::{Client, ClientError, granted, refused};
@@ -33,6 +35,20 @@ pub struct TopicView {
     pub nodes: HashMap<i32, String>,
 }
 
+/// The layout and settings of new topics.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicSpec<'a> {
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The replication factor, or −1 for the broker's default.
+    pub replication: i16,
+    /// The topic settings.
+    pub configs: &'a [(String, String)],
+}
+
+/// The result for each topic in the controller's response, by topic name.
+type TopicResults = Vec<(String, Result<(), ClientError>)>;
+
 /// The deadline and backoff for operations that wait for partition leaders.
 #[must_use]
 pub fn leader_retry() -> Retry {
@@ -47,63 +63,114 @@ pub fn create_topic(
     replication: i16,
     configs: &[(String, String)],
 ) -> Result<(), ClientError> {
-    let names = [name];
-    let request = creation_request(&names, partitions, replication, configs);
-    let response: create_topics::Response<'_> = client.call(&request)?;
-    let of = response.topics.into_iter().next();
-    of.map_or(Ok(()), |t| granted(format!("cannot create topic {name}"), t.error_code, t.error_message))
+    let spec = TopicSpec { partitions, replication, configs };
+    create_topics(client, &[name.to_owned()], spec, None, &mut Vec::new())
 }
 
-/// Builds a CreateTopics request for several topics with the same settings.
-pub fn creation_request<'a>(
-    names: &'a [impl AsRef<str>],
-    partitions: i32,
-    replication: i16,
-    configs: &'a [(String, String)],
-) -> create_topics::Request<'a> {
-    let configs = configs.iter().map(|(name, value)| create_topics::TopicConfig { name, value: Some(value) });
-    let topics = names.iter().map(|name| create_topics::Topic {
-        name: name.as_ref(),
-        num_partitions: partitions,
-        replication_factor: replication,
-        configs: configs.clone().collect(),
-        ..create_topics::Topic::default()
-    });
-    create_topics::Request { topics: topics.collect(), timeout_ms: TIMEOUT_MS, validate_only: false }
-}
+/// Creates topics in one request. Those that the controller confirms are added to `created`, even if others fail.
+pub fn create_topics(
+    client: &mut Client,
+    names: &[String],
+    spec: TopicSpec<'_>,
+    stop: Option<&AtomicBool>,
+    created: &mut Vec<String>,
+) -> Result<(), ClientError> {
+    let configs =
+        spec.configs.iter().map(|(name, value)| create_topics::TopicConfig { name, value: Some(value) });
 
-/// Increases the partition count of a topic to `count`.
-pub fn grow_topic(client: &mut Client, name: &str, count: i32) -> Result<(), ClientError> {
-    let topic = create_partitions::Topic { name, count, assignments: None };
-    let request =
-        create_partitions::Request { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
-    let response: create_partitions::Response<'_> = client.call(&request)?;
-    let of = response.results.into_iter().next();
-    of.map_or(Ok(()), |t| {
-        granted(format!("cannot increase topic {name} to {count} partitions"), t.error_code, t.error_message)
+    change_topics(client, names, stop, created, |client, names| {
+        let topics = names.iter().map(|name| create_topics::Topic {
+            name,
+            num_partitions: spec.partitions,
+            replication_factor: spec.replication,
+            configs: configs.clone().collect(),
+            ..create_topics::Topic::default()
+        });
+        let request =
+            create_topics::Request { topics: topics.collect(), timeout_ms: TIMEOUT_MS, validate_only: false };
+        let create_topics::Response { throttle_time_ms, topics } = client.call(&request)?;
+
+        let results = topics.into_iter().map(|topic| {
+            let what = format!("cannot create topic {}", topic.name);
+            let result = granted_within_quota(what, topic.error_code, topic.error_message, throttle_time_ms);
+            (topic.name.into_owned(), result)
+        });
+        Ok(results.collect())
     })
 }
 
-/// Builds a DeleteTopics request, in the format of the version that `client` will send.
-pub fn deletion_request<'a>(client: &Client, names: &'a [impl AsRef<str>]) -> delete_topics::Request<'a> {
-    let names = names.iter().map(AsRef::as_ref);
-    let mut request = delete_topics::Request { timeout_ms: TIMEOUT_MS, ..delete_topics::Request::default() };
-    if client.versions().of(ApiKey::DeleteTopics).is_some_and(|version| version < 6) {
-        request.topic_names = names.collect();
-    } else {
-        request.topics =
-            names.map(|name| delete_topics::Topic { name: Some(name), ..Default::default() }).collect();
-    }
-    request
+/// Increases the partition count of a topic to `count`, or with `validate_only` checks that this is possible.
+pub fn grow_topic(
+    client: &mut Client,
+    name: &str,
+    count: i32,
+    validate_only: bool,
+    stop: Option<&AtomicBool>,
+) -> Result<(), ClientError> {
+    let topic = create_partitions::Topic { name, count, assignments: None };
+    let request = create_partitions::Request { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only };
+
+    controller::request(client, stop, |client| {
+        let create_partitions::Response { throttle_time_ms, results } = client.call(&request)?;
+        results.into_iter().try_for_each(|topic| {
+            let what = format!("cannot increase topic {name} to {count} partitions");
+            granted_within_quota(what, topic.error_code, topic.error_message, throttle_time_ms)
+        })
+    })
 }
 
-/// Deletes a topic.
-pub fn delete_topic(client: &mut Client, name: &str) -> Result<(), ClientError> {
-    let names = [name];
-    let request = deletion_request(client, &names);
-    let response: delete_topics::Response<'_> = client.call(&request)?;
-    let of = response.responses.into_iter().next();
-    of.map_or(Ok(()), |t| granted(format!("cannot delete topic {name}"), t.error_code, t.error_message))
+/// Deletes topics in one request. A topic that cannot be deleted does not keep the others from being deleted.
+pub fn delete_topics(client: &mut Client, names: &[String]) -> Result<(), ClientError> {
+    // There is no stop flag, because an interrupted benchmark must still delete its topics.
+    change_topics(client, names, None, &mut Vec::new(), |client, names| {
+        let names = names.iter().map(String::as_str);
+        let mut request = delete_topics::Request { timeout_ms: TIMEOUT_MS, ..Default::default() };
+        if client.versions().of(ApiKey::DeleteTopics).is_some_and(|version| version < 6) {
+            request.topic_names = names.collect();
+        } else {
+            request.topics =
+                names.map(|name| delete_topics::Topic { name: Some(name), ..Default::default() }).collect();
+        }
+        let delete_topics::Response { throttle_time_ms, responses } = client.call(&request)?;
+
+        let results = responses.into_iter().map(|topic| {
+            let name = topic.name.unwrap_or_default().into_owned();
+            let what = format!("cannot delete topic {name}");
+            (name, granted_within_quota(what, topic.error_code, topic.error_message, throttle_time_ms))
+        });
+        Ok(results.collect())
+    })
+}
+
+/// Sends a request about several topics to the controller, and repeats it for only those that were deferred. Adds the
+/// topics that succeed to `changed`, and returns the first failure.
+fn change_topics(
+    client: &mut Client,
+    names: &[String],
+    stop: Option<&AtomicBool>,
+    changed: &mut Vec<String>,
+    mut send: impl FnMut(&mut Client, &[String]) -> Result<TopicResults, ClientError>,
+) -> Result<(), ClientError> {
+    let mut pending = names.to_vec();
+    let mut failure = None;
+
+    let result = controller::request(client, stop, |client| {
+        let requested = std::mem::take(&mut pending);
+        let mut deferral = Ok(());
+        for (name, result) in send(client, &requested)? {
+            match result {
+                // Callers delete what they created, so a response must not add other topics to that.
+                Ok(()) => changed.extend(requested.contains(&name).then_some(name)),
+                Err(error) if controller::is_deferred(&error) => {
+                    pending.extend(requested.contains(&name).then_some(name));
+                    deferral = Err(error);
+                }
+                Err(error) => failure = failure.take().or(Some(error)),
+            }
+        }
+        deferral
+    });
+    failure.map_or(result, Err)
 }
 
 /// Requests a topic's metadata as a producer does, allowing the broker to create the topic automatically.

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use client::{Client, Versions};
+use client::{Client, ClientError, Versions};
 
 use super::LoadError;
 use super::barrier::{BarrierState, Signals, SupervisorEvent};
@@ -61,7 +61,7 @@ pub fn run_tracking_topic(
     let (sender, events) = channel();
     let worker = plan.worker.filter(|worker| worker.slice.count > 1);
     let link =
-        worker.map(|worker| WorkerLink::join(&mut client, plan, worker, sender.clone())).transpose()?;
+        worker.map(|worker| WorkerLink::join(&mut client, plan, worker, stop, sender.clone())).transpose()?;
     let mut launcher = Launcher { plan, stop, link, sender, events, created_topics: false };
     let outcome = launcher.set_up(client, clock).and_then(|shared| match shared {
         Some(shared) => launcher.run_threads(&shared, watch),
@@ -106,8 +106,8 @@ struct ThreadInputs<'a> {
 type ThreadResult = Result<(SliceResult, Option<LoadError>), LoadError>;
 
 impl<'a> Launcher<'a> {
-    /// Prepares the topics and the inputs of the generator threads. Returns `None` if the run is stopped while this
-    /// worker waits for the others.
+    /// Prepares the topics and the inputs of the generator threads. Returns `None` if the run is stopped while it
+    /// waits for the controller or for other workers.
     fn set_up(
         &mut self,
         mut client: Client,
@@ -120,7 +120,10 @@ impl<'a> Launcher<'a> {
         let began_ns = now_ns();
         let since_ms = || (now_ns() - began_ns) as f64 / 1e6;
         if plan.slice().owns(0) && !plan.existing_topic {
-            provision::create(&mut client, plan)?;
+            match provision::create(&mut client, plan, self.stop) {
+                Err(ClientError::Interrupted) => return Ok(None),
+                created => created?,
+            }
             self.created_topics = true;
         }
         let created_ms = since_ms();

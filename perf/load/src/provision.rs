@@ -1,15 +1,16 @@
 //! Creates, describes and deletes the topics of a run, many per request.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::AtomicBool;
 
 use client::connection_config::ConnectionConfig;
 use client::metadata::NO_LEADER;
 use client::setup::{
-    LEADERS_TIMEOUT, TIMEOUT_MS, TopicMetadata, await_topic, configs_by_topic, creation_request,
-    describe_topics, grow_topic, leader_retry, topic_configs,
+    LEADERS_TIMEOUT, TIMEOUT_MS, TopicMetadata, TopicSpec, await_topic, configs_by_topic, create_topics,
+    delete_topics, describe_topics, grow_topic, leader_retry, topic_configs,
 };
 use client::{Client, ClientError, granted, refused};
-use wire::{ApiKey, ErrorCode, create_topics, delete_topics, list_offsets};
+use wire::{ApiKey, ErrorCode, list_offsets};
 
 use super::check::{Retention, TopicRetention};
 use super::plan::Plan;
@@ -32,14 +33,15 @@ const MARKER_BYTES_MAX: usize = 128;
 
 /// Creates all of the plan's topics, and fails if any of them already exists. After a failure, deletes only the
 /// topics whose creation the broker confirmed.
-pub fn create(client: &mut Client, plan: &Plan) -> Result<(), ClientError> {
+pub fn create(client: &mut Client, plan: &Plan, stop: &AtomicBool) -> Result<(), ClientError> {
     let mut created = Vec::new();
     let mut by_count: BTreeMap<usize, Vec<String>> = BTreeMap::new();
     for (topic, name) in plan.topic_names().into_iter().enumerate() {
         by_count.entry(plan.partition_count(topic)).or_default().push(name);
     }
-    let result =
-        by_count.iter().try_for_each(|(count, names)| create_each(client, plan, names, *count, &mut created));
+    let result = by_count
+        .iter()
+        .try_for_each(|(count, names)| create_each(client, plan, names, *count, stop, &mut created));
     if result.is_err() && !created.is_empty() {
         // Use a new connection, because the failure may have broken the old one.
         let deleted = Client::connect_any(&plan.brokers, &plan.access)
@@ -60,32 +62,29 @@ fn create_each(
     plan: &Plan,
     names: &[String],
     partitions: usize,
+    stop: &AtomicBool,
     created: &mut Vec<String>,
 ) -> Result<(), ClientError> {
     let can_grow = client.versions().of(ApiKey::CreatePartitions).is_some();
     let initial = if can_grow { partitions.min(RECORDS_PER_REQUEST) } else { partitions };
     let per_request = RECORDS_PER_REQUEST / (1 + initial + plan.topic_configs.len());
+    let spec =
+        TopicSpec { partitions: initial as i32, replication: plan.replication, configs: &plan.topic_configs };
+
     for names in names.chunks(per_request.clamp(1, TOPICS_PER_REQUEST)) {
-        let request = creation_request(names, initial as i32, plan.replication, &plan.topic_configs);
-        let response: create_topics::Response<'_> = client.call(&request)?;
-        let (failed, new): (Vec<_>, Vec<_>) =
-            response.topics.into_iter().partition(|t| t.error_code.is_err());
-        let new: Vec<String> =
-            names.iter().filter(|name| new.iter().any(|t| t.name == **name)).cloned().collect();
-        created.extend_from_slice(&new);
-        if let Some(topic) = failed.into_iter().next() {
-            return granted(
-                format!("cannot create topic {}", topic.name),
-                topic.error_code,
-                topic.error_message,
-            );
-        }
-        for name in &new {
+        create_topics(client, names, spec, Some(stop), created)?;
+        for name in names {
             for count in (initial..partitions).step_by(RECORDS_PER_REQUEST) {
                 // Wait for leaders first. Until then, the broker may not know the topic and would reject the request
                 // that adds partitions.
                 await_topic(client, name, Some(count as i32))?;
-                grow_topic(client, name, (count + RECORDS_PER_REQUEST).min(partitions) as i32)?;
+                grow_topic(
+                    client,
+                    name,
+                    (count + RECORDS_PER_REQUEST).min(partitions) as i32,
+                    false,
+                    Some(stop),
+                )?;
             }
         }
     }
@@ -96,11 +95,9 @@ fn create_each(
 pub fn delete(client: &mut Client, names: &[String]) -> Result<(), ClientError> {
     let mut result = Ok(());
     for names in names.chunks(TOPICS_PER_REQUEST) {
-        let request = client::setup::deletion_request(client, names);
-        let response: delete_topics::Response<'_> = client.call(&request)?;
-        for topic in response.responses {
-            let what = format!("cannot delete topic {}", topic.name.unwrap_or_default());
-            result = result.and(granted(what, topic.error_code, topic.error_message));
+        match delete_topics(client, names) {
+            Err(error @ ClientError::Refused { .. }) => result = result.and(Err(error)),
+            deleted => deleted?,
         }
     }
     result

@@ -1,14 +1,15 @@
 //! The admin client of the command-line tool. It fetches topic metadata and connects to each broker on demand. It
 //! works with any Kafka-compatible broker.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use client::coordinator::{CoordinatorKey, init_transactions};
 use client::metadata::{BrokerInfo, ClusterMetadata, NamedPartition, TopicInfo, by_leader, request_metadata};
 use client::retry::until_ready;
 use client::security::ClientProfile;
-use client::{Client, ClientError, granted, refused};
+use client::{Client, ClientError, controller, granted, refused};
 use wire::{ApiKey, ErrorCode, describe_log_dirs, list_offsets, unregister_broker};
 
 use super::connect::ConnectionArgs;
@@ -20,6 +21,8 @@ pub struct Cluster {
     first: Client,
     clients: HashMap<i32, Client>,
     addresses: BTreeMap<i32, String>,
+    /// Set by a stop signal, in a command that handles those itself.
+    stop: Option<Arc<AtomicBool>>,
     /// The brokers in the most recent Metadata response.
     pub members: BTreeMap<i32, BrokerInfo>,
     /// The cluster ID, which brokers before Kafka 0.10.1 do not report.
@@ -48,6 +51,7 @@ impl Cluster {
             first,
             clients: HashMap::new(),
             addresses: BTreeMap::new(),
+            stop: None,
             members: BTreeMap::new(),
             id: None,
             controller: -1,
@@ -65,6 +69,32 @@ impl Cluster {
     /// Returns the bootstrap connection, for requests that any broker can handle.
     pub fn first(&mut self) -> &mut Client {
         &mut self.first
+    }
+
+    /// Sends a request that only the controller can handle; see [`controller::request`].
+    pub(super) fn ask_controller<T>(
+        &mut self,
+        send: impl FnMut(&mut Client) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        controller::request(&mut self.first, self.stop.as_deref(), send)
+    }
+
+    /// Returns a flag that a stop signal sets instead of ending the process. The signal also ends retries.
+    pub(super) fn stop_on_signal(&mut self) -> anyhow::Result<Arc<AtomicBool>> {
+        Ok(Arc::clone(self.stop.insert(perf::stop::on_signal()?)))
+    }
+
+    /// Whether a stop signal has arrived, outside of a cleanup.
+    pub(super) fn is_interrupted(&self) -> bool {
+        self.stop.as_ref().is_some_and(|stop| stop.load(Ordering::Relaxed))
+    }
+
+    /// Runs a cleanup, whose retries continue after a stop signal.
+    pub(super) fn despite_interrupt<T>(&mut self, clean_up: impl FnOnce(&mut Cluster) -> T) -> T {
+        let stop = self.stop.take();
+        let result = clean_up(self);
+        self.stop = stop;
+        result
     }
 
     /// Returns the IDs of all brokers, in order.
@@ -183,12 +213,10 @@ impl Cluster {
     /// Unregisters a broker from the cluster.
     pub(super) fn unregister(&mut self, node: i32) -> Result<(), ClientError> {
         let request = unregister_broker::Request { broker_id: node };
-        let answer: unregister_broker::Response<'_> = self.first.call(&request)?;
-        if answer.error_code.is_err() {
-            let detail = answer.error_message.map(Cow::into_owned);
-            return Err(refused(format!("remove broker {node}"), answer.error_code, detail));
-        }
-        Ok(())
+        self.ask_controller(|client| {
+            let response: unregister_broker::Response<'_> = client.call(&request)?;
+            granted(format!("remove broker {node}"), response.error_code, response.error_message)
+        })
     }
 
     /// Asks the leaders for each partition's offset at `timestamp`, which can also be a constant from

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use clap::Args;
 use client::metadata::{NamedPartition, PartitionInfo, TopicInfo};
-use client::{ClientError, refused};
+use client::{Client, ClientError, granted, refused};
 use serde_json::json;
 use wire::{ErrorCode, elect_leaders};
 
@@ -140,13 +140,20 @@ fn call(
 ) -> Result<ElectionResults, ClientError> {
     let request =
         elect_leaders::Request { election_type, topic_partitions: Some(topics), timeout_ms: TIMEOUT_MS };
-    let answer: elect_leaders::Response<'_> = cluster.first().call(&request)?;
-    if answer.error_code.is_err() {
-        return Err(refused("elect leaders", answer.error_code, None));
-    }
+    cluster.ask_controller(|client| send(client, &request))
+}
+
+fn send(client: &mut Client, request: &elect_leaders::Request<'_>) -> Result<ElectionResults, ClientError> {
+    let answer: elect_leaders::Response<'_> = client.call(request)?;
+    granted("elect leaders", answer.error_code, None)?;
+
     let mut told = ElectionResults::new();
     for topic in answer.replica_election_results {
         for p in topic.partition_result {
+            // A ZooKeeper broker reports this error for each partition instead of the whole request.
+            if p.error_code == ErrorCode::NotController {
+                return Err(refused("elect leaders", p.error_code, None));
+            }
             let detail = p.error_message.map(std::borrow::Cow::into_owned);
             told.insert((topic.topic.to_string(), p.partition_id), (p.error_code, detail));
         }

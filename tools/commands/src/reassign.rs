@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use client::metadata::NamedPartition;
-use client::{ClientError, refused};
+use client::{Client, ClientError, granted, refused};
 use wire::{ApiKey, ErrorCode, alter_partition_reassignments as alter, list_partition_reassignments as list};
 
 use super::cluster::Cluster;
@@ -28,11 +28,15 @@ pub(super) fn moves(
     if cluster.first().versions().of(ApiKey::ListPartitionReassignments).is_none() {
         return Ok(HashMap::new());
     }
-    let answer: list::Response<'_> = cluster.first().call(&list::Request::default())?;
-    if answer.error_code.is_err() {
-        let detail = answer.error_message.map(std::borrow::Cow::into_owned);
-        return Err(refused("list partition reassignments", answer.error_code, detail));
-    }
+    cluster.ask_controller(list_reassignments)
+}
+
+fn list_reassignments(
+    client: &mut Client,
+) -> Result<HashMap<NamedPartition, OngoingReassignment>, ClientError> {
+    let answer: list::Response<'_> = client.call(&list::Request::default())?;
+    granted("list partition reassignments", answer.error_code, answer.error_message)?;
+
     let mut found = HashMap::new();
     for topic in answer.topics {
         for p in topic.partitions {
@@ -57,10 +61,13 @@ pub(super) fn reassign(cluster: &mut Cluster, wanted: &ReassignmentTargets) -> R
     let topics = topics.into_iter().map(|(name, partitions)| alter::Topic { name, partitions });
     let request =
         alter::Request { timeout_ms: TIMEOUT_MS, topics: topics.collect(), ..alter::Request::default() };
-    let answer: alter::Response<'_> = cluster.first().call(&request)?;
-    if answer.error_code.is_err() {
-        return Err(refused("reassign partitions", answer.error_code, None));
-    }
+    cluster.ask_controller(|client| alter_reassignments(client, &request))
+}
+
+fn alter_reassignments(client: &mut Client, request: &alter::Request<'_>) -> Result<(), ClientError> {
+    let answer: alter::Response<'_> = client.call(request)?;
+    granted("reassign partitions", answer.error_code, None)?;
+
     let is_done = |code| {
         matches!(
             code,

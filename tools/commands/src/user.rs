@@ -9,7 +9,7 @@ use auth::sasl::Mechanism;
 use auth::scram::{Hash, ITERATIONS_MAX, ITERATIONS_MIN};
 use clap::{Args, Subcommand};
 use client::security::secrets;
-use client::{Client, ClientError, granted};
+use client::{Client, ClientError, controller, granted};
 use serde_json::json;
 use wire::alter_user_scram_credentials::{self, Deletion, Upsertion};
 use wire::{ErrorCode, describe_user_scram_credentials};
@@ -221,10 +221,11 @@ fn alter(
     client: &mut Client,
     request: &alter_user_scram_credentials::Request<'_>,
 ) -> Result<(), ClientError> {
-    let answer: alter_user_scram_credentials::Response<'_> = client.call(request)?;
-    let mut results = answer.results.into_iter();
-    results.try_for_each(|result| {
-        granted(format!("change user {}", result.user), result.error_code, result.error_message)
+    controller::request(client, None, |client| {
+        let answer: alter_user_scram_credentials::Response<'_> = client.call(request)?;
+        answer.results.into_iter().try_for_each(|result| {
+            granted(format!("change user {}", result.user), result.error_code, result.error_message)
+        })
     })
 }
 

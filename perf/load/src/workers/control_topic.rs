@@ -1,10 +1,11 @@
 //! Blocking appends to and reads from the control topic, a single-partition topic through which workers coordinate.
 
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use base::record::{BatchBuilder, BatchHeader, Codec, Records, payload};
 use client::connection_config::ConnectionConfig;
-use client::setup::{await_topic, create_topic, delete_topic, view_topic};
+use client::setup::{TopicSpec, await_topic, create_topics, delete_topics, view_topic};
 use client::{Client, ClientError};
 use uuid::Uuid;
 use wire::{ErrorCode, List, fetch, produce};
@@ -36,8 +37,14 @@ pub(super) struct ControlTopic {
 
 impl ControlTopic {
     /// Creates the topic unless another worker has done so.
-    pub(super) fn open(client: &mut Client, plan: &Plan, name: String) -> Result<ControlTopic, ClientError> {
-        match create_topic(client, &name, 1, plan.replication, &[]) {
+    pub(super) fn open(
+        client: &mut Client,
+        plan: &Plan,
+        name: String,
+        stop: &AtomicBool,
+    ) -> Result<ControlTopic, ClientError> {
+        let spec = TopicSpec { partitions: 1, replication: plan.replication, configs: &[] };
+        match create_topics(client, std::slice::from_ref(&name), spec, Some(stop), &mut Vec::new()) {
             Ok(()) | Err(ClientError::Refused { code: ErrorCode::TopicAlreadyExists, .. }) => {}
             Err(error) => return Err(error),
         }
@@ -54,7 +61,10 @@ impl ControlTopic {
     }
 
     pub(super) fn delete(&self) -> Result<(), ClientError> {
-        delete_topic(&mut Client::connect_any(&self.brokers, &self.access)?, &self.name)
+        delete_topics(
+            &mut Client::connect_any(&self.brokers, &self.access)?,
+            std::slice::from_ref(&self.name),
+        )
     }
 
     pub(super) fn append(&mut self, record: &ControlRecord) -> Result<(), LoadError> {

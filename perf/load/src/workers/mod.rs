@@ -6,6 +6,7 @@
 mod control_topic;
 mod roster;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -45,13 +46,14 @@ impl WorkerLink {
         client: &mut Client,
         plan: &Plan,
         worker: Worker,
+        stop: &AtomicBool,
         events: Sender<SupervisorEvent>,
     ) -> Result<WorkerLink, LoadError> {
         // The control topic's name starts like those of the data topics, so that one prefixed ACL covers them all.
         // The prefix is truncated to stay within Kafka's limit of 249 characters.
         let name = format!("{:.230}-workers-{:08x}", plan.topic, worker.run_id);
         let mut session = WorkerSession {
-            topic: ControlTopic::open(client, plan, name)?,
+            topic: ControlTopic::open(client, plan, name, stop)?,
             roster: Roster::new(worker.slice.count),
             slice: worker.slice,
             workload: workload_checksum(plan),

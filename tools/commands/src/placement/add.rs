@@ -30,7 +30,7 @@ pub(crate) struct AddArgs {
 
 /// Runs `ringlog cluster add` and returns the exit code.
 pub(crate) fn run(cluster: &mut Cluster, args: &AddArgs, look: OutputFormat) -> anyhow::Result<u8> {
-    let (node, stop) = (args.node, perf::stop::on_signal()?);
+    let (node, stop) = (args.node, cluster.stop_on_signal()?);
     let give_up = Instant::now() + Duration::from_secs(args.wait.into());
     anyhow::ensure!(
         !cluster.dedicated_controllers()?.contains_key(&node),

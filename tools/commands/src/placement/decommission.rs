@@ -48,7 +48,7 @@ pub(crate) struct DecommissionArgs {
 pub(crate) fn run(cluster: &mut Cluster, args: &DecommissionArgs, look: OutputFormat) -> anyhow::Result<u8> {
     let (node, rate) = (args.node, args.pace.throttle);
     let leaving = DepartingBroker { node, fewer_replicas: args.fewer_replicas };
-    let stop = perf::stop::on_signal()?;
+    let stop = cluster.stop_on_signal()?;
     let first = patiently(cluster, |cluster| survey(cluster, Some(leaving)))?;
     if first.members.iter().all(|member| member.node != NodeId(node)) {
         anyhow::ensure!(
@@ -94,7 +94,8 @@ fn leave(
         PlanOutcome::Stopped => Ok(end),
     });
     if !matches!(end, Ok(PlanOutcome::Done)) {
-        cordon(cluster, leaving.node, &[ConfigChange::delete(CORDONED)])?;
+        cluster
+            .despite_interrupt(|cluster| cordon(cluster, leaving.node, &[ConfigChange::delete(CORDONED)]))?;
     }
     end
 }

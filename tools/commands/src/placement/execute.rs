@@ -54,7 +54,7 @@ pub(super) fn execute(
             break;
         }
     }
-    patiently(cluster, |cluster| throttle.clear(cluster))?;
+    cluster.despite_interrupt(|cluster| patiently(cluster, |cluster| throttle.clear(cluster)))?;
     end
 }
 
@@ -104,10 +104,10 @@ pub(super) fn wait_for_reassignments(
 
 /// Cancels reassignments, so that the partitions keep their original replicas.
 pub(super) fn take_back(cluster: &mut Cluster, wanted: &ReassignmentTargets) -> Result<(), ClientError> {
-    patiently(cluster, |cluster| reassign(cluster, wanted))
+    cluster.despite_interrupt(|cluster| patiently(cluster, |cluster| reassign(cluster, wanted)))
 }
 
-/// Retries `ask` while brokers are unreachable or return retriable errors.
+/// Retries `ask` while brokers are unreachable or return retriable errors, until the command is interrupted.
 pub(super) fn patiently<T>(
     cluster: &mut Cluster,
     mut ask: impl FnMut(&mut Cluster) -> Result<T, ClientError>,
@@ -115,6 +115,9 @@ pub(super) fn patiently<T>(
     let retry = Retry::within(PATIENCE).every(LOOK_EVERY);
     loop {
         match ask(cluster) {
+            Err(error) if error.is_retriable() && cluster.is_interrupted() => {
+                return Err(ClientError::Interrupted);
+            }
             Err(error) if error.is_retriable() && retry.wait() => {}
             result => return result,
         }

@@ -90,7 +90,7 @@ pub(crate) fn run(cluster: &mut Cluster, args: &MoveArgs, format: OutputFormat) 
     cluster.existing(std::slice::from_ref(&args.topic))?;
     args.log_dir.iter().try_for_each(|target| target.check(cluster))?;
     let ReassignmentArgs { throttle: rate, dry_run } = args.reassignment;
-    let stop = perf::stop::on_signal()?;
+    let stop = cluster.stop_on_signal()?;
     if !dry_run && clean_up(cluster, &stop)? == PlanOutcome::Stopped {
         return Ok(exit::INTERRUPTED);
     }

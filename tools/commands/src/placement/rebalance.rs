@@ -37,7 +37,7 @@ pub(crate) fn run(cluster: &mut Cluster, args: &RebalanceArgs, look: OutputForma
     if args.cancel {
         return cancel(cluster, look);
     }
-    let stop = perf::stop::on_signal()?;
+    let stop = cluster.stop_on_signal()?;
     spread(cluster, args.pace, look, &stop)
 }
 

@@ -6,10 +6,11 @@ use std::str::FromStr;
 use clap::Args;
 use client::metadata::{NamedPartition, TopicInfo, by_leader};
 use client::refused;
+use client::setup::grow_topic;
 use serde_json::json;
 use wire::describe_configs::RESOURCE_TOPIC;
 use wire::list_offsets::{EARLIEST, LATEST};
-use wire::{ErrorCode, create_partitions, delete_records};
+use wire::{ErrorCode, delete_records};
 
 use super::replicas::{Plan, plan};
 use crate::cluster::Cluster;
@@ -115,7 +116,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &AlterArgs, look: OutputFormat) -
     }
     if let Some(count) = args.partitions {
         for topic in &topics {
-            add_partitions(cluster, &topic.name, count, args.dry_run)?;
+            grow_topic(cluster.first(), &topic.name, count, args.dry_run, None)?;
         }
     }
     let mut moved = Plan::new();
@@ -211,20 +212,6 @@ fn cuts(
         }
     }
     Ok(cuts.into_values().collect())
-}
-
-fn add_partitions(cluster: &mut Cluster, topic: &str, count: i32, dry_run: bool) -> anyhow::Result<()> {
-    let one = create_partitions::Topic { name: topic, count, assignments: None };
-    let request =
-        create_partitions::Request { topics: vec![one], timeout_ms: TIMEOUT_MS, validate_only: dry_run };
-    let answer: create_partitions::Response<'_> = cluster.first().call(&request)?;
-    match answer.results.into_iter().next() {
-        Some(r) if r.error_code.is_err() => {
-            let detail = r.error_message.map(std::borrow::Cow::into_owned);
-            Err(refused(format!("increase topic {topic} to {count} partitions"), r.error_code, detail).into())
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Deletes the records, and returns each partition's new log start offset in the order of `cuts`.

@@ -15,7 +15,7 @@ mod tiers;
 use clap::{Args, Subcommand};
 use client::ClientError;
 use client::metadata::TopicInfo;
-use client::setup::{create_topic, delete_topic};
+use client::setup::{create_topic, delete_topics};
 use perf::report::units;
 use serde_json::json;
 use wire::ErrorCode;
@@ -135,7 +135,7 @@ pub fn run(args: &TopicArgs) -> anyhow::Result<()> {
                 confirm(&format!("delete {} and all of their records", names.join(", ")))?;
             }
             for topic in &names {
-                delete_topic(cluster.first(), topic)?;
+                delete_topics(cluster.first(), std::slice::from_ref(topic))?;
                 if !look.is_json() {
                     println!("deleted {topic}");
                 }

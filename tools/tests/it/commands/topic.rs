@@ -109,3 +109,15 @@ fn higher_of_two_delete_offsets_for_a_partition_wins() {
     assert_eq!(deleted.len(), 1, "{altered}");
     assert_eq!((&deleted[0]["old_start_offset"], &deleted[0]["new_start_offset"]), (&0.into(), &3.into()));
 }
+
+#[test]
+fn topic_changes_wait_for_the_mutation_quota() {
+    let world = World::start();
+    world.ok(&["quota", "set", "--default", "client-id", "controller_mutation_rate=5"]);
+
+    // The first topic exceeds the quota's burst, so every later change is throttled at first.
+    world.ok(&["topic", "create", "large", "-p", "65"]);
+    world.ok(&["topic", "create", "small", "-p", "5"]);
+    world.ok(&["topic", "alter", "small", "--partitions", "10"]);
+    world.ok(&["topic", "delete", "small", "--yes"]);
+}

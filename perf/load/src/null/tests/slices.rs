@@ -114,7 +114,8 @@ fn worker_barrier_completes_although_the_broker_loses_an_arrival_record() {
     let mut client = Client::connect_any(&plan.brokers, &plan.access).expect("a connection");
     let alone = Worker { slice: Slice { index: 0, count: 1 }, ..worker(0).expect("a worker") };
     let (events, received) = std::sync::mpsc::channel();
-    let link = WorkerLink::join(&mut client, &plan, alone, events).expect("a control topic");
+    let link = WorkerLink::join(&mut client, &plan, alone, &AtomicBool::new(false), events)
+        .expect("a control topic");
     // The broker loses the control topic's third record. That is the second barrier arrival, which follows the first
     // arrival and a heartbeat.
     for _ in 0..3 {

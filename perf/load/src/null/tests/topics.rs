@@ -66,7 +66,7 @@ fn a_backlog_without_keys_is_sent_in_large_requests() {
 fn a_failed_creation_deletes_exactly_the_topics_that_it_created() {
     let (broker, plan, mut client) = start();
     create_topic(&mut client, "load-250", 1, 1, &[]).expect("a topic");
-    let error = provision::create(&mut client, &Plan { topics: 500, ..plan });
+    let error = provision::create(&mut client, &Plan { topics: 500, ..plan }, &AtomicBool::new(false));
     assert!(error.expect_err("a topic exists").to_string().contains("load-250"));
     let remaining: Vec<String> =
         broker.shared.state().topics.iter().map(|topic| topic.name.clone()).collect();

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use base::record::BatchHeader;
 use wire::{
-    ApiKey, ErrorCode, List, Message, Reader, RequestHeader, ResponseHeader, Segment, Writer, fetch,
-    init_producer_id, metadata, produce,
+    ApiKey, ErrorCode, List, Message, Reader, RequestHeader, ResponseHeader, Segment, Writer, create_topics,
+    delete_topics, fetch, init_producer_id, metadata, produce,
 };
 
 use super::super::handlers::{RequestOutcome, answer};
@@ -24,6 +24,7 @@ use crate::cluster_events::ClusterEventKind;
 use crate::plan::{Acks, Mode, Pace, Plan};
 use crate::{Failover, Outcome, Phase, run};
 
+mod controller;
 mod rejection;
 mod silence;
 
@@ -67,6 +68,7 @@ struct Brokers {
     rejected: usize,
     /// The number of upcoming batches of which every second is rejected, as during a move between cores.
     moving: usize,
+    controller: controller::Controller,
 }
 
 #[derive(Clone)]
@@ -158,7 +160,18 @@ impl Brokers {
         let leads = |index: i32| self.leaders(index).1 == Some(node);
         match header.api_key {
             ApiKey::Metadata => {
-                reply.frame(version, &self.describe(), &mut out);
+                let controller_id = self.controller.named();
+                reply.frame(version, &metadata::Response { controller_id, ..self.describe() }, &mut out);
+                return Some(out.head().to_vec());
+            }
+            ApiKey::CreateTopics if self.controller.node.is_some() => {
+                let request = create_topics::Request::decode(version, &mut reader).expect("a request");
+                reply.frame(version, &self.create_topics(node, &request), &mut out);
+                return Some(out.head().to_vec());
+            }
+            ApiKey::DeleteTopics if self.controller.node.is_some() => {
+                let request = delete_topics::Request::decode(version, &mut reader).expect("a request");
+                reply.frame(version, &self.delete_topics(node, &request), &mut out);
                 return Some(out.head().to_vec());
             }
             ApiKey::InitProducerId if !self.has_ids => {
@@ -265,6 +278,7 @@ impl Cluster {
             rejection: None,
             rejected: 0,
             moving: 0,
+            controller: Default::default(),
         })));
         for (node, door) in doors.into_iter().enumerate() {
             let cluster = Arc::downgrade(&cluster.0);
@@ -275,6 +289,12 @@ impl Cluster {
 
     fn brokers(&self) -> MutexGuard<'_, Brokers> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The default plan of these tests, with the first broker as its bootstrap broker.
+    fn plan(&self) -> Plan {
+        let plan = super::plan(&super::NullBroker::start(false).expect("a broker in memory"));
+        Plan { brokers: vec![self.brokers().nodes[0].to_string()], ..plan }
     }
 
     /// Kills broker [`VICTIM`] once it has appended a batch without responding. If `forgets` is set, each partition

@@ -1,14 +1,12 @@
 //! A broker responds to batches with an error.
 
 use super::*;
-use crate::null::NullBroker;
 
 /// Runs a load during which one broker rejects batches with `code`, until `is_done` returns true for the numbers of
 /// rejections and cluster events so far. Returns the kinds of the run's cluster events.
 fn events(code: ErrorCode, is_done: fn(usize, usize) -> bool) -> Vec<ClusterEventKind> {
     let cluster = Cluster::start();
-    let mut plan = crate::null::tests::plan(&NullBroker::start(false).expect("a broker in memory"));
-    plan.brokers = vec![cluster.brokers().nodes[0].to_string()];
+    let mut plan = cluster.plan();
     (plan.partitions, plan.keys, plan.idempotence, plan.duration) = (6, 600, true, Duration::from_secs(30));
     (plan.mode, plan.consumers, plan.read_back) = (Mode::Produce, 0, false);
     let stop = AtomicBool::new(false);
@@ -40,8 +38,7 @@ fn producers_retry_while_a_single_broker_moves_a_partition() {
         let cluster = Cluster::start();
         cluster.brokers().nodes.truncate(1);
         cluster.brokers().moving = 20;
-        let mut plan = crate::null::tests::plan(&NullBroker::start(false).expect("a broker in memory"));
-        plan.brokers = vec![cluster.brokers().nodes[0].to_string()];
+        let mut plan = cluster.plan();
         (plan.partitions, plan.producers, plan.consumers) = (1, 1, 1);
         // A closed loop keeps several batches in flight, so later ones overtake those that are rejected.
         (plan.pace, plan.idempotence) = (Pace::Closed, idempotence);

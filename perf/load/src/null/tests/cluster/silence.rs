@@ -5,15 +5,13 @@ use std::sync::atomic::Ordering;
 use super::*;
 use crate::Progress;
 use crate::interval::LatencyKind;
-use crate::null::NullBroker;
 use crate::plan::Arrivals;
 
 /// Runs a keyed load during which broker [`VICTIM`] stops responding from the start. `watch` receives each progress
 /// report, and returns true to stop the run.
 fn silence(change: impl FnOnce(&mut Plan), mut watch: impl FnMut(&Cluster, &Progress) -> bool) -> Outcome {
     let cluster = Cluster::start();
-    let mut plan = crate::null::tests::plan(&NullBroker::start(false).expect("a broker in memory"));
-    plan.brokers = vec![cluster.brokers().nodes[0].to_string()];
+    let mut plan = cluster.plan();
     (plan.partitions, plan.keys, plan.producers, plan.idempotence) = (6, 600, 1, true);
     (plan.mode, plan.consumers, plan.read_back) = (Mode::Produce, 0, false);
     (plan.duration, plan.answers_max) = (Duration::from_secs(2), Duration::from_secs(1));
