@@ -360,7 +360,8 @@ impl Delivery {
         {
             let now_ns = now_ns();
             while let Some(link) = &mut self.links[node]
-                && let Some((request, results)) = link.take_response(run, now_ns)?
+                && let Some((request, results)) =
+                    link.take_response(run, &mut tally.produce_throttle, now_ns)?
             {
                 if !link.held.is_empty() {
                     let held = std::mem::take(&mut link.held);

@@ -37,6 +37,7 @@
 //! | `event_loop`, `wakeups`, `usage` | One thread's sockets, timers and utilisation |
 //! | `run` | State shared by a thread's producers and consumers |
 //! | `prepare`, `phases` | The phases of a run, before and under load |
+//! | `throttle` | The time for which quotas throttled the clients |
 //! | `progress`, `totals`, `timeline`, `histogram_serde` | Live and cumulative figures that merge exactly |
 //! | [`histogram_files`] | Histograms in the file formats of the HdrHistogram tools |
 //! | [`histogram_math`] | Optimised histogram operations for reports |
@@ -128,6 +129,7 @@ mod slice_result;
 mod socket;
 pub mod stamp;
 mod supervisor;
+mod throttle;
 mod timeline;
 pub mod topics;
 mod totals;
@@ -149,6 +151,7 @@ pub use producer::LATE_NS;
 pub use progress::{Phase, Progress, ProgressMerger};
 pub use slice_result::SliceResult;
 pub use socket::SocketError;
+pub use throttle::{ThrottleTime, Throttling};
 pub use totals::{FetchSessionCounts, SetupTimes, ThreadUsage, Totals};
 
 /// An error that ends a run.

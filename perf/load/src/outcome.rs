@@ -15,6 +15,7 @@ use super::plan::{Pace, Plan, WORKERS_MAX};
 use super::progress::Progress;
 use super::recorder::{Commits, Measurements};
 use super::slice_result::{SliceFailure, SliceResult};
+use super::throttle::Throttling;
 use super::totals::{FetchSessionCounts, SetupTimes, ThreadUsage};
 use super::warm::WarmUp;
 use crate::group::ShareStats;
@@ -53,6 +54,8 @@ pub struct Outcome {
     pub share_groups: Option<ShareStats>,
     /// All zero unless the consumers ask for fetch sessions.
     pub fetch_sessions: FetchSessionCounts,
+    /// The throttling within the measurement window.
+    pub throttling: Throttling,
     /// The size of the measured batches before compression, divided by their size as sent. `None` without compression.
     pub compression_ratio: Option<f64>,
     /// The data check's results, which cover all records sent.
@@ -128,6 +131,7 @@ impl Outcome {
             groups: totals.groups,
             share_groups: totals.share_groups,
             fetch_sessions: totals.fetch_sessions,
+            throttling: totals.throttling,
             compression_ratio: (totals.plain_batch_bytes != totals.encoded_batch_bytes)
                 .then_some(totals.plain_batch_bytes as f64 / totals.encoded_batch_bytes as f64),
             checked: verdict.as_ref().is_some_and(|verdict| verdict.checked),

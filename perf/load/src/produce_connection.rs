@@ -10,6 +10,7 @@ use super::batch::Batch;
 use super::produce_request::{self, BatchResult};
 use super::run::RunContext;
 use super::socket::{Socket, SocketError};
+use super::throttle::ThrottleMeter;
 
 /// From this version on, a broker responds at once and then mutes the connection for the throttle time (KIP-219).
 const CLIENT_THROTTLES_FROM: i16 = 6;
@@ -125,6 +126,7 @@ impl ProduceConnection {
     pub(super) fn take_response(
         &mut self,
         run: &RunContext,
+        throttle: &mut ThrottleMeter,
         now_ns: u64,
     ) -> Result<Option<(InflightRequest, Vec<BatchResult>)>, LoadError> {
         if !self.socket.is_idle() {
@@ -140,9 +142,12 @@ impl ProduceConnection {
         let response = produce::Response::decode(run.produce_version, &mut reader)?;
         let results =
             produce_request::results(&run.topics, &response, request.batches.iter().map(|b| b.partition))?;
+
+        throttle.record(response.throttle_time_ms, now_ns);
         if response.throttle_time_ms > 0 && run.produce_version >= CLIENT_THROTTLES_FROM {
             self.backoff_until_ns = now_ns + response.throttle_time_ms as u64 * 1_000_000;
         }
+
         self.socket.drop_frame();
         self.timed_out_ns = 0;
         if self.inflight.len() == run.plan.depth {

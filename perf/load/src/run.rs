@@ -16,6 +16,7 @@ use super::keys::Keys;
 use super::leaders::Leaders;
 use super::plan::{Mode, Pace, Plan};
 use super::recorder::{Commits, Recorder};
+use super::throttle::{ThrottleMeter, Throttling};
 use super::topics::{Topics, TopicsView};
 use super::totals::{FetchSessionCounts, SetupTimes, ThreadUsage, Totals};
 use super::traffic::ThreadTraffic;
@@ -148,6 +149,8 @@ pub(super) struct RunCounters {
     pub(super) group_stats: GroupStats,
     pub(super) share_stats: ShareStats,
     pub(super) fetch_sessions: FetchSessionCounts,
+    pub(super) produce_throttle: ThrottleMeter,
+    pub(super) fetch_throttle: ThrottleMeter,
     pub(super) checker: Checker,
     pub(super) ledgers: Ledgers,
     pub(super) setup: Option<SetupTimes>,
@@ -195,6 +198,8 @@ impl RunCounters {
             commits: Commits::new(),
             group_stats: GroupStats::default(),
             fetch_sessions: FetchSessionCounts::default(),
+            produce_throttle: ThrottleMeter::default(),
+            fetch_throttle: ThrottleMeter::default(),
             plain_batch_bytes: 0,
             encoded_batch_bytes: 0,
             share_stats: ShareStats::default(),
@@ -224,6 +229,8 @@ impl RunCounters {
     /// Starts measuring the records that are scheduled within `window`.
     pub(super) fn open_window(&mut self, window: std::ops::Range<u64>) {
         self.recorder.open_window(window.clone());
+        self.produce_throttle.open_window(window.clone());
+        self.fetch_throttle.open_window(window.clone());
         self.window = window;
     }
 
@@ -248,6 +255,10 @@ impl RunCounters {
             groups: run.plan.membership.map(|_| self.group_stats.clone()),
             share_groups: run.plan.queue.map(|_| self.share_stats),
             fetch_sessions: self.fetch_sessions,
+            throttling: Throttling {
+                produce: self.produce_throttle.total(),
+                fetch: self.fetch_throttle.total(),
+            },
             plain_batch_bytes: self.plain_batch_bytes,
             encoded_batch_bytes: self.encoded_batch_bytes,
             failovers: failed_over

@@ -11,6 +11,7 @@ use super::cluster_events::EventLog;
 use super::group::GroupStats;
 use super::interval::latency_histogram;
 use super::recorder::Commits;
+use super::throttle::Throttling;
 use crate::group::ShareStats;
 
 /// How long it took to prepare the topics, in milliseconds from the request that creates them.
@@ -79,6 +80,9 @@ pub struct Totals {
     /// All zero unless the consumers ask for fetch sessions.
     #[serde(default)]
     pub fetch_sessions: FetchSessionCounts,
+    /// The throttling within the measurement window.
+    #[serde(default)]
+    pub throttling: Throttling,
     /// The size of the measured batches before compression.
     #[serde(default)]
     pub plain_batch_bytes: u64,
@@ -147,6 +151,7 @@ impl Totals {
         self.fetch_sessions.incremental_fetches += other.fetch_sessions.incremental_fetches;
         self.fetch_sessions.full_fetches += other.fetch_sessions.full_fetches;
         self.fetch_sessions.resets += other.fetch_sessions.resets;
+        self.throttling.add(&other.throttling);
         self.breakdown.add(&other.breakdown);
         self.events.add(&other.events);
         self.start_backlog =

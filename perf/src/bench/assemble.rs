@@ -66,6 +66,7 @@ pub(super) fn description(
         transactions: None,
         consumer_groups: None,
         fetch_sessions: None,
+        throttling: None,
         compression_ratio: None,
         share_groups: None,
         generator: Default::default(),

@@ -36,6 +36,7 @@ pub(super) fn fill(report: &mut RunReport, outcome: &Outcome, plan: &Plan) {
     report.consumer_groups = consumer_groups(outcome, plan);
     report.share_groups = outcome.share_groups;
     report.fetch_sessions = plan.fetch_sessions.then_some(outcome.fetch_sessions);
+    report.throttling = Some(outcome.throttling);
     report.compression_ratio = outcome.compression_ratio;
 
     let early_end = missing_workers(outcome)

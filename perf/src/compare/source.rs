@@ -216,6 +216,7 @@ pub(super) fn caveat(reports: &[&RunReport]) -> Option<&'static str> {
         RunProblem::DataCheckFailed => "data check failed",
         RunProblem::Partial => "partial",
         RunProblem::Invalid | RunProblem::MissedRate | RunProblem::ExceededRate => "invalid",
+        RunProblem::Throttled => "throttled",
         RunProblem::Disturbed => "noisy",
         RunProblem::ReplicasBehind => "replicas behind",
         RunProblem::ConsumersBehind => "consumers behind",

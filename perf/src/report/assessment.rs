@@ -41,6 +41,7 @@ impl RunReport {
         let qualifiers = [
             warning(RunProblem::Partial, "PARTIAL"),
             warning(RunProblem::Unchecked, unchecked),
+            warning(RunProblem::Throttled, "THROTTLED"),
             warning(RunProblem::ReplicasBehind, "REPLICAS BEHIND"),
             warning(RunProblem::ConsumersBehind, "CONSUMERS BEHIND"),
             warning(RunProblem::GrowingBacklog, GROWING_BACKLOG),

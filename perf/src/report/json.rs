@@ -123,6 +123,9 @@ pub struct RunReport {
     /// Incremental and full fetches; `None` unless consumers asked for fetch sessions.
     #[serde(default)]
     pub fetch_sessions: Option<load::FetchSessionCounts>,
+    /// The throttling by client quotas; `None` in reports of releases that did not measure it.
+    #[serde(default)]
+    pub throttling: Option<load::Throttling>,
     /// The size of the batches before compression, divided by their size as sent; `None` without compression.
     #[serde(default)]
     pub compression_ratio: Option<f64>,
@@ -247,7 +250,10 @@ impl RunReport {
         let replicas = self.replicas.iter().filter_map(ReplicaHealth::caveat);
         let disk =
             replicas.chain(growth).chain(backlog).chain(self.broker.iops_shortage.map(IopsShortage::advice));
-        disk.chain(self.shard_advice())
+        self.throttling_note()
+            .into_iter()
+            .chain(disk)
+            .chain(self.shard_advice())
             .chain(BrokerContainer::caveat(&self.broker.containers))
             .chain(self.broker.host_warnings.iter().cloned())
             .chain(ProcessPlacement::caveat(&self.broker.placement))

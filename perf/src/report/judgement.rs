@@ -19,6 +19,8 @@ pub enum RunProblem {
     Partial,
     /// The run is invalid for a reason that has no kind of its own, such as rejected records.
     Invalid,
+    /// A client quota limited the run, so its figures do not show what the brokers can do.
+    Throttled,
     /// The producers did not reach the planned rate.
     MissedRate,
     /// Followers left the ISR, or their lag grew.
@@ -90,6 +92,7 @@ impl RunReport {
             (RunProblem::DataCheckFailed, data_errors(self)),
             (RunProblem::Partial, self.partial_reason().map(|why| format!("the run is partial ({why})"))),
             (RunProblem::Invalid, is_invalid.then(|| format!("the run is invalid: {}", reasons.join("; ")))),
+            (RunProblem::Throttled, self.quota_limit()),
             (RunProblem::MissedRate, rate.clone().filter(|_| share < 1.0)),
             (RunProblem::ReplicasBehind, self.lagging_replicas()),
             (RunProblem::ConsumersBehind, self.lagging_consumers()),

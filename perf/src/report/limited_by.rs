@@ -14,6 +14,8 @@ use super::{units, validity};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LimitingPart {
+    /// A client quota, with which the brokers throttled the producers or consumers.
+    Quota,
     /// A broker's core, CPU quota or host.
     BrokerCpu,
     /// A broker's disk.
@@ -38,6 +40,7 @@ pub enum LimitingPart {
 impl fmt::Display for LimitingPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
+            Self::Quota => "quota",
             Self::BrokerCpu => "broker CPU",
             Self::Disk => "disk",
             Self::Replication => "replication",
@@ -70,7 +73,8 @@ impl RunReport {
     /// Finds the limit from the report's measurements, so it also works for reports that did not store it.
     pub fn limited_by(&self) -> LimitedBy {
         use LimitingPart::{
-            BrokerCpu, ClientWindow, Consumers, Disk, Generator, Network, Nothing, Replication, Unknown,
+            BrokerCpu, ClientWindow, Consumers, Disk, Generator, Network, Nothing, Quota, Replication,
+            Unknown,
         };
 
         let queue = self.producer_queue();
@@ -79,8 +83,10 @@ impl RunReport {
         let slowest = SlowestLeader::of(self);
         let waited_for = slowest.as_ref().filter(|_| producers_waited);
 
-        // A lack of CPU comes first, because it lengthens every other time that is measured.
         let findings = [
+            // The brokers state this limit themselves, whereas all others are inferred.
+            (Quota, self.quota_limit()),
+            // A lack of CPU lengthens every other time that is measured.
             (Generator, self.generator_limit()),
             (BrokerCpu, self.cpu_limit()),
             // Other programs on the host do not explain a disk that is exhausted.

@@ -65,6 +65,7 @@ pub mod suggestion;
 pub mod summary;
 pub mod tail;
 pub mod terminal;
+mod throttling;
 pub mod units;
 pub mod validity;
 

@@ -172,6 +172,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         partial_reasons: Vec::new(),
         consumer_groups: None,
         fetch_sessions: None,
+        throttling: Some(load::Throttling::default()),
         compression_ratio: None,
         share_groups: None,
         generator: Default::default(),

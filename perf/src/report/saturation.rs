@@ -21,7 +21,7 @@ impl RunReport {
     /// Returns the evidence that the run was saturated, unless its limit is known to be outside the brokers.
     pub fn saturation(&self) -> Option<String> {
         self.cpu_limit().or_else(|| self.busy_host()).or_else(|| match self.limited_by().part {
-            LimitingPart::ClientWindow | LimitingPart::Network => None,
+            LimitingPart::Quota | LimitingPart::ClientWindow | LimitingPart::Network => None,
             LimitingPart::BrokerCpu => self.contended_cpus(),
             _ => self.producer_queue(),
         })

@@ -31,6 +31,8 @@ pub struct RunConditions {
     pub limited_by: Option<String>,
     /// Whether that part is a broker's disk.
     pub disk_limited: bool,
+    /// Whether that part is a client quota.
+    pub throttled: bool,
     /// Whether a Ringlog broker used epoll instead of io_uring.
     pub epoll: bool,
     /// The shards of each Ringlog broker.
@@ -95,6 +97,7 @@ impl RunConditions {
             saturation: report.saturation(),
             limited_by: Some(format!("{}: {}", limit.part, limit.evidence)),
             disk_limited: limit.part == LimitingPart::Disk,
+            throttled: limit.part == LimitingPart::Quota,
             epoll: report.broker.uses_epoll()
                 || brokers.any(|broker| broker.io_backend.as_deref() == Some(BrokerFacts::EPOLL)),
             shards: report.broker.shards.clone(),

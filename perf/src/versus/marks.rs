@@ -20,7 +20,7 @@ type Mark = (&'static str, MarkedBy, &'static str);
 const SATURATED: &str = "saturated";
 const BACKLOG: &str = "growing backlog";
 
-const MARKS: [Mark; 19] = [
+const MARKS: [Mark; 20] = [
     (FAILED, MarkedBy::Condition(|slot| slot.verdict == FAILED), "The run has no result."),
     (
         "retried",
@@ -31,6 +31,11 @@ const MARKS: [Mark; 19] = [
         "DATA CHECK FAILED",
         MarkedBy::Reason(Reason::DataCheckFailed),
         "Records were lost, duplicated, reordered or corrupted.",
+    ),
+    (
+        "throttled",
+        MarkedBy::Condition(|slot| slot.conditions.throttled),
+        "A client quota limited the run, so the figure does not show what the broker can do. Raise or remove the quota.",
     ),
     (
         SATURATED,

@@ -337,6 +337,17 @@ mod tests {
     }
 
     #[test]
+    fn a_throttled_run_is_marked() {
+        let mut report = crate::report::sample::run(7).document;
+        let mut slot = crate::versus::fixture::slot(1, Side::Theirs, 1.0);
+        for time_s in [0.0, report.throughput.wall_s] {
+            report.throttling.get_or_insert_default().produce.time_s = time_s;
+            slot.conditions = crate::versus::document::RunConditions::of(&report);
+            assert_eq!(marks::of(&[&slot], false).contains(&"throttled".to_string()), time_s > 0.0);
+        }
+    }
+
+    #[test]
     fn a_range_of_few_pairs_is_not_mistaken_for_a_confidence_interval() {
         let document = crate::versus::sample::document();
         for text in [markdown(&document), results(&document.rows[2])] {

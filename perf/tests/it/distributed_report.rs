@@ -132,6 +132,7 @@ fn report_without_the_optional_sections_is_readable() {
         "/consumer_groups",
         "/share_groups",
         "/fetch_sessions",
+        "/throttling",
         "/remote",
         "/hosts",
         "/monitoring_notes",

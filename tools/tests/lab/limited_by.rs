@@ -113,3 +113,22 @@ fn slow_processing_is_the_consumers() {
 fn a_light_load_has_no_limit() {
     assert_eq!(limit("--null --mode produce --rate 20 --arrivals fixed"), LimitingPart::Nothing);
 }
+
+#[test]
+fn a_quota_is_named_from_the_responses_alone() {
+    for (quota, is_produce) in [("producer_byte_rate=30000", true), ("consumer_byte_rate=30000", false)] {
+        let broker = Broker::start(&[]);
+        let address = broker.addr().to_string();
+        let set_quota = ["quota", "set", "--default", "client-id", quota, "-b", &address];
+        assert!(Command::new(env!("CARGO_BIN_EXE_ringlog")).args(set_quota).status().unwrap().success());
+
+        let flags = format!("--rate 150 --record-size 1KiB -b {address} --broker-admin none");
+        let report = bench(directory().path(), &flags);
+        let throttling = report.throttling.unwrap();
+        assert_eq!(report.limited_by().part, LimitingPart::Quota);
+        assert_eq!(
+            [throttling.produce.time_s > 0.0, throttling.fetch.time_s > 0.0],
+            [is_produce, !is_produce]
+        );
+    }
+}

@@ -53,6 +53,8 @@ pub(super) struct Fetcher {
     session: Option<FetchSession>,
     in_flight: Option<InFlight>,
     correlation_id: i32,
+    /// The broker reads no request from this connection until then (KIP-219).
+    muted_until_ns: u64,
 }
 
 impl Fetcher {
@@ -65,6 +67,7 @@ impl Fetcher {
             session: uses_session.then(FetchSession::default),
             in_flight: None,
             correlation_id: 0,
+            muted_until_ns: 0,
         }
     }
 
@@ -72,9 +75,10 @@ impl Fetcher {
         self.added.push(handle);
     }
 
-    /// When the request in flight was sent.
+    /// When the request in flight was sent, or when its throttle time ends if that is later. A broker that is silent
+    /// during the throttle time has not failed.
     pub(super) fn sent_ns(&self) -> Option<u64> {
-        self.in_flight.as_ref().map(|request| request.sent_ns)
+        self.in_flight.as_ref().map(|request| request.sent_ns.max(self.muted_until_ns))
     }
 
     pub(super) fn session_id(&self) -> Option<i32> {
@@ -255,6 +259,9 @@ impl Fetcher {
         run: &RunContext,
         tally: &mut RunCounters,
     ) -> Result<FetchEffects, LoadError> {
+        tally.fetch_throttle.record(response.throttle_time_ms, received_ns);
+        self.muted_until_ns = received_ns + response.throttle_time_ms.max(0) as u64 * 1_000_000;
+
         let measured = tally.recorder.measures(received_ns);
         if let Some(session) = &mut self.session {
             let counts = &mut tally.fetch_sessions;

@@ -122,6 +122,7 @@ impl ShareFetcher {
         let sent_ns = self.sent_ns.take().filter(|_| header.correlation_id == self.correlation_id);
         let sent_ns = sent_ns.ok_or(LoadError::Unexpected { what: "a response out of order" })?;
         let response = share_fetch::Response::decode(version, &mut reader)?;
+        tally.fetch_throttle.record(response.throttle_time_ms, received_ns);
         self.settle(&response, received_ns, tally);
         if response.error_code.is_err() {
             self.session = ShareSession::default();

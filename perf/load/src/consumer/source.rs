@@ -46,7 +46,7 @@ pub(super) trait RecordSource: std::fmt::Debug {
     /// Sends and handles any due group requests, and handles expired timers.
     fn tick(&mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64) -> Result<(), LoadError>;
 
-    /// When the request in flight to a leader was sent.
+    /// When the request in flight to a leader was sent, or a later time before which the leader will not read it.
     fn sent_ns(&self, node: usize) -> Option<u64>;
 
     /// Encodes the next request to a leader into `out`, and returns whether there is one.

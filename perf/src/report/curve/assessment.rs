@@ -38,6 +38,7 @@ pub fn assess(run: &Run, name: &str, planned: f64, limit: Option<&CurveLimit>, r
         consumers,
         backlog: report.backlog_growth(),
         replicas_note: report.replicas.as_ref().and_then(ReplicaHealth::caveat),
+        throttling: report.quota_limit(),
         monitoring_notes: report.monitoring_notes.clone(),
         host_warnings: report.broker.host_warnings.clone(),
         slo: report.slo.clone(),

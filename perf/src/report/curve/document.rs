@@ -272,10 +272,16 @@ impl CurveDocument {
             let note = point.trials().find_map(|trial| trial.replicas_note.as_ref())?;
             Some(format!("at {} records/s, {note}", rate_text(point.records_per_s)))
         });
+        let quota = self.by_rate().into_iter().find_map(|(_, point)| {
+            let throttling = point.trials().find_map(|trial| trial.throttling.as_ref())?;
+            let rate = rate_text(point.records_per_s);
+            Some(format!("at {rate} records/s, {throttling}, so the brokers may sustain more without it"))
+        });
         notes
             .iter()
             .filter(|(applies, _)| *applies)
             .map(|(_, note)| note.to_string())
+            .chain(quota)
             .chain(backlog)
             .chain(replicas)
             .chain(self.points.iter().take(1).flat_map(|point| point.host_warnings.clone()))

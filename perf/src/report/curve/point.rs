@@ -55,6 +55,9 @@ pub struct CurvePoint {
     /// How the replicas fell behind, even if they recovered and the rate passed.
     #[serde(default)]
     pub replicas_note: Option<String>,
+    /// How a client quota limited the run, if one did.
+    #[serde(default)]
+    pub throttling: Option<String>,
     /// What could not be observed of the hosts, the replicas and the journal backlog.
     #[serde(default)]
     pub monitoring_notes: Vec<String>,
@@ -103,10 +106,21 @@ impl CurvePoint {
             let cause = if has_caught_up { "exceeded its rate" } else { "was noisy" };
             let bounded = self.invalid.then(|| format!("the run {cause}, so its latencies are upper bounds"));
             let backlog = self.backlog_growth().map(BacklogGrowth::brief);
-            return backlog.into_iter().chain(bounded).reduce(|a, b| format!("{a}; {b}"));
+            return self
+                .throttling
+                .clone()
+                .into_iter()
+                .chain(backlog)
+                .chain(bounded)
+                .reduce(|a, b| format!("{a}; {b}"));
         }
         let general = self.stopped_by.map_or("interrupted", LimitingFactor::words);
-        Some(self.reason.as_deref().unwrap_or(general).to_string())
+        let reason = self.reason.as_deref().unwrap_or(general);
+        Some(
+            self.throttling
+                .as_ref()
+                .map_or(reason.to_string(), |throttling| format!("{reason}; {throttling}")),
+        )
     }
 
     /// The fastest growth of the journal backlog in the trials that passed.
