@@ -1,10 +1,10 @@
 //! Sends one producer's batches to their leaders, handles the responses and retries.
 //!
-//! With several brokers, an idempotent producer retries on the next leader, and latency still counts from the scheduled
+//! An idempotent producer retries on a new connection or the next leader, and latency still counts from the scheduled
 //! send. Other producers do not retry there, because that could duplicate records.
 //!
 //! A single broker responds with NOT_LEADER_OR_FOLLOWER while it moves a partition to another core. It has not appended
-//! the batch, so every producer retries. Any other error is final, and a disconnect ends the run.
+//! the batch, so every producer retries. Any other error code is final.
 //!
 //! A transactional batch is retried even with one broker: it may arrive before the previous transaction's markers.
 
@@ -283,6 +283,7 @@ impl Delivery {
             }
         }
         if run.plan.acks == Acks::None {
+            link.used_ns = sent_ns;
             batches.into_iter().for_each(|batch| release(batch, run));
         } else {
             link.await_response(batches, sent_ns);
@@ -290,7 +291,7 @@ impl Delivery {
         written.or_else(|why| self.disconnect(node, run, tally, why))
     }
 
-    /// Handles a failed connection.
+    /// Handles a closed or failed connection. An idle one is reopened, and its broker fails only if that does not work.
     fn disconnect(
         &mut self,
         node: usize,
@@ -298,12 +299,21 @@ impl Delivery {
         tally: &mut RunCounters,
         why: SocketError,
     ) -> Result<(), LoadError> {
-        if !run.leaders.are_several() || run.plan.acks == Acks::None || !why.is_end() {
+        if !why.is_end() {
             return Err(why.into());
         }
         let Some(link) = self.links[node].take() else { return Ok(()) };
         let now_ns = now_ns();
-        tally.lose_broker(node, link.unanswered_since_ns().unwrap_or(now_ns));
+
+        if link.was_idle(run.plan.acks, now_ns) {
+            tally.closed_idle.insert(node);
+        } else if run.plan.acks == Acks::None {
+            // Nothing shows which of the records arrived.
+            return Err(why.into());
+        } else {
+            tally.lose_broker(node, link.unanswered_since_ns().unwrap_or(now_ns));
+        }
+
         for batch in link.inflight.into_iter().flat_map(|request| request.batches) {
             if run.plan.idempotence {
                 self.queue(run, batch);

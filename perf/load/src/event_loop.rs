@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use client::ClientError;
+
 use super::LoadError;
 use super::barrier::{BarrierState, Signals};
 use super::clock::{now_ns, wall_ms};
@@ -61,6 +63,8 @@ pub(super) struct EventLoop<'a> {
     /// Set while any partition has no leader. Holds the start of that outage, or the time of the latest metadata
     /// response during it.
     pub(super) missing_since_ns: Option<u64>,
+    /// The brokers whose Metadata request has failed since any broker last responded, by index.
+    pub(super) unreachable: BTreeMap<usize, ClientError>,
     pub(super) stop: &'a AtomicBool,
     pub(super) signals: &'a Signals,
     reporter: Reporter,
@@ -96,6 +100,7 @@ impl<'a> EventLoop<'a> {
             refresh: MetadataRefresh::new(),
             connecting: BTreeMap::new(),
             missing_since_ns: None,
+            unreachable: BTreeMap::new(),
             stop,
             signals,
             reporter,

@@ -15,6 +15,7 @@ impl EventLoop<'_> {
     pub(super) fn is_failing_over(&self) -> bool {
         !self.tally.strays.is_empty()
             || !self.tally.failed_brokers.is_empty()
+            || !self.tally.closed_idle.is_empty()
             || self.missing_since_ns.is_some()
             || !self.connecting.is_empty()
     }
@@ -23,11 +24,16 @@ impl EventLoop<'_> {
     pub(super) fn find_leaders(&mut self, now_ns: u64) -> Result<(), LoadError> {
         self.poll_connections(now_ns)?;
         self.forget_failed_leaders(now_ns);
+        for node in std::mem::take(&mut self.tally.closed_idle) {
+            self.start_connecting(node)?;
+        }
+
         let mut since_ns = self.missing_since_ns.unwrap_or(now_ns);
         while let Some((node, result)) = self.refresh.take_result() {
             match result {
                 Ok(view) => {
                     since_ns = now_ns;
+                    self.unreachable.clear();
                     // Ignore a failed broker's first response: that broker may be isolated from the others and still
                     // name itself as the leader.
                     let may_be_stale = self.run.leaders.confirm(node);
@@ -38,7 +44,7 @@ impl EventLoop<'_> {
                     }
                 }
                 Err(e) if now_ns - since_ns > SILENCE_MAX.as_nanos() as u64 => return Err(e.into()),
-                Err(_) => {}
+                Err(error) => drop(self.unreachable.insert(node, error)),
             }
         }
         self.missing_since_ns = self.run.leaders.are_missing().then_some(since_ns);
@@ -69,12 +75,25 @@ impl EventLoop<'_> {
         self.wake_all();
     }
 
-    /// Opens missing connections. With several brokers, they are opened in the background.
-    pub(super) fn reconnect(&mut self) -> Result<(), LoadError> {
-        self.wake_all();
-        if !self.run.leaders.are_several() {
-            return self.connect_leader(0);
+    /// Waits for up to `limit` while no broker is reachable, and fails if that lasts. Records that a cluster cannot
+    /// deliver while it is down must not count as lost.
+    pub(super) fn require_a_broker(&mut self, limit: Duration) -> Result<(), LoadError> {
+        let may_continue = |this: &Self| this.unreachable.len() < this.run.leaders.nodes() || this.stopped();
+        if self.until_quiet(limit, may_continue)? {
+            return Ok(());
         }
+        self.unreachable.pop_first().map_or(Ok(()), |(_, error)| Err(error.into()))
+    }
+
+    /// Connects new consumers. With a single broker this blocks, so that an error such as a connection limit ends the
+    /// run with its cause.
+    pub(super) fn connect_consumers(&mut self) -> Result<(), LoadError> {
+        if self.run.leaders.are_several() { self.reconnect() } else { self.connect_leader(0) }
+    }
+
+    /// Opens missing connections in the background.
+    fn reconnect(&mut self) -> Result<(), LoadError> {
+        self.wake_all();
         (0..self.run.leaders.nodes()).try_for_each(|node| self.start_connecting(node))
     }
 

@@ -141,7 +141,7 @@ impl<'a> LoadPhases<'a> {
                 ConsumerAssignment { role, group, index, of, from, skips_prepared, until, one_way };
             consumers.push(Consumer::new(assignment, run, tally));
         }
-        self.event_loop.reconnect()
+        self.event_loop.connect_consumers()
     }
 
     /// Waits until the consumers of all threads and workers have their partitions, and returns the common start time
@@ -283,7 +283,9 @@ impl<'a> LoadPhases<'a> {
         if !self.plan.mode.produces() || self.plan.catch_up > 0 {
             event_loop.consumers.iter_mut().for_each(Consumer::drain);
         }
-        event_loop.until_quiet(self.plan.answers_max, |this| this.is_drained(end_ns))?;
+        let is_drained = event_loop.until_quiet(self.plan.answers_max, |this| this.is_drained(end_ns))?;
+        event_loop.require_a_broker(if is_drained { self.plan.answers_max } else { Duration::ZERO })?;
+
         // A producer that lags gives up the rest of its schedule and commits what it has sent.
         event_loop.send_until(0);
         if !event_loop.until_quiet(self.plan.answers_max, |this| {
@@ -357,6 +359,7 @@ impl<'a> LoadPhases<'a> {
             } else if sum.stopped {
                 ReadEnd::Interrupted
             } else if Duration::from_nanos(sum.time_ns.saturating_sub(read_ns)) > quiet_max {
+                self.event_loop.require_a_broker(Duration::ZERO)?;
                 ReadEnd::Stalled
             } else {
                 self.event_loop.run_until(now_ns() + CHECK_NS)?;

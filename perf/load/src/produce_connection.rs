@@ -7,6 +7,7 @@ use wire::{ApiKey, Message, Reader, Records, RequestHeader, ResponseHeader, prod
 
 use super::LoadError;
 use super::batch::Batch;
+use super::plan::Acks;
 use super::produce_request::{self, BatchResult};
 use super::run::RunContext;
 use super::socket::{Socket, SocketError};
@@ -14,6 +15,10 @@ use super::throttle::ThrottleMeter;
 
 /// From this version on, a broker responds at once and then mutes the connection for the throttle time (KIP-219).
 const CLIENT_THROTTLES_FROM: i16 = 6;
+
+/// A connection that was unused for this long may have been closed for being idle. It is below any practical
+/// `connections.max.idle.ms`, and above the time in which a broker rejects a request with `acks=0`.
+const IDLE_MIN_NS: u64 = 500_000_000;
 
 /// A Produce request that awaits its response.
 #[derive(Debug)]
@@ -40,6 +45,8 @@ pub(super) struct ProduceConnection {
     pub(super) inflight: VecDeque<InflightRequest>,
     /// The time since which the connection has been able to accept a request.
     pub(super) free_ns: u64,
+    /// When the connection was opened, or a request on it last completed. With `acks=0`, sending completes a request.
+    pub(super) used_ns: u64,
     correlation_id: i32,
     /// In a closed loop, the position in the round-robin order of this leader's partitions.
     pub(super) turn: usize,
@@ -58,6 +65,7 @@ impl ProduceConnection {
             socket,
             inflight: VecDeque::new(),
             free_ns: now_ns,
+            used_ns: now_ns,
             correlation_id: 0,
             turn,
             backoff_until_ns: 0,
@@ -69,6 +77,18 @@ impl ProduceConnection {
     /// Returns since when the connection has been waiting for a response.
     pub(super) fn unanswered_since_ns(&self) -> Option<u64> {
         self.inflight.front().map(|oldest| oldest.sent_ns.max(self.backoff_until_ns))
+    }
+
+    /// Whether an idle timeout can explain that the other side closed the connection at `now_ns`.
+    pub(super) fn was_idle(&self, acks: Acks, now_ns: u64) -> bool {
+        let was_unused_at = |time_ns: u64| time_ns >= self.used_ns + IDLE_MIN_NS;
+        match self.inflight.front() {
+            // The request crossed the close, or a load balancer had dropped the connection silently.
+            Some(oldest) => self.timed_out_ns == 0 && was_unused_at(oldest.sent_ns),
+            // Closing the connection is the broker's only way to reject a request with `acks=0`.
+            None if acks == Acks::None => was_unused_at(now_ns),
+            None => true,
+        }
     }
 
     /// Returns when the oldest request times out. With a single broker there is no timeout, because there is no other
@@ -150,6 +170,7 @@ impl ProduceConnection {
 
         self.socket.drop_frame();
         self.timed_out_ns = 0;
+        self.used_ns = now_ns;
         if self.inflight.len() == run.plan.depth {
             self.free_ns = now_ns;
         }

@@ -1,6 +1,6 @@
 //! The run context and counters that the producers and consumers of one thread share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use client::Versions;
@@ -175,6 +175,8 @@ pub(super) struct RunCounters {
     pub(super) strays: Vec<(usize, usize, u64)>,
     /// Brokers that disconnected or timed out, by index, each with the time since which a response was due.
     pub(super) failed_brokers: BTreeMap<usize, u64>,
+    /// Brokers that closed an idle connection, by index.
+    pub(super) closed_idle: BTreeSet<usize>,
     /// For each partition that lost its leader under load, the longest time that one of its batches waited for a
     /// response, in nanoseconds.
     pub(super) waits: BTreeMap<usize, u64>,
@@ -217,6 +219,7 @@ impl RunCounters {
             errors: BTreeMap::new(),
             strays: Vec::new(),
             failed_brokers: BTreeMap::new(),
+            closed_idle: BTreeSet::new(),
             waits: BTreeMap::new(),
             abandoned_wait_ns: 0,
             window: u64::MAX..u64::MAX,

@@ -215,7 +215,8 @@ impl Consumer {
         Ok(())
     }
 
-    /// Handles a closed connection by waiting for new leaders. Other errors, or the loss of the only broker, end the run.
+    /// Handles a closed connection by reopening it if it was idle, and otherwise by waiting for new leaders. Other
+    /// errors end the run.
     fn disconnect(
         &mut self,
         node: usize,
@@ -223,12 +224,14 @@ impl Consumer {
         tally: &mut RunCounters,
         error: LoadError,
     ) -> Result<(), LoadError> {
-        if !matches!(&error, LoadError::Socket(error) if error.is_end()) || !run.leaders.are_several() {
+        if !matches!(&error, LoadError::Socket(error) if error.is_end()) {
             return Err(error);
         }
         if self.connections[node].take().is_some() {
-            let due_ns = self.source.sent_ns(node).map(|sent_ns| run.plan.fetch.response_due_ns(sent_ns));
-            tally.lose_broker(node, due_ns.unwrap_or(u64::MAX));
+            match self.source.sent_ns(node) {
+                Some(sent_ns) => tally.lose_broker(node, run.plan.fetch.response_due_ns(sent_ns)),
+                None => drop(tally.closed_idle.insert(node)),
+            }
             self.source.on_disconnect(node, tally);
         }
         Ok(())

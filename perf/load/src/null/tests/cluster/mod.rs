@@ -5,7 +5,7 @@
 //! load that blocks on one partition fails the test.
 
 use std::collections::HashMap;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -25,6 +25,7 @@ use crate::plan::{Acks, Mode, Pace, Plan};
 use crate::{Failover, Outcome, Phase, run};
 
 mod controller;
+mod reconnection;
 mod rejection;
 mod silence;
 
@@ -69,6 +70,11 @@ struct Brokers {
     /// The number of upcoming batches of which every second is rejected, as during a move between cores.
     moving: usize,
     controller: controller::Controller,
+    /// `connections.max.idle.ms`, and the number of producers' connections that it closed.
+    idle_max: Option<Duration>,
+    closed_producers: usize,
+    /// While this is set, the brokers close and count all new connections.
+    refused_connections: Option<usize>,
 }
 
 #[derive(Clone)]
@@ -204,7 +210,9 @@ impl Brokers {
                     partition_responses: List::of(&results),
                 }];
                 let response = produce::Response { responses: List::of(&topics), ..Default::default() };
-                reply.frame(version, &response, &mut out);
+                if request.acks != 0 {
+                    reply.frame(version, &response, &mut out);
+                }
                 return Some(out.head().to_vec());
             }
             ApiKey::Fetch => {
@@ -279,6 +287,9 @@ impl Cluster {
             rejected: 0,
             moving: 0,
             controller: Default::default(),
+            idle_max: None,
+            closed_producers: 0,
+            refused_connections: None,
         })));
         for (node, door) in doors.into_iter().enumerate() {
             let cluster = Arc::downgrade(&cluster.0);
@@ -331,7 +342,13 @@ fn listen(node: usize, door: &TcpListener, shared: &Weak<Mutex<Brokers>>) {
             continue;
         };
         stream.set_nonblocking(false).expect("a socket");
-        cluster.brokers().streams.push((node, stream.try_clone().expect("a socket")));
+        let mut brokers = cluster.brokers();
+        if let Some(refused) = &mut brokers.refused_connections {
+            *refused += 1;
+            continue;
+        }
+        stream.set_read_timeout(brokers.idle_max).expect("a socket");
+        brokers.streams.push((node, stream.try_clone().expect("a socket")));
         let shared = shared.clone();
         std::thread::spawn(move || serve(node, stream, &shared));
     }
@@ -339,11 +356,22 @@ fn listen(node: usize, door: &TcpListener, shared: &Weak<Mutex<Brokers>>) {
 
 fn serve(node: usize, mut stream: TcpStream, shared: &Weak<Mutex<Brokers>>) {
     let mut size = [0; 4];
-    while stream.read_exact(&mut size).is_ok() {
+    let mut has_produced = false;
+    loop {
+        if let Err(error) = stream.read_exact(&mut size) {
+            if error.kind() == ErrorKind::WouldBlock
+                && let Some(cluster) = shared.upgrade().map(Cluster)
+            {
+                cluster.brokers().closed_producers += usize::from(has_produced);
+                drop(stream.shutdown(Shutdown::Both));
+            }
+            return;
+        }
         let mut frame = vec![0; u32::from_be_bytes(size) as usize];
         if stream.read_exact(&mut frame).is_err() {
             return;
         }
+        has_produced |= frame[..2] == ApiKey::Produce.code().to_be_bytes();
         let mut until = None;
         let answered = loop {
             let Some(cluster) = shared.upgrade().map(Cluster) else { return };

@@ -1,0 +1,76 @@
+//! Brokers close idle connections, or the only broker restarts or disappears.
+
+use super::*;
+use crate::plan::{Arrivals, Stage};
+
+fn single_broker() -> (Cluster, Plan) {
+    let cluster = Cluster::start();
+    cluster.brokers().nodes.truncate(1);
+    let plan = Plan { partitions: 1, idempotence: true, duration: Duration::from_secs(1), ..cluster.plan() };
+    (cluster, plan)
+}
+
+/// Runs the load, and calls `disrupt` once during the measurement.
+fn run_with(plan: &Plan, disrupt: impl FnOnce()) -> Outcome {
+    let mut disrupt = Some(disrupt);
+    let outcome = run(plan, &AtomicBool::new(false), &mut |progress| {
+        if let Some(disrupt) = disrupt.take_if(|_| progress.phase == Phase::Measure) {
+            disrupt();
+        }
+    });
+    outcome.expect("a run")
+}
+
+fn stop_brokers(cluster: &Cluster) {
+    let mut brokers = cluster.brokers();
+    brokers.refused_connections = Some(0);
+    brokers.streams.drain(..).for_each(|(_, stream)| drop(stream.shutdown(Shutdown::Both)));
+}
+
+#[test]
+fn idle_connections_are_reopened_without_an_outage() {
+    for (nodes, acks) in [(NODES, Acks::All), (1, Acks::All), (1, Acks::None)] {
+        let cluster = Cluster::start();
+        cluster.brokers().nodes.truncate(nodes);
+        cluster.brokers().idle_max = Some(Duration::from_millis(1_500));
+        let mut plan =
+            Plan { partitions: nodes as _, acks, duration: Duration::from_secs(3), ..cluster.plan() };
+        plan.pace = Pace::Open { records_per_s: 1_000.0, arrivals: Arrivals::Poisson };
+        let stage = |records_per_s, ms| Stage { records_per_s, length: Duration::from_millis(ms) };
+        plan.stages = vec![stage(1_000.0, 100), stage(0.0, 2_700), stage(1_000.0, 200)];
+
+        let outcome = run_with(&plan, || {});
+        assert!(cluster.brokers().closed_producers > 0);
+        assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
+        assert_eq!((outcome.failover, outcome.events.iter().count()), (None, 0));
+        assert_eq!(outcome.records_acked, outcome.records_sent);
+        assert_eq!(outcome.findings, DataCheckCounts { read: outcome.records_sent, ..Default::default() });
+    }
+}
+
+#[test]
+fn the_restart_of_a_single_broker_is_an_outage_without_loss() {
+    let (cluster, plan) = single_broker();
+    let outcome = run_with(&plan, || {
+        stop_brokers(&cluster);
+        let deadline = Instant::now() + Duration::from_secs(10);
+        while cluster.brokers().refused_connections < Some(5) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        cluster.brokers().refused_connections = None;
+    });
+
+    assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
+    assert_eq!(outcome.records_acked, outcome.records_sent);
+    assert_eq!(outcome.failover.map(|failover| (failover.partitions, failover.lost)), Some((1, Some(0))));
+    assert!(outcome.findings.clean(), "{:?}", outcome.findings);
+}
+
+#[test]
+fn a_cluster_that_stays_down_ends_the_run_with_a_connection_error_and_no_loss() {
+    let (cluster, plan) = single_broker();
+    let outcome = run_with(&Plan { answers_max: Duration::from_secs(1), ..plan }, || stop_brokers(&cluster));
+
+    assert!(outcome.failure.as_ref().is_some_and(crate::LoadError::is_connection), "{:?}", outcome.failure);
+    assert!(outcome.findings.clean(), "{:?}", outcome.findings);
+}
