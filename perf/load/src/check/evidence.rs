@@ -94,7 +94,7 @@ pub struct Evidence {
 /// The outcome of the data check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Verdict {
-    /// The sum over all groups.
+    /// The result for all groups and partitions.
     pub total: DataCheckCounts,
     /// The records missing from a complete read after the load, if there was one.
     pub read_back_lost: Option<u64>,
@@ -142,6 +142,8 @@ impl Evidence {
         }
         let has_all_reads = all_slices && !self.interrupted;
         let mut verdict = Verdict { checked: !self.groups.is_empty(), ..Verdict::default() };
+        let mut by_partition: BTreeMap<u32, DataCheckCounts> = BTreeMap::new();
+
         for group in &self.groups {
             let mut counts = DataCheckCounts::default();
             for (partition, sent) in &sent {
@@ -155,19 +157,22 @@ impl Evidence {
                     origin: sessions.iter().map(|session| session.origin).min().unwrap_or(0),
                     has_all_reads,
                 };
-                counts.add(&match group {
+                let found = match group {
                     ReaderGroup::Share { .. } => {
                         let parts = queues.get(&(*group, *partition)).map_or(&[][..], Vec::as_slice);
                         queue::judge(&check, parts, self.stalled, self.elapsed_ns, self.ended_ns)
                     }
                     _ => judge_sessions(&check, sessions),
-                });
+                };
+                counts.add(&found);
+                by_partition.entry(*partition).or_default().add_passes(&found, 1);
             }
             if *group == ReaderGroup::ReadBack && has_all_reads && counts.unchecked == 0 {
                 verdict.read_back_lost = Some(counts.lost);
             }
-            verdict.total.add(&counts);
         }
+
+        by_partition.values().for_each(|counts| verdict.total.add(counts));
         verdict
     }
 }
@@ -194,7 +199,7 @@ fn judge_sessions(check: &PartitionCheck<'_>, sessions: &[&SessionEvidence]) -> 
     // does not count as unchecked.
     let mut counts = DataCheckCounts { unchecked: 0, ..judge(&spans, ReadEnd::Interrupted) };
     for (pass, times) in sessions.iter().flat_map(|session| &session.passes) {
-        counts.add_times(&judge(std::slice::from_ref(pass), ReadEnd::CaughtUp), *times);
+        counts.add_passes(&judge(std::slice::from_ref(pass), ReadEnd::CaughtUp), *times);
     }
     counts
 }

@@ -238,7 +238,7 @@ fn deleted_records_are_lost_unless_the_topic_settings_explain_them() {
 #[test]
 fn retention_ms_explains_missing_records_only_for_lagging_consumers() {
     let share = ReaderGroup::Share { index: 0, skips_prepared: false };
-    for (lag_minutes, expired_and_lost) in [(0, (0, 2)), (5, (2, 0))] {
+    for (lag_minutes, expired_and_lost) in [(0, (0, 1)), (5, (2, 0))] {
         let SingleStream { mut checker, ledgers, session } = SingleStream::new(TAIL);
         checker.set_retention(retention("retention.ms=300000"), 0);
         checker.expect_group(share);
@@ -320,6 +320,18 @@ fn skipped_preload_records_do_not_count_as_lost() {
 }
 
 #[test]
+fn a_record_that_several_groups_miss_is_lost_once() {
+    let mut stream = SingleStream::new(ReaderGroup::Tail { index: 0, skips_prepared: false });
+    stream.read(0..8);
+    stream.session = stream.checker.assign(ReaderGroup::ReadBack, 0, 0, 0);
+    stream.read(0..7);
+
+    let verdict = stream.evidence(ReadEnd::CaughtUp).verdict(true);
+    assert_eq!(verdict.total, DataCheckCounts { read: 15, lost: 3, ..DataCheckCounts::default() });
+    assert_eq!(verdict.read_back_lost, Some(3));
+}
+
+#[test]
 fn every_repeated_read_is_checked_and_equal_results_are_stored_once() {
     let mut stream = SingleStream::new(ReaderGroup::Repeat(0));
     for records in [3, 2, 3, 2, 3] {
@@ -327,7 +339,7 @@ fn every_repeated_read_is_checked_and_equal_results_are_stored_once() {
         stream.checker.rewind(stream.session);
     }
     stream.read([0]);
-    let expected = DataCheckCounts { read: 14, lost: 2, ..DataCheckCounts::default() };
+    let expected = DataCheckCounts { read: 14, lost: 1, ..DataCheckCounts::default() };
     assert_eq!(stream.counts(ReadEnd::CaughtUp), expected);
     assert_eq!(stream.evidence(ReadEnd::CaughtUp).sessions[0].passes.len(), 2);
 }

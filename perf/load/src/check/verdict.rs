@@ -15,7 +15,7 @@ use super::retention::TopicRetention;
 use super::sequence_set::SequenceSet;
 use super::span::{Span, Streams, best_cover, count};
 
-/// The result of the data check, summed over all consumer groups.
+/// The result of the data check. A fault counts once, however many groups or passes find it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct DataCheckCounts {
     /// Records of this run that were read, excluding redeliveries.
@@ -43,18 +43,27 @@ pub struct DataCheckCounts {
 }
 
 impl DataCheckCounts {
-    /// Adds the counts of another partition or group.
-    pub fn add(&mut self, other: &DataCheckCounts) {
-        self.add_times(other, 1);
+    /// Adds the counts of another partition.
+    pub(super) fn add(&mut self, other: &DataCheckCounts) {
+        self.add_reads(other, 1);
+        self.lost += other.lost;
+        self.duplicate += other.duplicate;
+        self.reordered += other.reordered;
+        self.corrupt += other.corrupt;
     }
 
-    pub(super) fn add_times(&mut self, other: &DataCheckCounts, times: u64) {
+    /// Adds `times` further passes over the same partition. They find the same faults, so the worst pass counts.
+    pub(super) fn add_passes(&mut self, pass: &DataCheckCounts, times: u64) {
+        self.add_reads(pass, times);
+        self.lost = self.lost.max(pass.lost);
+        self.duplicate = self.duplicate.max(pass.duplicate);
+        self.reordered = self.reordered.max(pass.reordered);
+        self.corrupt = self.corrupt.max(pass.corrupt);
+    }
+
+    fn add_reads(&mut self, other: &DataCheckCounts, times: u64) {
         self.read += other.read * times;
         self.expired += other.expired * times;
-        self.lost += other.lost * times;
-        self.duplicate += other.duplicate * times;
-        self.reordered += other.reordered * times;
-        self.corrupt += other.corrupt * times;
         self.unchecked += other.unchecked * times;
         self.redelivered += other.redelivered * times;
         self.foreign += other.foreign * times;
