@@ -143,7 +143,7 @@ pub struct SourceFacts {
     pub name: String,
     /// The file or directory.
     pub path: String,
-    /// `ringlog`, `hlog` or `omb`.
+    /// `ringlog`, `hlog`, `hgrm` or `omb`.
     pub format: &'static str,
     /// A few words shown next to the name, such as `imported` or `partial`.
     pub caveat: Option<&'static str>,

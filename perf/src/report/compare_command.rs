@@ -42,7 +42,7 @@ but the newest was not · 10 regression";
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct CompareArgs {
-    /// Baseline: a run directory, a directory of runs, a curve or search, an HdrHistogram log or an OpenMessaging Benchmark result
+    /// Baseline: a run directory, a directory of runs, a curve or search, an HdrHistogram log or percentile table, or an OpenMessaging Benchmark result
     a: PathBuf,
     /// Inputs to compare with the baseline
     b: Vec<PathBuf>,

@@ -95,7 +95,7 @@ fn merge_by_tag<'a>(
         let (tag, payload) = split_interval(line).with_context(|| {
             format!(
                 "line {number} is not an interval of the form [Tag=NAME,]START,LENGTH,MAX,HISTOGRAM; expected an \
-                 HdrHistogram log (.hlog), an OpenMessaging Benchmark result (.json) or a run directory"
+                 HdrHistogram log (.hlog) or percentile table (.hgrm), an OpenMessaging Benchmark result (.json) or a run directory"
             )
         })?;
         if wanted.is_some_and(|wanted| wanted != tag) {

@@ -4,12 +4,16 @@
 //! |---|---|
 //! | `argument` | Parses `[NAME=]PATH[#OPTIONS]` |
 //! | `hlog`, `histogram` | HdrHistogram interval logs, and the encoding of one interval |
+//! | `hgrm` | HdrHistogram percentile tables |
 //! | `omb` | OpenMessaging Benchmark results |
+//! | `quantiles` | The distribution of a format that has only percentiles |
 
 mod argument;
+mod hgrm;
 mod histogram;
 mod hlog;
 mod omb;
+mod quantiles;
 
 use std::path::Path;
 
@@ -22,7 +26,7 @@ pub use argument::{InputArgument, TimeUnit};
 
 /// The size limit of an input file. A day of one-second intervals with a few tags fits.
 const FILE_BYTES_MAX: u64 = 1 << 30;
-const NOT_A_LOG: &str = "the options after `#` apply only to HdrHistogram logs";
+const NOT_A_LOG: &str = "the options after `#` apply only to HdrHistogram logs and percentile tables";
 
 /// Reads one input. A log yields one source per tag.
 ///
@@ -39,6 +43,8 @@ pub fn read(input: &InputArgument, default_unit: Option<TimeUnit>) -> anyhow::Re
     let sources = if text.trim_start().starts_with(['{', '[']) {
         ensure!(!input.has_log_options(), "{path}: {NOT_A_LOG}");
         omb::parse(&text, input).map(|source| vec![source])
+    } else if hgrm::is_table(&text) {
+        hgrm::parse(&text, input).map(|source| vec![source])
     } else {
         hlog::parse(&text, input, default_unit)
     };
@@ -62,7 +68,9 @@ pub fn sweep(input: &InputArgument) -> Option<SweepInput> {
 /// Returns the run directory that `path` names, or `None` if `path` is a file to import. A run's `report.json`
 /// selects its directory.
 fn run_directory(path: &Path) -> Option<&Path> {
-    let missing_file = path.extension().is_some_and(|extension| extension == "hlog" || extension == "json");
+    let missing_file = path
+        .extension()
+        .is_some_and(|extension| ["hlog", "hgrm", "json"].iter().any(|known| extension == *known));
     if path.is_dir() || !(path.exists() || missing_file) {
         return Some(path);
     }

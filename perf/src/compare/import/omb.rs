@@ -6,8 +6,8 @@ use anyhow::{Context, bail, ensure};
 use serde_json::Value;
 
 use super::argument::InputArgument;
-use crate::compare::source::{Distribution, LatencySummary, Operation, Source, SourceFacts};
-use crate::report::quantile::STANDARD_PERCENTILES;
+use super::quantiles::{PLAUSIBLE_MS_MAX, distribution};
+use crate::compare::source::{Operation, Source, SourceFacts};
 use crate::report::units;
 
 /// The prefix of each latency's keys, and how it differs from the closest Ringlog measurement.
@@ -40,8 +40,6 @@ const NAMED: [(&str, f64); 7] = [
 /// If an OMB result lacks a quantile, a higher one is used if the fraction of samples above it differs by at most
 /// this share. OMB's listed quantiles are about 1 % apart by that measure.
 const TAIL_TOLERANCE: f64 = 0.05;
-/// The longest plausible latency, which is one day.
-const PLAUSIBLE_MS_MAX: f64 = 86_400_000.0;
 
 pub(super) fn parse(text: &str, input: &InputArgument) -> anyhow::Result<Source> {
     let result: Value = serde_json::from_str(text).context("invalid JSON")?;
@@ -58,7 +56,7 @@ pub(super) fn parse(text: &str, input: &InputArgument) -> anyhow::Result<Source>
     };
     let mut latency = BTreeMap::new();
     for (prefix, operation, note) in LATENCIES {
-        if let Some(distribution) = distribution(quantiles(&result, prefix)?) {
+        if let Some(distribution) = distribution(quantiles(&result, prefix)?, None, TAIL_TOLERANCE) {
             latency.insert(operation, distribution);
             facts.notes.push(note.to_string());
         }
@@ -108,18 +106,6 @@ fn quantiles(result: &Value, prefix: &str) -> anyhow::Result<Vec<(f64, f64)>> {
     }
     points.sort_by(|a, b| a.0.total_cmp(&b.0));
     Ok(points)
-}
-
-fn distribution(mut points: Vec<(f64, f64)>) -> Option<Distribution> {
-    let at = |wanted: f64| {
-        let near = wanted - 1e-12..=wanted + (1.0 - wanted) * TAIL_TOLERANCE;
-        points.iter().find(|(quantile, _)| near.contains(quantile)).map(|(_, ns)| ns / 1e3)
-    };
-    let [p50, p90, p99, p999, p9999] = STANDARD_PERCENTILES.map(|percentile| at(percentile.quantile));
-    let summary = LatencySummary { count: None, p50, p90, p99, p999, p9999, max: at(1.0) };
-    // Do not plot the maximum, because its position on the percentile axis depends on the unknown sample count.
-    points.retain(|(quantile, _)| *quantile < 1.0);
-    (!points.is_empty()).then_some(Distribution::Quantiles { points, summary })
 }
 
 #[cfg(test)]
