@@ -9,7 +9,7 @@ use load::plan::{Acks, Sizes, Stage, TransactionSize, WeightedSize};
 use serde::de::{Deserialize, Deserializer, Visitor};
 
 /// A duration such as `30s`, `500ms`, `1.5h` or `1m30s`. A bare number means seconds.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DurationArg(pub Duration);
 
 /// A number of bytes: `1024`, `16KiB`, `1MB`, `2GiB`.

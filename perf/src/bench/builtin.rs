@@ -17,6 +17,7 @@ const FILES: &[(&str, &str)] = files! {
     "peers/kafka/pom.xml"
     "peers/kafka/server.properties"
     "peers/noida.toml"
+    "peers/redpanda.toml"
     "peers/ringlog-core-direct.toml"
     "peers/ringlog.toml"
     "peers/tansu.toml"

@@ -180,7 +180,7 @@ pub struct LoadOptions {
     /// 100ms if no value is given
     #[arg(long, value_name = "N|TIME", num_args = 0..=1, default_missing_value = "100ms")]
     pub transactional: Option<TransactionSizeArg>,
-    /// Durability mode of the topic, set through flush.messages on any broker [default: the broker's setting]
+    /// Durability mode of the topic, set through flush.messages, which Redpanda ignores [default: the broker's setting]
     #[arg(long, value_enum, conflicts_with = "relaxed")]
     pub promise: Option<TopicDurability>,
     /// Acknowledge records before they are flushed, by setting flush.messages=N; without N, never flush by count

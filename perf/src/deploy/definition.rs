@@ -35,6 +35,8 @@ pub(crate) struct BrokerDefinition {
     #[serde(default)]
     pub(crate) needs: Vec<String>,
     pub(crate) fetch: Option<DownloadSpec>,
+    /// Absent for a broker that can be used only as an existing cluster.
+    #[serde(default)]
     pub(crate) start: StartSpec,
     #[serde(default)]
     pub(crate) warm: WarmUpSpec,
@@ -61,7 +63,7 @@ pub(crate) struct DownloadSpec {
 }
 
 /// How to start the broker.
-#[derive(Deserialize, Debug, Clone)]
+#[derive(Deserialize, Debug, Clone, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct StartSpec {
     /// Files to write to `{run}` before the start. Maps each file name to a template next to the definition, whose
@@ -145,7 +147,6 @@ impl BrokerDefinition {
             )
         })?;
         let mut peer: BrokerDefinition = toml::from_str(&text).with_context(|| path.display().to_string())?;
-        anyhow::ensure!(!peer.start.command.is_empty(), "{}: start.command is empty", path.display());
         anyhow::ensure!(!peer.mode.is_empty(), "{}: no [[mode]] is defined", path.display());
         peer.name = name.to_string();
         // Make the path absolute, because the broker's commands run in another directory.
@@ -185,6 +186,9 @@ impl BrokerDefinition {
     pub(crate) fn check(&self, nodes: usize, has_settings: bool, remote: bool) -> anyhow::Result<()> {
         let takes_settings = !self.start.setting.is_empty() || self.start.settings_file.is_some();
         let (action, key) = match () {
+            () if self.start.command.is_empty() => {
+                ("be started, only used as an existing cluster", "command")
+            }
             () if nodes > 1 && self.start.cluster.is_none() => ("run as a cluster", "cluster"),
             () if has_settings && !takes_settings => ("take settings", "setting"),
             () if remote && !self.start.remote => ("run on --broker-hosts", "remote"),

@@ -37,6 +37,8 @@ pub struct TopicDurability {
     pub flush_messages: Option<i64>,
     /// `flush.ms`.
     pub flush_ms: Option<i64>,
+    /// Redpanda's `write.caching`.
+    pub write_caching: Option<bool>,
 }
 
 /// One broker of a remote cluster. All but its id, address and round trip come from Ringlog's admin endpoint.
@@ -86,10 +88,14 @@ impl TopicDurability {
             Some(i64::MAX) => "never".to_string(),
             Some(number) => number.to_string(),
         };
+        let flush_rule = match self.write_caching {
+            Some(is_caching) => ("write.caching", is_caching.to_string()),
+            None => ("flush.messages", text(self.flush_messages)),
+        };
         [
             ("replication factor", text(self.replication_factor)),
             ("min.insync.replicas", text(self.min_insync_replicas)),
-            ("flush.messages", text(self.flush_messages)),
+            flush_rule,
             ("flush.ms", text(self.flush_ms)),
         ]
     }
@@ -133,10 +139,19 @@ impl RemoteBroker {
 }
 
 impl RemoteCluster {
-    /// Derives the durability mode from the topic settings. Without `flush.messages` it is unknown, because brokers
-    /// that lack that setting have their own flush rules.
+    /// Derives the durability mode from the topic settings. Without `flush.messages` or `write.caching` it is unknown,
+    /// because brokers that lack those settings have their own flush rules.
     pub fn durability(&self, acks: Acks) -> DurabilityMode {
         let flush_ms = self.topic.flush_ms.unwrap_or(i64::MAX);
+        if let Some(is_caching) = self.topic.write_caching {
+            // Redpanda never flushes by count, and waits for a flush only with `acks=all`.
+            return if !is_caching && acks == Acks::All {
+                DurabilityMode::Flushed { acks }
+            } else {
+                DurabilityMode::Relaxed { acks, flush_messages: i64::MAX, flush_ms }
+            };
+        }
+
         // `flush.ms=0` means a flush before the acknowledgement only in Ringlog. Kafka applies `flush.ms` in a
         // background task.
         let is_ringlog = self.versions().is_some();

@@ -106,6 +106,7 @@ pub fn run(seed: u64) -> Run {
             min_insync_replicas: Some(2),
             flush_messages: Some(1),
             flush_ms: Some(i64::MAX),
+            write_caching: None,
         },
         brokers: (1..=3).map(broker).collect(),
         notes: Vec::new(),

@@ -159,7 +159,7 @@ mod tests {
         let names: Vec<&str> = plan.rows.iter().map(|row| row.row.name.as_str()).collect();
         assert_eq!(names, ["typical-flushed", "typical-default"]);
         assert_eq!(
-            plan.loads().map(|load| load.document.flushed).collect::<Vec<_>>(),
+            plan.loads().map(|load| load.document.flushed.unwrap()).collect::<Vec<_>>(),
             [true, true, true, false]
         );
         for load in plan.loads() {
@@ -176,7 +176,7 @@ mod tests {
                 .unwrap();
         let loads: Vec<&BrokerLoad> = plan.loads().collect();
         for load in &loads {
-            assert_eq!(topic_setting(load, "flush.messages") == Some("1"), load.document.flushed);
+            assert_eq!(topic_setting(load, "flush.messages") == Some("1"), load.document.flushed.unwrap());
         }
         assert_eq!(loads[0].cluster.settings, ["log.retention.ms=5", "memory.cache_bytes=7"]);
         assert_eq!(loads[1].cluster.settings, ["log.retention.ms=5", "num.io.threads=2"]);
@@ -192,7 +192,7 @@ mod tests {
         ] {
             for load in plan.unwrap().loads() {
                 let flushes = topic_setting(load, "flush.messages").map(|messages| messages == "1");
-                assert_eq!(flushes, Some(load.document.flushed), "{}", load.identity);
+                assert_eq!(flushes, load.document.flushed, "{}", load.identity);
             }
         }
     }
@@ -223,10 +223,20 @@ mod tests {
     }
 
     #[test]
+    fn redpanda_must_be_an_existing_cluster() {
+        let error = ComparisonPlan::parse("redpanda").unwrap_err();
+        assert_eq!(exit::code(&error), exit::USAGE);
+        assert!(error.to_string().contains("existing cluster"), "{error}");
+    }
+
+    #[test]
     fn a_relaxed_promise_gives_one_row_in_which_neither_system_flushes() {
         let plan = ComparisonPlan::parse("kafka --workload typical -- --promise relaxed").unwrap();
         assert_eq!(plan.rows[0].row.name, "typical-relaxed");
-        assert_eq!(plan.loads().map(|load| load.document.flushed).collect::<Vec<_>>(), [false, false]);
+        assert_eq!(
+            plan.loads().map(|load| load.document.flushed.unwrap()).collect::<Vec<_>>(),
+            [false, false]
+        );
     }
 
     #[test]

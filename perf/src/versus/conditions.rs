@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::judge::{Distribution, LimitVerdict, LoadShape, Noise, Reason, RunFacts};
 use crate::report::backlog::BacklogGrowth;
-use crate::report::data::BrokerFacts;
+use crate::report::data::{BrokerFacts, DurabilityMode};
 use crate::report::hosts::HostUsage;
 use crate::report::json::{IntervalDocument, RunReport};
 use crate::report::limited_by::LimitingPart;
@@ -25,6 +25,8 @@ pub struct RunConditions {
     /// Whether the latency was measured at the broker's own maximum rate, or at a share of it. A closed loop of depth 1
     /// does not count, because its requests never wait for each other on a connection.
     pub own_rate: bool,
+    /// The durability according to the topic settings that the broker reported. `None` if the run had no topic.
+    pub durability: Option<DurabilityMode>,
     /// The evidence that the broker was saturated, if there is any.
     pub saturation: Option<String>,
     /// The part that limited the run, with the evidence.
@@ -94,6 +96,7 @@ impl RunConditions {
         Self {
             closed_loop,
             own_rate: facts.has(Reason::OwnRate),
+            durability: report.remote.as_ref().map(|cluster| cluster.durability(report.load.acks)),
             saturation: report.saturation(),
             limited_by: Some(format!("{}: {}", limit.part, limit.evidence)),
             disk_limited: limit.part == LimitingPart::Disk,

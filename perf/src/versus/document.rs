@@ -200,8 +200,8 @@ pub struct SideDocument {
     pub broker: String,
     /// Name of the durability mode.
     pub mode: String,
-    /// Whether records are flushed to disk before they are acknowledged.
-    pub flushed: bool,
+    /// Whether records are flushed to disk before they are acknowledged, or `null` if the broker did not confirm it.
+    pub flushed: Option<bool>,
     /// A human-readable description of the durability mode.
     pub meaning: String,
     /// Name of the workload.
@@ -216,6 +216,17 @@ pub struct SideDocument {
     /// The number of brokers, or `null` if it is unknown, as for an existing cluster.
     #[serde(default)]
     pub nodes: Option<usize>,
+}
+
+impl SideDocument {
+    /// Returns the name of the durability mode, and whether it flushes if that is known.
+    pub fn durability(&self) -> String {
+        match self.flushed {
+            Some(true) => format!("{} (flushed)", self.mode),
+            Some(false) => format!("{} (not flushed)", self.mode),
+            None => self.mode.clone(),
+        }
+    }
 }
 
 /// The results of one row, which is a scenario from `versus.toml`.

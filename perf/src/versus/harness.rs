@@ -318,9 +318,6 @@ impl<'a> Harness<'a> {
             format!("--data={}", args.data.display()),
         ]);
         all.extend(texts(["--no-read-back", "--json"]));
-        if load.cluster.system == Side::Ours && load.document.flushed {
-            all.push("--broker-flushes".to_string());
-        }
         all.extend(active.is_cold_jvm.then(|| "--broker-cold-jvm".to_string()));
         let core = args.generator_core().filter(|_| active.is_pinned);
         if args.load_free || args.load_sleeps || !active.is_pinned {

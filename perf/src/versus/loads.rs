@@ -229,7 +229,7 @@ impl RowResolver<'_> {
         let document = SideDocument {
             broker: system.title(),
             mode: mode.name.clone(),
-            flushed: mode.flushed,
+            flushed: Some(mode.flushed),
             meaning: mode.meaning.clone(),
             workload: name.to_string(),
             flags: shown,

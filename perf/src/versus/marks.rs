@@ -3,6 +3,7 @@
 use super::document::SlotDocument;
 use super::outcome::{ENDED_EARLY, FAILED};
 use crate::judge::Reason;
+use crate::report::data::DurabilityMode;
 use crate::report::units;
 
 /// What a mark is rendered from.
@@ -20,7 +21,7 @@ type Mark = (&'static str, MarkedBy, &'static str);
 const SATURATED: &str = "saturated";
 const BACKLOG: &str = "growing backlog";
 
-const MARKS: [Mark; 20] = [
+const MARKS: [Mark; 21] = [
     (FAILED, MarkedBy::Condition(|slot| slot.verdict == FAILED), "The run has no result."),
     (
         "retried",
@@ -31,6 +32,14 @@ const MARKS: [Mark; 20] = [
         "DATA CHECK FAILED",
         MarkedBy::Reason(Reason::DataCheckFailed),
         "Records were lost, duplicated, reordered or corrupted.",
+    ),
+    (
+        "durability unknown",
+        MarkedBy::Condition(|slot| {
+            matches!(slot.conditions.durability, Some(DurabilityMode::Unknown { .. }))
+        }),
+        "The broker did not report whether it flushes before it acknowledges, so the two sides may not have done the \
+         same work.",
     ),
     (
         "throttled",

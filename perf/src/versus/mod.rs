@@ -17,6 +17,7 @@
 //! | `footprint` | Measures a broker's startup time and memory use |
 //! | `outcome`, `conditions` | A run's entry in its rows |
 //! | `figures`, `marks` | Extracts, pairs and qualifies metric values |
+//! | `durability` | Labels a row with the durability that its brokers reported |
 //! | `goals` | Evaluates goals and flags doubtful verdicts |
 //! | `results`, `resume` | Saves every run, and checks that a resumed comparison is the same |
 //! | `document` | `versus.json` |
@@ -37,6 +38,7 @@ mod clients;
 mod comparison;
 mod conditions;
 pub mod document;
+mod durability;
 mod estimate;
 mod figures;
 #[cfg(test)]

@@ -14,7 +14,7 @@ use super::loads::ResolvedRow;
 use super::outcome::{FAILED, RunOutcome};
 use super::resume::RecordedInputs;
 use super::schedule::{ScheduledRun, UNPINNED};
-use super::{figures, goals, table, workload_rows};
+use super::{durability, figures, goals, table, workload_rows};
 use crate::bench::experiment;
 use crate::exit::UsageError;
 use crate::report::data::MachineFingerprint;
@@ -148,6 +148,7 @@ impl<'a> ComparisonResults<'a> {
         });
         let row = &mut rows[index];
         change(row);
+        durability::label(row, resolved);
         row.command = plan.args.command_line(Some(spec.derived_from.as_deref().unwrap_or(&spec.name)));
         row.setup = workload_rows::setup(resolved, &plan.args);
         row.shows_goals = plan.args.lab.is_some() || plan.args.suite.is_some() || plan.args.full;

@@ -221,7 +221,7 @@ fn side(broker: &str, mode: &str, flushed: bool, meaning: &str) -> SideDocument 
     SideDocument {
         broker: broker.to_string(),
         mode: mode.to_string(),
-        flushed,
+        flushed: Some(flushed),
         meaning: meaning.to_string(),
         workload: "tail-20k".to_string(),
         flags: Vec::new(),

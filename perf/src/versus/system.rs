@@ -107,6 +107,10 @@ pub(super) fn read(args: &VersusArgs, peers: &Path) -> anyhow::Result<Systems> {
         } else if definition.warm.at_least.is_some() && args.broker_warmup.is_some() {
             (definition.warm.at_least, definition.warm.at_most) = (args.broker_warmup, args.broker_warmup);
         }
+        if existing.is_none() {
+            definition.check(1, false, false)?;
+        }
+
         let warm_up = args.broker_warmup.map(|time| time.0);
         systems.insert(side, ComparedSystem { definition, settings: texts(settings), existing, warm_up });
     }

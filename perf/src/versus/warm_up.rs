@@ -43,7 +43,7 @@ pub(super) fn rehearsals(loads: &[&BrokerLoad], time: Duration) -> Vec<BrokerLoa
 
         let rate = REHEARSAL_RECORDS_PER_S.min(REHEARSAL_BYTES_PER_S / load.plan.record_bytes_mean()).ceil();
         // A broker that flushes each batch may not hold the higher rate.
-        if matches!(load.plan.pace, Pace::Open { records_per_s, .. } if records_per_s < rate && !load.document.flushed)
+        if matches!(load.plan.pace, Pace::Open { records_per_s, .. } if records_per_s < rate && load.document.flushed == Some(false))
         {
             flags = flags::merged(&flags, &[format!("--rate={rate}")]);
         }

@@ -7,6 +7,7 @@ use load::plan::{Mode, Pace, Plan};
 
 use super::args::{VersusArgs, texts};
 use super::document::{Side, SlotDocument};
+use super::durability;
 use super::loads::{BrokerLoad, ResolvedRow};
 use super::outcome::FAILED;
 use super::suite::{Row, Suite};
@@ -41,14 +42,12 @@ pub(super) fn replace_rows(
     for (name, figure) in built_in.figure {
         suite.figure.entry(name).or_insert(figure);
     }
-    let modes = [
-        ("flushed", "both flushed", peer.mode("flushed")),
-        ("default", "only Ringlog flushed", peer.mode.first().filter(|mode| !mode.flushed)),
-    ];
+    let modes =
+        [("flushed", peer.mode("flushed")), ("default", peer.mode.first().filter(|mode| !mode.flushed))];
     suite.row.clear();
     for workload in workloads {
         let stem = Path::new(workload).file_stem().unwrap_or_default().to_string_lossy();
-        for (suffix, durability, mode) in modes {
+        for (suffix, mode) in modes {
             let Some(mode) = mode else { continue };
             // The name becomes a directory and part of links.
             let name = format!("{}-{suffix}", stem.replace(|c: char| !c.is_alphanumeric() && c != '-', "_"));
@@ -58,7 +57,7 @@ pub(super) fn replace_rows(
             );
             suite.row.push(Row {
                 name,
-                title: format!("{stem}, {durability}"),
+                title: format!("{stem}, {}", durability::in_title(Some(true), Some(mode.flushed))),
                 workload: workload.clone(),
                 ours: "flushed".to_string(),
                 theirs: Some(mode.name.clone()),
@@ -73,11 +72,8 @@ pub(super) fn replace_rows(
 
 /// Makes both systems flush, or neither, in the row of a workload.
 pub(super) fn set_durability(row: &mut Row, flushed: bool) {
-    let (suffix, mode, durability) = if flushed {
-        ("flushed", "flushed", "both flushed")
-    } else {
-        ("relaxed", "unflushed", "neither flushed")
-    };
+    let (suffix, mode) = if flushed { ("flushed", "flushed") } else { ("relaxed", "unflushed") };
+    let durability = durability::in_title(Some(flushed), Some(flushed));
     row.name = format!("{}-{suffix}", row.name.rsplit_once('-').unwrap_or_default().0);
     row.title = format!("{}, {durability}", row.title.rsplit_once(", ").unwrap_or_default().0);
     (row.ours, row.theirs) = (mode.to_owned(), Some(mode.to_owned()));

@@ -12,4 +12,5 @@ mod limited_by;
 mod self_check;
 mod series;
 mod versus;
+mod versus_durability;
 mod versus_page;

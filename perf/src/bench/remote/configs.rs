@@ -91,7 +91,7 @@ pub(super) fn topic_settings(client: &mut Client, topics: &[String]) -> anyhow::
             client,
             RESOURCE_TOPIC,
             chunk,
-            &["min.insync.replicas", "flush.messages", "flush.ms"],
+            &["min.insync.replicas", "flush.messages", "flush.ms", "write.caching"],
         )?);
     }
     Ok(weakest(&all))
@@ -102,11 +102,19 @@ fn weakest(topics: &[Configs]) -> TopicDurability {
         let all: Option<Vec<i64>> = topics.iter().map(|configs| configs.get(key)?.parse().ok()).collect();
         all.into_iter().flatten()
     };
+    let is_caching = |configs: &Configs| match configs.get("write.caching")?.as_str() {
+        "true" => Some(true),
+        "false" | "disabled" => Some(false),
+        _ => None,
+    };
+    let caching: Option<Vec<bool>> = topics.iter().map(is_caching).collect();
+
     TopicDurability {
         replication_factor: None,
         min_insync_replicas: values("min.insync.replicas").min(),
         flush_messages: values("flush.messages").max(),
         flush_ms: values("flush.ms").max(),
+        write_caching: caching.into_iter().flatten().max(),
     }
 }
 
@@ -126,5 +134,12 @@ mod tests {
             (found.min_insync_replicas, found.flush_messages, found.flush_ms),
             (Some(1), Some(500), None)
         );
+
+        let caching = |values: [&str; 2]| {
+            weakest(&values.map(|value| topic(&[("write.caching", value)]))).write_caching
+        };
+        assert_eq!(caching(["false", "disabled"]), Some(false));
+        assert_eq!(caching(["false", "true"]), Some(true));
+        assert_eq!(caching(["false", "sometimes"]), None);
     }
 }

@@ -297,7 +297,7 @@ fn tuning(document: &VersusReport) -> Markup {
         let nodes = side.nodes.map(|nodes| units::counted(nodes as u64, "broker")).unwrap_or_default();
         let topic = side.topic.iter().map(|(name, value)| format!("topic: {name}={value}"));
         let settings: Vec<String> = side.settings.iter().cloned().chain(topic).collect();
-        let mode = format!("{} ({})", side.mode, if side.flushed { "flushed" } else { "not flushed" });
+        let mode = side.durability();
         (&side.broker, nodes, mode, &side.meaning, settings)
     });
     let rows = distinct(setups).into_iter().map(|(broker, nodes, mode, meaning, settings)| {
