@@ -18,7 +18,7 @@ use crate::judge::{Reason, RunFacts};
 use crate::report::data::{MachineFingerprint, WarmUpFacts};
 use crate::report::units;
 
-/// Schema version of `versus.json`. It is incremented when a key is removed or changes its meaning.
+/// Schema version of `versus.json`. It is incremented when a documented key is removed or changes its meaning.
 pub const SCHEMA_VERSION: u32 = 1;
 
 /// The contents of `versus.json`.
@@ -265,17 +265,11 @@ pub struct RowDocument {
     /// The scenario's runs in chronological order. A run shared with another scenario may be stored in that
     /// scenario's directory.
     pub slots: Vec<SlotDocument>,
-    /// One run per side without CPU pinning, with Ringlog's first, or empty. These runs do not affect `results` or
-    /// the goals.
+    /// One run per side without CPU pinning, with Ringlog's first, or empty. These runs do not affect `results`.
     #[serde(default)]
     pub unpinned: Vec<SlotDocument>,
     /// The row's metrics, with the headline metric first.
     pub results: Vec<ResultDocument>,
-    /// The row's goals.
-    pub goals: Vec<GoalDocument>,
-    /// Whether pages and tables show the goals. Those of the built-in suite are for Ringlog's developers.
-    #[serde(default)]
-    pub shows_goals: bool,
 }
 
 /// The results of one slot, which is one run on one broker.
@@ -435,40 +429,7 @@ pub struct RunsSummary {
     pub marks: Vec<String>,
 }
 
-/// A goal of a row, and its result.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct GoalDocument {
-    /// The goal's text from `versus.toml`.
-    pub text: String,
-    /// The metric that the goal applies to.
-    pub figure: String,
-    /// Whether the goal was reached.
-    pub verdict: GoalVerdict,
-    /// Whether steal time, late sends or postponed work could have caused the verdict.
-    #[serde(default)]
-    pub in_doubt: bool,
-    /// A human-readable comparison of the result with the target.
-    pub found: String,
-}
-
-/// The verdict on a goal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum GoalVerdict {
-    /// The medians meet every condition.
-    Reached,
-    /// At least one condition is not met.
-    Missed,
-    /// The metric is missing, or there are too few pairs for a comparison.
-    NotMeasured,
-}
-
 impl RowDocument {
-    /// Returns the goals that pages and tables show.
-    pub fn shown_goals(&self) -> &[GoalDocument] {
-        if self.shows_goals { &self.goals } else { &[] }
-    }
-
     /// Returns a side's run with the median value of the headline metric, or the lower of the two middle runs.
     pub fn median_run(&self, side: Side) -> Option<&SlotDocument> {
         let figure = &self.results.first()?.figure;
@@ -519,19 +480,6 @@ impl RowDocument {
     pub fn unpinned_value(&self, side: Side, figure: &str) -> Option<(usize, f64)> {
         let index = self.unpinned.iter().position(|slot| slot.side == side)?;
         Some((index, (*self.unpinned[index].values.get(figure)?)?))
-    }
-}
-
-impl GoalDocument {
-    /// Returns the verdict's display text.
-    pub fn word(&self) -> &'static str {
-        match (self.verdict, self.in_doubt) {
-            (GoalVerdict::Reached, false) => "reached",
-            (GoalVerdict::Reached, true) => "reached (in doubt)",
-            (GoalVerdict::Missed, false) => "MISSED",
-            (GoalVerdict::Missed, true) => "MISSED (in doubt)",
-            (GoalVerdict::NotMeasured, _) => "not measured",
-        }
     }
 }
 

@@ -28,9 +28,8 @@ pub(super) fn slot(pair: u32, side: Side, value: f64) -> SlotDocument {
 /// run.
 pub(super) fn lab() -> Suite {
     let text = "[rule]\nwindow = '5s'\ntolerance = 0.05\nwarm-max = '1s'\nquiet-max = '1s'\ndirty-max = '1MiB'\n\
-                slot-bytes = '1GiB'\ngoals-against = 'x'\n[figure.p99]\nlabel = 'p99'\nunit = 'us'\nbetter = 'lower'\npath = 'fetch_us.p99'\n\
+                slot-bytes = '1GiB'\n[figure.p99]\nlabel = 'p99'\nunit = 'us'\nbetter = 'lower'\npath = 'fetch_us.p99'\n\
                 [figure.share]\nlabel = 's'\nunit = '×'\nbetter = 'lower'\npath = 'share_of_floor[figure=p].ratio'\n\
-                [[row]]\nname = 'r'\ntitle = 'R'\nworkload = 'w'\ntheirs = 'flushed'\nfigures = ['p99', 'share']\n\
-                [[row.goal]]\ntext = 'twice'\nfigure = 'p99'\nbetter-by = 2\n";
+                [[row]]\nname = 'r'\ntitle = 'R'\nworkload = 'w'\ntheirs = 'flushed'\nfigures = ['p99', 'share']\n";
     toml::from_str(text).expect("a lab")
 }

@@ -18,7 +18,6 @@
 //! | `outcome`, `conditions` | A run's entry in its rows |
 //! | `figures`, `marks` | Extracts, pairs and qualifies metric values |
 //! | `durability` | Labels a row with the durability that its brokers reported |
-//! | `goals` | Evaluates goals and flags doubtful verdicts |
 //! | `results`, `resume` | Saves every run, and checks that a resumed comparison is the same |
 //! | `document` | `versus.json` |
 //! | `sample`, `fixture` | Synthetic data for tests and examples |
@@ -31,7 +30,6 @@
 //! - Between slots, the topic is deleted and a temporary cluster's disks become idle. Each wait has a named limit, and
 //!   the slot records when that limit was reached.
 //! - A run that produced a report is never repeated in the same output directory.
-//! - Goals are defined in the suite, never in code.
 
 mod args;
 mod clients;
@@ -45,7 +43,6 @@ mod figures;
 mod fixture;
 mod flags;
 mod footprint;
-mod goals;
 mod harness;
 #[cfg(test)]
 mod judgement_tests;
@@ -66,8 +63,5 @@ mod warm_up;
 mod workload_rows;
 
 pub use args::VersusArgs;
-pub use document::{
-    GoalDocument, GoalVerdict, ResultDocument, RowDocument, SCHEMA_VERSION, SlotDocument, SlotTime,
-    VersusReport,
-};
+pub use document::{ResultDocument, RowDocument, SCHEMA_VERSION, SlotDocument, SlotTime, VersusReport};
 pub use run::run;

@@ -14,7 +14,7 @@ use super::loads::ResolvedRow;
 use super::outcome::{FAILED, RunOutcome};
 use super::resume::RecordedInputs;
 use super::schedule::{ScheduledRun, UNPINNED};
-use super::{durability, figures, goals, table, workload_rows};
+use super::{durability, figures, table, workload_rows};
 use crate::bench::experiment;
 use crate::exit::UsageError;
 use crate::report::data::MachineFingerprint;
@@ -139,7 +139,7 @@ impl<'a> ComparisonResults<'a> {
         }
     }
 
-    /// Changes a row, which is created if necessary, and derives its results and goals again.
+    /// Changes a row, which is created if necessary, and derives its results again.
     fn update(&mut self, resolved: &ResolvedRow, change: impl FnOnce(&mut RowDocument)) {
         let (plan, rows, spec) = (self.plan, &mut self.report.rows, &resolved.row);
         let index = rows.iter().position(|row| row.name == spec.name).unwrap_or_else(|| {
@@ -151,7 +151,6 @@ impl<'a> ComparisonResults<'a> {
         durability::label(row, resolved);
         row.command = plan.args.command_line(Some(spec.derived_from.as_deref().unwrap_or(&spec.name)));
         row.setup = workload_rows::setup(resolved, &plan.args);
-        row.shows_goals = plan.args.lab.is_some() || plan.args.suite.is_some() || plan.args.full;
         row.seconds = row.slots.iter().map(|slot| slot.time.seconds()).sum();
         row.results = match row.not_measured {
             Some(_) => Vec::new(),
@@ -159,10 +158,6 @@ impl<'a> ComparisonResults<'a> {
                 figures::results(&plan.suite, &workload_rows::shown_figures(spec, &row.slots), &row.slots)
             }
         };
-        let has_goals = spec.beside.is_some() || plan.args.peer == plan.suite.rule.goals_against;
-        let judge =
-            |goal| goals::judge(&plan.suite, goal, &row.results, &row.slots, row.not_measured.as_deref());
-        row.goals = spec.goal.iter().filter(|_| has_goals).map(judge).collect();
     }
 
     /// Writes every row, `versus.json`, the page and the table.
@@ -170,8 +165,7 @@ impl<'a> ComparisonResults<'a> {
         let (suite, out, report) = (&self.plan.suite, self.out, &mut self.report);
         self.inputs.save()?;
         report.rows.sort_by_key(|row| suite.row.iter().position(|known| known.name == row.name));
-        for row in &mut report.rows {
-            goals::reevaluate_goals(suite, row, out);
+        for row in &report.rows {
             let dir = out.join(&row.name);
             std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
             document::write(&dir.join("row.json"), row)?;
@@ -228,8 +222,6 @@ fn empty_row(ResolvedRow { row, ours, theirs }: &ResolvedRow) -> RowDocument {
         slots: Vec::new(),
         unpinned: Vec::new(),
         results: Vec::new(),
-        goals: Vec::new(),
-        shows_goals: false,
     }
 }
 
@@ -250,20 +242,25 @@ mod tests {
     }
 
     #[test]
-    fn the_built_in_goals_are_stored_but_shown_only_to_the_lab() {
-        for (line, is_shown) in [("kafka", false), ("kafka --lab perf", true)] {
-            let (out, plan) = (tempfile::tempdir().unwrap(), ComparisonPlan::parse(line).unwrap());
-            let mut results = ComparisonResults::open(&plan, out.path(), sample::document().machine).unwrap();
-            results.update(&plan.rows[0], |_| {});
-            results.save(false).unwrap();
+    fn saved_rows_with_keys_of_an_earlier_release_are_opened_and_resumed() {
+        let out = tempfile::tempdir().unwrap();
+        let plan = ComparisonPlan::parse("kafka --row depth1 --pairs 6").unwrap();
+        let mut earlier = sample::document();
+        earlier.rows.truncate(1);
+        earlier.rows[0].name = "depth1".to_string();
+        RecordedInputs::check(&plan, out.path(), &[]).unwrap().save().unwrap();
 
-            assert!(!results.report.rows[0].goals.is_empty());
-            for file in ["index.html", "table.md"] {
-                let text = std::fs::read_to_string(out.path().join(file)).unwrap();
-                let mentions = [" goal ", " goals", ">goal<"].iter().any(|word| text.contains(word));
-                assert_eq!(mentions, is_shown, "{line}: {file}");
-            }
-        }
+        let mut saved = serde_json::to_value(&earlier).unwrap();
+        saved["rows"][0]["goals"] =
+            serde_json::json!([{ "text": "twice", "figure": "p99", "verdict": "missed", "found": "1.5 ×" }]);
+        std::fs::create_dir(out.path().join("depth1")).unwrap();
+        document::write(&out.path().join("depth1/row.json"), &saved["rows"][0]).unwrap();
+        document::write(&out.path().join("versus.json"), &saved).unwrap();
+
+        assert_eq!(document::read(out.path()).unwrap().rows[0].slots.len(), 10);
+        let results = ComparisonResults::open(&plan, out.path(), earlier.machine).unwrap();
+        let left = schedule::runs(&plan, |row, pair, side| results.is_done(row, pair, side));
+        assert_eq!(left.iter().map(|run| run.pair).collect::<Vec<_>>(), [6, 6]);
     }
 
     #[test]

@@ -6,8 +6,8 @@ use std::io;
 use std::path::Path;
 
 use super::document::{
-    BrokerDocument, GoalDocument, GoalVerdict, HostDocument, HostHealth, ResultDocument, RowDocument,
-    RuleDocument, RunConditions, SCHEMA_VERSION, Side, SideDocument, SlotDocument, SlotTime, VersusReport,
+    BrokerDocument, HostDocument, HostHealth, ResultDocument, RowDocument, RuleDocument, RunConditions,
+    SCHEMA_VERSION, Side, SideDocument, SlotDocument, SlotTime, VersusReport,
 };
 use super::figures;
 use crate::compare::metric::MetricSpec;
@@ -15,7 +15,7 @@ use crate::compare::stats::BetterDirection;
 use crate::deploy::disk_idle::DiskIdleWait;
 use crate::report::backlog::BacklogGrowth;
 use crate::report::data::{WarmEnd, WarmUpFacts, WarmWindowFacts};
-use crate::report::{Run, sample_hosts, units};
+use crate::report::{Run, sample_hosts};
 
 /// Number of pairs per row.
 const PAIRS: u32 = 5;
@@ -71,15 +71,10 @@ fn made_of(
         theirs: Some(side("Sample 1.0", "page-cache", false, "acknowledged from memory, written later")),
         varied: None,
         setup: "3 brokers on 8 CPUs · linger 5ms".to_string(),
-        shows_goals: true,
         not_measured: None,
         started_unix_ms,
         seconds: 640.0,
         duration_s: 30.0,
-        goals: vec![
-            goal("p99 at least 3 × lower", "p99", GoalVerdict::Reached, &results[0]),
-            goal("100 × lower", "p99", GoalVerdict::Missed, &results[0]),
-        ],
         ceiling_mb_per_s: Some(1_840.0),
         unpinned: [(Side::Ours, 1.3), (Side::Theirs, 1.7)]
             .into_iter()
@@ -103,7 +98,6 @@ fn made_of(
         slots: Vec::new(),
         unpinned: Vec::new(),
         results: Vec::new(),
-        goals: Vec::new(),
         ..row.clone()
     };
     let overloaded = overloaded(&row);
@@ -159,7 +153,6 @@ fn overloaded(row: &RowDocument) -> RowDocument {
         results: compared(&slots).to_vec(),
         slots,
         unpinned: Vec::new(),
-        goals: Vec::new(),
         ..row.clone()
     }
 }
@@ -210,11 +203,6 @@ fn slot(pair: u32, side: Side, folder: String, mb_per_s: f64, p99: Option<f64>) 
         bytes_max: 1 << 30,
         values: BTreeMap::from([("throughput".to_string(), Some(mb_per_s)), ("p99".to_string(), p99)]),
     }
-}
-
-fn goal(text: &str, figure: &str, verdict: GoalVerdict, result: &ResultDocument) -> GoalDocument {
-    let found = format!("×{} in the median", units::significant(result.times_better.median_ratio));
-    GoalDocument { text: text.to_string(), figure: figure.to_string(), verdict, in_doubt: false, found }
 }
 
 fn side(broker: &str, mode: &str, flushed: bool, meaning: &str) -> SideDocument {

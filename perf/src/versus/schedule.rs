@@ -56,10 +56,10 @@ pub(super) fn runs(
     for group in groups(plan.rows.iter()) {
         all.extend((1..=args.pairs).flat_map(|pair| runs_of_pair(&group, pair, &is_done)));
     }
-    let needs_unpinned =
-        |it: &&ResolvedRow| args.unpinned || (args.full && args.is_all_local() && !it.row.goal.is_empty());
-    for group in groups(plan.rows.iter().filter(needs_unpinned)) {
-        all.extend(runs_of_pair(&group, UNPINNED, &is_done));
+    if args.unpinned || (args.full && args.is_all_local()) {
+        for group in groups(plan.rows.iter()) {
+            all.extend(runs_of_pair(&group, UNPINNED, &is_done));
+        }
     }
     all
 }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn every_built_in_row_alternates_its_sides_and_runs_unpinned_if_it_has_a_goal() {
+    fn every_built_in_row_alternates_its_sides_and_ends_with_unpinned_runs() {
         for peer in ["kafka", "tansu", "ringlog"] {
             let plan = ComparisonPlan::parse(&format!("{peer} --full --pairs 2")).unwrap();
             let all = runs(&plan, |_, _, _| false);
@@ -145,7 +145,7 @@ mod tests {
                     assert!(peer == "tansu" && sides.is_empty(), "{}: {reason}", row.name);
                     continue;
                 }
-                assert_eq!(sides.len(), if row.goal.is_empty() { 4 } else { 6 }, "{}", row.name);
+                assert_eq!(sides.len(), 6, "{}", row.name);
                 assert!(sides[0] != sides[1] && sides[2..4] == [sides[1], sides[0]], "{}", row.name);
             }
         }

@@ -34,8 +34,6 @@ pub(super) struct Rule {
     pub(super) quiet_max: DurationArg,
     /// The disk counts as idle only if dirty memory is below this size.
     pub(super) dirty_max: Bytes,
-    /// The broker for which the comparative goals are defined. They are not evaluated against any other broker.
-    pub(super) goals_against: String,
     /// Maximum bytes that a run may write, including its warm-up.
     pub(super) slot_bytes: Bytes,
     /// `ringlog bench` flags for every row. A row's own flags override them.
@@ -111,8 +109,6 @@ pub(super) struct Row {
     pub(super) quick: bool,
     /// The metrics to compare. The first is the row's headline metric.
     pub(super) figures: Vec<String>,
-    #[serde(default)]
-    pub(super) goal: Vec<Goal>,
 }
 
 fn flushed() -> String {
@@ -134,23 +130,6 @@ pub(super) struct BaselineLoad {
     pub(super) workload: Option<String>,
     #[serde(default)]
     pub(super) flags: Vec<String>,
-}
-
-/// A target for a row's results. All of its conditions must hold.
-#[derive(Deserialize, Debug, Clone)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct Goal {
-    /// The goal's description.
-    pub(super) text: String,
-    pub(super) figure: String,
-    /// Ringlog must be better by at least this factor, as the median over all pairs.
-    pub(super) better_by: Option<f64>,
-    /// Lower bound on Ringlog's median.
-    pub(super) ours_at_least: Option<f64>,
-    /// Upper bound on Ringlog's median.
-    pub(super) ours_at_most: Option<f64>,
-    /// Lower bound on the other side's median.
-    pub(super) theirs_at_least: Option<f64>,
 }
 
 impl Suite {
@@ -191,8 +170,7 @@ impl Suite {
             for setting in self.rule.settings.iter().chain(&row.settings).chain(&row.ours_settings) {
                 anyhow::ensure!(setting.contains('='), "broker setting {setting} must be NAME=VALUE");
             }
-            let named = row.figures.iter().chain(row.goal.iter().map(|goal| &goal.figure));
-            for figure in named {
+            for figure in &row.figures {
                 anyhow::ensure!(
                     self.figure.contains_key(figure),
                     "row {} refers to undefined figure {figure}",

@@ -11,27 +11,19 @@ pub(super) fn markdown(document: &VersusReport) -> String {
     // Add the unpinned column only if some row has unpinned runs.
     let unpinned = document.rows.iter().any(|row| !row.unpinned.is_empty());
     let (head, rule) = if unpinned { (" unpinned, one run each |", "---|") } else { ("", "") };
-    let has_goals = document.rows.iter().any(|row| !row.shown_goals().is_empty());
-    let goal_cell = |text: &str| if has_goals { format!(" {text} |") } else { String::new() };
-    let (goal_head, goal_rule) = (goal_cell("goal"), goal_cell("---").replace(' ', ""));
     let mut text = format!(
-        "| row | metric | {} | {} | times better |{head}{goal_head} `ringlog bench versus …` \
-         |\n|---|---|---|---|---|{rule}{goal_rule}---|\n",
+        "| row | metric | {} | {} | times better |{head} `ringlog bench versus …` \
+         |\n|---|---|---|---|---|{rule}---|\n",
         in_markdown(names.first().unwrap_or(&"Ringlog")),
         in_markdown(names.get(1).unwrap_or(&"baseline"))
     );
     for row in &document.rows {
         let command = row.command.strip_prefix("ringlog bench versus ").unwrap_or(&row.command);
         let (title, command) = (in_markdown(&row.title), code_span(command));
-        let verdicts: Vec<&str> = row.shown_goals().iter().map(|goal| goal.word()).collect();
-        let goal = if verdicts.is_empty() { "-".to_string() } else { verdicts.join(", ") };
         if row.results.is_empty() {
             let why = in_markdown(row.not_measured.as_deref().unwrap_or("no runs"));
             let none = if unpinned { " - |" } else { "" };
-            text.push_str(&format!(
-                "| {title} | {why} | - | - | - |{none}{} {command} |\n",
-                goal_cell(&goal)
-            ));
+            text.push_str(&format!("| {title} | {why} | - | - | - |{none} {command} |\n"));
         }
         for (index, result) in row.results.iter().enumerate() {
             let first = index == 0;
@@ -42,14 +34,13 @@ pub(super) fn markdown(document: &VersusReport) -> String {
             };
             let free = if unpinned { format!(" {} |", both_unpinned(row, result)) } else { String::new() };
             text.push_str(&format!(
-                "| {} | {}{} | {} | {} | {} |{free}{} {} |\n",
+                "| {} | {}{} | {} | {} | {} |{free} {} |\n",
                 if first { title.as_str() } else { "" },
                 in_markdown(&result.label),
                 if is_duration(result) { String::new() } else { format!(", {}", in_markdown(&result.unit)) },
                 cell(Side::Ours, result.ours, &result.ours_runs),
                 cell(Side::Theirs, result.theirs, &result.theirs_runs),
                 factor(result, "**"),
-                goal_cell(if first { &goal } else { "" }),
                 if first { command.as_str() } else { "" },
             ));
         }
@@ -174,9 +165,6 @@ pub(super) fn print(row: &RowDocument) {
         println!("        not measured: {reason}");
     }
     terminal::print(&results(row));
-    for goal in row.shown_goals() {
-        println!("        goal {}: {} ({})", goal.word(), goal.text, goal.found);
-    }
     if !row.slots.is_empty() {
         println!("        {}", time(row));
     }

@@ -87,8 +87,6 @@ pub(super) fn name_after_value(row: &mut Row) {
     let suffix = if is_plain { value.clone() } else { format!("{:08x}", crc32c::crc32c(value.as_bytes())) };
     row.name = format!("{}-{suffix}", row.name);
     row.title = format!("{}, {name}={value}", row.title);
-    // Goals are defined for the unchanged row.
-    row.goal.clear();
 }
 
 /// Returns the figures for a load, with the headline first: latency at a fixed rate, and otherwise throughput.

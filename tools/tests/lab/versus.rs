@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A comparison suite with one tiny workload, limits that end each run quickly, and a goal that identical brokers
-/// cannot reach.
+/// A comparison suite with one tiny workload, and limits that end each run quickly.
 const LAB: &str = r#"
 [rule]
 window = "250ms"
@@ -17,7 +16,6 @@ warm-max = "1s"
 quiet-max = "250ms"
 dirty-max = "64MiB"
 slot-bytes = "1GiB"
-goals-against = "ringlog"
 
 [figure.throughput]
 label = "throughput"
@@ -32,10 +30,6 @@ workload = "tiny"
 theirs = "flushed"
 quick = true
 figures = ["throughput"]
-[[row.goal]]
-text = "not to be had"
-figure = "throughput"
-better-by = 1000
 
 [[row]]
 name = "relaxed"
@@ -44,10 +38,6 @@ workload = "tiny"
 figures = ["throughput"]
 [row.beside]
 mode = "relaxed"
-[[row.goal]]
-text = "not to be had"
-figure = "throughput"
-better-by = 1000
 "#;
 
 const WORKLOAD: &str = "mode = 'produce'\npartitions = 2\nproducers = 1\nrate = 500\nrecord-size = '1KiB'\n";
@@ -112,7 +102,6 @@ fn runs_of_identical_brokers_are_interleaved_and_a_finished_suite_row_is_kept() 
     }
     let ratio = &row["results"][0]["times_better"];
     assert_eq!((&ratio["pairs"], &ratio["left_out"]), (&2.into(), &0.into()), "{ratio}");
-    assert_eq!(row["goals"][0]["verdict"], "not_measured", "two pairs judge nothing");
     assert_eq!(first["brokers"].as_array().map(Vec::len), Some(2));
     assert!(
         fs::read_to_string(dir.join("out/table.md")).expect("the table").contains("The same beside the same")

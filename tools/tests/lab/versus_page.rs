@@ -101,9 +101,8 @@ fn page_values_match_versus_json() {
 }
 
 #[test]
-fn row_shows_its_runs_curves_warm_ups_goals_and_notes() {
+fn row_shows_its_runs_curves_warm_ups_and_notes() {
     let (_dir, _, page) = drawn(|document| document.rows.truncate(2));
-    assert!(page.contains("1 of 2 goals reached") && page.contains(">MISSED<"));
     assert!(page.contains("it has no mode that flushes"));
     assert!(page.contains("pair 5") && page.contains("MB/s while warming up"));
     assert!(page.contains("the disk was not idle") && page.contains("tried 2 times"));

@@ -242,14 +242,13 @@ mod tests {
     use crate::report::sample;
 
     #[test]
-    fn a_comparison_that_lost_records_is_not_listed_as_having_reached_its_goals() {
+    fn a_comparison_that_lost_records_says_so_in_the_index_and_on_its_page() {
         let mut versus = crate::versus::sample::document();
         versus.rows.truncate(1);
-        versus.rows[0].goals.truncate(1);
         versus.rows[0].unpinned[0].verdict = "data_check_failed".to_string();
         assert_eq!(IndexEntry::of_versus(&versus).badges[0].label, "DATA CHECK FAILED");
         let html = page::versus(&versus, tempfile::tempdir().unwrap().path());
-        assert!(html.contains("badge bad\">DATA CHECK FAILED") && !html.contains("1 of 1 goals"));
+        assert!(html.contains("badge bad\">DATA CHECK FAILED"));
     }
 
     #[test]

@@ -33,7 +33,7 @@ function saveCsv(title, lines) {
 
 function cellValue(cell) {
   const copy = cell.cloneNode(true);
-  for (const part of copy.querySelectorAll("small, br, .goal")) part.replaceWith(` ${part.textContent} `);
+  for (const part of copy.querySelectorAll("small, br, .pill")) part.replaceWith(` ${part.textContent} `);
   const text = copy.textContent.replace(/\s+/g, " ").trim();
   if (text === "–") return null;
   return cell.matches(".num") && /^-?\d[\d,]*(\.\d+)?$/.test(text) ? Number(text.replaceAll(",", "")) : text;

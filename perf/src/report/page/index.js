@@ -16,7 +16,7 @@ function sortKey(cell) {
 const rows = [...body.rows].map(element => {
   const keys = [...element.cells].map(sortKey);
   const text = keys.filter(key => typeof key === "string").join(" ").toLowerCase();
-  const results = [...element.querySelectorAll(".goal")].map(badge => badge.textContent);
+  const results = [...element.querySelectorAll(".pill")].map(badge => badge.textContent);
   return { element, keys, text, results, ...element.dataset };
 });
 

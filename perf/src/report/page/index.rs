@@ -95,7 +95,7 @@ fn row(at: usize, entry: &IndexEntry, here: &Path) -> Vec<TableCell> {
         titled(&date, &time),
         titled(&entry.workload, &entry.detail),
         cell(clipped(&entry.target)),
-        cell(html! { @for badge in &entry.badges { span.goal.(badge.class) { (badge.label) } } }),
+        cell(html! { @for badge in &entry.badges { span.pill.(badge.class) { (badge.label) } } }),
         value("records_per_s", entry.records_per_s, |rate| units::grouped(rate.round() as u64)),
         value("mb_per_s", entry.mb_per_s, units::significant),
         value("produce_p99_us", entry.produce_p99_us, latency),

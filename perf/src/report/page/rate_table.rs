@@ -132,7 +132,7 @@ pub(super) fn table(heading: &str, rows: &[RateRow<'_>], main: Percentile) -> Ma
 fn result_cell(point: &CurvePoint) -> TableCell {
     let class = if point.held && point.invalid { "warn" } else { status_class(point.status()) };
     let result = html! {
-        span.goal.(class) { (point.status().word()) }
+        span.pill.(class) { (point.status().word()) }
         (clipped(&point.explanation().unwrap_or_default()))
         @if let Some(tally) = point.tally() { small { (tally) } }
     };

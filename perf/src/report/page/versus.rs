@@ -10,8 +10,8 @@ use super::html::{concat, join};
 use super::layout::{command, distinct, each_once, paragraph};
 use super::listing::approximations;
 use super::ratios::{self, Line, TableHeadings};
-use super::table::{self, cell, clipped, code, titled};
-use super::versus_row::{self, LINES_SHOWN_MAX, chip};
+use super::table::{self, clipped, code, titled};
+use super::versus_row::{self, LINES_SHOWN_MAX};
 use super::{PAGE_BYTES_MAX, overlay_chart, variants};
 use crate::compare::metric;
 use crate::compare::metric_comparison::RatioKind;
@@ -21,7 +21,7 @@ use crate::compare::source::Source;
 use crate::compare::stats::Finding;
 use crate::report::shards::BrokerShards;
 use crate::report::{calendar, run, units};
-use crate::versus::document::{GoalVerdict, HostDocument, RowDocument, Side, SideDocument, VersusReport};
+use crate::versus::document::{HostDocument, RowDocument, Side, SideDocument, VersusReport};
 use crate::versus::marks;
 
 /// Maximum number of rows on the page.
@@ -47,11 +47,6 @@ const METHOD: [(&str, &str); 5] = [
     ),
 ];
 
-const IN_DOUBT: (&str, &str) = (
-    "In doubt",
-    "At least half of the runs that could have caused the verdict were noisy, or the goal was reached with a growing backlog or lagging replicas.",
-);
-
 /// The runs of one side of a row. Rows that share their runs share a variant.
 struct VersusVariant<'a> {
     system: String,
@@ -68,15 +63,14 @@ pub(super) fn page(document: &VersusReport, dir: &Path) -> String {
     let several_loads = distinct(scenarios.map(|row| (&row.ours.workload, &row.ours.flags))).len() > 1;
     let mut unread = Vec::new();
     let (found, sources) = read_variants(rows, dir, several_loads, &mut unread);
-    let (goals, rule) = (goal_badge(document), rule(document));
+    let rule = rule(document);
 
     let metrics = Vec::from_iter(headline_metric(rows));
     let mut page = variants::page(&sources, &metrics, dir, &document.command_line);
     page.title = document.names().join(" and ");
-    page.badge = goals.as_ref().map(|(class, words)| (*class, words.as_str()));
+    page.badge = document.data_check_failed().then_some(("bad", "DATA CHECK FAILED"));
     page.caveats = caveats(document, &unread);
     page.method.extend(METHOD.into_iter().chain([("Warm-up", rule.as_str())]));
-    page.method.extend(rows.iter().any(|row| !row.shown_goals().is_empty()).then_some(IN_DOUBT));
 
     let (ratio_chart, ratio_table) = overview(rows);
     if let Some(parameter) = parameter {
@@ -198,22 +192,6 @@ fn read_variants<'a>(
     (found, sources)
 }
 
-fn goal_badge(document: &VersusReport) -> Option<(&'static str, String)> {
-    if document.data_check_failed() {
-        return Some(("bad", "DATA CHECK FAILED".to_string()));
-    }
-
-    let goals = || document.rows.iter().flat_map(RowDocument::shown_goals);
-    let count = |verdict| goals().filter(|goal| goal.verdict == verdict && !goal.in_doubt).count();
-    let (reached, all) = (count(GoalVerdict::Reached), goals().count());
-    let class = match count(GoalVerdict::Missed) {
-        0 if reached == all => "good",
-        0 => "warn",
-        _ => "bad",
-    };
-    (all > 0).then(|| (class, format!("{reached} of {all} goals reached")))
-}
-
 fn factor_range(rows: &[RowDocument]) -> String {
     let main = rows.iter().filter_map(|row| row.results.first());
     let quoted = main.filter(|result| result.no_factor.is_none() && result.times_better.pairs > 0);
@@ -260,11 +238,9 @@ fn caveats(document: &VersusReport, unread: &[&str]) -> Vec<String> {
 
 /// The chart and the table of each row's main metric.
 fn overview(rows: &[RowDocument]) -> (Markup, Markup) {
-    let has_goals = rows.iter().any(|row| !row.shown_goals().is_empty());
     let lines = rows.iter().enumerate().map(|(index, row)| {
         let main = row.results.first();
         let why = || shortened(row.not_measured.as_deref().unwrap_or("no runs"), 400);
-        let goals = concat(row.shown_goals().iter().take(LINES_SHOWN_MAX).map(chip));
         Line {
             at: format!("rows.{index}.results.0"),
             name: shortened(&row.name, 30),
@@ -277,7 +253,7 @@ fn overview(rows: &[RowDocument]) -> (Markup, Markup) {
             below: [Some(&row.ours), row.theirs.as_ref()].map(|side| {
                 html! { @if let Some(side) = side { small { (clipped(&side.mode)) } } }
             }),
-            more: has_goals.then(|| cell(goals)),
+            more: None,
         }
     });
     let lines: Vec<Line> = lines.collect();
@@ -287,7 +263,7 @@ fn overview(rows: &[RowDocument]) -> (Markup, Markup) {
         name: "row",
         sides: ["Ringlog", if let [only] = baselines[..] { only } else { "baseline" }],
         says: RatioKind::TimesBetter,
-        more: if has_goals { &["goal"] } else { &[] },
+        more: &[],
     };
     (ratios::drawing(&lines, heads.says), ratios::table(&lines, heads))
 }

@@ -14,22 +14,12 @@ use super::warm::{WarmUp, windows};
 use crate::compare::metric_comparison::{MetricComparison, RatioKind};
 use crate::report::curve::RateStatus;
 use crate::report::units;
-use crate::versus::document::{GoalDocument, GoalVerdict, ResultDocument, RowDocument, Side};
+use crate::versus::document::{ResultDocument, RowDocument, Side};
 
-/// Maximum number of notes, results or goals to list per row.
+/// Maximum number of notes or results to list per row.
 pub(super) const LINES_SHOWN_MAX: usize = 24;
 /// Maximum characters per listed line.
 const LINE_SHOWN_MAX: usize = 400;
-
-pub(super) fn chip(goal: &GoalDocument) -> Markup {
-    let class = match goal.verdict {
-        _ if goal.in_doubt => "plain",
-        GoalVerdict::Reached => "good",
-        GoalVerdict::Missed => "bad",
-        GoalVerdict::NotMeasured => "plain",
-    };
-    html! { span.goal.(class) { (goal.word()) } " " }
-}
 
 /// Renders the range and the marks that stand below each side's median.
 fn captions(result: &ResultDocument) -> [Markup; 2] {
@@ -44,7 +34,7 @@ fn captions(result: &ResultDocument) -> [Markup; 2] {
     })
 }
 
-/// Renders a row's goals, results, hosts and notes, and the command that reproduces it.
+/// Renders a row's results, hosts and notes, and the command that reproduces it.
 pub(super) fn section(row: &RowDocument, index: usize) -> Markup {
     html! {
         p.lead { (shortened(&row.about, 4 * LINE_SHOWN_MAX)) }
@@ -53,12 +43,6 @@ pub(super) fn section(row: &RowDocument, index: usize) -> Markup {
             p.lead.below {
                 "Against a null broker, the load generator reaches "
                 (figure(&format!("rows.{index}.ceiling_mb_per_s"), ceiling, &shown)) " with this load."
-            }
-        }
-        @for goal in row.shown_goals().iter().take(LINES_SHOWN_MAX) {
-            p.aim {
-                (chip(goal)) strong { (shortened(&goal.text, LINE_SHOWN_MAX)) }
-                " – " (shortened(&goal.found, LINE_SHOWN_MAX))
             }
         }
         @if !row.results.is_empty() { (results(row, index)) }
