@@ -1,117 +1,20 @@
-//! Exit codes, and the mapping from errors to them.
-//!
-//! | Code | Meaning |
-//! |---|---|
-//! | 0 | Success |
-//! | 1 | General failure |
-//! | 2 | Invalid usage or settings |
-//! | 3 | A precondition is not met: disk, limits, kernel or port |
-//! | 4 | Connection failure, authentication failure or timeout |
-//! | 5 | The data check failed |
-//! | 6 | No verdict: the run is invalid or noisy, its bounds leave a limit open, or there are too few pairs |
-//! | 10 | A comparison found a regression |
-//! | 99 | A service level objective was violated |
-//! | 130 | Interrupted |
+//! Maps the benchmark's errors and verdicts to the exit codes of [`text::exit`].
 
-use std::fmt::Display;
-
-use client::ClientError;
+use client::exit::of_client;
 use load::LoadError;
+pub use text::exit::*; // ALIAS
 
 use crate::bench::{child, disk};
 use crate::compare::CompareError;
 use crate::compare::noise::NoiseError;
 use crate::judge::LimitVerdict;
 
-/// The command failed.
-pub const FAILED: u8 = 1;
-/// Invalid usage or settings. clap uses the same code.
-pub const USAGE: u8 = 2;
-/// A precondition is not met.
-pub const PRECONDITION: u8 = 3;
-/// A connection failed or a request timed out.
-pub const CONNECTION: u8 = 4;
-/// The data check failed.
-pub const DATA_CHECK: u8 = 5;
-/// The run is invalid, so its results do not reflect the broker's performance.
-pub const INVALID: u8 = 6;
-/// A comparison found a regression.
-pub const REGRESSION: u8 = 10;
-/// A service level objective was violated. k6 uses the same code.
-pub const SLO: u8 = 99;
-/// The command was interrupted with Ctrl-C.
-pub const INTERRUPTED: u8 = 130;
-
-/// A usage error detected after argument parsing.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct UsageError(String);
-
-impl UsageError {
-    /// Converts `reason` to a usage error whose message includes its causes.
-    pub fn because(reason: impl Into<anyhow::Error>) -> UsageError {
-        UsageError(sentence(&reason.into()))
-    }
-
-    /// Creates a usage error from a message.
-    pub fn new(reason: impl Display) -> UsageError {
-        UsageError(reason.to_string())
-    }
-
-    /// Creates the error for a partition `asked` that does not exist in a topic with `partitions` partitions.
-    #[must_use]
-    pub fn no_partition(topic: &str, partitions: usize, asked: i32) -> UsageError {
-        let last = partitions.saturating_sub(1);
-        UsageError(format!("{topic} has partitions 0 to {last}; partition {asked} does not exist"))
-    }
-}
-
-/// Error returned when the machine does not meet a requirement.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct PreconditionError(String);
-
-impl PreconditionError {
-    /// Creates the error. `reason` should say what is missing and how to provide it.
-    pub fn new(reason: impl Display) -> PreconditionError {
-        PreconditionError(reason.to_string())
-    }
-}
-
-/// The error for a failed preparatory run. The command exits with that run's exit code.
-#[derive(Debug, thiserror::Error)]
-#[error("{message}")]
-pub(crate) struct RunFailed {
-    pub(crate) message: String,
-    pub(crate) code: u8,
-}
-
-/// Formats an error and its causes as one line. Skips any cause whose text is already included.
-#[must_use]
-pub fn sentence(error: &anyhow::Error) -> String {
-    let mut said = String::new();
-    for cause in error.chain().map(ToString::to_string).filter(|cause| !cause.is_empty()) {
-        if said.is_empty() {
-            said = cause;
-        } else if !said.contains(&cause) {
-            said = format!("{said}: {cause}");
-        }
-    }
-    said
-}
-
 /// Returns the exit code for a fatal error.
 #[must_use]
 pub fn code(error: &anyhow::Error) -> u8 {
     for cause in error.chain() {
-        if cause.is::<UsageError>() {
-            return USAGE;
-        }
-        if cause.is::<disk::DiskCheckError>() || cause.is::<PreconditionError>() {
+        if cause.is::<disk::DiskCheckError>() {
             return PRECONDITION;
-        }
-        if let Some(run) = cause.downcast_ref::<RunFailed>() {
-            return run.code;
         }
         if let Some(refusal) = cause.downcast_ref::<CompareError>() {
             return match refusal {
@@ -126,14 +29,11 @@ pub fn code(error: &anyhow::Error) -> u8 {
         if let Some(not_ready) = cause.downcast_ref::<child::BrokerStartError>() {
             return not_ready.code.and_then(|c| u8::try_from(c).ok()).filter(|c| *c != 0).unwrap_or(FAILED);
         }
-        if cause.is::<crate::admin::AdminUnreachable>() {
-            return CONNECTION;
-        }
         if let Some(e) = cause.downcast_ref::<LoadError>() {
             return of_load(e);
         }
-        if let Some(e) = cause.downcast_ref::<ClientError>() {
-            return of_client(e);
+        if let Some(code) = client::exit::of_cause(cause) {
+            return code;
         }
     }
     FAILED
@@ -173,35 +73,15 @@ pub fn of_load(error: &LoadError) -> u8 {
     }
 }
 
-fn of_client(error: &ClientError) -> u8 {
-    match error {
-        ClientError::Interrupted => INTERRUPTED,
-        ClientError::Access { .. } => CONNECTION,
-        _ if error.is_connection() => CONNECTION,
-        _ => FAILED,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::io;
     use std::path::PathBuf;
 
     use anyhow::{Context, anyhow};
+    use client::ClientError;
 
     use super::*;
-
-    #[test]
-    fn error_message_does_not_repeat_causes() {
-        let source = io::Error::other("Connection refused");
-        let error = anyhow::Error::from(ClientError::Connect { address: "h:1".to_string(), source });
-        assert_eq!(sentence(&error), "cannot connect to h:1: Connection refused");
-        assert_eq!(
-            sentence(&error.context("topic list")),
-            "topic list: cannot connect to h:1: Connection refused"
-        );
-        assert_eq!(UsageError::because(anyhow!("b").context("a")).to_string(), "a: b");
-    }
 
     #[test]
     fn each_kind_of_error_maps_to_its_exit_code() {

@@ -11,19 +11,11 @@
 //! | [`ssh`] | Runs commands on other hosts through the OpenSSH client |
 //! | [`floors`] | Disk, loopback and CPU limits, measured without a broker |
 //! | [`report`] | Terminal summary, `report.json`, histogram logs and HTML pages |
-//! | [`admin`] | HTTP client for a broker's admin endpoint |
-//! | [`exit`] | Exit codes and the errors that map to them |
+//! | [`exit`] | The exit codes of the benchmark's errors and verdicts |
 //! | `certificate` | A temporary certificate for brokers that a benchmark starts |
-//! | `color` | Coloured terminal output |
-//! | `default_dirs` | Default directories for reports, data and noise floors |
-//! | [`layout`] | Aligned columns and wrapped lines for the terminal |
-//! | [`printable`] | Escaping of untrusted text for the terminal |
 //! | `process` | Signalling and waiting for child processes |
-//! | [`quantity`] | Parsing of durations, sizes and other option values |
+//! | [`quantity`] | Parsing of the option values that describe a load |
 //! | `scratch` | Temporary data directories and their cleanup |
-//! | `stdio` | `println!` and related macros that escape control characters and tolerate a closed terminal |
-//! | [`stop`] | Ctrl-C, SIGTERM and SIGHUP handling |
-//! | [`text`] | Reading of text files |
 //! | `topology` | The physical core and NUMA node of each CPU |
 //!
 //! This crate is a client: it runs brokers as separate processes and talks to them through the Kafka protocol and the
@@ -34,30 +26,24 @@
 //!
 //! The `sample-reports` feature adds synthetic reports for tests and the `sample_report` example.
 
-// Declared first, so that its printing macros apply to all other modules. Unit tests keep the standard macros, so
-// that the test harness captures their output.
 #[cfg(not(test))]
 #[macro_use]
-mod stdio;
+extern crate text;
 
-pub mod admin;
+pub use client::admin; // ALIAS
+pub use text::{color, default_dirs, layout, printable, stop}; // ALIAS
+
 pub mod bench;
 mod certificate;
-pub mod color;
 pub mod compare;
-pub mod default_dirs;
 pub mod deploy;
 pub mod exit;
 pub mod floors;
 pub mod judge;
-pub mod layout;
-pub mod printable;
 mod process;
 pub mod quantity;
 pub mod report;
 mod scratch;
 pub mod ssh;
-pub mod stop;
-pub mod text;
 mod topology;
 pub mod versus;

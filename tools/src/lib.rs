@@ -6,7 +6,8 @@
 //! | [`log`] | Offline inspection and verification of data directories |
 //!
 //! The `server` crate implements the broker, `perf` implements `bench` and `report`, and `commands` implements the
-//! administrative commands. All commands use the Kafka client in the `client` crate.
+//! administrative commands. All commands use the Kafka client in the `client` crate, and the
+//! formatting and exit codes in the `text` crate.
 
 pub mod cli;
 pub mod log;

@@ -15,12 +15,16 @@
 //! | [`controller`] | Sends a request to the controller, and waits for its mutation quota |
 //! | [`setup`] | Blocking requests for topic administration, metadata and producer IDs |
 //! | [`group`], [`share`] | The protocols of consumer groups and share groups |
+//! | [`admin`] | HTTP client for a Ringlog broker's admin endpoint |
+//! | [`exit`] | The exit codes of this crate's errors |
 
 pub mod address;
+pub mod admin;
 mod connection;
 pub mod connection_config;
 pub mod controller;
 pub mod coordinator;
+pub mod exit;
 pub mod group;
 pub mod login;
 pub mod metadata;

@@ -117,6 +117,19 @@ pub enum Acks {
     None,
 }
 
+impl std::str::FromStr for Acks {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Acks, String> {
+        match text.to_ascii_lowercase().as_str() {
+            "all" | "-1" => Ok(Acks::All),
+            "1" => Ok(Acks::Leader),
+            "0" => Ok(Acks::None),
+            _ => Err(format!("{text:?} is not all, 1 or 0")),
+        }
+    }
+}
+
 impl Acks {
     /// Returns the configuration value: `all`, `1` or `0`.
     #[must_use]

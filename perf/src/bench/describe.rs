@@ -15,7 +15,7 @@ use crate::report::data::{BrokerFacts, MachineFingerprint, Origin, Setting};
 use crate::report::identity;
 use crate::report::placement::ProcessPlacement;
 use crate::report::terminal;
-pub use crate::ssh::shell::quoted;
+pub use text::shell::quoted;
 
 /// Prints the machine, broker and load to standard error.
 pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broker: &BrokerFacts) {

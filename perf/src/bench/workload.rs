@@ -8,7 +8,6 @@ use clap::{Args, Command};
 use super::load_options::{GroupProtocolArg, LoadOptions, PACES};
 use super::{BenchArgs, builtin, client_config, input_notes, omb};
 use crate::exit::UsageError;
-use crate::text;
 
 /// Maximum size of a workload file.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -31,7 +30,7 @@ pub(crate) fn read_with_notes(path: &Path) -> anyhow::Result<(LoadOptions, Vec<S
     let text = match builtin::workload(path) {
         Some((_, text)) if !path.exists() => text.to_string(),
         None if !path.exists() => return Err(unknown(path).into()),
-        _ => text::read(path, FILE_BYTES_MAX).context("workload").map_err(UsageError::because)?,
+        _ => text::input::read(path, FILE_BYTES_MAX).context("workload").map_err(UsageError::because)?,
     };
     let mut knobs =
         parse(&text).with_context(|| format!("workload {}", path.display())).map_err(UsageError::because)?;

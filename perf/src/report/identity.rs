@@ -1,6 +1,6 @@
 //! How reports name a run, its target and the build.
 
-use std::sync::OnceLock;
+pub use text::version::{build, set_build}; // ALIAS
 
 use super::data::BrokerFacts;
 
@@ -10,18 +10,6 @@ pub const DEFAULT_WORKLOAD: &str = "embedded-default";
 
 /// The `broker.name` of `ringlog bench null`.
 pub const NULL_BROKER: &str = "null broker (keeps nothing)";
-
-static BUILD: OnceLock<&str> = OnceLock::new();
-
-/// Sets the version and commit that `ringlog --version` prints.
-pub fn set_build(build: &'static str) {
-    BUILD.get_or_init(|| build);
-}
-
-/// The version and commit of this program.
-pub fn build() -> &'static str {
-    BUILD.get().copied().unwrap_or(env!("CARGO_PKG_VERSION"))
-}
 
 /// A workload's name for display.
 pub fn workload_label(workload: &str) -> &str {

@@ -8,10 +8,11 @@
 //! - A percentile with too few samples is omitted.
 //! - Every output is rendered from the same [`json`] document, so the values always agree.
 
+pub use text::{calendar, terminal, units}; // ALIAS
+
 pub mod assessment;
 pub mod attribution;
 pub mod backlog;
-pub mod calendar;
 pub mod cause;
 pub mod cluster;
 pub mod command;
@@ -64,9 +65,7 @@ mod status;
 pub mod suggestion;
 pub mod summary;
 pub mod tail;
-pub mod terminal;
 mod throttling;
-pub mod units;
 pub mod validity;
 
 pub use live::{LiveSample, ProgressLine};

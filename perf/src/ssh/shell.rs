@@ -1,19 +1,6 @@
 //! Builds shell commands in which the user's text stays text.
 
-/// Quotes a value for a POSIX shell.
-pub fn quoted(value: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_.,:/=%+".contains(c);
-    if !value.is_empty() && value.chars().all(plain) {
-        value.to_string()
-    } else {
-        format!("'{}'", value.replace('\'', "'\\''"))
-    }
-}
-
-/// Like [`quoted`], but the shell expands a leading `~/`.
-pub(crate) fn quoted_path(path: &str) -> String {
-    path.strip_prefix("~/").map_or_else(|| quoted(path), |rest| format!("~/{}", quoted(rest)))
-}
+pub(crate) use text::shell::{quoted, quoted_path}; // ALIAS
 
 /// Returns a command that makes any login shell run `script` in `sh`.
 ///

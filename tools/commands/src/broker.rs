@@ -2,6 +2,7 @@
 //! partitions.
 
 use clap::{Args, Subcommand};
+use server::config::HostProbe;
 
 use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
@@ -103,12 +104,12 @@ enum BrokerCommand {
 }
 
 /// Runs `ringlog cluster` and returns the exit code.
-pub fn run_cluster(args: &ClusterArgs) -> anyhow::Result<u8> {
+pub fn run_cluster(args: &ClusterArgs, host_probe: HostProbe) -> anyhow::Result<u8> {
     let look = args.output.look();
     let mut cluster = match &args.command {
         Some(ClusterCommand::Init(args)) => return init::run(args, look).map(|()| 0),
         Some(ClusterCommand::Certs(args)) => return certs::run(args, look).map(|()| 0),
-        Some(ClusterCommand::Join(args)) => return serve::join(args).map(|()| 0),
+        Some(ClusterCommand::Join(args)) => return serve::join(args, host_probe).map(|()| 0),
         Some(ClusterCommand::Recover(args)) => return recover::run(args, look).map(|()| 0),
         _ => Cluster::connect(&args.brokers)?,
     };

@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use client::address::admin_address;
+use client::admin;
 use client::security::SecurityArgs;
-use perf::admin;
-use perf::color::{VerdictStyle, paint};
-use perf::report::calendar::utc;
 use serde::Deserialize;
+use text::calendar::utc;
+use text::color::{VerdictStyle, paint};
 
 use super::output::{OutputArgs, print_json};
 

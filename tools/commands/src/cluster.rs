@@ -81,7 +81,7 @@ impl Cluster {
 
     /// Returns a flag that a stop signal sets instead of ending the process. The signal also ends retries.
     pub(super) fn stop_on_signal(&mut self) -> anyhow::Result<Arc<AtomicBool>> {
-        Ok(Arc::clone(self.stop.insert(perf::stop::on_signal()?)))
+        Ok(Arc::clone(self.stop.insert(text::stop::on_signal()?)))
     }
 
     /// Whether a stop signal has arrived, outside of a cleanup.

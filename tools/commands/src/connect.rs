@@ -6,8 +6,7 @@ use std::path::PathBuf;
 use client::address::broker_address;
 use client::security::profiles::ProfileStore;
 use client::security::{ClientProfile, SecurityArgs};
-
-use super::exit::UsageError;
+use text::exit::UsageError;
 
 /// The broker's default listener.
 const DEFAULT: &str = "127.0.0.1:9092";

@@ -1,20 +1,19 @@
-//! Process exit codes. They are shared with the `perf` crate, and extended with the codes for broker startup errors.
+//! The message and the exit code of a failed command. [`text::exit`] lists the codes.
 
 use client::ClientError;
-pub use perf::exit::{FAILED, INTERRUPTED, PRECONDITION, USAGE, UsageError};
 use server::StartError;
-
-use crate::printable::printable;
+use text::exit::FAILED;
+use text::printable::printable;
 
 /// The exit code of `cluster status` for an unhealthy cluster. It is the same as for other failed data checks.
-pub const UNWELL: u8 = perf::exit::DATA_CHECK;
+pub const UNWELL: u8 = text::exit::DATA_CHECK;
 
 /// Formats an error and its causes, escaped for the terminal. Local errors keep their line breaks, which lay out
 /// excerpts and suggestions. Line breaks in a broker's error are escaped, because it can quote a name that a client
 /// chose.
 #[must_use]
 pub fn sentence(error: &anyhow::Error) -> String {
-    let text = perf::exit::sentence(error);
+    let text = text::exit::sentence(error);
     if error.chain().any(|cause| matches!(cause.downcast_ref(), Some(ClientError::Refused { .. }))) {
         return printable(&text);
     }
@@ -26,13 +25,14 @@ pub fn sentence(error: &anyhow::Error) -> String {
 pub fn code(error: &anyhow::Error) -> u8 {
     match error.chain().find_map(|cause| cause.downcast_ref::<StartError>()) {
         Some(e) => u8::try_from(e.exit_code()).unwrap_or(FAILED),
-        None => perf::exit::code(error),
+        None => client::exit::code(error),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use anyhow::Context;
+    use text::exit::{PRECONDITION, USAGE, UsageError};
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use client::address::admin_address;
+use client::admin;
 use client::security::SecurityArgs;
-use perf::admin;
 
 use super::exit;
 use super::output::{OutputArgs, print_json};

@@ -7,9 +7,9 @@ use auth::sasl::Mechanism;
 use auth::scram::{Credential, ITERATIONS_MAX, ITERATIONS_MIN};
 use cluster::controller::BootstrapUsers;
 use metadata::{CredentialKey, Credentials};
+use text::exit::UsageError;
 use uuid::Uuid;
 
-use super::exit::UsageError;
 use super::output::{OutputFormat, print_json};
 
 /// The arguments of `ringlog cluster init`.

@@ -14,15 +14,14 @@
 //! | `connect`, `cluster` | Connection options, broker connections and cluster metadata |
 //! | `offsets`, `quorum`, `reassign`, `replica_lag`, `time_lag` | Requests that several commands share |
 //! | `names`, `pattern`, `time_args` | Argument parsers |
-//! | `output`, `table`, `printable` | JSON output, tables, and escaping of untrusted text for the terminal |
-//! | `exit` | Exit codes |
+//! | `output`, `table` | JSON output and tables |
+//! | `exit` | The message and the exit code of a failed command |
 //!
 //! Doc comments on clap items are the `--help` text and the source of `docs/reference/commands.md`.
 
 pub mod acl;
-pub mod bench;
 pub mod broker;
-mod capture;
+pub mod capture;
 mod certs;
 pub mod clock;
 pub mod cluster;
@@ -56,5 +55,3 @@ mod time_lag;
 pub mod topic;
 pub mod txn;
 pub mod user;
-
-pub use perf::printable;

@@ -1,9 +1,9 @@
 //! Selects the topics or groups that a command applies to.
 
 use clap::Args;
+use text::exit::UsageError;
 
 use super::cluster::Cluster;
-use super::exit::UsageError;
 use super::pattern::Pattern;
 
 pub(super) type Topics = Names<false>;

@@ -4,9 +4,8 @@ use std::io::{BufRead, IsTerminal, Write};
 
 use clap::ValueEnum;
 use serde_json::{Map, Value};
-
-use super::exit::UsageError;
-use crate::printable::{printable, printable_json};
+use text::exit::UsageError;
+use text::printable::{printable, printable_json};
 
 /// The schema version of `--format json`. Increase it when a key is removed or changes its meaning.
 const SCHEMA_VERSION: u32 = 1;

@@ -113,7 +113,7 @@ fn text_of(
 
 #[cfg(test)]
 mod tests {
-    use perf::color::columns;
+    use text::color::columns;
     use uuid::Uuid;
     use wire::ErrorCode;
 

@@ -8,8 +8,8 @@ use client::address::broker_address;
 use client::security::profiles::{ProfileSettings, ProfileStore};
 use client::security::redact;
 use serde_json::{Value, json};
+use text::exit::UsageError;
 
-use super::exit::UsageError;
 use super::output::{OutputArgs, OutputFormat, print_json};
 use super::table::table;
 

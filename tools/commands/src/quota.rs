@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use client::{Client, ClientError, granted};
-use perf::bench::quantity::Bytes;
 use serde_json::json;
+use text::exit::UsageError;
+use text::quantity::Bytes;
 use wire::alter_client_quotas::{self, Op};
 use wire::describe_client_quotas::{self, Component, MATCH_ANY, MATCH_DEFAULT, MATCH_EXACT};
 
 use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
-use super::exit::UsageError;
 use super::output::{OutputArgs, print_json};
 use super::table::table;
 

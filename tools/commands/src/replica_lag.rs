@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use client::metadata::{NamedPartition, PartitionInfo, TopicInfo};
 use load::clock::wall_ms;
-use perf::report::units;
 use serde_json::{Map, Value, json};
+use text::units;
 use wire::{describe_log_dirs, list_offsets};
 
 use super::cluster::Cluster;

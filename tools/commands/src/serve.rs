@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use client::security::secrets::as_typed;
 use rustix::process::{Signal, getpid, kill_process};
-use server::config::{Config, ConfigSources};
+use server::config::{Config, ConfigSources, HostProbe};
 
 use super::settings;
 
@@ -60,12 +60,12 @@ pub(super) struct JoinArgs {
 }
 
 /// Runs a broker that joins an existing cluster, or has already joined it.
-pub(super) fn join(args: &JoinArgs) -> anyhow::Result<()> {
+pub(super) fn join(args: &JoinArgs, host_probe: HostProbe) -> anyhow::Result<()> {
     let mut serve = args.serve.clone();
     serve.set.push(format!("controller.quorum.bootstrap.servers={}", args.known));
     serve.set.extend(args.id.map(|id| format!("node.id={id}")));
     serve.set.extend(args.interbroker.as_ref().map(|at| format!("interbroker.listen={at}")));
-    run(&serve)
+    run(&serve, host_probe)
 }
 
 impl ServeArgs {
@@ -91,8 +91,8 @@ pub(super) fn environment() -> Vec<(String, String)> {
         .collect()
 }
 
-/// Runs a broker until it receives a stop signal.
-pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
+/// Runs a broker until it receives a stop signal. `host_probe` describes the machine for the admin endpoint.
+pub fn run(args: &ServeArgs, host_probe: HostProbe) -> anyhow::Result<()> {
     let config = Config::load(&args.sources(environment())).map_err(server::StartError::from)?;
     if args.list_settings {
         return match std::io::stdout().write_all(settings::list(&config).as_bytes()) {
@@ -105,9 +105,9 @@ pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
         std::thread::Builder::new().name("stdin".to_string()).spawn(stop_at_eof)?;
     }
     Ok(server::run(
-        Config { host_probe: Some(perf::bench::remote::probe_host), ..config },
+        Config { host_probe: Some(host_probe), ..config },
         restart_command(args),
-        if perf::stop::ignores_hangup() {
+        if text::stop::ignores_hangup() {
             &[Signal::TERM, Signal::INT]
         } else {
             &[Signal::TERM, Signal::INT, Signal::HUP]

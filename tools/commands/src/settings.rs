@@ -52,6 +52,6 @@ fn line(out: &mut String, config: &Config, def: &Def) {
 
 /// Appends `text` as indented lines of at most [`WIDTH`] columns.
 fn wrap(out: &mut String, text: &str) {
-    out.push_str(&perf::layout::wrap(&format!("    {text}"), WIDTH, 4));
+    out.push_str(&text::layout::wrap(&format!("    {text}"), WIDTH, 4));
     out.push('\n');
 }

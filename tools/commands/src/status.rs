@@ -5,8 +5,8 @@ use std::fmt::Write;
 
 use client::ClientError;
 use client::metadata::{BrokerInfo, NamedPartition, PartitionInfo, TopicInfo};
-use perf::color::{VerdictStyle, paint};
 use serde_json::{Value, json};
+use text::color::{VerdictStyle, paint};
 
 use super::cluster::Cluster;
 use super::output::print_json;
@@ -304,7 +304,7 @@ fn list(nodes: &[i32]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use perf::color::columns;
+    use text::color::columns;
     use uuid::Uuid;
     use wire::ErrorCode;
 

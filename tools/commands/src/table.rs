@@ -3,11 +3,9 @@
 use std::io::IsTerminal;
 
 use terminal_size::{Width, terminal_size_of};
-
-use perf::color::columns;
-use perf::layout::{TableLayout, wrap};
-
-use crate::printable::printable;
+use text::color::columns;
+use text::layout::{TableLayout, wrap};
+use text::printable::printable;
 
 /// Returns the terminal's width, or `None` if standard output is not a terminal.
 pub fn terminal_columns() -> Option<usize> {

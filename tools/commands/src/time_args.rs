@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use load::clock::wall_ms;
 use metadata::config::iso_duration;
-use perf::bench::quantity::DurationArg;
-use perf::report::calendar::{parse_unix_ms, utc};
+use text::calendar::{parse_unix_ms, utc};
+use text::quantity::DurationArg;
 
 /// A timestamp argument, in milliseconds since the Unix epoch.
 ///

@@ -7,12 +7,12 @@ use clap::{Args, Subcommand};
 use client::retry::until_ready;
 use client::{ClientError, refused};
 use serde_json::json;
+use text::exit::UsageError;
 use wire::describe_producers::ProducerState;
 use wire::{describe_producers, describe_transactions, list_transactions, write_txn_markers};
 
 use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
-use super::exit::UsageError;
 use super::output::{OutputArgs, confirm, print_json};
 use super::pattern::Pattern;
 use super::table::table;

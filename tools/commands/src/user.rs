@@ -11,12 +11,12 @@ use clap::{Args, Subcommand};
 use client::security::secrets;
 use client::{Client, ClientError, controller, granted};
 use serde_json::json;
+use text::exit::UsageError;
 use wire::alter_user_scram_credentials::{self, Deletion, Upsertion};
 use wire::{ErrorCode, describe_user_scram_credentials};
 
 use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
-use super::exit::UsageError;
 use super::output::{OutputArgs, confirm, print_json};
 use super::pattern::Pattern;
 use super::table::table;

@@ -16,6 +16,7 @@
 //! Doc comments on clap items are the `--help` text and the source of `docs/reference/commands.md`.
 
 mod aborted;
+pub mod bench;
 mod bench_usage;
 pub mod consume;
 pub mod doctor;
@@ -35,13 +36,11 @@ use std::sync::atomic::AtomicBool;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use client::security::{self, secrets};
 use commands::{
-    acl, bench, broker, clock, config, debug, exit, group, health, partition, profile, quota, serve, topic,
-    txn, user,
+    acl, broker, clock, config, debug, exit, group, health, partition, profile, quota, serve, topic, txn,
+    user,
 };
-use metadata::config::{Support, broker as broker_settings, topic as topic_settings};
-use perf::bench::BrokerSettingChecks;
+use perf::bench::remote::probe_host;
 use perf::report::command::{self as report, ReportArgs};
-use server::config::{Config, ConfigSources};
 use signal_hook::consts::SIGPIPE;
 
 use crate::log::{self, LogArgs};
@@ -204,7 +203,7 @@ pub fn main() -> ExitCode {
         bench_usage::improve(error, Cli::command(), &words).exit()
     });
     server::set_commit(crate::COMMIT);
-    perf::report::identity::set_build(crate::BUILD);
+    text::version::set_build(crate::BUILD);
     let password_flags =
         if matches!(cli.command, Some(Command::User(_))) { user::PASSWORD_FLAGS } else { &[] };
     if let Err(error) = secrets::hide_secret_arguments(password_flags) {
@@ -221,7 +220,7 @@ pub fn main() -> ExitCode {
         Ok(filter) => logging::start(cli.log_format, filter),
         Err(error) => {
             eprintln!("ringlog: {error}");
-            return ExitCode::from(exit::USAGE);
+            return ExitCode::from(text::exit::USAGE);
         }
     }
 
@@ -234,9 +233,11 @@ pub fn main() -> ExitCode {
         }
     }
 
+    let is_benchmark = matches!(cli.command, None | Some(Command::Bench(_) | Command::Report(_)));
+    let code_of = if is_benchmark { perf::exit::code } else { exit::code };
     let code = run(cli.command).unwrap_or_else(|e| {
         logging::print_line(&format!("ringlog: {}", exit::sentence(&e)));
-        ExitCode::from(exit::code(&e))
+        ExitCode::from(code_of(&e))
     });
     logging::flush();
     code
@@ -245,10 +246,10 @@ pub fn main() -> ExitCode {
 fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
     match command {
         None => perf::bench::run_default().map(ExitCode::from),
-        Some(Command::Serve(args)) => serve::run(&args).map(|()| ExitCode::SUCCESS),
-        Some(Command::Bench(line)) => bench::run(&line, SETTINGS).map(ExitCode::from),
+        Some(Command::Serve(args)) => serve::run(&args, probe_host).map(|()| ExitCode::SUCCESS),
+        Some(Command::Bench(line)) => bench::run(&line).map(ExitCode::from),
         Some(Command::Report(args)) => report::run(&args).map(ExitCode::from),
-        Some(Command::Cluster(args)) => broker::run_cluster(&args).map(ExitCode::from),
+        Some(Command::Cluster(args)) => broker::run_cluster(&args, probe_host).map(ExitCode::from),
         Some(Command::Broker(args)) => broker::run_broker(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Topic(args)) => topic::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Partition(args)) => partition::run(&args).map(ExitCode::from),
@@ -275,20 +276,3 @@ fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
         }
     }
 }
-
-/// The hooks through which the benchmark commands validate settings for the embedded broker.
-const SETTINGS: BrokerSettingChecks = BrokerSettingChecks {
-    is_of_topics: |name| topic_settings::DEFS.iter().any(|def| def.name == name),
-    has_no_effect: |name| {
-        let def =
-            broker_settings::def(name).or_else(|| topic_settings::DEFS.iter().find(|def| def.name == name));
-        def.is_some_and(|def| def.support != Support::Works)
-    },
-    check: |sets| {
-        let sources = ConfigSources {
-            set: sets.iter().map(|set| secrets::as_typed(set)).collect(),
-            ..ConfigSources::default()
-        };
-        Config::load(&sources).map(drop).map_err(Into::into)
-    },
-};

@@ -91,7 +91,7 @@ fn read<W: Write>(list: &Path, out: &mut LinePrinter<W>) -> anyhow::Result<u64> 
 
 /// Prints the entries from a running broker's `/damage` endpoint, and returns their number.
 fn ask<W: Write>(admin: &str, security: &SecurityArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
-    let body = perf::admin::ask(admin, security, "GET", "/damage")?;
+    let body = client::admin::ask(admin, security, "GET", "/damage")?;
     let mut damages = 0;
     for line in body.lines() {
         let Value::Object(object) = serde_json::from_str(line)? else {

@@ -2,8 +2,8 @@
 
 use std::io::{self, BufWriter, Write};
 
-use commands::printable::{printable, printable_json};
 use serde_json::{Map, Value};
+use text::printable::{printable, printable_json};
 
 /// A writer of text or JSON lines.
 pub(super) struct LinePrinter<W: Write> {

@@ -89,7 +89,7 @@ fn a_run_under_nohup_can_be_monitored_and_leaves_a_report_when_killed() {
     let log = soak.wait_for(|soak| Some(soak.log()).filter(|log| log.contains("/28800 s")));
 
     let address = log.lines().find_map(|line| line.strip_prefix("metrics http://")?.strip_suffix("/metrics"));
-    let page = perf::admin::get(address.unwrap(), "/metrics").unwrap();
+    let page = client::admin::get(address.unwrap(), "/metrics").unwrap();
     let produced = page.lines().find_map(|line| line.strip_prefix("ringlog_bench_produced_records_total "));
     assert!(produced.unwrap().parse::<u64>().unwrap() >= records, "{page}");
 

@@ -116,6 +116,26 @@ fn every_workload_file_parses() {
     assert!(count >= 30, "{count} workloads");
 }
 
+/// A unit test of `bench capture` checks that the command writes this file.
+#[test]
+fn a_captured_workload_with_the_most_topics_is_valid() {
+    let captured = include_str!("../data/captured.toml");
+    let idle_topic = &captured[captured.rfind("[[topic-profile]]").expect("a topic")..];
+    let missing = 1_000 - captured.matches("[[topic-profile]]").count();
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, captured.to_owned() + &idle_topic.repeat(missing)).expect("a writable file");
+
+    let options = perf::bench::workload::read(file.path()).expect("a workload");
+    let notes: Vec<&str> = captured.lines().filter_map(|line| line.strip_prefix("# - ")).collect();
+    assert_eq!(options.approximations, notes);
+    assert_eq!(options.fetch_sessions, Some(true));
+
+    let plan = perf::bench::resolve::settle(&Default::default(), &options, "new".to_owned()).plan;
+    assert_eq!(plan.check(), Ok(()));
+    assert_eq!(plan.topics, 1_000);
+    assert_eq!(plan.topic, "new", "a topic's name became a setting");
+}
+
 #[test]
 fn usage_errors_exit_with_2() {
     ends_with(&["bench", "--no-such-flag"], 2, "--no-such-flag");

@@ -28,7 +28,7 @@ use yaml::parse;
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::quantity::{Bytes, DurationArg, Fraction, SettingArg, SizeRange, TransactionSizeArg};
 use super::topic_profile::TopicProfileArg;
-use crate::text;
+pub use text::input::is_yaml as is_omb; // ALIAS
 
 /// Maximum size of a workload or driver file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -201,26 +201,19 @@ fn one() -> u64 {
     1
 }
 
-/// Returns whether `path` is an OMB file (YAML) rather than a Ringlog workload file.
-#[must_use]
-pub fn is_omb(path: &Path) -> bool {
-    // Ignore case, because Windows and mail programs may produce names like `W.YAML`.
-    path.extension().is_some_and(|end| end.eq_ignore_ascii_case("yaml") || end.eq_ignore_ascii_case("yml"))
-}
-
 /// Reads a workload and an optional driver. `replicas_max` caps the driver's replication settings.
 ///
 /// # Errors
 /// The first setting that is invalid or unsupported.
 pub fn read(workload: &Path, driver: Option<&Path>, replicas_max: Option<i16>) -> anyhow::Result<Omb> {
     let place = |path: &Path| path.display().to_string();
-    let text = text::read(workload, FILE_BYTES_MAX)?;
+    let text = text::input::read(workload, FILE_BYTES_MAX)?;
     let mut omb = Omb::default();
     let parsed: Workload = parse(&text, &WORKLOAD_KEYS).with_context(|| place(workload))?;
     omb.take_workload(&parsed, workload).with_context(|| place(workload))?;
     if let Some(path) = driver {
         let parsed: Driver =
-            parse(&text::read(path, FILE_BYTES_MAX)?, &DRIVER_KEYS).with_context(|| place(path))?;
+            parse(&text::input::read(path, FILE_BYTES_MAX)?, &DRIVER_KEYS).with_context(|| place(path))?;
         omb.take_driver(&parsed, replicas_max).with_context(|| place(path))?;
     }
     Ok(omb)

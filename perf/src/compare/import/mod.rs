@@ -39,7 +39,7 @@ pub fn read(input: &InputArgument, default_unit: Option<TimeUnit>) -> anyhow::Re
         let set = runs::RunSet { label: input.name.clone(), ..runs::read(dir)? };
         return Ok(vec![set.into()]);
     }
-    let text = crate::text::read(&input.path, FILE_BYTES_MAX)?;
+    let text = text::input::read(&input.path, FILE_BYTES_MAX)?;
     let sources = if text.trim_start().starts_with(['{', '[']) {
         ensure!(!input.has_log_options(), "{path}: {NOT_A_LOG}");
         omb::parse(&text, input).map(|source| vec![source])

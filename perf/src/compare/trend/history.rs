@@ -97,7 +97,7 @@ impl RunHistory {
 
 /// Reads a `report.json` without its time series.
 pub(crate) fn read_report(path: &Path) -> anyhow::Result<RunReport> {
-    let report: RunReport = serde_json::from_str(&crate::text::read(path, REPORT_BYTES_MAX)?)
+    let report: RunReport = serde_json::from_str(&text::input::read(path, REPORT_BYTES_MAX)?)
         .with_context(|| format!("{} is not a Ringlog report", path.display()))?;
     ensure!(
         report.schema_version == SCHEMA_VERSION,

@@ -14,7 +14,7 @@ use crate::bench::experiment::saved;
 use crate::compare::trend::history::read_report;
 use crate::compare::verdict::{COMPARISON_SCHEMA_VERSION, ComparisonDocument};
 use crate::report::{curve, folder};
-use crate::{text, versus};
+use crate::versus;
 
 /// The maximum number of reports, which keeps the page below about 25 MB.
 const ENTRIES_MAX: usize = 20_000;
@@ -167,8 +167,9 @@ fn summarize(dir: &Path, file: &Path, kind: ReportKind) -> anyhow::Result<IndexE
         }
         ReportKind::Versus => IndexEntry::of_versus(&versus::document::read(dir)?),
         ReportKind::Comparison => {
-            let document: ComparisonDocument = serde_json::from_str(&text::read(file, DOCUMENT_BYTES_MAX)?)
-                .context("comparison.json is not a valid comparison")?;
+            let document: ComparisonDocument =
+                serde_json::from_str(&text::input::read(file, DOCUMENT_BYTES_MAX)?)
+                    .context("comparison.json is not a valid comparison")?;
             let version = document.schema_version;
             ensure!(
                 version == COMPARISON_SCHEMA_VERSION,

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use metadata::{CLUSTER_NAME, Operation, PatternType, ResourceType, WILDCARD};
+use text::exit::UsageError;
 
 use super::entry::{ALLOW, ANY, AclEntry, DENY, OPERATIONS, PATTERNS};
-use crate::exit::UsageError;
 
 /// The flags that select ACL entries. Principals are not split at commas, because distinguished names contain them.
 #[derive(clap::Args, Clone, Debug)]

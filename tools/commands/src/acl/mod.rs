@@ -14,10 +14,10 @@ use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use client::Client;
+use text::exit::UsageError;
 
 use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
-use super::exit::UsageError;
 use super::output::{OutputArgs, confirm, print_json};
 use super::table::{counted, table};
 use entry::{AclEntry, DENY, HEADS};

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 
+use text::printable::printable;
+
 use super::sample::Sample;
-use crate::printable::printable;
 
 /// Everything that a capture has observed.
 #[derive(Default)]

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use load::plan::PARTITIONS_MAX;
 use load::stamp::STAMP_BYTES;
-use perf::report::units::{counted, percent, significant};
+use text::units::{counted, percent, significant};
 
 use super::activity::{Notes, Observation};
 use super::model::{ASSUMED_RECORD_BYTES, TOPICS_MAX, TopicModel, Workload};

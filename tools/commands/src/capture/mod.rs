@@ -30,18 +30,18 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use perf::bench::quantity::{Bytes, DurationArg};
-use perf::exit::PreconditionError;
+use text::exit::{INTERRUPTED, PreconditionError, UsageError};
+use text::quantity::{Bytes, DurationArg};
 
 use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
-use super::exit::{INTERRUPTED, UsageError};
 use super::output::OutputArgs;
 use super::pattern::Pattern;
 use model::Workload;
 use observer::{Observer, TopicFilter};
 
-pub(super) const AFTER_HELP: &str = "\
+/// The end of the command's help.
+pub const AFTER_HELP: &str = "\
 The command only reads. It joins no group and stores no keys or values. Ctrl-C ends it early and still writes the file.
 
 Examples:
@@ -55,7 +55,7 @@ const DURATION_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 #[derive(clap::Args, Clone, Debug)]
 // Global options would be copied to `ringlog bench`, which has its own `--profile` and `--json`.
 #[command(mut_args(|arg| arg.global(false)))]
-pub(super) struct CaptureArgs {
+pub struct CaptureArgs {
     /// Topics to capture: NAME, NAME* or ^REGEX; may be repeated [default: all except those that begin with __]
     #[arg(long, short, value_name = "TOPIC")]
     topic: Vec<Pattern>,
@@ -81,19 +81,19 @@ pub(super) struct CaptureArgs {
 }
 
 /// Runs the command and returns its exit code.
-pub(super) fn run(args: &CaptureArgs) -> anyhow::Result<u8> {
+pub fn run(args: &CaptureArgs) -> anyhow::Result<u8> {
     if !(DURATION_MIN..=DURATION_MAX).contains(&args.duration.0) {
         bail!(UsageError::new("--duration must be between 1s and 168h"));
     }
     check_writable(&args.out, args.force).map_err(UsageError::because)?;
     let filter = TopicFilter { include: &args.topic, exclude: &args.exclude };
     let observer = Observer::start(Cluster::connect(&args.connection)?, filter, args.max_bytes.0)?;
-    let stop = perf::stop::on_signal()?;
+    let stop = text::stop::on_signal()?;
     eprintln!(
         "watching {} for {} with a read limit of {}; Ctrl-C ends early",
-        perf::report::units::counted(observer.topic_count() as u64, "topic"),
+        text::units::counted(observer.topic_count() as u64, "topic"),
         args.duration,
-        perf::report::units::bytes(args.max_bytes.0)
+        text::units::bytes(args.max_bytes.0)
     );
     let observation = observer.watch(args.duration.0, &stop);
     let Some(workload) = Workload::of(&observation) else {
@@ -118,10 +118,7 @@ pub(super) fn run(args: &CaptureArgs) -> anyhow::Result<u8> {
 /// capture.
 fn check_writable(path: &Path, force: bool) -> anyhow::Result<()> {
     let name = path.display();
-    anyhow::ensure!(
-        !perf::bench::omb::is_omb(path),
-        "the workload is TOML, but {name} would be read as YAML"
-    );
+    anyhow::ensure!(!text::input::is_yaml(path), "the workload is TOML, but {name} would be read as YAML");
     let opened = if path.exists() {
         anyhow::ensure!(force, "{name} already exists; choose another --out, or pass --force to replace it");
         std::fs::OpenOptions::new().write(true).open(path).map(drop)

@@ -241,8 +241,6 @@ fn consumers(seen: &Observation, topics: &[TopicModel<'_>], is_transactional: bo
 
 #[cfg(test)]
 mod tests {
-    use perf::bench::{resolve, workload};
-
     use super::super::activity::ActiveGroup;
     use super::super::sample::Codecs;
     use super::super::sample::tests::batch;
@@ -270,7 +268,7 @@ mod tests {
         let expected = Consumers { fan_out: 2.8, groups: 3, members: 8, protocol: "consumer" };
         let model = Workload::of(&seen).unwrap();
         assert_eq!(model.consumers, Some(expected));
-        assert_eq!(workload::parse(&render::file(&seen, &model, &[])).unwrap().fetch_sessions, Some(true));
+        assert!(render::file(&seen, &model, &[]).contains("\nfetch-sessions = true\n"));
     }
 
     #[test]
@@ -280,14 +278,17 @@ mod tests {
         assert!(Workload::of(&seen).is_none());
         seen.topics.insert("tiny".to_owned(), topic(&[1, 0], &batch(Codec::Lz4, 9, 0)));
         seen.topics.insert("x\ntopic = 'orders'".to_owned(), topic(&[5_000], &[]));
+        seen.groups.push(ActiveGroup { kind: "consumer", members: 2, topics: ["tiny".to_owned()].into() });
         let model = Workload::of(&seen).unwrap();
         let text = render::file(&seen, &model, &approximations::list(&seen, &model));
-        let plan =
-            resolve::settle(&Default::default(), &workload::parse(&text).unwrap(), "new".to_owned()).plan;
-        assert_eq!((plan.check(), plan.topics, plan.topic.as_str()), (Ok(()), TOPICS_MAX, "new"));
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, &text).unwrap();
-        assert_eq!(workload::read(file.path()).unwrap().approximations, approximations::list(&seen, &model));
+
+        // The benchmark's tests check that this file is a valid workload. It omits all but one of the idle topics.
+        let expected = include_str!("../../../tests/data/captured.toml");
+        let undated = |text: &'_ str| {
+            text.lines().filter(|line| !line.starts_with("about = ")).collect::<Vec<_>>().join("\n")
+        };
+        assert!(undated(&text).starts_with(&undated(expected)), "{text:.3000}");
+        assert_eq!(text.matches("[[topic-profile]]").count(), TOPICS_MAX);
         for note in ["were left out", "are padded", "No records were sampled", "Idle topics"] {
             assert!(text.contains(note), "{note}");
         }

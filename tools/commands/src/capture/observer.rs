@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use client::ClientError;
 use client::metadata::{TopicInfo, by_leader};
-use perf::exit::PreconditionError;
+use text::exit::PreconditionError;
 use wire::{ErrorCode, List, describe_configs, fetch, list_offsets};
 
 use super::activity::{Observation, SampleRange};

@@ -4,13 +4,13 @@ use std::path::Path;
 
 use load::plan::Sizes;
 use load::profile::Distribution;
-use perf::bench::quantity::{CodecArg, SizeRange};
-use perf::report::{calendar, units};
 use serde_json::{Value, json};
+use text::printable::printable;
+use text::quantity::{CodecArg, SizeRange};
+use text::{calendar, units};
 
 use super::activity::Observation;
 use super::model::{BATCH_BYTES_DEFAULT_MAX, Rates, TopicModel, Workload};
-use crate::printable::printable;
 use crate::{output, table::table};
 
 /// The maximum number of topics in the summary table, which shows the busiest ones. The workload file and the JSON
@@ -150,8 +150,8 @@ pub(super) fn print_text(seen: &Observation, workload: &Workload<'_>, notes: &[S
     }
     let heads =
         ["TOPIC", "PARTITIONS", "SKEW", "RECORDS/S", "MB/S", "RECORD", "BATCH", "CODEC", "RATIO", "GROUPS"];
-    let path = printable(&perf::bench::shell_quoted(&path.to_string_lossy()));
-    perf::report::terminal::print(&format!(
+    let path = printable(&text::shell::quoted(&path.to_string_lossy()));
+    text::terminal::print(&format!(
         "{}\n{}\n\nApproximations:\n- {}\n\nWrote {path}. Replay it on a local broker, or add --brokers:\n  ringlog bench --workload {path}\n",
         table(&heads, &rows),
         extent(seen),

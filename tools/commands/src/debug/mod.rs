@@ -90,7 +90,7 @@ pub fn run(args: &DebugArgs) -> anyhow::Result<()> {
         options.config.as_deref().map(|file| Ok(redactor.file_settings(sources::config_file(file)?)));
 
     let mut bundle = Bundle::create(&path, now, &redactor)?;
-    bundle.add("version.txt", Ok(format!("ringlog {}\n", perf::report::identity::build())))?;
+    bundle.add("version.txt", Ok(format!("ringlog {}\n", text::version::build())))?;
     bundle.add("host/environment.txt", Ok(environment))?;
     if let Some(config) = config {
         bundle.add("host/config.txt", config)?;
@@ -99,7 +99,7 @@ pub fn run(args: &DebugArgs) -> anyhow::Result<()> {
     add_cluster(&mut bundle, &args.connection)?;
     for (number, admin) in (1..).zip(&options.admin) {
         for route in ADMIN_ROUTES {
-            let body = perf::admin::get_any_status(admin, &security, &format!("/{route}"));
+            let body = client::admin::get_any_status(admin, &security, &format!("/{route}"));
             let is_unreachable = body.is_err();
             bundle.add(&format!("admin-{number}/{route}.txt"), body)?;
             if is_unreachable {

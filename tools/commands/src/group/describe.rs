@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use text::printable::printable;
 
 use super::dead_letters::DeadLetterStall;
 use super::membership::{Member, SHARE};
 use super::view::{GroupDescription, PartitionProgress};
 use crate::output::{OutputFormat, print_json};
-use crate::printable::printable;
 use crate::table::{counted, folded, table_columns, table_within, terminal_columns};
 
 /// The placeholder for an unknown value.

@@ -26,6 +26,7 @@ use clap::{Args, Subcommand};
 use client::retry::until_ready;
 use client::{ClientError, refused};
 use serde_json::json;
+use text::printable::printable;
 use wire::{ErrorCode, delete_groups, list_groups};
 
 use super::cluster::Cluster;
@@ -34,7 +35,6 @@ use super::names::Groups;
 use super::output::{OutputArgs, confirm, print_json};
 use super::pattern::Pattern;
 use super::table::table;
-use crate::printable::printable;
 
 /// The arguments of `ringlog group`.
 #[derive(Args, Clone, Debug)]

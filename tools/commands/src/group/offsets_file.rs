@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use client::metadata::NamedPartition;
-use perf::text;
-
-use crate::exit::UsageError;
+use text::exit::UsageError;
+use text::input;
 
 /// The maximum file size, which allows a line for each of a million partitions.
 const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -19,7 +18,7 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 /// # Errors
 /// If the file is unreadable, has an invalid line, or has no offsets for `group`.
 pub(super) fn read(file: &Path, group: &str) -> anyhow::Result<BTreeMap<NamedPartition, i64>> {
-    let text = text::read(file, FILE_BYTES_MAX)?;
+    let text = input::read(file, FILE_BYTES_MAX)?;
     parse(&text, group).map_err(|says| UsageError::new(format!("{}:{says}", file.display())).into())
 }
 

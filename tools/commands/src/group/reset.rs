@@ -11,13 +11,13 @@ use client::refused;
 use client::retry::until_ready;
 use client::share::offsets::set_start_offsets;
 use serde_json::json;
+use text::exit::UsageError;
 use wire::list_offsets::{EARLIEST, LATEST};
 use wire::{ErrorCode, offset_commit};
 
 use super::selector::{PartitionSelector, places};
 use super::{membership, offsets_file, view};
 use crate::cluster::Cluster;
-use crate::exit::UsageError;
 use crate::output::{OutputFormat, print_json};
 use crate::table::table;
 use crate::time_args::{TimeAgoArg, TimestampArg};

@@ -3,9 +3,9 @@
 use std::str::FromStr;
 
 use client::metadata::NamedPartition;
+use text::exit::UsageError;
 
 use crate::cluster::Cluster;
-use crate::exit::UsageError;
 use crate::names::hint;
 use crate::pattern::Pattern;
 

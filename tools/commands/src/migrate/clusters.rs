@@ -8,6 +8,7 @@ use client::address::broker_address;
 use client::metadata::TopicInfo;
 use client::{ClientError, granted};
 use metadata::config::topic::DURABILITY;
+use text::exit::UsageError;
 use wire::ErrorCode;
 use wire::describe_configs::RESOURCE_TOPIC;
 
@@ -15,7 +16,6 @@ use super::topic_settings::{SettingValues, SettingsPlan};
 use crate::cluster::Cluster;
 use crate::config::settings::{Resource, Setting, settings};
 use crate::connect::ConnectionArgs;
-use crate::exit::UsageError;
 use crate::names::Topics;
 
 /// The clusters and topics of a migration.

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use auth::config_file::{parse_properties, read_properties_text};
+use text::exit::UsageError;
 
 use super::java_properties::{escaped, escaped_name};
-use crate::exit::UsageError;
 
 /// Prefixes of the security settings that only librdkafka, rpk or Ringlog understand.
 const NOT_JAVA: [&str; 12] = [

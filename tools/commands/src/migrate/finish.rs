@@ -11,6 +11,8 @@ use anyhow::{Context, bail, ensure};
 use client::metadata::{NamedPartition, TopicInfo};
 use client::share::offsets::set_start_offsets;
 use serde_json::{Value, json};
+use text::exit::UsageError;
+use text::printable::printable;
 use wire::describe_configs::RESOURCE_TOPIC;
 use wire::list_offsets::{EARLIEST, LATEST};
 
@@ -19,11 +21,9 @@ use super::positions::{GroupPosition, SourceGroup, group_positions, source_group
 use crate::cluster::Cluster;
 use crate::config::change::apply;
 use crate::config::settings::Resource;
-use crate::exit::UsageError;
 use crate::group::membership;
 use crate::group::reset::{OffsetReset, commit};
 use crate::output::{OutputFormat, print_json};
-use crate::printable::printable;
 use crate::table::{counted, table};
 
 const READ_COMMITTED: i8 = 1;

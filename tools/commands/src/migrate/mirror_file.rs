@@ -5,13 +5,13 @@ use std::path::Path;
 
 use anyhow::bail;
 use auth::config_file::{parse_properties, read_properties};
+use text::printable::printable;
 
 use super::clusters::{Migration, MigrationArgs};
 use super::credentials::{Credentials, CredentialsCopy};
 use super::java_properties::escaped;
 use super::topic_settings::LARGEST_BATCH;
 use crate::connect::ConnectionArgs;
-use crate::printable::printable;
 
 /// The replication factor of MirrorMaker's topics, if the target has enough brokers.
 pub(super) const REPLICAS: usize = 3;

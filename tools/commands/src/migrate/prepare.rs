@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use client::metadata::TopicInfo;
 use client::setup::create_topic;
-use perf::bench::shell_quoted;
+use text::printable::printable;
+use text::shell::quoted;
 
 use super::clusters::{MigratedTopic, Migration, MigrationArgs};
 use super::durability::DurabilityDefaults;
@@ -15,7 +16,6 @@ use super::topic_settings::differences;
 use super::{finish, start_offsets};
 use crate::group;
 use crate::output::{OutputFormat, print_json};
-use crate::printable::printable;
 use crate::table::counted;
 
 /// The only codec that clients support without an additional library.
@@ -124,7 +124,7 @@ fn print_summary(created: usize, path: &str, copies: &[String], omitted: &[Strin
     }
 
     // MirrorMaker would take a leading dash for an option.
-    let argument = shell_quoted(&if path.starts_with('-') { format!("./{path}") } else { path.to_owned() });
+    let argument = quoted(&if path.starts_with('-') { format!("./{path}") } else { path.to_owned() });
     println!(
         "\nUse MirrorMaker {VERSION_MIN} or later. Earlier releases store the passwords in a topic on the target."
     );

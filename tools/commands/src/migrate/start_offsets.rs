@@ -8,10 +8,10 @@ use std::io::{ErrorKind, Write};
 
 use anyhow::Context;
 use client::metadata::TopicInfo;
+use text::printable::printable;
 use wire::list_offsets::EARLIEST;
 
 use super::clusters::Migration;
-use crate::printable::printable;
 
 /// The file's name in the working directory.
 pub const FILE_NAME: &str = "ringlog-start-offsets.json";

@@ -12,8 +12,8 @@ use super::execute::{LOOK_EVERY, patiently};
 use super::rebalance::spread;
 use crate::cluster::Cluster;
 use crate::config::change::ConfigChange;
-use crate::exit;
 use crate::output::OutputFormat;
+use text::exit;
 
 /// The arguments of `ringlog cluster add`.
 #[derive(Args, Clone, Debug)]

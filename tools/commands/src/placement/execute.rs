@@ -11,7 +11,7 @@ use client::ClientError;
 use client::metadata::NamedPartition;
 use client::retry::Retry;
 use cluster::controller::balance::{PartitionMove, steps};
-use perf::report::units;
+use text::units;
 
 use super::survey::ClusterSurvey;
 use super::throttle::{Throttle, ThrottledMove};

@@ -7,6 +7,7 @@ use anyhow::ensure;
 use base::NodeId;
 use clap::Args;
 use cluster::controller::balance::PartitionMove;
+use text::exit::{self, UsageError};
 
 use super::ReassignmentArgs;
 use super::execute::{PlanOutcome, execute, patiently};
@@ -15,7 +16,6 @@ use super::rebalance::{clean_up, told};
 use super::show::PlanSummary;
 use super::survey::{ClusterSurvey, survey};
 use crate::cluster::Cluster;
-use crate::exit::{self, UsageError};
 use crate::output::{OutputFormat, print_json};
 use crate::table::{counted, terminal_columns};
 

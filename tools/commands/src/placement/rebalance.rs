@@ -10,10 +10,10 @@ use super::show::PlanSummary;
 use super::survey::survey;
 use super::throttle;
 use crate::cluster::Cluster;
-use crate::exit;
 use crate::output::{OutputFormat, print_json};
 use crate::reassign::moves;
 use crate::table::{counted, terminal_columns};
+use text::exit;
 
 const ABOUT_STOPPING: &str = "\
 Ctrl-C cancels the reassignments in progress and removes this run's throttles.

@@ -4,8 +4,8 @@ use std::fmt::Write;
 
 use base::NodeId;
 use cluster::controller::balance::{PartitionMove, PlannerPartition, duration, steps};
-use perf::report::units;
 use serde_json::{Value, json};
+use text::units;
 
 use super::execute::numbers;
 use super::survey::ClusterSurvey;

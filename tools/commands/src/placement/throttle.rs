@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 
 use client::ClientError;
+use text::printable::printable;
 use wire::ErrorCode;
 use wire::describe_configs::{RESOURCE_BROKER, RESOURCE_TOPIC};
 
 use crate::cluster::Cluster;
 use crate::config::change::{ConfigChange, apply};
 use crate::config::settings::{Resource, Setting, is_set, settings};
-use crate::printable::printable;
 
 /// The throttle rate settings. They are set cluster-wide, because a per-broker rate could not be removed from a
 /// broker that is down when the moves end.

@@ -16,8 +16,8 @@ use clap::{Args, Subcommand};
 use client::ClientError;
 use client::metadata::TopicInfo;
 use client::setup::{create_topic, delete_topics};
-use perf::report::units;
 use serde_json::json;
+use text::units;
 use wire::ErrorCode;
 
 use super::cluster::Cluster;

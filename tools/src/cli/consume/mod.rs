@@ -29,8 +29,8 @@ use client::metadata::NamedPartition;
 use client::share::AcknowledgeType;
 use commands::cluster::Cluster;
 use commands::connect::ConnectionArgs;
-use commands::exit::{INTERRUPTED, UsageError};
 use commands::pattern::Pattern;
+use text::exit::{INTERRUPTED, UsageError};
 
 use self::member::Member;
 use self::reader::{Cursor, Reader};
@@ -225,7 +225,7 @@ fn in_group(cluster: &mut Cluster, args: &ConsumeArgs, group: &str) -> anyhow::R
     if !matches!(args.offset, StartOffset::Start | StartOffset::End) {
         return Err(UsageError::new("with --group, --offset must be start or end").into());
     }
-    let stop = perf::stop::on_signal()?;
+    let stop = text::stop::on_signal()?;
     let mut reader = Reader::new(cluster, args)?;
     let mut member = Member::new(cluster, group)?;
     let code = loop {

@@ -13,7 +13,7 @@ use client::share::{
 };
 use client::{ClientError, granted, refused};
 use commands::cluster::Cluster;
-use commands::exit::INTERRUPTED;
+use text::exit::INTERRUPTED;
 use wire::{ErrorCode, share_acknowledge, share_fetch, share_group_heartbeat};
 
 use super::reader::{Cursor, FETCH_BYTES, FETCH_WAIT_MS, Reader};
@@ -77,7 +77,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &ConsumeArgs, group: &str) -> any
 
 impl ShareConsumer<'_> {
     fn consume(&mut self) -> anyhow::Result<u8> {
-        let stop = perf::stop::on_signal()?;
+        let stop = text::stop::on_signal()?;
         let mut failed = false;
         while self.reader.remaining() > 0 {
             if stop.load(Ordering::Relaxed) {

@@ -1,9 +1,9 @@
 //! Checks memory, locked memory, open files and threads with the broker's own calculations, and predicts its I/O backend.
 
-use perf::report::units;
 use runtime::executor::{IoUringUnavailable, RingKind, RingPlan, probe_io_uring};
 use rustix::process::{Resource, getrlimit};
 use server::{Config, Preflight, StartError, ThreadBudget};
+use text::units;
 
 use super::{Finding, Severity, splice};
 

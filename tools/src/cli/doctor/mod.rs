@@ -12,16 +12,16 @@ use std::path::{Path, PathBuf};
 
 use bucket::{BucketHazards, BucketLocation, ProbeStep};
 use clap::Args;
-use commands::exit;
 use commands::output::{OutputArgs, print_json};
 use commands::table::{folded, painted_table, terminal_columns};
 use metadata::config::exposure::exposures;
-use perf::color::{VerdictStyle, paint};
-use perf::report::units;
 use runtime::file_system::{Mount, lacks_fallocate};
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, open, statvfs, unlink};
 use serde_json::json;
 use storage::shard::DISCREPANCY_REMEDY;
+use text::color::{VerdictStyle, paint};
+use text::exit;
+use text::units;
 
 /// The arguments of `ringlog doctor`.
 #[derive(Args, Clone, Debug)]
@@ -134,7 +134,7 @@ fn directories(args: &DoctorArgs, config: &server::Config) -> Vec<PathBuf> {
             }
         }
     }
-    if all.is_empty() { vec![perf::default_dirs::data()] } else { all }
+    if all.is_empty() { vec![text::default_dirs::data()] } else { all }
 }
 
 fn text(findings: &[Finding]) -> String {

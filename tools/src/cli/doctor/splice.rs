@@ -1,8 +1,8 @@
 //! Checks whether the broker can splice large fetches from its record cache.
 
-use perf::report::units;
 use runtime::executor::{RingKind, ZeroCopyMode};
 use runtime::send::{SpliceUnavailable, probe_splice};
+use text::units;
 
 use super::{Finding, Severity};
 

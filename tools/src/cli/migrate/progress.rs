@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, BufWriter, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use commands::printable::printable;
 use serde::{Deserialize, Serialize};
+use text::printable::printable;
 
 use super::batches::CodecSet;
 use super::checkpoint::Checkpoint;

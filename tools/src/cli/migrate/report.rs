@@ -6,9 +6,9 @@ use std::time::Duration;
 use commands::migrate::clusters::MigratedTopic;
 use commands::migrate::start_offsets;
 use commands::output::{OutputFormat, print_json};
-use commands::printable::printable;
 use commands::table::{counted, table};
 use serde_json::{Value, json};
+use text::printable::printable;
 
 use super::batches::CodecSet;
 use super::partition::{CopyFault, PartitionResult, TargetOffset};

@@ -11,7 +11,7 @@ use commands::migrate::positions::{GroupPosition, are_groups_hidden, group_posit
 use commands::migrate::start_offsets::StartOffsets;
 use commands::output::OutputFormat;
 use commands::pattern::Pattern;
-use perf::exit::DATA_CHECK;
+use text::exit::DATA_CHECK;
 
 use super::batches::CodecSet;
 use super::partition::{PartitionResult, PartitionVerifier, RemovalRules};

@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 use auth::text::{TextDecoder, TextEncodingError};
-use commands::exit::UsageError;
+use text::exit::UsageError;
 
 /// The maximum line length. No topic accepts a larger record, and input without line endings must not exhaust memory.
 const LINE_BYTES_MAX: usize = 1 << 30;

@@ -23,11 +23,12 @@ use clap::{Args, ValueEnum};
 use client::setup::{await_topic, request_auto_creation};
 use commands::cluster::Cluster;
 use commands::connect::ConnectionArgs;
-use commands::exit::{FAILED, UsageError};
 use encoding_rs::{Encoding, UTF_8};
-use perf::bench::quantity::{AcksArg, CodecArg};
+use load::plan::Acks;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
+use text::exit::{FAILED, UsageError};
+use text::quantity::CodecArg;
 
 use self::lines::{LineSplitter, RecordTerminator};
 use self::record::RecordParser;
@@ -80,7 +81,7 @@ pub struct ProduceArgs {
     header: Vec<String>,
     /// Required acknowledgements: all, 1 or 0
     #[arg(long, default_value = "all", value_name = "all|1|0", allow_negative_numbers = true)]
-    acks: AcksArg,
+    acks: Acks,
     /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(long, short = 'z', default_value = "none", value_name = "CODEC")]
     compression: CodecArg,

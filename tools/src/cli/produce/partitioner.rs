@@ -1,7 +1,7 @@
 //! Chooses the partition for each record.
 
 use client::metadata::TopicInfo;
-use commands::exit::UsageError;
+use text::exit::UsageError;
 
 use super::record::Record;
 

@@ -5,10 +5,10 @@ use std::rc::Rc;
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD};
-use commands::exit::UsageError;
 use load::clock::wall_ms;
 use serde::Deserialize;
 use serde_json::Value;
+use text::exit::UsageError;
 
 use super::{InputFormat, ProduceArgs};
 

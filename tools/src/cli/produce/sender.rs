@@ -14,8 +14,8 @@ use client::retry::{BACKOFF, Retry, until_ready};
 use client::setup::{producer_identity, topic_configs};
 use client::{ClientError, refused};
 use commands::cluster::Cluster;
-use commands::exit::UsageError;
 use load::plan::Acks;
+use text::exit::UsageError;
 use wire::{ApiKey, ErrorCode, List, Records, end_txn, produce};
 
 use super::ProduceArgs;
@@ -126,7 +126,7 @@ impl<'a> Sender<'a> {
     /// Obtains a producer ID for idempotence. Without one, a batch can be duplicated if its response is lost.
     fn identify(&mut self) {
         let client = self.cluster.first();
-        if self.args.acks.0 == Acks::All && client.versions().of(ApiKey::InitProducerId).is_some() {
+        if self.args.acks == Acks::All && client.versions().of(ApiKey::InitProducerId).is_some() {
             let found = producer_identity(client).ok();
             self.identity = found.map(|(id, epoch)| ProducerSession {
                 id: ProducerId(id),
@@ -358,12 +358,12 @@ impl<'a> Sender<'a> {
         }];
         let request = produce::Request {
             transactional_id: self.args.transactional_id.as_deref(),
-            acks: self.args.acks.0.code(),
+            acks: self.args.acks.code(),
             timeout_ms: 30_000,
             topic_data: List::of(&topics),
         };
         let client = self.cluster.node(leader)?;
-        if self.args.acks.0 == Acks::None {
+        if self.args.acks == Acks::None {
             return client.tell(&request).map(|()| BatchOutcome::Taken(-1));
         }
         let answer: produce::Response<'_> = client.call(&request)?;
@@ -397,7 +397,7 @@ impl<'a> Sender<'a> {
 
 /// Initializes the transactional ID, which aborts any transaction left open under it.
 fn begin(cluster: &mut Cluster, args: &ProduceArgs, id: &str) -> anyhow::Result<ProducerSession> {
-    if args.acks.0 != Acks::All {
+    if args.acks != Acks::All {
         return Err(UsageError::new("--transactional-id requires --acks all").into());
     }
     let versions = cluster.first().versions().of(ApiKey::Produce);

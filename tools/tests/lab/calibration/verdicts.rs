@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use perf::exit;
 use rustix::process::{Signal, kill_process};
+use text::exit;
 
 use super::run::{bench, closed_loop};
 use super::state::ClusterState;

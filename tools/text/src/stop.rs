@@ -37,7 +37,7 @@ pub fn on_signal() -> anyhow::Result<Arc<AtomicBool>> {
 
 /// Like [`on_signal`], but SIGHUP also sets the flag unless it is ignored, as under `nohup`. A repeated SIGHUP never ends
 /// the process, because both the shell and the kernel send one when a terminal closes.
-pub(crate) fn on_signal_or_hangup() -> anyhow::Result<Arc<AtomicBool>> {
+pub fn on_signal_or_hangup() -> anyhow::Result<Arc<AtomicBool>> {
     let stop = on_signal()?;
     if !ignores_hangup() {
         signal_hook::flag::register(SIGHUP, Arc::clone(&stop))
@@ -47,7 +47,7 @@ pub(crate) fn on_signal_or_hangup() -> anyhow::Result<Arc<AtomicBool>> {
 }
 
 /// Fails with the exit code of an interruption if `stop` is set.
-pub(crate) fn check_interrupt(stop: &AtomicBool) -> anyhow::Result<()> {
+pub fn check_interrupt(stop: &AtomicBool) -> anyhow::Result<()> {
     if stop.load(Ordering::Relaxed) {
         anyhow::bail!(exit::RunFailed { code: exit::INTERRUPTED, message: "interrupted".to_owned() });
     }

@@ -8,8 +8,7 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 use auth::rustls::pki_types::ServerName;
 use auth::rustls::{ClientConfig, ClientConnection, StreamOwned};
-use client::address::HTTPS;
-use client::security::SecurityArgs;
+use text::exit::UsageError;
 use ureq::Agent;
 use ureq::http::header::HOST;
 use ureq::http::{Request, StatusCode};
@@ -19,7 +18,8 @@ use ureq::unversioned::transport::{
     TransportAdapter,
 };
 
-use crate::exit::UsageError;
+use crate::address::HTTPS;
+use crate::security::SecurityArgs;
 
 /// The timeout for connecting to the admin endpoint, and for each read and write.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,7 +53,7 @@ pub fn get(at: &str, path: &str) -> anyhow::Result<String> {
 }
 
 /// Parses a Prometheus metrics page into `(name, labels, value)` samples.
-pub(crate) fn samples(page: &str) -> impl Iterator<Item = (&str, &str, f64)> {
+pub fn samples(page: &str) -> impl Iterator<Item = (&str, &str, f64)> {
     page.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
         let (series, value) = line.rsplit_once(' ')?;
         let (name, labels) = series.split_once('{').unwrap_or((series, ""));
@@ -62,7 +62,7 @@ pub(crate) fn samples(page: &str) -> impl Iterator<Item = (&str, &str, f64)> {
 }
 
 /// Returns the value of the label `name` in a sample's `labels`.
-pub(crate) fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
+pub fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
     labels.split(',').find_map(|label| label.strip_prefix(name)?.strip_prefix("=\"")?.strip_suffix('"'))
 }
 
@@ -98,14 +98,16 @@ pub fn check_health(at: &str, security: &SecurityArgs, path: &str) -> anyhow::Re
 /// The identity of the broker that an admin endpoint is expected to belong to. It is checked because a port mapping
 /// can lead to a different broker.
 #[derive(Debug)]
-pub(crate) struct BrokerIdentity {
-    pub(crate) node_id: i32,
-    pub(crate) cluster_id: Option<String>,
+pub struct BrokerIdentity {
+    /// The broker's node ID.
+    pub node_id: i32,
+    /// The ID of the broker's cluster, if it is known.
+    pub cluster_id: Option<String>,
 }
 
 impl BrokerIdentity {
     /// Fails unless the node ID and cluster ID from an admin response match this identity.
-    pub(crate) fn verify(&self, node_id: i32, cluster_id: Option<&str>) -> anyhow::Result<()> {
+    pub fn verify(&self, node_id: i32, cluster_id: Option<&str>) -> anyhow::Result<()> {
         let same_cluster = cluster_id.zip(self.cluster_id.as_deref()).is_none_or(|(a, b)| a == b);
         ensure!(
             same_cluster && node_id == self.node_id,
@@ -118,7 +120,7 @@ impl BrokerIdentity {
 
 /// An admin address and its TLS settings.
 #[derive(Debug, Clone)]
-pub(crate) struct AdminEndpoint {
+pub struct AdminEndpoint {
     at: String,
     tls: Option<Arc<ClientConfig>>,
 }
@@ -126,7 +128,7 @@ pub(crate) struct AdminEndpoint {
 impl AdminEndpoint {
     /// Creates a client for the endpoint at `at`. If `at` begins with `https://`, `security` supplies the trusted CAs
     /// and the client certificate.
-    pub(crate) fn new(at: &str, security: &SecurityArgs) -> anyhow::Result<Self> {
+    pub fn new(at: &str, security: &SecurityArgs) -> anyhow::Result<Self> {
         Ok(Self {
             at: at.to_owned(),
             tls: at.starts_with(HTTPS).then(|| security.tls()).transpose().map_err(UsageError::because)?,
@@ -134,7 +136,7 @@ impl AdminEndpoint {
     }
 
     /// Returns the body of a successful response.
-    pub(crate) fn request(&self, method: &str, path: &str) -> anyhow::Result<String> {
+    pub fn request(&self, method: &str, path: &str) -> anyhow::Result<String> {
         let (status, body) = self.send(method, path)?;
         if status == StatusCode::FORBIDDEN {
             let reason = body.lines().next().unwrap_or_default().replace(char::is_control, " ");

@@ -37,8 +37,7 @@ impl VerdictStyle {
 
 /// Returns `word` in the verdict's colour if standard output supports colour, and unchanged otherwise.
 pub fn paint(verdict: VerdictStyle, word: impl Display) -> String {
-    // Disable colour in tests, which compare plain text but may run in a terminal.
-    let has_colour = !cfg!(test) && AutoStream::choice(&io::stdout()) != ColorChoice::Never;
+    let has_colour = AutoStream::choice(&io::stdout()) != ColorChoice::Never;
     if has_colour { in_colour(verdict, word) } else { word.to_string() }
 }
 

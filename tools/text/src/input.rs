@@ -23,6 +23,13 @@ pub fn read(path: &Path, bytes_max: u64) -> anyhow::Result<String> {
     of(&bytes).with_context(named)
 }
 
+/// Returns whether `path` names a YAML file. A workload in such a file is in the OpenMessaging Benchmark's format.
+#[must_use]
+pub fn is_yaml(path: &Path) -> bool {
+    // Ignore case, because Windows and mail programs may produce names like `W.YAML`.
+    path.extension().is_some_and(|end| end.eq_ignore_ascii_case("yaml") || end.eq_ignore_ascii_case("yml"))
+}
+
 /// Decodes `bytes` as text and normalizes the line endings.
 fn of(bytes: &[u8]) -> anyhow::Result<String> {
     let text = auth::text::decode(bytes)?;

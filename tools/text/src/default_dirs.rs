@@ -62,7 +62,7 @@ pub fn all_noise() -> Vec<PathBuf> {
 }
 
 /// Creates the directory `wanted` with its parents. If that name is taken, `.2`, `.3` and so on is appended.
-pub(crate) fn create_unique_dir(wanted: &Path) -> io::Result<PathBuf> {
+pub fn create_unique_dir(wanted: &Path) -> io::Result<PathBuf> {
     if let Some(parent) = wanted.parent() {
         fs::create_dir_all(parent)?;
     }

@@ -39,7 +39,7 @@ fn json_escape(c: char) -> String {
 }
 
 /// Escapes finished output, except for its line breaks, its tabs and the colours of verdicts. Valid JSON stays valid.
-pub(crate) fn printable_output(text: &str) -> String {
+pub fn printable_output(text: &str) -> String {
     let colours = VerdictStyle::escape_sequences();
     let mut out = String::with_capacity(text.len());
 
